@@ -11,8 +11,8 @@
 #   make wheel                      wheels in dist/ for each Python on the PATH, compiled
 
 PYTHON ?= python3
-# Tests wait for servers much of the time: half as many of them again as there are cores.
-JOBS ?= $(shell echo $$(( ($$(nproc) * 3 + 1) / 2 )))
+# Tests wait for servers more than half of the time: two of them for each core.
+JOBS ?= $(shell echo $$(( $$(nproc) * 2 )))
 ARGS ?=
 # How many times the usual number of examples the soak gives to each property test.
 SOAK_EXAMPLES ?= 20

@@ -7,9 +7,8 @@ few minutes); whatever is not compiled, and everything without that variable, is
 else that the build has to know is in pyproject.toml.
 
 Compiled is what a request or a batch passes through.  Left out are what is subclassed or replaced
-by plain Python (errors), what mypyc cannot make (data classes that are generic), and what handles
-named tuples under the type of a plain tuple, which mypyc takes literally (store/view).  A
-compiled class can be subclassed by compiled ones alone: so all services of v3 are here.
+by plain Python (errors) and what mypyc cannot make (data classes that are generic).  A compiled
+class can be subclassed by compiled ones alone: so all services of v3 are here.
 """
 
 import os
@@ -77,6 +76,10 @@ _PATTERNS = (
     "replica/spool",
     "run/replica",
     "store/record",
+    "store/replay",
+    "store/spans",
+    "store/storage",
+    "store/view",
     "store/wal",
     "tree/*",
     "v2/auth/access",

@@ -2,7 +2,8 @@
 
 Exit codes and streams are etcd's: 2 for a command line that can't be read (the reason and the
 usage on stderr), 1 for settings or a disk that can't be used (one log line), 0 for `--help` and
-`--version`.  No input, signal or closed pipe ends in a traceback.
+`--version`.  No input, signal or closed pipe ends in a traceback.  What a plain member has no use
+for is loaded where it is called.
 Source: spec/v2/config.md section 1, spec/v2/cluster.md sections 1, 6 and 11.
 """
 
@@ -12,15 +13,16 @@ import platform
 import socket
 import sys
 from collections.abc import Mapping, Sequence
+from importlib import import_module
 
 from etcdpy import ETCD_VERSION, __version__
 from etcdpy.base import logs, system
 from etcdpy.base.errors import ConfigError, FatalError
-from etcdpy.run import gateway, grpc_proxy, log_outputs, process, restoring
-from etcdpy.settings import sources, yaml_file
-from etcdpy.settings.config import FIELDS, Config, Field
+from etcdpy.run import log_outputs, process, restoring
+from etcdpy.settings import sources
+from etcdpy.settings.config import FIELDS, Config
 from etcdpy.settings.ignored import WITHOUT_EFFECT
-from etcdpy.settings.kinds import flag_to_env
+from etcdpy.settings.kinds import Setting, flag_to_env
 from etcdpy.settings.rotation import parse_rotation
 from etcdpy.settings.unused import StartRefusedError
 from etcdpy.startup.discovery import DiscoveryError, explain
@@ -28,8 +30,8 @@ from etcdpy.startup.discovery import DiscoveryError, explain
 log = logging.getLogger("etcdpy.etcdmain")
 pkg_flags_log = logging.getLogger("etcdpy.pkg.flags")
 
-#: Commands with flags of their own, by their first word.
-SUBCOMMANDS = {"gateway": gateway.run, "grpc-proxy": grpc_proxy.run}
+#: The modules of commands with flags of their own, by their first word.
+SUBCOMMANDS = {"gateway": "etcdpy.run.gateway", "grpc-proxy": "etcdpy.run.grpc_proxy"}
 
 USAGE = """Usage:
 
@@ -86,9 +88,9 @@ def _open_standard_streams() -> None:
 
 
 def _run(arguments: Sequence[str], environ: Mapping[str, str]) -> int:
-    run = SUBCOMMANDS.get(arguments[0]) if arguments else None
-    if run is not None:
-        return run(arguments[1:])
+    if arguments and arguments[0] in SUBCOMMANDS:
+        code: int = import_module(SUBCOMMANDS[arguments[0]]).run(arguments[1:])
+        return code
     try:
         backup, arguments = restoring.split(arguments)
         line = sources.read_command_line(arguments)
@@ -134,7 +136,7 @@ def _load(line: sources.CommandLine, environ: Mapping[str, str]) -> Config:
             " environment variables will be ignored if provided.",
             path,
         )
-        values = yaml_file.values_of_file(path)
+        values = import_module("etcdpy.settings.yaml_file").values_of_file(path)
     else:
         sources.read_environment(line, environ)
         values = sources.values_of_command_line(line)
@@ -142,7 +144,7 @@ def _load(line: sources.CommandLine, environ: Mapping[str, str]) -> Config:
     # Refusals below this line already have the form that the operator asked for.
     if values.get("logger") == "zap":
         logs.setup("zap")
-    config = Config.model_validate(values)
+    config = Config(**values)
     level = "debug" if config.debug else config.log_level
     rotation = (
         parse_rotation(config.log_rotation_config_json) if config.enable_log_rotation else None
@@ -174,7 +176,7 @@ def _refuse(refusal: ConfigError) -> int:
             pkg_flags_log.critical("%s", refusal)
         case StartRefusedError():
             log.critical("%s", refusal)
-        case yaml_file.BareRefusalError():
+        case sources.BareRefusalError():
             print(refusal, file=sys.stderr)
         case _:
             log.error(
@@ -204,8 +206,8 @@ def render_flags() -> str:
     lines: list[str] = []
     section = ""
     for row in FIELDS:
-        if row.setting.section != section:
-            section = row.setting.section
+        if row.section != section:
+            section = row.section
             lines += ["", f"{section}:"]
         lines += _render_flag(row)
     lines += ["", "Without effect, taken so that a unit file of etcd's works:"]
@@ -215,16 +217,15 @@ def render_flags() -> str:
     return "\n".join(lines[1:])
 
 
-def _render_flag(row: Field) -> list[str]:
-    setting = row.setting
+def _render_flag(setting: Setting[object]) -> list[str]:
     notes = ", ".join(note for note in (setting.unit, setting.bound) if note)
     return [
-        f"  --{setting.flag} '{show_default(row)}'",
+        f"  --{setting.flag} '{show_default(setting)}'",
         f"    {setting.help}" + (f" ({notes})" if notes else ""),
     ]
 
 
-def show_default(row: Field) -> str:
+def show_default(row: Setting[object]) -> str:
     """Return a setting's default as one would type it."""
     if isinstance(row.default, tuple):
         return ",".join(row.default)

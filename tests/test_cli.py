@@ -198,7 +198,7 @@ def test_a_file_is_used_alone(run: Run, started: list[Config], tmp_path: Path) -
 
 def test_without_flags_a_member_starts_with_etcds_defaults(run: Run, started: list[Config]) -> None:
     outcome = run()
-    assert started == [Config()]
+    assert [vars(config) for config in started] == [vars(Config())]
     assert outcome.err_lines[:2] == [
         "W | etcdmain: no data-dir provided, using default data-dir ./default.etcd",
         f"I | etcdmain: etcd Version: {ETCD_VERSION}",
@@ -244,7 +244,7 @@ def test_help_lists_every_flag_on_stdout(flag: str, run: Run) -> None:
     assert outcome.code == 0
     assert outcome.err.startswith("Usage:")
     for row in FIELDS:
-        assert f"  --{row.setting.flag} '{cli.show_default(row)}'\n" in outcome.out
+        assert f"  --{row.flag} '{cli.show_default(row)}'\n" in outcome.out
 
 
 def test_a_reader_that_leaves_early_sees_no_traceback() -> None:

@@ -10,11 +10,13 @@ from etcdpy.base.later import Later
 
 if TYPE_CHECKING:
     import aiohttp
+    import yarl
     from dns import asyncresolver, exception, resolver
 else:
     aiohttp = Later("aiohttp")
     asyncresolver = Later("dns.asyncresolver")
     exception = Later("dns.exception")
     resolver = Later("dns.resolver")
+    yarl = Later("yarl")
 
-__all__ = ["aiohttp", "asyncresolver", "exception", "resolver"]
+__all__ = ["aiohttp", "asyncresolver", "exception", "resolver", "yarl"]

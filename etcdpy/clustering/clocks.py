@@ -15,12 +15,10 @@ from collections.abc import Callable
 
 from etcdpy.base.durations import format_duration
 from etcdpy.base.gojson.writer import format_time
-from etcdpy.base.libraries import aiohttp
 from etcdpy.peers.client import PeerClient
 from etcdpy.peers.peer import Peer
 from etcdpy.peers.transport import PeerTransport
 from etcdpy.tls.contexts import ClientTls
-from etcdpy.tls.settings import TlsError
 from etcdpy.tree.tree import EXPIRATION_NS_MIN
 
 log = logging.getLogger("etcdpy.peers")
@@ -118,7 +116,7 @@ class ClockWatch:
     ) -> None:
         self.differences_ns: dict[int, int] = {}
         self._transport = transport
-        self._tls = tls or ClientTls()
+        self._tls = tls
         self._now_ns = now_ns
         self._task: asyncio.Task[None] | None = None
 
@@ -148,16 +146,11 @@ class ClockWatch:
 
     async def _ask(self, client: PeerClient, peer: Peer) -> int | None:
         """Return how far a peer's clock is ahead, None when it does not tell."""
-        try:
-            async with asyncio.timeout(TIMEOUT_S):
-                asked_ns = self._now_ns()
-                asked = client.ask("GET", f"{peer.current_url}/raft/probing")
-                async with await asked as response:
-                    answer = await response.content.read(ANSWER_BYTES_MAX)
-                answered_ns = self._now_ns()
-        except (aiohttp.ClientError, OSError, TlsError, ValueError, TimeoutError):
-            return None  # that it is not reached is the transport's to say
-        theirs_ns = find_time(answer)
+        asked_ns = self._now_ns()
+        url = f"{peer.current_url}/raft/probing"
+        answer = await client.find(url, TIMEOUT_S, ANSWER_BYTES_MAX)
+        answered_ns = self._now_ns()
+        theirs_ns = find_time(answer or b"")  # that it is not reached is the transport's to say
         return None if theirs_ns is None else theirs_ns - (asked_ns + answered_ns) // 2
 
     def _say(self) -> None:

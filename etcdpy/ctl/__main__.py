@@ -5,6 +5,7 @@ import os
 import signal
 import sys
 from importlib import import_module
+from io import FileIO
 from typing import NoReturn
 
 
@@ -22,6 +23,8 @@ def etcdutl() -> NoReturn:
 def _run(module: str) -> NoReturn:
     signal.signal(signal.SIGINT, signal.SIG_DFL)  # as any program that takes no care of it
     _open_closed()
+    if isinstance(sys.stdout.buffer, FileIO):  # PYTHONUNBUFFERED: each line would be a system call
+        sys.stdout = os.fdopen(sys.stdout.fileno(), "w", closefd=False)
     gc.disable()  # what is loaded stays
     program = import_module(module)
     gc.enable()

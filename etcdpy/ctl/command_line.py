@@ -19,7 +19,7 @@ from etcdpy.ctl.commands import (
     is_etcds,
 )
 from etcdpy.ctl.ending import code_of
-from etcdpy.ctl.errors import FAILED, CtlError
+from etcdpy.ctl.errors import FAILED, NO_CONNECTION, CtlError
 from etcdpy.ctl.flags import FlagError, parse_flags, without_flags
 from etcdpy.ctl.invocation import Invocation
 
@@ -45,6 +45,8 @@ def run(words: Sequence[str]) -> int:
         options, arguments = parse_flags(words, flags_of(command))
     except FlagError as error:
         import_module("etcdpy.ctl.older").point_from(str(error).removeprefix("unknown flag: "))
+        if command.name == "put":
+            print("etcdctl: a value that begins with - stands behind --", file=sys.stderr)
         print(f"Error: {error}\n", file=sys.stderr, flush=True)
         _show_help(command)
         print()
@@ -54,7 +56,13 @@ def run(words: Sequence[str]) -> int:
         return 0
     file, _, name = command.run.partition(".")
     function = getattr(import_module(f"etcdpy.ctl.{file}"), name)
-    code: int | None = function(Invocation(command, options, arguments, list(words)))
+    call = Invocation(command, options, arguments, list(words))
+    try:
+        code: int | None = function(call)
+    except CtlError as error:
+        if call.is_unreached:  # whatever the command makes of it
+            error.code = NO_CONNECTION
+        raise
     return code or 0
 
 

@@ -37,6 +37,8 @@ _REPEATABLE: Final = (
 )
 #: What is said of a token that counts no longer, before anything is done.
 _OVER: Final = (INVALID_TOKEN.text, OLD_AUTH_REVISION.text)
+#: What a member says until its cluster has agreed on a version, a moment after its start.
+_STARTING: Final = "etcdserver: not capable"
 _CODES: Final = {code: name for name, code in vars(Code).items() if isinstance(code, int)}
 
 
@@ -90,8 +92,10 @@ class Client:
         """
         self.timeout_s = timeout_s
         self.is_patient = is_patient
+        #: Whether a server was ever reached; None until one was asked.
+        self.was_reached: bool | None = None
         self._endpoints = endpoints
-        self._was_reached = self._is_explained = False
+        self._is_explained = False
         self._security = security
         self._fields: tuple[Field, ...] = ()
         self._is_known = not (security.user and security.password)
@@ -134,7 +138,9 @@ class Client:
         pause_s = _PAUSE_S
         while True:
             stream = self.transport.open(_path(method), fields=self._fields)
-            if not (stream.status and stream.is_untouched):
+            is_refused = stream.status is not None and stream.is_untouched
+            self.was_reached = self.was_reached or not is_refused
+            if not is_refused:
                 break
             if self._is_hopeless() and has_limit:
                 raise error_of(LATE)
@@ -148,6 +154,7 @@ class Client:
     def transport(self) -> BlockingClient:
         """What carries the calls.  Raises: CallError."""
         if self._transport is None:
+            self.was_reached = False
             self._explain()
             raise error_of(LATE)
         return self._transport
@@ -172,11 +179,14 @@ class Client:
         while True:
             left_s = None if end_s is None else end_s - time.monotonic()
             answer = self.transport.call(path, message, fields=self._fields, timeout_s=left_s)
-            self._was_reached = self._was_reached or not answer.is_untouched
+            if left_s is None or left_s > 0:  # else nobody was asked
+                self.was_reached = self.was_reached or not answer.is_untouched
             if answer.status.is_ok:
                 return answer.message
             is_again = answer.status.code == Code.UNAVAILABLE and (
-                answer.is_untouched or (is_repeatable and not _is_refusal(answer.status))
+                answer.is_untouched
+                or answer.status.text == _STARTING
+                or (is_repeatable and not _is_refusal(answer.status))
             )
             if answer.status.code == Code.DEADLINE_EXCEEDED:
                 self._explain()
@@ -192,7 +202,7 @@ class Client:
 
         Who is patient hears it at the end, if there is one.
         """
-        if self._was_reached or (self.is_patient and self.timeout_s is not None):
+        if self.was_reached or (self.is_patient and self.timeout_s is not None):
             return False
         return self._explain() and not self.is_patient
 

@@ -15,7 +15,8 @@ from etcdpy.ctl.invocation import Invocation
 from etcdpy.ctl.key_range import KeyRange
 from etcdpy.ctl.messages import DeleteAnswer, TxnAnswer
 from etcdpy.ctl.pages import ask
-from etcdpy.ctl.terminal import printable
+from etcdpy.ctl.rows import Row, show_rows
+from etcdpy.ctl.terminal import printable, shown
 from etcdpy.pb import requests
 from etcdpy.pb.requests import Compare, DeleteRangeRequest, RangeRequest, TxnRequest
 
@@ -28,9 +29,7 @@ def delete(call: Invocation, request: DeleteRangeRequest) -> DeleteAnswer | None
     client, options = call.client, call.options
     keys = KeyRange(client, request.key, request.range_end)
     if options.is_on("dry-run"):
-        for kv in keys.read(keys_only=True):
-            print("-", printable(kv.key))
-        print(f"{keys.count} to remove")
+        _show(call, keys)
         return None
     can_answer = sys.stdin.isatty() and sys.stderr.isatty()
     if keys.count > _UNASKED_MAX and can_answer and not options.is_on("yes"):
@@ -43,6 +42,16 @@ def delete(call: Invocation, request: DeleteRangeRequest) -> DeleteAnswer | None
     is_prefix = options.is_on("prefix")
     _save(keys, os.fsencode(call.arguments[0]) if is_prefix else None, name)
     return _delete_unchanged(client, request, keys.revision)
+
+
+def _show(call: Invocation, keys: KeyRange) -> None:
+    """Show what would go.  Raises: CtlError."""
+    show_rows(call.output, (
+        Row(b"- " + shown(kv.key), {"key": kv.key})
+        for kv in keys.read(keys_only=True)
+    ))  # fmt: skip
+    if call.output.form == "simple":
+        print(f"{keys.count} to remove")
 
 
 def _ask(count: int) -> None:

@@ -35,6 +35,7 @@ class Output:
             raise CtlError("unsupported output format", BAD_FEATURE)
         self.form = form
         self.is_hex = is_hex
+        self.is_seen = is_terminal()
 
     def show(
         self,
@@ -70,10 +71,9 @@ class Output:
             return data
         return b"".join([b"\\x%02x" % byte for byte in data])
 
-    def pair(self, kv: KeyValue) -> Lines:
-        """Yield a key and its value."""
-        yield self.text(kv.key)
-        yield self.text(kv.value)
+    def pair(self, kv: KeyValue) -> bytes:
+        """Return a key's line and its value's."""
+        return b"%b\n%b" % (self.text(kv.key), self.text(kv.value))
 
     @staticmethod
     def write(lines: Lines) -> None:
@@ -81,12 +81,10 @@ class Output:
         sys.stdout.buffer.write(b"".join([line + b"\n" for line in lines]))
         sys.stdout.buffer.flush()
 
-    @staticmethod
-    def write_raw(parts: Lines) -> None:
+    def write_raw(self, parts: Lines) -> None:
         """Write bytes as they are and nothing between them; a terminal gets what it can show."""
-        is_seen = is_terminal()
         for part in parts:
-            sys.stdout.buffer.write(shown(part, "\n\t") if is_seen else part)
+            sys.stdout.buffer.write(shown(part, "\n\t") if self.is_seen else part)
         sys.stdout.buffer.flush()
 
 

@@ -35,6 +35,13 @@ class Invocation:
         self.options = options
         self.arguments = arguments
         self.words = words
+        self._clients: list[Client] = []
+
+    @property
+    def is_unreached(self) -> bool:
+        """Whether servers were asked, and none could be reached."""
+        found = {client.was_reached for client in self._clients}
+        return False in found and True not in found
 
     def take(self, least: int, most: int | None, refusal: str) -> list[str]:
         """Return the arguments if there are as many.  Raises: ArgumentsError."""
@@ -97,7 +104,9 @@ class Invocation:
         dial_s = self.options.number("dial-timeout") / _NS_PER_S
         # Who says how long it may take waits so long, as for a server that is being started.
         is_patient = "command-timeout" in self.options.given
-        return Client(endpoints, self.security, self.timeout_s, dial_s, is_patient=is_patient)
+        client = Client(endpoints, self.security, self.timeout_s, dial_s, is_patient=is_patient)
+        self._clients.append(client)
+        return client
 
     @cached_property
     def _typed(self) -> set[str]:

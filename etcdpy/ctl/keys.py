@@ -48,6 +48,8 @@ def get(call: Invocation) -> None:
     for name in ("print-value-only", "raw", "tree"):
         if options.is_on(name) and output.form != "simple":
             raise ArgumentsError(f"{name} is only for `--write-out=simple`")
+        if name != "tree" and options.is_on(name) and options.is_on("tree"):
+            raise ArgumentsError(f"`--tree` and `--{name}` cannot be set at the same time")
     if options.is_on("tree") and not _is_by_key(request):
         raise ArgumentsError("tree is only for keys in their order")
     has_keys = False
@@ -63,8 +65,9 @@ def get(call: Invocation) -> None:
 
 def _answers(client: Client, request: RangeRequest, output: Output) -> Iterable[RangeAnswer]:
     """Return pages where keys can be shown so, else one answer with all.  Raises: CallError."""
-    is_by_lines = output.form in ("simple", "jsonl", "k8s")
-    return pages(client, request) if is_by_lines and _is_by_key(request) else [ask(client, request)]
+    if output.form in ("simple", "jsonl", "k8s") and _is_by_key(request):
+        return pages(client, request, is_for_json=output.form == "jsonl")
+    return [ask(client, request)]
 
 
 def _is_by_key(request: RangeRequest) -> bool:
@@ -244,7 +247,7 @@ def end_of(prefix: bytes) -> bytes:
 def range_lines(answer: RangeAnswer, output: Output) -> Lines:
     """Yield keys and values."""
     for kv in answer.kvs:
-        yield from output.pair(kv)
+        yield output.pair(kv)
 
 
 def range_fields(answer: RangeAnswer) -> Lines:
@@ -260,7 +263,7 @@ def put_lines(answer: PutAnswer, output: Output) -> Lines:
     """Yield `OK` and what was there before."""
     yield b"OK"
     if answer.prev_kv is not None:
-        yield from output.pair(answer.prev_kv)
+        yield output.pair(answer.prev_kv)
 
 
 def put_fields(answer: PutAnswer) -> Lines:
@@ -274,7 +277,7 @@ def delete_lines(answer: DeleteAnswer, output: Output) -> Lines:
     """Yield how many keys are gone, and these."""
     yield b"%d" % answer.deleted
     for kv in answer.prev_kvs:
-        yield from output.pair(kv)
+        yield output.pair(kv)
 
 
 def delete_fields(answer: DeleteAnswer) -> Lines:

@@ -70,23 +70,28 @@ def children(client: Client, directory: bytes, revision: int = 0) -> Iterator[_T
     """
     request = RangeRequest(directory or b"\0", end_of(directory))
     request.revision, request.keys_only, request.limit = revision, True, _FEW
-    last, few = b"", _FEW
+    last, few, left = b"", _FEW, 0
     for number in count():
         began_s = time.monotonic()
-        answer = ask(client, request)
+        answer = ask(client, request, min(left, request.limit))
         took_s = time.monotonic() - began_s
         things = 0
         for kv in answer.kvs:
-            below = directory_in(directory, kv.key)
-            if not below or below != last:
-                yield below or kv.key, bool(below)
+            key = kv.key
+            below = directory_in(directory, key)
+            if not below:
+                yield key, False
+                things += 1
+            elif below != last:
+                yield below, True
                 things += 1
             last = below
         if not answer.more:
             return
         request.revision = request.revision or answer.header.revision
-        request.select(end_of(below) if below else kv.key + b"\0", request.range_end)
+        request.select(end_of(below) if below else key + b"\0", request.range_end)
         found = len(answer.kvs)
+        left = answer.count - found
         if number and found <= _FEW * _GROWTH:  # the first one had to connect
             few = max(_FEW, int(took_s / _KEY_S) - found)
         is_flat = things > 1 and found < things * few

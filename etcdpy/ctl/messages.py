@@ -202,6 +202,11 @@ class RangeAnswer(Answer):
         (4, "count", INT),
     )
 
+    @property
+    def size_bytes(self) -> int:
+        """How much its keys and values take, about."""
+        return sum([len(kv.key) + len(kv.value) for kv in self.kvs])
+
 
 class PutAnswer(Answer):
     """What was there before."""

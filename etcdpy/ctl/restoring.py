@@ -2,8 +2,6 @@
 
 from pathlib import Path
 
-from pydantic import ValidationError
-
 from etcdpy.base.errors import ConfigError, FatalError
 from etcdpy.base.gotext import go_quote
 from etcdpy.base.urls import UrlError, parse_initial_cluster, parse_urls
@@ -36,7 +34,7 @@ def restore(backup: Path, options: Options) -> None:
             text = f"couldn't find local name {go_quote(name)} in the initial cluster configuration"
             raise CtlError(text)
         urls = parse_urls(options.text("initial-advertise-peer-urls").split(","))
-        config = Config.model_validate({**values, "initial_advertise_peer_urls": urls})
+        config = Config(**values, initial_advertise_peer_urls=urls)
         restoring.run(config, restoring.Backup(backup, is_checked, raised_by))
-    except (ConfigError, FatalError, UrlError, ValidationError) as error:
+    except (ConfigError, FatalError, UrlError) as error:
         raise CtlError(str(error)) from error

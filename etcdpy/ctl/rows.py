@@ -5,7 +5,7 @@ from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
 from etcdpy.ctl.formats import Output, readable_lines
-from etcdpy.ctl.terminal import is_terminal, shown
+from etcdpy.ctl.terminal import shown
 
 
 class Row(NamedTuple):
@@ -25,17 +25,17 @@ def show_rows(output: Output, rows: Iterable[Row]) -> None:
         lines = _array(row.fields for row in rows)
     else:
         raise output.refusal()
-    out, is_seen = sys.stdout.buffer, is_terminal()
+    out = sys.stdout.buffer
     for line in lines:
         out.write(line)
-        if is_seen:
+        if output.is_seen:
             out.flush()
     out.flush()
 
 
 def text_for(output: Output, data: bytes, kept: str = "") -> bytes:
     """Return a key or a value for a line of text; a terminal gets it escaped, but for `kept`."""
-    return shown(data, kept) if is_terminal() and not output.is_hex else output.text(data)
+    return shown(data, kept) if output.is_seen and not output.is_hex else output.text(data)
 
 
 def _array(values: Iterable[object]) -> Iterable[bytes]:

@@ -11,7 +11,6 @@ from etcdpy.ctl.invocation import Invocation
 from etcdpy.ctl.keys import end_of, range_fields
 from etcdpy.ctl.pages import ask, pages
 from etcdpy.ctl.rows import Row, show_rows, text_for
-from etcdpy.ctl.terminal import is_terminal
 from etcdpy.pb.requests import RangeRequest
 
 
@@ -44,7 +43,7 @@ def disk_usage(call: Invocation) -> None:
     depth = options.number("depth")
     if depth < 0:
         raise ArgumentsError("--depth cannot be negative")
-    is_short = options.is_on("human") if "human" in options.given else is_terminal()
+    is_short = options.is_on("human") if "human" in options.given else output.is_seen
     prefix = os.fsencode("".join(call.arguments))
 
     def row(one: Usage) -> Row:

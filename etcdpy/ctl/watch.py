@@ -262,8 +262,8 @@ def _lines(answer: WatchAnswer, output: Output) -> Lines:
     for event in answer.events:
         yield _TYPES[event.type]
         if event.prev_kv is not None:
-            yield from output.pair(event.prev_kv)
-        yield from output.pair(event.kv)
+            yield output.pair(event.prev_kv)
+        yield output.pair(event.kv)
 
 
 def _fields(answer: WatchAnswer) -> Lines:

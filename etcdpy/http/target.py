@@ -5,7 +5,6 @@ once, and never be put right by a framework on its way.
 Source: spec/v2/keys.md sections 1 and 2.
 """
 
-import html
 import re
 from typing import NamedTuple
 from urllib.parse import quote_from_bytes
@@ -21,6 +20,7 @@ _HOST = re.compile(
 )
 _PORT = re.compile(rb"(?::[0-9]*)?")
 _PATH_SAFE = "-_.~$&+,/:;=@"
+_HTML_ESCAPES = str.maketrans({"&": "&amp;", "<": "&lt;", ">": "&gt;", '"': "&#34;", "'": "&#39;"})
 
 
 class Target(NamedTuple):
@@ -125,5 +125,5 @@ def redirect_to(path: bytes, raw_query: bytes) -> Redirect:
     if raw_query:
         url += b"?" + raw_query
     location = b"".join(b"%c" % byte if byte < 0x80 else b"%%%02x" % byte for byte in url)
-    text = html.escape(url.decode("latin-1")).replace("&quot;", "&#34;").replace("&#x27;", "&#39;")
+    text = url.decode("latin-1").translate(_HTML_ESCAPES)
     return Redirect(location, b'<a href="%b">Moved Permanently</a>.\n\n' % text.encode("latin-1"))

@@ -6,13 +6,12 @@ there, so it is given sockets of ours, which connect to the file that the addres
 Source: spec/v2/tls.md section 4, spec/v2/config.md section 5.
 """
 
+import asyncio
 import socket
 from functools import cached_property
 from typing import Any, Self
 
-from yarl import URL
-
-from etcdpy.base.libraries import aiohttp
+from etcdpy.base.libraries import aiohttp, yarl
 from etcdpy.base.urls import TLS_SCHEMES
 from etcdpy.tls.contexts import ClientTls
 
@@ -35,9 +34,9 @@ def open_session(
 class PeerClient:
     """Sends requests to peers, each over a connection of its own; to be closed."""
 
-    def __init__(self, tls: ClientTls, connect_s: float | None = None) -> None:
+    def __init__(self, tls: ClientTls | None, connect_s: float | None = None) -> None:
         """`connect_s` bounds what it takes to connect."""
-        self._tls = tls
+        self._tls = tls or ClientTls()
         self._connect_s = connect_s
         self._open: list[aiohttp.ClientSession] = []
 
@@ -68,10 +67,10 @@ class PeerClient:
         is_tls = scheme in TLS_SCHEMES
         if scheme.startswith("unix"):
             # Encoded already: a socket's name keeps its capitals.
-            target = URL(f"{'https' if is_tls else 'http'}://{rest}", encoded=True)
+            target = yarl.URL(f"{'https' if is_tls else 'http'}://{rest}", encoded=True)
             session = self._unix
         else:
-            session, target = self._tcp, URL(url)
+            session, target = self._tcp, yarl.URL(url)
         return await session.request(
             method,
             target,
@@ -80,6 +79,14 @@ class PeerClient:
             server_hostname=self._tls.server_name,
             **options,
         )
+
+    async def find(self, url: str, timeout_s: float, bytes_max: int) -> bytes | None:
+        """Return what a peer answers, as far as it is no longer; None if it does not in time."""
+        try:
+            async with asyncio.timeout(timeout_s), await self.ask("GET", url) as response:
+                return await response.content.read(bytes_max)
+        except (aiohttp.ClientError, OSError, ValueError):
+            return None
 
     async def close(self) -> None:
         """Close what is left open."""

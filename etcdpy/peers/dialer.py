@@ -31,7 +31,6 @@ from etcdpy.peers.protocol import (
 )
 from etcdpy.peers.stream import OutgoingStream
 from etcdpy.tls.contexts import ClientTls
-from etcdpy.tls.settings import TlsError
 
 log = logging.getLogger("etcdpy.peers")
 
@@ -81,7 +80,7 @@ class HttpDialer:
                     raise await _refusal(response)
         except TimeoutError as error:
             raise DialError(Cause.SILENT, f"no answer within {self._limits.dial_s:g} s") from error
-        except (aiohttp.ClientError, OSError, TlsError, ValueError) as error:
+        except (aiohttp.ClientError, OSError, ValueError) as error:
             raise DialError(Cause.UNREACHABLE, _words(error)) from error
         try:
             return self._take_over(response, peer)
@@ -128,7 +127,7 @@ class HttpDialer:
             async with await asked as response:
                 if response.status != 204:
                     raise await _refusal(response)
-        except (aiohttp.ClientError, OSError, TlsError, ValueError) as error:
+        except (aiohttp.ClientError, OSError, ValueError) as error:
             raise DialError(Cause.UNREACHABLE, _words(error)) from error
 
 

@@ -17,7 +17,6 @@ from urllib.parse import urlsplit
 from etcdpy.base.urls import TLS_SCHEMES
 from etcdpy.proxy.answers import AnswerHead, AnswerPart, AnswerReader, BadAnswerError
 from etcdpy.tls.contexts import ClientTls
-from etcdpy.tls.settings import TlsError
 
 #: Connections that wait for a request, at one member; etcd's number.
 IDLE_MAX = 128
@@ -285,7 +284,7 @@ class Upstream:
                 return await self._dial(url)
         except TimeoutError:
             raise UpstreamError("dial: i/o timeout", is_sent=False) from None
-        except (OSError, TlsError, ValueError) as error:
+        except (OSError, ValueError) as error:
             reason = getattr(error, "strerror", None) or str(error)
             raise UpstreamError(f"dial: {reason}", is_sent=False) from error
 
@@ -323,7 +322,7 @@ class Upstream:
         return False
 
     async def _dial(self, url: str) -> UpstreamConnection:
-        """Raises: OSError, TlsError, ValueError."""
+        """Raises: OSError, ValueError."""
         parts = urlsplit(url)
         context = self._tls.context() if parts.scheme in TLS_SCHEMES else None
         name = parts.hostname if context is not None else None

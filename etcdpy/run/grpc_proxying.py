@@ -245,10 +245,7 @@ def secure_clients(settings: Settings) -> ServerTls | None:
         cipher_suites=settings.cipher_suites,
     )
     log.info("gRPC proxy server TLS", extra=logs.fields(tls_info=str(files)))
-    try:
-        return ServerTls(files, has_http2=True)
-    except TlsError as refusal:
-        raise ConfigError(str(refusal)) from refusal
+    return ServerTls(files, has_http2=True)
 
 
 def _secure_members(settings: Settings) -> ClientTls | None:
@@ -268,11 +265,8 @@ def _secure_members(settings: Settings) -> ClientTls | None:
             " member; this is for tests only"
         )
     tls = ClientTls(files)
-    try:
-        tls.check()
-        _refuse_user(settings.cert)
-    except TlsError as refusal:
-        raise ConfigError(str(refusal)) from refusal
+    tls.check()
+    _refuse_user(settings.cert)
     log.info("gRPC proxy client TLS", extra=logs.fields(tls_info=str(files)))
     return tls
 

@@ -11,6 +11,7 @@ import signal
 import time
 from contextlib import ExitStack, nullcontext
 from dataclasses import dataclass
+from importlib import import_module
 from typing import Any
 
 from etcdpy import ETCD_VERSION
@@ -32,7 +33,6 @@ from etcdpy.http.listeners import (
     turning_away,
 )
 from etcdpy.ops.disk import DiskFigures, MeasuredFiles, MeasuredUnsyncedFiles
-from etcdpy.run import proxying
 from etcdpy.run.member import Member
 from etcdpy.run.serving import Listeners
 from etcdpy.run.switching import switch_soon
@@ -72,14 +72,20 @@ def run(config: Config) -> int:
     Raises: ConfigError or FatalError where it can't start or go on.
     """
     if find_role(config) is Role.PROXY:
-        return proxying.run(config)
+        return _run_proxy(config)
     try:
         return _run_member(config)
     except DiscoveryError as refusal:
         if refusal.failure is not Failure.FULL or config.discovery_fallback != "proxy":
             raise
     main_log.log(NOTICE, "discovery cluster full, falling back to proxy")
-    return proxying.run(config)
+    return _run_proxy(config)
+
+
+def _run_proxy(config: Config) -> int:
+    """Run a proxy, of which a member loads nothing.  Raises: ConfigError."""
+    code: int = import_module("etcdpy.run.proxying").run(config)
+    return code
 
 
 def _run_member(config: Config) -> int:

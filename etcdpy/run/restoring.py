@@ -7,13 +7,13 @@ Source: spec/v3/snapshot-file.md section 5.
 import asyncio
 import logging
 from collections.abc import Sequence
+from importlib import import_module
 from pathlib import Path
 from typing import Final, NamedTuple
 
 from etcdpy.settings.config import Config
 from etcdpy.settings.kinds import parse_bool, parse_number
 from etcdpy.settings.sources import UsageError
-from etcdpy.startup.restoring import restore
 from etcdpy.store.datadir import DataDir
 from etcdpy.store.files import OsFiles
 
@@ -70,6 +70,7 @@ def split(arguments: Sequence[str]) -> tuple[Backup | None, Sequence[str]]:
 
 def run(config: Config, backup: Backup) -> int:
     """Restore; return the exit code.  Raises: ConfigError, FatalError."""
+    restore = import_module("etcdpy.startup.restoring").restore  # no other start needs it
     data_dir = DataDir.open(OsFiles(), config.data_dir, config.wal_dir)
     try:
         revision = asyncio.run(

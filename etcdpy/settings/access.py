@@ -6,9 +6,7 @@ Source: spec/v3/auth.md section 3.
 
 import logging
 from collections.abc import Mapping
-from typing import Annotated, NamedTuple
-
-from pydantic import BaseModel, ConfigDict
+from typing import NamedTuple
 
 from etcdpy.settings.kinds import NUMBER, SECURITY, TEXT, Setting, parse_duration_ns
 from etcdpy.settings.unused import StartRefusedError
@@ -36,42 +34,29 @@ class TokenOptions(NamedTuple):
     ttl_s: float | None = None
 
 
-class AccessSettings(BaseModel):
+class AccessSettings:
     """How clients of the v3 API show who they are."""
 
-    model_config = ConfigDict(frozen=True, strict=True, extra="forbid")
+    section = SECURITY
 
-    auth_token: Annotated[
-        str,
-        Setting(
-            "auth-token",
-            TEXT,
-            SECURITY,
-            "Tokens of v3's users: `simple`, or `jwt` with sign-method, priv-key, pub-key and ttl.",
-            bound="`jwt,sign-method=RS256,priv-key=FILE`; empty: nobody can log in",
-        ),
-    ] = SIMPLE
-    auth_token_ttl_s: Annotated[
-        int,
-        Setting(
-            "auth-token-ttl",
-            NUMBER,
-            SECURITY,
-            "How long a simple token counts after it was used.",
-            unit="s",
-            bound=f"0 means {_TOKEN_TTL_S}",
-        ),
-    ] = _TOKEN_TTL_S
-    bcrypt_cost: Annotated[
-        int,
-        Setting(
-            "bcrypt-cost",
-            NUMBER,
-            SECURITY,
-            "How slowly new passwords of v3's users are hashed; one more doubles the time.",
-            bound=f"{_COST_MIN} to {_COST_MAX}, else {_COST}",
-        ),
-    ] = _COST
+    auth_token = Setting(
+        SIMPLE,
+        TEXT,
+        "Tokens of v3's users: `simple`, or `jwt` with sign-method, priv-key, pub-key and ttl.",
+        bound="`jwt,sign-method=RS256,priv-key=FILE`; empty: nobody can log in",
+    )
+    auth_token_ttl_s = Setting(
+        _TOKEN_TTL_S,
+        NUMBER,
+        "How long a simple token counts after it was used.",
+        bound=f"0 means {_TOKEN_TTL_S}",
+    )
+    bcrypt_cost = Setting(
+        _COST,
+        NUMBER,
+        "How slowly new passwords of v3's users are hashed; one more doubles the time.",
+        bound=f"{_COST_MIN} to {_COST_MAX}, else {_COST}",
+    )
 
     @property
     def token_options(self) -> TokenOptions:

@@ -3,57 +3,30 @@
 Source: spec/v3/cluster-maintenance.md section 3.
 """
 
-from typing import Annotated
-
-from pydantic import BaseModel, ConfigDict
-
 from etcdpy.base.errors import ConfigError
 from etcdpy.settings.kinds import BOOLEAN, DURATION, MEMBER, Setting, parse_duration_ns
 
 
-class ComparingSettings(BaseModel):
+class ComparingSettings:
     """When members look whether they hold the same."""
 
-    model_config = ConfigDict(frozen=True, strict=True, extra="forbid")
+    section = MEMBER
 
-    experimental_initial_corrupt_check: Annotated[
-        bool,
-        Setting(
-            "experimental-initial-corrupt-check",
-            BOOLEAN,
-            MEMBER,
-            "Compare v3's keys with the other members' before clients are served.",
-        ),
-    ] = False
-    experimental_corrupt_check_time: Annotated[
-        str,
-        Setting(
-            "experimental-corrupt-check-time",
-            DURATION,
-            MEMBER,
-            "How often the leader does that, and raises the alarm CORRUPT where they differ.",
-            bound="0s means never",
-        ),
-    ] = "0s"
-    experimental_compact_hash_check_enabled: Annotated[
-        bool,
-        Setting(
-            "experimental-compact-hash-check-enabled",
-            BOOLEAN,
-            MEMBER,
-            "The same, every --experimental-compact-hash-check-time.",
-        ),
-    ] = False
-    experimental_compact_hash_check_time: Annotated[
-        str,
-        Setting(
-            "experimental-compact-hash-check-time",
-            DURATION,
-            MEMBER,
-            "How often that is.",
-            bound="more than 0s",
-        ),
-    ] = "1m"
+    experimental_initial_corrupt_check = Setting(
+        False, BOOLEAN, "Compare v3's keys with the other members' before clients are served."
+    )
+    experimental_corrupt_check_time = Setting(
+        "0s",
+        DURATION,
+        "How often the leader does that, and raises the alarm CORRUPT where they differ.",
+        bound="0s means never",
+    )
+    experimental_compact_hash_check_enabled = Setting(
+        False, BOOLEAN, "The same, every --experimental-compact-hash-check-time."
+    )
+    experimental_compact_hash_check_time = Setting(
+        "1m", DURATION, "How often that is.", bound="more than 0s"
+    )
 
     def check_comparing(self) -> None:
         """Refuse to do it without a pause.  Raises: ConfigError in etcd's words."""

@@ -1,16 +1,17 @@
 """Config: all settings together, and the rules that hold between them.
 
 The command line, the environment, the YAML file, `--help`, `config.example.yml` and the table in
-`docs/configuration.md` all come from the fields of the `settings_` modules or are tested against
-them: to add a setting, add a field there, a row in each of the two documents, and nothing else.  A
-field's name carries its unit; the flag's name is etcd's, but for the limits.  Config only
-describes: building one opens, resolves and creates nothing.
+`docs/configuration.md` all come from the fields of its bases or are tested against them: to add a
+setting, add a field there, a row in each of the two documents, and nothing else.  A field's name
+carries its unit; the flag's name is etcd's, but for the limits.  Config only describes: building
+one opens, resolves and creates nothing.  Types are those of each setting's kind, by which flags,
+variables and the file are read.
 Source: spec/v2/config.md sections 2 and 4.
 """
 
-from typing import Any, NamedTuple, Self
+from typing import Any
 
-from pydantic import ConfigDict, model_validator
+from pydantic import ConfigDict, create_model
 
 from etcdpy.base.addresses import HostPort, split_host_port
 from etcdpy.base.errors import ConfigError
@@ -20,7 +21,7 @@ from etcdpy.settings.clustering import DEFAULT_INITIAL_CLUSTER, ClusteringSettin
 from etcdpy.settings.comparing import ComparingSettings
 from etcdpy.settings.grpc import GrpcSettings
 from etcdpy.settings.history import HistorySettings
-from etcdpy.settings.kinds import SECTIONS, Setting
+from etcdpy.settings.kinds import SECTIONS, Setting, settings_of
 from etcdpy.settings.limits import LimitSettings
 from etcdpy.settings.member import (
     DEFAULT_CATCH_UP_COUNT,
@@ -72,18 +73,18 @@ class Config(
     etcd's spelling, ascending.
     """
 
-    model_config = ConfigDict(frozen=True, strict=True, extra="forbid")
+    def __init__(self, **values: Any) -> None:
+        """`values` are those that were given, by field name."""
+        vars(self).update(_Values(**self._derive(values)))
+        self._check()
 
-    @model_validator(mode="before")
-    @classmethod
-    def _derive(cls, values: dict[str, Any]) -> dict[str, Any]:
-        """Fill in the settings that follow from others."""
+    @staticmethod
+    def _derive(values: dict[str, Any]) -> dict[str, Any]:
+        """Return `values` and the settings that follow from them."""
+        # Bytes of a command line that are no UTF-8: shown as Go shows them.
         name = values.get("name", DEFAULT_NAME)
-        derived = dict(values)
-        if isinstance(name, str):
-            # Bytes of a command line that are no UTF-8: shown as Go shows them.
-            name = name.encode("utf-8", "surrogateescape").decode("utf-8", "replace")
-            derived["name"] = name
+        name = name.encode("utf-8", "surrogateescape").decode("utf-8", "replace")
+        derived = values | {"name": name}
         if not values.get("data_dir"):
             derived["data_dir"] = f"{name}.etcd"
         if values.get("snapshot_count") == 0:
@@ -92,9 +93,8 @@ class Config(
             derived["catch_up_count"] = DEFAULT_CATCH_UP_COUNT
         outputs = values.get("log_outputs", STREAMS[:1])
         if len(outputs) > 1 or not set(outputs) <= set(STREAMS):
-            derived.setdefault(
-                "logger", "zap"
-            )  # as by default in etcd 3.5, which such a list is from
+            # As by default in etcd 3.5, which such a list is from.
+            derived.setdefault("logger", "zap")
         default = "" if any(map(values.get, OTHER_WAYS_TO_MEET)) else DEFAULT_INITIAL_CLUSTER
         cluster = derived.setdefault("initial_cluster", default)
         if name != DEFAULT_NAME and cluster == DEFAULT_INITIAL_CLUSTER:
@@ -103,8 +103,7 @@ class Config(
             derived["initial_cluster"] = ",".join(f"{founder}={url}" for url in urls)
         return derived
 
-    @model_validator(mode="after")
-    def _check(self) -> Self:
+    def _check(self) -> None:
         """Refuse settings that contradict each other, in etcd's order and words."""
         self._check_words()
         for url in self.listen_peer_urls + self.client_urls + self.listen_metrics_urls:
@@ -126,7 +125,6 @@ class Config(
         self.check_history()
         self.check_comparing()
         _ = self.token_options  # which refuses what there is not
-        return self
 
     def _check_words(self) -> None:
         if self.logger not in LOGGERS:
@@ -191,26 +189,16 @@ class Config(
             raise ConfigError(f"error setting up initial cluster: {refusal}") from None
 
 
-class Field(NamedTuple):
-    """One row of the list: the field's name, its default, and how operators know it."""
-
-    name: str
-    default: object
-    setting: Setting
-
-
 #: Every setting, in the order in which help and documentation show them.
-FIELDS: tuple[Field, ...] = tuple(
+FIELDS: tuple[Setting[object], ...] = tuple(
     sorted(
-        (
-            Field(name, info.default, meta)
-            for name, info in Config.model_fields.items()
-            for meta in info.metadata
-            if isinstance(meta, Setting)
-        ),
-        key=lambda field: SECTIONS.index(field.setting.section),
+        (row for part in reversed(Config.__mro__) for row in settings_of(part)),
+        key=lambda row: SECTIONS.index(row.section),
     )
 )
+_TYPES: dict[str, Any] = {row.name: (type(row.default), row.default) for row in FIELDS}
+#: Fills in the defaults, and refuses a name that no setting has or a value of another type.
+_Values = create_model("Values", __config__=ConfigDict(strict=True, extra="forbid"), **_TYPES)
 
 
 def replace_wildcard_host(values: dict[str, object], host: str) -> dict[str, object]:

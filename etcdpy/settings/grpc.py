@@ -3,10 +3,6 @@
 Source: spec/v2/config.md section 2, spec/v3/rpc.md section 4.
 """
 
-from typing import Annotated
-
-from pydantic import BaseModel, ConfigDict
-
 from etcdpy.base.errors import ConfigError
 from etcdpy.settings.kinds import (
     BOOLEAN,
@@ -25,122 +21,74 @@ MESSAGE_OVERHEAD_BYTES = 512 * 1024
 LEASE_CHECKPOINT_S = 300.0
 
 
-class GrpcSettings(BaseModel):
+class GrpcSettings:
     """What clients of the v3 API may take."""
 
-    model_config = ConfigDict(frozen=True, strict=True, extra="forbid")
+    section = MEMBER
 
-    max_request_bytes: Annotated[
-        int,
-        Setting(
-            "max-request-bytes",
-            NUMBER,
-            MEMBER,
-            "Size of a write of the v3 API; any other request may have 512 KiB more.",
-            unit="bytes",
-        ),
-    ] = 1536 * 1024
-    max_txn_ops: Annotated[
-        int,
-        Setting(
-            "max-txn-ops",
-            NUMBER,
-            MEMBER,
-            "Operations of a transaction of the v3 API, and comparisons.",
-            unit="operations",
-        ),
-    ] = 128
-    max_concurrent_streams: Annotated[
-        int,
-        Setting(
-            "max-concurrent-streams",
-            UINT32,
-            MEMBER,
-            "Calls of gRPC that one connection may have open, watches too.",
-            unit="calls",
-            bound="100000 at most, whatever is given",
-        ),
-    ] = UINT32_MAX
-    grpc_keepalive_min_time: Annotated[
-        str,
-        Setting(
-            "grpc-keepalive-min-time",
-            DURATION,
-            MEMBER,
-            "How often a client of gRPC may ask whether it is still connected.",
-            bound="0s means 5m",
-        ),
-    ] = "5s"
-    grpc_keepalive_interval: Annotated[
-        str,
-        Setting(
-            "grpc-keepalive-interval",
-            DURATION,
-            MEMBER,
-            "After how long a silent client of gRPC is asked whether it is there.",
-            bound="1s at least, 0s means 2h",
-        ),
-    ] = "2h"
-    grpc_keepalive_timeout: Annotated[
-        str,
-        Setting(
-            "grpc-keepalive-timeout",
-            DURATION,
-            MEMBER,
-            "How long it may take for its answer before its connection is closed.",
-            bound="0s means 20s",
-        ),
-    ] = "20s"
+    max_request_bytes = Setting(
+        1536 * 1024,
+        NUMBER,
+        "Size of a write of the v3 API; any other request may have 512 KiB more.",
+        unit="bytes",
+    )
+    max_txn_ops = Setting(
+        128,
+        NUMBER,
+        "Operations of a transaction of the v3 API, and comparisons.",
+        unit="operations",
+    )
+    max_concurrent_streams = Setting(
+        UINT32_MAX,
+        UINT32,
+        "Calls of gRPC that one connection may have open, watches too.",
+        unit="calls",
+        bound="100000 at most, whatever is given",
+    )
+    grpc_keepalive_min_time = Setting(
+        "5s",
+        DURATION,
+        "How often a client of gRPC may ask whether it is still connected.",
+        bound="0s means 5m",
+    )
+    grpc_keepalive_interval = Setting(
+        "2h",
+        DURATION,
+        "After how long a silent client of gRPC is asked whether it is there.",
+        bound="1s at least, 0s means 2h",
+    )
+    grpc_keepalive_timeout = Setting(
+        "20s",
+        DURATION,
+        "How long it may take for its answer before its connection is closed.",
+        bound="0s means 20s",
+    )
 
-    enable_grpc_gateway: Annotated[
-        bool,
-        Setting(
-            "enable-grpc-gateway",
-            BOOLEAN,
-            MEMBER,
-            "Serve the v3 API as JSON too, below `/v3/`.",
-        ),
-    ] = True
+    enable_grpc_gateway = Setting(True, BOOLEAN, "Serve the v3 API as JSON too, below `/v3/`.")
 
-    experimental_watch_progress_notify_interval: Annotated[
-        str,
-        Setting(
-            "experimental-watch-progress-notify-interval",
-            DURATION,
-            MEMBER,
-            "How often a watch of the v3 API that has heard nothing, and asked for it, is told so.",
-            bound="100ms at least, 0s means 10m",
-        ),
-    ] = "10m"
+    experimental_watch_progress_notify_interval = Setting(
+        "10m",
+        DURATION,
+        "How often a watch of the v3 API that has heard nothing, and asked for it, is told so.",
+        bound="100ms at least, 0s means 10m",
+    )
 
-    experimental_warning_apply_duration: Annotated[
-        str,
-        Setting(
-            "experimental-warning-apply-duration",
-            DURATION,
-            MEMBER,
-            "After how long a request of the v3 API, or changing the keys, is said to be slow.",
-        ),
-    ] = "100ms"
+    experimental_warning_apply_duration = Setting(
+        "100ms",
+        DURATION,
+        "After how long a request of the v3 API, or changing the keys, is said to be slow.",
+    )
 
-    experimental_enable_lease_checkpoint: Annotated[
-        bool,
-        Setting(
-            "experimental-enable-lease-checkpoint",
-            BOOLEAN,
-            MEMBER,
-            "Keep what is left of leases of more than five minutes, so that a new leader knows.",
-        ),
-    ] = False
-    experimental_enable_lease_checkpoint_persist: Annotated[
-        bool,
-        Setting(
-            "experimental-enable-lease-checkpoint-persist",
-            BOOLEAN,
-            MEMBER,
-            "Accepted for etcd's sake, with the flag before it; that is always kept on disk too.",
-        ),
-    ] = False
+    experimental_enable_lease_checkpoint = Setting(
+        False,
+        BOOLEAN,
+        "Keep what is left of leases of more than five minutes, so that a new leader knows.",
+    )
+    experimental_enable_lease_checkpoint_persist = Setting(
+        False,
+        BOOLEAN,
+        "Accepted for etcd's sake, with the flag before it; that is always kept on disk too.",
+    )
 
     def check_leases(self) -> None:
         """Refuse to keep on disk what is not kept.  Raises: ConfigError in etcd's words."""

@@ -5,9 +5,6 @@ Source: spec/v2/config.md section 2, spec/v3/kv.md section 7.
 """
 
 import re
-from typing import Annotated
-
-from pydantic import BaseModel, ConfigDict
 
 from etcdpy.base.errors import ConfigError
 from etcdpy.base.gotext import go_quote
@@ -21,44 +18,32 @@ _NS_PER_HOUR = 3_600_000_000_000
 _QUOTA_BYTES = 2 * 1024**3
 
 
-class HistorySettings(BaseModel):
+class HistorySettings:
     """What is compacted by itself."""
 
-    model_config = ConfigDict(frozen=True, strict=True, extra="forbid")
+    section = MEMBER
 
-    auto_compaction_mode: Annotated[
-        str,
-        Setting(
-            "auto-compaction-mode",
-            TEXT,
-            MEMBER,
-            "What --auto-compaction-retention counts: time, or revisions.",
-            bound="`periodic` or `revision`",
-        ),
-    ] = PERIODIC
-    auto_compaction_retention: Annotated[
-        str,
-        Setting(
-            "auto-compaction-retention",
-            TEXT,
-            MEMBER,
-            "History of v3's keys that stays where nobody compacts.",
-            unit="hours, or a duration, or revisions",
-            bound="0 keeps all",
-        ),
-    ] = "0"
+    auto_compaction_mode = Setting(
+        PERIODIC,
+        TEXT,
+        "What --auto-compaction-retention counts: time, or revisions.",
+        bound="`periodic` or `revision`",
+    )
+    auto_compaction_retention = Setting(
+        "0",
+        TEXT,
+        "History of v3's keys that stays where nobody compacts.",
+        unit="hours, or a duration, or revisions",
+        bound="0 keeps all",
+    )
 
-    quota_backend_bytes: Annotated[
-        int,
-        Setting(
-            "quota-backend-bytes",
-            SIGNED64,
-            MEMBER,
-            "Size of v3's keys with their history from which on they can only be read and deleted.",
-            unit="bytes",
-            bound=f"0 means {_QUOTA_BYTES}; negative: no quota",
-        ),
-    ] = 0
+    quota_backend_bytes = Setting(
+        0,
+        SIGNED64,
+        "Size of v3's keys with their history from which on they can only be read and deleted.",
+        unit="bytes",
+        bound=f"0 means {_QUOTA_BYTES}; negative: no quota",
+    )
 
     @property
     def keys_quota_bytes(self) -> int:

@@ -35,7 +35,7 @@ _NO_FILE = "there is no database file"
 _NO_WAITING = "nobody waits for it"
 _NO_TRACES = "requests are not traced"
 
-_FLAGS: dict[str, tuple[Kind, str]] = {
+_FLAGS: dict[str, tuple[Kind[object], str]] = {
     "backend-batch-interval": (DURATION, _NO_FILE),
     "backend-batch-limit": (SIGNED, _NO_FILE),
     "backend-bbolt-freelist-type": (TEXT, _NO_FILE),
@@ -64,7 +64,7 @@ _FLAGS: dict[str, tuple[Kind, str]] = {
 #: Why each of these flags does nothing.
 WITHOUT_EFFECT: dict[str, str] = {flag: reason for flag, (_, reason) in _FLAGS.items()}
 #: What can be said of them, so that nonsense is refused as etcd refuses it.
-KINDS: dict[str, Kind] = {flag: kind for flag, (kind, _) in _FLAGS.items()}
+KINDS: dict[str, Kind[object]] = {flag: kind for flag, (kind, _) in _FLAGS.items()}
 
 
 def warn_of_no_effect(name: str, flag: str) -> None:

@@ -10,9 +10,12 @@ import re
 from collections.abc import Callable
 from dataclasses import dataclass
 from decimal import Decimal
+from typing import Any, Generic, NoReturn, TypeVar
 
 from etcdpy.base.gotext import go_quote
 from etcdpy.base.urls import parse_urls
+
+T_co = TypeVar("T_co", covariant=True)
 
 UINT64_MAX = 2**64 - 1
 INT64_MAX = 2**63 - 1
@@ -60,36 +63,62 @@ _UNITS_NS = {
 }
 
 
-@dataclass(frozen=True, slots=True)
-class Kind:
+@dataclass(frozen=True)
+class Kind(Generic[T_co]):
     """A type of setting.  `parse` raises ValueError with the reason that a refusal quotes."""
 
     name: str  # as the documentation says it
     yaml_type: str  # as etcd's decoder says it
-    parse: Callable[[str], object]
+    parse: Callable[[str], T_co]
 
 
-@dataclass(frozen=True, slots=True)
-class Setting:
-    """What one setting is called and what it means; its type and default are the field's."""
+class Setting(Generic[T_co]):
+    """What one setting is called and what it means, and in a `Config` its value.
 
-    flag: str
-    kind: Kind
-    section: str
-    help: str
-    unit: str = ""
-    bound: str = ""
-    yaml: str = ""  # its key in the file, `map.key` in a map; the flag's name if empty
+    It is a field of a class whose `section` it is shown in.  The flag has the field's name, without
+    the unit if that is `_ms` or `_s`, where no other one is given.
+    """
 
-    @property
-    def key(self) -> str:
-        """What it is called in a YAML file; a dot stands between a map and the key in it."""
-        return self.yaml or self.flag
+    def __init__(
+        self,
+        default: T_co,
+        kind: Kind[T_co],
+        help: str,
+        *,
+        flag: str = "",
+        unit: str = "",
+        bound: str = "",
+        yaml: str = "",
+    ) -> None:
+        """`yaml` is its key in the file, `map.key` in a map; the flag's name if empty."""
+        self.default = default
+        self.kind = kind
+        self.help = help
+        self.flag = flag
+        self.unit = unit
+        self.bound = bound
+        self.key = yaml
 
-    @property
-    def env(self) -> str:
-        """The environment variable that sets it."""
-        return flag_to_env(self.flag)
+    def __set_name__(self, owner: type[Any], name: str) -> None:
+        self.name = name
+        self.section: str = owner.section
+        stem, _, last = name.rpartition("_")
+        if last in ("ms", "s"):
+            self.unit, name = last, stem
+        self.flag = self.flag or name.replace("_", "-")
+        self.key = self.key or self.flag
+
+    def __get__(self, config: object, owner: type[Any]) -> T_co:
+        value: T_co = vars(config)[self.name]
+        return value
+
+    def __set__(self, config: object, value: object) -> NoReturn:
+        raise AttributeError(f"{self.name} is settled")
+
+
+def settings_of(part: type) -> list[Setting[object]]:
+    """Return the settings that are fields of this class itself."""
+    return [row for row in vars(part).values() if isinstance(row, Setting)]
 
 
 def flag_to_env(flag: str) -> str:

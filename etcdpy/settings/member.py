@@ -3,10 +3,6 @@
 Source: spec/v2/config.md section 2.
 """
 
-from typing import Annotated
-
-from pydantic import BaseModel, ConfigDict
-
 from etcdpy.settings.kinds import (
     BOOLEAN,
     DURATION,
@@ -32,165 +28,89 @@ ELECTION_TIMEOUT_MS_MAX = 50_000
 HEARTBEATS_PER_ELECTION_MIN = 5
 
 
-class MemberSettings(BaseModel):
+class MemberSettings:
     """What one member is and where it is."""
 
-    model_config = ConfigDict(frozen=True, strict=True, extra="forbid")
+    section = MEMBER
 
-    name: Annotated[
-        str, Setting("name", TEXT, MEMBER, "What people call this member; unique in its cluster.")
-    ] = DEFAULT_NAME
-    data_dir: Annotated[
-        str,
-        Setting("data-dir", TEXT, MEMBER, "Where the data is kept; `NAME.etcd` if empty."),
-    ] = ""
-    wal_dir: Annotated[
-        str,
-        Setting("wal-dir", TEXT, MEMBER, "Where the log is kept; inside the data dir if empty."),
-    ] = ""
-    snapshot_count: Annotated[
-        int,
-        Setting(
-            "snapshot-count",
-            NUMBER64,
-            MEMBER,
-            "Entries that are applied between two snapshots.",
-            unit="entries",
-            bound=f"0 means {DEFAULT_SNAPSHOT_COUNT}",
-        ),
-    ] = DEFAULT_SNAPSHOT_COUNT
-    heartbeat_interval_ms: Annotated[
-        int,
-        Setting(
-            "heartbeat-interval",
-            NUMBER,
-            MEMBER,
-            "How often the leader tells the others that it is there.",
-            unit="ms",
-            bound="> 0",
-        ),
-    ] = 100
-    election_timeout_ms: Annotated[
-        int,
-        Setting(
-            "election-timeout",
-            NUMBER,
-            MEMBER,
-            "How long a member waits for a leader before it stands for election.",
-            unit="ms",
-            bound=f"{HEARTBEATS_PER_ELECTION_MIN} heartbeats to {ELECTION_TIMEOUT_MS_MAX}",
-        ),
-    ] = 1000
-    listen_peer_urls: Annotated[
-        tuple[str, ...],
-        Setting(
-            "listen-peer-urls",
-            URLS,
-            MEMBER,
-            "Where this member listens for other members.",
-            bound="host is an IP address or localhost",
-        ),
-    ] = (DEFAULT_PEER_URL,)
-    listen_client_urls: Annotated[
-        tuple[str, ...],
-        Setting(
-            "listen-client-urls",
-            URLS,
-            MEMBER,
-            "Where this member listens for clients; needs --advertise-client-urls.",
-            bound="host is an IP address or localhost",
-        ),
-    ] = (DEFAULT_CLIENT_URL,)
-    listen_client_http_urls: Annotated[
-        tuple[str, ...],
-        Setting(
-            "listen-client-http-urls",
-            URLS,
-            MEMBER,
-            "Where this member listens for clients as well;"
-            " HTTP and gRPC are spoken at all their URLs.",
-            bound="host is an IP address or localhost",
-        ),
-    ] = ()
-    max_snapshots: Annotated[
-        int,
-        Setting(
-            "max-snapshots",
-            NUMBER,
-            MEMBER,
-            "Snapshot files that are kept.",
-            unit="files",
-            bound="0 keeps all",
-        ),
-    ] = 5
-    max_wals: Annotated[
-        int,
-        Setting(
-            "max-wals",
-            NUMBER,
-            MEMBER,
-            "Log files that are kept; those still needed for a restart always are.",
-            unit="files",
-            bound="0 keeps all",
-        ),
-    ] = 5
-    socket_reuse_port: Annotated[
-        bool,
-        Setting(
-            "socket-reuse-port",
-            BOOLEAN,
-            MEMBER,
-            "Listen with SO_REUSEPORT: another process that does so too may have the same port.",
-            yaml="socket-options.reuse-port",
-        ),
-    ] = False
-    socket_reuse_address: Annotated[
-        bool,
-        Setting(
-            "socket-reuse-address",
-            BOOLEAN,
-            MEMBER,
-            "Accepted for etcd's sake; every listener has SO_REUSEADDR.",
-            yaml="socket-options.reuse-address",
-        ),
-    ] = False
-    raft_read_timeout: Annotated[
-        str,
-        Setting(
-            "raft-read-timeout",
-            DURATION,
-            MEMBER,
-            "How long another member may be silent before it is dialled anew;"
-            " the longer one of this and --raft-write-timeout counts.",
-            bound="5s at least",
-        ),
-    ] = "5s"
-    raft_write_timeout: Annotated[
-        str,
-        Setting(
-            "raft-write-timeout",
-            DURATION,
-            MEMBER,
-            "See --raft-read-timeout.",
-            bound="5s at least",
-        ),
-    ] = "5s"
-    catch_up_count: Annotated[
-        int,
-        Setting(
-            "experimental-snapshot-catchup-entries",
-            NUMBER64,
-            MEMBER,
-            "Entries that stay in memory behind a snapshot, for members that lag a little.",
-            unit="entries",
-            bound=f"0 means {DEFAULT_CATCH_UP_COUNT}",
-            yaml="experimental-snapshot-catch-up-entries",
-        ),
-    ] = DEFAULT_CATCH_UP_COUNT
-    enable_v2: Annotated[
-        bool,
-        Setting("enable-v2", BOOLEAN, MEMBER, "Serve the v2 API; without it `/v2` is not found."),
-    ] = True
+    name = Setting(DEFAULT_NAME, TEXT, "What people call this member; unique in its cluster.")
+    data_dir = Setting("", TEXT, "Where the data is kept; `NAME.etcd` if empty.")
+    wal_dir = Setting("", TEXT, "Where the log is kept; inside the data dir if empty.")
+    snapshot_count = Setting(
+        DEFAULT_SNAPSHOT_COUNT,
+        NUMBER64,
+        "Entries that are applied between two snapshots.",
+        unit="entries",
+        bound=f"0 means {DEFAULT_SNAPSHOT_COUNT}",
+    )
+    heartbeat_interval_ms = Setting(
+        100, NUMBER, "How often the leader tells the others that it is there.", bound="> 0"
+    )
+    election_timeout_ms = Setting(
+        1000,
+        NUMBER,
+        "How long a member waits for a leader before it stands for election.",
+        bound=f"{HEARTBEATS_PER_ELECTION_MIN} heartbeats to {ELECTION_TIMEOUT_MS_MAX}",
+    )
+    listen_peer_urls = Setting(
+        (DEFAULT_PEER_URL,),
+        URLS,
+        "Where this member listens for other members.",
+        bound="host is an IP address or localhost",
+    )
+    listen_client_urls = Setting(
+        (DEFAULT_CLIENT_URL,),
+        URLS,
+        "Where this member listens for clients; needs --advertise-client-urls.",
+        bound="host is an IP address or localhost",
+    )
+    listen_client_http_urls = Setting(
+        (),
+        URLS,
+        "Where this member listens for clients as well;"
+        " HTTP and gRPC are spoken at all their URLs.",
+        bound="host is an IP address or localhost",
+    )
+    max_snapshots = Setting(
+        5, NUMBER, "Snapshot files that are kept.", unit="files", bound="0 keeps all"
+    )
+    max_wals = Setting(
+        5,
+        NUMBER,
+        "Log files that are kept; those still needed for a restart always are.",
+        unit="files",
+        bound="0 keeps all",
+    )
+    socket_reuse_port = Setting(
+        False,
+        BOOLEAN,
+        "Listen with SO_REUSEPORT: another process that does so too may have the same port.",
+        yaml="socket-options.reuse-port",
+    )
+    socket_reuse_address = Setting(
+        False,
+        BOOLEAN,
+        "Accepted for etcd's sake; every listener has SO_REUSEADDR.",
+        yaml="socket-options.reuse-address",
+    )
+    raft_read_timeout = Setting(
+        "5s",
+        DURATION,
+        "How long another member may be silent before it is dialled anew;"
+        " the longer one of this and --raft-write-timeout counts.",
+        bound="5s at least",
+    )
+    raft_write_timeout = Setting("5s", DURATION, "See --raft-read-timeout.", bound="5s at least")
+    catch_up_count = Setting(
+        DEFAULT_CATCH_UP_COUNT,
+        NUMBER64,
+        "Entries that stay in memory behind a snapshot, for members that lag a little.",
+        flag="experimental-snapshot-catchup-entries",
+        unit="entries",
+        bound=f"0 means {DEFAULT_CATCH_UP_COUNT}",
+        yaml="experimental-snapshot-catch-up-entries",
+    )
+    enable_v2 = Setting(True, BOOLEAN, "Serve the v2 API; without it `/v2` is not found.")
 
     @property
     def peer_silence_s(self) -> float:

@@ -16,7 +16,7 @@ from dataclasses import dataclass, field
 
 from etcdpy.base.errors import ConfigError
 from etcdpy.base.gotext import go_quote
-from etcdpy.settings.config import FIELDS, Field, replace_wildcard_host
+from etcdpy.settings.config import FIELDS, replace_wildcard_host
 from etcdpy.settings.ignored import KINDS as KINDS_WITHOUT_EFFECT
 from etcdpy.settings.ignored import WITHOUT_EFFECT, explain_old, warn_of_no_effect
 from etcdpy.settings.kinds import (
@@ -54,9 +54,9 @@ IGNORED_FLAGS = (
 pkg_flags_log = logging.getLogger("etcdpy.pkg.flags")
 log = logging.getLogger("etcdpy.etcdmain")
 
-_BY_FLAG: dict[str, Field] = {row.setting.flag: row for row in FIELDS}
-_KINDS: dict[str, Kind] = {
-    **{flag: row.setting.kind for flag, row in _BY_FLAG.items()},
+_BY_FLAG = {row.flag: row for row in FIELDS}
+_KINDS: dict[str, Kind[object]] = {
+    **{flag: row.kind for flag, row in _BY_FLAG.items()},
     **KINDS_WITHOUT_EFFECT,
     **dict.fromkeys(IGNORED_FLAGS, Kind("ignored", "bool", str)),
     VERSION_FLAG: BOOLEAN,
@@ -73,6 +73,10 @@ class UsageError(ConfigError):
 
 class EnvironmentConflictError(ConfigError):
     """A setting stands on the command line and in the environment: which one is meant?"""
+
+
+class BareRefusalError(ConfigError):
+    """A file has a value that can't be read; etcd says it without its log's form."""
 
 
 class HelpWanted(Exception):

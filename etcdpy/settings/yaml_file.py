@@ -19,7 +19,7 @@ from etcdpy.base.errors import ConfigError
 from etcdpy.base.gotext import go_quote
 from etcdpy.base.urls import UrlError
 from etcdpy.settings.clustering import DEFAULT_INITIAL_CLUSTER
-from etcdpy.settings.config import FIELDS, Field
+from etcdpy.settings.config import FIELDS
 from etcdpy.settings.decoding import FileProblem, decode
 from etcdpy.settings.ignored import KINDS as KINDS_WITHOUT_EFFECT
 from etcdpy.settings.ignored import WITHOUT_EFFECT, explain_old, warn_of_no_effect
@@ -32,11 +32,12 @@ from etcdpy.settings.kinds import (
     Kind,
     Setting,
 )
+from etcdpy.settings.sources import BareRefusalError
 from etcdpy.settings.unused import check_unused
 from etcdpy.settings.yaml_nodes import json_type, line_of, parse, tag_of
 
 #: Maps in the file: what stands in them are settings of their own.
-MAPS = frozenset(row.setting.key.partition(".")[0] for row in FIELDS if "." in row.setting.key)
+MAPS = frozenset(row.key.partition(".")[0] for row in FIELDS if "." in row.key)
 #: Settings of a few words, and how etcd refuses others.
 CHOICES = {
     "discovery-fallback": "unexpected error setting up discovery-fallback flag: invalid value",
@@ -55,7 +56,7 @@ _ALIASES = {
 }
 #: Texts with commas that may be written as lists.
 _LISTS = ("initial-cluster", *_ALIASES.values())
-_BY_KEY: dict[str, Field] = {row.setting.key: row for row in FIELDS}
+_BY_KEY = {row.key: row for row in FIELDS}
 #: A text between quotes that were copied from a page that sets them prettily.
 _PRETTY_QUOTED = re.compile(
     "[\u201c-\u201f\u2018-\u201b](.*)[\u201c-\u201f\u2018-\u201b\"']", re.DOTALL
@@ -64,10 +65,6 @@ _FLOAT = re.compile(r"[-+]?(?:\.[0-9]+|[0-9]+(?:\.[0-9]*)?)(?:[eE][-+]?[0-9]+)?"
 _YES = {"yes": "true", "on": "true", "no": "false", "off": "false"}
 
 log = logging.getLogger("etcdpy.etcdmain")
-
-
-class BareRefusalError(ConfigError):
-    """The YAML file has a value that can't be read; etcd says it without its log's form."""
 
 
 class _Entry(NamedTuple):
@@ -121,14 +118,14 @@ def _values_of(root: yaml.MappingNode, path: str) -> dict[str, object]:
             continue
         row = _BY_KEY.get(name)
         if name in WITHOUT_EFFECT:
-            setting = Setting(name, KINDS_WITHOUT_EFFECT[name], "", "")
+            setting = Setting(None, KINDS_WITHOUT_EFFECT[name], "", flag=name, yaml=name)
             unused[name] = _read(setting, entry.node, path)
             warn_of_no_effect(entry.key, name)
         elif row is None:
             hint = _explain_unknown(name)
             log.warning('the configuration file sets "%s", which is ignored%s', entry.key, hint)
         elif not _is_left_out(row, entry.node):
-            values[row.name] = _read(row.setting, entry.node, path)
+            values[row.name] = _read(row, entry.node, path)
     check_unused(unused)
     if values.get("initial_cluster") == DEFAULT_INITIAL_CLUSTER and (
         values.get("discovery") or values.get("discovery_srv")
@@ -155,10 +152,10 @@ def _entries(root: yaml.MappingNode) -> Iterator[_Entry]:
             raise FileProblem(line_of(node), cause, etcds)
 
 
-def _is_left_out(row: Field, node: yaml.Node) -> bool:
+def _is_left_out(row: Setting[object], node: yaml.Node) -> bool:
     """Tell whether an empty text stands for the default."""
     is_empty = isinstance(node, yaml.ScalarNode) and not node.value
-    return is_empty and (row.setting.kind in LISTS_IN_TEXT or row.setting.flag in CHOICES)
+    return is_empty and (row.kind in LISTS_IN_TEXT or row.flag in CHOICES)
 
 
 def _explain_unknown(name: str) -> str:
@@ -168,8 +165,8 @@ def _explain_unknown(name: str) -> str:
         return f"; {old}"
     last = name.rpartition(".")[2]
     for row in FIELDS:
-        key = row.setting.key
-        if name == row.setting.flag or (last == key.rpartition(".")[2] and last != name):
+        key = row.key
+        if name == row.flag or (last == key.rpartition(".")[2] and last != name):
             outer, _, inner = key.rpartition(".")
             return f': "{inner}" stands below {outer}' if outer else f': "{key}" stands in no map'
         if name == key.rpartition(".")[2]:
@@ -181,7 +178,7 @@ def _explain_unknown(name: str) -> str:
 # Values
 
 
-def _read(setting: Setting, node: yaml.Node, path: str) -> object:
+def _read(setting: Setting[object], node: yaml.Node, path: str) -> object:
     """Return the value of a setting.
 
     Raises: FileProblem where its type is another; BareRefusalError where a text can't be read.
@@ -205,7 +202,7 @@ def _read(setting: Setting, node: yaml.Node, path: str) -> object:
     raise problem
 
 
-def _read_kind(setting: Setting, node: yaml.Node) -> object:
+def _read_kind(setting: Setting[object], node: yaml.Node) -> object:
     """Raises: ValueError, UrlError; FileProblem."""
     kind = setting.kind
     if isinstance(node, yaml.SequenceNode):
@@ -219,20 +216,20 @@ def _read_kind(setting: Setting, node: yaml.Node) -> object:
     return _READERS.get(kind.yaml_type, _read_text)(kind, text)
 
 
-def _read_text(kind: Kind, text: str) -> object:
+def _read_text(kind: Kind[object], text: str) -> object:
     # An `off` that is in no quotes is a boolean for YAML, and written in any case.
     return kind.parse(text.lower() if text.lower() in _YES and kind is not TEXT else text)
 
 
-def _read_list(kind: Kind, text: str) -> object:
+def _read_list(kind: Kind[object], text: str) -> object:
     return kind.parse(text) if text else ()
 
 
-def _read_bool(kind: Kind, text: str) -> object:
+def _read_bool(kind: Kind[object], text: str) -> object:
     return kind.parse(_YES.get(text.lower(), text))
 
 
-def _read_number(kind: Kind, text: str) -> object:
+def _read_number(kind: Kind[object], text: str) -> object:
     """Read a number, `1e3` too.  Raises: ValueError."""
     text = text.strip()
     if _FLOAT.fullmatch(text) and not text.strip("+-").isdigit():
@@ -243,13 +240,13 @@ def _read_number(kind: Kind, text: str) -> object:
     return kind.parse(text.removeprefix("+"))
 
 
-def _read_duration(kind: Kind, text: str) -> object:
+def _read_duration(kind: Kind[object], text: str) -> object:
     """Read a duration as flags have it, or nanoseconds as etcd's file has them."""
     text = text.strip()
     return kind.parse(f"{text}ns" if text.lstrip("-").isdigit() else text)
 
 
-_READERS: dict[str, Callable[[Kind, str], object]] = {
+_READERS: dict[str, Callable[[Kind[object], str], object]] = {
     "[]string": _read_list,
     BOOLEAN.yaml_type: _read_bool,
     DURATION.yaml_type: _read_duration,
@@ -271,7 +268,7 @@ def _plain(node: yaml.Node) -> str:
     return pretty[1] if pretty else text
 
 
-def _refuse_type(setting: Setting, node: yaml.Node) -> FileProblem:
+def _refuse_type(setting: Setting[object], node: yaml.Node) -> FileProblem:
     """Return the refusal of a value that is none of its setting's."""
     found = json_type(node)
     if found == "number" and setting.kind.yaml_type not in ("bool", "string", "[]string"):

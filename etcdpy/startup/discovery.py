@@ -16,11 +16,10 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from enum import Enum
 
-from yarl import URL
-
 from etcdpy.base import logs
 from etcdpy.base.errors import ConfigError
 from etcdpy.base.gotext import go_quote
+from etcdpy.base.libraries import yarl
 from etcdpy.base.logs import NOTICE
 from etcdpy.base.urls import UrlError, parse_initial_cluster, split_url
 from etcdpy.startup.registry import (
@@ -141,7 +140,7 @@ class _Attendance:
 class _Meeting:
     """One way through the protocol, with its count of vain tries."""
 
-    def __init__(self, registry: Registry, base: URL, token: str, own_key: str) -> None:
+    def __init__(self, registry: Registry, base: "yarl.URL", token: str, own_key: str) -> None:
         self._registry = registry
         self._url = str(base).removesuffix("/")
         self._token = token
@@ -297,24 +296,24 @@ def _initial_cluster(attendance: _Attendance) -> str:
     return text
 
 
-def _split(url: str) -> tuple[URL, str]:
+def _split(url: str) -> tuple["yarl.URL", str]:
     """Return the server and the path of a discovery URL.  Raises: DiscoveryError."""
     try:
         parsed, path = split_url(url)
         if parsed.scheme not in ("http", "https") or not parsed.host:
             raise UrlError(f"unsupported protocol scheme {go_quote(parsed.scheme)}")
-        return URL(str(parsed._replace(fragment=""))), path
+        return yarl.URL(str(parsed._replace(fragment=""))), path
     except ValueError as error:
         raise DiscoveryError(Failure.OTHER, str(error)) from error
 
 
-def _proxy_url(text: str) -> URL | None:
+def _proxy_url(text: str) -> "yarl.URL | None":
     """Return the URL of a proxy, of which the scheme may be missing.  Raises: DiscoveryError."""
     if not text:
         return None
     has_scheme = text.startswith(("http:", "https:"))
     with suppress(ValueError):
-        url = URL(text if has_scheme else f"http://{text}")
+        url = yarl.URL(text if has_scheme else f"http://{text}")
         if url.host:
             extra = logs.fields("running proxy with discovery", proxy_url=str(url))
             log.info("using proxy %s", go_quote(str(url)), extra=extra)

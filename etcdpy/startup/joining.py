@@ -27,7 +27,6 @@ from etcdpy.peers.protocol import (
 )
 from etcdpy.startup.resolving import find_difference, resolve_deadline
 from etcdpy.tls.contexts import ClientTls
-from etcdpy.tls.settings import TlsError
 from etcdpy.tree.members import Member
 
 log = logging.getLogger("etcdpy.etcdserver")
@@ -85,7 +84,7 @@ async def describe_cluster(urls: Sequence[str], tls: ClientTls | None = None) ->
     Raises: ConfigError if none can.
     """
     reason = "could not retrieve cluster information from the given URLs"
-    async with PeerClient(tls or ClientTls()) as client:
+    async with PeerClient(tls) as client:
         for url in urls:
             try:
                 found = await _ask_cluster(client, url, JOIN_TIMEOUT_S)
@@ -102,7 +101,7 @@ async def is_bootstrapped(
     member_id: int, urls: Sequence[str], tls: ClientTls | None = None
 ) -> bool:
     """Tell whether a cluster that runs at one of these peer URLs knows this member as started."""
-    async with PeerClient(tls or ClientTls()) as client:
+    async with PeerClient(tls) as client:
         answers = await asyncio.gather(
             *(_ask_cluster(client, url, FOUND_TIMEOUT_S) for url in urls),
             return_exceptions=True,
@@ -153,7 +152,7 @@ async def check_compatible(
     Raises: ConfigError.
     """
     others = [member for member in running.members if member.id != local_id]
-    async with PeerClient(tls or ClientTls()) as client:
+    async with PeerClient(tls) as client:
         versions = await asyncio.gather(*(_ask_version(client, other) for other in others))
     verdicts = [_judge(*pair) for pair in zip(others, versions, strict=True)]
     if False in verdicts or True not in verdicts:
@@ -196,7 +195,7 @@ class _Answer:
 
 async def _get(client: PeerClient, url: str, timeout_s: float) -> _Answer:
     """Raises: OSError, TimeoutError, aiohttp.ClientError or ValueError where it is no JSON."""
-    async with asyncio.timeout(timeout_s), await _ask(client, url) as response:
+    async with asyncio.timeout(timeout_s), await client.ask("GET", url) as response:
         if response.status != 200:
             raise ValueError(f"it answers {response.status}")
         body = bytearray()
@@ -209,14 +208,6 @@ async def _get(client: PeerClient, url: str, timeout_s: float) -> _Answer:
             find_id(response.headers.get(CLUSTER_ID, "")),
             PROTOCOL in response.headers,
         )
-
-
-async def _ask(client: PeerClient, url: str) -> "aiohttp.ClientResponse":
-    """Raises: as `_get`."""
-    try:
-        return await client.ask("GET", url)
-    except TlsError as error:
-        raise ValueError(str(error)) from error
 
 
 async def _ask_cluster(client: PeerClient, url: str, timeout_s: float) -> RunningCluster:

@@ -15,11 +15,9 @@ from dataclasses import dataclass
 from http import HTTPStatus
 from typing import Any
 
-from yarl import URL
-
 from etcdpy.base import srv
 from etcdpy.base.dialing import describe_dial
-from etcdpy.base.libraries import aiohttp
+from etcdpy.base.libraries import aiohttp, yarl
 from etcdpy.base.srv import NameLookupError
 from etcdpy.peers.client import open_session
 
@@ -83,7 +81,9 @@ class Node:
 class Registry:
     """The keys of one server, whose paths are those of the URL."""
 
-    def __init__(self, session: "aiohttp.ClientSession", base: URL, proxy: URL | None) -> None:
+    def __init__(
+        self, session: "aiohttp.ClientSession", base: "yarl.URL", proxy: "yarl.URL | None"
+    ) -> None:
         """`base` is the server; `proxy` that through which it is asked."""
         self._session = session
         self._base = base
@@ -157,7 +157,7 @@ class Registry:
         return answer
 
     async def _send_once(
-        self, method: str, target: URL, form: Mapping[str, str] | None
+        self, method: str, target: "yarl.URL", form: Mapping[str, str] | None
     ) -> "_Answer":
         try:
             async with self._session.request(
@@ -186,7 +186,7 @@ _STATUSES = frozenset(int(status) for status in HTTPStatus)
 
 
 @asynccontextmanager
-async def open_registry(base: URL, proxy: URL | None) -> AsyncIterator[Registry]:
+async def open_registry(base: "yarl.URL", proxy: "yarl.URL | None") -> AsyncIterator[Registry]:
     """Yield the client of a server."""
     async with open_session(CONNECT_S) as session:
         yield Registry(session, base, proxy)
@@ -206,11 +206,11 @@ def _read(answer: _Answer) -> Node | None:
         raise InvalidAnswerError from error
 
 
-def _redirected(location: str) -> URL:
+def _redirected(location: str) -> "yarl.URL":
     if not location:
         raise UnavailableError("client: location header not set")
     try:
-        target = URL(location)
+        target = yarl.URL(location)
     except ValueError as error:
         raise UnavailableError(f"client: location header not valid URL: {location}") from error
     if not target.host:
@@ -256,7 +256,7 @@ def _number(value: object) -> int:
     return value
 
 
-async def _words(error: Exception, target: URL) -> str:
+async def _words(error: Exception, target: "yarl.URL") -> str:
     """Return why a server was not reached, in Go's words where there are some."""
     is_of_proxy = isinstance(error, aiohttp.ClientProxyConnectionError)
     prefix = "proxyconnect tcp: " if is_of_proxy else ""

@@ -18,7 +18,7 @@ from etcdpy.startup.exposure import warn_of_key
 from etcdpy.startup.roles import PROXY_NAME
 from etcdpy.tls.ciphers import SUITES
 from etcdpy.tls.contexts import ClientTls, ServerTls
-from etcdpy.tls.settings import TlsError, TlsSettings
+from etcdpy.tls.settings import TlsSettings
 
 log = logging.getLogger("etcdpy.embed")
 
@@ -41,17 +41,12 @@ def secure_peers(config: Config) -> tuple[ServerTls | None, ClientTls]:
     Raises: ConfigError.
     """
     _check_ciphers(config.cipher_suites)
-    settings = TlsSettings(
-        cert_file=config.peer_cert_file,
-        key_file=config.peer_key_file,
-        trusted_ca_file=config.peer_trusted_ca_file,
+    settings = replace(
+        _files_for_peers(config),
         client_cert_auth=config.peer_client_cert_auth,
         crl_file=config.peer_crl_file,
         allowed_cn=config.peer_cert_allowed_cn,
         allowed_hostname=config.peer_cert_allowed_hostname,
-        cipher_suites=config.cipher_suites,
-        min_version=config.tls_min_version,
-        max_version=config.tls_max_version,
         # As in etcd: who found the others by a domain trusts them for that domain.
         server_name="" if config.peer_trusted_ca_file else config.discovery_srv,
         has_source_check=not config.experimental_peer_skip_client_san_verification,
@@ -66,13 +61,10 @@ def secure_peers(config: Config) -> tuple[ServerTls | None, ClientTls]:
     _check_certificate_for(urls, settings)
     own = settings, config.peer_client_cert_file, config.peer_client_key_file
     dialing = ClientTls(_shown_by_dialler(*own))
-    try:
-        if settings.is_empty:
-            return None, dialing
-        dialing.check()
-        return ServerTls(settings), dialing
-    except TlsError as refusal:
-        raise ConfigError(str(refusal)) from refusal
+    if settings.is_empty:
+        return None, dialing
+    dialing.check()
+    return ServerTls(settings), dialing
 
 
 def secure_clients(config: Config) -> ServerTls | None:
@@ -80,18 +72,7 @@ def secure_clients(config: Config) -> ServerTls | None:
 
     Raises: ConfigError.
     """
-    settings = TlsSettings(
-        cert_file=config.cert_file,
-        key_file=config.key_file,
-        trusted_ca_file=config.trusted_ca_file,
-        client_cert_auth=config.client_cert_auth,
-        crl_file=config.client_crl_file,
-        allowed_cn=config.client_cert_allowed_cn,
-        allowed_hostname=config.client_cert_allowed_hostname,
-        cipher_suites=config.cipher_suites,
-        min_version=config.tls_min_version,
-        max_version=config.tls_max_version,
-    )
+    settings = _files_for_clients(config)
     urls = config.client_urls
     if config.auto_tls:
         settings = _sign_ourselves(config, _fixtures(config, "client"), settings, "client")
@@ -108,10 +89,7 @@ def secure_clients(config: Config) -> ServerTls | None:
     _check_certificate_for(config.listen_metrics_urls, settings)
     if not any(map(_is_tls, urls + config.listen_metrics_urls)):
         return None
-    try:
-        return ServerTls(settings, has_http2=True)
-    except TlsError as refusal:
-        raise ConfigError(str(refusal)) from refusal
+    return ServerTls(settings, has_http2=True)
 
 
 @dataclass(frozen=True, slots=True)
@@ -130,27 +108,8 @@ def secure_proxy(config: Config) -> ProxyTls:
     Raises: ConfigError.
     """
     _check_ciphers(config.cipher_suites)
-    peers = TlsSettings(
-        cert_file=config.peer_cert_file,
-        key_file=config.peer_key_file,
-        trusted_ca_file=config.peer_trusted_ca_file,
-        cipher_suites=config.cipher_suites,
-        min_version=config.tls_min_version,
-        max_version=config.tls_max_version,
-        is_self_signed=config.peer_auto_tls,
-    )
-    clients = TlsSettings(
-        cert_file=config.cert_file,
-        key_file=config.key_file,
-        trusted_ca_file=config.trusted_ca_file,
-        client_cert_auth=config.client_cert_auth,
-        crl_file=config.client_crl_file,
-        allowed_cn=config.client_cert_allowed_cn,
-        allowed_hostname=config.client_cert_allowed_hostname,
-        cipher_suites=config.cipher_suites,
-        min_version=config.tls_min_version,
-        max_version=config.tls_max_version,
-    )
+    peers = replace(_files_for_peers(config), is_self_signed=config.peer_auto_tls)
+    clients = _files_for_clients(config)
     own = config.client_cert_file, config.client_key_file
     dialing = peers if clients.is_empty else _shown_by_dialler(clients, *own)
     to_clients = ClientTls(replace(dialing, is_self_signed=config.auto_tls))
@@ -162,13 +121,38 @@ def secure_proxy(config: Config) -> ProxyTls:
         directory = Path(config.data_dir) / PROXY_NAME / "clientCerts"
         clients = _sign_ourselves(config, directory, clients, "client")
     _check_certificate_for(urls, clients)
-    try:
-        for settings, made in ((dialing, to_clients), (peers, to_peers)):
-            if not settings.is_empty:
-                made.check()
-        return ProxyTls(ServerTls(clients) if is_needed else None, to_clients, to_peers)
-    except TlsError as refusal:
-        raise ConfigError(str(refusal)) from refusal
+    for settings, made in ((dialing, to_clients), (peers, to_peers)):
+        if not settings.is_empty:
+            made.check()
+    return ProxyTls(ServerTls(clients) if is_needed else None, to_clients, to_peers)
+
+
+def _files_for_clients(config: Config) -> TlsSettings:
+    """Return what a member and a proxy were told of their clients."""
+    return TlsSettings(
+        cert_file=config.cert_file,
+        key_file=config.key_file,
+        trusted_ca_file=config.trusted_ca_file,
+        client_cert_auth=config.client_cert_auth,
+        crl_file=config.client_crl_file,
+        allowed_cn=config.client_cert_allowed_cn,
+        allowed_hostname=config.client_cert_allowed_hostname,
+        cipher_suites=config.cipher_suites,
+        min_version=config.tls_min_version,
+        max_version=config.tls_max_version,
+    )
+
+
+def _files_for_peers(config: Config) -> TlsSettings:
+    """Return what both were told of the members' certificates."""
+    return TlsSettings(
+        cert_file=config.peer_cert_file,
+        key_file=config.peer_key_file,
+        trusted_ca_file=config.peer_trusted_ca_file,
+        cipher_suites=config.cipher_suites,
+        min_version=config.tls_min_version,
+        max_version=config.tls_max_version,
+    )
 
 
 def _shown_by_dialler(settings: TlsSettings, cert_file: str, key_file: str) -> TlsSettings:

@@ -3,8 +3,10 @@
 from dataclasses import dataclass
 from typing import Final
 
+from etcdpy.base.errors import ConfigError
 
-class TlsError(Exception):
+
+class TlsError(ConfigError, ValueError):
     """Files that can't be used; the text is etcd's."""
 
 

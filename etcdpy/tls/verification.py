@@ -24,7 +24,7 @@ from etcdpy.tls.certificates import (
 )
 from etcdpy.tls.files import FromFiles, read
 from etcdpy.tls.sessions import Sessions, chain_of
-from etcdpy.tls.settings import TlsError, TlsSettings
+from etcdpy.tls.settings import TlsSettings
 
 log = logging.getLogger("etcdpy.embed")
 
@@ -112,7 +112,7 @@ class Verification:
             if self._revoked is None:
                 self._revoked = FromFiles([path], lambda: parse_revoked(read(path)))
             revoked = self._revoked.get()
-        except (TlsError, ValueError) as error:
+        except ValueError as error:
             return str(error)
         for certificate in chain_of(session, "get_unverified_chain", leaf):
             serial = names_of(certificate).serial

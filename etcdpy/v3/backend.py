@@ -1,14 +1,14 @@
 """Backend: what the services need of a member.  The tests give them a small one of their own."""
 
 from collections.abc import Awaitable, Callable, Sequence
-from typing import Any, NamedTuple, Protocol
+from typing import NamedTuple, Protocol
 
-from etcdpy.base.errors import EtcdError
 from etcdpy.clustering.reconfiguration import Reconfiguration
 from etcdpy.credentials.secrets import Waiter as PasswordWaiter
 from etcdpy.credentials.tokens import Tokens
 from etcdpy.mvcc.command import Command
 from etcdpy.mvcc.machine import Keys
+from etcdpy.replica.apply import Outcome
 from etcdpy.tree.members import Member
 from etcdpy.v3.quota import KeysSize
 
@@ -36,19 +36,6 @@ class Retention(NamedTuple):
 
     period_ns: int = 0
     revisions: int = 0
-
-
-class Waiter(Protocol):
-    """Who waits for a result, or for leave to read; hears of it once."""
-
-    def done(self) -> bool:
-        """Tell whether nobody waits any more."""
-
-    def set_result(self, result: Any, /) -> None:
-        """Hear the result."""
-
-    def set_exception(self, error: EtcdError, /) -> None:
-        """Hear that it was refused, or that nobody knows in time."""
 
 
 class RaftPlace(Protocol):
@@ -136,7 +123,7 @@ class Backend(Protocol):
     def is_learner(self) -> bool:
         """Whether the member only copies the log."""
 
-    def propose(self, command: Command, waiter: Waiter) -> None:
+    def propose(self, command: Command, waiter: Outcome) -> None:
         """Replicate and apply a command, and tell `waiter` what came of it.
 
         Raises: EtcdError when too much waits already, or the member has stopped.
@@ -148,7 +135,7 @@ class Backend(Protocol):
         Raises: EtcdError, as `propose` does.
         """
 
-    def linearize(self, waiter: Waiter) -> None:
+    def linearize(self, waiter: Outcome) -> None:
         """Tell `waiter` when `keys` holds all that was acknowledged anywhere before now.
 
         Raises: EtcdError, as `propose` does.

@@ -13,7 +13,6 @@ from contextlib import suppress
 from typing import Final, NamedTuple
 
 from etcdpy.base.errors import EtcdError
-from etcdpy.base.libraries import aiohttp
 from etcdpy.mvcc.alarms import CORRUPT, AlarmRequest
 from etcdpy.mvcc.command import ALARM, Command
 from etcdpy.mvcc.machine import Keys
@@ -21,7 +20,6 @@ from etcdpy.peers.client import PeerClient
 from etcdpy.peers.peer import Peer
 from etcdpy.peers.transport import PeerTransport
 from etcdpy.tls.contexts import ClientTls
-from etcdpy.tls.settings import TlsError
 from etcdpy.v3.backend import Backend
 from etcdpy.v3.hashing import hash_history
 
@@ -68,7 +66,7 @@ class Comparison:
     ) -> None:
         self._backend = backend
         self._transport = transport
-        self._tls = tls or ClientTls()
+        self._tls = tls
         self._timeout_s = backend.times.request_s
         self._task: asyncio.Task[None] | None = None
 
@@ -110,11 +108,9 @@ class Comparison:
     async def _ask(self, client: PeerClient, peer: Peer, revision: int) -> Checksum | None:
         """Return a peer's checksum, None when it does not tell."""
         url = f"{peer.current_url}{PATH}?revision={revision}"
+        found = await client.find(url, self._timeout_s, _ANSWER_BYTES_MAX)
         try:
-            async with asyncio.timeout(self._timeout_s), await client.ask("GET", url) as response:
-                answer = json.loads(await response.content.read(_ANSWER_BYTES_MAX))
+            answer = json.loads(found or b"")
             return Checksum(revision, int(answer["compact_revision"]), int(answer["hash"]))
-        except (aiohttp.ClientError, OSError, TlsError, ValueError, TimeoutError, LookupError):
-            return None
-        except TypeError:  # it is no object
+        except (ValueError, LookupError, TypeError):  # the last where it is no object
             return None

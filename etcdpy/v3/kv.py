@@ -73,7 +73,10 @@ class Txn(Unary):
     """Does several things at once, if what was said of the keys is so."""
 
     def answer(self, call: Call, message: bytes) -> None:
-        """Answer a TxnRequest: what only reads is no command."""
+        """Answer a TxnRequest: what only reads is no command.
+
+        One that only compares is how clients ask whether they hold a lock: it is linearizable.
+        """
         request, desk = read_txn(message), self._desk
         desk.admit(call)
         if not desk.has_room(call, request):
@@ -82,7 +85,7 @@ class Txn(Unary):
         ranges = _find_ranges(request)
         if ranges is None:
             desk.propose(call, Command(TXN, request, message))
-        elif all(each.serializable for each in ranges):
+        elif (ranges or not request.compare) and all(each.serializable for each in ranges):
             Read(desk, call, request).go_on()
         else:
             desk.backend.linearize(Read(desk, call, request))

@@ -14,9 +14,10 @@ Source: spec/v3/lease.md sections 1 and 3.
 import struct
 from collections.abc import Callable
 from enum import IntEnum
-from typing import Final, Protocol
+from typing import Final
 
 from etcdpy.base.errors import RAFT_INTERNAL, EtcdError, PeerError
+from etcdpy.replica.apply import Outcome
 from etcdpy.v3.backend import Backend
 from etcdpy.v3.failures import NO_LEADER
 from etcdpy.v3.lessor import Answer, Lessor, TimeLeft
@@ -41,25 +42,12 @@ class Kind(IntEnum):
     CAUGHT_UP = 5  # a release before `V3_USERS` would end the connection
 
 
-class Waiter(Protocol):
-    """Who waits for an answer; hears of it once."""
-
-    def done(self) -> bool:
-        """Tell whether nobody waits any more."""
-
-    def set_result(self, left: TimeLeft, /) -> None:
-        """Hear what is left."""
-
-    def set_exception(self, error: EtcdError, /) -> None:
-        """Hear why nobody knows."""
-
-
 class _Question:
     """One that is not answered; `asked_at_s` is 0 when it has to be asked again."""
 
     __slots__ = ("asked_at_s", "deadline_s", "kind", "lease_id", "term", "waiter")
 
-    def __init__(self, kind: Kind, lease_id: int, waiter: Waiter, deadline_s: float) -> None:
+    def __init__(self, kind: Kind, lease_id: int, waiter: Outcome, deadline_s: float) -> None:
         self.kind = kind
         self.lease_id = lease_id
         self.waiter = waiter
@@ -111,15 +99,15 @@ class LeaseTimes:
         self._timer: Timer | None = None
         backend.hear_notes(self._take_note)
 
-    def renew(self, lease_id: int, waiter: Waiter) -> None:
+    def renew(self, lease_id: int, waiter: Outcome) -> None:
         """Begin a lease's time anew."""
         self._begin(Kind.RENEW, lease_id, waiter)
 
-    def tell(self, lease_id: int, waiter: Waiter) -> None:
+    def tell(self, lease_id: int, waiter: Outcome) -> None:
         """Tell what is left of a lease."""
         self._begin(Kind.TELL, lease_id, waiter)
 
-    def tell_caught_up(self, member_id: int, waiter: Waiter) -> None:
+    def tell_caught_up(self, member_id: int, waiter: Outcome) -> None:
         """Tell whether a learner has nearly all of the log."""
         self._begin(Kind.CAUGHT_UP, member_id - (member_id >> 63 << 64), waiter)
 
@@ -127,7 +115,7 @@ class LeaseTimes:
         is_caught_up = self._backend.is_caught_up(member_id % (1 << 64))
         answer(TimeLeft(int(is_caught_up), 0))
 
-    def _begin(self, kind: Kind, lease_id: int, waiter: Waiter) -> None:
+    def _begin(self, kind: Kind, lease_id: int, waiter: Outcome) -> None:
         deadline_s = self._loop.time() + self._backend.times.request_s
         self._last_number += 1
         question = _Question(kind, lease_id, waiter, deadline_s)

@@ -15,11 +15,12 @@ from etcdpy.credentials.tokens import Tokens
 from etcdpy.mvcc.command import Command
 from etcdpy.mvcc.machine import NUMBER, Keys
 from etcdpy.peers.transport import PeerTransport
+from etcdpy.replica.apply import Outcome
 from etcdpy.replica.level import V3, V3_ALARMS, V3_USERS, Level
 from etcdpy.replica.linearizer import Linearizer
 from etcdpy.replica.proposer import Proposer
 from etcdpy.tree.members import Member
-from etcdpy.v3.backend import RequestLimits, Retention, Times, Waiter
+from etcdpy.v3.backend import RequestLimits, Retention, Times
 from etcdpy.v3.sweeping import KeysSweeper
 
 #: How much of the log a learner needs to get a vote.
@@ -99,7 +100,7 @@ class OwnMember:
         """Whether the member only copies the log."""
         return self.member_id in self.raft.conf.learners
 
-    def propose(self, command: Command, waiter: Waiter) -> None:
+    def propose(self, command: Command, waiter: Outcome) -> None:
         """Replicate and apply a command.  Raises: EtcdError."""
         self._propose(NUMBER, command, command.encode(), waiter)
 

@@ -5,22 +5,16 @@ The state machine has no clock: how long others have in between is decided here.
 
 from collections.abc import Callable
 from time import perf_counter_ns, time
-from typing import Final, Protocol
+from typing import Final
 
 from etcdpy.mvcc.machine import Keys
+from etcdpy.v3.loop import Timer
 from etcdpy.v3.quota import KeysSize
 
 #: Changes in one slice: about a millisecond.
 SLICE_CHANGES: Final = 500
 #: How long the loop is left to others between two slices.
 PAUSE_S: Final = 0.004
-
-
-class Timer(Protocol):
-    """What is due later."""
-
-    def cancel(self) -> None:
-        """Forget it."""
 
 
 class KeysSweeper:

@@ -10,7 +10,11 @@ let base = null;
 
 function plain(name, value) {
   if (/^(modifiedIndex|createdIndex|index)$/.test(name)) return value - base;
-  if (name === "expiration") return typeof value;
+  // The etcd beside us may be of another release.
+  if (name === "reason") return undefined;
+  if (/^(expiration|etcdserver|etcdcluster)$/.test(name)) return typeof value;
+  // etcd lists a directory in any order.
+  if (name === "nodes") return [...value].sort((one, other) => (one.key < other.key ? -1 : 1));
   // The name of a key in a queue is an index too.
   return typeof value === "string" ? value.replace(/\d{20}/, (n) => `#${n - base}`) : value;
 }

@@ -14,6 +14,8 @@ from tests.harness.client import Connection, NotSentError
 
 CONNECTIONS = 24
 TRIES_MAX = 50
+#: What was lost with its leader is refused after six seconds: another member is asked sooner.
+PATIENCE_S = 2.0
 FOLDER = "/f"
 
 
@@ -39,7 +41,7 @@ class _Writer(threading.Thread):
             if self.acknowledged >= self._count or self.is_given_up:
                 return
             url = self._urls[(self._number + attempt) % len(self._urls)]
-            with Connection(url) as connection:
+            with Connection(url, PATIENCE_S) as connection:
                 try:
                     while self.acknowledged < self._count and not self.is_given_up:
                         self._write(connection, attempt)

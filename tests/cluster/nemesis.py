@@ -23,8 +23,8 @@ from tests.harness.process import ServerError, wait_until
 
 RECOVERY_DEADLINE_S = 60.0
 INSTALLED = "finished applying incoming snapshot"
-#: Writes that are in flight around the end of a leader.
-BUSY_COUNT = 2000
+#: The writes around the end of a leader, and after how many of them it comes.
+BUSY_COUNT, BUSY_BEFORE = 600, (50, 400)
 FLOOD_SIZES_BYTES = (0, 0, 5000)
 CLOCK_JUMP_S = 3600.0
 
@@ -205,9 +205,11 @@ class Nemesis:
     @contextmanager
     def _kill_busy_leader(self) -> Iterator[None]:
         """The leader ends amid large batches, through whichever member they came."""
-        urls = self._cluster.client_urls
-        with self._flood(urls, BUSY_COUNT), self._kill([self._leader()]):
-            time.sleep(self._random.uniform(0.05, 0.5))
+        leader, before = self._leader(), self._random.randrange(*BUSY_BEFORE)
+        with self._flood(self._cluster.client_urls, BUSY_COUNT) as flood:
+            wait_until(lambda: flood.acknowledged >= before, RECOVERY_DEADLINE_S, "a busy leader")
+            with self._kill([leader]):
+                time.sleep(self._random.uniform(0.0, 0.5))
         yield
 
     def _flood(self, urls: Sequence[str], count: int) -> Flood:
@@ -396,10 +398,11 @@ class Nemesis:
             self._record.blame(f"{leaving.name} was removed and ended with {code}")
 
     def _await_write(self, member: ClusterMember) -> None:
-        """Wait until a write through `member` is acknowledged."""
+        """Wait until a write through `member` is acknowledged; what was lost is refused late."""
 
         def is_acknowledged() -> bool:
-            answer = member.try_request("PUT", "/v2/keys/alive", {"value": member.name})
+            form = {"value": member.name}
+            answer = member.try_request("PUT", "/v2/keys/alive", form, deadline_s=2.0)
             return answer is not None and answer.status in (200, 201)
 
         wait_until(is_acknowledged, RECOVERY_DEADLINE_S, f"a write through {member.name}")

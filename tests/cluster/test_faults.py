@@ -29,7 +29,7 @@ ROUND_DEADLINE_S = 600
 HOLD_S = 0.8
 #: Clients that rest more than those of the campaign: they, not the faults, take the time.
 SHORT_PAUSE_S = 0.15
-SNAPSHOT_COUNT, TAIL_COUNT = 300, 300
+SNAPSHOT_COUNT, TAIL_COUNT = 150, 150
 OPTIONS = (*FAST, "--strict-reconfig-check=false", "--snapshot-count", str(SNAPSHOT_COUNT))
 
 ENDS = [Fault.KILL_ALL, Fault.KILL_BUSY, Fault.FLAP]

@@ -16,7 +16,7 @@ def test_the_first_election_is_hurried_once_a_majority_is_connected(
 ) -> None:
     flag = f"--initial-election-tick-advance={str(is_hurried).lower()}"
     # So long that nobody can be elected before the others are connected.
-    times = ["--heartbeat-interval=500", "--election-timeout=5000"]
+    times = ["--heartbeat-interval=300", "--election-timeout=3000"]
     with Cluster(Kind.ETCDPY, tmp_path, 3, flag, *times) as cluster:
         cluster.start()
         hurried = [member for member in cluster.members if HURRIED in member.log_text()]

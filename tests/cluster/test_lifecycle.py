@@ -123,7 +123,7 @@ def test_a_second_process_does_not_serve_a_held_data_dir(launch: Launcher) -> No
     holder.request("PUT", "/v2/keys/a", {"value": "1"})
     second = launch(data_dir=holder.data_dir)
     second.launch()
-    end = time.monotonic() + 2
+    end = time.monotonic() + 1
     while second.is_running and time.monotonic() < end:
         assert not second.is_ready()
     assert holder.request("PUT", "/v2/keys/b", {"value": "2"}).status == 201

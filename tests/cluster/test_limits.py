@@ -27,7 +27,7 @@ DEADLINE_S = 30.0
 
 
 def test_every_limit_is_a_setting_and_the_defaults_are_one() -> None:
-    flags = {field.setting.flag for field in FIELDS if field.setting.section == LIMITS}
+    flags = {field.flag for field in FIELDS if field.section == LIMITS}
     assert set(Limit) == flags
     assert DEFAULT_LIMITS.head_bytes_max == HEAD_BYTES_MAX
     assert DEFAULT_LIMITS.body_bytes_max == BODY_BYTES_MAX

@@ -124,8 +124,8 @@ def put(member: ClusterMember, key: str, value: str) -> int:
 
 
 def is_taken(member: ClusterMember, key: str) -> bool:
-    """Write, and tell whether that was acknowledged."""
-    answer = member.try_request("PUT", f"/v2/keys{key}", {"value": PROBE})
+    """Write, and tell whether that was acknowledged soon: what was lost is refused much later."""
+    answer = member.try_request("PUT", f"/v2/keys{key}", {"value": PROBE}, deadline_s=1.0)
     return answer is not None and answer.status in (200, 201)
 
 

@@ -76,34 +76,37 @@ def headers(
     return shown
 
 
-def body(value: Any, *, is_new: bool) -> tuple[Any, bool]:
+def body(value: Any, *, is_new: bool, ahead_s: float = 0.0) -> tuple[Any, bool]:
     """Return a JSON value with placeholders, and whether there were expirations in it.
 
-    `is_new` says that `ttl` was computed just now: node and expiration must fit each other.
+    `is_new` says that `ttl` was computed just now: node and expiration must fit each other, by a
+    clock that is `ahead_s` later than ours.
     """
     if isinstance(value, list):
-        pairs = [body(item, is_new=is_new) for item in value]
+        pairs = [body(item, is_new=is_new, ahead_s=ahead_s) for item in value]
         return [pair[0] for pair in pairs], any(pair[1] for pair in pairs)
     if not isinstance(value, dict):
         return value, False
     if "expiration" in value:
-        _check_expiration(value["expiration"], value.get("ttl"), is_new=is_new)
+        now_s = time.time() + ahead_s
+        _check_expiration(value["expiration"], value.get("ttl") if is_new else None, now_s)
     shown: dict[str, Any] = {}
     is_volatile = "expiration" in value
     for name, item in value.items():
-        part, is_part_volatile = body(item, is_new=is_new and name != "prevNode")
+        is_part_new = is_new and name != "prevNode"
+        part, is_part_volatile = body(item, is_new=is_part_new, ahead_s=ahead_s)
         shown[name] = "<expiration>" if name == "expiration" else part
         is_volatile = is_volatile or is_part_volatile
     return shown, is_volatile
 
 
-def _check_expiration(text: str, ttl_s: int | None, *, is_new: bool) -> None:
+def _check_expiration(text: str, ttl_s: int | None, now_s: float) -> None:
     match = _EXPIRATION.fullmatch(text)
     if match is None:
         raise NormalError(f"not an RFC3339 time with the fewest digits: {text!r}")
-    if is_new and ttl_s is not None:
+    if ttl_s is not None:
         moment_s = datetime.fromisoformat(match[1] + "+00:00").timestamp()
-        left_s = moment_s + float(match[2] or 0) - time.time()
+        left_s = moment_s + float(match[2] or 0) - now_s
         if not ttl_s - 1 - _SLACK_S < left_s < ttl_s + _SLACK_S:
             raise NormalError(f"expires in {left_s:.3f} s, but ttl is {ttl_s}: {text}")
 

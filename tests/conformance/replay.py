@@ -13,7 +13,9 @@ from tests.conformance import normal
 from tests.conformance.rawhttp import Head, WatchReader, Wire
 from tests.conformance.transcript import Step
 
-QUIET_S = 0.15
+#: How long a watch must be silent to have nothing more to say.  That would have come with the rest:
+#: a change is told before who made it is answered.
+QUIET_S = 0.05
 
 
 class Player:
@@ -28,8 +30,12 @@ class Player:
         *,
         tls: ssl.SSLContext | None = None,
         headers: Mapping[str, str] | None = None,
+        sleep: Callable[[float], None] = time.sleep,
     ) -> None:
+        """`sleep` has so many seconds pass for the server."""
         self._port = port
+        self._pass_time = sleep
+        self._ahead_s = 0.0  # how much later it is for the server than for us
         self._tls = tls
         self._headers = dict(headers or {})
         self._watches: dict[str, WatchReader] = {}
@@ -65,7 +71,7 @@ class Player:
             data = wire.read_body(method, head)
         value = normal.parse_json(data, head.headers)
         is_json = not isinstance(value, str)
-        shown, is_volatile = normal.body(value, is_new=True)
+        shown, is_volatile = normal.body(value, is_new=True, ahead_s=self._ahead_s)
         is_listing = method == "GET" and not normal.is_sorted_asked(request["path"])
         is_unordered = is_listing and normal.sort_nodes(shown)
         if is_json and "X-Etcd-Index" in head.headers and not data.endswith(b"}\n"):
@@ -120,7 +126,9 @@ class Player:
         self._watches.pop(step["id"]).wire.close()
 
     def _sleep(self, step: Step) -> None:
-        time.sleep(step["seconds"])
+        began_s = time.monotonic()
+        self._pass_time(step["seconds"])
+        self._ahead_s += max(0.0, step["seconds"] - (time.monotonic() - began_s))
 
 
 _OPERATIONS: dict[str, Callable[[Player, Step], dict[str, Any] | None]] = {

@@ -4,7 +4,7 @@ What etcd answers is answered alike; where etcd lets an attacker in, the test sa
 """
 
 import re
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 from pathlib import Path
 
@@ -158,41 +158,43 @@ def test_no_key_makes_a_line_of_the_log(launch_etcdpy: Launcher) -> None:
 # Floods, and requests that are made to be slow
 
 
-def bombs() -> dict[str, bytes]:
-    """Return requests of some megabytes that are small work for who reads them well."""
-    chunked = FORM_HEAD + b"Transfer-Encoding: chunked\r\n"
-    pieces = b"1\r\na\r\n" * 200_000 + b"0\r\n\r\n"
-    key = b"/v2/keys/number?prevExist=true"
-    return {
-        "escapes": request(b"PUT", key, FORM_HEAD, b"value=" + b"%41" * 1_000_000),
-        "fields": request(b"PUT", key, FORM_HEAD, b"&".join(b"%x" % n for n in range(300_000))),
-        "semicolons": request(b"PUT", key, FORM_HEAD, b"a;&" * 500_000),
-        "chunks": request(b"PUT", key, chunked) + pieces,
-        "chunks that nobody reads": request(b"PUT", b"/none", chunked) + pieces,
-        "header lines": request(b"GET", key, b"a:b\r\n" * 100_000),
-        "lines that go on": request(b"GET", key, b"a:b\r\n" + b" c\r\n" * 200_000),
-        "passwords": request(b"GET", key, b"Authorization: x\r\n" * 50_000),
-        "slashes": request(b"GET", b"/v2/keys" + b"/" * 900_000),
-        "escaped slashes": request(b"GET", b"/v2/keys/" + b"%2f" * 300_000),
-        "digits": request(b"PUT", key, FORM_HEAD, b"value=1&ttl=" + b"9" * 3_000_000),
-        "levels of JSON": request(
-            b"PUT", b"/v2/auth/users/a", authorization(ROOT), b"[" * 30_000 + b"]" * 30_000
-        ),
-        "levels of JSON of members": request(
-            b"POST",
-            b"/v2/members",
-            b"Content-Type: application/json\r\n" + authorization(ROOT),
-            b"[" * 8000 + b"]" * 8000,
-        ),
-        "a body of a guest": request(b"PUT", b"/v2/auth/users/a", b"", b"[" * 5_000_000),
-    }
+def _pieces() -> bytes:
+    return b"1\r\na\r\n" * 200_000 + b"0\r\n\r\n"
 
 
-@pytest.mark.parametrize("name", bombs())
+NUMBER = b"/v2/keys/number?prevExist=true"
+CHUNKED = FORM_HEAD + b"Transfer-Encoding: chunked\r\n"
+MEMBERS_HEAD = b"Content-Type: application/json\r\n" + authorization(ROOT)
+#: Requests of some megabytes that are small work for who reads them well, made when they are sent.
+BOMBS: dict[str, Callable[[], bytes]] = {
+    "escapes": lambda: request(b"PUT", NUMBER, FORM_HEAD, b"value=" + b"%41" * 1_000_000),
+    "fields": lambda: request(
+        b"PUT", NUMBER, FORM_HEAD, b"&".join(b"%x" % n for n in range(300_000))
+    ),
+    "semicolons": lambda: request(b"PUT", NUMBER, FORM_HEAD, b"a;&" * 500_000),
+    "chunks": lambda: request(b"PUT", NUMBER, CHUNKED) + _pieces(),
+    "chunks that nobody reads": lambda: request(b"PUT", b"/none", CHUNKED) + _pieces(),
+    "header lines": lambda: request(b"GET", NUMBER, b"a:b\r\n" * 100_000),
+    "lines that go on": lambda: request(b"GET", NUMBER, b"a:b\r\n" + b" c\r\n" * 200_000),
+    "passwords": lambda: request(b"GET", NUMBER, b"Authorization: x\r\n" * 50_000),
+    "slashes": lambda: request(b"GET", b"/v2/keys" + b"/" * 900_000),
+    "escaped slashes": lambda: request(b"GET", b"/v2/keys/" + b"%2f" * 300_000),
+    "digits": lambda: request(b"PUT", NUMBER, FORM_HEAD, b"value=1&ttl=" + b"9" * 3_000_000),
+    "levels of JSON": lambda: request(
+        b"PUT", b"/v2/auth/users/a", authorization(ROOT), b"[" * 30_000 + b"]" * 30_000
+    ),
+    "levels of JSON of members": lambda: request(
+        b"POST", b"/v2/members", MEMBERS_HEAD, b"[" * 8000 + b"]" * 8000
+    ),
+    "a body of a guest": lambda: request(b"PUT", b"/v2/auth/users/a", b"", b"[" * 5_000_000),
+}
+
+
+@pytest.mark.parametrize("name", BOMBS)
 def test_a_request_that_is_made_to_be_slow_is_answered_and_others_meanwhile(
     pair: Pair, name: str
 ) -> None:
-    data = bombs()[name]
+    data = BOMBS[name]()
     with Connection(pair.etcdpy.client_url) as other, connect(pair.etcdpy.client_port) as bomb:
         term = other.request("GET", "/v2/keys/pub/x").headers["x-raft-term"]
         bomb.setblocking(False)

@@ -63,7 +63,7 @@ OLD = {
     "peers",
     "peers-file",
 }
-TAKEN = {field.setting.flag for field in FIELDS} | {"config-file", "version"}
+TAKEN = {field.flag for field in FIELDS} | {"config-file", "version"}
 
 pytestmark = [
     pytest.mark.live,
@@ -112,7 +112,7 @@ def test_etcds_defaults_are_taken_and_are_ours(
     assert len(flags) > 45
     assert cli.main(flags) == 0
     # These two are on here; docs/differences.md says why.
-    assert taken == [Config(enable_v2=False, pre_vote=False)]
+    assert [vars(config) for config in taken] == [vars(Config(enable_v2=False, pre_vote=False))]
 
 
 def test_every_flag_of_the_specification_has_its_place() -> None:
@@ -127,7 +127,7 @@ def test_every_flag_of_the_specification_has_its_place() -> None:
 def nonsense() -> list[list[str]]:
     """Return command lines, each with one value that its flag can't have."""
     texts = {"list", "text", "list of hosts"}
-    settings = [field.setting for field in FIELDS if field.setting.section != LIMITS]  # etcd's
+    settings = [field for field in FIELDS if field.section != LIMITS]  # etcd's
     kinds = {setting.flag: setting.kind.name for setting in settings}
     lines = [
         [f"--{flag}=\tx"]

@@ -163,8 +163,8 @@ def test_a_member_is_reached_left_out_and_reached_again(tmp_path: Path) -> None:
     with Member(Kind.ETCDPY, tmp_path / "m") as member:
         member.start()
         dead = f"127.0.0.1:{free_port()}"
-        alive = f"http://127.0.0.1:{member.client_port}"
-        flags = (f"--endpoints={dead},{alive}", "--retry-delay=300ms")
+        alive = f"127.0.0.1:{member.client_port}"
+        flags = (f"--endpoints={dead},http://{alive}", "--retry-delay=300ms")
         with gateways(tmp_path, *flags) as both:
             for gateway in both:
                 for _ in range(3):
@@ -174,6 +174,8 @@ def test_a_member_is_reached_left_out_and_reached_again(tmp_path: Path) -> None:
             for gateway in both:
                 with pytest.raises(OSError):  # noqa: PT011 - closed or reset
                     ask_through(gateway, member)
+            for gateway in both:  # else only one of them might try while nobody is there
+                gateway.wait_for(f'(stay inactive for another interval)","address":"{alive}"')
             member.start()
             for gateway in both:
                 gateway.wait_for('"msg":"activated"')

@@ -41,18 +41,18 @@ CASES = [case(scenario, server) for scenario in SCENARIOS for server in SHORT]
 
 
 @contextmanager
-def running(server: str, directory: Path) -> Iterator[int]:
-    """Run a fresh server and yield its port."""
+def running(server: str, directory: Path) -> Iterator[Player]:
+    """Run a fresh server and yield who plays to it."""
     if server == "faces":
         with ServerThread() as thread:
-            yield thread.port
+            yield Player(thread.port, sleep=thread.pass_time)
             assert thread.errors == []
         return
     kind = Kind(server)
     if not kind.is_present():
         pytest.skip("the real etcd is not on PATH")
     with Member(kind, directory, name="default") as member:
-        yield start_fresh(member).client_port
+        yield Player(start_fresh(member).client_port)
 
 
 def compare(expected: list[Step], found: list[Step]) -> None:
@@ -68,8 +68,8 @@ def test_scenario(scenario: str, server: str, tmp_path: Path) -> None:
     if server != "etcd":
         first_entries = differences.FIRST_ENTRIES if server == "etcdpy" else 0
         steps = differences.expected(steps, first_entries)
-    with running(server, tmp_path) as port:
-        compare(steps, Player(port).play(steps))
+    with running(server, tmp_path) as player:
+        compare(steps, player.play(steps))
 
 
 def test_the_listed_differences_are_differences() -> None:

@@ -81,6 +81,8 @@ def test_keys_are_drawn_as_a_tree(ctl: Etcdctl) -> None:
     assert ctl("get", "/app", "--prefix", "--tree") == TREE
     assert ctl("get", "/app/", "--prefix", "--tree", "--keys-only").endswith("└── name\n")
     ctl("get", "/app/", "--prefix", "--tree", "--order=descend", code=128)
+    for other in ("--print-value-only", "--raw"):
+        assert other in ctl("get", "/app/", "--prefix", "--tree", other, code=128)
 
 
 def test_keys_and_bytes_are_counted(ctl: Etcdctl) -> None:

@@ -12,9 +12,14 @@ import pytest
 
 from etcdpy.ctl.admin_messages import Name, UserAdd, UserRole
 from etcdpy.ctl.connection import Client, Security
-from etcdpy.ctl.errors import CallError
+from etcdpy.ctl.errors import BAD_ARGUMENTS, BAD_INPUT, FAILED, NO_CONNECTION, CallError
 from etcdpy.ctl.messages import Answer, RangeAnswer
+from etcdpy.http.http2.blocking_client import BlockingClient
+from etcdpy.http.http2.client_connection import Answer as Reply
+from etcdpy.http.http2.client_connection import Status
+from etcdpy.http.http2.methods import Code
 from etcdpy.pb.requests import RangeRequest
+from tests.ctl.here import run
 from tests.harness.ports import free_port
 from tests.harness.process import Kind, Member
 
@@ -50,6 +55,27 @@ def test_nobody_there_is_late_at_once(capsys: pytest.CaptureFixture[str]) -> Non
     assert capsys.readouterr().err.startswith(f"etcdctl: {endpoint}: connection refused")
 
 
+@pytest.mark.parametrize(
+    ("words", "code"),
+    [
+        ("get k", NO_CONNECTION),
+        ("lease grant 10", NO_CONNECTION),
+        ("endpoint status", NO_CONNECTION),
+        ("endpoint health", NO_CONNECTION),
+        ("move-leader 1", NO_CONNECTION),
+        ("snapshot save s", NO_CONNECTION),
+        ("get k --command-timeout=0s", FAILED),
+        ("txn", BAD_INPUT),
+        ("get", BAD_ARGUMENTS),
+    ],
+)
+def test_who_reaches_nobody_ends_with_a_code_of_its_own(
+    words: str, code: int, tmp_path: Path
+) -> None:
+    nobody = {"ETCDCTL_ENDPOINTS": f"127.0.0.1:{free_port()}"}
+    assert run(words.split(), nobody, b"", str(tmp_path))[0] == code
+
+
 def test_who_says_how_long_waits_for_a_server_that_starts(tmp_path: Path) -> None:
     with Member(Kind.ETCDPY, tmp_path) as member:
         url = member.client_url
@@ -59,6 +85,15 @@ def test_who_says_how_long_waits_for_a_server_that_starts(tmp_path: Path) -> Non
             member.start()
             assert answer.result().header.revision
         waiting.close()
+
+
+def test_a_member_that_has_just_started_is_asked_again(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Also for what changes keys: it has done nothing yet."""
+    starting = Reply(Status(Code.UNAVAILABLE, "etcdserver: not capable"))
+    answers = iter([starting, Reply(Status(Code.OK), b"")])
+    monkeypatch.setattr(BlockingClient, "call", lambda *_, **__: next(answers))
+    client_of("127.0.0.1:1").call("KV/Put", b"", Answer)
+    assert not list(answers)
 
 
 def test_who_leaves_at_once_ends_nothing_silently() -> None:
@@ -81,7 +116,7 @@ def test_who_leaves_at_once_ends_nothing_silently() -> None:
                 capture_output=True,
                 check=False,
             )
-            assert (done.returncode, b"closed at once" in done.stderr) == (1, True)
+            assert (done.returncode, b"closed at once" in done.stderr) == (NO_CONNECTION, True)
         server.shutdown(socket.SHUT_RDWR)
         leaving.join()
 

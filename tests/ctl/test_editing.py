@@ -136,6 +136,9 @@ def test_deletion_is_shown_and_saved_first(ctl: Ctl, tmp_path: Path) -> None:
     for key in ("/d/1", "/d/2", "/e"):
         ctl("put", key, "v")
     assert ctl("del", "--prefix", "/d/", "--dry-run") == "- /d/1\n- /d/2\n2 to remove\n"
+    planned = json.loads(ctl("del", "--prefix", "/d/", "--dry-run", "-w", "json"))
+    assert planned == [{"key": "/d/1"}, {"key": "/d/2"}]
+    ctl("del", "/d/1", "--dry-run", "-w", "table", code=4)
     assert ctl("del", "--prefix", "/d/", "--backup", "b.yml") == "2\n"
     assert (tmp_path / "b.yml").stat().st_mode & 0o777 == 0o600
     assert ctl("import", "b.yml", "--prune").startswith("2 added")

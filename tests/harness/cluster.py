@@ -30,7 +30,7 @@ from tests.harness.process import (
 )
 
 #: What a member answers at once if it answers at all.
-LOOK_DEADLINE_S = 2.0
+LOOK_DEADLINE_S = 1.0
 LEADER_DEADLINE_S = 30.0
 #: A change of the members, with etcd's rule that all have been connected for five seconds.
 CHANGE_DEADLINE_S = 30.0
@@ -63,6 +63,11 @@ class ClusterMember(Member):
     def initial_cluster(self) -> str:
         """All members' names and addresses."""
         return ",".join(self.peers)
+
+    @property
+    def is_alone(self) -> bool:
+        """Whether no other member ever comes."""
+        return False
 
     def arguments(self) -> list[str]:
         """Return the whole command line."""
@@ -237,8 +242,9 @@ class Cluster:
         """
         latest: tuple[int, str] = (0, "")
         for member in self.running:
-            keys, leader = member.look("/v2/keys/"), member.look("/v2/members/leader")
+            keys = member.look("/v2/keys/")
             if keys is not None and "x-raft-term" in keys.headers:
+                leader = member.look("/v2/members/leader")
                 is_itself = leader is not None and leader.status == 200
                 leads = is_itself and leader is not None and leader.json()["id"] == member.id
                 latest = max(latest, (int(keys.headers["x-raft-term"]), member.id if leads else ""))
@@ -345,6 +351,7 @@ class Cluster:
     def replace(self, member: ClusterMember) -> ClusterMember:
         """Lose a member's disk: remove it and return a new one, which has joined."""
         member.kill()
+        self.leader()  # what is asked before there is one again may be lost, and is refused late
         others = [other for other in self.running if other is not member]
         self.remove(member, through=others)
         joining = self.add(through=others)

@@ -28,6 +28,9 @@ READY_DEADLINE_S = 30.0
 EXIT_DEADLINE_S = 20.0
 #: How long to wait before the next look: a tenth of what was waited, within these.
 POLL_MIN_S, POLL_MAX_S = 0.01, 0.1
+#: Before it votes for itself an etcd waits for others to do so, up to this time-out, which is a
+#: second by itself.  Its shortest leases go by it too.
+ALONE = ("--heartbeat-interval=20", "--election-timeout=100")
 
 
 class Kind(StrEnum):
@@ -124,6 +127,11 @@ class Member:
         return f"{self.name}={self.advertised_peer_url}"
 
     @property
+    def is_alone(self) -> bool:
+        """Whether it founds a cluster that never has another member."""
+        return self.initial_cluster.count("=") == 1
+
+    @property
     def pid(self) -> int:
         """The process's id.  Raises: ServerError when it is not running."""
         if self._process is None:
@@ -157,6 +165,7 @@ class Member:
             self.advertised_peer_url,
             "--initial-cluster",
             self.initial_cluster,
+            *(ALONE if self.kind is Kind.ETCD and self.is_alone else ()),
             *self.options,
         ]
 

@@ -88,6 +88,7 @@ class TreeBackend:
         self.monitor = StillMonitor()
         self.commit = 4
         self.has_leader = True
+        self._ahead_ns = 0  # of the system's clock
         self._started_ns = time.time_ns()
         now_ns = self._started_ns
         tree_members.add_member(self.tree, Member(MEMBER_ID, (PEER_URL,)), now_ns)
@@ -104,7 +105,7 @@ class TreeBackend:
         return CLUSTER_VERSION
 
     def now_ns(self) -> int:
-        return time.time_ns()
+        return time.time_ns() + self._ahead_ns
 
     def raft_status(self) -> RaftStatus:
         return RaftStatus(self.commit, 2, MEMBER_ID)
@@ -134,11 +135,21 @@ class TreeBackend:
         """Do what a leader does while anything can expire."""
         while True:
             await asyncio.sleep(SYNC_PERIOD_S)
-            if self.tree.has_expiring:
-                self.commit += 1
-                sync = Command(CommandKind.SYNC, self.now_ns(), limit=1000)
-                tree_command.apply(self.tree, sync)
-                self._tell_watchers()
+            self._expire()
+
+    def pass_time(self, seconds: float) -> None:
+        """Have it be later at once, tick by tick."""
+        for _ in range(int(seconds / SYNC_PERIOD_S)):
+            self._ahead_ns += int(SYNC_PERIOD_S * 1e9)
+            self._expire()
+        self._ahead_ns += int(seconds % SYNC_PERIOD_S * 1e9)
+
+    def _expire(self) -> None:
+        if self.tree.has_expiring:
+            self.commit += 1
+            sync = Command(CommandKind.SYNC, self.now_ns(), limit=1000)
+            tree_command.apply(self.tree, sync)
+            self._tell_watchers()
 
     def find_value(self, path: bytes) -> Node | None:
         return find_value(self.tree, path)

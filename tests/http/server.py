@@ -68,6 +68,10 @@ class ServerThread(LoopThread):
         await self.server.stop(drain_s)
         await asyncio.sleep(0)
 
+    def pass_time(self, seconds: float) -> None:
+        """Have it be later for the server, at once."""
+        self.call(lambda: self.backend.pass_time(seconds))
+
     def stop(self, drain_s: float = 0.0) -> None:
         """Stop the server; its loop goes on until the context ends."""
         self.run(self._stop(drain_s))

@@ -87,20 +87,6 @@ def test_its_metadata_names_version_licence_and_command(wheel: Path) -> None:
     ]
 
 
-def test_the_command_runs_from_it(wheel: Path, tmp_path: Path) -> None:
-    done = subprocess.run(
-        [sys.executable, "-m", "etcdpy", "--version"],
-        env={"PYTHONPATH": str(wheel)},
-        cwd=tmp_path,
-        capture_output=True,
-        text=True,
-        check=True,
-        timeout=DEADLINE_S,
-    )
-    assert done.stdout.splitlines()[0] == f"etcd Version: {ETCD_VERSION}"
-    assert done.stdout.splitlines()[-1] == f"etcdpy Version: {__version__}"
-
-
 def test_importing_the_package_starts_nothing() -> None:
     """Who asks for the version does not load the server's libraries."""
     code = "import sys, etcdpy; sys.exit(any(m in sys.modules for m in ('aiohttp', 'asyncio')))"
@@ -164,15 +150,11 @@ def programs(wheel: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
     return place / "bin"
 
 
-@pytest.mark.parametrize("name", ["etcdpy", "etcd"])
-def test_its_programs_work(programs: Path, tmp_path: Path, name: str) -> None:
-    member = Installed(Kind.ETCDPY, tmp_path / "m")
-    member.program = programs / name
-
-    def run(*words: str) -> str:
+def test_its_programs_work(programs: Path, tmp_path: Path) -> None:
+    def run(*words: str, url: str = "") -> str:
         return subprocess.run(
             [programs / words[0], *words[1:]],
-            env={"ETCDCTL_ENDPOINTS": member.client_url},
+            env={"ETCDCTL_ENDPOINTS": url},
             cwd=tmp_path,
             capture_output=True,
             text=True,
@@ -180,11 +162,17 @@ def test_its_programs_work(programs: Path, tmp_path: Path, name: str) -> None:
             timeout=DEADLINE_S,
         ).stdout
 
-    with member.start():
-        assert run("etcdctl", "put", "/a", "1") == "OK\n"
-        assert run("etcdctl", "get", "/a") == "/a\n1\n"
-        run("etcdctl", "snapshot", "save", "saved.db")
-    assert "TOTAL KEYS" in run("etcdutl", "snapshot", "status", "saved.db", "-w", "table")
+    for name in ("etcdpy", "etcd"):
+        versions = run(name, "--version").splitlines()
+        assert versions[0] == f"etcd Version: {ETCD_VERSION}"
+        assert versions[-1] == f"etcdpy Version: {__version__}"
+        member = Installed(Kind.ETCDPY, tmp_path / name)
+        member.program = programs / name
+        with member.start():
+            assert run("etcdctl", "put", "/a", name, url=member.client_url) == "OK\n"
+            assert run("etcdctl", "get", "/a", url=member.client_url) == f"/a\n{name}\n"
+            run("etcdctl", "snapshot", "save", f"{name}.db", url=member.client_url)
+    assert "TOTAL KEYS" in run("etcdutl", "snapshot", "status", "etcd.db", "-w", "table")
 
 
 @pytest.mark.soak

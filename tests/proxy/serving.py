@@ -43,7 +43,7 @@ class ProxyThread(LoopThread):
     ) -> None:
         """`settings` are those of a Config, by field name."""
         super().__init__()
-        self._config = Config.model_validate({"proxy": "on", **settings})
+        self._config = Config(**{"proxy": "on", **settings})
         self._urls = urls
         self._timeouts = timeouts or Timeouts(dial_s=5.0)
         self._connections_max = connections_max

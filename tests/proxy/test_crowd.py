@@ -12,7 +12,7 @@ from pathlib import Path
 import psutil
 import pytest
 
-from tests.harness.cluster import Cluster
+from tests.harness.cluster import Cluster, ClusterMember
 from tests.harness.process import Kind, Limits, Member, wait_until
 from tests.harness.proxy import Proxy
 
@@ -85,5 +85,7 @@ def test_a_crowd_is_one_watch_and_survives_its_member(
         watched[0].start()
 
 
-def is_written(member: Member) -> bool:
-    return member.request("PUT", KEY, {"value": "2"}, deadline_s=30.0).status == 200
+def is_written(member: ClusterMember) -> bool:
+    """Write, and tell whether that was done soon: what was lost with a leader is refused late."""
+    answer = member.try_request("PUT", KEY, {"value": "2"}, deadline_s=1.0)
+    return answer is not None and answer.status == 200

@@ -3,8 +3,6 @@
 A proxy must not be noticed: the recordings are those of a member that is asked itself.
 """
 
-from typing import Any
-
 import pytest
 
 from tests.conformance import differences, transcript
@@ -30,19 +28,9 @@ OTHERWISE = {
 }
 #: Scenarios with watches: for the others it makes no difference whether these are coalesced.
 WATCHING = {name for name, steps in SCENARIOS.items() if "wait=true" in str(steps)}
-#: Scenarios that wait for what a member does by itself; outside the soak one of them is played.
-SLOW = {name for name, steps in SCENARIOS.items() if transcript.has_sleep(steps)}
-ONE_SLOW = "expiry_of_a_file"
-
-
-def case(scenario: str, is_coalescing: bool) -> Any:
-    is_long = scenario in SLOW and scenario != ONE_SLOW
-    return pytest.param(scenario, is_coalescing, marks=[pytest.mark.soak] if is_long else [])
-
-
 CASES = [
-    *(case(scenario, False) for scenario in SCENARIOS),
-    *(case(scenario, True) for scenario in sorted(WATCHING - OTHERWISE)),
+    *((scenario, False) for scenario in SCENARIOS),
+    *((scenario, True) for scenario in sorted(WATCHING - OTHERWISE)),
 ]
 
 
@@ -53,6 +41,6 @@ def test_scenario(scenario: str, is_coalescing: bool) -> None:
         ServerThread() as member,
         ProxyThread([url_of(member.port)], proxy_coalesce=is_coalescing) as proxy,
     ):
-        compare(steps, Player(proxy.port).play(steps))
+        compare(steps, Player(proxy.port, sleep=member.pass_time).play(steps))
         assert proxy.errors == []
     assert member.errors == []

@@ -33,7 +33,7 @@ async def until(condition: Callable[[], bool]) -> None:
 @asynccontextmanager
 async def running(path: Path, **settings: object) -> AsyncIterator[Member]:
     """A member that has started, stopped in the end."""
-    config = Config.model_validate({"data_dir": str(path), **settings})
+    config = Config(data_dir=str(path), **settings)
     data_dir = DataDir.open(OsFiles(), config.data_dir, config.wal_dir)
     try:
         member = Member(config, await start_up(config, data_dir))

@@ -34,13 +34,14 @@ def test_without_settings_it_is_etcds_single_member() -> None:
 
 
 def test_a_config_cannot_be_changed() -> None:
-    with pytest.raises(ValidationError):
+    with pytest.raises(AttributeError):
         Config().name = "other"
 
 
-def test_types_are_not_coerced() -> None:
+@pytest.mark.parametrize("values", [{"max_wals": "5"}, {"max_walls": 5}])
+def test_types_are_not_coerced_and_names_not_made_up(values: dict[str, object]) -> None:
     with pytest.raises(ValidationError):
-        Config.model_validate({"max_wals": "5"})
+        Config(**values)
 
 
 def test_data_dir_follows_the_name() -> None:
@@ -143,16 +144,16 @@ def test_times_are_checked_after_urls_and_before_the_missing_advertise_url() -> 
 
 
 def test_every_setting_has_a_flag_of_its_own_and_a_sentence() -> None:
-    flags = [row.setting.flag for row in FIELDS]
-    assert len(set(flags)) == len(flags) == len(Config.model_fields)
-    assert all(row.setting.help.endswith(".") for row in FIELDS)
+    flags = [row.flag for row in FIELDS]
+    assert len(set(flags)) == len(flags)
+    assert all(row.help.endswith(".") for row in FIELDS)
 
 
 @pytest.mark.parametrize("suffix", ["_ms", "_s", "_bytes"])
 def test_a_field_that_has_a_unit_in_its_name_says_it_to_operators_too(suffix: str) -> None:
     for row in FIELDS:
         if row.name.endswith(suffix):
-            assert row.setting.unit == suffix[1:]
+            assert row.unit == suffix[1:]
 
 
 @pytest.mark.parametrize(
@@ -184,5 +185,5 @@ def test_a_wildcard_listener_advertises_this_machines_address(
 
 
 def test_a_name_that_is_no_utf8_is_shown_as_go_shows_it() -> None:
-    config = Config.model_validate({"name": "a\udcff"})
+    config = Config(name="a\udcff")
     assert (config.name, config.data_dir) == ("a\ufffd", "a\ufffd.etcd")

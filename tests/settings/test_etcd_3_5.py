@@ -67,7 +67,7 @@ def test_a_flag_that_can_have_its_effect_has_it(
     flag: str, text: str, expected: dict[str, object], caplog: pytest.LogCaptureFixture
 ) -> None:
     assert read(f"-{flag}={text}") == expected
-    Config.model_validate(expected)
+    Config(**expected)
     assert not caplog.messages
 
 
@@ -127,7 +127,7 @@ def test_nonsense_is_refused_in_etcds_words(words: list[str], reason: str) -> No
 )
 def test_contradictions_are_refused_in_etcds_words(values: dict[str, object], reason: str) -> None:
     with pytest.raises(ConfigError) as refused:
-        Config.model_validate(values)
+        Config(**values)
     assert str(refused.value) == reason
 
 

@@ -4,8 +4,7 @@ import pytest
 
 from etcdpy.settings.kinds import (
     CLUSTER_STATE,
-    TEXT,
-    Setting,
+    flag_to_env,
     parse_bool,
     parse_duration_ns,
     parse_number,
@@ -56,7 +55,7 @@ def test_a_choice_takes_its_words_only() -> None:
 
 
 def test_the_variable_is_the_flag_in_capitals() -> None:
-    assert Setting("initial-cluster-state", TEXT, "", "").env == "ETCD_INITIAL_CLUSTER_STATE"
+    assert flag_to_env("initial-cluster-state") == "ETCD_INITIAL_CLUSTER_STATE"
 
 
 @pytest.mark.parametrize(

@@ -8,7 +8,8 @@ from pathlib import Path
 import pytest
 
 from etcdpy.base.errors import ConfigError
-from etcdpy.settings.yaml_file import BareRefusalError, values_of_file
+from etcdpy.settings.sources import BareRefusalError
+from etcdpy.settings.yaml_file import values_of_file
 
 YAML = "error converting YAML to JSON: yaml: "
 JSON = "error unmarshaling JSON: while decoding JSON: json: cannot unmarshal "

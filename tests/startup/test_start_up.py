@@ -47,13 +47,13 @@ class Start:
 
     async def _start(self) -> StartUp:
         if self._peer is None:
-            return await start_up(Config.model_validate(self._settings), self.data_dir)
+            return await start_up(Config(**self._settings), self.data_dir)
         async with self._peer as peer:
             cluster = str(self._settings["initial_cluster"]).replace("PEER", peer.url)
             for fields in peer.members:
                 fields["peerURLs"] = [url.replace("PEER", peer.url) for url in fields["peerURLs"]]
             settings = {**self._settings, "initial_cluster": cluster}
-            return await start_up(Config.model_validate(settings), self.data_dir)
+            return await start_up(Config(**settings), self.data_dir)
 
     def __enter__(self) -> StartUp:
         return self.found

@@ -12,9 +12,9 @@ from etcdpy.ctl.v2.commands import COMMANDS as OLD_COMMANDS
 from etcdpy.ctl.v2.commands import ROOT as OLD_ROOT
 from etcdpy.run import gateway, grpc_proxy
 from etcdpy.settings import sources, yaml_file
-from etcdpy.settings.config import FIELDS, Config, Field
+from etcdpy.settings.config import FIELDS, Config
 from etcdpy.settings.ignored import WITHOUT_EFFECT
-from etcdpy.settings.kinds import BOOLEAN, NUMBER, NUMBER64, SIGNED64, TEXTS, UINT32, URLS
+from etcdpy.settings.kinds import BOOLEAN, NUMBER, NUMBER64, SIGNED64, TEXTS, UINT32, URLS, Setting
 from tests.conformance import differences
 from tests.harness.together import together
 from tests.style.files import ROOT, name_of, prose_files, text_files
@@ -48,23 +48,22 @@ OTHER_FLAGS = {
 }
 
 
-def row_of(field: Field) -> str:
+def row_of(setting: Setting[object]) -> str:
     """Return the row of the table in docs/configuration.md for one setting."""
-    setting = field.setting
-    default = cli.show_default(field)
+    default = cli.show_default(setting)
     shown = f"`{default}`" if default else ""
     allowed = ", ".join(note for note in (setting.unit, setting.bound) if note)
     return f"| `--{setting.flag}` | {setting.kind.name} | {shown} | {allowed} | {setting.help} |"
 
 
 @together("field", FIELDS)
-def test_every_setting_has_its_row_in_the_documentation(field: Field) -> None:
+def test_every_setting_has_its_row_in_the_documentation(field: Setting[object]) -> None:
     assert row_of(field) in CONFIGURATION.read_text().splitlines()
 
 
 def test_the_table_names_no_setting_that_does_not_exist() -> None:
     documented = re.findall(r"^\| `--([a-z0-9-]+)` \|", CONFIGURATION.read_text(), re.MULTILINE)
-    assert documented == [field.setting.flag for field in FIELDS]
+    assert documented == [field.flag for field in FIELDS]
 
 
 def test_every_old_flag_is_documented() -> None:
@@ -78,19 +77,19 @@ def test_every_flag_without_effect_is_documented() -> None:
 
 
 def test_the_example_file_is_read_as_the_defaults(caplog: pytest.LogCaptureFixture) -> None:
-    assert Config.model_validate(yaml_file.values_of_file(str(EXAMPLE))) == Config()
+    assert vars(Config(**yaml_file.values_of_file(str(EXAMPLE)))) == vars(Config())
     assert not caplog.messages
 
 
 def test_the_example_file_shows_every_setting() -> None:
     shown = re.findall(r"^(?:# ?|  )?([a-z0-9-]+):", EXAMPLE.read_text(), re.MULTILINE)
-    keys = [field.setting.key.rpartition(".")[2] for field in FIELDS]
+    keys = [field.key.rpartition(".")[2] for field in FIELDS]
     assert [key for key in shown if key not in yaml_file.MAPS] == keys
 
 
 def test_the_example_file_says_what_the_documentation_says() -> None:
     text = " ".join(EXAMPLE.read_text().replace("#", " ").split())
-    assert [field.setting.flag for field in FIELDS if field.setting.help not in text] == []
+    assert [field.flag for field in FIELDS if field.help not in text] == []
 
 
 def test_the_example_file_has_values_of_the_right_kind() -> None:
@@ -98,16 +97,16 @@ def test_the_example_file_has_values_of_the_right_kind() -> None:
     values = yaml.safe_load(commented_out)
     wanted = {NUMBER: int, NUMBER64: int, SIGNED64: int, UINT32: int, BOOLEAN: bool, TEXTS: list}
     for field in FIELDS:
-        outer, _, inner = field.setting.key.partition(".")
+        outer, _, inner = field.key.partition(".")
         value = values[outer][inner] if inner else values[outer]
-        assert isinstance(value, wanted.get(field.setting.kind, str))
-        if field.setting.kind is URLS and value:
-            assert field.setting.kind.parse(str(value))
+        assert isinstance(value, wanted.get(field.kind, str))
+        if field.kind is URLS and value:
+            assert field.kind.parse(str(value))
 
 
 @pytest.mark.parametrize("path", prose_files(), ids=name_of)
 def test_a_document_names_only_flags_that_exist(path: Path) -> None:
-    known = {field.setting.flag for field in FIELDS} | OTHER_FLAGS | set(WITHOUT_EFFECT)
+    known = {field.flag for field in FIELDS} | OTHER_FLAGS | set(WITHOUT_EFFECT)
     known |= set(gateway.FLAGS) | set(grpc_proxy.FLAGS)
     known |= {flag.name for command in COMMANDS for flag in flags_of(command)}
     known |= {flag.name for command in (OLD_ROOT, *OLD_COMMANDS) for flag in command.flags}

@@ -126,7 +126,8 @@ class Shell:
     "path", [path for path in prose_files() if any(examples(path))], ids=name_of
 )
 def test_a_document_shows_what_a_new_member_prints(path: Path, tmp_path: Path) -> None:
-    with Member(Kind.ETCDPY, tmp_path, name="default") as member:
+    # Else passwords take most of the time.
+    with Member(Kind.ETCDPY, tmp_path, "--bcrypt-cost", "4", name="default") as member:
         member.start()
         address = member.client_url.removeprefix("http://")
         kept = {name: value for name, value in os.environ.items() if not name.startswith("ETCD")}

@@ -1,16 +1,22 @@
 """The Procfile starts members that form one cluster."""
 
 import asyncio
+import re
 import shlex
+from collections import defaultdict
+from contextlib import ExitStack
+from pathlib import Path
 
 from etcdpy.settings import sources
 from etcdpy.settings.config import Config
 from etcdpy.startup.bootstrap import NewCluster, plan_new_cluster
+from tests.harness.ports import free_port
+from tests.harness.process import Bare, Kind
 from tests.style.files import ROOT
 
 
-def configs() -> list[Config]:
-    """Return the settings of each process in the Procfile."""
+def command_lines() -> list[list[str]]:
+    """Return what each process in the Procfile is started with."""
     found = []
     for line in (ROOT / "Procfile").read_text().splitlines():
         if line.startswith("#"):
@@ -18,9 +24,14 @@ def configs() -> list[Config]:
         _, _, command = line.partition(": ")
         program, *arguments = shlex.split(command)
         assert program == "etcdpy"
-        values = sources.values_of_command_line(sources.read_command_line(arguments))
-        found.append(Config.model_validate(values))
+        found.append(arguments)
     return found
+
+
+def configs() -> list[Config]:
+    """Return the settings of each process."""
+    lines = map(sources.read_command_line, command_lines())
+    return [Config(**sources.values_of_command_line(line)) for line in lines]
 
 
 def plan(config: Config) -> NewCluster:
@@ -52,3 +63,20 @@ def test_clients_and_members_are_told_where_they_listen() -> None:
     for config in configs():
         assert config.listen_peer_urls == config.initial_advertise_peer_urls
         assert config.listen_client_urls == config.advertise_client_urls
+
+
+def test_its_members_have_the_same_keys(tmp_path: Path) -> None:
+    """The ports are others: those of the Procfile may be somebody's."""
+    ports: defaultdict[str, int] = defaultdict(free_port)
+    with ExitStack() as stack:
+        members = []
+        for number, words in enumerate(command_lines()):
+            moved = [re.sub(r"(?<=:)\d+", lambda port: str(ports[port[0]]), word) for word in words]
+            member = stack.enter_context(Bare(Kind.ETCDPY, tmp_path / str(number), *moved))
+            member.client_port = int(moved[3].rpartition(":")[2])
+            member.launch()
+            members.append(member)
+        for member in members:
+            member.wait_ready()
+        assert members[0].request("PUT", "/v2/keys/x", {"value": "1"}).status == 201
+        assert members[2].request("GET", "/v2/keys/x?quorum=true").json()["node"]["value"] == "1"

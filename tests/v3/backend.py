@@ -14,8 +14,9 @@ from etcdpy.credentials.simple_tokens import SimpleTokens
 from etcdpy.credentials.tokens import Tokens
 from etcdpy.mvcc.command import Command
 from etcdpy.mvcc.machine import Keys
+from etcdpy.replica.apply import Outcome
 from etcdpy.tree.members import Member
-from etcdpy.v3.backend import RequestLimits, Retention, Times, Waiter
+from etcdpy.v3.backend import RequestLimits, Retention, Times
 from etcdpy.v3.quota import KeysSize
 
 CLUSTER_ID = 0xC1
@@ -71,14 +72,14 @@ class SmallBackend:
         self.size = KeysSize(self.keys)
         self.refusal: EtcdError | None = None
         self.is_held = False  # commands and reads wait
-        self.proposed: list[tuple[Command, Waiter]] = []
-        self.reading: list[Waiter] = []
+        self.proposed: list[tuple[Command, Outcome]] = []
+        self.reading: list[Outcome] = []
         self.repeated: list[tuple[float, Callable[[], None]]] = []
         self.notes: list[tuple[int, bytes]] = []  # to other members
         self.caught_up: set[int] = set()
         self.take_note: Callable[[int, bytes], None] = lambda _member, _note: None
 
-    def propose(self, command: Command, waiter: Waiter) -> None:
+    def propose(self, command: Command, waiter: Outcome) -> None:
         if self.refusal is not None:
             raise self.refusal
         self.proposed.append((command, waiter))
@@ -115,7 +116,7 @@ class SmallBackend:
     def hear_notes(self, take: Callable[[int, bytes], None]) -> None:
         self.take_note = take
 
-    def linearize(self, waiter: Waiter) -> None:
+    def linearize(self, waiter: Outcome) -> None:
         if self.refusal is not None:
             raise self.refusal
         self.reading.append(waiter)

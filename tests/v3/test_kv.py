@@ -87,12 +87,14 @@ def test_a_linearizable_read_waits_and_sees_what_came_before_its_leave() -> None
     caller = Caller(backend)
     backend.is_held = True
     waiting = [caller.open("KV/Range", FOO), caller.open("KV/Txn", reading(FOO, OWN_FOO))]
+    is_there = rpc.TxnRequest(compare=[rpc.Compare(key=b"foo", result="GREATER", target="CREATE")])
+    comparing = caller.open("KV/Txn", is_there)
     at_once = [
         caller.open("KV/Range", OWN_FOO),
         caller.open("KV/Txn", reading(OWN_FOO)),
         caller.open("KV/Txn", rpc.TxnRequest()),
     ]
-    assert not caller.ended & set(waiting)
+    assert not caller.ended & {*waiting, comparing}
     assert caller.ended >= set(at_once)
     writing = caller.open("KV/Put", put(b"foo"))
     backend.apply()
@@ -102,6 +104,7 @@ def test_a_linearizable_read_waits_and_sees_what_came_before_its_leave() -> None
     assert caller.answer(rpc.RangeResponse, waiting[0]).count == 1
     responses = caller.answer(rpc.TxnResponse, waiting[1]).responses
     assert [response.response_range.count for response in responses] == [1, 1]
+    assert caller.answer(rpc.TxnResponse, comparing).succeeded
 
 
 def test_a_transaction_that_only_reads_is_no_command() -> None:

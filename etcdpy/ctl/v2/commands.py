@@ -54,6 +54,11 @@ COMMANDS: Final = (
     Command("cluster-health", "", "tell whether each member is well", "members.health", (
         Flag("forever", False, "look again every 10 seconds", "f"),
     )),
+    Command("import", "", "write the keys of a snapshot of etcd 0.4", "importing.import_snapshot", (
+        Flag("snap", "", "the snapshot's file"),
+        Flag("hidden", (), "a hidden directory to take along; can be given several times"),
+        Flag("c", 10, "taken, and of no effect: how many keys are written at once"),
+    )),
     Command("mk", "<key> <value>", "make a key that is not there yet", "keys.make", (
         Flag("in-order", False, "make a key of the next number in the directory <key>"), _TTL,
     )),

@@ -137,14 +137,18 @@ def _read(call: Call, key: str, *, is_recursive: bool) -> Node:
 
 def _write(call: Call, method: str, key: str, query: dict[str, str], value: str | None) -> Node:
     """Write a value, or a directory if there is none."""
-    ttl = call.options.number("ttl")
-    form = {"ttl": str(ttl)} if ttl > 0 else {}
-    if value is not None:
-        form["value"] = value
-    body = "&".join(f"{name}={escape(text, ' ').replace(' ', '+')}" for name, text in form.items())
+    body = form_of(value, call.options.number("ttl"))
     # Done twice it would find what it has made itself.
     is_once = method == "POST" or query.get("prevExist") == "false"
     return ask(call.client, Request(method, target_of(key, query), body, is_once=is_once))
+
+
+def form_of(value: str | None, ttl_s: int) -> str:
+    """Return what a request to write says."""
+    form = {"ttl": str(ttl_s)} if ttl_s > 0 else {}
+    if value is not None:
+        form["value"] = value
+    return "&".join(f"{name}={escape(text, ' ').replace(' ', '+')}" for name, text in form.items())
 
 
 def key_of(call: Call) -> str:

@@ -142,7 +142,7 @@ class GrpcProxy(Server):
         if "://" not in url:
             url = f"{'http' if self._tls is None else 'https'}://{url}"
         try:
-            async with asyncio.timeout(METRICS_S), PeerClient(self._tls or ClientTls()) as client:
+            async with asyncio.timeout(METRICS_S), PeerClient(self._tls) as client:
                 answer = await client.ask("GET", f"{url}/metrics", headers=_PLAIN)
                 async with answer:
                     body = await answer.read()

@@ -6,6 +6,7 @@ PATH is asked the same.
 
 import json
 from collections.abc import Iterable, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -14,7 +15,9 @@ import pytest
 from tests.conformance.v3.player import Player, start
 from tests.conformance.v3.recordings import scenarios
 from tests.harness.cluster import Cluster
-from tests.harness.process import Kind, Member
+from tests.harness.process import Kind, Launcher, Member
+
+pytest_plugins = ("tests.harness.plugin",)
 
 FILES = (
     "kv-put",
@@ -84,10 +87,15 @@ FOUND = {each.name: each for each in scenarios(*FILES)}
 
 
 class Setting(NamedTuple):
-    """Scenarios that the same members are asked, in this order; `flags` are theirs."""
+    """Scenarios that members with these `flags` are asked, in this order.
+
+    Most of their time is for what has to end by itself: as many members as `alone` says, each of
+    which is alone, are asked a part of them each, side by side.
+    """
 
     names: Sequence[str]
     flags: Sequence[str] = ()
+    alone: int = 1
 
 
 PROGRESS = "--experimental-watch-progress-notify-interval=1s"
@@ -103,6 +111,7 @@ SMALL = Setting(
         "auth_token_ttl",
     ),
     ("--max-txn-ops=3", "--max-request-bytes=10000", PROGRESS, *USERS),
+    alone=4,
 )
 LARGE = Setting(("fresh_revision", "watch_fragment_size"), ("--max-request-bytes=100000",))
 #: With little space.
@@ -123,7 +132,10 @@ USUAL = Setting(
         )
     ),
     ("--bcrypt-cost=4",),
+    alone=4,
 )
+#: With these, and not with those of the harness, etcd gives leases the time that was recorded.
+USUAL_TIMERS = ("--heartbeat-interval=100", "--election-timeout=1000")
 #: Of what a follower is asked outside the soak, each so manieth.
 FOLLOWER_STRIDE = 3
 SETTINGS = {"usual": USUAL, "small": SMALL, "large": LARGE, "full": FULL}
@@ -145,10 +157,42 @@ def differing(names: Iterable[str], player: Player) -> Iterator[tuple[str, tuple
                 break
 
 
+def start_alone(launch: Launcher, kind: Kind, setting: Setting, *flags: str) -> list[Member]:
+    """Start as many members as a setting has, none of which knows another."""
+    members = [launch(*setting.flags, *flags, kind=kind) for _ in range(setting.alone)]
+    for member in members:
+        member.launch()
+    for member in members:
+        member.wait_ready()
+    return members
+
+
+def is_timed(step: dict[str, Any]) -> bool:
+    """Tell whether a step only lets time pass."""
+    return "sleep" in step or ("recv" in step and step["answer"] == [])
+
+
+def differences_side_by_side(
+    names: Sequence[str], members: Sequence[Member]
+) -> dict[str, tuple[Any, Any]]:
+    """Play each scenario to one of the members; return what `differences` does.
+
+    Some sleep until something has been done, or hear that nothing is said, for which a busy machine
+    can take longer: they differ if they do so again when nothing else is played.
+    """
+    parts = [names[number :: len(members)] for number in range(len(members))]
+    with ThreadPoolExecutor(len(members)) as pool:
+        parts_found = pool.map(differences, parts, [member.client_url for member in members])
+        found = {name: difference for part in parts_found for name, difference in part.items()}
+    timed = {name for name in found if any(map(is_timed, FOUND[name].steps))}
+    again = differences(sorted(timed), members[0].client_url) if timed else {}
+    return {name: found[name] for name in found if name not in timed} | again
+
+
 @pytest.mark.parametrize("setting", SETTINGS.values(), ids=SETTINGS)
-def test_a_member_that_is_alone(setting: Setting, tmp_path: Path) -> None:
-    with Member(Kind.ETCDPY, tmp_path, *setting.flags) as member:
-        assert not differences(setting.names, member.start().client_url)
+def test_a_member_that_is_alone(setting: Setting, launch_etcdpy: Launcher) -> None:
+    members = start_alone(launch_etcdpy, Kind.ETCDPY, setting)
+    assert not differences_side_by_side(setting.names, members)
 
 
 @pytest.mark.parametrize(
@@ -178,13 +222,12 @@ def test_one_of_three(part: str, stride: int, setting: Setting, tmp_path: Path) 
 @pytest.mark.live
 @pytest.mark.skipif(not Kind.ETCD.is_present(), reason="the real etcd is not on PATH")
 @pytest.mark.parametrize("setting", SETTINGS.values(), ids=SETTINGS)
-def test_the_original(setting: Setting, tmp_path: Path) -> None:
-    with Member(Kind.ETCD, tmp_path, *setting.flags) as member:
-        member.start()
-        version = json.loads(member.request("GET", "/version").body)["etcdserver"]
-        left_out = {**BY_CHANCE, **(NEWER if version.startswith("3.4.") else {})}
-        names = [name for name in setting.names if name not in left_out]
-        assert not differences(names, member.client_url), version
+def test_the_original(setting: Setting, launch_etcdpy: Launcher) -> None:
+    members = start_alone(launch_etcdpy, Kind.ETCD, setting, *USUAL_TIMERS)
+    version = json.loads(members[0].request("GET", "/version").body)["etcdserver"]
+    left_out = {**BY_CHANCE, **(NEWER if version.startswith("3.4.") else {})}
+    names = [name for name in setting.names if name not in left_out]
+    assert not differences_side_by_side(names, members), version
 
 
 def test_all_that_is_recorded_is_played() -> None:

@@ -11,6 +11,8 @@ from tests.harness.cluster import Cluster
 from tests.harness.process import Kind, wait_until
 
 DEADLINE_S = 20.0
+#: With these a leader is missed sooner, and writes that nobody can take are given up sooner.
+HURRIED = ("--heartbeat-interval=50", "--election-timeout=500")
 HAS_LEADER = (("hasleader", "true"),)
 NO_LEADER = "etcdserver: no leader"
 OWN_KEY = rpc.RangeRequest(key=b"a", serializable=True).SerializeToString()
@@ -26,7 +28,7 @@ def refusal(player: Player, method: str, message: bytes) -> tuple[grpc.StatusCod
 
 
 def test_what_a_member_without_a_leader_answers(tmp_path: Path) -> None:
-    with Cluster(Kind.ETCDPY, tmp_path, 3) as cluster:
+    with Cluster(Kind.ETCDPY, tmp_path, 3, *HURRIED) as cluster:
         left, *others = start(cluster).members
         with Player(left.client_url) as player:
             player.ask("/etcdserverpb.KV/Put", PUT)

@@ -26,10 +26,10 @@ async def client_of(proxy: GrpcProxy) -> AsyncIterator[Client]:
 
 
 async def write(client: Client, value: int) -> bool:
-    """Set the key; tell whether that was acknowledged."""
+    """Set the key; tell whether that was acknowledged soon: what was lost is refused much later."""
     request = rpc_pb2.PutRequest(key=b"a", value=b"%d" % value)
     path = "/etcdserverpb.KV/Put"
-    return (await client.call(path, request.SerializeToString(), timeout_s=10)).status.is_ok
+    return (await client.call(path, request.SerializeToString(), timeout_s=2)).status.is_ok
 
 
 async def listen(stream: Stream, last: bytes) -> list[tuple[int, bytes]]:

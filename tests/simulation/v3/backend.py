@@ -12,9 +12,10 @@ from typing import TYPE_CHECKING
 from etcdpy.consensus.status import Status
 from etcdpy.mvcc.archiving import Limits
 from etcdpy.mvcc.command import Command
+from etcdpy.replica.apply import Outcome
 from etcdpy.replica.level import V3
 from etcdpy.tree.members import Member, list_members
-from etcdpy.v3.backend import RequestLimits, Times, Waiter
+from etcdpy.v3.backend import RequestLimits, Times
 from etcdpy.v3.calls import Desk
 from etcdpy.v3.lease_times import LeaseTimes
 from etcdpy.v3.lessor import Lessor
@@ -62,7 +63,7 @@ class MemberBackend:
         """See Backend."""
         return self.member_id in self._member.core.state.learners
 
-    def propose(self, command: Command, waiter: Waiter) -> None:
+    def propose(self, command: Command, waiter: Outcome) -> None:
         """See Backend."""
         self._member.propose_for_keys(command, waiter)
 
@@ -71,7 +72,7 @@ class MemberBackend:
         self._member.propose_for_keys(command, Promise(lambda _: None))
         self.on_own(command)
 
-    def linearize(self, waiter: Waiter) -> None:
+    def linearize(self, waiter: Outcome) -> None:
         """See Backend."""
         self._member.read(waiter.set_result)
 

@@ -1,0 +1,94 @@
+"""`import`: the keys of a snapshot of etcd 0.4 into a cluster, as with the etcdctl of 2.x.
+
+A snapshot is the saved tree as JSON.  Servers of 0.4 have it in base64, behind a checksum.
+Source: spec/v2/etcdctl2.md section 8.
+"""
+
+import json
+import math
+import time
+from base64 import b64decode
+from collections.abc import Iterator
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import Any, Final, NamedTuple
+
+from etcdpy.ctl.errors import CtlError
+from etcdpy.ctl.v2.call import Call
+from etcdpy.ctl.v2.client import Request
+from etcdpy.ctl.v2.keys import ask, form_of, target_of
+
+#: What would end sooner lives as long: whoever renews it has to find the new cluster first.
+_TTL_S_MIN: Final = 300
+_FOR_EVER: Final = "0001-01-01T00:00:00Z"
+_CHECKSUM_DIGITS: Final = 8
+
+Node = dict[str, Any]
+
+
+class _Key(NamedTuple):
+    name: str
+    value: str
+    ttl_s: int  # 0: for ever
+
+
+def import_snapshot(call: Call) -> None:
+    """Write all keys, but hidden ones only where they are named."""
+    name = call.options.text("snap")
+    if not name:
+        raise CtlError("no snapshot file provided (use --snap)")
+    try:
+        root = _read(Path(name).read_bytes())
+    except OSError:
+        raise CtlError(f"cannot read snapshot file {name}") from None
+    except (ValueError, KeyError, TypeError) as error:
+        raise CtlError(f"cannot recover the snapshot file: {error}") from None
+    hidden = call.options.value("hidden")
+    assert isinstance(hidden, tuple)
+    nodes = [root, *(_find(root, path) for path in hidden)]
+    client, count = call.client, 0
+    client.deadline_s = None  # it takes as long as there are keys
+    for node in nodes:
+        for key in _keys_in(node):
+            ask(client, Request("PUT", target_of(key.name, {}), form_of(key.value, key.ttl_s)))
+            count += 1
+    print(f"finished importing {count} keys")
+
+
+def _read(data: bytes) -> Node:
+    """Return the root of the tree.  Raises: ValueError, KeyError, TypeError."""
+    if data[_CHECKSUM_DIGITS : _CHECKSUM_DIGITS + 1] == b"\n":
+        data = b64decode(json.loads(data[_CHECKSUM_DIGITS:])["state"])
+    root: Node = json.loads(data)["Root"]
+    list(_keys_in(root))  # nothing is written of a file that is damaged
+    return root
+
+
+def _find(root: Node, path: str) -> Node:
+    """Raises: CtlError."""
+    node = root
+    for name in filter(None, path.split("/")):
+        children: dict[str, Node] = node["Children"] or {}
+        if name not in children:
+            raise CtlError(f"{path} is not in the snapshot")
+        node = children[name]
+    return node
+
+
+def _keys_in(node: Node) -> Iterator[_Key]:
+    """Yield a key, or those in a directory that are not hidden."""
+    if node["Children"] is None:
+        yield _Key(node["Path"], node["Value"], _ttl_of(node["ExpireTime"]))
+        return
+    for name, child in sorted(node["Children"].items()):
+        if not name.startswith("_"):
+            yield from _keys_in(child)
+
+
+def _ttl_of(end: str) -> int:
+    """Return how many seconds a key is to live.  Raises: ValueError."""
+    if end == _FOR_EVER:
+        return 0
+    moment = datetime.fromisoformat(end)
+    left_s = moment.replace(tzinfo=moment.tzinfo or UTC).timestamp() - time.time()
+    return max(_TTL_S_MIN, math.ceil(left_s))
