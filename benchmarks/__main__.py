@@ -11,23 +11,22 @@ from pathlib import Path
 
 from benchmarks import (
     authenticated,
-    calls,
     catchup,
     failover,
     history,
     kept,
-    listings,
     million,
     proxy,
     replication,
     throughput,
     units,
-    versions,
     watchers,
 )
 from benchmarks.plan import Plan, parse, runs_of_wrk, waits_s
 from benchmarks.probe import quantile
 from benchmarks.samples import Sample, table
+from benchmarks.starts import UsualMember, seconds_to_health
+from benchmarks.v3 import calls, clientv3, events, growth, listings, versions
 from tests.harness.cluster import Cluster
 from tests.harness.process import Kind, Limits, Member
 
@@ -43,7 +42,7 @@ def running(plan: Plan, kinds: tuple[Kind, ...]) -> Iterator[list[Member]]:
         members = []
         for kind in kinds:
             place = stack.enter_context(tempfile.TemporaryDirectory(dir=plan.directory))
-            member = Member(kind, Path(place), limits=Limits(open_files=files_max))
+            member = UsualMember(kind, Path(place), limits=Limits(open_files=files_max))
             members.append(stack.enter_context(member).start())
         yield members
 
@@ -88,14 +87,53 @@ def run_values(plan: Plan) -> Iterator[Sample]:
 def run_calls(plan: Plan) -> Iterator[Sample]:
     """Both servers run; each call goes to them by turns."""
     with running(plan, plan.kinds) as members:
-        yield from calls.measure(members, plan.connections, plan.seconds, plan.rounds)
+        for member in members:
+            calls.prepare(member)
+        for case in calls.cases(plan.connections) + clientv3.cases():
+            yield from calls.measure(members, case, plan.seconds, plan.rounds)
+    with clustered(plan, plan.kinds, 3) as clusters:
+        for role in ("leader", "follower"):
+            members = [replication.member_of(one, is_leader=role == "leader") for one in clusters]
+            for count in plan.connections:
+                case = calls.again(f"Put, 3 members, {role}", count, "Put", calls.PUT)
+                yield from calls.measure(members, case, plan.seconds, plan.rounds)
+
+
+def run_events(plan: Plan) -> Iterator[Sample]:
+    """Each crowd has fresh members: what one has left free the next would not be seen to take."""
+    most = _watchers_with_room(plan)
+    for count in (most // 10, most):
+        for connections in sorted({min(count, events.SHARED_CONNECTIONS), count}):
+            with running(plan, plan.kinds) as members:
+                yield from events.measure(members, count, connections, plan.seconds, plan.rounds)
+
+
+def run_growth(plan: Plan) -> Iterator[Sample]:
+    with running(plan, plan.kinds) as few, running(plan, plan.kinds) as many:
+        yield from growth.measure(few, many, plan.keys, plan.rounds)
+
+
+def run_starts(plan: Plan) -> Iterator[Sample]:
+    """More rounds than elsewhere: etcd waits for a time that it draws."""
+    for kind in plan.kinds * (4 * plan.rounds):
+        with (
+            tempfile.TemporaryDirectory(dir=plan.directory) as place,
+            UsualMember(kind, Path(place)) as member,
+        ):
+            yield Sample("start of an empty member", "s to ready", kind, seconds_to_health(member))
+
+
+def _watchers_with_room(plan: Plan) -> int:
+    """Return how many watchers with a connection each there can be."""
+    files_max = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
+    count = min(plan.watchers, files_max - SPARE_FILES)
+    if count < plan.watchers:
+        print(f"only {count:,} watchers: the limit of open files is {files_max:,}")
+    return count
 
 
 def run_watchers(plan: Plan) -> Iterator[Sample]:
-    room = resource.getrlimit(resource.RLIMIT_NOFILE)[1] - SPARE_FILES
-    count = min(plan.watchers, room)
-    if count < plan.watchers:
-        print(f"only {count:,} watchers: the limit of open files is {room + SPARE_FILES:,}")
+    count = _watchers_with_room(plan)
     for kind in plan.kinds:
         print(f"  {count:,} watchers on {kind}", file=sys.stderr, flush=True)
         with running(plan, (kind,)) as (member,):
@@ -114,7 +152,7 @@ def run_versions(plan: Plan) -> Iterator[Sample]:
     for kind in plan.kinds:
         print(f"  {plan.keys:,} v3 keys on {kind}", file=sys.stderr, flush=True)
         with running(plan, (kind,)) as (member,):
-            yield from versions.measure(member, plan.keys)
+            yield from versions.measure(member, plan.keys, plan.rounds)
 
 
 def run_listings(plan: Plan) -> Iterator[Sample]:
@@ -209,6 +247,9 @@ RUN: dict[str, Callable[[Plan], Iterator[Sample]]] = {
     "throughput": run_throughput,
     "values": run_values,
     "calls": run_calls,
+    "events": run_events,
+    "growth": run_growth,
+    "starts": run_starts,
     "watchers": run_watchers,
     "million": run_million,
     "versions": run_versions,
@@ -225,7 +266,10 @@ RUN: dict[str, Callable[[Plan], Iterator[Sample]]] = {
 LOADED_BY = {
     "failover": "",
     "listings": "",
+    "starts": "",
     "calls": "h2load",
+    "events": "h2load",
+    "growth": "h2load",
     "versions": "h2load",
     "history": "h2load",
 }

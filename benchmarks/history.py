@@ -11,11 +11,12 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
-from benchmarks import h2load, wrk
-from benchmarks.caller import AT_ONCE, path_of, pour
+from benchmarks import wrk
 from benchmarks.memory import MIB
 from benchmarks.probe import quantile
 from benchmarks.samples import Sample
+from benchmarks.v3 import h2load
+from benchmarks.v3.caller import AT_ONCE, path_of, pour
 from benchmarks.wrk import Requests
 from etcdpy.http.http2.blocking_client import BlockingClient
 from etcdpy.pb.requests import PutRequest, RangeRequest, TxnRequest

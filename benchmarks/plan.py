@@ -16,6 +16,9 @@ PARTS = (
     "throughput",
     "values",
     "calls",
+    "events",
+    "growth",
+    "starts",
     "watchers",
     "million",
     "versions",
@@ -32,7 +35,7 @@ CONNECTIONS = (1, 64, 256)
 ROUNDS = 5
 ROUNDS_MIN = 3
 SECONDS_MAX = 10
-MINUTES = 48.0
+MINUTES = 60.0
 #: What a run of wrk takes beside its own time, in seconds.
 OVERHEAD_S = 0.2
 
@@ -145,7 +148,8 @@ def runs_of_wrk(plan: Plan) -> int:
     cases = {
         "throughput": 4 * usual + 2 * curve,
         "values": 8,
-        "calls": 3 * usual,
+        "calls": 5 * usual + 6,
+        "events": 4,
         "watchers": 6,
         "million": 8,
         "replication": 2 * usual + 1,
@@ -163,7 +167,10 @@ def waits_s(plan: Plan) -> float:
     waits = {
         "throughput": 3.0,
         "values": 3.0,
-        "calls": 3.0,
+        "calls": 40.0,
+        "events": 30 + plan.watchers / 500,
+        "growth": 60 + 0.08 * thousands,
+        "starts": 10.0,
         "watchers": 5 + plan.watchers / 400,
         "million": 60 + 0.12 * thousands,
         "versions": 30 + 0.07 * thousands,

@@ -7,6 +7,7 @@ from benchmarks import throughput
 from benchmarks.samples import Sample
 from benchmarks.throughput import PUT_MANY, Case
 from tests.harness.cluster import Cluster
+from tests.harness.process import Member
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,9 +42,10 @@ def measure(
 
 
 def _url(cluster: Cluster, target: Target) -> Callable[[], str]:
-    def find() -> str:
-        leader = cluster.leader()
-        others = [one for one in cluster.members if one is not leader]
-        return (leader if target.is_leader else others[0]).client_url
+    return lambda: member_of(cluster, is_leader=target.is_leader).client_url
 
-    return find
+
+def member_of(cluster: Cluster, *, is_leader: bool) -> Member:
+    """Return the leader, or a follower."""
+    leader = cluster.leader()
+    return next(one for one in cluster.members if (one is leader) == is_leader)

@@ -1,12 +1,14 @@
 """The load generator: wrk, from the distribution's packages, driven by one script of ours."""
 
 import json
+import math
 import signal
 import subprocess
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Self
 
 from tests.harness.process import tied
 
@@ -16,13 +18,21 @@ SCRIPT = Path(__file__).with_name("lua") / "requests.lua"
 
 @dataclass(frozen=True, slots=True)
 class Load:
-    """What wrk saw."""
+    """What a load generator saw."""
 
     requests: int
     duration_us: int
     max_us: int
     errors: int
     steps: dict[str, int]  # how many answers took 1.02 ** step microseconds
+
+    @classmethod
+    def of(cls, times_us: Sequence[int], duration_us: int, errors: int) -> Self:
+        """Return the load of requests that took so long, each."""
+        steps: Counter[str] = Counter()
+        for time_us, count in Counter(times_us).items():
+            steps[str(round(math.log(max(time_us, 1), STEP)))] += count
+        return cls(len(times_us), duration_us, max(times_us, default=0), errors, dict(steps))
 
     @property
     def per_s(self) -> float:

@@ -13,8 +13,6 @@ from pathlib import Path
 
 import pytest
 
-from tests.harness.process import ROOT
-
 #: Some are built from their sources first.
 INSTALL_DEADLINE_S = 600.0
 
@@ -56,23 +54,6 @@ def node_with(directory: Path, *requirements: str) -> str:
     command = [npm, "install", "--no-save", "--no-audit", "--no-fund", "--ignore-scripts"]
     run_or_skip([*command, *requirements], directory)
     return node
-
-
-def go_program(directory: Path, source: Path, package: str) -> Path:
-    """Return the program that Go makes of `source`, with `package` as Debian has installed it."""
-    go, packages = shutil.which("go"), Path("/usr/share/gocode")
-    if go is None or not (packages / "src" / package).is_dir():
-        pytest.skip(f"needs Go and {package}: apt-get install golang-go golang-etcd-server-dev")
-    # The first time takes minutes: gRPC is compiled too.
-    cache = ROOT / "build" / "go"
-    settings = {"GO111MODULE": "off", "GOPATH": str(packages), "GOCACHE": str(cache)}
-    subprocess.run(
-        [go, "build", "-o", str(directory), str(source)],
-        check=True,
-        timeout=INSTALL_DEADLINE_S,
-        env=plain_environment(**settings),
-    )
-    return directory
 
 
 def plain_environment(**others: str) -> dict[str, str]:

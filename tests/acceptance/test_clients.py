@@ -12,12 +12,8 @@ from typing import Any
 
 import pytest
 
-from tests.acceptance.environment import (
-    go_program,
-    node_with,
-    plain_environment,
-    python_with,
-)
+from tests.acceptance.environment import node_with, plain_environment, python_with
+from tests.harness import go
 from tests.harness.cluster import Cluster
 from tests.harness.process import ROOT, Kind
 
@@ -57,7 +53,9 @@ def node_etcd3(directory: Path) -> Command:
 
 
 def clientv3(directory: Path) -> Command:
-    return [str(go_program(directory, SCRIPTS / "clientv3.go", "go.etcd.io/etcd/clientv3"))]
+    if not go.has_client():
+        pytest.skip(go.MISSING)
+    return [str(go.build(SCRIPTS / "clientv3.go", directory))]
 
 
 #: By the name of the test: what installs the client and returns the command.

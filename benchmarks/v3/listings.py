@@ -10,10 +10,10 @@ import time
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
-from benchmarks.caller import pour
 from benchmarks.memory import MIB
 from benchmarks.samples import Sample
-from benchmarks.versions import PREFIX, transactions
+from benchmarks.v3.caller import pour
+from benchmarks.v3.versions import PREFIX, transactions
 from tests.harness.originals import find_original
 from tests.harness.process import Kind, Member
 

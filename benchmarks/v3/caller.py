@@ -19,8 +19,8 @@ _PORTION_BYTES = 1 << 20
 
 
 def path_of(method: str) -> str:
-    """Return where a method of the KV service is called."""
-    return f"/etcdserverpb.KV/{method}"
+    """Return where a method of the KV or the Lease service is called."""
+    return f"/etcdserverpb.{'Lease' if method.startswith('Lease') else 'KV'}/{method}"
 
 
 def call(member: Member, method: str, request: Request) -> bytes:

@@ -11,12 +11,13 @@ import sys
 import time
 from collections.abc import Iterator
 
-from benchmarks import h2load
-from benchmarks.caller import CallProbe, call, path_of, pour, probing
 from benchmarks.memory import MIB, PeakMemory, pss_bytes
 from benchmarks.probe import quantile
 from benchmarks.samples import Sample
 from benchmarks.settling import BEGUN, wait_for_snapshots
+from benchmarks.starts import seconds_to_health
+from benchmarks.v3 import h2load
+from benchmarks.v3.caller import CallProbe, call, path_of, pour, probing
 from etcdpy.http.http2.blocking_client import BlockingClient
 from etcdpy.pb.requests import (
     CompactionRequest,
@@ -36,14 +37,12 @@ START_S_MAX = 300.0
 SNAPSHOT_COUNT = 100_000
 #: How far from that the writing stops.
 SPARE_WRITES = 1_000
-_SNAPSHOT_INDEX = re.compile(
-    r'(?:triggering snapshot.*"local-member-applied-index":|'
-    r"start to snapshot \(applied: )(\d+)"
-)
+_SNAPSHOT_INDEX = re.compile(r'saved snapshot(?: at index |","snapshot-index":)(\d+)')
 PREFIX, _END = b"fill/", b"fill0"
+ALL = RangeRequest(PREFIX, _END)
 
 
-def measure(member: Member, keys: int) -> Iterator[Sample]:
+def measure(member: Member, keys: int, rounds: int) -> Iterator[Sample]:
     """Measure one freshly started member."""
     case = f"{keys:,} v3 keys"
 
@@ -58,13 +57,19 @@ def measure(member: Member, keys: int) -> Iterator[Sample]:
     yield from _waits(member, f"{case}: load", probes)
     yield sample("memory after the load", "MiB", pss_bytes(member.pid) / MIB)
     yield sample("memory at peak", "MiB", memory.peak_bytes / MIB)
-    yield sample("restart", "s to ready", _restart_late(member))
+    yield from (sample("restart", "s to ready", took_s) for took_s in _restarts(member, rounds))
     # Until a snapshot was nearly due one has written more than the other: that is not to count.
-    call(member, "Compact", _compaction(member))
-    yield from _one(member, f"{case}: Range of all", "Range", RangeRequest(PREFIX, _END))
+    compact(member)
+    yield from _one(member, f"{case}: Range of all", "Range", ALL)
     request = DeleteRangeRequest(PREFIX, _END)
     yield from _one(member, f"{case}: DeleteRange of all", "DeleteRange", request)
     yield from _one(member, f"{case}: compaction of all", "Compact", _compaction(member))
+
+
+def compact(member: Member) -> None:
+    """Give up all history."""
+    call(member, "Put", PutRequest(b"last", VALUE))  # none is compacted twice
+    call(member, "Compact", _compaction(member))
 
 
 def _compaction(member: Member) -> CompactionRequest:
@@ -75,29 +80,34 @@ def _compaction(member: Member) -> CompactionRequest:
     return request
 
 
+def key_of(number: int) -> bytes:
+    return b"%s%07d" % (PREFIX, number)
+
+
 def transactions(keys: int) -> Iterator[TxnRequest]:
     """Yield what writes so many keys."""
     for first in range(0, keys, KEYS_AT_ONCE):
         txn = TxnRequest()
-        txn.success += [
-            PutRequest(b"%s%07d" % (PREFIX, first + i), VALUE) for i in range(KEYS_AT_ONCE)
-        ]
+        txn.success += [PutRequest(key_of(first + i), VALUE) for i in range(KEYS_AT_ONCE)]
         yield txn
 
 
-def _restart_late(member: Member) -> float:
-    """Kill the member when a snapshot is nearly due, and return how long it takes to start."""
+def _restarts(member: Member, rounds: int) -> Iterator[float]:
+    """Kill the member when a snapshot is nearly due, and yield how long it takes to start."""
     print(f"  writing until a snapshot is nearly due, {member.kind}", file=sys.stderr, flush=True)
-    _write(member, SNAPSHOT_COUNT - _raft_index(member) + SPARE_WRITES)
+    write(member, writes_until_snapshot(member) + SPARE_WRITES)
     wait_for_snapshots([member])
-    (place,) = _SNAPSHOT_INDEX.findall(member.log_text())
-    due_index = int(place) + SNAPSHOT_COUNT
-    _write(member, due_index - _raft_index(member) - SPARE_WRITES)
+    write(member, writes_until_snapshot(member) - SPARE_WRITES)
     assert len(BEGUN.findall(member.log_text())) == 1
-    member.kill()
-    began_s = time.perf_counter()
-    member.start(START_S_MAX)
-    return time.perf_counter() - began_s
+    for _ in range(rounds):
+        member.kill()
+        yield seconds_to_health(member)
+
+
+def writes_until_snapshot(member: Member) -> int:
+    """Return after how many more a snapshot is due at a member that was started once."""
+    last = max(map(int, _SNAPSHOT_INDEX.findall(member.log_text())), default=0)
+    return last + SNAPSHOT_COUNT - _raft_index(member)
 
 
 def _raft_index(member: Member) -> int:
@@ -106,7 +116,8 @@ def _raft_index(member: Member) -> int:
     return StatusResponse.FromString(answer.message).raftIndex
 
 
-def _write(member: Member, count: int) -> None:
+def write(member: Member, count: int) -> None:
+    """Make so many entries of the log."""
     url = member.client_url + path_of("Put")
     h2load.make(url, PutRequest(b"last", VALUE).encode(), 64, count)
 

@@ -1,0 +1,23 @@
+"""Programs in Go that use etcd's own client, as Debian has installed it."""
+
+import os
+import shutil
+import subprocess
+from pathlib import Path
+
+MISSING = "needs Go and etcd's client: apt-get install golang-go golang-etcd-server-dev"
+#: The first time takes minutes: gRPC is compiled too.
+DEADLINE_S = 600.0
+_PACKAGES = Path("/usr/share/gocode")
+
+
+def has_client() -> bool:
+    return bool(shutil.which("go")) and (_PACKAGES / "src/go.etcd.io/etcd/clientv3").is_dir()
+
+
+def build(source: Path, program: Path) -> Path:
+    """Return `program`, made of `source`."""
+    environment = os.environ | {"GO111MODULE": "off", "GOPATH": str(_PACKAGES)}
+    words = ["go", "build", "-o", str(program), str(source)]
+    subprocess.run(words, check=True, timeout=DEADLINE_S, env=environment)
+    return program
