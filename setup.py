@@ -22,6 +22,7 @@ _PATTERNS = (
     "base/blocks",
     "base/durations",
     "base/gojson/writer",
+    "base/machine",
     "base/metrics",
     "base/spare_time",
     "consensus/*",
@@ -66,14 +67,18 @@ _PATTERNS = (
     "pb/readers",
     "pb/requests",
     "pb/wire",
+    "peers/admission",
     "peers/frames",
-    "peers/peer",
-    "peers/protocol",
+    "peers/outbox",
+    "peers/stats",
     "peers/stream",
     "peers/transport",
     "proxy/server",
-    "replica/[!s]*",  # the snapshotter's tests have a driver of their own
-    "replica/spool",
+    "replica/apply",
+    "replica/entries",
+    "replica/level",
+    "replica/linearizer",
+    "replica/proposer",
     "run/replica",
     "store/record",
     "store/replay",
@@ -106,10 +111,14 @@ _PATTERNS = (
     "v3/headers",
     "v3/kv",
     "v3/lease",
+    "v3/lease_times",
+    "v3/lessor",
     "v3/maintenance",
     "v3/own",
     "v3/quota",
     "v3/reads",
+    "v3/subscriptions",
+    "v3/telling",
     "v3/turns",
     "v3/watch",
 )
@@ -135,9 +144,14 @@ def _options() -> dict[str, object]:
     # Most of the time goes by in Python's own objects: more than the first level of optimisation
     # takes half as long again to compile, and requests are answered no sooner.
     level = os.environ.get("ETCDPY_COMPILE_LEVEL", "1")
-    modules = mypycify(
-        _paths(), opt_level=level, debug_level="0", group_name="etcdpy", multi_file=True
+    # In one file: each of many would read the declarations of all, which is a third of the time.
+    library, *loaders = modules = mypycify(
+        _paths(), opt_level=level, debug_level="0", group_name="etcdpy"
     )
+    # Nobody reads what is warned of in generated code, and to look for it takes time.
+    library.extra_compile_args = [*library.extra_compile_args, "-w", "-Wno-all"]
+    for loader in loaders:  # of each module: a few calls, which need few of Python's declarations
+        loader.extra_compile_args = ["-O0", "-g0", "-DPy_LIMITED_API=0x030B0000"]
     return {"ext_modules": modules}
 
 

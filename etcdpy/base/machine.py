@@ -6,10 +6,9 @@ and no new branch.  Rules for changing it: a machine is synchronous and pure, ha
 no I/O, so all that it decides is decided alike on every member and at each replay.
 """
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from enum import Enum
-from functools import partial
-from typing import Any, NamedTuple, Protocol, TypeVar, cast
+from typing import Any, Protocol, TypeVar
 
 C = TypeVar("C")
 
@@ -17,16 +16,15 @@ C = TypeVar("C")
 Row = tuple[Any, ...]
 
 
-class Place(NamedTuple):
+class Place:
     """Where in the log an entry stands, and which release's commands are in force there."""
 
-    index: int  # type: ignore[assignment]  # as in consensus.messages.Entry
-    term: int
-    level: int
+    __slots__ = ("index", "level", "term")
 
-
-# From the tuple of all its fields: half the time of the class's own constructor, once per entry.
-new_place = cast("Callable[[tuple[int, int, int]], Place]", partial(tuple.__new__, Place))
+    def __init__(self, index: int, term: int, level: int) -> None:
+        self.index = index
+        self.term = term
+        self.level = level
 
 
 class Progress(Enum):

@@ -37,6 +37,8 @@ MESSAGES_COUNT_MAX = 65_536
 # Clusters have up to nine members by practice; this only bounds what is decoded.
 MEMBERS_COUNT_MAX = 1_024
 
+# A packer's grows as needed; most batches are far smaller than what it would begin with.
+_BUFFER_BYTES = 512
 _MESSAGE_FIELDS = len(Message._fields)
 _ENTRY_KINDS = frozenset(map(int, EntryKind))
 _CONF_CHANGE = int(EntryKind.CONF_CHANGE)
@@ -70,7 +72,7 @@ def decode_conf_change(data: bytes) -> ConfChange:
 
 def encode_messages(messages: Sequence[Message]) -> bytes:
     """Return one batch of messages as bytes, for one write."""
-    packed: bytes = msgpack.packb(messages, use_bin_type=True)
+    packed: bytes = msgpack.Packer(buf_size=_BUFFER_BYTES).pack(messages)
     assert len(packed) <= MESSAGES_BYTES_MAX
     return packed
 
@@ -87,7 +89,8 @@ def decode_messages(data: bytes) -> list[Message]:
 
 
 def _unpack(data: bytes, bytes_max: int) -> Any:
-    _require(len(data) <= bytes_max, f"{len(data)} bytes, more than {bytes_max}")
+    if len(data) > bytes_max:
+        raise _malformed(f"{len(data)} bytes, more than {bytes_max}")
     try:
         return msgpack.unpackb(data, raw=False, use_list=False, max_map_len=0, max_ext_len=0)
     except (ValueError, msgpack.UnpackException) as error:  # text that is not UTF-8 is the first
@@ -137,13 +140,15 @@ def _message(fields: Any) -> Message:
 
 
 def _are_numbers(values: Collection[Any]) -> bool:
-    # In a set of types, `bool` is another one than `int`; msgpack has no wider numbers.
-    return set(map(type, values)) == {int} and min(values) >= 0
+    # msgpack has no wider numbers.
+    return all(type(value) is int and value >= 0 for value in values)
 
 
 def _entries(rows: Any) -> tuple[Entry, ...]:
     """Check what an entry is made of; what calls nothing for each costs a third."""
     _require(type(rows) is tuple, "entries are not a list")
+    if not rows:
+        return ()
     bytes_max = ENTRY_BYTES_MAX
     for row in rows:
         if type(row) is not tuple or len(row) != 4:

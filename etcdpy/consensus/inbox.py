@@ -36,9 +36,11 @@ class Inbox:
     @property
     def is_any(self) -> bool:
         """Whether anything has come."""
-        queues = (self.messages, self.proposals, self.changes, self.snapshot_reports)
-        others = (self.transfer_to, self.unreachable, self.must_campaign, self.entries_read)
-        return self.has_ticked or self.ticks_ahead > 0 or any(queues) or any(others)
+        if self.messages or self.proposals or self.changes or self.snapshot_reports:
+            return True
+        if self.transfer_to or self.unreachable or self.entries_read:
+            return True
+        return self.must_campaign or self.has_ticked or self.ticks_ahead > 0
 
     def take(self, read_tokens: Sequence[int]) -> Batch:
         """Return all that has come, of proposals as many as one batch may have."""
@@ -57,5 +59,5 @@ class Inbox:
         )
         self._clear()
         self.proposals = proposals[BATCH_PROPOSALS_MAX:]
-        self.proposals_bytes = sum(map(len, self.proposals))
+        self.proposals_bytes = sum(len(data) for data in self.proposals)
         return batch

@@ -178,8 +178,9 @@ class Pump:
             actions.append(SoftStateChanged(ready.soft_state))
         if ready.messages:
             actions.append(SendNow(ready.messages))
-        actions.extend(map(SendSnapshot, ready.snapshot_requests))
-        actions.extend(map(ReadEntries, ready.entries_requests))
+        if ready.snapshot_requests or ready.entries_requests:
+            actions.extend(map(SendSnapshot, ready.snapshot_requests))
+            actions.extend(map(ReadEntries, ready.entries_requests))
         if not ready.must_persist:
             self._finish(ready, actions)
             return actions

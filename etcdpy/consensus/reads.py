@@ -64,7 +64,8 @@ def _index_alone(state: State) -> int:
     """
     if state.learners:
         return state.log.commit
-    return min(state.log.commit, max(state.term_start_index, state.shared_index, state.log.applied))
+    told = max(state.term_start_index, state.shared_index)
+    return min(state.log.commit, max(told, state.log.applied))
 
 
 def flush(state: State) -> bool:

@@ -221,7 +221,7 @@ class State:
     @property
     def is_sole_voter(self) -> bool:
         """Whether this member alone is a quorum."""
-        return self.voters == (self.id,)
+        return len(self.voters) == 1 and self.voters[0] == self.id
 
     def draw_context(self) -> int:
         """Return a name for a read or a forward that no other start of any member uses."""

@@ -72,6 +72,11 @@ class Status:
         return self._state.conf
 
     @property
+    def is_learner(self) -> bool:
+        """Whether this member only copies the log."""
+        return self._state.id in self._state.learners
+
+    @property
     def counters(self) -> Counters:
         """What happened since the start, in plain integers."""
         return self._state.counters

@@ -62,6 +62,7 @@ class Audience:
         """Take a watcher who is where this audience is."""
         self.watchers[watcher] = None
         watcher.audience = self
+        watcher.interval = self.interval  # an equal one, and a quarter of a watcher's memory
 
     def empty(self, since: int) -> None:
         """Begin anew at a revision, without events."""

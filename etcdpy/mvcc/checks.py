@@ -46,8 +46,8 @@ def check_request(request: Request | None, operations_max: int) -> None:
             raise RefusedError(KEY_NOT_PROVIDED)
     elif isinstance(request, TxnRequest):
         _check_operations(request, operations_max)
-        _touched(request.success)
-        _touched(request.failure)
+        _check_duplicates(request.success)
+        _check_duplicates(request.failure)
     elif isinstance(request, LeaseGrant) and request.ttl_s > TTL_MAX_S:
         raise RefusedError(LEASE_TTL_TOO_LARGE)
 
@@ -67,6 +67,12 @@ def _check_operations(request: TxnRequest, operations_max: int) -> None:
                 _check_operations(operation, operations_max - longest)
             else:
                 check_request(operation, 0)
+
+
+def _check_duplicates(branch: list[Request | None]) -> None:
+    """Refuse a branch that touches a key twice, which a single plain operation can't."""
+    if len(branch) > 1 or (branch and isinstance(branch[0], TxnRequest)):
+        _touched(branch)
 
 
 class Touched:

@@ -71,7 +71,7 @@ class Command:
 
     def encode(self) -> bytes:
         """Return what stands in the log."""
-        head = bytes((self.kind,))
+        head = varint(self.kind)
         if not self.user and not self.auth_revision:
             return b"".join((head, _NOBODY, self.message))
         size = varint(len(self.user))

@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from etcdpy.mvcc.fetching import page_of, version_of
 from etcdpy.mvcc.slices import Slice, Work
 from etcdpy.mvcc.store import Store
-from etcdpy.mvcc.version import read_version
+from etcdpy.mvcc.version import lease_of, mod_revision, read_version, value_of
 from etcdpy.pb.requests import (
     EQUAL,
     GREATER,
@@ -80,18 +80,18 @@ def _is_met_by_none(compare: Compare) -> bool:
 
 def _is_met(compare: Compare, version: bytes) -> bool:
     """Tell whether a condition holds for a key; a target that is not known counts as 0."""
-    kv, target, number = read_version(version), compare.target, 0
+    target, number = compare.target, 0
     if target == TARGET_VALUE:
-        value, operand = kv.value, compare.operand
+        value, operand = value_of(version), compare.operand
         return _is_in_order(compare.result, (value > operand) - (value < operand))
     if target == TARGET_VERSION:
-        number = kv.version
+        number = read_version(version).version
     elif target == TARGET_CREATE:
-        number = kv.create_revision
+        number = read_version(version).create_revision
     elif target == TARGET_MOD:
-        number = kv.mod_revision
+        number = mod_revision(version)
     elif target == TARGET_LEASE:
-        number = kv.lease
+        number = lease_of(version)
     return _is_in_order(compare.result, (number > compare.number) - (number < compare.number))
 
 

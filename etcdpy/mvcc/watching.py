@@ -77,9 +77,10 @@ class WatchHub:
         """Make news of a revision that has become the present."""
         if self._in_step.is_amid:
             self._news += self._in_step.settle(revision)
-        for watcher in self._late:
-            self._behind.add(watcher)
-        self._late = {}
+        if self._late:
+            for watcher in self._late:
+                self._behind.add(watcher)
+            self._late = {}
 
     def catch_up(self, store: Store) -> None:
         """Do a slice for those who are behind."""

@@ -1,4 +1,4 @@
-"""The requests of the KV service, read by hand: they are what is hot.
+"""The requests of the KV service, and renewals of leases, read by hand: they are what is hot.
 
 All other messages are protobuf's, and so is the check of this file in the tests.  It takes what a
 client may send: fields in any order, repeated, unknown; of several values of one field the last
@@ -127,6 +127,17 @@ def read_compaction(data: bytes) -> CompactionRequest:
             reader.skip()
     request.is_plain = reader.is_plain
     return request
+
+
+def read_keep_alive(data: bytes) -> int:
+    """Return the lease of a LeaseKeepAliveRequest.  Raises: MalformedError."""
+    id_, reader = 0, Reader(data, "LeaseKeepAliveRequest")
+    while reader.next():
+        if reader.field == 1:
+            id_ = reader.number("ID")
+        else:
+            reader.skip()
+    return id_
 
 
 def read_txn(data: bytes, depth: int = 0) -> TxnRequest:

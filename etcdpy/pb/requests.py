@@ -35,6 +35,9 @@ TARGET_MOD: Final = 2
 TARGET_VALUE: Final = 3
 TARGET_LEASE: Final = 4
 
+#: What each request is about until it is read.
+_NO_KEY: Final = KeyInterval(b"")
+
 
 class Request:
     """What a client can ask.
@@ -92,7 +95,7 @@ class Selecting(Request):
         """Make it about these keys."""
         self.key = key
         self.range_end = range_end
-        self.interval = KeyInterval(key, range_end)
+        self.interval = KeyInterval(key, range_end) if key or range_end else _NO_KEY
 
 
 class RangeRequest(Selecting):

@@ -131,26 +131,24 @@ def read_varint(data: bytes, at: int) -> tuple[int, int]:
         byte = data[place]
         value |= (byte & 0x7F) << shift
         if byte < 0x80:
-            return value & 0xFFFF_FFFF_FFFF_FFFF, place + 1
+            return (value if shift < 63 else value % _TWO_64), place + 1
         shift += 7
     raise MalformedError("proto: integer overflow") if shift == 70 else _cut_off()
 
 
 def varint(value: int) -> bytes:
     """Return a number as protobuf writes it; negative ones take ten bytes."""
-    if 0 <= value < 0x80:
-        return _BYTES[value]
-    if 0 <= value < 0x4000:
-        return _BYTES[value & 0x7F | 0x80] + _BYTES[value >> 7]
-    if 0 <= value < 0x20_0000:
-        return _BYTES[value & 0x7F | 0x80] + _BYTES[value >> 7 & 0x7F | 0x80] + _BYTES[value >> 14]
-    value &= 0xFFFF_FFFF_FFFF_FFFF
-    parts = bytearray()
-    while value >= 0x80:
-        parts.append(value & 0x7F | 0x80)
-        value >>= 7
-    parts.append(value)
-    return bytes(parts)
+    if value < 0x80:
+        return _BYTES[value] if value >= 0 else varint(value + _TWO_64)
+    low = value & 0xFFF_FFFF
+    spread = low & 0x7F | low << 1 & 0x7F00 | low << 2 & 0x7F_0000 | low << 3 & 0x7F00_0000
+    if value < 0x4000:
+        return (spread | 0x80).to_bytes(2, "little")
+    if value < 0x20_0000:
+        return (spread | 0x8080).to_bytes(3, "little")
+    if value == low:
+        return (spread | 0x80_8080).to_bytes(4, "little")
+    return (spread | 0x8080_8080).to_bytes(4, "little") + varint(value >> 28)
 
 
 def sized(tag: bytes, data: bytes) -> bytes:

@@ -54,7 +54,7 @@ class Admission:
     """Checks what comes in, on the loop, before it is stepped."""
 
     def __init__(self, checks: DataChecks) -> None:
-        self._checks = checks
+        self._checks = {int(kind): check for kind, check in checks.items()}
 
     def check(self, messages: Sequence[Message], at: Standing, *, is_guest: bool) -> None:
         """Raise PeerError unless the core may see all of `messages`, all of one peer."""
@@ -72,7 +72,7 @@ class Admission:
         """Raise PeerError unless all can be applied: what is in the log must be."""
         for entry in entries:
             try:
-                self._checks[EntryKind(entry.kind)](entry.data)
+                self._checks[entry.kind](entry.data)
             except ValueError as error:
                 raise PeerError(f"an entry that can't be applied: {error}") from error
 

@@ -63,7 +63,7 @@ class FrameDecoder:
     def __init__(self, seed: int, kinds: frozenset[FrameKind], bytes_max: int) -> None:
         """Accept `kinds` only, of payloads up to `bytes_max`; that much may be held, and a read."""
         self._crc = seed
-        self._kinds = kinds
+        self._kinds = {int(kind): kind for kind in kinds}
         self._bytes_max = bytes_max
         self._pending = bytearray()
 
@@ -106,5 +106,5 @@ class FrameDecoder:
             if crc != self._crc:
                 raise PeerError("a frame whose checksum does not follow from the last one")
             offset = start + length
-            frames.append(Frame(FrameKind(kind), payload))
+            frames.append(Frame(self._kinds[kind], payload))
         return frames, offset

@@ -9,13 +9,13 @@ import logging
 import time
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
-from typing import Any, NamedTuple, Protocol
+from typing import Any, Final, NamedTuple, Protocol
 
 from etcdpy.base.collector import overlook_what_is_there
 from etcdpy.base.durations import format_duration
 from etcdpy.base.errors import RAFT_INTERNAL, TOO_MANY_REQUESTS, EtcdError, FatalError
 from etcdpy.base.logs import fields
-from etcdpy.base.machine import UNFINISHED, Commands, Machine, Place, new_place
+from etcdpy.base.machine import UNFINISHED, Commands, Machine, Place
 from etcdpy.consensus.codec import decode_conf_change
 from etcdpy.consensus.interfaces import Applied
 from etcdpy.consensus.messages import ConfChange, Entry, EntryKind
@@ -31,6 +31,8 @@ NOT_CAPABLE = b"etcdserver: not capable"
 #: proposes.
 EntryChecks = Mapping[EntryKind, Callable[[bytes], None]]
 
+
+_CONF_CHANGE: Final = int(EntryKind.CONF_CHANGE)
 
 #: etcd's number.
 SLOW_APPLY_NS = 100_000_000
@@ -207,7 +209,7 @@ class Applications:
         for entry in entries:
             if entry.index != self.applied + 1:
                 raise FatalError(f"entry {entry.index} was handed out after {self.applied}")
-            if entry.kind == EntryKind.CONF_CHANGE:
+            if entry.kind == _CONF_CHANGE:
                 if not self._on_conf_change(decode_conf_change(entry.data)):
                     refused.append(entry.index)
             # A new leader's first entry is empty.
@@ -241,7 +243,7 @@ class Applications:
         if self._under_way is not None:
             return self._run(*self._under_way)
         term, index, _, data = entry
-        place = new_place((index, term, self._level.current))
+        place = Place(index, term, self._level.current)
         if data.startswith(self._origin) and len(data) >= envelopes.HEAD_BYTES:
             _, counter, number = envelopes.HEAD.unpack_from(data)
             waiting = self._pending.get(counter)

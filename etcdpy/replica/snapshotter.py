@@ -25,13 +25,10 @@ from etcdpy.store.storage import Storage
 log = logging.getLogger("etcdpy.etcdserver")
 purge_log = logging.getLogger("etcdpy.pkg.fileutil")
 
-#: How long the loop is kept from others at a time, how long it is left to them in between, and how
-#: many rows are packed between two looks at the clock.  A write goes through several turns of the
-#: loop: without a rest each of them would take a slice.
+#: How long the loop is kept from others at a time, and how long it is left to them in between.  A
+#: write goes through several turns of the loop: without a rest each of them would take a slice.
 SLICE_S = 0.001
 REST_S = 0.002
-ROWS_PER_LOOK = 32
-
 
 #: One is due, however few entries there were, when the log has grown by so much more than the last
 #: snapshot's file: a restart has to read all of it, and values of 10 kB are a gigabyte before their
@@ -49,8 +46,7 @@ class Counts(NamedTuple):
 class Snapshotter:
     """Takes a snapshot each time more than `counts.between` entries were applied since the last.
 
-    Later where the state is large and the entries are small, so that less is written for them than
-    they are themselves, and earlier where they are large: see LOG_BYTES_MAX.
+    Earlier where they are large: see LOG_BYTES_MAX.
     At most one at a time; what is applied meanwhile counts for the next.
     """
 
@@ -191,11 +187,11 @@ class Snapshotter:
         # Once more from each: while the last machine's were taken, the first one has changed.
         for number, capture in (*captures.items(), *captures.items()):
             packer = Packer(number)
-            for count, row in enumerate(capture.moving_rows(), 1):
+            for row in capture.moving_rows():
                 block = packer.add(row)
                 if block is not None:
                     await spool.put(block)
-                if count % ROWS_PER_LOOK == 0 and time.perf_counter() >= due_s:
+                if time.perf_counter() >= due_s:
                     await asyncio.sleep(REST_S)
                     if not self._is_on:
                         return False

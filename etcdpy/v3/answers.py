@@ -19,6 +19,7 @@ PIECE_BYTES: Final = 32 * 1024
 MEASURED_AT_ONCE: Final = 10_000
 
 _PREV_KVS: Final = b"\x1a"  # the tag that versions have in a DeleteRangeResponse
+_SUCCEEDED: Final = b"\x10\x01"
 _NO_HEADER: Final = b"\x0a\x00"
 
 
@@ -88,6 +89,20 @@ def _flatten(parts: list[bytes | Versions]) -> Iterator[bytes]:
             yield from part.items
 
 
+def find_short(result: Result) -> bytes | None:
+    """Return what `lay_out` has behind the header, at once: of a put, and a transaction of one.
+
+    That is nearly every write.  None for all else.
+    """
+    if isinstance(result, PutResult):
+        return result.former or b""
+    if isinstance(result, TxnResult) and result.succeeded and len(result.responses) == 1:
+        put = result.responses[0]
+        if isinstance(put, PutResult) and put.former is None:
+            return _SUCCEEDED + sized(b"\x1a", sized(_response_tag(put), _inner_header(put)))
+    return None
+
+
 def lay_out(result: Result, header: bytes) -> Work[Body]:
     """Return the answer that tells `result`; `header` is its field 1."""
     body = Body()
@@ -104,7 +119,7 @@ def lay_out(result: Result, header: bytes) -> Work[Body]:
         yield from body.add_versions(result.former, _PREV_KVS)
     elif isinstance(result, TxnResult):
         if result.succeeded:
-            body.add(b"\x10\x01")
+            body.add(_SUCCEEDED)
         for response in result.responses:
             inner = yield from lay_out(response, _inner_header(response))
             body.add_message((b"\x1a", _response_tag(response)), inner)

@@ -14,7 +14,7 @@ from etcdpy.http.http2.methods import Code, Method, RpcError
 from etcdpy.mvcc.alarms import NOSPACE, AlarmRequest
 from etcdpy.mvcc.command import ALARM, Command
 from etcdpy.mvcc.judging import judge_request
-from etcdpy.mvcc.results import PutResult, Result
+from etcdpy.mvcc.results import Result
 from etcdpy.mvcc.slices import Work
 from etcdpy.mvcc.users import Users
 from etcdpy.pb.refusals import (
@@ -26,7 +26,7 @@ from etcdpy.pb.refusals import (
 )
 from etcdpy.pb.requests import Request
 from etcdpy.pb.wire import MalformedError
-from etcdpy.v3.answers import PIECE_BYTES, Body, lay_out
+from etcdpy.v3.answers import PIECE_BYTES, Body, find_short, lay_out
 from etcdpy.v3.backend import Backend
 from etcdpy.v3.failures import (
     NO_LEADER,
@@ -46,11 +46,12 @@ ENVELOPE_BYTES: Final = 16
 class Desk:
     """Lets calls in, hands their commands on, and sends results back."""
 
-    __slots__ = ("backend", "headers", "turns")
+    __slots__ = ("backend", "headers", "keys", "turns")
 
     def __init__(self, backend: Backend, turns: Turns) -> None:
         self.backend = backend
         self.headers = Headers(backend)
+        self.keys = backend.keys
         self.turns = turns
 
     def admit(self, call: Call, *, is_for_learners: bool = False) -> None:
@@ -85,7 +86,7 @@ class Desk:
     @property
     def users(self) -> Users:
         """The users; to be taken anew for each call."""
-        return self.backend.keys.store.users
+        return self.keys.store.users
 
     def may_come(self, call: Call) -> bool:
         """Tell whether a call's token names a login that this member may have to apply yet."""
@@ -96,7 +97,7 @@ class Desk:
 
         Raises: RefusedError.
         """
-        store = self.backend.keys.store
+        store = self.keys.store
         if store.users.is_enabled:
             user, auth_revision = self.identify(call)
             judge_request(store, request, user, auth_revision)
@@ -118,7 +119,7 @@ class Desk:
         quota = backend.limits.keys_bytes
         if not cost or not quota or backend.size.may_take(cost, quota) or not backend.has_alarms:
             return True
-        if (NOSPACE, backend.member_id) in backend.keys.store.alarms.active:
+        if (NOSPACE, backend.member_id) in self.keys.store.alarms.active:
             raise RefusedError(NO_SPACE)
         alarm = AlarmRequest(backend.member_id, NOSPACE, is_on=True)
         backend.propose(Command(ALARM, alarm), _Full(self, call))
@@ -139,10 +140,11 @@ class Desk:
     def answer(self, call: Call, result: Result) -> None:
         """Answer a call of KV with its result, at once or slice by slice."""
         header = self.headers.at(result.revision)
-        if isinstance(result, PutResult):
-            call.reply(header if result.former is None else header + result.former)
-            return
-        self.turns.add(Answering(call, lay_out(result, header)))
+        fields = find_short(result)
+        if fields is not None:
+            call.reply(header + fields)
+        else:
+            self.turns.add(Answering(call, lay_out(result, header)))
 
 
 class Unary(Method):

@@ -4,7 +4,6 @@ Source: spec/v3/lease.md sections 1 to 3.
 """
 
 import random
-from collections import deque
 from typing import Final
 
 from etcdpy.base.errors import EtcdError
@@ -15,6 +14,7 @@ from etcdpy.mvcc.lease_requests import TTL_MAX_S, LeaseGrant, LeaseRevoke
 from etcdpy.mvcc.results import Result
 from etcdpy.mvcc.slices import SLICE_KEYS, Slice, Work, sort
 from etcdpy.pb import rpc_pb2
+from etcdpy.pb.readers import read_keep_alive
 from etcdpy.pb.refusals import LEASE_TTL_TOO_LARGE, PERMISSION_DENIED, RefusedError
 from etcdpy.pb.wire import MalformedError, number_field, sized
 from etcdpy.v3.answers import Body
@@ -65,7 +65,7 @@ class Grant(Unary):
 
     def _draw_id(self) -> int:
         """Return a positive id that is free, as far as this member knows."""
-        leases = self._desk.backend.keys.store.leases
+        leases = self._desk.keys.store.leases
         while True:
             id_ = random.getrandbits(63)
             if id_ and leases.find(id_) is None:
@@ -116,11 +116,11 @@ class KeepAlive(Method):
             self._guard.add(call, lambda: call.fail(Code.UNAVAILABLE, NO_LEADER))
         renewals = _renewals_of(call)
         try:
-            request = parse(rpc_pb2.LeaseKeepAliveRequest, message)
+            id_ = read_keep_alive(message)
         except MalformedError as error:
             raise failure_to_read_on(error) from None
-        header = self._desk.headers.at(self._desk.backend.keys.store.revision)
-        self._times.renew(request.ID, renewals.add(request.ID, header))
+        header = self._desk.headers.at(self._desk.keys.store.revision)
+        self._times.renew(id_, renewals.add(header + number_field(b"\x10", id_)))
 
     def end(self, call: Call) -> None:
         """Answer what waits, and that was all."""
@@ -136,69 +136,64 @@ def _renewals_of(call: Call) -> "_Renewals":
 
 
 class _Renewals:
-    """What a stream has asked for, in order: an answer waits for those before it."""
+    """What a stream has asked for, by number: an answer waits for those before it."""
 
-    __slots__ = ("_call", "_is_finished", "_waiting")
+    __slots__ = ("_asked_count", "_early", "_is_finished", "_sent_count", "call")
 
     def __init__(self, call: Call) -> None:
-        self._call = call
-        self._waiting: deque[_Renewal] = deque()
+        self.call = call
+        self._asked_count = 0
+        self._sent_count = 0
+        self._early: dict[int, bytes] = {}
         self._is_finished = False
 
-    def add(self, id_: int, header: bytes) -> "_Renewal":
-        """Return who waits for a renewal.  Raises: RpcError when too many do."""
-        if len(self._waiting) >= RENEWALS_MAX:
+    def add(self, head: bytes) -> "_Renewal":
+        """Return who waits for an answer that begins so.  Raises: RpcError when too many do."""
+        if self._asked_count - self._sent_count >= RENEWALS_MAX:
             raise RpcError(Code.RESOURCE_EXHAUSTED, "etcdserver: too many requests")
-        renewal = _Renewal(self, id_, header)
-        self._waiting.append(renewal)
-        return renewal
+        self._asked_count += 1
+        return _Renewal(self, self._asked_count, head)
 
     def finish(self) -> None:
         """End the call once all is answered."""
         self._is_finished = True
-        self.go_on()
+        if self._sent_count == self._asked_count:
+            self.call.finish()
 
-    def go_on(self) -> None:
-        """Send the answers that are there."""
-        while self._waiting and self._waiting[0].answer is not None:
-            self._call.send(self._waiting.popleft().answer or b"")
-        if self._is_finished and not self._waiting:
-            self._call.finish()
-
-    @property
-    def is_over(self) -> bool:
-        """Whether nobody waits any more."""
-        return self._call.is_over
-
-    def fail(self, error: EtcdError) -> None:
-        """End the call: its client asks elsewhere."""
-        self._call.fail_by(failure_of(error))
+    def send(self, number: int, answer: bytes) -> None:
+        """Send an answer when it is its turn, and those that have waited for it."""
+        if number > self._sent_count + 1:
+            self._early[number] = answer
+            return
+        while answer:
+            self._sent_count += 1
+            self.call.send(answer)
+            answer = self._early.pop(self._sent_count + 1, b"") if self._early else b""
+        if self._is_finished:
+            self.finish()
 
 
 class _Renewal:
     """One renewal of a stream."""
 
-    __slots__ = ("_header", "_id", "_renewals", "answer")
+    __slots__ = ("_head", "_number", "_renewals")
 
-    def __init__(self, renewals: _Renewals, id_: int, header: bytes) -> None:
+    def __init__(self, renewals: _Renewals, number: int, head: bytes) -> None:
         self._renewals = renewals
-        self._id = id_
-        self._header = header
-        self.answer: bytes | None = None
+        self._number = number
+        self._head = head
 
     def done(self) -> bool:
         """Tell whether nobody waits any more."""
-        return self._renewals.is_over
+        return self._renewals.call.is_over
 
     def set_result(self, left: TimeLeft, /) -> None:
         """Answer; a lease that is not there has no time."""
-        fields = _told(self._id, TimeLeft(max(0, left.left_s), 0))
-        self.answer = self._header + fields
-        self._renewals.go_on()
+        self._renewals.send(self._number, self._head + number_field(b"\x18", max(0, left.left_s)))
 
     def set_exception(self, error: EtcdError, /) -> None:
-        """Say that nobody knows."""
-        self._renewals.fail(error)
+        """End the call: its client asks elsewhere."""
+        self._renewals.call.fail_by(failure_of(error))
 
 
 class TimeToLive(Unary):
@@ -262,7 +257,7 @@ class _Listing(Waiting):
         self.desk.turns.add(Answering(self.call, self._lay_out()))
 
     def _lay_out(self) -> Work[Body]:
-        store, id_ = self.desk.backend.keys.store, self._request.ID
+        store, id_ = self.desk.keys.store, self._request.ID
         body = Body()
         body.add(self.desk.headers.at(store.revision) + _told(id_, self._left))
         body.add(number_field(b"\x20", self._left.granted_s))
@@ -296,7 +291,7 @@ class Leases(Unary):
         self._desk.turns.add(Answering(call, self._lay_out()))
 
     def _lay_out(self) -> Work[Body]:
-        store = self._desk.backend.keys.store
+        store = self._desk.keys.store
         body = Body()
         body.add(self._desk.headers.at(store.revision))
         leases = yield from sort(list(store.leases), Slice(), self._lessor.order)

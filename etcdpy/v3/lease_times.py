@@ -43,17 +43,27 @@ class Kind(IntEnum):
 
 
 class _Question:
-    """One that is not answered; `asked_at_s` is 0 when it has to be asked again."""
+    """One that was asked here; `asked_at_s` is 0 when it has to be asked again."""
 
-    __slots__ = ("asked_at_s", "deadline_s", "kind", "lease_id", "term", "waiter")
+    __slots__ = ("asked_at_s", "deadline_s", "is_answered", "kind", "lease_id", "term", "waiter")
 
-    def __init__(self, kind: Kind, lease_id: int, waiter: Outcome, deadline_s: float) -> None:
+    def __init__(self, kind: Kind, lease_id: int, waiter: Outcome) -> None:
         self.kind = kind
         self.lease_id = lease_id
         self.waiter = waiter
-        self.deadline_s = deadline_s
+        self.is_answered = False
+        self.deadline_s = 0.0
         self.asked_at_s = 0.0
         self.term = 0  # in which it was asked
+
+    def hear(self, left: TimeLeft | None) -> None:
+        """Take an answer; it may be the second one to a question that was asked again."""
+        if left is None:
+            self.asked_at_s = 0.0
+        elif not self.is_answered:
+            self.is_answered = True
+            if not self.waiter.done():
+                self.waiter.set_result(left)
 
 
 class _Confirmed:
@@ -116,24 +126,28 @@ class LeaseTimes:
         answer(TimeLeft(int(is_caught_up), 0))
 
     def _begin(self, kind: Kind, lease_id: int, waiter: Outcome) -> None:
-        deadline_s = self._loop.time() + self._backend.times.request_s
-        self._last_number += 1
-        question = _Question(kind, lease_id, waiter, deadline_s)
-        self._questions[self._last_number] = question
-        self._ask(self._last_number, question)
+        now_s = self._loop.time()
+        self._last_number = number = self._last_number + 1
+        question = _Question(kind, lease_id, waiter)
+        self._ask(number, question, now_s)
+        if question.is_answered:  # a member that is alone has nobody to wait for
+            return
+        question.deadline_s = now_s + self._backend.times.request_s
+        self._questions[number] = question
         if self._timer is None:
             self._timer = self._loop.call_later(LOOK_S, self._look)
 
-    def _ask(self, number: int, question: _Question) -> None:
+    def _ask(self, number: int, question: _Question, now_s: float) -> None:
         """Ask whoever leads, if somebody does."""
         raft = self._backend.raft
-        if not raft.leader_id:
+        leader_id = raft.leader_id
+        if not leader_id:
             return
-        question.asked_at_s, question.term = self._loop.time(), raft.term
-        if raft.leader_id == self._backend.member_id:
-            self._answer(question.kind, question.lease_id, lambda left: self._hear(number, left))
+        question.asked_at_s, question.term = now_s, raft.term
+        if leader_id == self._backend.member_id:
+            self._answer(question.kind, question.lease_id, question.hear)
         elif question.kind is not Kind.CAUGHT_UP or self._backend.has_users:
-            self._note(raft.leader_id, question.kind, number, question.lease_id, 0)
+            self._note(leader_id, question.kind, number, question.lease_id, 0)
 
     def _answer(self, kind: Kind, lease_id: int, answer: Answer) -> None:
         """Answer as the leader."""
@@ -143,30 +157,25 @@ class LeaseTimes:
             answer(None)
 
     def _hear(self, number: int, left: TimeLeft | None) -> None:
-        """Take an answer; it may be the second one to a question that was asked again."""
+        """Take another member's answer."""
         question = self._questions.get(number)
-        if question is None:
-            return
-        if left is None:
-            question.asked_at_s = 0.0
-            return
-        del self._questions[number]
-        if not question.waiter.done():
-            question.waiter.set_result(left)
+        if question is not None:
+            question.hear(left)
 
     def _look(self) -> None:
-        """Ask again what was lost, and give up what has waited too long."""
+        """Forget what is answered, ask again what was lost, give up what has waited too long."""
         self._timer = None
         now_s, term = self._loop.time(), self._backend.raft.term
         for number, question in list(self._questions.items()):
-            if question.waiter.done():
+            if question.is_answered or question.waiter.done():
                 del self._questions[number]
             elif question.deadline_s <= now_s:
                 del self._questions[number]
+                question.is_answered = True
                 cause = _TIMED_OUT if self._backend.raft.leader_id else NO_LEADER.encode()
                 question.waiter.set_exception(EtcdError(RAFT_INTERNAL, cause))
             elif question.term != term or question.asked_at_s + LOST_S <= now_s:
-                self._ask(number, question)
+                self._ask(number, question, now_s)
         if self._questions:
             self._timer = self._loop.call_later(LOOK_S, self._look)
 

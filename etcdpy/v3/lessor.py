@@ -84,10 +84,12 @@ class Lessor:
 
     def __init__(self, backend: Backend, loop: Loop) -> None:
         self._backend = backend
+        self._keys = backend.keys
         self._loop = loop
         self._turns = Turns(loop.call_soon)
         self._term = 0  # in which it counts, 0 while it does not
         self._began_s = 0.0
+        self._full = TimeLeft(0, 0)  # the last answer to a renewal: most leases are equally long
         self._former: list[Lease] = []  # from before this term, not counted yet
         self._ends: dict[Lease, float] = {}
         self._queue: list[tuple[float, int, Lease]] = []
@@ -115,7 +117,7 @@ class Lessor:
         if not self.follow():
             answer(None)
             return
-        lease = self._backend.keys.store.leases.find(id_)
+        lease = self._keys.store.leases.find(id_)
         if lease is None:
             answer(NO_LEASE)
             return
@@ -127,15 +129,17 @@ class Lessor:
             self._reset(lease, answer)
             return
         self._ends[lease] = now_s + lease.ttl_s
-        self._backend.keys.figures.renewed_count += 1
-        answer(TimeLeft(lease.ttl_s, lease.ttl_s))
+        self._keys.figures.renewed_count += 1
+        if self._full.granted_s != lease.ttl_s:
+            self._full = TimeLeft(lease.ttl_s, lease.ttl_s)
+        answer(self._full)
 
     def tell(self, id_: int, answer: Answer) -> None:
         """Tell what is left of a lease."""
         if not self.follow():
             answer(None)
             return
-        lease = self._backend.keys.store.leases.find(id_)
+        lease = self._keys.store.leases.find(id_)
         if lease is None:
             answer(NO_LEASE)
             return
@@ -177,7 +181,7 @@ class Lessor:
         """Count some of the leases that were there before this term; a slice for `Turns`."""
         former = self._former
         for lease in former[-LOOKED_AT_ONCE:]:
-            if self._backend.keys.store.leases.find(lease.id) is lease:
+            if self._keys.store.leases.find(lease.id) is lease:
                 self._end_of(lease)
         del former[-LOOKED_AT_ONCE:]
         return bool(former)
@@ -189,7 +193,7 @@ class Lessor:
     def _begin(self, term: int, new: Collection[Lease]) -> None:
         self._term = term
         self._began_s = self._loop.time()
-        leases = self._backend.keys.store.leases
+        leases = self._keys.store.leases
         self._former = [lease for lease in leases if lease not in new]
         self._turns.add(self)
 
@@ -249,7 +253,7 @@ class Lessor:
 
     def _note_changes(self, changed: list[Lease]) -> None:
         """Count what was granted, and let go of what has ended."""
-        leases, figures = self._backend.keys.store.leases, self._backend.keys.figures
+        leases, figures = self._keys.store.leases, self._keys.figures
         for lease in changed:
             if leases.find(lease.id) is lease:
                 figures.granted_count += 1

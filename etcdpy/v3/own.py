@@ -75,8 +75,7 @@ class OwnMember:
         self.reconfiguration = parts.reconfiguration
         self.move_leader = parts.move_leader
         self._transport = parts.transport
-        self._propose = parts.proposer.propose
-        self._propose_own = parts.proposer.propose_for_nobody
+        self._proposer = parts.proposer
         self._cluster = parts.cluster
         self._level = parts.level
 
@@ -98,15 +97,15 @@ class OwnMember:
     @property
     def is_learner(self) -> bool:
         """Whether the member only copies the log."""
-        return self.member_id in self.raft.conf.learners
+        return self.raft.is_learner
 
     def propose(self, command: Command, waiter: Outcome) -> None:
         """Replicate and apply a command.  Raises: EtcdError."""
-        self._propose(NUMBER, command, command.encode(), waiter)
+        self._proposer.propose(NUMBER, command, command.encode(), waiter)
 
     def propose_own(self, command: Command) -> None:
         """Have a command applied that no client waits for.  Raises: EtcdError."""
-        self._propose_own(NUMBER, command.encode())
+        self._proposer.propose_for_nobody(NUMBER, command.encode())
 
     def hear_notes(self, take: Callable[[int, bytes], None]) -> None:
         """Have `take` called with what other members' services say."""

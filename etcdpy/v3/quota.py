@@ -61,5 +61,6 @@ def cost_of(request: Request | None) -> int:
     if isinstance(request, PutRequest):
         return PUT_BYTES + len(request.key) + len(request.value)
     if isinstance(request, TxnRequest):
-        return max(sum(map(cost_of, request.success)), sum(map(cost_of, request.failure)))
+        success = sum(cost_of(operation) for operation in request.success)
+        return max(success, sum(cost_of(operation) for operation in request.failure))
     return LEASE_BYTES if isinstance(request, LeaseGrant) else 0

@@ -32,12 +32,12 @@ class Read(Waiting):
         """Read, and answer now or after more slices.  Raises: RefusedError."""
         desk, request = self.desk, self._request
         if isinstance(request, RangeRequest):
-            desk.backend.keys.range_count += 1
+            desk.keys.range_count += 1
         else:
-            desk.backend.keys.txn_count += 1
+            desk.keys.txn_count += 1
         desk.judge(self.call, request)
         if isinstance(request, RangeRequest) and _is_lookup(request):
-            store = desk.backend.keys.store
+            store = desk.keys.store
             revision = store.revision
             version = store.find(request.key, revision)
             header = desk.headers.at(revision)
@@ -62,7 +62,7 @@ class Read(Waiting):
     def _read_on(self) -> bool:
         """Do a slice, and answer if it was the last; tell whether there is more."""
         if self._reading is None:
-            self._reading = Reading(self.desk.backend.keys.store, self._request)
+            self._reading = Reading(self.desk.keys.store, self._request)
         if not self._reading.step():
             return True
         self.desk.answer(self.call, self._reading.result)

@@ -40,6 +40,22 @@ class Subscription:
     `has_heard`: events, since it was last looked whether to tell it of progress.
     """
 
+    __slots__ = (
+        "_call",
+        "_desk",
+        "_figures",
+        "_is_over",
+        "_rests_at",
+        "_teller",
+        "has_heard",
+        "id_field",
+        "interval",
+        "is_in_parts",
+        "wants_progress",
+        "watcher",
+        "wishes",
+    )
+
     def __init__(
         self,
         call: Call,
@@ -48,7 +64,6 @@ class Subscription:
         id_: int,
         request: rpc_pb2.WatchCreateRequest,
     ) -> None:
-        self.id = id_
         self.id_field = number_field(b"\x10", id_)
         self.interval = interval_of(request)
         self.wishes = WITH_FORMER if request.prev_kv else 0
@@ -62,7 +77,7 @@ class Subscription:
         self._call = call
         self._desk = desk
         self._teller = teller
-        self._figures = desk.backend.keys.figures
+        self._figures = desk.keys.figures
         self._figures.watches_count += 1
         self._is_over = False
 
@@ -73,8 +88,9 @@ class Subscription:
 
     def listen(self, since: int) -> None:
         """Hear of everything from a revision on."""
-        self.watcher = Watcher(self.interval, since, self.wishes, self)
-        self._teller.watch(self.watcher)
+        self.watcher = watcher = Watcher(self.interval, since, self.wishes, self)
+        self._teller.watch(watcher)
+        self.interval = watcher.interval  # the one that its audience shares
 
     def end(self) -> None:
         """Hear nothing any more, for good."""

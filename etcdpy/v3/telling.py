@@ -1,9 +1,9 @@
 """Teller: takes news from the keys to whoever watches, and leads on those who are behind.
 
 One write can be news to ten thousand clients, and to tell them all takes a tenth of a second.  Few
-are told at once, many in slices; what they hear alike is put together once.  News that wait are
-bounded: beyond that a watcher is not told one revision after the other, but goes back to the
-history, from which it hears many at once.
+are told at once, many in slices; what they hear alike is put together once, and what comes for
+them meanwhile is told in one message.  News that wait are bounded: beyond that a watcher goes back
+to the history, from which it hears many revisions at once.
 """
 
 from collections import deque
@@ -19,6 +19,8 @@ from etcdpy.v3.turns import Turns
 TOLD_AT_ONCE: Final = 16
 #: So many tellings may wait, one for each watcher and revision: a second's work.
 WAITING_MAX: Final = 100_000
+#: So much of several revisions is told in one message: more would cost more than a write.
+JOINED_BYTES_MAX: Final = 4 * 1024
 #: History is read on only while fewer news than these wait.
 NEWS_MAX: Final = 100
 
@@ -40,6 +42,22 @@ class Notice:
         if not self._body:
             self._body = b"".join(self.news.events)
         return self._body
+
+    def take_along(self, later: "Notice") -> bool:
+        """Tell the next news with these, if the same crowd still waits for both; return whether."""
+        news, size_bytes = self.news, self.size_bytes + later.size_bytes
+        if (
+            self.told
+            or len(news.watchers) <= TOLD_AT_ONCE
+            or size_bytes > JOINED_BYTES_MAX
+            or later.news.compacted
+            or later.news.watchers != news.watchers
+        ):
+            return False
+        news.events += later.news.events
+        news.revision = later.news.revision
+        self.size_bytes = size_bytes
+        return True
 
 
 class Listener(Protocol):
@@ -104,8 +122,11 @@ class Teller:
 
     def _take_news(self) -> None:
         for news in self._keys.hub.take_news():
-            self._queue.append(Notice(news))
-            self._figures.waiting_count += len(news.watchers)
+            notice = Notice(news)
+            last = self._queue[-1] if self._queue else None
+            if not isinstance(last, Notice) or not last.take_along(notice):
+                self._queue.append(notice)
+                self._figures.waiting_count += len(news.watchers)
 
     def _tell_some(self) -> None:
         """Tell the next watchers, and do what was to wait for those before them."""
@@ -130,9 +151,8 @@ class Teller:
         if listener.watcher is not watcher:
             return
         try:
-            if (
-                self._figures.waiting_count >= WAITING_MAX
-            ):  # the last ones are told, so that it comes to an end
+            # The last ones are told, so that it comes to an end.
+            if self._figures.waiting_count >= WAITING_MAX:
                 listener.fall_behind(notice.news)
             else:
                 listener.hear(notice)

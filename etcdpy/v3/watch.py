@@ -164,7 +164,7 @@ class WatchStream:
     @property
     def _revision(self) -> int:
         """The store's, for headers."""
-        return self._desk.backend.keys.store.revision
+        return self._desk.keys.store.revision
 
     def _create(self, request: rpc_pb2.WatchCreateRequest) -> None:
         try:

@@ -13,6 +13,7 @@ from etcdpy.pb.readers import (
     NestingError,
     read_compaction,
     read_delete_range,
+    read_keep_alive,
     read_put,
     read_range,
     read_txn,
@@ -25,7 +26,7 @@ from etcdpy.pb.requests import (
     Request,
     TxnRequest,
 )
-from etcdpy.pb.wire import MalformedError, sized
+from etcdpy.pb.wire import MalformedError, number_field, sized
 
 READERS: dict[str, tuple[Any, Callable[[bytes], Request]]] = {
     "range": (rpc_pb2.RangeRequest, read_range),
@@ -209,3 +210,12 @@ def test_transactions_nest_as_deep_as_operations_are_allowed() -> None:
     for depth in (NESTING_MAX + 1, 2_000):
         with pytest.raises(NestingError):
             read_txn(nested(depth))
+
+
+def test_numbers_of_each_length_are_written_and_read_as_by_protobuf() -> None:
+    random = Random(1)
+    for bits in range(63):
+        for id_ in (2**bits, 2 ** (bits + 1) - 1, -(2 ** (bits + 1)), random.getrandbits(bits)):
+            message = rpc_pb2.LeaseKeepAliveRequest(ID=id_).SerializeToString()
+            assert number_field(b"\x08", id_) == message
+            assert read_keep_alive(message + b"\x12\x01x") == id_

@@ -79,7 +79,7 @@ class Ledger:
         self._under_way = None
         if self.notes and self.notes[-1].text == command.text:
             raise EtcdError(KEY_EXISTS, command.text)
-        self.notes = (*self.notes, Written(*place, command.text))
+        self.notes = (*self.notes, Written(place.index, place.term, place.level, command.text))
         return len(self.notes)
 
     def tell_watchers(self) -> None:

@@ -11,7 +11,7 @@ from etcdpy.base.errors import FatalError
 from etcdpy.consensus.driver import Driver
 from etcdpy.consensus.messages import ConfState, HardState, SnapshotMeta
 from etcdpy.replica.restoring import restore
-from etcdpy.replica.snapshotter import REST_S, ROWS_PER_LOOK, Counts, Snapshotter
+from etcdpy.replica.snapshotter import REST_S, Counts, Snapshotter
 from etcdpy.store.storage import Limits
 from etcdpy.tree.machine import NUMBER as TREE
 from etcdpy.tree.machine import TreeMachine
@@ -169,15 +169,11 @@ def test_none_ends_amid_an_entry() -> None:
 def test_others_have_the_loop_to_themselves_between_two_slices(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    slices = 20
-    monkeypatch.setattr(
-        "etcdpy.replica.snapshotter.SLICE_S", 0.0
-    )  # each look at the clock ends one
+    monkeypatch.setattr("etcdpy.replica.snapshotter.SLICE_S", 0.0)  # each row ends one
 
     async def test() -> None:
         rig = Rig()
-        for number in range(slices * ROWS_PER_LOOK):
-            rig.tree.set(b"/1/more/%d" % number, value=b"v", now_ns=0)
+        slices = 12  # the rows of its tree
         began_s = asyncio.get_running_loop().time()
         assert await rig.take() == SnapshotMeta(10, 1, CONF)
         rested_s = asyncio.get_running_loop().time() - began_s
@@ -277,7 +273,7 @@ def test_one_is_given_up_between_two_slices_when_the_member_stops(
 
     async def test() -> None:
         rig = Rig()
-        for number in range(20 * ROWS_PER_LOOK):
+        for number in range(20):
             rig.tree.set(b"/1/more/%d" % number, value=b"v", now_ns=0)
         rig.snapshotter.note_applied(10)
         began_s = asyncio.get_running_loop().time()

@@ -366,6 +366,6 @@ def test_a_client_that_asks_for_too_much_at_once(monkeypatch: pytest.MonkeyPatch
 
 def test_a_message_that_is_none_ends_the_stream() -> None:
     stream = Renewing(Caller(SmallBackend()))
-    stream.send(b"\x0a\x05")
+    stream.send(b"\x08\x85")
     text = "grpc: failed to unmarshal the received message: unexpected EOF"
     assert stream.status == (13, text)

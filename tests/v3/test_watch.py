@@ -1,5 +1,6 @@
 """Watch's calls, from frames to frames: what each client hears, and when it is too slow for it."""
 
+from collections import defaultdict
 from itertools import chain
 from typing import Any
 
@@ -203,6 +204,24 @@ def test_those_who_can_not_be_told_in_time_hear_of_several_revisions_at_once(
         heard = [revisions for _, revisions in stream.told()]
         assert len(heard) < 50
         assert list(chain.from_iterable(heard)) == list(range(2, 52))
+
+
+def test_a_crowd_that_waits_for_its_turn_hears_at_once_what_has_come_meanwhile() -> None:
+    backend, crowd = SmallBackend(), 3 * telling.TOLD_AT_ONCE
+    stream = Watching(Caller(backend))
+    for _ in range(crowd):
+        stream.create(b"a")
+        stream.create(b"b")
+    stream.hear()
+    put(backend, *[b"a"] * 4, b"b", b"b", *[b"a"] * 3)
+    heard = defaultdict(list)
+    for answer in stream.hear():
+        assert answer.header.revision == answer.events[-1].kv.mod_revision
+        heard[answer.watch_id].append([event.kv.mod_revision for event in answer.events])
+    assert [heard[id_] for id_ in range(2 * crowd)] == [
+        [[2], [3, 4, 5], [8, 9, 10]],
+        [[6, 7]],
+    ] * crowd
 
 
 def test_progress_by_time_for_who_asked_and_heard_nothing() -> None:

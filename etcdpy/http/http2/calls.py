@@ -207,8 +207,8 @@ class Call:
         sender.sent_count += 1
         stream = self.stream
         del sender.calls[stream]
-        parts = [_BEGIN, stream, _MIDDLES[size], stream, _PREFIXES[size], message]
-        parts += [_END, stream, OK_KNOWN]
+        middle, prefix = _MIDDLES[size], _PREFIXES[size]
+        parts = [_BEGIN, stream, middle, stream, prefix, message, _END, stream, OK_KNOWN]
         sender.put(b"".join(parts))
         if self._reader is not None:
             self._forget()
@@ -330,8 +330,7 @@ class Call:
         self._forget()
 
     def _put(self, kind: int, flags: int, payload: bytes) -> None:
-        head = len(payload).to_bytes(3, "big") + bytes((kind, flags))
-        self.sender.put(b"".join([head, self.stream, payload]))
+        self.sender.put(frames.frame(kind, flags, self.stream, payload))
 
     # Turns
 

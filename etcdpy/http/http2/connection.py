@@ -91,19 +91,18 @@ class Connection:
             data = self._unread + data
             self._unread = b""
         sender = self._sender
-        sender.is_gathering = True
         try:
             at = self._reader.read(data)
             sender.has_rest = False
             if at < len(data):
                 self._unread = data[at:] if at else data
                 sender.has_rest = self._reader.has_more or sender.is_paused
-            sender.flush()
+            if sender.is_leaving:
+                sender.flush_soon()
             if sender.unread_bytes:
                 self._server.watch_parts()
         except ConnectionFault as fault:
             self._end(fault)
-        sender.is_gathering = False
         if self._reader.has_more and not self._is_ended:
             self._hold()
             self._server.soon(self._go_on)
@@ -113,6 +112,7 @@ class Connection:
     def eof_received(self) -> bool:
         """Keep our side open for as long as an answer is due, where the transport can."""
         sender = self._sender
+        sender.flush()  # there may be no later chance
         sender.is_leaving = True
         return not self.arrival.is_tls and not self._is_ended and sender.owes_answer
 

@@ -67,7 +67,7 @@ class ConnectionFault(Exception):
 
 def frame(kind: int, flags: int, stream: bytes, payload: bytes) -> bytes:
     """Return a whole frame; `stream` is the number's four bytes."""
-    return b"".join([len(payload).to_bytes(3, "big"), bytes((kind, flags)), stream, payload])
+    return b"".join([(len(payload) << 16 | kind << 8 | flags).to_bytes(5, "big"), stream, payload])
 
 
 def window_update(stream: bytes, size: int) -> bytes:

@@ -45,7 +45,7 @@ class MessageReader:
             self._later.clear()
             self._at = 0
         data, at = self._data, self._at
-        size = int.from_bytes(data[at + 1 : at + PREFIX_BYTES], "big")
+        size = data[at + 1] << 24 | data[at + 2] << 16 | data[at + 3] << 8 | data[at + 4]
         if size > self._size_max:
             text = f"grpc: received message larger than max ({size} vs. {self._size_max})"
             raise RpcError(Code.RESOURCE_EXHAUSTED, text)
@@ -105,4 +105,4 @@ def pack(message: bytes, *, is_gzip: bool = False) -> bytes:
         packer = zlib.compressobj(wbits=_GZIP_BITS)
         message = packer.compress(message) + packer.flush()
         return b"\x01" + len(message).to_bytes(4, "big") + message
-    return b"\x00" + len(message).to_bytes(4, "big") + message
+    return len(message).to_bytes(PREFIX_BYTES, "big") + message

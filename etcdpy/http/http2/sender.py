@@ -53,7 +53,6 @@ class Sender:
         "certificate_names",
         "has_rest",
         "initial_window",
-        "is_gathering",
         "is_leaving",
         "is_paused",
         "is_quick",
@@ -79,7 +78,6 @@ class Sender:
         self.transport: asyncio.Transport | None = None
         self.calls: dict[bytes, Call] = {}  # by the four bytes of the stream's number
         self.ready: dict[bytes, Call] = {}  # have something to send and a window, by turns
-        self.is_gathering = False  # the reader will flush
         self.is_paused = False  # the client does not read
         self.is_leaving = False  # to be closed when nothing is owed any more
         self.has_rest = False  # there are frames that had to wait, maybe with calls
@@ -100,25 +98,23 @@ class Sender:
     def put(self, data: bytes) -> None:
         """Send bytes with all else of this turn: one write wakes a client once."""
         self._parts.append(data)
-        if not self.is_gathering and not self._is_flush_due:
-            self.flush_soon()
+        self.flush_soon()
 
     def flush_soon(self) -> None:
         """Have `flush` called at the end of the loop's turn."""
         if not self._is_flush_due:
             self._is_flush_due = True
-            self._server.soon(self._flush_now)
-
-    def _flush_now(self) -> None:
-        self._is_flush_due = False
-        self.flush()
+            self._server.flush_soon(self)
 
     def flush(self) -> None:
         """Write what was gathered, and what waits at the calls."""
         if self.ready:
             self._take_turns()
+        self._is_flush_due = False
         if self._parts:
             self._write()
+        if self.ready and self.window > 0 and not self.is_paused:
+            self.flush_soon()
         if self.is_leaving and not self.owes_answer and self.transport is not None:
             self.transport.close()
 
@@ -143,7 +139,6 @@ class Sender:
             data = b"".join(parts)
             self._server.sent_bytes += len(data)
             transport.write(data)
-        self._server.has_written()
 
     def soon(self, what: Callable[[], None]) -> None:
         """Have something done in the loop's next turn."""
@@ -152,16 +147,12 @@ class Sender:
     def queue(self, call: "Call") -> None:
         """Let a call have its turns: it has something to send, and a window for it."""
         self.ready[call.stream] = call
-        if not self.is_gathering:
-            self.flush_soon()
+        self.flush_soon()
 
     def _take_turns(self) -> None:
         """Send a frame of each call that is ready, again and again."""
         left_bytes = _TURN_BYTES_MAX
-        while self.ready and self.window > 0 and not self.is_paused:
-            if left_bytes <= 0:
-                self.flush_soon()
-                return
+        while self.ready and self.window > 0 and not self.is_paused and left_bytes > 0:
             stream, call = next(iter(self.ready.items()))
             del self.ready[stream]
             left_bytes -= call.send_frame(min(self.window, FRAME_BYTES_MAX))
@@ -230,7 +221,7 @@ class Sender:
         self.window += size
         if self.window > WINDOW_MAX:
             raise ConnectionFault(frames.FLOW_CONTROL_ERROR, "window too large")
-        if self.ready and not self.is_gathering:
+        if self.ready:
             self.flush_soon()
 
     def change_initial_window(self, size: int) -> None:

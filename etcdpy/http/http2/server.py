@@ -5,6 +5,7 @@ connections that may have died in silence.
 """
 
 import asyncio
+import logging
 from collections.abc import Callable
 from dataclasses import dataclass
 from time import monotonic
@@ -14,11 +15,14 @@ from etcdpy.http.busy_wait import BusyWait
 from etcdpy.http.http2.deadlines import Deadlines
 from etcdpy.http.http2.figures import CallFigures
 from etcdpy.http.http2.methods import Method
+from etcdpy.http.http2.sender import Sender
 from etcdpy.http.limits import Limit, Limits, Reached
 from etcdpy.http.slowness import SlowLog
 
 if TYPE_CHECKING:
     from etcdpy.http.http2.connection import Connection
+
+log = logging.getLogger("etcdpy.http.http2")
 
 #: Calls that one connection may have open: each costs half a kilobyte while it only waits.
 STREAMS_MAX: Final = 100_000
@@ -71,9 +75,9 @@ class GrpcServer:
 
     __slots__ = (
         "_connections",
+        "_due",
         "_is_look_due",
         "_is_part_look_due",
-        "_written_count",
         "busy_wait",
         "clock",
         "deadlines",
@@ -114,7 +118,7 @@ class GrpcServer:
         self._connections: set[Connection] = set()
         self._is_look_due = False
         self._is_part_look_due = False
-        self._written_count = 0  # in this turn of the loop
+        self._due: list[Sender] = []
 
     def connection_made(self, connection: "Connection") -> None:
         """Take note of a new connection."""
@@ -127,16 +131,26 @@ class GrpcServer:
         self._connections.discard(connection)
         self.owner.connection_lost(connection)
 
-    def has_written(self) -> None:
-        """Hear that something was written to a client, which may ask again at once."""
-        self._written_count += 1
-        if self._written_count == 1:
-            self.soon(self._end_turn)
+    def flush_soon(self, sender: Sender) -> None:
+        """Have a sender flushed at the end of the loop's turn, in a row with all others.
 
-    def _end_turn(self) -> None:
-        if self._written_count == 1:
+        A client's process that sleeps is woken by a write, which costs more than the write itself.
+        """
+        if not self._due:
+            self.soon(self._flush)
+        self._due.append(sender)
+
+    def _flush(self) -> None:
+        due, self._due = self._due, []
+        for sender in due:
+            try:
+                sender.flush()
+            except Exception:  # an edge: the others are owed their answers
+                log.exception("a connection failed")
+                if sender.transport is not None:
+                    sender.transport.abort()
+        if len(due) == 1:  # its client may ask again at once
             self.busy_wait.begin()
-        self._written_count = 0
 
     def watch_parts(self) -> None:
         """Hear that a message has begun that is not whole: it may not stand still for ever."""

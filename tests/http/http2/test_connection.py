@@ -331,6 +331,14 @@ def test_calls_that_had_to_wait_are_answered_to_a_half_closed_client() -> None:
     assert client.wire.is_closed
 
 
+def test_an_answer_of_the_turn_in_which_a_client_closes_its_side_has_left() -> None:
+    client = Client()
+    client.send(client.begin(ECHO), b"last words")
+    client.send_out()
+    assert not client.server.eof_received()
+    assert b"last words" in client.wire.read()
+
+
 def test_a_client_that_closes_its_side_and_is_owed_nothing_is_closed() -> None:
     client = Client()
     client.echo()

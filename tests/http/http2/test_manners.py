@@ -121,8 +121,8 @@ def flood(client: Client, data: bytes) -> bytes:
     written = b""
     for at in range(0, len(data), PORTION_BYTES):
         client.server.data_received(data[at : at + PORTION_BYTES])
-        written = client.wire.read()
         client.loop.turn()
+        written = client.wire.read()
     return written
 
 

@@ -46,10 +46,12 @@ def test_requests_behind_a_slow_reader_wait_and_are_answered() -> None:
     small = client.begin(ECHO)
     client.send(small, b"x")
     client.send_out()
+    client.loop.turn()
     assert client.wire.is_held
     late = client.begin(LATE)
     client.send(late, b"x")
     client.send_out()
+    client.loop.turn()
     assert client.services.late.calls == []
     client.turn()
     assert len(client.services.late.calls) == 1
@@ -65,6 +67,7 @@ def test_an_event_passes_a_large_answer() -> None:
     for stream in (other, large):
         client.send(stream, b"20000000")
     client.send_out()
+    client.loop.turn()
     assert client.wire.is_held
     call = client.services.chat.calls[0]
     read_bytes = 0
@@ -149,6 +152,7 @@ def test_a_client_that_never_reads_is_cut() -> None:
     open_windows(client)
     client.send(client.begin(LARGE), b"5000000")
     client.send_out()
+    client.loop.turn()
     send_s = client.port.limits.send_s
     assert send_s is not None
     client.loop.pass_time(send_s + 1)
