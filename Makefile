@@ -8,7 +8,7 @@
 #   make simulate SEEDS=10000 TIME=600  so many seeds, but none begun after so many seconds
 #   make simulate ARGS='--seed 42 --trace'
 #   make bench COMPILED=1           run, test, soak or bench with the hot modules compiled (setup.py)
-#   make wheel                      wheels in dist/ for each Python on the PATH, compiled
+#   make wheel                      wheels in dist/ for each Python on the PATH, compiled; run uses them
 
 PYTHON ?= python3
 # Tests wait for servers more than half of the time: two of them for each core.
@@ -45,19 +45,27 @@ IN := cp -rfT tests $(COPY)/tests && cp -rfT benchmarks $(COPY)/benchmarks && cd
 PYTEST += --ignore tests/style
 endif
 
+# Members are run from this Python's wheel, where one was built and no source has changed since.
+TAG := cp$(subst .,,$(call version_of,$(BIN)/python))
+WHEEL := $(shell ls -t dist/*-$(TAG)-*.whl 2>/dev/null | head -n 1)
+CHANGED = $(shell find etcdpy -name '*.py' -newer $(WHEEL))
+UNPACKED := build/wheel-$(TAG)
+RUN_FROM := $(if $(COMPILED),$(COPY),$(if $(WHEEL),$(if $(CHANGED),,$(UNPACKED))))
+RUN_PATH := $(if $(RUN_FROM),export PYTHONPATH="$(abspath $(RUN_FROM))";)
+
 # Tests and benchmarks start members hundreds of times: without kept bytecode each start would compile
 # all sources, whatever the shell that `make` was called from wishes.
 unexport PYTHONDONTWRITEBYTECODE
 
 .PHONY: run cluster test others quick check bench soak acceptance simulate mutants wheel clean
 
-run: $(RUN_STAMP) $(BUILT)
+run: $(RUN_STAMP) $(RUN_FROM:%=%/.ready)
 	@echo 'for etcdctl in another shell: export PATH="$(abspath $(BIN)):$$PATH"'
-	@$(if $(COMPILED),PYTHONPATH=$(abspath $(COPY))) exec $(BIN)/etcdpy $(ARGS)
+	@$(RUN_PATH) exec $(BIN)/etcdpy $(ARGS)
 
 # One member's end is not the others'; Ctrl-C ends all.
-cluster: $(RUN_STAMP)
-	@PATH="$(abspath $(BIN)):$$PATH"; members=; \
+cluster: $(RUN_STAMP) $(RUN_FROM:%=%/.ready)
+	@$(RUN_PATH) PATH="$(abspath $(BIN)):$$PATH"; members=; \
 	trap 'kill $$members 2>/dev/null; wait; exit 0' INT TERM; \
 	while IFS= read -r line; do \
 	    case $$line in '#'*) continue;; esac; name=$${line%%:*}; \
@@ -117,6 +125,10 @@ wheel: $(WHEEL_STAMP)
 	    ! python$$version -c 'import ensurepip, venv' 2>/dev/null || \
 	    $(MAKE) --no-print-directory wheel PYTHON=python$$version || exit 1; \
 	done)
+
+$(UNPACKED)/.ready: $(WHEEL)
+	rm -rf $(UNPACKED) && $(BIN)/python -m zipfile --extract $(WHEEL) $(UNPACKED)
+	@touch $@
 
 $(COPY)/.ready: $(DEV_STAMP) setup.py $(shell find etcdpy -name '*.py')
 	rm -rf $(COPY) && mkdir -p $(COPY)

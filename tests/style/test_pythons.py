@@ -62,3 +62,15 @@ def test_a_python_that_is_picked_runs_them_all(tmp_path: Path) -> None:
     assert said.count("-m pytest") == 1
     assert f".venv-{OTHER}/bin/python -m pytest -n" in said
     assert "not acceptance" in said
+
+
+def test_a_member_is_run_from_the_wheel_until_a_source_changes(tmp_path: Path) -> None:
+    tag = f"cp{sys.version_info.major}{sys.version_info.minor}"
+    for name, changed_s in (("older", 1), ("newer", 3)):
+        for path, time_s in ((f"dist/a-1-{tag}-{tag}-any.whl", 2), ("etcdpy/a.py", changed_s)):
+            file = tmp_path / name / "project" / path
+            file.parent.mkdir(parents=True)
+            file.touch()
+            os.utime(file, (time_s, time_s))
+        said = commands(tmp_path / name, "", "run")
+        assert (f'/build/wheel-{tag}"; exec ' in said) == (name == "older")
