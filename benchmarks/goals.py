@@ -35,7 +35,7 @@ class Figures:
         ours, theirs = self.find(case, unit), self.find(case, unit, THEM)
         if not ours or not theirs:
             return MISSING
-        return f"{ours / theirs if unit == 'req/s' else theirs / ours:.2f}"
+        return f"{ours / theirs if unit.endswith('/s') else theirs / ours:.2f}"
 
     def plain(self, case: str, unit: str) -> str:
         """Return our own figure."""
@@ -53,15 +53,15 @@ class Goal:
     show: Callable[[Figures], str]
 
 
-def _ahead(*places: tuple[str, str, str]) -> Callable[[Figures], str]:
+def ahead(*places: tuple[str, str, str]) -> Callable[[Figures], str]:
     """Return ratios with their names: name, case, unit."""
     return lambda figures: ", ".join(
         f"{name} {figures.ahead(case, unit)}".strip() for name, case, unit in places
     )
 
 
-def _both(name: str, case: str) -> Callable[[Figures], str]:
-    return _ahead(
+def both(case: str) -> Callable[[Figures], str]:
+    return ahead(
         ("64:", f"{case}, 64 conn", "req/s"),
         ("256:", f"{case}, 256 conn", "req/s"),
         ("p99", f"{case}, 64 conn", "p99 ms"),
@@ -69,22 +69,22 @@ def _both(name: str, case: str) -> Callable[[Figures], str]:
     )
 
 
-def _growth(*patterns: str) -> Callable[[Figures], str]:
+def growth(**patterns: str) -> Callable[[Figures], str]:
     """Return how much the middle latency of ours grows from the smallest size to the largest."""
 
     def show(figures: Figures) -> str:
         found = []
-        for pattern in patterns:
+        for name, pattern in patterns.items():
             values = [
                 median(row.values[US])
                 for row in figures.rows
                 if row.unit == "p50 ms" and US in row.values and re.fullmatch(pattern, row.case)
             ]
             if len(values) < 2 or not values[0]:
-                found.append(MISSING)
+                found.append(f"{name} {MISSING}")
             else:
-                found.append(f"{(values[-1] / values[0] - 1) * 100:+.0f} %")
-        return "GET {}, PUT {}".format(*found)
+                found.append(f"{name} {(values[-1] / values[0] - 1) * 100:+.0f} %")
+        return ", ".join(found)
 
     return show
 
@@ -110,22 +110,31 @@ def _catch_up(figures: Figures) -> str:
 
 N = r"[\d,]+ keys"
 GOALS = (
-    Goal("1", "GET, one member, 64 and 256 connections", "≥ 1.5, p99 ≥ 1", _both("", "GET")),
-    Goal("2", "quorum GET, 64", "≥ 1.5", _ahead(("", "quorum GET, 64 conn", "req/s"))),
-    Goal("3", "PUT, one member, 64 and 256", "≥ 1.5, p99 ≥ 1", _both("", "PUT 10k keys")),
+    Goal("1", "GET, one member, 64 and 256 connections", "≥ 1.5, p99 ≥ 1", both("GET")),
+    Goal("2", "quorum GET, 64", "≥ 1.5", ahead(("", "quorum GET, 64 conn", "req/s"))),
+    Goal("3", "PUT, one member, 64 and 256", "≥ 1.5, p99 ≥ 1", both("PUT 10k keys")),
     Goal(
         "4",
         "1 connection",
         "≥ 0.9",
-        _ahead(("PUT", "PUT 10k keys, 1 conn", "req/s"), ("GET", "GET, 1 conn", "req/s")),
+        ahead(("PUT", "PUT 10k keys, 1 conn", "req/s"), ("GET", "GET, 1 conn", "req/s")),
+    ),
+    Goal(
+        "4",
+        "few writers",
+        "≥ 1",
+        ahead(
+            ("4 connections", "PUT 10k keys, 4 conn", "req/s"),
+            ("three members, 1 connection", "3 members, PUT 10k keys, leader, 1 conn", "req/s"),
+        ),
     ),
     Goal(
         "5",
         "PUT, three members, to the leader",
         "≥ 1.5",
-        _both("", "3 members, PUT 10k keys, leader"),
+        both("3 members, PUT 10k keys, leader"),
     ),
-    Goal("5", "to a follower", "≥ 1.2", _both("", "3 members, PUT 10k keys, follower")),
+    Goal("5", "to a follower", "≥ 1.2", both("3 members, PUT 10k keys, follower")),
     Goal(
         "6",
         "a million keys: peak memory",
@@ -136,7 +145,7 @@ GOALS = (
         "6",
         "p99 of writes, worst pause, restart at that size",
         "≥ 10, ≥ 5, ≥ 1.2",
-        _ahead(
+        ahead(
             ("p99", f"{N}: load, all requests", "p99 ms"),
             ("pause", f"{N}: load, GET probe", "worst ms"),
             ("restart", f"{N}: restart", "s to ready"),
@@ -146,7 +155,7 @@ GOALS = (
         "7",
         "waiting watchers: memory of each, time to tell all",
         "≥ 4, ≥ 1",
-        _ahead(
+        ahead(
             ("memory", r"[\d,]+ watchers", "kB each"), ("time", r"[\d,]+ watchers", "ms to last")
         ),
     ),
@@ -154,20 +163,20 @@ GOALS = (
         "8",
         "growth of latency with keys",
         "≤ 20 %",
-        _growth(rf"GET of {N}, 64 conn", rf"PUT of {N}, 64 conn"),
+        growth(GET=rf"GET of {N}, 64 conn", PUT=rf"PUT of {N}, 64 conn"),
     ),
     Goal(
         "8",
         "growth of latency with idle watchers",
         "≤ 20 %",
-        _growth(r"GET beside .*", r"PUT beside .*"),
+        growth(GET=r"GET beside .*", PUT=r"PUT beside .*"),
     ),
     Goal("", "auth on, by auth off", "≥ 0.8", _auth),
     Goal(
         "",
         "next write after the leader was killed",
         "≥ 0.83",
-        _ahead(("", "leader killed with -9, next write", "ms")),
+        ahead(("", "leader killed with -9, next write", "ms")),
     ),
     Goal("", "p99 of writes while a follower catches up, by normal", "≤ 3", _catch_up),
 )

@@ -14,9 +14,10 @@ from pathlib import Path
 from statistics import median
 
 from benchmarks.charts import Chart, draw
-from benchmarks.goals import GOALS, Figures
+from benchmarks.goals import GOALS, Figures, Goal
 from benchmarks.kept import Run
 from benchmarks.samples import Row, number
+from benchmarks.v3 import goals as v3_goals
 from tests.harness.process import ROOT
 
 FOLDER = ROOT / "docs" / "performance"
@@ -30,7 +31,7 @@ _BLOCK = re.compile(r"(<!-- figures: (\w+) -->\n).*?(<!-- end -->)", re.DOTALL)
 
 #: Rows of each table by what their case begins with or contains; a row is in the first that fits.
 TABLES = {
-    "calls": re.compile(r"^v3 (Put|Range)"),
+    "calls": re.compile(r"^v3 [A-Z]|^start "),
     "versions": re.compile(r" v3 keys: "),
     "history": re.compile(r"^v[23], .* writes of "),
     "requests": re.compile(r"^(quorum )?(GET|PUT)( 1 key| 10k keys)?, \d+ conn$"),
@@ -130,14 +131,14 @@ def _machine(run: Run) -> str:
         f"Linux {machine['kernel']}, Python {machine['python']}, {machine['etcd'] or 'no etcd'}, "
         f"etcdpy {machine['build']}; commit {machine['commit']}, {run.started}, {run.took_s} s.\n\n"
         f"    {run.command}\n\n"
-        f"{run.plan['rounds']} rounds by turns, {run.plan['seconds']} s for each run of wrk.\n"
+        f"{run.plan['rounds']} rounds by turns, {run.plan['seconds']} s for each run of a load.\n"
     )
 
 
-def _goals(run: Run) -> str:
+def _goals(run: Run, goals: Sequence[Goal] = GOALS) -> str:
     figures = Figures(run.rows)
     lines = ["| # | what | goal | measured |", "|---|---|---|---|"]
-    for goal in GOALS:
+    for goal in goals:
         lines.append(f"| {goal.number} | {goal.what} | {goal.bound} | {goal.show(figures)} |")
     return "\n".join([*lines, ""])
 
@@ -147,19 +148,19 @@ def _build(run: Run) -> str:
     return f"{_machine(run)}\n{table_of(_rows(run, 'requests') + _rows(run, 'members'))}"
 
 
-def _v3(run: Run, tables: Sequence[str]) -> str:
-    """Return what the v3 API reaches: the run that it is of, and its figures."""
-    rows = [row for name in tables for row in _rows(run, name)]
-    return f"{_machine(run)}\n{table_of(rows)}"
-
-
 def _charts(run: Run) -> str:
     names = [f"![{chart.title}](performance/{name})" for name, chart in charts(run).items()]
     return "\n".join([*names, ""]) if names else "Not in this run.\n"
 
 
-#: The blocks of the run of the v3 API: its calls, and what many keys and their history take.
-V3_TABLES = {"v3": ("calls",), "v3_keys": ("versions", "history")}
+#: The blocks of the run of the v3 API.
+V3_BLOCKS: dict[str, Callable[[Run], str]] = {
+    "v3_machine": _machine,
+    "v3_goals": lambda run: _goals(run, v3_goals.GOALS),
+    "v3_costs": lambda run: v3_goals.costs(Figures(run.rows)),
+    "v3": lambda run: table_of(_rows(run, "calls")),
+    "v3_keys": lambda run: table_of(_rows(run, "versions") + _rows(run, "history")),
+}
 NOT_MEASURED = "Not measured.\n"
 BLOCKS: dict[str, Callable[[Run], str]] = {
     "machine": _machine,
@@ -175,8 +176,8 @@ def fill(page: str, run: Run, plain: Run | None = None, v3: Run | None = None) -
         name = match[2]
         if name == "plain":
             text = _build(plain) if plain else NOT_MEASURED
-        elif name in V3_TABLES:
-            text = _v3(v3, V3_TABLES[name]) if v3 else NOT_MEASURED
+        elif name in V3_BLOCKS:
+            text = V3_BLOCKS[name](v3) if v3 else NOT_MEASURED
         else:
             text = BLOCKS[name](run) if name in BLOCKS else table_of(_rows(run, _known(name)))
         return f"{match[1]}\n{text}\n{match[3]}"

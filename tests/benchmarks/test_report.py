@@ -93,6 +93,13 @@ def test_what_v3_reaches_stands_in_blocks_of_its_own(run: Run) -> None:
     assert "| GET, 64 conn" not in filled
 
 
+def test_what_a_call_costs_says_what_a_core_does_and_when_etcd_overtakes(run: Run) -> None:
+    page = "<!-- figures: v3_costs -->\n<!-- end --><!-- figures: v3_goals -->\n<!-- end -->"
+    filled = report.fill(page, run, v3=run)
+    assert "| Put, 64 conn | 20 | 70 | 50,000 | 4 |" in filled
+    assert "restart 1.20" in filled
+
+
 def test_goals_say_how_far_we_are_ahead(run: Run) -> None:
     figures = Figures(run.rows)
     shown = {f"{goal.number} {goal.what}": goal.show(figures) for goal in GOALS}
