@@ -49,7 +49,8 @@ class Url(NamedTuple):
         user = "" if self.userinfo is None else self.userinfo + "@"
         query = "" if self.query is None else "?" + self.query
         fragment = "#" + self.fragment if self.fragment else ""
-        return f"{self.scheme}://{user}{_escape(self.host, ''.join(_HOST))}{query}{fragment}"
+        host = _escape(self.host, "".join(_HOST) + "/")
+        return f"{self.scheme}://{user}{host}{query}{fragment}"
 
 
 def parse_urls(texts: Iterable[str]) -> tuple[str, ...]:
@@ -61,7 +62,7 @@ def parse_urls(texts: Iterable[str]) -> tuple[str, ...]:
 
 
 def parse_url(text: str) -> Url:
-    """Return one listen or advertise URL.  Raises: UrlError."""
+    """Return a URL that others can be told.  Raises: UrlError."""
     text = text.strip(_SPACES)
     url, path = split_url(text)
     if url.scheme not in SCHEMES:
@@ -73,6 +74,14 @@ def parse_url(text: str) -> Url:
     if path:
         raise UrlError(f"URL must not contain a path: {text}")
     return url
+
+
+def parse_listen_url(text: str) -> Url:
+    """Return a URL to listen on: the `host` of a socket may be any path.  Raises: UrlError."""
+    url, path = split_url(text.strip(_SPACES))
+    if url.scheme in ("unix", "unixs") and url.host + path:
+        return url._replace(host=url.host + path)
+    return parse_url(text)
 
 
 def parse_initial_cluster(text: str) -> dict[str, tuple[str, ...]]:
@@ -90,7 +99,7 @@ def parse_initial_cluster(text: str) -> dict[str, tuple[str, ...]]:
 
 def can_bind(url: str) -> bool:
     """Tell whether a listener can be opened on `url` without asking a name server."""
-    parsed = parse_url(url)
+    parsed = parse_listen_url(url)
     if parsed.scheme.startswith("unix"):
         return True
     host = split_host_port(parsed.host).host

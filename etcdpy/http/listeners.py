@@ -14,7 +14,7 @@ from collections.abc import Iterable, Iterator
 
 from etcdpy.base.addresses import PORT_MAX, split_host_port
 from etcdpy.base.errors import ConfigError
-from etcdpy.base.urls import TLS_SCHEMES, parse_url
+from etcdpy.base.urls import TLS_SCHEMES, parse_listen_url
 from etcdpy.http.acceptor import Listener
 
 #: Connections that the kernel holds for us; the value Go's runtime asks for on a stock Linux.
@@ -40,12 +40,12 @@ def open_listeners(
     opened: list[Listener] = []
     wanted: dict[str, set[bool]] = {}  # address with its network: whether TLS is spoken there
     try:
-        for url in map(parse_url, urls):
+        for url in map(parse_listen_url, urls):
             network = "unix" if url.scheme.startswith("unix") else "tcp"
-            key = f"{network} {url.host}" if is_shared else f"{network} {url.host} {len(wanted)}"
+            key = f"{network} {0 if is_shared else len(wanted)} {url.host}"
             wanted.setdefault(key, set()).add(url.scheme in TLS_SCHEMES)
         for key, kinds in wanted.items():
-            network, address, *_ = key.split(" ")
+            network, _, address = key.split(" ", 2)
             if network == "unix":
                 sock = _listen_unix(address, is_replaced=is_unix_replaced)
             else:

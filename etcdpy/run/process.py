@@ -105,7 +105,9 @@ def _run_member(config: Config) -> int:
         )
         stack.callback(close_listeners, peer_listeners)
         clients = secure_clients(config)
-        client_listeners = open_listeners(config.client_urls, is_port_reused=is_reused)
+        client_listeners = open_listeners(
+            config.client_urls, is_unix_replaced=True, is_port_reused=is_reused
+        )
         stack.callback(close_listeners, client_listeners)
         metrics_listeners = open_listeners(
             config.listen_metrics_urls, is_unix_replaced=True, is_port_reused=is_reused

@@ -213,6 +213,8 @@ def replace_wildcard_host(values: dict[str, object], host: str) -> dict[str, obj
     ):
         listen_urls = values.get(listen, (default,))
         assert isinstance(listen_urls, tuple)
+        if listen_urls[0].startswith("unix"):
+            continue
         address = host_port(listen_urls[0])
         if address.host == "0.0.0.0" and values.get(advertise, (default,)) == (default,):
             replaced[advertise] = (f"http://{host}:{address.port}",)
@@ -220,14 +222,16 @@ def replace_wildcard_host(values: dict[str, object], host: str) -> dict[str, obj
 
 
 def host_port(url: str) -> HostPort:
-    """Return where a listen or advertise URL points; it was checked when it was read."""
+    """Return where a URL points.  Raises: UrlError for the path of a socket."""
     return split_host_port(parse_url(url).host)
 
 
 def _check_hosts(flag: str, urls: tuple[str, ...]) -> None:
     """Refuse to tell others a URL without a host."""
     for url in urls:
-        if not host_port(url).host:
-            raise ConfigError(
-                f'--{flag} "{",".join(urls)}" must be "host:port" (unexpected empty host ({url}))'
-            )
+        try:
+            reason = "" if host_port(url).host else f"unexpected empty host ({url})"
+        except UrlError as refusal:  # the path of a socket
+            reason = str(refusal)
+        if reason:
+            raise ConfigError(f'--{flag} "{",".join(urls)}" must be "host:port" ({reason})')

@@ -13,7 +13,7 @@ from decimal import Decimal
 from typing import Any, Generic, NoReturn, TypeVar
 
 from etcdpy.base.gotext import go_quote
-from etcdpy.base.urls import parse_urls
+from etcdpy.base.urls import parse_listen_url, parse_urls
 
 T_co = TypeVar("T_co", covariant=True)
 
@@ -201,7 +201,7 @@ def parse_duration(text: str) -> str:
 
 def parse_url_list(text: str) -> tuple[str, ...]:
     """Read a comma-separated list of URLs.  Raises: ValueError."""
-    return parse_urls(text.split(","))
+    return tuple(sorted(str(parse_listen_url(url)) for url in text.split(",")))
 
 
 def parse_texts(text: str) -> tuple[str, ...]:

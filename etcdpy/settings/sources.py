@@ -169,6 +169,9 @@ def read_environment(line: CommandLine, environ: Mapping[str, str]) -> None:
         if not text or env in on_line:
             continue
         used.add(env)
+        if flag == VERSION_FLAG:  # images and install scripts name a release by it
+            pkg_flags_log.warning("cannot set special environment variable %s=%s", env, text)
+            continue
         try:
             line.put(flag, text)
         except ValueError as reason:

@@ -12,7 +12,7 @@ from pathlib import Path
 
 from etcdpy.base.errors import ConfigError
 from etcdpy.base.gotext import go_quote
-from etcdpy.base.urls import TLS_SCHEMES, parse_url
+from etcdpy.base.urls import TLS_SCHEMES, parse_listen_url
 from etcdpy.settings.config import Config
 from etcdpy.startup.exposure import warn_of_key
 from etcdpy.startup.roles import PROXY_NAME
@@ -171,7 +171,7 @@ def _shown_by_dialler(settings: TlsSettings, cert_file: str, key_file: str) -> T
 
 
 def _is_tls(url: str) -> bool:
-    return parse_url(url).scheme in TLS_SCHEMES
+    return parse_listen_url(url).scheme in TLS_SCHEMES
 
 
 def _check_certificate_for(urls: Sequence[str], settings: TlsSettings) -> None:
@@ -179,7 +179,7 @@ def _check_certificate_for(urls: Sequence[str], settings: TlsSettings) -> None:
     for url in urls:
         if _is_tls(url) and settings.is_empty:
             raise ConfigError(
-                f"cannot listen on TLS for {parse_url(url).host}:"
+                f"cannot listen on TLS for {parse_listen_url(url).host}:"
                 " KeyFile and CertFile are not presented"
             )
 
@@ -207,7 +207,8 @@ def _sign_ourselves(
 
     urls = config.listen_peer_urls if side == "peer" else config.client_urls
     years = config.self_signed_cert_validity
-    made = make_self_signed(directory, [parse_url(url).host for url in urls], years)
+    addresses = [parse_listen_url(url).host for url in urls]
+    made = make_self_signed(directory, addresses, years)
     # As in etcd, nothing of what was told about verification counts then.
     return replace(
         TlsSettings(
@@ -227,7 +228,7 @@ def _warn_of_plain(urls: Sequence[str], settings: TlsSettings, side: str, prefix
     flag = f"--{prefix}client-cert-auth"
     files = "peer key/cert" if side == "peer" else "key/cert"
     for url in urls:
-        if parse_url(url).scheme not in schemes:
+        if parse_listen_url(url).scheme not in schemes:
             continue
         if not settings.is_empty:
             log.warning(

@@ -5,6 +5,7 @@ imported when a certificate is to be made, and by nobody else.
 Source: spec/v2/tls.md section 5.
 """
 
+import contextlib
 import datetime
 import ipaddress
 import logging
@@ -45,7 +46,10 @@ def make_self_signed(directory: Path, addresses: Sequence[str], years: int = 1) 
         return made
     if years <= 0:
         raise ConfigError("selfSignedCertValidity is invalid,it should be greater than 0")
-    hosts = [split_host_port(address).host for address in addresses]
+    hosts = []
+    for address in addresses:
+        with contextlib.suppress(ValueError):  # the path of a socket names no host
+            hosts.append(split_host_port(address).host)
     try:
         directory.mkdir(mode=0o700, parents=True, exist_ok=True)
         _write(made, hosts, years * YEAR)

@@ -137,7 +137,6 @@ def test_line_and_environment_together_are_a_conflict(value: str) -> None:
     ("environ", "message"),
     [
         ({"ETCD_SNAPSHOT_COUNT": "xx"}, 'invalid value "xx" for ETCD_SNAPSHOT_COUNT: parse error'),
-        ({"ETCD_VERSION": "3.4.23"}, 'invalid value "3.4.23" for ETCD_VERSION: parse error'),
         (
             {"ETCD_MAX_WALS": "x", "ETCD_ENABLE_V2": "y"},
             'invalid value "x" for ETCD_MAX_WALS: parse error',
