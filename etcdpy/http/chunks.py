@@ -13,6 +13,7 @@ from etcdpy.http.heads import FieldError
 
 TRUNCATED = b"unexpected EOF"
 _TRUNCATED_TRAILER = b"http: unexpected EOF reading trailer"
+_NO_DIGITS = b"empty hex number for chunk length"
 _BAD_DIGIT = b"invalid byte in chunk length"
 _TOO_LARGE = b"http chunk length too large"
 _TOO_LONG = b"header line too long"
@@ -118,11 +119,13 @@ class ChunkReader:
         if newline < 0:
             return self._need(data, position, _TOO_LONG)
         digits = data[position:newline].rstrip(_SPACE).partition(b";")[0]
+        if not digits:
+            return self._break(_NO_DIGITS)
         if not _HEX.fullmatch(digits[: _DIGITS_MAX + 1]):
             return self._break(_BAD_DIGIT)
         if len(digits) > _DIGITS_MAX:
             return self._break(_TOO_LARGE)
-        self._left = int(digits or b"0", 16)
+        self._left = int(digits, 16)
         self._part = _Part.DATA if self._left else _Part.TRAILER
         return newline + 1
 

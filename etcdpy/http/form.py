@@ -119,7 +119,7 @@ def _check_type(kind: bytes) -> None:
 
 def _check_parameters(text: bytes) -> None:
     """Raise FormError unless `text` is a list of `; name=value` and perhaps a last `;`."""
-    seen: set[bytes] = set()
+    seen: dict[bytes, bytes] = {}
     text = text.lstrip(_SPACE)
     while text:
         name, rest = _parameter(text)
@@ -127,9 +127,9 @@ def _check_parameters(text: bytes) -> None:
             if text.strip(_SPACE) == b";":
                 return
             raise FormError(b"mime: invalid media parameter")
-        if name in seen:
+        value = text[: len(text) - len(rest)].partition(b"=")[2].lstrip(_SPACE).strip(b'"')
+        if seen.setdefault(name, value) != value:
             raise FormError(b"mime: duplicate parameter name")
-        seen.add(name)
         text = rest.lstrip(_SPACE)
 
 

@@ -49,7 +49,6 @@ _BAD_REQUEST = wire.refusal(400)
 _NO_HOST = wire.refusal(400, ": missing required Host header")
 _BAD_HOST = wire.refusal(400, ": malformed Host header")
 _BAD_NAME = wire.refusal(400, ": invalid header name")
-_BAD_VALUE = wire.refusal(400, ": invalid header value")
 _BAD_VERSION = wire.refusal(505, ": unsupported protocol version")
 
 
@@ -138,7 +137,7 @@ def find_end(data: bytes | bytearray, start: int = 0) -> int:
 def split_fields(block: bytes) -> Iterator[tuple[bytes, bytes]]:
     """Yield names and values; a line that begins with a blank goes on with the one before.
 
-    Names are as they came, but no name is empty: Go leaves such lines out.
+    Names are as they came; Go lets blanks in them pass here, to refuse them later.
 
     Raises: FieldError.
     """
@@ -158,8 +157,9 @@ def split_fields(block: bytes) -> Iterator[tuple[bytes, bytes]]:
         if number > begin:
             line = b" ".join([line, *(more.strip(_BLANK) for more in lines[begin:number])])
         name, _, value = line.partition(b":")
-        if name:
-            yield name, value.lstrip(_BLANK)
+        if not _TOKEN.fullmatch(name.replace(b" ", b"")) or _CONTROL.search(value):
+            raise FieldError(b"malformed MIME header line: %b" % line)
+        yield name, value.lstrip(_BLANK)
 
 
 def read_fields(block: bytes, *, is_http10: bool, needs_host: bool) -> Fields:
@@ -237,17 +237,12 @@ def _read_length(lengths: set[bytes]) -> tuple[int, bytes]:
 def _refuse_names(
     fields: list[tuple[bytes, bytes]], hosts: list[bytes], *, needs_host: bool
 ) -> bytes:
-    """Return the refusal that a host, a name or a value deserves, empty for none."""
+    """Return the refusal that a host or a name deserves, empty for none."""
     if needs_host and not hosts:
         return _NO_HOST
     if hosts and not _HOST.fullmatch(hosts[0]):
         return _BAD_HOST
-    for name, value in fields:
-        if not _TOKEN.fullmatch(name):
-            return _BAD_NAME
-        if _CONTROL.search(value):
-            return _BAD_VALUE
-    return b""
+    return _BAD_NAME if any(b" " in name for name, _ in fields) else b""
 
 
 class _Line(NamedTuple):

@@ -11,7 +11,7 @@ import logging
 import ssl
 from collections.abc import Callable, Sequence
 
-from etcdpy.base.gotext import go_quote
+from etcdpy.tls.certificates import go_strings
 from etcdpy.tls.ciphers import bound_versions, to_openssl
 from etcdpy.tls.farewells import OutspokenContext
 from etcdpy.tls.files import FromFiles, read
@@ -111,8 +111,9 @@ def _check_pair(settings: TlsSettings) -> None:
         )
     if settings.allowed_cn and settings.allowed_hostname:
         raise TlsError(
-            "AllowedCN and AllowedHostname are mutually exclusive"
-            f" (cn={go_quote(settings.allowed_cn)}, hostname={go_quote(settings.allowed_hostname)})"
+            "AllowedCNs and AllowedHostnames are mutually exclusive"
+            f" (cns={go_strings(settings.allowed_cn.split(','))},"
+            f" hostnames={go_strings(settings.allowed_hostname.split(','))})"
         )
 
 

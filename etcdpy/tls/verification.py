@@ -90,7 +90,7 @@ class Verification:
             complaint = self._find_revoked(fields, session)
         verified = self._sessions.look(session, fields)
         if not complaint and verified.is_expired:
-            complaint = f"tls: failed to verify client certificate: {_GO_VERDICTS[10]}"
+            complaint = f"tls: failed to verify certificate: {_GO_VERDICTS[10]}"
         if complaint:
             raise NotAdmittedError(complaint, leaf)
         return verified.common_names if settings.client_cert_auth else ()
@@ -129,7 +129,7 @@ def describe_refusal(error: BaseException) -> str:
         return str(error)
     if isinstance(error, ssl.SSLCertVerificationError):
         verdict = _GO_VERDICTS.get(error.verify_code, f"x509: {error.verify_message}")
-        return f"tls: failed to verify client certificate: {verdict}"
+        return f"tls: failed to verify certificate: {verdict}"
     if isinstance(error, ssl.SSLError):
         return _GO_REASONS.get(error.reason or "", f"tls: {error.reason or error}")
     return "EOF" if isinstance(error, ConnectionError) else str(error) or type(error).__name__

@@ -27,7 +27,6 @@ def feed_all(data: bytes, portion: int) -> tuple[ChunkReader, bytes, bytes]:
     ("data", "body"),
     [
         (b"0\r\n\r\n", b""),
-        (b"\r\n\r\n", b""),
         (b"3\r\nabc\r\nA;x\n0123456789\r\n00;y\r\n\r\n", b"abc0123456789"),
         (b"1 \t\r\na\r\n0\r\nX: y\r\nZ: \r\n\r\n", b"a"),
     ],

@@ -52,9 +52,8 @@ def test_a_head_ends_with_the_first_empty_line(data: bytes, end: int) -> None:
         (b"A: \t b \t\r\n\r\n", [(b"A", b"b")]),
         (b"A: b\r\n c\r\n\t d \r\n\r\n", [(b"A", b"b c d")]),
         (b"A:\r\n b\r\n\r\n", [(b"A", b"b")]),
-        (b": b\r\nA:\r\n\r\n", [(b"A", b"")]),
+        (b"A:\r\n\r\n", [(b"A", b"")]),
         (b"A : b:c\r\n\r\n", [(b"A ", b"b:c")]),
-        (b"A: b\rc\r\n\r\n", [(b"A", b"b\rc")]),
     ],
 )
 def test_a_block_is_split_into_fields(block: bytes, fields: list[tuple[bytes, bytes]]) -> None:
@@ -64,6 +63,7 @@ def test_a_block_is_split_into_fields(block: bytes, fields: list[tuple[bytes, by
 @pytest.mark.parametrize(
     ("block", "cause"),
     [
+        (b"A: b\rc\r\n\r\n", b"malformed MIME header line: A: b\rc"),
         (b" A: b\r\n\r\n", b"malformed MIME header initial line:  A: b"),
         (b'A: b\r\nc "d\r\n\r\n', b'malformed MIME header: missing colon: "c \\"d"'),
         (b"A\r\n : b\r\n\r\n", b'malformed MIME header: missing colon: "A"'),
@@ -120,7 +120,8 @@ def test_another_version_gets_silence_first_and_505_later() -> None:
         (b"GET /a HTTP/1.1\r\nHost: a/b\r\n\r\n", wire.refusal(400, ": malformed Host header")),
         (b"GET /a HTTP/1.1\r\nb\r\n" + HOST, BAD),
         (b"GET /a HTTP/1.1\r\nb : c\r\n" + HOST, wire.refusal(400, ": invalid header name")),
-        (b"GET /a HTTP/1.1\r\nb: \x7f\r\n" + HOST, wire.refusal(400, ": invalid header value")),
+        (b"GET /a HTTP/1.1\r\nb: \x7f\r\n" + HOST, wire.refusal(400)),
+        (b"GET /a HTTP/1.1\r\n: c\r\n" + HOST, wire.refusal(400)),
     ],
 )
 def test_the_first_check_that_fails_words_the_refusal(lines: bytes, refusal: bytes) -> None:
@@ -165,7 +166,7 @@ def test_a_body_of_doubtful_size_is_refused(lines: bytes) -> None:
     [
         b"Transfer-Encoding: gzip, chunked\r\n",
         b"Transfer-Encoding: chunked, chunked\r\n",
-        b"Transfer-Encoding: \x0bchunked\r\n",
+        b"Transfer-Encoding: \xa0chunked\r\n",
         b"Transfer-Encoding: \r\nContent-Length: 3\r\n",
         b"Transfer-Encoding: chunked\r\nTransfer-Encoding: chunked\r\n",
         b"transfer-encoding: identity\r\n",

@@ -12,7 +12,7 @@ from etcdpy.v2.routes import Match
 from tests.http.backend import TreeBackend
 from tests.http.faces import ask
 
-TYPE = b"Content-Type: text/plain; version=0.0.4; charset=utf-8\r\n"
+TYPE = b"Content-Type: text/plain; version=0.0.4; charset=utf-8; escaping=underscores\r\n"
 
 
 def test_the_text_has_the_type_of_its_format() -> None:

@@ -228,7 +228,7 @@ def test_a_certificate_that_does_not_hold_is_refused(
     with ServerThread(tls=ServerTls(settings(pair, trusted_ca_file=authority.path))) as server:
         with pytest.raises(REFUSED):
             ask(server.port, client_context(authority, shown))
-        assert reason_in(logged) == f"tls: failed to verify client certificate: {reason}"
+        assert reason_in(logged) == f"tls: failed to verify certificate: {reason}"
 
 
 def test_without_a_ca_the_systems_authorities_count(
@@ -447,9 +447,8 @@ def test_settings_that_cannot_be_used_are_refused_in_etcds_words(
         "open /ca: no such file or directory": settings(pair, trusted_ca_file="/ca"),
         f"x509: malformed certificate in {empty} (it has no whole block from a line -----BEGIN to a"
         " line -----END)": settings(pair, trusted_ca_file=str(empty)),
-        'AllowedCN and AllowedHostname are mutually exclusive (cn="a", hostname="b")': settings(
-            pair, allowed_cn="a", allowed_hostname="b"
-        ),
+        "AllowedCNs and AllowedHostnames are mutually exclusive"
+        ' (cns=["a"], hostnames=["b"])': settings(pair, allowed_cn="a", allowed_hostname="b"),
     }
     for text, refused in cases.items():
         with pytest.raises(TlsError) as refusal:

@@ -21,7 +21,8 @@ _SPECIAL_BYTES = bytes(range(0x20)) + b'"\\<>&' + bytes(range(0x80, 0x100))
 def _escapes() -> dict[int, str]:
     """Return the translation of every code point that is not written as it is."""
     table = {code: f"\\u{code:04x}" for code in (*range(0x20), *b"<>&", 0x2028, 0x2029)}
-    table |= {0x0A: "\\n", 0x0D: "\\r", 0x09: "\\t", 0x22: '\\"', 0x5C: "\\\\"}
+    table |= {0x08: "\\b", 0x0C: "\\f", 0x0A: "\\n", 0x0D: "\\r", 0x09: "\\t"}
+    table |= {0x22: '\\"', 0x5C: "\\\\"}
     # What `surrogateescape` makes of an invalid byte; one replacement for each, as Go does it.
     table |= {0xDC00 + byte: "\\ufffd" for byte in range(0x80, 0x100)}
     return table

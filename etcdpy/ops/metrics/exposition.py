@@ -16,7 +16,7 @@ from typing import Generic, NamedTuple, TypeVar
 
 from etcdpy.base.metrics import Buckets, Histogram
 
-CONTENT_TYPE = b"Content-Type: text/plain; version=0.0.4; charset=utf-8\r\n"
+CONTENT_TYPE = b"Content-Type: text/plain; version=0.0.4; charset=utf-8; escaping=underscores\r\n"
 
 _NS_PER_S = 1_000_000_000
 _HELP_ESCAPES = str.maketrans({"\\": r"\\", "\n": r"\n"})

@@ -102,7 +102,7 @@ def _open_listener(listen: HostPort, own: Sequence[str]) -> Listener:
         try:
             port = socket.getservbyname(listen.port, "tcp") if listen.port else 0
         except OSError as error:
-            text = f"listen tcp: address tcp/{listen.port}: unknown port"
+            text = f"listen tcp: lookup tcp/{listen.port}: unknown port"
             raise StartError(text, is_on_stdout=False) from error
     else:
         port = int(listen.port)

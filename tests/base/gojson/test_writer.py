@@ -17,7 +17,7 @@ from etcdpy.base.gojson.writer import dumps, format_time, quote
         (b"plain /'\x7f", b'"plain /\'\x7f"'),
         (b'"\\', b'"\\"\\\\"'),
         (b"\n\r\t", b'"\\n\\r\\t"'),
-        (b"\x00\x08\x0b\x0c\x1f", b'"\\u0000\\u0008\\u000b\\u000c\\u001f"'),
+        (b"\x00\x08\x0b\x0c\x1f", b'"\\u0000\\b\\u000b\\f\\u001f"'),
         (b"<>&", b'"\\u003c\\u003e\\u0026"'),
         ("é☃😀\ufffd".encode(), '"é☃😀\ufffd"'.encode()),
         ("\u2028\u2029\u2027".encode(), b'"\\u2028\\u2029\xe2\x80\xa7"'),
