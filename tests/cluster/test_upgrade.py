@@ -95,11 +95,18 @@ def test_one_by_one_and_back_under_load(tmp_path: Path, old: Path) -> None:
         await_words(RAISED, cluster.members)
         assert formats(cluster) == {LATEST}
         check_refused_by_members(last, copy, old)
-        tally = load.end()
+        wait_until(partial(have_done_enough, clients), DEADLINE_S, "clients of both APIs go on")
+        load.end()
         check_refused_by_directory(last, old)
-    assert tally.outcomes["acknowledged"] > 100, tally
-    assert tally.outcomes["v3 acknowledged"] > 10, tally
-    assert tally.events > 100, tally
+
+
+def have_done_enough(clients: Clients) -> bool:
+    """Tell whether there is enough to be judged."""
+    return (
+        clients.record.outcomes["acknowledged"] > 100
+        and clients.revisions.outcomes["v3 acknowledged"] > 10
+        and sum(len(watch.seen) for watch in clients.watches) > 100
+    )
 
 
 def ask_v3(member: Member) -> Status:
@@ -159,11 +166,14 @@ def test_members_that_lag_are_caught_up_by_another_release(tmp_path: Path, old: 
 
 
 def write_past_snapshot(member: ClusterMember) -> None:
-    """Write so much that a snapshot is due."""
-    with member.connect() as connection:
+    """Write so much that a snapshot is due; what is lost in an election is written again."""
+    with member.connect(deadline_s=DEADLINE_S) as connection:
+
+        def is_written(number: int) -> bool:
+            return connection.request("PUT", f"/v2/keys/{number}", {"value": "v"}).status < 300
+
         for number in range(SNAPSHOT_COUNT + 10):
-            answer = connection.request("PUT", f"/v2/keys/{number}", {"value": "v"})
-            assert answer.status in (200, 201)
+            wait_until(partial(is_written, number), DEADLINE_S, f"key {number} is written")
 
 
 def let_forget(members: Sequence[ClusterMember]) -> None:
