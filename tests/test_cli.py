@@ -21,6 +21,7 @@ from etcdpy.base.errors import ConfigError, FatalError
 from etcdpy.run import process
 from etcdpy.settings.config import FIELDS, Config
 from tests.harness.originals import find_original
+from tests.harness.reference import as_plain, comparable
 
 ETCD = find_original("etcd")
 DEADLINE_S = 20.0
@@ -108,7 +109,6 @@ REFUSED: dict[str, tuple[list[str], dict[str, str]]] = {
     "conflict": (["--name", "y"], {"ETCD_NAME": "x"}),
     "conflict with an empty variable": (["--name", "y"], {"ETCD_NAME": ""}),
     "bad variables": ([], {"ETCD_SNAPSHOT_COUNT": "xx", "ETCD_ENABLE_V2": "yy", "ETCD_X": "1"}),
-    "version variable": ([], {"ETCD_VERSION": "3.4"}),
 }
 
 
@@ -127,7 +127,7 @@ def test_a_refusal_is_etcds_word_for_word(case: str, run: Run, started: list[Con
         timeout=DEADLINE_S,
         check=False,
     )
-    theirs = Outcome(etcd.returncode, etcd.stdout, etcd.stderr)
+    theirs = Outcome(etcd.returncode, etcd.stdout, as_plain(etcd.stderr))
     assert ours.code == theirs.code
     assert refusal_lines(ours) == refusal_lines(theirs)
     assert ours.out == theirs.out == ""
@@ -137,7 +137,7 @@ def test_a_refusal_is_etcds_word_for_word(case: str, run: Run, started: list[Con
 def refusal_lines(outcome: Outcome) -> list[str]:
     """Return what was said of the refusal: not the version, nor a usage that is ours or theirs."""
     said: list[str] = []
-    for line in outcome.err_lines:
+    for line in comparable(outcome.err_lines):
         if line == "Usage:":
             return said
         is_start = line.startswith(("I | etcdmain: ", "W | etcdmain: no data-dir"))
@@ -203,6 +203,18 @@ def test_without_flags_a_member_starts_with_etcds_defaults(run: Run, started: li
         "W | etcdmain: no data-dir provided, using default data-dir ./default.etcd",
         f"I | etcdmain: etcd Version: {ETCD_VERSION}",
     ]
+
+
+def test_a_variable_that_names_a_release_is_passed_over(run: Run, started: list[Config]) -> None:
+    outcome = run(ETCD_VERSION="3.5.16")
+    assert (outcome.code, len(started)) == (0, 1)
+    assert "cannot set special environment variable ETCD_VERSION=3.5.16" in outcome.err
+
+
+def test_the_path_of_a_socket_cannot_be_advertised(run: Run) -> None:
+    outcome = run("--advertise-client-urls=unix:///a/b")
+    assert outcome.code == 1
+    assert '--advertise-client-urls "unix:///a/b" must be "host:port"' in outcome.err
 
 
 def test_debug_is_the_debug_level(run: Run) -> None:

@@ -5,6 +5,7 @@ import http.client
 import re
 import signal
 import socket
+import tempfile
 import time
 from pathlib import Path
 
@@ -13,6 +14,7 @@ import pytest
 from tests.harness.client import Connection
 from tests.harness.ports import free_port
 from tests.harness.process import Kind, Launcher, Member, ServerError, wait_until
+from tests.harness.reference import Trait, lacks
 
 pytest_plugins = ("tests.harness.plugin",)
 
@@ -41,19 +43,34 @@ def test_a_signal_ends_the_member_with_that_signal(
 def test_waiting_watches_are_cut_when_the_member_ends(
     launch: Launcher, number: signal.Signals
 ) -> None:
-    member = launch().start()
+    # etcd may wait for them for as long as for a request; ours would then miss the deadline.
+    patient = ["--election-timeout=50000"] if launch.kind is Kind.ETCDPY else []
+    member = launch(*patient).start()
     with contextlib.ExitStack() as stack:
         watches = []
         for mode in ("wait=true", "wait=true&stream=true"):
             connection = stack.enter_context(Connection(member.client_url, DEADLINE_S))
             watches.append(connection.open("GET", f"/v2/keys/a?{mode}"))
         assert [watch.status for watch in watches] == [200, 200]
-        started_s = time.monotonic()
-        member.stop(number)
-        assert time.monotonic() - started_s < 5
+        assert member.stop(number) == -number
         for watch in watches:
             with pytest.raises((http.client.IncompleteRead, ConnectionError)):
                 watch.read()
+
+
+def test_a_socket_may_have_any_path_and_is_replaced_after_a_crash(launch: Launcher) -> None:
+    if launch.kind is Kind.ETCD and lacks(Trait.SOCKET_PATHS):
+        pytest.skip("this etcd's sockets have names like host:port")
+    member = launch()
+    with tempfile.TemporaryDirectory() as short:  # a socket's path has at most 107 bytes
+        member.options = (f"--listen-client-urls={member.client_url},unix://{short}/a b",)
+        member.start().kill()
+        member.start()
+        with socket.socket(socket.AF_UNIX) as client, client.makefile("rb") as answer:
+            client.settimeout(DEADLINE_S)
+            client.connect(f"{short}/a b")
+            client.sendall(b"GET /version HTTP/1.1\r\nHost: x\r\n\r\n")
+            assert answer.readline() == b"HTTP/1.1 200 OK\r\n"
 
 
 def test_nothing_listens_once_the_member_has_ended(launch: Launcher) -> None:

@@ -92,7 +92,8 @@ class Gateway(Program):
 
     def words(self) -> list[str]:
         own: Sequence[str] = [word for word in self.kind.command() if word != "--enable-v2"]
-        return [*own, "gateway", "start", "--listen-addr", f"127.0.0.1:{self.client_port}"]
+        flags = [f"--listen-addr=127.0.0.1:{self.client_port}", f"--endpoints={self.peer_url}"]
+        return [*own, "gateway", "start", *flags]
 
     def await_start(self) -> None:
         wait_until(lambda: is_open(self.client_port), DEADLINE_S, "the port for clients")

@@ -228,7 +228,8 @@ def compare_world(pair: Pair, seed: int, *, guests: int, users: int) -> int:
     try:
         for is_user, count in ((False, guests), (True, users)):
             for asked in world.asks(count, is_user=is_user):
-                answer = agree(pair, asked, half_close=True)
+                # etcd gives up the check of its health for a client that sends no more.
+                answer = agree(pair, asked, half_close=asked.target != "/health")
                 allowed += " 401 " not in answer.partition("\r\n")[0]
     finally:
         agree(pair, Ask("DELETE", f"{AUTH}/enable", ROOT))

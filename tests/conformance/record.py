@@ -5,6 +5,7 @@
 
 A new scenario is written by hand as lines without `response` (see `transcript`) and then recorded;
 `--only NAME` leaves the others as they are.  Each scenario has an etcd of its own.
+Those that update a directory need etcd 3.4: 3.5 fails at that.
 """
 
 import argparse
@@ -63,7 +64,7 @@ def _differences(old: Scenarios, new: Scenarios) -> list[str]:
 def main() -> int:
     """Run the command and return its exit code."""
     parser = argparse.ArgumentParser(description=__doc__.partition("\n")[0])
-    parser.add_argument("--etcd", required=True, help="path of the etcd 3.4.23 binary")
+    parser.add_argument("--etcd", required=True, help="path of the etcd binary")
     parser.add_argument("--file", type=Path, default=transcript.KEYS)
     parser.add_argument("--only", nargs="*", help="these scenarios only")
     parser.add_argument("--check", action="store_true", help="compare and write nothing")

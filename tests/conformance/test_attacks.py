@@ -16,6 +16,7 @@ from tests.conformance.auth_sides import ROOT, Ask, agree, authorization, put
 from tests.conformance.side_by_side import Pair, normal, running_pair
 from tests.harness.client import Connection
 from tests.harness.process import Kind, Launcher, Member
+from tests.harness.reference import Trait, lacks
 from tests.http.rawsocket import FORM_HEAD, connect, exchange, request
 
 pytest_plugins = ("tests.harness.plugin",)
@@ -341,7 +342,8 @@ def test_what_was_remembered_of_a_user_ends_with_any_change(pair: Pair) -> None:
 @pytest.mark.parametrize("password", ["a\0b", "p" * 72 + "x", "é\u2028\U0001f511", "a:b"])
 def test_a_password_is_all_of_its_bytes_up_to_the_72nd(pair: Pair, password: str) -> None:
     others = (password[:-1], password + "x", password.partition("\0")[0], password.lower() + "\0")
-    agree(pair, put("/users/pass", {"user": "pass", "password": password, "roles": ["app"]}, ROOT))
+    given = password[:72] if lacks(Trait.LONG_PASSWORDS) else password
+    agree(pair, put("/users/pass", {"user": "pass", "password": given, "roles": ["app"]}, ROOT))
     try:
         for tried in (password, *others):
             answer = agree(pair, Ask("GET", "/v2/keys/app/none", f"pass:{tried}"))

@@ -8,6 +8,7 @@ import pytest
 from tests.conformance.auth_sides import ROOT, Ask, agree, compare_world, counters, put
 from tests.conformance.side_by_side import Pair, running_pair
 from tests.harness.process import Kind
+from tests.harness.reference import Trait, lacks
 
 pytestmark = [
     pytest.mark.live,
@@ -279,7 +280,9 @@ WHILE_ON = [
     user("root", password="pw", roles=["x"]),
     role("r", permissions=kv(["/bob/*"], ["/bob/*"])),
     role("q", permissions=kv(["/q"])),
-    user("bob", password="b" * 80, roles=["q", "none", "r"]),
+    user(
+        "bob", password="b" * (72 if lacks(Trait.LONG_PASSWORDS) else 80), roles=["q", "none", "r"]
+    ),
     put("/enable"),
     INDEX,
     get("/enable"),

@@ -31,6 +31,7 @@ from tests.harness.process import (
     tied,
     wait_until,
 )
+from tests.harness.reference import Trait, as_plain, comparable, lacks
 
 DEADLINE_S = 30.0
 SPEC = ROOT / "docs" / "spec" / "v2" / "config.md"
@@ -83,7 +84,8 @@ def run(kind: Kind, directory: Path, flags: Sequence[str]) -> tuple[int, str, st
         timeout=DEADLINE_S,
         check=False,
     )
-    lines = [line for line in done.stderr.splitlines() if line and "[WARNING]" not in line]
+    said = comparable(as_plain(done.stderr).splitlines())
+    lines = [line for line in said if line and "[WARNING]" not in line]
     return done.returncode, done.stdout, lines[0] if lines else ""
 
 
@@ -106,13 +108,14 @@ def test_etcds_defaults_are_taken_and_are_ours(
 
     monkeypatch.setattr(process, "run", take)
     _, out, _ = run(Kind.ETCD, tmp_path, ["--help"])
-    given = dict(re.findall(r"^ +--([a-z0-9-]+) '([^']+)'", out, re.MULTILINE))
+    given = dict(re.findall(r"^ +--([a-z0-9-]+) '?([^'\n]+)'?$", out, re.MULTILINE))
     given |= {"data-dir": "default.etcd", "max-concurrent-streams": str(2**32 - 1)}
     flags = [f"--{flag}={value}" for flag, value in given.items()]
     assert len(flags) > 45
     assert cli.main(flags) == 0
-    # These two are on here; docs/differences.md says why.
-    assert [vars(config) for config in taken] == [vars(Config(enable_v2=False, pre_vote=False))]
+    # These have defaults of their own here; docs/differences.md says why.
+    wanted = Config(enable_v2=False, pre_vote=given["pre-vote"] == "true", logger=given["logger"])
+    assert [vars(config) for config in taken] == [vars(wanted)]
 
 
 def test_every_flag_of_the_specification_has_its_place() -> None:
@@ -129,10 +132,11 @@ def nonsense() -> list[list[str]]:
     texts = {"list", "text", "list of hosts"}
     settings = [field for field in FIELDS if field.section != LIMITS]  # etcd's
     kinds = {setting.flag: setting.kind.name for setting in settings}
+    unknown = OWN | (NEWER if lacks(Trait.NEW_FLAGS) else {"debug"})
     lines = [
         [f"--{flag}=\tx"]
         for flag, kind in kinds.items()
-        if kind not in texts and flag not in OWN | NEWER
+        if kind not in texts and flag not in unknown
     ]
     typed = [
         "quota-backend-bytes",

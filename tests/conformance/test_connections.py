@@ -8,11 +8,13 @@ import pytest
 from tests.conformance import connections, differences
 from tests.conformance.side_by_side import Pair, running_pair
 from tests.harness.process import Kind
+from tests.harness.reference import Trait, lacks
 from tests.harness.together import together
 from tests.http.rawsocket import put
 
 pytestmark = pytest.mark.live
 
+LEFT_OUT = ("empty name", "empty size", "vertical tab") if lacks(Trait.NEW_GO) else ()
 _RESPONSE = re.compile(r"(?=HTTP/1\.[01] \d{3} )")
 
 
@@ -36,7 +38,7 @@ def ask(
     return ours, theirs
 
 
-@together("case", connections.ALL)
+@together("case", [case for case in connections.ALL if not case.endswith(LEFT_OUT)])
 def test_connections_are_answered_alike(pair: Pair, case: str) -> None:
     ours, theirs = ask(pair, connections.ALL[case], half_close=False)
     assert ours == theirs

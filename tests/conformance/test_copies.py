@@ -13,6 +13,7 @@ import pytest
 
 from tests.harness.originals import find_original
 from tests.harness.process import ROOT, Kind, Launcher, Member
+from tests.harness.reference import Trait, lacks
 
 pytest_plugins = ("tests.harness.plugin",)
 
@@ -80,7 +81,8 @@ def test_keys_are_copied_again_and_again(launch: Launcher, script: Path, tmp_pat
         put(old, "changed", value="2")
         put(old, "expires", value="soon")
         put(old, "stays", value="500", ttl="500")
-        put(old, "leased", dir="true", prevExist="true")
+        if old.kind is Kind.ETCDPY or not lacks(Trait.DIRECTORY_UPDATES):
+            put(old, "leased", dir="true", prevExist="true")
         put(old, "new/below", value="1")
         put(old, "_hidden/_key", value="2")
         for key in ("removed", "removed-dir", "turns", "turns-too"):

@@ -18,7 +18,9 @@ from tests.harness.certificates import SERVER_AUTH, Authority
 from tests.harness.client import Connection
 from tests.harness.dns import NameServer
 from tests.harness.meeting import DOMAIN, MeetingMember
+from tests.harness.ports import free_port
 from tests.harness.process import Kind, Member, wait_until
+from tests.harness.reference import comparable
 
 pytestmark = [
     pytest.mark.live,
@@ -73,7 +75,7 @@ class Started:
 
 def lines_of(member: Member) -> list[str]:
     """Return what a member has said of its way into a cluster."""
-    found = _LINE.findall(member.log_text())
+    found = comparable(_LINE.findall(member.log_text()))
     return [line for line in found if not _UNRELATED.search(line)]
 
 
@@ -196,13 +198,14 @@ def test_who_cannot_reach_the_registry_tries_again_and_joins_when_it_can(
         put(registry, f"late/{kind}/_config/size", "1")
     registry.stop()
     alone = [started.member(kind, "--discovery", f"{url}/{kind}", EXIT) for kind in kinds]
-    dead = ["--discovery", f"{url}/never", "--discovery-proxy", "127.0.0.1:1", EXIT]
+    dead = ["--discovery", f"{url}/never", "--discovery-proxy", f"127.0.0.1:{free_port()}", EXIT]
     proxied = [started.member(kind, *dead) for kind in kinds]
     for member in alone + proxied:
         wait_for_line(member, "retrying in 2s")
     for members in (alone, proxied):
-        said = [told_alike(member)[:3] for member in members]
-        assert [line.replace("etcdpy", "etcd") for line in said[0]] == said[1]
+        said = ["\n".join(told_alike(member)).partition("retrying in 2s")[0] for member in members]
+        assert said[0].replace("etcdpy", "etcd") == said[1]
+        assert "connection refused" in said[0]
     registry.start()
     for member in alone:
         member.wait_ready()
@@ -385,7 +388,8 @@ def test_records_of_no_use_are_refused_in_etcds_words(
             names.add(name, kind_of_record, value.format(port=member.peer_port))
         member.launch()
         assert member.wait_exit(SAID_S) == 1, member.log_tail()
-        told.append(told_alike(member))
+        # Where etcd has a reason for https and one for http, ours is the one that matters.
+        told.append([line.partition("; ")[0] for line in told_alike(member)])
     ours, theirs = told
     assert ours == theirs
     assert ours

@@ -19,6 +19,7 @@ import pytest
 
 from tests.harness.originals import find_original
 from tests.harness.process import Kind, Launcher, Member, tied, wait_until
+from tests.harness.reference import Trait, lacks
 
 ETCDCTL = find_original("etcdctl")
 
@@ -200,6 +201,8 @@ class TestDirectories:
         assert ctl.run("get", prefix).code == 1
 
     def test_updatedir_changes_the_ttl(self, ctl: Ctl, prefix: str) -> None:
+        if ctl.member.kind is Kind.ETCD and lacks(Trait.DIRECTORY_UPDATES):
+            pytest.skip("this etcd cannot update a directory")
         ctl("mkdir", prefix)
         assert ctl("updatedir", "--ttl", "100", prefix) == ""
         assert 90 < ctl.json("ls", prefix)["node"]["ttl"] <= 100
@@ -436,6 +439,8 @@ def transcript(ctl: Ctl, named: Callable[[str], str]) -> list[str]:
     """
     lines = []
     for line in SESSION.strip().splitlines():
+        if re.fullmatch("updatedir .*/d", line) and lacks(Trait.DIRECTORY_UPDATES):
+            continue
         outcome = ctl.run(*line.split(" "))
         text = named(f"{line} -> {outcome.code}\n{outcome.out}{outcome.err}")
         if line in BY_ID:

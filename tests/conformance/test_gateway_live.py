@@ -23,6 +23,7 @@ from tests.harness.dns import NameServer
 from tests.harness.meeting import DOMAIN
 from tests.harness.ports import free_port
 from tests.harness.process import Kind, Member, tied, wait_until
+from tests.harness.reference import in_new_words
 from tests.harness.secure import SecureMember
 
 pytestmark = [
@@ -33,6 +34,8 @@ pytestmark = [
 
 DEADLINE_S = 30.0
 OWN = "127.0.0.1:23790"
+#: Lines that ours has not: its command line, and that it has told systemd.
+ECHO = re.compile(r'.*"msg":"(Running: |[a-z ]+ init daemon)".*\n')
 REFUSED = [
     "start --foo",
     "foo",
@@ -52,14 +55,11 @@ REFUSED = [
     "start --endpoints http://foo",
     "start --endpoints a:b:c",
     "start --endpoints=",
-    "start --endpoints nosuch.invalid:1",
-    "start --listen-addr nosuch.invalid:1",
     "start --listen-addr=:23790",
     "start --listen-addr 127.0.0.1:2379",
     f"start --listen-addr {OWN} --endpoints https://{OWN}/x,127.0.0.1:1",
     "start --listen-addr 127.0.0.1:abc --endpoints 127.0.0.1:1",
     "start --listen-addr 192.0.2.1:5",
-    "start --discovery-srv nosuch.invalid",
     "--foo start",
     "--endpoints x start",
     "start ---a",
@@ -73,21 +73,30 @@ def command(kind: Kind) -> list[str]:
 
 def test_what_is_refused_is_refused_in_etcds_words() -> None:
     with ThreadPoolExecutor(2) as pool:
-        theirs = list(pool.map(ask_theirs, REFUSED))
+        theirs = list(pool.map(ask, ([*command(Kind.ETCD), *line.split()] for line in REFUSED)))
     wanted = dict(zip(REFUSED, theirs, strict=True))
     found = {line: ask_ours(line) for line in REFUSED}
     assert found == wanted
 
 
-def ask_theirs(line: str) -> tuple[int, str, str]:
+@pytest.mark.parametrize(
+    "flag", ["--endpoints=no.test:1", "--listen-addr=no.test:1", "--discovery-srv=no.test"]
+)
+def test_unknown_names_are_refused_in_etcds_words(names: NameServer, flag: str) -> None:
+    ours, theirs = (ask(names.private(*command(kind), "start", flag)) for kind in Kind)
+    assert ours == theirs
+    assert ours[0] == 1
+
+
+def ask(words: list[str]) -> tuple[int, str, str]:
     done = subprocess.run(
-        [*command(Kind.ETCD), *line.split()],
+        words,
         capture_output=True,
         text=True,
         timeout=DEADLINE_S,
         check=False,
     )
-    return done.returncode, done.stdout, done.stderr
+    return done.returncode, done.stdout, in_new_words(ECHO.sub("", done.stderr))
 
 
 def ask_ours(line: str) -> tuple[int, str, str]:
@@ -105,6 +114,7 @@ class Gateway:
     def __init__(
         self, kind: Kind, directory: Path, *flags: str, names: NameServer | None = None
     ) -> None:
+        self.kind = kind
         self.port = free_port()
         self.url = f"http://127.0.0.1:{self.port}"
         self.log_path = directory / f"gateway-{kind}.log"
@@ -121,10 +131,12 @@ class Gateway:
 
     def lines(self) -> list[dict[str, Any]]:
         """Return what it has said, without what is its own."""
-        said = [json.loads(line) for line in self.log_path.read_text().splitlines()]
+        said = [json.loads(line) for line in ECHO.sub("", self.log_path.read_text()).splitlines()]
         for line in said:
-            assert isinstance(line.pop("ts"), float)
+            assert isinstance(line.pop("ts"), float) or self.kind is Kind.ETCD
             assert re.fullmatch(r"\w+/\w+\.\w+:\d+", line.pop("caller"))
+            if self.kind is Kind.ETCD and str(line.get("interval")).endswith("ms"):
+                line["interval"] = int(line["interval"].removesuffix("ms")) / 1000
         return said
 
     def wait_for(self, text: str) -> None:

@@ -4,8 +4,10 @@
 the real one: it must answer as recorded too, or the harness is at fault.
 """
 
+import re
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
+from itertools import takewhile
 from pathlib import Path
 from typing import Any
 
@@ -16,6 +18,7 @@ from tests.conformance.record import start_fresh
 from tests.conformance.replay import Player
 from tests.conformance.transcript import Step
 from tests.harness.process import Kind, Member
+from tests.harness.reference import Trait, lacks
 from tests.http.server import ServerThread
 
 SCENARIOS = transcript.load()
@@ -55,6 +58,21 @@ def running(server: str, directory: Path) -> Iterator[Player]:
         yield Player(start_fresh(member).client_port)
 
 
+def updates_directory(step: Step) -> bool:
+    return bool(re.search(r'"action":"update","node":\{[^}]*"dir":true', transcript.render(step)))
+
+
+def with_long_escapes(step: Step) -> Step:
+    """Return a step as it is answered by a Go that has no short form for two control characters."""
+    response = step.get("response", {})
+    raw = response.get("body_raw", "")
+    if r"\b\f" not in raw:
+        return step
+    raw = raw.replace(r"\b\f", r"\u0008\u000c")
+    headers = response["headers"] | {"Content-Length": str(len(raw.encode()))}
+    return step | {"response": response | {"headers": headers, "body_raw": raw}}
+
+
 def compare(expected: list[Step], found: list[Step]) -> None:
     """Fail on the first step that differs, with both of its lines."""
     for want, got in zip(expected, found, strict=True):
@@ -68,6 +86,10 @@ def test_scenario(scenario: str, server: str, tmp_path: Path) -> None:
     if server != "etcd":
         first_entries = differences.FIRST_ENTRIES if server == "etcdpy" else 0
         steps = differences.expected(steps, first_entries)
+    elif lacks(Trait.DIRECTORY_UPDATES):
+        steps = list(takewhile(lambda step: not updates_directory(step), steps))
+    elif lacks(Trait.NEW_GO):
+        steps = [with_long_escapes(step) for step in steps]
     with running(server, tmp_path) as player:
         compare(steps, player.play(steps))
 

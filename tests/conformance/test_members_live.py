@@ -4,6 +4,7 @@
 """
 
 import random
+import re
 from collections.abc import Iterator
 from typing import NamedTuple
 
@@ -11,6 +12,7 @@ import pytest
 
 from tests.conformance.side_by_side import Pair, normal, running_pair
 from tests.harness.process import Kind, Member
+from tests.harness.reference import Trait, lacks
 from tests.harness.together import together
 from tests.http.rawsocket import exchange, request
 
@@ -328,6 +330,8 @@ PIECES = (
     *(b"%zz", b"%ff", b"//", b"[::1]", b"%25en0", b"\\n", b'\\"', b"\\\\", b"unix:", b"u:p@"),
 )
 BODIES_PER_SEED = 400
+#: No member can advertise such a URL; docs/differences.md has it.
+SOCKET_REFUSED = re.compile(r'(host:port\\"|contain a path): unixs?:')
 
 
 def mutate(rng: random.Random) -> bytes:
@@ -355,6 +359,8 @@ def test_mutated_bodies_are_judged_alike(asker: Asker, seed: int) -> None:
     for step in range(BODIES_PER_SEED):
         body = mutate(rng)
         ours, theirs = asker(Ask(b"PUT", OWN, body=body))
+        if SOCKET_REFUSED.search(ours) and not lacks(Trait.SOCKET_PATHS):
+            continue
         assert ours == theirs, f"seed {seed}, step {step}: {body!r}"
         if theirs.startswith("HTTP/1.1 204 "):
             taken += 1

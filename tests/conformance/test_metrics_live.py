@@ -17,6 +17,7 @@ from etcdpy.ops.metrics.etcd import ETCD
 from tests.conformance.side_by_side import Pair, running_pair
 from tests.harness.cluster import Cluster
 from tests.harness.process import Kind, Member, wait_until
+from tests.harness.reference import Trait, lacks
 from tests.http.rawsocket import request
 from tests.ops.metrics.test_etcd_3_5 import THEIRS
 
@@ -26,6 +27,11 @@ pytestmark = [
 ]
 
 DEADLINE_S = 30.0
+#: Those that etcd 3.5 has dropped, and dashboards still ask for.
+KEPT = {
+    f"etcd_debugging_mvcc_{name}"
+    for name in ("put_total", "delete_total", "txn_total", "db_total_size_in_bytes")
+}
 #: Families of etcd's that a member shows only when something rare has happened.
 RARE = {
     "etcd_network_snapshot_send_success",
@@ -48,7 +54,7 @@ class Sides:
 def families_of(member: Member) -> dict[str, Metric]:
     answer = member.request("GET", "/metrics")
     assert answer.status == 200
-    assert answer.headers["content-type"] == "text/plain; version=0.0.4; charset=utf-8"
+    assert answer.headers["content-type"].startswith("text/plain; version=0.0.4; charset=utf-8")
     text = answer.body.decode()
     types = [line.split()[2] for line in text.splitlines() if line.startswith("# TYPE ")]
     assert types == sorted(types)
@@ -101,7 +107,7 @@ def both(sides: Sides) -> list[str]:
 
 def test_what_has_etcds_name_is_etcds(sides: Sides) -> None:
     named = {name for name in sides.ours if not name.startswith("etcdpy_")}
-    assert named - RARE <= {*sides.theirs, *THEIRS}
+    assert named - RARE <= {*sides.theirs, *THEIRS, *KEPT}
     assert {family.name for family in ETCD} - RARE <= set(both(sides))
 
 
@@ -211,6 +217,7 @@ def test_metrics_have_the_same_head(pair: Pair, method: str) -> None:
     assert bool(ours.partition("\r\n\r\n")[2]) == bool(theirs.partition("\r\n\r\n")[2])
 
 
+with_levels = pytest.mark.skipif(lacks(Trait.PLAIN_LOG), reason="no /config/local/log in this etcd")
 LEVELS = (
     b'{"Level":"DEBUG"}',
     b'{"level":"d"}',
@@ -236,12 +243,14 @@ LEVELS = (
 
 
 @pytest.mark.parametrize("body", LEVELS, ids=repr)
+@with_levels
 def test_levels_are_taken_and_refused_alike(pair: Pair, body: bytes) -> None:
     ours, theirs = pair.ask(request(b"PUT", b"/config/local/log?x=1", body=body))
     assert ours == theirs
 
 
 @pytest.mark.parametrize("method", ["GET", "HEAD", "POST", "DELETE", "OPTIONS"])
+@with_levels
 def test_a_level_is_only_put(pair: Pair, method: str) -> None:
     ours, theirs = pair.ask(request(method.encode(), b"/config/local/log"))
     assert ours == theirs

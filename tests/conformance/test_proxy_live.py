@@ -198,7 +198,8 @@ def test_what_cannot_start_is_refused_in_the_same_words(
 ) -> None:
     ends = []
     for kind in Kind:
-        with Proxy(kind, tmp_path / kind, [], *flags, mode="") as proxy:
+        absent = Member(kind, tmp_path / "absent")  # else whoever has etcd's usual port is asked
+        with Proxy(kind, tmp_path / kind, [absent], *flags, mode="") as proxy:
             for name in content:
                 (proxy.data_dir / name).parent.mkdir(parents=True)
                 (proxy.data_dir / name).touch()

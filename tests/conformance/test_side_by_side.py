@@ -12,6 +12,7 @@ import pytest
 from tests.conformance import differences
 from tests.conformance.side_by_side import Pair, normal, running_pair
 from tests.harness.process import Kind, Member
+from tests.harness.reference import Trait, lacks
 from tests.harness.together import together
 from tests.http.rawsocket import FORM_HEAD, put, request
 
@@ -158,7 +159,9 @@ EDGES = {
 }
 
 
-@together("case", EDGES)
+@together(
+    "case", [case for case in EDGES if not (case == "same parameter twice" and lacks(Trait.NEW_GO))]
+)
 @pytest.mark.parametrize("half_close", [False, True])
 def test_edges_of_http_are_answered_alike(pair: Pair, case: str, half_close: bool) -> None:
     ours, theirs = pair.ask(EDGES[case], half_close=half_close)

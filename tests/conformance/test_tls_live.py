@@ -15,6 +15,7 @@ from tests.harness.certificates import SERVER_AUTH, Authority, Pair, client_cont
 from tests.harness.client import Connection
 from tests.harness.ports import free_port
 from tests.harness.process import Kind, run_to_end, wait_until
+from tests.harness.reference import comparable, in_new_words
 from tests.harness.secure import UNANSWERED, Files, SecureMember
 
 DEADLINE_S = 20.0
@@ -98,7 +99,8 @@ def try_once(member: SecureMember, context: ssl.SSLContext, scheme: str = "https
     wait_until(lambda: found() is not None, DEADLINE_S, "a line in the log")
     match = found()
     assert match is not None
-    return Outcome(0, BEYOND.sub("", match.group(1)), match.group(2))
+    reason = in_new_words(match[1]) if member.kind is Kind.ETCD else match[1]
+    return Outcome(0, BEYOND.sub("", reason), match.group(2))
 
 
 @pytest.mark.parametrize(
@@ -174,8 +176,11 @@ def last_words(kind: Kind, options: list[str], directory: Path) -> tuple[int, st
     flags = [option.format(port=free_port()) for option in options]
     if not any(flag.startswith("--listen-peer-urls") for flag in flags):
         flags.append(f"--listen-peer-urls=http://127.0.0.1:{free_port()}")
+    if not any(flag.startswith("--listen-client-urls") for flag in flags):
+        url = f"http://127.0.0.1:{free_port()}"
+        flags += [f"--listen-client-urls={url}", f"--advertise-client-urls={url}"]
     code, written = run_to_end(kind, directory, *flags)
-    lines = [line for line in written if line and "[WARNING]" not in line]
+    lines = [line for line in comparable(written) if line and "[WARNING]" not in line]
     said = next((line for line in lines if " C | " in line or " E | " in line), lines[0])
     return code, re.sub(r":\d{4,5}\b", ":PORT", said.rpartition(" | ")[2])
 
@@ -186,6 +191,8 @@ def test_a_refused_start_is_refused_in_the_same_words(pairs: Pairs, tmp_path: Pa
     for name, options in refuse_cases(pairs, tmp_path).items():
         ours, theirs = (last_words(kind, options, tmp_path) for kind in Kind)
         # Ours go on with the file and the cause.
-        if (ours[0], ours[1].partition(" (/")[0]) != theirs or ours[0] == 0:
+        if (ours[0], ours[1].partition(" (/")[0]) != (theirs[0], in_new_words(theirs[1])) or ours[
+            0
+        ] == 0:
             differing[name] = (ours, theirs)
     assert not differing

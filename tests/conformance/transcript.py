@@ -1,8 +1,8 @@
 """The recordings: what one line of `keys.jsonl` holds, and how a file of them is read and written.
 
 One JSON object per line, a scenario's lines together and in order, `step` from 1.  The requests
-are the script, the responses what etcd 3.4.23 answered; a line without a response is a new
-request that `record` has not run yet.
+are the script, the responses what etcd 3.5.16 answers, or 3.4.23 once a directory is updated; a
+line without a response is a new request that `record` has not run yet.
 
 | `op` | fields | meaning |
 |---|---|---|

@@ -22,6 +22,7 @@ from tests.harness import templates
 from tests.harness.client import Answer, Connection, NotSentError
 from tests.harness.originals import find_original
 from tests.harness.ports import free_port
+from tests.harness.reference import as_plain
 
 ROOT = Path(__file__).resolve().parents[2]
 READY_DEADLINE_S = 30.0
@@ -129,7 +130,7 @@ class Member:
     @property
     def is_alone(self) -> bool:
         """Whether it founds a cluster that never has another member."""
-        return self.initial_cluster.count("=") == 1
+        return self.initial_cluster.count("=") == 1 and "--initial-cluster" not in self.options
 
     @property
     def pid(self) -> int:
@@ -290,10 +291,11 @@ class Member:
             self._process.wait(EXIT_DEADLINE_S)
 
     def log_text(self) -> str:
-        """Return what the process has written since it was last started."""
+        """Return what the process has written since it was last started; etcd's `as_plain`."""
         with self.log_path.open("rb") as log:
             log.seek(self._log_offset)
-            return log.read().decode(errors="replace")
+            text = log.read().decode(errors="replace")
+        return as_plain(text) if self.kind is Kind.ETCD else text
 
     def wait_for_log(self, text: str, count: int = 1, deadline_s: float = 10.0) -> str:
         """Wait until `text` was written so many times, for a thread does that; return the log."""

@@ -7,6 +7,7 @@ import pytest
 from etcdpy.clustering.identity import derive_cluster_id, derive_member_id
 from etcdpy.peers.protocol import Cause, Identity
 from tests.harness.process import Kind, Member
+from tests.harness.reference import version
 from tests.http.peering import Node, logged, run, until
 
 pytestmark = [
@@ -50,4 +51,4 @@ def test_a_real_etcd_and_a_member_refuse_each_other(
 
     run(test)
     assert logged(caplog, "request of a real etcd") == 1
-    assert logged(caplog, "a real etcd 3.4.23 is there, which can't be in a cluster") == 1
+    assert logged(caplog, f"a real etcd {version()} is there, which can't be in a cluster") == 1
