@@ -75,7 +75,7 @@ def test_raw_bytes_of_a_target_may_come_in_parts(server: ServerThread) -> None:
     assert '"cause":"/é"'.encode() in data
 
 
-@pytest.mark.parametrize("encoding", [b"gzip, chunked", b"", b"identity", b"\x0bchunked"])
+@pytest.mark.parametrize("encoding", [b"gzip, chunked", b"", b"identity", b"\xa0chunked"])
 def test_only_chunked_bodies_are_stored(server: ServerThread, encoding: bytes) -> None:
     headers = FORM_HEAD + b"Transfer-Encoding: %b\r\n" % encoding
     data = request(b"PUT", b"/v2/keys/smuggled", headers) + b"7\r\nvalue=1\r\n0\r\n\r\n"
