@@ -37,6 +37,8 @@ START_S_MAX = 300.0
 SNAPSHOT_COUNT = 100_000
 #: How far from that the writing stops.
 SPARE_WRITES = 1_000
+#: What is in use at most when nothing but the probes' key is left.
+SWEPT_BYTES = 10 * MIB
 _SNAPSHOT_INDEX = re.compile(r'saved snapshot(?: at index |","snapshot-index":)(\d+)')
 PREFIX, _END = b"fill/", b"fill0"
 ALL = RangeRequest(PREFIX, _END)
@@ -107,13 +109,13 @@ def _restarts(member: Member, rounds: int) -> Iterator[float]:
 def writes_until_snapshot(member: Member) -> int:
     """Return after how many more a snapshot is due at a member that was started once."""
     last = max(map(int, _SNAPSHOT_INDEX.findall(member.log_text())), default=0)
-    return last + SNAPSHOT_COUNT - _raft_index(member)
+    return last + SNAPSHOT_COUNT - _status(member).raftIndex
 
 
-def _raft_index(member: Member) -> int:
+def _status(member: Member) -> StatusResponse:
     with BlockingClient([member.client_url]) as client:
         answer = client.call("/etcdserverpb.Maintenance/Status", b"", timeout_s=START_S_MAX)
-    return StatusResponse.FromString(answer.message).raftIndex
+    return StatusResponse.FromString(answer.message)
 
 
 def write(member: Member, count: int) -> None:
@@ -127,6 +129,8 @@ def _one(member: Member, case: str, method: str, request: Request) -> Iterator[S
     with PeakMemory(member.pid) as memory, probing(member) as probes:
         began_s = time.perf_counter()
         _finish(member, method, request)
+        if isinstance(request, CompactionRequest):  # a snapshot under way may still need it all
+            wait_until(lambda: _status(member).dbSizeInUse < SWEPT_BYTES, START_S_MAX, "the sweep")
         took_s = time.perf_counter() - began_s
         time.sleep(1.0)  # what goes on behind the answer is felt too
     yield Sample(case, "s", member.kind, took_s)

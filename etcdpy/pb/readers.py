@@ -16,7 +16,7 @@ from etcdpy.pb.requests import (
     Request,
     TxnRequest,
 )
-from etcdpy.pb.wire import MalformedError, Reader
+from etcdpy.pb.wire import MalformedError, Reader, number_field
 
 #: So deep may transactions lie in each other.  Each level uses up one of `--max-txn-ops`, 128.
 NESTING_MAX: Final = 128
@@ -129,15 +129,20 @@ def read_compaction(data: bytes) -> CompactionRequest:
     return request
 
 
-def read_keep_alive(data: bytes) -> int:
-    """Return the lease of a LeaseKeepAliveRequest.  Raises: MalformedError."""
+def read_keep_alive(data: bytes) -> tuple[int, bytes]:
+    """Return the lease of a LeaseKeepAliveRequest, and the field that names it in the answer.
+
+    That is the client's own bytes where it can be: to write an id anew is a seventh of a renewal.
+    Raises: MalformedError.
+    """
     id_, reader = 0, Reader(data, "LeaseKeepAliveRequest")
     while reader.next():
         if reader.field == 1:
             id_ = reader.number("ID")
         else:
             reader.skip()
-    return id_
+    is_copy = reader.is_plain and data.startswith(b"\x08")
+    return id_, (b"\x10" + data[1:] if is_copy else number_field(b"\x10", id_))
 
 
 def read_txn(data: bytes, depth: int = 0) -> TxnRequest:

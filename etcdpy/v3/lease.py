@@ -4,6 +4,7 @@ Source: spec/v3/lease.md sections 1 to 3.
 """
 
 import random
+from functools import partial
 from typing import Final
 
 from etcdpy.base.errors import EtcdError
@@ -113,14 +114,14 @@ class KeepAlive(Method):
         if call.state is None:
             self._desk.admit(call)
             call.state = _Renewals(call)
-            self._guard.add(call, lambda: call.fail(Code.UNAVAILABLE, NO_LEADER))
+            self._guard.add(call, partial(call.fail, Code.UNAVAILABLE, NO_LEADER))
         renewals = _renewals_of(call)
         try:
-            id_ = read_keep_alive(message)
+            id_, id_field = read_keep_alive(message)
         except MalformedError as error:
             raise failure_to_read_on(error) from None
         header = self._desk.headers.at(self._desk.keys.store.revision)
-        self._times.renew(id_, renewals.add(header + number_field(b"\x10", id_)))
+        self._times.renew(id_, renewals.add(header + id_field))
 
     def end(self, call: Call) -> None:
         """Answer what waits, and that was all."""

@@ -14,6 +14,7 @@ Source: spec/v3/lease.md sections 1 and 3.
 import struct
 from collections.abc import Callable
 from enum import IntEnum
+from functools import partial
 from typing import Final
 
 from etcdpy.base.errors import RAFT_INTERNAL, EtcdError, PeerError
@@ -43,38 +44,26 @@ class Kind(IntEnum):
 
 
 class _Question:
-    """One that was asked here; `asked_at_s` is 0 when it has to be asked again."""
+    """One that is not answered; `asked_at_s` is 0 when it has to be asked again."""
 
-    __slots__ = ("asked_at_s", "deadline_s", "is_answered", "kind", "lease_id", "term", "waiter")
+    __slots__ = ("asked_at_s", "deadline_s", "kind", "lease_id", "term", "waiter")
 
-    def __init__(self, kind: Kind, lease_id: int, waiter: Outcome) -> None:
+    def __init__(self, kind: Kind, lease_id: int, waiter: Outcome, deadline_s: float) -> None:
         self.kind = kind
         self.lease_id = lease_id
         self.waiter = waiter
-        self.is_answered = False
-        self.deadline_s = 0.0
+        self.deadline_s = deadline_s
         self.asked_at_s = 0.0
         self.term = 0  # in which it was asked
 
-    def hear(self, left: TimeLeft | None) -> None:
-        """Take an answer; it may be the second one to a question that was asked again."""
-        if left is None:
-            self.asked_at_s = 0.0
-        elif not self.is_answered:
-            self.is_answered = True
-            if not self.waiter.done():
-                self.waiter.set_result(left)
 
+class _Confirmation:
+    """Waits until it is sure who leads; `go_on` hears whether that could be found out."""
 
-class _Confirmed:
-    """A question here, where it can be answered once it is sure that this member leads."""
+    __slots__ = ("_go_on", "_is_told")
 
-    __slots__ = ("_answer", "_ask", "_is_told", "_lease_id")
-
-    def __init__(self, ask: Callable[[int, Answer], None], lease_id: int, answer: Answer) -> None:
-        self._ask = ask
-        self._lease_id = lease_id
-        self._answer = answer
+    def __init__(self, go_on: Callable[[bool], None]) -> None:
+        self._go_on = go_on
         self._is_told = False
 
     def done(self) -> bool:
@@ -84,12 +73,12 @@ class _Confirmed:
     def set_result(self, _index: int, /) -> None:
         """Go on."""
         self._is_told = True
-        self._ask(self._lease_id, self._answer)
+        self._go_on(True)
 
     def set_exception(self, _error: EtcdError, /) -> None:
-        """Have the leader asked that there will be."""
+        """Go on without."""
         self._is_told = True
-        self._answer(None)
+        self._go_on(False)
 
 
 class LeaseTimes:
@@ -97,21 +86,44 @@ class LeaseTimes:
 
     def __init__(self, backend: Backend, lessor: Lessor, loop: Loop) -> None:
         self._backend = backend
+        self._lessor = lessor
         self._loop = loop
+        self._renewals: list[tuple[int, Outcome]] = []  # of this turn
         self._asks = {
             Kind.RENEW: lessor.renew,
             Kind.TELL: lessor.tell,
             Kind.CAUGHT_UP: self._look_at_learner,
         }
-        self._questions: dict[int, _Question] = {}  # by number; deadlines ascend
+        self._questions: dict[int, _Question] = {}  # by number
         self._last_number = 0
         self._notes: dict[int, list[bytes]] = {}  # of this turn, by member
         self._timer: Timer | None = None
         backend.hear_notes(self._take_note)
 
     def renew(self, lease_id: int, waiter: Outcome) -> None:
-        """Begin a lease's time anew."""
-        self._begin(Kind.RENEW, lease_id, waiter)
+        """Begin a lease's time anew; on the leader one confirmation does for all of this turn."""
+        if self._backend.raft.leader_id != self._backend.member_id:
+            self._begin(Kind.RENEW, lease_id, waiter)
+            return
+        if not self._renewals:
+            self._loop.call_soon(self._renew_all)
+        self._renewals.append((lease_id, waiter))
+
+    def _renew_all(self) -> None:
+        renewals, self._renewals = self._renewals, []
+        self._confirm(partial(self._extend_all, renewals, self._loop.time()))
+
+    def _extend_all(
+        self, renewals: list[tuple[int, Outcome]], came_s: float, is_sure: bool
+    ) -> None:
+        """Answer those that need nothing more; each of the others becomes a question."""
+        is_leader, now_s = is_sure and self._lessor.follow(), self._loop.time()
+        for lease_id, waiter in renewals:
+            left = self._lessor.maybe_extend(lease_id, now_s) if is_leader else None
+            if left is None:
+                self._begin(Kind.RENEW, lease_id, waiter, now_s - came_s)
+            elif not waiter.done():
+                waiter.set_result(left)
 
     def tell(self, lease_id: int, waiter: Outcome) -> None:
         """Tell what is left of a lease."""
@@ -125,57 +137,63 @@ class LeaseTimes:
         is_caught_up = self._backend.is_caught_up(member_id % (1 << 64))
         answer(TimeLeft(int(is_caught_up), 0))
 
-    def _begin(self, kind: Kind, lease_id: int, waiter: Outcome) -> None:
-        now_s = self._loop.time()
-        self._last_number = number = self._last_number + 1
-        question = _Question(kind, lease_id, waiter)
-        self._ask(number, question, now_s)
-        if question.is_answered:  # a member that is alone has nobody to wait for
-            return
-        question.deadline_s = now_s + self._backend.times.request_s
-        self._questions[number] = question
+    def _begin(self, kind: Kind, lease_id: int, waiter: Outcome, waited_s: float = 0.0) -> None:
+        deadline_s = self._loop.time() + self._backend.times.request_s - waited_s
+        self._last_number += 1
+        question = _Question(kind, lease_id, waiter, deadline_s)
+        self._questions[self._last_number] = question
+        self._ask(self._last_number, question)
         if self._timer is None:
             self._timer = self._loop.call_later(LOOK_S, self._look)
 
-    def _ask(self, number: int, question: _Question, now_s: float) -> None:
+    def _ask(self, number: int, question: _Question) -> None:
         """Ask whoever leads, if somebody does."""
         raft = self._backend.raft
-        leader_id = raft.leader_id
-        if not leader_id:
+        if not raft.leader_id:
             return
-        question.asked_at_s, question.term = now_s, raft.term
-        if leader_id == self._backend.member_id:
-            self._answer(question.kind, question.lease_id, question.hear)
+        question.asked_at_s, question.term = self._loop.time(), raft.term
+        if raft.leader_id == self._backend.member_id:
+            self._answer(question.kind, question.lease_id, lambda left: self._hear(number, left))
         elif question.kind is not Kind.CAUGHT_UP or self._backend.has_users:
-            self._note(leader_id, question.kind, number, question.lease_id, 0)
+            self._note(raft.leader_id, question.kind, number, question.lease_id, 0)
 
     def _answer(self, kind: Kind, lease_id: int, answer: Answer) -> None:
         """Answer as the leader."""
+        self._confirm(
+            lambda is_sure: self._asks[kind](lease_id, answer) if is_sure else answer(None)
+        )
+
+    def _confirm(self, go_on: Callable[[bool], None]) -> None:
         try:
-            self._backend.linearize(_Confirmed(self._asks[kind], lease_id, answer))
+            self._backend.linearize(_Confirmation(go_on))
         except EtcdError:
-            answer(None)
+            go_on(False)
 
     def _hear(self, number: int, left: TimeLeft | None) -> None:
-        """Take another member's answer."""
+        """Take an answer; it may be the second one to a question that was asked again."""
         question = self._questions.get(number)
-        if question is not None:
-            question.hear(left)
+        if question is None:
+            return
+        if left is None:
+            question.asked_at_s = 0.0
+            return
+        del self._questions[number]
+        if not question.waiter.done():
+            question.waiter.set_result(left)
 
     def _look(self) -> None:
-        """Forget what is answered, ask again what was lost, give up what has waited too long."""
+        """Ask again what was lost, and give up what has waited too long."""
         self._timer = None
         now_s, term = self._loop.time(), self._backend.raft.term
         for number, question in list(self._questions.items()):
-            if question.is_answered or question.waiter.done():
+            if question.waiter.done():
                 del self._questions[number]
             elif question.deadline_s <= now_s:
                 del self._questions[number]
-                question.is_answered = True
                 cause = _TIMED_OUT if self._backend.raft.leader_id else NO_LEADER.encode()
                 question.waiter.set_exception(EtcdError(RAFT_INTERNAL, cause))
             elif question.term != term or question.asked_at_s + LOST_S <= now_s:
-                self._ask(number, question, now_s)
+                self._ask(number, question)
         if self._questions:
             self._timer = self._loop.call_later(LOOK_S, self._look)
 

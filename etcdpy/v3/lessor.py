@@ -117,22 +117,28 @@ class Lessor:
         if not self.follow():
             answer(None)
             return
+        now_s = self._loop.time()
+        left = self.maybe_extend(id_, now_s)
+        lease = self._keys.store.leases.find(id_)
+        if left is not None or lease is None:
+            answer(left)
+        elif self._end_of(lease) <= now_s:
+            self._waiting.setdefault(lease, []).append(answer)
+        else:
+            self._reset(lease, answer)
+
+    def maybe_extend(self, id_: int, now_s: float) -> TimeLeft | None:
+        """Do `renew` as the leader and return its answer; None where it has to wait for the log."""
         lease = self._keys.store.leases.find(id_)
         if lease is None:
-            answer(NO_LEASE)
-            return
-        now_s = self._loop.time()
-        if self._end_of(lease) <= now_s:
-            self._waiting.setdefault(lease, []).append(answer)
-            return
-        if lease.remaining_s or lease in self._kept:
-            self._reset(lease, answer)
-            return
+            return NO_LEASE
+        if self._end_of(lease) <= now_s or lease.remaining_s or lease in self._kept:
+            return None
         self._ends[lease] = now_s + lease.ttl_s
         self._keys.figures.renewed_count += 1
         if self._full.granted_s != lease.ttl_s:
             self._full = TimeLeft(lease.ttl_s, lease.ttl_s)
-        answer(self._full)
+        return self._full
 
     def tell(self, id_: int, answer: Answer) -> None:
         """Tell what is left of a lease."""

@@ -11,6 +11,7 @@ from etcdpy.base.errors import EtcdError
 from etcdpy.http.http2.calls import Call
 from etcdpy.mvcc.reading import Reading
 from etcdpy.pb.requests import RangeRequest, Request
+from etcdpy.v3.answers import PIECE_BYTES
 from etcdpy.v3.calls import Desk, Waiting
 from etcdpy.v3.failures import failure_of
 
@@ -41,7 +42,13 @@ class Read(Waiting):
             revision = store.revision
             version = store.find(request.key, revision)
             header = desk.headers.at(revision)
-            self.call.reply(header if version is None else header + version + _COUNT_ONE)
+            if version is None:
+                self.call.reply(header)
+            elif len(version) <= PIECE_BYTES:
+                self.call.reply(header + version + _COUNT_ONE)
+            else:  # not copied
+                parts = [header, version, _COUNT_ONE]
+                self.call.reply_parts(sum(map(len, parts)), iter(parts))
             return
         desk.turns.add(self)
 

@@ -156,6 +156,7 @@ def test_a_lease_that_is_up_is_not_renewed() -> None:
     stream = Renewing(caller)
     stream.renew(1, 2)
     backend.make_current()
+    backend.make_current()  # what has to wait for the log is asked on its own
     caller.pass_time(1.0)
     assert stream.told() == []
     assert len(backend.proposed) == 1
@@ -261,6 +262,7 @@ def test_a_long_lease_is_renewed_only_once_the_log_has_forgotten_what_was_left()
     backend.is_held = True
     stream.renew(1)
     backend.make_current()
+    backend.make_current()  # what has to wait for the log is asked on its own
     assert stream.told() == []
     (proposal,) = backend.proposed
     backend.proposed.clear()
@@ -284,6 +286,7 @@ def test_what_is_kept_while_a_lease_is_renewed_is_forgotten_too() -> None:
     backend.is_held = True
     stream.renew(1)
     backend.make_current()
+    backend.make_current()  # what has to wait for the log is asked on its own
     caller.pass_time(3)  # what is left is kept again, behind the renewal in the log
     assert len(backend.proposed) == 2
     backend.is_held = False

@@ -6,28 +6,23 @@ from etcdpy.mvcc.lease_requests import Judgement
 from etcdpy.mvcc.leases import Lease
 from etcdpy.mvcc.store import Store
 from etcdpy.pb.refusals import LEASE_NOT_FOUND, RefusedError
-from etcdpy.v3.lease_times import Kind, LeaseTimes
-from etcdpy.v3.lessor import NO_LEASE, Answer, Lessor, TimeLeft
+from etcdpy.v3.lease_times import LeaseTimes
+from etcdpy.v3.lessor import NO_LEASE, Lessor, TimeLeft
 from tests.simulation.mutants.harness import Patches, keys_mutant
 
 
 @keys_mutant("renewal is answered and does nothing")
 def renewal_undone(patches: Patches) -> None:
-    def renew(self: Lessor, id_: int, answer: Answer) -> None:
-        def answer_in_full(left: TimeLeft | None) -> None:
-            answer(left and TimeLeft(left.granted_s or -1, left.granted_s))
+    def extend(self: Lessor, id_: int, now_s: float) -> TimeLeft:
+        lease = self._keys.store.leases.find(id_)
+        return NO_LEASE if lease is None else TimeLeft(lease.ttl_s, lease.ttl_s)
 
-        self.tell(id_, answer_in_full)
-
-    patches.replace(Lessor, "renew", renew)
+    patches.replace(Lessor, "maybe_extend", extend)
 
 
 @keys_mutant("leader tells of leases without making sure that it leads")
 def leader_unconfirmed(patches: Patches) -> None:
-    def answer(self: LeaseTimes, kind: Kind, lease_id: int, answer: Answer) -> None:
-        self._asks[kind](lease_id, answer)
-
-    patches.replace(LeaseTimes, "_answer", answer)
+    patches.replace(LeaseTimes, "_confirm", lambda self, go_on: go_on(True))
 
 
 @keys_mutant("what a deposed leader has judged of a lease counts")
@@ -53,15 +48,14 @@ def taken_for_over(patches: Patches) -> None:
 
 @keys_mutant("lease is renewed while it is being revoked")
 def renewed_while_dying(patches: Patches) -> None:
-    def renew(self: Lessor, id_: int, answer: Answer) -> None:
-        lease = self._backend.keys.store.leases.find(id_)
-        if not self.follow() or lease is None:
-            answer(NO_LEASE if self.follow() else None)
-            return
-        self._ends[lease] = self._loop.time() + lease.ttl_s
-        answer(TimeLeft(lease.ttl_s, lease.ttl_s))
+    def extend(self: Lessor, id_: int, now_s: float) -> TimeLeft:
+        lease = self._keys.store.leases.find(id_)
+        if lease is None:
+            return NO_LEASE
+        self._ends[lease] = now_s + lease.ttl_s
+        return TimeLeft(lease.ttl_s, lease.ttl_s)
 
-    patches.replace(Lessor, "renew", renew)
+    patches.replace(Lessor, "maybe_extend", extend)
 
 
 @keys_mutant("new leader does not count the leases that there are")
