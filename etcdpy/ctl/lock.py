@@ -57,7 +57,7 @@ def lock(call: Invocation) -> int:
     with _session(call, call.options.number("ttl")) as lease, _stoppable():
         place = _enter(client, os.fsencode(name), b"", lease)
         try:
-            _wait_for_turn(client, os.fsencode(name), place)
+            _wait_for_turn(client, os.fsencode(name), place, "mutex")
             if command:
                 code, reason = run(command, _variables(place))
                 if code:
@@ -87,7 +87,7 @@ def elect(call: Invocation) -> None:
     with _session(call, _ELECTION_TTL_S) as lease, _stoppable():
         place = _enter(client, os.fsencode(name), os.fsencode(proposals[0]), lease)
         try:
-            _wait_for_turn(client, os.fsencode(name), place)
+            _wait_for_turn(client, os.fsencode(name), place, "election")
             _show(call, place.key)
             _hold(lease)
         finally:
@@ -158,8 +158,8 @@ def _enter(client: Client, name: bytes, value: bytes, lease: _Lease) -> _Place:
     return _Place(key, found.kvs[0].create_revision if found else answer.header.revision)
 
 
-def _wait_for_turn(client: Client, name: bytes, place: _Place) -> None:
-    """Wait until no older key is there."""
+def _wait_for_turn(client: Client, name: bytes, place: _Place, recipe: str) -> None:
+    """Wait until no older key is there.  Raises: CtlError if ours has gone meanwhile."""
     while True:
         request = RangeRequest(name + b"/", end_of(name + b"/"))
         request.max_create_revision = place.revision - 1
@@ -167,8 +167,11 @@ def _wait_for_turn(client: Client, name: bytes, place: _Place) -> None:
         request.limit = 1
         answer = client.call("KV/Range", request.encode(), RangeAnswer, has_limit=False)
         if not answer.kvs:
-            return
+            break
         _wait_for_deletion(client, answer.kvs[0].key, answer.header.revision + 1)
+    own = client.call("KV/Range", RangeRequest(place.key).encode(), RangeAnswer, has_limit=False)
+    if not own.kvs:
+        raise CtlError(f"{recipe}: session is expired")
 
 
 def _wait_for_deletion(client: Client, key: bytes, revision: int) -> None:

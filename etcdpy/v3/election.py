@@ -28,6 +28,7 @@ Header = rpc_pb2.ResponseHeader
 
 _NO_LEADER: Final = "election: no leader"
 _NOT_LEADER: Final = "election: not leader"
+_EXPIRED: Final = "election: session is expired"
 _NO_KEY: Final = '"leader" field must be provided'
 
 Q = TypeVar("Q", election_pb2.ProclaimRequest, election_pb2.ResignRequest)
@@ -64,6 +65,9 @@ async def _campaign(caller: Caller, call: Call, message: bytes) -> None:
             if before.value != request.value:
                 await _write(caller, leader, request.value)
         await caller.wait_for_older(request.name, leader.rev)
+        # Its lease may have ended while it waited: the next candidate would lead beside it.
+        if not (await caller.read(RangeRequest(key=key))).kvs:
+            raise RpcError(Code.UNKNOWN, _EXPIRED)
     except BaseException:
         await caller.leave(_give_up(caller, leader))
         raise
