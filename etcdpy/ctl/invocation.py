@@ -114,7 +114,7 @@ class Invocation:
         return set(self.options.given)
 
     def _read_variables(self) -> None:
-        """Take settings from ETCDCTL_ variables.  Raises: CtlError."""
+        """Take what was not typed from ETCDCTL_ variables.  Raises: CtlError."""
         known = {_VARIABLE + _upper(flag.name): flag for flag in GLOBAL_FLAGS if flag is not HELP}
         typed = self._typed
         for name, text in os.environ.items():
@@ -122,13 +122,8 @@ class Invocation:
                 continue
             flag = known.get(name)
             if flag is None or not text:
-                _log("warn", "unrecognized environment variable", f"{name}={text}")
-            elif flag.name in typed:
-                if flag is CONTEXT:
-                    continue
-                _log("fatal", _SHADOWED, name)
-                raise CtlError("")
-            else:
+                _warn("unrecognized environment variable", f"{name}={text}")
+            elif flag.name not in typed:
                 try:
                     self.options.set(flag, text)
                 except FlagError:
@@ -147,18 +142,12 @@ class Invocation:
                 print(f"{_VARIABLE}{_upper(flag.name)}={value}", file=sys.stderr)
 
 
-_SHADOWED: Final = (
-    "conflicting environment variable is shadowed by corresponding command-line flag"
-    " (either unset environment variable or disable flag))"
-)
-
-
 def _upper(name: str) -> str:
     return name.upper().replace("-", "_")
 
 
-def _log(level: str, text: str, variable: str) -> None:
+def _warn(text: str, variable: str) -> None:
     """Write a line of the form that etcdctl's log has."""
     shown = quote(os.fsencode(variable)).decode()
-    line = f'{{"level":"{level}","msg":"{text}","environment-variable":{shown}}}'
+    line = f'{{"level":"warn","msg":"{text}","environment-variable":{shown}}}'
     print(line, file=sys.stderr)

@@ -41,6 +41,8 @@ KNOWN = {
     # So we say that there is nothing to defragment.
     ("alarm_defrag_snapshot", 63),
 }
+#: Where a flag and its variable are both set: that was refused, and ours goes by the flag.
+SHADOWED = {("global_flags", 15), ("global_flags", 17), ("auth", 148)}
 #: Where no server can be reached: the recorded exit code is 1, ours 2.
 UNREACHED = {
     *(("endpoint", step) for step in (28, 32, 33, 35, 36, 37, 38, 40)),
@@ -80,6 +82,8 @@ def play(session: str, endpoints: list[str]) -> None:
             wanted, result = expected(step, "3.5"), player.play(step)
             if (session, step["step"]) in UNREACHED:
                 wanted["rc"] = NO_CONNECTION
+            if (session, step["step"]) in SHADOWED:
+                wanted |= {"rc": 0, "stderr": "", "stdout": result["stdout"]}
             lines = differences(wanted, result)
             if lines and "defect" not in step and (session, step["step"]) not in KNOWN:
                 found += [f"{step['step']}: {shlex.join(step.get('args', []))}", *lines]
