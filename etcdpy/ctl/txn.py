@@ -6,6 +6,8 @@ Source: spec/v3/etcdctl3.md section 8.
 import os
 import re
 import sys
+from codecs import BOM_UTF8, BOM_UTF16_BE, BOM_UTF16_LE
+from collections.abc import Iterator
 from typing import Final
 
 from etcdpy.base.gotext import go_quote
@@ -39,18 +41,20 @@ _RESULTS: Final = {
     "<": requests.LESS,
 }
 _PUT: Final = "put"
+_UNFINISHED: Final = "etcdctl: an empty line ends each of the three parts, the last one too"
 
 
 def txn(call: Invocation) -> None:
     """Do what stdin says."""
     call.take(0, 0, "txn command does not accept argument")
     request, is_asking = TxnRequest(), call.options.is_on("interactive")
+    given = _read_lines()
     _ask(is_asking, "compares:")
-    request.compare = [_compare_of(line) for line in _read_part()]
+    request.compare = [_compare_of(line) for line in _read_part(given)]
     _ask(is_asking, "success requests (get, put, del):")
-    request.success = [_request_of(line) for line in _read_part()]
+    request.success = [_request_of(line) for line in _read_part(given)]
     _ask(is_asking, "failure requests (get, put, del):")
-    request.failure = [_request_of(line) for line in _read_part()]
+    request.failure = [_request_of(line) for line in _read_part(given)]
     client = call.client
     answer = client.call("KV/Txn", request.encode(), TxnAnswer, has_limit=False)
     call.output.show(answer, _lines(answer, call.output), _fields(answer))
@@ -61,12 +65,27 @@ def _ask(is_asking: bool, text: str) -> None:
         print(text, flush=True)
 
 
-def _read_part() -> list[str]:
+def _read_lines() -> Iterator[bytes]:
+    """Yield stdin's lines as they come, whichever editor has saved them.  Raises: CtlError."""
+    first = sys.stdin.buffer.readline()
+    if first.startswith((BOM_UTF16_LE, BOM_UTF16_BE)):
+        try:
+            text = (first + sys.stdin.buffer.read()).decode("utf-16")
+        except UnicodeDecodeError:
+            raise CtlError("stdin begins as UTF-16, and is none", BAD_INPUT) from None
+        yield from text.encode().splitlines(keepends=True)
+    else:
+        yield first.removeprefix(BOM_UTF8)
+        yield from iter(sys.stdin.buffer.readline, b"")
+
+
+def _read_part(given: Iterator[bytes]) -> list[str]:
     """Return the lines up to an empty one.  Raises: CtlError."""
     lines = list[str]()
     while True:
-        line = os.fsdecode(sys.stdin.buffer.readline())
+        line = os.fsdecode(next(given, b""))
         if not line.endswith("\n"):
+            print(_UNFINISHED, file=sys.stderr)
             raise CtlError("EOF", BAD_INPUT)
         if not line.strip():
             return lines

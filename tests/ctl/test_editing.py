@@ -9,9 +9,11 @@ from pathlib import Path
 
 import pytest
 
+from tests.ctl.cluster import KINDS
 from tests.ctl.here import run
 from tests.ctl.terminal import run_on_terminal
-from tests.harness.process import Kind, Member
+from tests.harness.ports import free_port
+from tests.harness.process import Member
 
 pytestmark = [
     pytest.mark.filterwarnings("ignore::ResourceWarning"),
@@ -22,9 +24,11 @@ pytestmark = [
 Ctl = Callable[..., str]
 
 
-@pytest.fixture(scope="module")
-def member(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Member]:
-    with Member(Kind.ETCDPY, tmp_path_factory.mktemp("member")) as one:
+@pytest.fixture(scope="module", params=KINDS)
+def member(
+    request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
+) -> Iterator[Member]:
+    with Member(request.param, tmp_path_factory.mktemp("member")) as one:
         yield one.start()
 
 
@@ -172,3 +176,24 @@ def test_where_the_older_api_has_a_key_is_said_on_a_terminal(ctl: Ctl, member: M
     code, shown = run_on_terminal(["get", "/old"], {"ETCDCTL_ENDPOINTS": member.client_url})
     assert (code, "the v2 API of this server has /old" in shown) == (0, True)
     assert ctl("get", "/old") == ""
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-16-le", "utf-16-be"])
+@pytest.mark.parametrize("condition", ["", 'version("a") = "0"\r\n'])
+def test_a_transaction_is_read_as_people_save_it(condition: str, encoding: str, ctl: Ctl) -> None:
+    text = f"\ufeff{condition}\r\nput a ü\r\nget a\r\n\r\n\r\n"
+    assert "an empty line ends each" in ctl("txn", stdin=text[:-2].encode(encoding), code=3)
+    assert ctl("txn", stdin=text.encode(encoding)) == "SUCCESS\n\nOK\n\na\nü\n"
+
+
+def test_a_flag_beats_its_variable(ctl: Ctl, member: Member) -> None:
+    words = ("put", "a", "1", "--endpoints", member.client_url, "-w", "simple")
+    nobody = f"127.0.0.1:{free_port()}"
+    assert ctl(*words, ETCDCTL_ENDPOINTS=nobody, ETCDCTL_WRITE_OUT="json") == "OK\n"
+
+
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
+def test_contexts_are_read_as_people_save_them(encoding: str, ctl: Ctl, tmp_path: Path) -> None:
+    (tmp_path / "etcdctl").mkdir()
+    (tmp_path / "etcdctl" / "contexts.yml").write_text("a:\r\n  write-out: json\r\n", encoding)
+    assert "header" in json.loads(ctl("get", "k", "--context=a", XDG_CONFIG_HOME=str(tmp_path)))
