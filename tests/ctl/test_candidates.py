@@ -9,9 +9,10 @@ from pathlib import Path
 
 import pytest
 
+from tests.ctl.cluster import KINDS
 from tests.ctl.here import run
 from tests.harness.ports import free_port
-from tests.harness.process import ROOT, Kind, Member
+from tests.harness.process import ROOT, Member
 
 pytestmark = [
     pytest.mark.filterwarnings("ignore::ResourceWarning"),
@@ -21,9 +22,11 @@ pytestmark = [
 KEYS = ("/app", "/app/db/host", "/app/db/port", "/app/a b", "/app/x:1", "/app/\x1b")
 
 
-@pytest.fixture(scope="module")
-def member(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Member]:
-    with Member(Kind.ETCDPY, tmp_path_factory.mktemp("member")) as one:
+@pytest.fixture(scope="module", params=KINDS)
+def member(
+    request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
+) -> Iterator[Member]:
+    with Member(request.param, tmp_path_factory.mktemp("member")) as one:
         one.start()
         for key in KEYS:
             run(["put", key, "v"], {"ETCDCTL_ENDPOINTS": one.client_url}, b"", "/")

@@ -8,12 +8,15 @@ import subprocess
 import sys
 from collections.abc import Iterator
 from pathlib import Path
+from unittest.mock import patch
 
 import pytest
 
+from etcdpy.ctl.progress import Progress
+from tests.ctl.cluster import KINDS
 from tests.ctl.here import run
 from tests.ctl.terminal import run_on_terminal
-from tests.harness.process import Kind, Member, wait_until
+from tests.harness.process import Member, wait_until
 
 pytestmark = [
     pytest.mark.filterwarnings("ignore::ResourceWarning"),
@@ -22,9 +25,11 @@ pytestmark = [
 ]
 
 
-@pytest.fixture(scope="module")
-def member(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Member]:
-    with Member(Kind.ETCDPY, tmp_path_factory.mktemp("member")) as one:
+@pytest.fixture(scope="module", params=KINDS)
+def member(
+    request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
+) -> Iterator[Member]:
+    with Member(request.param, tmp_path_factory.mktemp("member")) as one:
         yield one.start()
 
 
@@ -90,3 +95,21 @@ def test_a_snapshot_goes_to_a_pipe_and_to_no_terminal(member: Member, tmp_path: 
     assert ctl(member, "snapshot", "status", str(tmp_path / "db")).count(b", ") == 3
     words, variables = ("snapshot", "save", "-"), {"ETCDCTL_ENDPOINTS": member.client_url}
     assert "nothing for a terminal" in run_on_terminal(words, variables)[1]
+
+
+@pytest.mark.parametrize(
+    ("is_terminal", "shown"), [(True, "\r\x1b[K100 (25%), 50/s\r\x1b[K"), (False, "")]
+)
+def test_progress_and_rate_are_for_a_terminal(
+    is_terminal: bool, shown: str, capsys: pytest.CaptureFixture[str]
+) -> None:
+    with (
+        patch("etcdpy.ctl.progress.time") as clock,
+        patch.object(sys.stderr, "isatty", return_value=is_terminal),
+    ):
+        clock.monotonic.side_effect = [0.0, 0.1, 2.0]
+        progress = Progress(str)
+        progress.add(10, 390)
+        progress.add(90, 300)
+        progress.end()
+    assert capsys.readouterr().err == shown

@@ -53,6 +53,10 @@ def seen(ctl: Etcdctl, *words: str) -> str:
         "get --prefix /k -w text-json",
         "history KEY",
         "diff KEY",
+        "export /k",
+        "export /k -w json",
+        "del --prefix /k --dry-run",
+        "restore /k --rev 1 --dry-run",
     ],
 )
 def test_nothing_moves_the_cursor(command: str, ctl: Etcdctl) -> None:
