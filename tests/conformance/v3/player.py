@@ -142,15 +142,15 @@ class Player:
         self.ask("/etcdserverpb.KV/Put", rpc.PutRequest(key=b"\xff").SerializeToString())
         return self._delete(rpc.DeleteRangeRequest(key=b"\xff"))
 
-    def play(self, scenario: Scenario, steps: int | None = None) -> Iterator[tuple[Any, Any]]:
-        """Yield the first steps with the answers that they got."""
+    def play(self, scenario: Scenario) -> Iterator[tuple[Any, Any]]:
+        """Yield the steps with the answers that they got."""
         is_own = "flags" in scenario.about or "fresh" in scenario.about
         auth_changes = self.forget_users()
         base = self.empty()
         script = Script(self._renew() if is_own and base > 1 else base, is_absolute=is_own)
         script.auth_changes = auth_changes
         streams: dict[str, Stream] = {}
-        for step in scenario.steps[:steps]:
+        for step in scenario.steps:
             if ("method" in step and "open" not in step) or "path" in step:
                 yield step, self._do(script, step)
             elif "recv" in step:

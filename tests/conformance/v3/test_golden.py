@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 import pytest
 
 from tests.conformance.v3.player import Player, start
-from tests.conformance.v3.recordings import scenarios
+from tests.conformance.v3.recordings import HERE, scenarios
 from tests.harness.cluster import Cluster
 from tests.harness.process import Kind, Launcher, Member
 
@@ -36,10 +36,6 @@ FILES = (
     "auth-admin",
     "auth-rights",
 )
-#: Those of which only so many steps can be done, and what the others need.
-BEGINNINGS = {
-    "maintenance_hashkv": (9, "the checksum of what a compaction has taken"),
-}
 #: What a cluster answers otherwise than a member that is alone: who the members are, and who leads.
 #: The others only take time.
 ALONE = (
@@ -150,8 +146,7 @@ def differences(names: Iterable[str], url: str) -> dict[str, tuple[Any, Any]]:
 def differing(names: Iterable[str], player: Player) -> Iterator[tuple[str, tuple[Any, Any]]]:
     """Yield what `differences` returns, of a player that is there."""
     for name in names:
-        steps = BEGINNINGS.get(name, (None,))[0]
-        for step, answer in player.play(FOUND[name], steps):
+        for step, answer in player.play(FOUND[name]):
             if answer not in (step["answer"], *step.get("or", ())):
                 yield name, (step, answer)
                 break
@@ -232,6 +227,8 @@ def test_the_original(setting: Setting, launch_etcdpy: Launcher) -> None:
 
 def test_all_that_is_recorded_is_played() -> None:
     recorded = {each.name for each in scenarios(*FILES)}
-    assert {*BEGINNINGS, *ALONE, *NEW, *NEWER} <= recorded
+    assert {*ALONE, *NEW, *NEWER} <= recorded
     played = {name for setting in SETTINGS.values() for name in setting.names}
     assert played == recorded
+    elsewhere = {"etcdctl", "gateway-kv", "gateway-services"}
+    assert {path.stem for path in HERE.glob("*.jsonl")} == {*FILES, *elsewhere}

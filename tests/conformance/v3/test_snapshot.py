@@ -19,16 +19,18 @@ from tests.harness.originals import find_original
 from tests.harness.process import Kind, Member
 
 ETCDCTL = find_original("etcdctl")
+#: Before 3.5 there is none, and etcdctl does its work.
+ETCDUTL = find_original("etcdutl") or ETCDCTL
 DEADLINE_S = 30.0
 KV = "/etcdserverpb.KV/"
 ALL = rpc.RangeRequest(key=b"\0", range_end=b"\0")
 
 
-def ctl(*words: str | Path) -> str:
+def ctl(*words: str | Path, program: str | None = ETCDCTL) -> str:
     """Run etcdctl and return what it prints."""
-    assert ETCDCTL is not None
+    assert program is not None
     done = subprocess.run(
-        [ETCDCTL, *map(str, words)],
+        [program, *map(str, words)],
         env={"ETCDCTL_API": "3"},
         capture_output=True,
         text=True,
@@ -78,7 +80,7 @@ class Restored(Member):
             *("--initial-cluster", self.initial_cluster),
         )
         if self.kind is Kind.ETCD:
-            ctl(*words)
+            ctl(*words, program=ETCDUTL)
         else:
             subprocess.run(
                 [*self.kind.command(), *words],
@@ -110,7 +112,7 @@ def test_a_backup_is_of_one_moment_however_much_is_written(tmp_path: Path) -> No
     assert len(last) == 302
     assert last[b"one"] == last[b"two"]
     total = sum(len(bucket) for bucket in file.buckets.values())
-    assert f", {total}, " in ctl("snapshot", "status", backup)
+    assert f", {total}, " in ctl("snapshot", "status", backup, program=ETCDUTL)
 
 
 @pytest.mark.live
