@@ -12,7 +12,7 @@ from typing import Any
 import grpc
 
 from etcdpy.pb import rpc_pb2 as rpc
-from tests.conformance.v3.player import Player, messages_of
+from tests.conformance.v3.player import Player, messages_of, path_of
 from tests.conformance.v3.recordings import HERE, Script
 
 FILE = HERE / "rights.json"
@@ -92,6 +92,21 @@ def requests() -> Iterator[tuple[str, dict[str, Any]]]:
     yield "Maintenance/Alarm", {}
     yield "Maintenance/HashKV", {}
     yield "Maintenance/MoveLeader", {"targetID": 5}
+    yield "Maintenance/Downgrade", {"version": "3.4"}
+    yield "Lease/LeaseKeepAlive", {"ID": 1}
+    yield from recipe_requests()
+
+
+def recipe_requests() -> Iterator[tuple[str, dict[str, Any]]]:
+    """Nobody waits: who has the right learns that there is no such lease, or leader."""
+    for name in ("c", "z"):
+        leader = {"name": name, "key": f"{name}/1", "rev": 1, "lease": 99}
+        yield "Lock/Lock", {"name": name, "lease": 99}
+        yield "Lock/Unlock", {"key": leader["key"]}
+        yield "Election/Campaign", {"name": name, "lease": 99}
+        yield "Election/Leader", {"name": name}
+        yield "Election/Proclaim", {"leader": leader}
+        yield "Election/Resign", {"leader": leader}
 
 
 def lease_requests() -> Iterator[tuple[str, dict[str, Any]]]:
@@ -144,7 +159,7 @@ class Asker:
         message = Script().fill(messages_of(method)[0](), request)
         token = self.tokens.get(who)
         fields = () if token is None else (("token", token),)
-        return self._player.ask(f"/etcdserverpb.{method}", message.SerializeToString(), fields)
+        return self._player.ask(path_of(method), message.SerializeToString(), fields)
 
     def end(self, method: str, request: dict[str, Any], who: str) -> str:
         """Return how a request ends: nothing where it is answered."""

@@ -4,8 +4,14 @@ import json
 from pathlib import Path
 
 import pytest
+from google.protobuf.json_format import MessageToDict
 
+from etcdpy.pb import rpc_pb2 as rpc
+from etcdpy.v3.gateway.paths import TARGETS
 from tests.conformance.v3 import rights
+from tests.conformance.v3.player import Player, messages_of, path_of
+from tests.conformance.v3.recordings import Script, scenarios
+from tests.conformance.v3.test_gateway import ask
 from tests.harness.process import Kind, Member
 
 
@@ -27,6 +33,57 @@ def test_there_are_many() -> None:
 def test_each_call_as_each_kind_of_user(tmp_path: Path) -> None:
     with Member(Kind.ETCDPY, tmp_path, "--bcrypt-cost=4") as member:
         assert not differences(member.start())
+
+
+def test_no_method_is_left_out() -> None:
+    asked = {method for method, _ in rights.requests()} | {"Election/Observe"}
+    for scenario in scenarios("auth-rights", "auth-admin"):
+        asked |= {step["method"] for step in scenario.steps if "method" in step}
+    assert {target.path for target in TARGETS.values()} - set(map(path_of, asked)) == set()
+
+
+def test_who_may_not_read_an_election_does_not_observe_it(tmp_path: Path) -> None:
+    with (
+        Member(Kind.ETCDPY, tmp_path, "--bcrypt-cost=4") as member,
+        Player(member.start().client_url) as player,
+    ):
+        asker = rights.Asker(player)
+        asker.prepare()
+        ends = [asker.end("Election/Observe", {"name": "z"}, who) for who in (rights.NOBODY, "app")]
+    assert ends == ["2 etcdserver: user name is empty", "2 etcdserver: permission denied"]
+
+
+def test_a_watch_needs_the_right_to_all_of_its_range(tmp_path: Path) -> None:
+    with (
+        Member(Kind.ETCDPY, tmp_path, "--bcrypt-cost=4") as member,
+        Player(member.start().client_url) as player,
+    ):
+        asker = rights.Asker(player)
+        asker.prepare()
+        for who in rights.USERS:
+            stream = player.open("Watch/Watch", (("token", asker.tokens[who]),))
+            for key, end in rights.RANGES:
+                keys = {"key": key, "range_end": end}
+                stream.send(Script().fill(rpc.WatchRequest(), {"create_request": keys}))
+                is_refused = bool(asker.end("KV/Range", keys, who))
+                assert stream.receive().canceled == is_refused, (who, keys)
+            stream.cancel()
+
+
+def test_the_gateway_allows_and_refuses_the_same(tmp_path: Path) -> None:
+    paths = {target.path: f"/v3/{name}" for name, target in TARGETS.items()}
+    with Member(Kind.ETCDPY, tmp_path, "--bcrypt-cost=4") as member:
+        with Player(member.start().client_url) as player:
+            asker = rights.Asker(player)
+            asker.prepare()
+        for (method, request), row in zip(rights.requests(), rights.read(), strict=True):
+            body = MessageToDict(Script().fill(messages_of(method)[0](), request))
+            for who in (rights.NOBODY, rights.STRANGER, "root", "both"):
+                headers = {"Authorization": asker.tokens[who]} if who in asker.tokens else {}
+                step = {"path": paths[path_of(method)], "body": body, "headers": headers}
+                status, _, said = ask(member.client_url, step, {})
+                end = "" if status == 200 else f"{said['code']} {said['message']}"
+                assert end == row[rights.ASKERS.index(who)], (method, request, who)
 
 
 @pytest.mark.live
