@@ -1,0 +1,71 @@
+"""Each field of each request absent, empty, doubled, of another type, and nested without end.
+
+Source: spec/v3/lessons.md, 40.
+"""
+
+import json
+from collections.abc import Iterator
+from typing import Any
+
+import pytest
+
+from etcdpy.http.http2.blocking_client import BlockingClient
+from etcdpy.http.http2.methods import Code
+from etcdpy.pb.wire import sized, varint
+from etcdpy.v3.gateway.paths import TARGETS
+from tests.conformance.v3.player import DEADLINE_S, Player
+from tests.conformance.v3.test_gateway import ask
+from tests.harness.process import Kind, Member
+
+DEPTH = 1000
+#: Those that owe no answer to what they understand: their client leaves after a moment.
+SILENT = ("watch", "election/observe")
+MOMENT_S = 0.01
+UNANSWERED = (Code.DEADLINE_EXCEEDED, Code.UNAVAILABLE)
+
+
+@pytest.fixture(scope="module")
+def member(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Member]:
+    with Member(Kind.ETCDPY, tmp_path_factory.mktemp("member"), "--bcrypt-cost=4") as one:
+        yield one.start()
+
+
+def odd_messages(descriptor: Any, levels: int = 2) -> Iterator[bytes]:
+    """Yield messages of which one field is odd, also so many levels further in."""
+    yield b""
+    for field in descriptor.fields:
+        number, text = (varint(field.number << 3 | kind) for kind in (0, 2))
+        yield from (number + b"\xff" * 9 + b"\x01", sized(text, b"") * 2, sized(text, b"\xff"))
+        if field.message_type and levels:
+            yield from (sized(text, one) for one in odd_messages(field.message_type, levels - 1))
+
+
+def odd_texts(descriptor: Any) -> Iterator[str]:
+    """Yield the like as JSON."""
+    for field in descriptor.fields:
+        for value in (None, "", -1, {}, [None], [{}]):
+            yield json.dumps({field.name: value})
+    yield '{"success":[{"request_txn":' * DEPTH + "{}" + "}]}" * DEPTH
+
+
+@pytest.mark.parametrize("name", TARGETS)
+def test_an_odd_request_is_answered_and_is_no_error_of_ours(name: str, member: Member) -> None:
+    target, logged = TARGETS[name], len(member.log_text())
+    with Player(member.client_url) as player, BlockingClient([member.client_url]) as client:
+
+        def make_way() -> None:
+            if name in ("lock/lock", "election/campaign"):
+                player.empty()
+
+        client.open(target.path).cancel()  # not even a message
+        for message in odd_messages(target.request.DESCRIPTOR):
+            make_way()
+            within_s = MOMENT_S if name in SILENT else DEADLINE_S
+            status = client.call(target.path, message, timeout_s=within_s).status
+            assert name in SILENT or status.code not in UNANSWERED, (message, status)
+        for text in odd_texts(target.request.DESCRIPTOR) if name not in SILENT else ():
+            make_way()
+            answer = ask(member.client_url, {"path": f"/v3/{name}", "body": {"text": text}}, {})
+            assert answer[1] == "application/json", text
+        assert player.empty()
+    assert "Traceback" not in member.log_text()[logged:]

@@ -1,0 +1,58 @@
+"""A backup and a checksum are of one state, whenever a received snapshot or a compaction comes.
+
+Source: spec/v3/lessons.md, 36 and 37.
+"""
+
+from collections.abc import Callable
+from itertools import count
+
+import pytest
+
+from etcdpy.mvcc.compaction import compact
+from etcdpy.mvcc.machine import Keys
+from etcdpy.mvcc.slices import SLICE_KEYS
+from etcdpy.mvcc.store import Store
+from tests.v3.backend import SmallBackend
+from tests.v3.caller import Caller
+
+
+def receive(keys: Keys) -> None:
+    keys.replace(Store(keys.store.revision + 1))
+
+
+def forget(keys: Keys) -> None:
+    compact(keys.store, keys.store.revision)
+    keys.sweeper.sweep(1_000_000)
+
+
+def answer(method: str, turns: int, disturb: Callable[[Keys], None]) -> tuple[list[bytes], bool]:
+    """Disturb a call after so many slices; return its answer, and whether it was at work still."""
+    backend = SmallBackend()
+    for number in range(3 * SLICE_KEYS):
+        backend.keys.store.put(b"%d" % (number % 7), b"", 0)
+        backend.keys.store.settle()
+    caller = Caller(backend, count().__next__)  # each slice takes a whole turn
+    stream = caller.begin(f"/etcdserverpb.Maintenance/{method}")
+    caller.send(stream, b"")
+    caller.send_out()
+    for _ in range(turns):
+        caller.loop.turn()
+    is_at_work = bool(caller.loop.due)
+    disturb(backend.keys)
+    caller.turn()
+    assert caller.status(stream) == (0, "")
+    return caller.messages(stream), is_at_work
+
+
+@pytest.mark.parametrize("disturb", [receive, forget])
+@pytest.mark.parametrize("method", ["Snapshot", "Hash", "HashKV"])
+def test_maintenance_answers_of_the_state_that_it_began_with(
+    method: str, disturb: Callable[[Keys], None]
+) -> None:
+    expected, is_at_work = answer(method, 0, lambda _: None)
+    turns = 0
+    while is_at_work:
+        found, is_at_work = answer(method, turns, disturb)
+        assert found == expected, turns
+        turns += 1 + turns // 2
+    assert turns > 3
