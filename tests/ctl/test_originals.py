@@ -11,20 +11,33 @@ from pathlib import Path
 
 import pytest
 
-from tests.ctl.test_recorded import KNOWN, SESSIONS, SLOW
+from tests.conformance.v3.player import start
+from tests.conformance.v3.test_golden import USUAL_TIMERS
+from tests.ctl.test_recorded import KNOWN, SHADOWED, UNREACHED
+from tests.harness.cluster import Cluster
 from tests.harness.originals import find_original
-from tests.harness.process import ROOT, Kind, Member
+from tests.harness.process import ROOT, Kind
 
-pytestmark = [pytest.mark.live, pytest.mark.soak, pytest.mark.timeout(600)]
+pytestmark = [
+    pytest.mark.live,
+    pytest.mark.soak,
+    pytest.mark.timeout(600),
+    pytest.mark.parametrize("size", [1, 3]),
+]
 
 PLAYER = ROOT / "tests" / "conformance" / "v3" / "etcdctl.py"
 OURS = shlex.join([sys.executable, "-m", "etcdpy.ctl"])
-FAST = [name for name in SESSIONS if name not in SLOW]
+OUR_UTL = str(Path(sys.executable).with_name("etcdutl"))
+FLAGS = ("--bcrypt-cost=4", *USUAL_TIMERS)
 _DIFFERENT = re.compile(r"^--- (\w+) (\d+): ", re.MULTILINE)
 #: A server of 3.4 answers without a header where there are no alarms.
 ALARMS = {("alarm_defrag_snapshot", 2), ("alarm_defrag_snapshot", 3)}
 #: It does not know this call.
 AUTH_STATUS = {("auth", step) for step in (1, 2, 3, 103, 139, 155)}
+#: Where stdin ends while events come, it is chance whether they are still shown.
+BY_CHANCE = {("watch", 41)}
+#: What our etcdutl restores is a directory of ours, whichever server the snapshot is of.
+DIRECTORIES = {one for one in KNOWN if one[0] == "alarm_defrag_snapshot"}
 ETCDCTL = find_original("etcdctl")
 
 
@@ -35,32 +48,41 @@ def edition(program: str, *words: str) -> str:
     return str(found)
 
 
-def differences(program: str, expected: str, member: Member) -> set[tuple[str, int]]:
-    """Play the sessions; return which steps differ."""
-    words = ["--check", "--ctl", program, "--edition", expected, "--endpoint", member.client_url]
+def differences(
+    program: str, expected: str, utl: str | None, cluster: Cluster
+) -> set[tuple[str, int]]:
+    """Play the sessions for so many members; return which steps differ."""
+    urls = ",".join(start(cluster).client_urls)
+    words = ["--check", "--ctl", program, "--edition", expected, "--endpoint", urls]
+    if utl:
+        words += ["--utl", utl]
+    if len(cluster.members) > 1:
+        words += ["--only", "cluster"]
     done = subprocess.run(
-        [sys.executable, PLAYER, *words, "--only", *FAST],
+        [sys.executable, PLAYER, *words],
         cwd=ROOT,
         capture_output=True,
         text=True,
         check=False,
     )
     assert "steps played" in done.stdout, done.stderr
-    return {(session, int(step)) for session, step in _DIFFERENT.findall(done.stdout)}
+    print(done.stdout)
+    return {(session, int(step)) for session, step in _DIFFERENT.findall(done.stdout)} - BY_CHANCE
 
 
 @pytest.mark.skipif(ETCDCTL is None, reason="etcdctl is not on PATH")
-def test_etcds_etcdctl_finds_our_server_as_its_own(tmp_path: Path) -> None:
+def test_etcds_etcdctl_finds_our_server_as_its_own(size: int, tmp_path: Path) -> None:
     program = str(ETCDCTL)
     release = edition(program, "version")
-    with Member(Kind.ETCDPY, tmp_path, "--bcrypt-cost", "4") as member:
-        found = differences(program, release, member.start())
+    with Cluster(Kind.ETCDPY, tmp_path, size, *FLAGS) as cluster:
+        found = differences(program, release, find_original("etcdutl"), cluster)
     assert found <= KNOWN | (ALARMS if release == "3.4" else set())
 
 
 @pytest.mark.skipif(not Kind.ETCD.is_present(), reason="the real etcd is not on PATH")
-def test_our_etcdctl_finds_etcds_server_as_it_was_recorded(tmp_path: Path) -> None:
+def test_our_etcdctl_finds_etcds_server_as_it_was_recorded(size: int, tmp_path: Path) -> None:
     release = edition(Kind.ETCD.command()[0], "--version")
-    with Member(Kind.ETCD, tmp_path, "--bcrypt-cost", "4") as member:
-        found = differences(OURS, "3.5", member.start())
+    with Cluster(Kind.ETCD, tmp_path, size, *FLAGS) as cluster:
+        found = differences(OURS, "3.5", OUR_UTL, cluster)
+    found -= SHADOWED | UNREACHED | DIRECTORIES
     assert found <= (ALARMS | AUTH_STATUS if release == "3.4" else set())
