@@ -4,7 +4,8 @@ By its certificate the player is root, who may do all: so the answers are the re
 scenario that is about users begins without any, and its player's certificate is nobody's.
 """
 
-from typing import Self
+import json
+from typing import Any, Self
 
 import grpc
 
@@ -19,6 +20,23 @@ def credentials(files: Files, own: Pair) -> grpc.ChannelCredentials:
     return grpc.ssl_channel_credentials(
         files.authority.path.read_bytes(), own.key.read_bytes(), own.cert.read_bytes()
     )
+
+
+class Nameless(Player):
+    """Asks one of three members, with a certificate that names nobody."""
+
+    def expected(self, step: dict[str, Any]) -> list[Any]:
+        """Keys are denied to it in other words than to who has none: spec/v3/auth.md section 6."""
+        text = json.dumps(step["answer"])
+        if step.get("method") == "Cluster/MemberList":
+            return [json.loads(text.replace("1 items", "3 items"))]
+        if step.get("method") == "Maintenance/MoveLeader":  # asked of a follower
+            text = text.replace("bad leader transferee", "not leader")
+        if "user name is empty" in text:
+            text = text.replace("user name is empty", "permission denied")
+            text = text.replace("INVALID_ARGUMENT", "PERMISSION_DENIED")
+            text = text.replace("InvalidArgument", "PermissionDenied")
+        return [*super().expected(step), json.loads(text)]
 
 
 class Root(Player):

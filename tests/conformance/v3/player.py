@@ -160,6 +160,10 @@ class Player:
         for stream in streams.values():
             stream.cancel()
 
+    def expected(self, step: dict[str, Any]) -> list[Any]:
+        """Return the answers that a step may have."""
+        return [step["answer"], *step.get("or", ())]
+
     def _move(self, script: Script, streams: dict[str, Stream], step: dict[str, Any]) -> None:
         """Do a step that has no answer of its own."""
         if "sleep" in step:

@@ -110,19 +110,18 @@ SMALL = Setting(
     alone=4,
 )
 LARGE = Setting(("fresh_revision", "watch_fragment_size"), ("--max-request-bytes=100000",))
-#: With little space.
+#: With little space; the first needs a server on which nothing was compacted.
 FULL = Setting(
-    ("maintenance_quota", "nospace", "kv_auth_alarm"),
+    ("watch_never_compacted", "maintenance_quota", "nospace", "kv_auth_alarm"),
     ("--quota-backend-bytes=200000", "--bcrypt-cost=4"),
 )
 SPECIAL = SMALL.names + LARGE.names + FULL.names
-#: Without flags; the first two need a server on which nothing was compacted.
+#: Without flags; the first needs a new server.
 USUAL = Setting(
     tuple(
         dict.fromkeys(
             (
                 "maintenance_hashkv",
-                "watch_never_compacted",
                 *(name for name in FOUND if name not in SPECIAL),
             )
         )
@@ -147,7 +146,7 @@ def differing(names: Iterable[str], player: Player) -> Iterator[tuple[str, tuple
     """Yield what `differences` returns, of a player that is there."""
     for name in names:
         for step, answer in player.play(FOUND[name]):
-            if answer not in (step["answer"], *step.get("or", ())):
+            if answer not in player.expected(step):
                 yield name, (step, answer)
                 break
 

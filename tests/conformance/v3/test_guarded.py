@@ -11,8 +11,8 @@ from typing import Any
 
 import pytest
 
-from tests.conformance.v3.guarded import Root, credentials
-from tests.conformance.v3.player import DEADLINE_S, Player, serves
+from tests.conformance.v3.guarded import Nameless, Root, credentials
+from tests.conformance.v3.player import DEADLINE_S, serves
 from tests.conformance.v3.test_golden import SETTINGS, Setting, differing
 from tests.harness.process import Kind, wait_until
 from tests.harness.secure import Files, SecureCluster, SecureMember
@@ -63,7 +63,10 @@ def play(setting: Setting, directory: Path) -> dict[str, tuple[Any, Any]]:
     names = [name for name in setting.names if name not in ALONE]
     with follower(directory, files, *setting.flags) as member:
         nobody = credentials(files, files.authority.issue("nobody"))
-        with Root.of(member.client_url, files) as root, Player(member.client_url, nobody) as other:
+        with (
+            Root.of(member.client_url, files) as root,
+            Nameless(member.client_url, nobody) as other,
+        ):
             found = dict(differing([name for name in names if not is_about_users(name)], root))
             root.end_users()
             found |= differing(filter(is_about_users, names), other)
