@@ -5,7 +5,7 @@ HTTP/1 is looked at once.  With TLS only those come here who have agreed on HTTP
 """
 
 import asyncio
-from typing import TYPE_CHECKING, Final, cast
+from typing import TYPE_CHECKING, cast
 
 from etcdpy.http.acceptor import Arrival
 from etcdpy.http.http2.frames import PREFACE
@@ -13,9 +13,6 @@ from etcdpy.http.limits import Limit
 
 if TYPE_CHECKING:
     from etcdpy.http.server import Server
-
-# No method of HTTP/1 begins like so much of HTTP/2's first line.
-_TELLING_BYTES: Final = 4
 
 
 class Front(asyncio.Protocol):
@@ -50,7 +47,7 @@ class Front(asyncio.Protocol):
             data = self._data + data
         if not PREFACE.startswith(data[: len(PREFACE)]):
             self._hand_over(data, is_http2=False)
-        elif len(data) >= _TELLING_BYTES:
+        elif len(data) >= len(PREFACE):
             self._hand_over(data, is_http2=True)
         else:
             self._data = data

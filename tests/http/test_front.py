@@ -99,9 +99,10 @@ def test_half_a_method_is_judged_as_ever(server: ServerThread) -> None:
             assert exchange(server.port, data, half_close=True) == expected
 
 
-def test_who_stops_within_the_first_letters_is_cut(server: ServerThread) -> None:
+@pytest.mark.parametrize("size", [2, 8, len(PREFACE) - 1])
+def test_who_stops_within_the_first_letters_is_cut(size: int, server: ServerThread) -> None:
     with connect(server.port) as sock:
-        sock.sendall(PREFACE[:2])
+        sock.sendall(PREFACE[:size])
         assert read_all(sock) == b""
     assert server.backend.monitor.traffic.reached[Limit.HEAD_TIMEOUT] == 1
 
