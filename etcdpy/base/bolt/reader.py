@@ -34,6 +34,8 @@ class BoltFile:
     def __init__(self, path: Path) -> None:
         """Raises: OSError, ValueError."""
         with path.open("rb") as file:
+            if not file.peek(1):
+                raise ValueError("no database of etcd's: the file is empty")
             self._data = mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ)
         metas = [meta for at in (0, *_PAGE_SIZES) if (meta := self._meta(at)) is not None]
         if not metas:
