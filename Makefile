@@ -53,6 +53,9 @@ UNPACKED := build/wheel-$(TAG)
 RUN_FROM := $(if $(COMPILED),$(COPY),$(if $(WHEEL),$(if $(CHANGED),,$(UNPACKED))))
 RUN_PATH := $(if $(RUN_FROM),export PYTHONPATH="$(abspath $(RUN_FROM))";)
 
+# What is built here is built once and run often: see setup.py.
+export ETCDPY_COMPILE_LEVEL ?= 1
+
 # Tests and benchmarks start members hundreds of times: without kept bytecode each start would compile
 # all sources, whatever the shell that `make` was called from wishes.
 unexport PYTHONDONTWRITEBYTECODE

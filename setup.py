@@ -2,8 +2,8 @@
 
     ETCDPY_COMPILE=1 pip install .
 
-mypyc compiles them from the same typed source (a C compiler and Python's headers are needed, and a
-few minutes); whatever is not compiled, and everything without that variable, is plain Python.  All
+mypyc compiles them from the same typed source (a C compiler and Python's headers are needed, and
+two minutes); whatever is not compiled, and everything without that variable, is plain Python.  All
 else that the build has to know is in pyproject.toml.
 
 Compiled is what a request or a batch passes through.  Left out are what is subclassed or replaced
@@ -18,6 +18,7 @@ from pathlib import Path
 
 from setuptools import setup
 
+_BUNDLES = 8
 _PATTERNS = (
     "base/blocks",
     "base/durations",
@@ -130,6 +131,19 @@ def _paths() -> list[str]:
     return [path for path in paths if not path.endswith("__init__.py")]
 
 
+def _bundle(sources: list[str]) -> list[str]:
+    """Return a few files of C that include all these.
+
+    Each of many would read the declarations of all, which is a third of the time; a single one
+    would take 1.5 GB of memory.
+    """
+    bundles = [Path(sources[0]).with_name(f"bundle{number}.c") for number in range(_BUNDLES)]
+    for number, bundle in enumerate(bundles):
+        paths = [Path(source).resolve() for source in sources[number::_BUNDLES]]
+        bundle.write_text("".join(f'#include "{path}"\n' for path in paths))
+    return list(map(str, bundles))
+
+
 def _options() -> dict[str, object]:
     """Return what is to be added to the build."""
     if os.environ.get("ETCDPY_COMPILE", "") in ("", "0"):
@@ -141,13 +155,18 @@ def _options() -> dict[str, object]:
         # Types are checked on the way: what is imported has to be there.
         types = ["types-PyYAML>=6.0", "types-protobuf>=6.32"]
         return {"setup_requires": ["mypy>=1.13,<3", *types, *project["dependencies"]]}
-    # Most of the time goes by in Python's own objects: more than the first level of optimisation
-    # takes half as long again to compile, and requests are answered no sooner.
-    level = os.environ.get("ETCDPY_COMPILE_LEVEL", "1")
-    # In one file: each of many would read the declarations of all, which is a third of the time.
+    # Most of the time goes by in Python's own objects.  Level 1, at which wheels are built, takes a
+    # third longer to compile and makes our part of a request a tenth shorter; 2 adds nothing.
+    level = os.environ.get("ETCDPY_COMPILE_LEVEL", "g")
     library, *loaders = modules = mypycify(
-        _paths(), opt_level=level, debug_level="0", group_name="etcdpy"
+        _paths(),
+        opt_level=level,
+        debug_level="0",
+        group_name="etcdpy",
+        multi_file=True,
+        include_runtime_files=True,
     )
+    library.sources = _bundle(library.sources)
     # Nobody reads what is warned of in generated code, and to look for it takes time.
     library.extra_compile_args = [*library.extra_compile_args, "-w", "-Wno-all"]
     for loader in loaders:  # of each module: a few calls, which need few of Python's declarations
