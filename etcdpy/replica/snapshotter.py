@@ -29,6 +29,10 @@ purge_log = logging.getLogger("etcdpy.pkg.fileutil")
 #: write goes through several turns of the loop: without a rest each of them would take a slice.
 SLICE_S = 0.001
 REST_S = 0.002
+#: Where others keep the loop for longer a slice grows to this share of their time, up to so many:
+#: else it might never catch up with what they write.
+SHARE_MIN = 0.15
+SLICES_MAX = 10
 
 #: One is due, however few entries there were, when the log has grown by so much more than the last
 #: snapshot's file: a restart has to read all of it, and values of 10 kB are a gigabyte before their
@@ -195,7 +199,9 @@ class Snapshotter:
                     await asyncio.sleep(REST_S)
                     if not self._is_on:
                         return False
-                    due_s = time.perf_counter() + SLICE_S
+                    now_s = time.perf_counter()
+                    share_s = (now_s - due_s) * SHARE_MIN
+                    due_s = now_s + min(max(SLICE_S, share_s), SLICES_MAX * SLICE_S)
             await spool.put(packer.end())
         return True
 

@@ -7,7 +7,7 @@ what is done when the disk is full.
 import asyncio
 import logging
 import time
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from typing import Final
 
 from etcdpy.base.errors import FatalError
@@ -26,6 +26,9 @@ SLICE_KEYS: Final = 250
 #: the loop is held for so long at a time, and not left to others beyond a turn.
 PRESSING: Final = 1.5
 PRESSING_S: Final = 0.001
+#: If also so much more comes each time that others have the loop, the file is written on the loop.
+#: That holds writers back; but a busy disk can then keep everybody for a tenth of a second.
+OUTRUN_BYTES: Final = 16 * 1024
 #: How long it takes until a disk that refused a write is asked again.
 RETRY_S: Final = 30.0
 
@@ -46,6 +49,7 @@ class KeysArchiver:
         self._new_shelf = new_shelf
         self._limits = Limits(size_max_bytes)
         self._store = keys.store
+        self._is_outrun = True
         self._archiver = self._new_archiver()
         self._task: asyncio.Task[None] | None = None
 
@@ -83,13 +87,19 @@ class KeysArchiver:
                 if not self._is_pressing:
                     await asyncio.sleep(PAUSE_S)
                 elif time.perf_counter() >= until_s:
-                    await asyncio.sleep(0)
+                    await self._give_way(asyncio.sleep(0))
                     until_s = time.perf_counter() + PRESSING_S
         except Exception as error:  # an edge: a task of its own, nobody else would hear of it
             log.exception("moving old versions of keys to a file failed")
             self._fail(FatalError(f"moving old versions of keys to a file failed: {error}"))
         finally:
             self._task = None
+
+    async def _give_way(self, waiting: Awaitable[None]) -> None:
+        """Wait, and note how much is written meanwhile."""
+        before_bytes = self._store.written_bytes
+        await waiting
+        self._is_outrun = self._store.written_bytes - before_bytes > OUTRUN_BYTES
 
     @property
     def _is_pressing(self) -> bool:
@@ -100,10 +110,10 @@ class KeysArchiver:
         assert archiver.shelf is not None
         while True:
             try:
-                if self._is_pressing:
+                if self._is_pressing and self._is_outrun:
                     archiver.shelf.append(data)
                 else:
-                    await asyncio.to_thread(archiver.shelf.append, data)
+                    await self._give_way(asyncio.to_thread(archiver.shelf.append, data))
             except OSError as error:
                 await self._rest(error)
             else:
