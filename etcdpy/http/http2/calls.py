@@ -11,7 +11,6 @@ from typing import Final
 
 from etcdpy.http.http2 import frames
 from etcdpy.http.http2.backlog import Backlog
-from etcdpy.http.http2.fields import literal
 from etcdpy.http.http2.figures import CallFigures
 from etcdpy.http.http2.frames import FRAME_BYTES_MAX, WINDOW_MAX, ConnectionFault
 from etcdpy.http.http2.heads import GZIP, Head
@@ -19,6 +18,7 @@ from etcdpy.http.http2.messages import MessageReader, pack
 from etcdpy.http.http2.methods import Code, Method, RpcError
 from etcdpy.http.http2.patience import UPDATE_BYTES_MIN
 from etcdpy.http.http2.sender import HEAD_KNOWN, OK_KNOWN, Sender
+from etcdpy.http.http2.trailers import status_block
 
 log = logging.getLogger("etcdpy.http.http2")
 
@@ -39,10 +39,9 @@ MESSAGES_AT_ONCE_MAX: Final = 100
 _BEGIN: Final = b"\x00\x00\x02\x01\x04"
 _END: Final = b"\x00\x00\x01\x01\x05"
 _SHORT_MAX: Final = 4096
-_MIDDLES: Final[list[bytes]] = [  # by the size: the head's block, and the data frame's beginning
-    HEAD_KNOWN + (size + 5).to_bytes(3, "big") + b"\x00\x00" for size in range(_SHORT_MAX)
-]
-_PREFIXES: Final[list[bytes]] = [b"\x00" + size.to_bytes(4, "big") for size in range(_SHORT_MAX)]
+# By the size of a message: how its frame begins, and how it does itself.
+_DATA: Final[list[bytes]] = [(size + 5 << 16).to_bytes(5, "big") for size in range(_SHORT_MAX)]
+_PREFIXES: Final[list[bytes]] = [size.to_bytes(5, "big") for size in range(_SHORT_MAX)]
 
 
 class Call:
@@ -207,8 +206,8 @@ class Call:
         sender.sent_count += 1
         stream = self.stream
         del sender.calls[stream]
-        middle, prefix = _MIDDLES[size], _PREFIXES[size]
-        parts = [_BEGIN, stream, middle, stream, prefix, message, _END, stream, OK_KNOWN]
+        data, prefix = _DATA[size], _PREFIXES[size]
+        parts = [_BEGIN, stream, HEAD_KNOWN, data, stream, prefix, message, _END, stream, OK_KNOWN]
         sender.put(b"".join(parts))
         if self._reader is not None:
             self._forget()
@@ -220,10 +219,19 @@ class Call:
 
     def send(self, message: bytes) -> None:
         """Send one message of an answer that has more."""
-        if not self.is_over and self._ending is None:
-            self.figures.sent += 1
-            is_gzip = self.head.encoding == GZIP and len(message) <= PACKED_BYTES_MAX
-            self._send(pack(message, is_gzip=is_gzip))
+        if self.is_over or self._ending is not None:
+            return
+        self.figures.sent += 1
+        self.begin()
+        size = len(message)
+        if size < _SHORT_MAX and self.head.is_usual and self._take_room(size + 5):
+            self.sender.put(b"".join([_DATA[size], self.stream, _PREFIXES[size], message]))
+            return
+        data = pack(message, is_gzip=self.head.encoding == GZIP and size <= PACKED_BYTES_MAX)
+        if self._take_room(len(data)):
+            self._put(frames.DATA, 0, data)
+        else:
+            self._keep(data)
 
     def send_parts(self, size: int, parts: Iterator[bytes]) -> None:
         """Send one message of `size` bytes, drawn from `parts` as the client takes it."""
@@ -276,10 +284,9 @@ class Call:
             return self.sender.take_head_block()
         return self.sender.take_block(head.begin_block)
 
-    def _send(self, data: bytes) -> None:
-        """Send bytes now if nothing is in their way, else when it is their turn."""
-        self.begin()
-        sender, size = self.sender, len(data)
+    def _take_room(self, size: int) -> bool:
+        """Count a frame of so many bytes as sent, if nothing is in its way; return whether."""
+        sender = self.sender
         if (
             size > FRAME_BYTES_MAX
             or size > self.window
@@ -288,12 +295,11 @@ class Call:
             or sender.is_paused
             or sender.ready
         ):
-            self._keep(data)
-            return
+            return False
         self.window -= size
         sender.window -= size
         sender.sent_count += 1
-        self._put(frames.DATA, 0, data)
+        return True
 
     def _keep(self, data: bytes) -> None:
         if self._backlog is None:
@@ -426,19 +432,3 @@ class Call:
         if self._reader is not None:
             self.sender.unread_bytes -= self._reader.unread_bytes
             self._reader = None
-
-
-def status_block(code: int, text: str) -> bytes:
-    """Return the fields that end a call."""
-    status = literal(b"grpc-status", b"%d" % code)
-    return status + literal(b"grpc-message", escape(text)) if text else status
-
-
-def escape(text: str) -> bytes:
-    """Return a status message as gRPC sends it: printable ASCII, all else as %XX."""
-    data = text.encode("utf-8", "replace")
-    if data.isascii() and text.isprintable() and b"%" not in data:
-        return data
-    return b"".join(
-        b"%c" % byte if 0x20 <= byte <= 0x7E and byte != 0x25 else b"%%%02X" % byte for byte in data
-    )
