@@ -15,6 +15,8 @@ from etcdpy.http.http2.messages import pack
 from tests.harness.process import tied
 
 _FIELDS = ("content-type: application/grpc", "te: trailers")
+#: It writes a line for each call, which on a disk would take from what is measured.
+_MEMORY = Path("/dev/shm")
 _DATA = re.compile(r"\((\d+)\) data$", re.MULTILINE)
 #: The fewest bytes of an answer: the head of its message, and the ids of cluster and member.
 _ANSWER_BYTES = 25
@@ -36,7 +38,7 @@ def stream(url: str, messages: Sequence[bytes], clients: int, calls: int) -> Loa
 
 
 def _run(url: str, messages: Sequence[bytes], clients: int, extent: list[str]) -> Load:
-    with tempfile.TemporaryDirectory() as place:
+    with tempfile.TemporaryDirectory(dir=_MEMORY if _MEMORY.is_dir() else None) as place:
         body, log = Path(place, "body"), Path(place, "log")
         body.write_bytes(b"".join(map(pack, messages)))
         words = ["h2load", "--clients", str(clients), *extent]

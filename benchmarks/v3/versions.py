@@ -140,6 +140,9 @@ def _one(member: Member, case: str, method: str, request: Request) -> Iterator[S
 
 def _finish(member: Member, method: str, request: Request) -> None:
     """Make a call and return when its work is done, be it in time for an answer or not."""
+    if request is ALL:  # by another process: to take such an answer here would hold up the probes
+        assert not h2load.make(member.client_url + path_of(method), ALL.encode(), 1, 1).errors
+        return
     try:
         call(member, method, request)
     except ServerError as error:
