@@ -54,7 +54,7 @@ _PATTERNS = (
     "http/http2/refusals",
     "http/http2/sender",
     "http/http2/server",
-    "http/limits",
+    "http/limit_tracking",
     "http/outgoing",
     "http/receiver",
     "http/sending",

@@ -17,7 +17,7 @@ from etcdpy.http.acceptor import Arrival, host_of
 from etcdpy.http.body import Body
 from etcdpy.http.exchange import Exchange
 from etcdpy.http.heads import Head, HeadReader
-from etcdpy.http.limits import Limit, Limits, Reached
+from etcdpy.http.limit_tracking import Limit, Limits, Reached
 from etcdpy.http.outgoing import Outgoing
 from etcdpy.http.receiver import BodyPart, Receiver, Refusal
 from etcdpy.http.sending import StallWatch

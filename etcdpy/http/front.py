@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, cast
 
 from etcdpy.http.acceptor import Arrival
 from etcdpy.http.http2.frames import PREFACE
-from etcdpy.http.limits import Limit
+from etcdpy.http.limit_tracking import Limit
 
 if TYPE_CHECKING:
     from etcdpy.http.server import Server

@@ -6,7 +6,7 @@ aborted, whatever becomes of the connection meanwhile.
 
 import asyncio
 
-from etcdpy.http.limits import Limit, Limits, Reached
+from etcdpy.http.limit_tracking import Limit, Limits, Reached
 
 
 class StallWatch:

@@ -18,7 +18,7 @@ from etcdpy.http.front import Front
 from etcdpy.http.heads import HeadReader
 from etcdpy.http.http2.connection import Connection as Http2Connection
 from etcdpy.http.http2.server import Grpc, GrpcServer
-from etcdpy.http.limits import Limits, Reached
+from etcdpy.http.limit_tracking import Limits, Reached
 from etcdpy.http.outgoing import Outgoing
 from etcdpy.tls.contexts import ServerTls
 

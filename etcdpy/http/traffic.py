@@ -8,7 +8,7 @@ Source: spec/v2/observability.md section 4 (`etcd_http_…`).
 from collections import Counter
 
 from etcdpy.base.metrics import HTTP_BUCKETS, Histogram
-from etcdpy.http.limits import Reached
+from etcdpy.http.limit_tracking import Reached
 from etcdpy.http.slowness import SlowLog
 
 #: What a quorum read is called.

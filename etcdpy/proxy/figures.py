@@ -8,7 +8,7 @@ from collections import Counter, defaultdict
 from dataclasses import dataclass, field
 
 from etcdpy.base.metrics import HTTP_BUCKETS, Histogram
-from etcdpy.http.limits import Reached
+from etcdpy.http.limit_tracking import Reached
 
 ZERO_ENDPOINTS = "zero_endpoints"
 FAILED_SENDING = "failed_sending_request"

@@ -8,7 +8,7 @@ Source: spec/v2/cluster.md section 9.
 import logging
 
 from etcdpy.http.exchange import Exchange
-from etcdpy.http.limits import Limits
+from etcdpy.http.limit_tracking import Limits
 from etcdpy.http.server import Server
 from etcdpy.http.target import TargetError
 from etcdpy.proxy.figures import label_of

@@ -27,7 +27,7 @@ from etcdpy.base.system import (
 )
 from etcdpy.base.urls import parse_initial_cluster
 from etcdpy.http.access import Access
-from etcdpy.http.limits import Limits
+from etcdpy.http.limit_tracking import Limits
 from etcdpy.http.listeners import close_listeners, open_listeners
 from etcdpy.ops.metrics.exposition import render
 from etcdpy.proxy.director import Director

@@ -15,7 +15,7 @@ from etcdpy.http.http2.health import health_methods
 from etcdpy.http.http2.local import LocalPort
 from etcdpy.http.http2.methods import Method
 from etcdpy.http.http2.server import STREAMS_MAX, Grpc, GrpcLimits
-from etcdpy.http.limits import Limits
+from etcdpy.http.limit_tracking import Limits
 from etcdpy.http.server import CONNECTIONS_MAX
 from etcdpy.peers.port import PeerPort
 from etcdpy.run.tables import (

@@ -13,7 +13,7 @@ from etcdpy.clustering.members import Cluster
 from etcdpy.clustering.reconfiguration import Reconfiguration
 from etcdpy.consensus.messages import Role
 from etcdpy.consensus.status import Status
-from etcdpy.http.limits import Limit
+from etcdpy.http.limit_tracking import Limit
 from etcdpy.peers.transport import PeerTransport
 from etcdpy.replica.apply import Outcome
 from etcdpy.replica.linearizer import Linearizer

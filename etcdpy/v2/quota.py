@@ -15,7 +15,7 @@ import logging
 
 from etcdpy.base.errors import QUOTA_EXCEEDED, EtcdError
 from etcdpy.base.logs import NOTICE
-from etcdpy.http.limits import Limit, Reached
+from etcdpy.http.limit_tracking import Limit, Reached
 from etcdpy.tree.command import Command, CommandKind
 from etcdpy.tree.paths import KEYS_PART, below
 from etcdpy.tree.tree import Tree

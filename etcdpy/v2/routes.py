@@ -12,7 +12,7 @@ from typing import NamedTuple
 from etcdpy.http import target, wire
 from etcdpy.http.body import BodyError
 from etcdpy.http.exchange import Exchange
-from etcdpy.http.limits import Limit
+from etcdpy.http.limit_tracking import Limit
 from etcdpy.http.wire import Request, Response
 from etcdpy.v2.backend import Backend
 

@@ -16,7 +16,7 @@ from etcdpy.http.acceptor import Source
 from etcdpy.http.access import Access
 from etcdpy.http.exchange import Exchange
 from etcdpy.http.http2.server import Grpc
-from etcdpy.http.limits import DEFAULT_LIMITS, Limits
+from etcdpy.http.limit_tracking import DEFAULT_LIMITS, Limits
 from etcdpy.http.server import CONNECTIONS_MAX, Server
 from etcdpy.http.target import TargetError, host_of
 from etcdpy.http.wire import Caller, Request, Response

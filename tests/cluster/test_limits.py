@@ -12,7 +12,7 @@ from typing import Any
 import etcd
 import pytest
 
-from etcdpy.http.limits import DEFAULT_LIMITS, Limit
+from etcdpy.http.limit_tracking import DEFAULT_LIMITS, Limit
 from etcdpy.settings.config import FIELDS
 from etcdpy.settings.kinds import LIMITS
 from etcdpy.settings.limits import BODY_BYTES_MAX, HEAD_BYTES_MAX

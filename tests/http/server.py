@@ -6,7 +6,7 @@ import socket
 from etcdpy.http import wire
 from etcdpy.http.acceptor import Listener
 from etcdpy.http.http2.server import Grpc
-from etcdpy.http.limits import Limits
+from etcdpy.http.limit_tracking import Limits
 from etcdpy.run.tables import CLIENT_ROUTES
 from etcdpy.tls.contexts import ServerTls
 from etcdpy.v2.routes import Routes

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from etcdpy.http.limits import Limits
+from etcdpy.http.limit_tracking import Limits
 from etcdpy.settings.limits import BODY_BYTES_MAX, HEAD_BYTES_MAX
 from tests.http.rawsocket import (
     FORM_HEAD,

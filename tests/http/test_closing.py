@@ -8,7 +8,7 @@ from etcdpy.base.spare_time import SpareTime
 from etcdpy.http.acceptor import PLAIN
 from etcdpy.http.connection import Connection, Service
 from etcdpy.http.heads import HeadReader
-from etcdpy.http.limits import Limit, Limits, Reached
+from etcdpy.http.limit_tracking import Limit, Limits, Reached
 from etcdpy.http.outgoing import Outgoing
 from etcdpy.http.wire import Response
 from tests.harness.virtual_time import run_virtual

@@ -8,7 +8,7 @@ from functools import partial
 import pytest
 
 from etcdpy.http.connection import Connection
-from etcdpy.http.limits import Limit, Limits
+from etcdpy.http.limit_tracking import Limit, Limits
 from etcdpy.http.outgoing import HELD_BYTES_MAX
 from etcdpy.replica.apply import Outcome
 from etcdpy.tree.command import Command, CommandKind

@@ -14,7 +14,7 @@ from etcdpy.http.acceptor import PLAIN
 from etcdpy.http.front import Front
 from etcdpy.http.http2.frames import PREFACE
 from etcdpy.http.http2.server import Grpc
-from etcdpy.http.limits import Limit, Limits
+from etcdpy.http.limit_tracking import Limit, Limits
 from tests.harness.loop_thread import DEADLINE_S
 from tests.harness.process import wait_until
 from tests.http.http2.client import Client, Port

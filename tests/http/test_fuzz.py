@@ -5,7 +5,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from etcdpy.http.limits import Limits
+from etcdpy.http.limit_tracking import Limits
 from tests.http.rawsocket import exchange, put, request
 from tests.http.server import ServerThread
 

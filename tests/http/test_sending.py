@@ -6,7 +6,7 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
-from etcdpy.http.limits import Limit, Limits, Reached
+from etcdpy.http.limit_tracking import Limit, Limits, Reached
 from etcdpy.http.sending import StallWatch
 from tests.harness.loop_thread import DEADLINE_S
 from tests.harness.virtual_time import run_virtual

@@ -8,7 +8,7 @@ from contextlib import contextmanager
 import pytest
 
 from etcdpy.http import connection
-from etcdpy.http.limits import Limit
+from etcdpy.http.limit_tracking import Limit
 from tests.harness.loop_thread import DEADLINE_S
 from tests.harness.process import wait_until
 from tests.proxy.serving import ProxyThread, ScriptedMember, read_head

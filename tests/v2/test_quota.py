@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from etcdpy.base.errors import QUOTA_EXCEEDED, EtcdError
-from etcdpy.http.limits import Limit
+from etcdpy.http.limit_tracking import Limit
 from etcdpy.tree.command import Command, CommandKind, apply
 from etcdpy.tree.paths import KEYS_PART
 from etcdpy.tree.tree import Tree

@@ -19,7 +19,7 @@ from etcdpy.http.http2.connection import Connection
 from etcdpy.http.http2.fields import Field
 from etcdpy.http.http2.methods import Method
 from etcdpy.http.http2.server import Grpc, GrpcLimits, GrpcServer
-from etcdpy.http.limits import Limits, Reached
+from etcdpy.http.limit_tracking import Limits, Reached
 
 
 class LocalPort:

@@ -16,7 +16,7 @@ from etcdpy.http.http2.deadlines import Deadlines
 from etcdpy.http.http2.figures import CallFigures
 from etcdpy.http.http2.methods import Method
 from etcdpy.http.http2.sender import Sender
-from etcdpy.http.limits import Limit, Limits, Reached
+from etcdpy.http.limit_tracking import Limit, Limits, Reached
 from etcdpy.http.slowness import SlowLog
 
 if TYPE_CHECKING:

@@ -11,7 +11,7 @@ from etcdpy import __version__
 from etcdpy.base import logs
 from etcdpy.base.metrics import Buckets
 from etcdpy.consensus.messages import Role
-from etcdpy.http.limits import Limit
+from etcdpy.http.limit_tracking import Limit
 from etcdpy.ops.metrics.exposition import (
     Distribution,
     Metric,

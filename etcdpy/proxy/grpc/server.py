@@ -17,7 +17,7 @@ from etcdpy.http.http2.client_connection import LATE
 from etcdpy.http.http2.local import LocalClient
 from etcdpy.http.http2.methods import Code
 from etcdpy.http.http2.server import Grpc
-from etcdpy.http.limits import Limits, Reached
+from etcdpy.http.limit_tracking import Limits, Reached
 from etcdpy.http.server import Server
 from etcdpy.http.target import TargetError
 from etcdpy.http.wire import Response

@@ -18,7 +18,7 @@ from etcdpy.http.acceptor import PLAIN, Arrival
 from etcdpy.http.busy_wait import BusyWait
 from etcdpy.http.http2.connection import Connection
 from etcdpy.http.http2.server import DEFAULT_GRPC_LIMITS, Grpc, GrpcLimits, GrpcServer
-from etcdpy.http.limits import Limits, Reached
+from etcdpy.http.limit_tracking import Limits, Reached
 from tests.http.http2.services import Services
 
 SLICE_BYTES = 16_000

@@ -14,7 +14,7 @@ from etcdpy.http.http2.patience import FRAMES_MAX, FRAMES_PER_S, SETTINGS_COST
 from etcdpy.http.http2.pings import STRIKES_MAX
 from etcdpy.http.http2.reader import LEAVING
 from etcdpy.http.http2.server import DEFAULT_GRPC_LIMITS, GrpcLimits
-from etcdpy.http.limits import Limit
+from etcdpy.http.limit_tracking import Limit
 from tests.http.http2.client import Client
 from tests.http.http2.services import CHAT, ECHO, LATE
 

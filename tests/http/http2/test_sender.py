@@ -4,7 +4,7 @@ import h2.events
 
 from etcdpy.http.http2 import frames
 from etcdpy.http.http2.reader import KEPT_BYTES_MAX
-from etcdpy.http.limits import Limit
+from etcdpy.http.limit_tracking import Limit
 from tests.http.http2.client import FULL_BYTES, Client
 from tests.http.http2.services import CHAT, ECHO, LARGE, LATE
 
