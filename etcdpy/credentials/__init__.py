@@ -1,1 +1,1 @@
-"""credentials: passwords, hashed and checked off the loop, for both APIs."""
+"""credentials: passwords, hashed and checked off the loop, for both APIs; tokens, for v3."""

@@ -64,19 +64,19 @@ class Passwords:
     async def check(self, hashed: str, password: bytes) -> bool:
         """Tell whether a password is the one that was hashed.
 
+        `hashed` is empty for a user that does not exist: to say no takes as long as any check.
         Raises: EtcdError 300 when too many wait to be checked.
         """
         secret = password[:PASSWORD_BYTES_MAX]
+        if not hashed:
+            await self._run(_matches, secret, _NOBODY)
+            return False
         key = hashed, self._digest(secret)
         task = self._checks.get(key)
         if task is None:
             task = self._checks[key] = asyncio.create_task(self._run(_matches, secret, hashed))
             task.add_done_callback(lambda _: self._checks.pop(key))
         return await asyncio.shield(task)  # which is of no single request
-
-    async def check_nobody(self, password: bytes) -> None:
-        """Take as long as a check takes, for a user that does not exist."""
-        await self._run(_matches, password[:PASSWORD_BYTES_MAX], _NOBODY)
 
     async def _run(self, work: Callable[..., _Result], *arguments: bytes | str | int) -> _Result:
         """Do in a thread what would hold up the loop, when it is its turn."""

@@ -30,17 +30,8 @@ class Secrets:
         self._begin(self._passwords.hash(password), waiter)
 
     def check(self, hashed: bytes, password: str, waiter: Waiter) -> None:
-        """Tell whether a password is the one that was hashed; it never is where `hashed` is empty.
-
-        That takes as long as any other check.
-        """
-        self._begin(self._check(hashed.decode(), password.encode()), waiter)
-
-    async def _check(self, hashed: str, password: bytes) -> bool:
-        if hashed:
-            return await self._passwords.check(hashed, password)
-        await self._passwords.check_nobody(password)
-        return False
+        """Tell what `Passwords.check` finds."""
+        self._begin(self._passwords.check(hashed.decode(), password.encode()), waiter)
 
     def _begin(self, work: Coroutine[Any, Any, object], waiter: Waiter) -> None:
         task = asyncio.get_running_loop().create_task(_tell(work, waiter))

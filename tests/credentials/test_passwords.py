@@ -149,7 +149,7 @@ def test_too_many_that_wait_are_refused(monkeypatch: pytest.MonkeyPatch) -> None
 def test_nobody_is_checked_as_anybody_and_never_right(monkeypatch: pytest.MonkeyPatch) -> None:
     asked: list[tuple[bytes, str]] = []
     monkeypatch.setattr(auth_passwords, "_matches", lambda *given: asked.append(given))
-    run(Passwords().check_nobody(b"x" * 100))
+    assert not run(Passwords().check("", b"x" * 100))
     ((secret, hashed),) = asked
     assert secret == b"x" * 72
     assert hashed.startswith("$2a$10$")

@@ -231,7 +231,7 @@ class Authority:
         credentials, found = claim
         self.remembered.misses_count += 1
         if found is None:
-            await self._passwords.check_nobody(credentials.password)
+            await self._passwords.check("", credentials.password)
             return None
         if not await self._passwords.check(found.user.password, credentials.password):
             _log.warning("auth: incorrect password for user: %s", credentials.name)
