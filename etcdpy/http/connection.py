@@ -80,7 +80,7 @@ class Service:
 
 
 class Connection(asyncio.Protocol):
-    """A client's connection; see the module."""
+    """A client's connection, which has at most one exchange at a time."""
 
     __slots__ = (
         "_exchange",

@@ -15,7 +15,7 @@ from collections.abc import Iterable, Iterator
 from etcdpy.base.addresses import PORT_MAX, split_host_port
 from etcdpy.base.errors import ConfigError
 from etcdpy.base.urls import TLS_SCHEMES, parse_listen_url
-from etcdpy.http.acceptor import Listener
+from etcdpy.http.acceptor import Listener, Source
 
 #: Connections that the kernel holds for us; the value Go's runtime asks for on a stock Linux.
 BACKLOG = 4096
@@ -89,10 +89,7 @@ def _turn_away(listener: socket.socket) -> None:
 def listening_address(listener: Listener) -> str:
     """Return where a listener really listens, as the log shows it."""
     name = listener.socket.getsockname()
-    if isinstance(name, str):
-        return name
-    host, port = name[:2]
-    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
+    return name if isinstance(name, str) else str(Source(name[0], name[1]))
 
 
 def _unix_path(sock: socket.socket) -> str:
@@ -102,19 +99,26 @@ def _unix_path(sock: socket.socket) -> str:
     return str(sock.getsockname())
 
 
-def _listen_unix(path: str, *, is_replaced: bool) -> socket.socket:
-    listener = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
+@contextlib.contextmanager
+def _binding(family: socket.AddressFamily, shown: str) -> Iterator[socket.socket]:
+    """Yield a new socket to be bound, which listens afterwards.  Raises: ConfigError."""
+    listener = socket.socket(family, socket.SOCK_STREAM)
     try:
-        if is_replaced:
-            with contextlib.suppress(FileNotFoundError):
-                os.unlink(path)
-        listener.bind(path)
+        yield listener
         listener.listen(BACKLOG)
         listener.setblocking(False)
     except OSError as error:
         listener.close()
         reason = os.strerror(error.errno).lower() if error.errno else str(error)
-        raise ConfigError(f"listen unix {path}: bind: {reason}") from error
+        raise ConfigError(f"listen {shown}: bind: {reason}") from error
+
+
+def _listen_unix(path: str, *, is_replaced: bool) -> socket.socket:
+    with _binding(socket.AF_UNIX, f"unix {path}") as listener:
+        if is_replaced:
+            with contextlib.suppress(FileNotFoundError):
+                os.unlink(path)
+        listener.bind(path)
     return listener
 
 
@@ -128,8 +132,7 @@ def listen_tcp(address: str, *, is_port_reused: bool = False) -> socket.socket:
     if port > PORT_MAX:
         raise ConfigError(f"listen tcp: address {port_text}: invalid port")
     family, bind_host = _resolve(host)
-    listener = socket.socket(family, socket.SOCK_STREAM)
-    try:
+    with _binding(family, f"tcp {Source(bind_host, port)}") as listener:
         listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         if is_port_reused:
             listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 1)
@@ -137,13 +140,6 @@ def listen_tcp(address: str, *, is_port_reused: bool = False) -> socket.socket:
             is_only_v6 = host not in WILDCARDS
             listener.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, int(is_only_v6))
         listener.bind((bind_host, port))
-        listener.listen(BACKLOG)
-        listener.setblocking(False)
-    except OSError as error:
-        listener.close()
-        reason = os.strerror(error.errno).lower() if error.errno else str(error)
-        shown = f"[{bind_host}]" if ":" in bind_host else bind_host
-        raise ConfigError(f"listen tcp {shown}:{port}: bind: {reason}") from error
     return listener
 
 

@@ -81,11 +81,6 @@ class Receiver:
         return 0 if self._is_over else len(self._data) - self._position
 
     @property
-    def is_chunked(self) -> bool:
-        """Whether the body that is being received comes in chunks."""
-        return self._chunks is not None
-
-    @property
     def truncation(self) -> bytes:
         """Go's words for a body that ends here."""
         return TRUNCATED if self._chunks is None else self._chunks.truncation

@@ -48,8 +48,7 @@ ANONYMOUS = Caller()
 class Request(NamedTuple):
     """A request as the handlers see it: path decoded, query and form as they came.
 
-    `accept_encoding` and `asked_at`, the URL of the server by which the client knows it, are there
-    for routes that want them.
+    `asked_at` is the URL by which the client knows the server.
     """
 
     method: str
@@ -95,9 +94,10 @@ _STATUS_LINES = {
 }
 
 
-def status_line(status: int) -> bytes:
-    """Return the first line of an answer of HTTP/1.1."""
-    return _STATUS_LINES[status, False]
+def status_line(status: int, is_http10: bool = False) -> bytes:
+    """Return the first line of an answer, in Go's words."""
+    known = _STATUS_LINES.get((status, is_http10))
+    return known or f"HTTP/1.{0 if is_http10 else 1} {status} status code {status}\r\n".encode()
 
 
 def encode(response: Response, framing: Framing, date: bytes, cors: bytes = CORS) -> bytes:

@@ -7,7 +7,6 @@ Source: spec/v2/cluster.md section 9; the real proxy beside a member that record
 
 from collections.abc import Iterable
 from functools import lru_cache
-from http import HTTPStatus
 from operator import itemgetter
 from typing import NamedTuple
 
@@ -38,7 +37,6 @@ _SINGLE_HOP_NAMES = frozenset(name.title() for name in _SINGLE_HOP)
 #: The same few names come with every answer; so many are remembered.
 _NAMES_MAX = 256
 _NAME = itemgetter(0)
-_REASONS = {status.value: status.phrase for status in HTTPStatus}
 
 
 class Outgoing(NamedTuple):
@@ -115,7 +113,7 @@ def answer_head(answer: AnswerHead, framing: Framing, date: bytes, cors: bytes) 
         tail += b"" if framing.is_keep_alive else b"Connection: close\r\n"
         if not has_length and not is_bodiless(answer, framing):
             tail += b"Transfer-Encoding: chunked\r\n"
-    return status_line(answer.status, framing) + lines + tail + b"\r\n"
+    return wire.status_line(answer.status, framing.is_http10) + lines + tail + b"\r\n"
 
 
 def fields_of(fields: Iterable[tuple[bytes, bytes]], cors: bytes = b"") -> bytes:
@@ -131,12 +129,6 @@ def _split(lines: bytes) -> tuple[tuple[bytes, bytes], ...]:
     """Return header lines of ours as names and values."""
     fields = (line.partition(b": ") for line in lines.split(b"\r\n") if line)
     return tuple((name, value) for name, _, value in fields)
-
-
-def status_line(status: int, framing: Framing) -> bytes:
-    """Return the first line of an answer, in Go's words."""
-    reason = _REASONS.get(status, f"status code {status}")
-    return f"HTTP/1.{0 if framing.is_http10 else 1} {status} {reason}\r\n".encode()
 
 
 @lru_cache(_NAMES_MAX)
