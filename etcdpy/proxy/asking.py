@@ -14,21 +14,13 @@ from etcdpy.http.heads import Head
 from etcdpy.proxy.answers import AnswerHead
 from etcdpy.proxy.follower import INDEX
 from etcdpy.proxy.headers import Outgoing
-from etcdpy.proxy.members import Members
+from etcdpy.proxy.members import ALL_FAILED, NO_ENDPOINTS, TOO_MANY, Members, NoAnswerError
 from etcdpy.proxy.upstream import CrowdedError, UpstreamConnection, UpstreamError
 
 #: A longer event is no event of a member; so much is held of one that is not whole.
 EVENT_BYTES_MAX = 64 << 20
 #: So much of a refusal is read.
 _REFUSAL_BYTES_MAX = 64 * 1024
-
-
-class NoMemberError(Exception):
-    """No member has answered; `status` and the text are those of the answer to clients."""
-
-    def __init__(self, status: int, words: str) -> None:
-        super().__init__(words)
-        self.status = status
 
 
 class Question(NamedTuple):
@@ -78,11 +70,11 @@ class Opened(NamedTuple):
 async def open_watch(members: Members, request: Outgoing) -> Opened:
     """Return what the first member says that answers at all; the connection is the caller's.
 
-    Raises: NoMemberError.
+    Raises: NoAnswerError.
     """
     endpoints = members.available()
     if not endpoints:
-        raise NoMemberError(503, "zero endpoints currently available")
+        raise NoAnswerError(503, NO_ENDPOINTS)
     for endpoint in endpoints:
         members.figures.shared_opened_count += 1
         connection: UpstreamConnection | None = None
@@ -95,14 +87,14 @@ async def open_watch(members: Members, request: Outgoing) -> Opened:
                 return Opened(answer, connection, None)
             return Opened(answer, connection, await _read_refusal(connection))
         except CrowdedError:
-            raise NoMemberError(503, "too many requests at once") from None
+            raise NoAnswerError(503, TOO_MANY) from None
         except UpstreamError as error:
             members.fail(endpoint, str(error))
         except BaseException:
             if connection is not None:
                 connection.close()
             raise
-    raise NoMemberError(502, f"unable to get response from {len(endpoints)} endpoint(s)")
+    raise NoAnswerError(502, ALL_FAILED.format(len(endpoints)))
 
 
 async def _read_refusal(connection: UpstreamConnection) -> bytes:

@@ -12,10 +12,9 @@ import logging
 from collections.abc import Callable, Coroutine
 from typing import Any
 
-from etcdpy.proxy import headers
-from etcdpy.proxy.asking import Events, NoMemberError, Opened, Question, open_watch
+from etcdpy.proxy.asking import Events, Opened, Question, open_watch
 from etcdpy.proxy.follower import Admission, Follower
-from etcdpy.proxy.members import Members
+from etcdpy.proxy.members import NO_ENDPOINTS, Members, NoAnswerError
 from etcdpy.proxy.sharing import SharedWatch
 
 log = logging.getLogger("etcdpy.proxy.httpproxy")
@@ -108,7 +107,7 @@ class Group:
             waiting += fill.take_waiting()
             count += fill.history.cut()
         self._members.figures.shared_cut_count += count
-        self._answer(waiting, NoMemberError(503, "zero endpoints currently available"))
+        self._answer(waiting, NoAnswerError(503, NO_ENDPOINTS))
 
     # Who may join
 
@@ -134,7 +133,7 @@ class Group:
         request = self._question.outgoing(is_stream=is_first)
         try:
             opened = await open_watch(self._members, request)
-        except NoMemberError as error:
+        except NoAnswerError as error:
             self._answer(batch, error)
             return
         if opened.refusal is not None:
@@ -154,10 +153,10 @@ class Group:
             if not follower.is_gone:
                 self._place(follower, admission)
 
-    def _answer(self, batch: list[Follower], error: NoMemberError) -> None:
+    def _answer(self, batch: list[Follower], error: NoAnswerError) -> None:
         for follower in batch:
             if not follower.is_gone:
-                follower.answer(headers.error_message(error.status, str(error)))
+                follower.answer(error.response)
 
     def _place(self, follower: Follower, admission: Admission) -> None:
         """Give an admitted watch its place in a history."""
@@ -208,7 +207,7 @@ class Group:
             return None
         try:
             opened = await open_watch(self._members, self._question.outgoing(is_stream=True))
-        except NoMemberError:
+        except NoAnswerError:
             return None
         if opened.refusal is not None:
             return None
@@ -244,7 +243,7 @@ class Group:
         try:
             request = self._question.outgoing(wait_index=older.next)
             opened = await open_watch(self._members, request)
-        except NoMemberError as error:
+        except NoAnswerError as error:
             self._answer(fill.take_waiting(), error)
             return False
         if opened.refusal is not None:

@@ -137,11 +137,5 @@ def canonical(name: bytes) -> bytes:
     return b"-".join(part.capitalize() for part in name.split(b"-"))
 
 
-def error_message(status: int, words: str) -> wire.Response:
-    """Return the answer to what no member has answered."""
-    quoted = words.replace("\\", "\\\\").replace('"', '\\"')
-    return wire.message(status, f'"httpproxy: {quoted}"'.encode())
-
-
 def _bytes(text: str) -> bytes:
     return text.encode("utf-8", "surrogateescape")

@@ -11,11 +11,26 @@ import time
 from collections.abc import Callable
 from dataclasses import dataclass
 
+from etcdpy.http import wire
 from etcdpy.proxy.director import Director, Endpoint
 from etcdpy.proxy.figures import Figures
 from etcdpy.proxy.upstream import Upstream
 
 log = logging.getLogger("etcdpy.proxy.httpproxy")
+
+# Why there is no answer.
+NO_ENDPOINTS = "zero endpoints currently available"
+TOO_MANY = "too many requests at once"
+ALL_FAILED = "unable to get response from {} endpoint(s)"
+
+
+class NoAnswerError(Exception):
+    """No member has answered; `response` is what clients get instead."""
+
+    def __init__(self, status: int, words: str) -> None:
+        super().__init__(words)
+        quoted = words.replace("\\", "\\\\").replace('"', '\\"')
+        self.response = wire.message(status, f'"httpproxy: {quoted}"'.encode())
 
 
 @dataclass(frozen=True, slots=True)

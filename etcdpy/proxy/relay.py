@@ -20,7 +20,7 @@ from etcdpy.proxy.answers import AnswerHead
 from etcdpy.proxy.director import Endpoint
 from etcdpy.proxy.figures import CROWDED, FAILED_GETTING, FAILED_SENDING, ZERO_ENDPOINTS, label_of
 from etcdpy.proxy.headers import Outgoing
-from etcdpy.proxy.members import Members
+from etcdpy.proxy.members import ALL_FAILED, NO_ENDPOINTS, TOO_MANY, Members, NoAnswerError
 from etcdpy.proxy.routing import is_watch
 from etcdpy.proxy.upstream import CrowdedError, UpstreamConnection, UpstreamError
 
@@ -99,7 +99,7 @@ class Relay:
             self._refuse(500, f"failed to read request body: {error.fault.decode('latin-1')}")
         except CrowdedError:
             self._members.figures.dropped[self._label, CROWDED] += 1
-            self._refuse(503, "too many requests at once")
+            self._refuse(503, TOO_MANY)
         finally:
             if self._connection is not None:
                 self._connection.close()
@@ -114,7 +114,7 @@ class Relay:
         endpoints = members.available()
         if not endpoints:
             members.figures.dropped[self._label, ZERO_ENDPOINTS] += 1
-            self._refuse(503, "zero endpoints currently available")
+            self._refuse(503, NO_ENDPOINTS)
             return
         request = headers.outgoing(exchange.head, self._client_host)
         began_ns = time.perf_counter_ns()
@@ -133,7 +133,7 @@ class Relay:
             await self._return(endpoint, answer)
             return
         members.figures.dropped[self._label, FAILED_GETTING] += 1
-        self._refuse(502, f"unable to get response from {len(endpoints)} endpoint(s)")
+        self._refuse(502, ALL_FAILED.format(len(endpoints)))
 
     async def _ask(self, endpoint: Endpoint, request: Outgoing, data: bytes) -> AnswerHead:
         """Return the head of a member's answer.  Raises: UpstreamError, CrowdedError."""
@@ -237,4 +237,4 @@ class Relay:
 
     def _refuse(self, status: int, words: str) -> None:
         log.info("%s", words)
-        self._exchange.respond(headers.error_message(status, words))
+        self._exchange.respond(NoAnswerError(status, words).response)
