@@ -10,7 +10,6 @@ from collections.abc import Callable
 from typing import NamedTuple
 from urllib.parse import quote_from_bytes
 
-from etcdpy.http.heads import Head
 from etcdpy.proxy.answers import AnswerHead
 from etcdpy.proxy.follower import INDEX
 from etcdpy.proxy.headers import Outgoing
@@ -24,24 +23,13 @@ _REFUSAL_BYTES_MAX = 64 * 1024
 
 
 class Question(NamedTuple):
-    """A watch as it is asked of members, but for where it begins."""
+    """A watch as it is asked of members, but for where it begins: equal ones are shared."""
 
-    path: bytes
+    path: bytes  # decoded
     is_recursive: bool
-    fields: bytes
-    host: bytes
-
-    @classmethod
-    def of(cls, path: bytes, head: Head, *, is_recursive: bool) -> "Question":
-        """Return the watch of a decoded path for the client that has sent `head`."""
-        lines = b""
-        if head.fields.authorization:
-            lines += b"Authorization: %b\r\n" % head.fields.authorization
-        origin = head.fields.headers.get("Origin", "")
-        if origin:
-            lines += b"Origin: %b\r\n" % origin.encode("utf-8", "surrogateescape")
-        host = head.fields.headers.get("Host", "")
-        return cls(path, is_recursive, lines, host.encode("utf-8", "surrogateescape"))
+    authorization: bytes
+    origin: str
+    host: str
 
     def outgoing(self, *, wait_index: int = 0, is_stream: bool = False) -> Outgoing:
         """Return the request."""
@@ -50,7 +38,13 @@ class Question(NamedTuple):
         query += f"&waitIndex={wait_index}" if wait_index else ""
         query += "&stream=true" if is_stream else ""
         target = f"{quote_from_bytes(self.path)}?{query}"
-        return Outgoing(f"GET {target} HTTP/1.1\r\n".encode(), self.host, self.fields)
+        lines = b""
+        if self.authorization:
+            lines += b"Authorization: %b\r\n" % self.authorization
+        if self.origin:
+            lines += b"Origin: %b\r\n" % self.origin.encode("utf-8", "surrogateescape")
+        host = self.host.encode("utf-8", "surrogateescape")
+        return Outgoing(f"GET {target} HTTP/1.1\r\n".encode(), host, lines)
 
 
 class Opened(NamedTuple):
@@ -65,6 +59,15 @@ class Opened(NamedTuple):
         """The member's index when the watch began."""
         value = self.answer.find(INDEX) or b""
         return int(value) if value.isdigit() else 0
+
+    async def read_events(self, on_event: Callable[[int, bytes], None]) -> None:
+        """Call `on_event` with the index and the line of each event; then close the connection."""
+        events = _Events(on_event)
+        try:
+            self.connection.deliver_to(events)
+            await events.over
+        finally:
+            self.connection.close()
 
 
 async def open_watch(members: Members, request: Outgoing) -> Opened:
@@ -125,11 +128,8 @@ class _Whole:
             self.over.set_result(is_whole)
 
 
-class Events:
-    """The events of an open watch: `on_event` is called with the index and the line of each.
-
-    `over` is done when the body has ended, or holds what is no event.
-    """
+class _Events:
+    """Splits a body into events; `over` is done when it has ended, or holds what is no event."""
 
     def __init__(self, on_event: Callable[[int, bytes], None]) -> None:
         self._on_event = on_event
@@ -137,7 +137,6 @@ class Events:
         self.over: asyncio.Future[None] = asyncio.get_running_loop().create_future()
 
     def take(self, data: bytes) -> None:
-        """Take a part of the body."""
         if self.over.done():
             return
         *lines, self._rest = (self._rest + data).split(b"\n") if self._rest else data.split(b"\n")
@@ -151,7 +150,6 @@ class Events:
             self.end(False)
 
     def end(self, is_whole: bool) -> None:
-        """Hear that nothing more comes."""
         if not self.over.done():
             self.over.set_result(None)
 

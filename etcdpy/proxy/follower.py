@@ -51,11 +51,6 @@ class Follower:
         self.home: SharedWatch | None = None
         exchange.holder = self
 
-    @property
-    def exchange(self) -> Exchange:
-        """The client's request, for whoever answers it in another way."""
-        return self._exchange
-
     # What it is told
 
     def begin(self, admission: "Admission", index: int) -> None:
@@ -91,6 +86,11 @@ class Follower:
         self.is_gone = True
         self._exchange.respond(response)
 
+    def go_alone(self) -> None:
+        """Share nothing: have a member answer the request."""
+        self.is_gone = True
+        self._relay(self._exchange)
+
     # What the client does
 
     def leave(self) -> None:
@@ -109,7 +109,7 @@ class Follower:
             self._exchange.write(wire.LAST_CHUNK)
             self._exchange.finish(is_kept=False)
         else:
-            self._relay(self._exchange)
+            self.go_alone()
 
     def pause(self) -> None:
         """Be told nothing for now."""

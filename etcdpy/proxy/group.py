@@ -12,7 +12,7 @@ import logging
 from collections.abc import Callable, Coroutine
 from typing import Any
 
-from etcdpy.proxy.asking import Events, Opened, Question, open_watch
+from etcdpy.proxy.asking import Opened, Question, open_watch
 from etcdpy.proxy.follower import Admission, Follower
 from etcdpy.proxy.members import NO_ENDPOINTS, Members, NoAnswerError
 from etcdpy.proxy.sharing import SharedWatch
@@ -32,17 +32,9 @@ FILLS_MAX = 16
 class Group:
     """The watchers of one key with one kind of credentials; it ends itself, or by `end`."""
 
-    def __init__(
-        self,
-        question: Question,
-        members: Members,
-        relay: Callable[[Follower], None],
-        on_end: Callable[[], None],
-    ) -> None:
-        """`relay` carries a watch that can't be shared to a member."""
+    def __init__(self, question: Question, members: Members, on_end: Callable[[], object]) -> None:
         self._question = question
         self._members = members
-        self._relay = relay
         self._on_end = on_end
         self._newest: SharedWatch | None = None  # what the stream tells goes there
         self._admission: Admission | None = None
@@ -175,8 +167,7 @@ class Group:
             if fill.take(follower):
                 return
         if len(self._fills) >= FILLS_MAX:
-            follower.is_gone = True
-            self._relay(follower)
+            follower.go_alone()
             return
         self._fill(SharedWatch(follower.position - 1)).take(follower)
 
@@ -185,12 +176,7 @@ class Group:
     async def _follow(self, opened: Opened | None) -> None:
         """Take what the stream tells; open another one whenever it ends, as long as one can be."""
         while opened is not None:
-            events = Events(self._told)
-            try:
-                opened.connection.deliver_to(events)
-                await events.over
-            finally:
-                opened.connection.close()
+            await opened.read_events(self._told)
             opened = await self._open_again()
         self.end()
 
@@ -252,12 +238,7 @@ class Group:
             return False
         fill.open(Admission(opened.answer, opened.start_index, self._members.now_s()))
         found: list[tuple[int, bytes]] = []
-        events = Events(lambda index, body: found.append((index, body)))
-        try:
-            opened.connection.deliver_to(events)
-            await events.over
-        finally:
-            opened.connection.close()
+        await opened.read_events(lambda index, body: found.append((index, body)))
         newest = self._newest
         assert newest is not None
         if found and found[0][0] < newest.low:

@@ -9,7 +9,6 @@ Source: spec/v2/watch.md, spec/v2/cluster.md section 9.
 """
 
 from collections.abc import Callable
-from typing import NamedTuple
 
 from etcdpy.base.errors import EtcdError
 from etcdpy.http import target
@@ -25,16 +24,6 @@ from etcdpy.v2 import keys
 GROUPS_MAX = 1024
 
 
-class Key(NamedTuple):
-    """What watches must have in common to be one."""
-
-    path: bytes  # as it was asked for
-    is_recursive: bool
-    authorization: bytes
-    origin: str
-    host: str
-
-
 class Watches:
     """All shared watches of one proxy."""
 
@@ -42,28 +31,28 @@ class Watches:
         """`relay` carries a request to a member."""
         self._members = members
         self._relay = relay
-        self._groups: dict[Key, Group] = {}
+        self._groups: dict[Question, Group] = {}
 
     def join(self, exchange: Exchange) -> bool:
         """Take a request if it is a watch that can be shared; False if a member has to answer."""
         plan = _watch_of(exchange)
-        if (
-            plan is None or exchange.connection.is_half_closed
-        ):  # who sends nothing more waits for nothing
+        # Who sends nothing more waits for nothing.
+        if plan is None or exchange.connection.is_half_closed:
             return False
         fields = exchange.head.fields
-        key = Key(
+        question = Question(
             target.split(exchange.head.target).path,
             plan.is_recursive,
             fields.authorization,
             fields.headers.get("Origin", ""),
             fields.headers.get("Host", ""),
         )
-        group = self._groups.get(key)
+        group = self._groups.get(question)
         if group is None:
             if len(self._groups) >= GROUPS_MAX:
                 return False
-            group = self._groups[key] = self._make(key, exchange)
+            group = Group(question, self._members, lambda: self._groups.pop(question, None))
+            self._groups[question] = group
         self._members.figures.shared_joined_count += 1
         group.arrive(
             Follower(exchange, plan.since, group.left, self._relay, is_stream=plan.is_stream)
@@ -84,18 +73,6 @@ class Watches:
     def watchers_count(self) -> int:
         """How many watches of clients share them."""
         return sum(group.watchers_count for group in self._groups.values())
-
-    def _make(self, key: Key, exchange: Exchange) -> Group:
-        question = Question.of(key.path, exchange.head, is_recursive=key.is_recursive)
-        return Group(
-            question,
-            self._members,
-            lambda follower: self._relay(follower.exchange),
-            lambda: self._end(key),
-        )
-
-    def _end(self, key: Key) -> None:
-        self._groups.pop(key, None)
 
 
 def _watch_of(exchange: Exchange) -> keys.Watch | None:
