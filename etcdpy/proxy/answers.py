@@ -48,21 +48,16 @@ class BadAnswerError(Exception):
 class AnswerReader:
     """Reads one answer: `feed` it, then take events until there is none."""
 
-    __slots__ = ("_chunks", "_data", "_is_done", "_is_for_head", "_is_head_read", "_left")
+    __slots__ = ("_chunks", "_data", "_is_for_head", "_is_head_read", "_left", "is_done")
 
     def __init__(self, *, is_for_head: bool) -> None:
         """`is_for_head` says that HEAD was asked, whose answers have no body."""
         self._is_for_head = is_for_head
         self._is_head_read = False
-        self._is_done = False
+        self.is_done = False
         self._data = b""
         self._left = 0  # bytes of the body that have not come, or one of the marks above
         self._chunks: ChunkReader | None = None
-
-    @property
-    def is_done(self) -> bool:
-        """Whether the answer is complete."""
-        return self._is_done
 
     def feed(self, data: bytes) -> None:
         """Take what has come."""
@@ -71,12 +66,12 @@ class AnswerReader:
     def end(self) -> bool:
         """Hear that nothing more comes; tell whether the answer is complete with that."""
         if self._is_head_read and self._left == _UNTIL_CLOSED and self._chunks is None:
-            self._is_done = True
-        return self._is_done
+            self.is_done = True
+        return self.is_done
 
     def next_event(self) -> AnswerHead | AnswerPart | None:
         """Return what comes next, None when that needs more bytes.  Raises: BadAnswerError."""
-        if self._is_done:
+        if self.is_done:
             if self._data:
                 raise BadAnswerError("bytes after the end of an answer")
             return None
@@ -114,7 +109,7 @@ class AnswerReader:
         if self._left == _CHUNKED:
             self._chunks = ChunkReader()
         elif self._left == 0:
-            self._is_done = True
+            self.is_done = True
         options = [v.lower() for n, v in fields if n.lower() == b"connection"]
         is_closing = any(b"close" in option for option in options)
         is_kept = not is_http10 and not is_closing and self._left != _UNTIL_CLOSED
@@ -126,10 +121,10 @@ class AnswerReader:
         parts, self._data = chunks.feed(self._data)
         if chunks.fault:
             raise BadAnswerError(chunks.fault.decode("latin-1"))
-        self._is_done = chunks.is_done
-        if not parts and not self._is_done:
+        self.is_done = chunks.is_done
+        if not parts and not self.is_done:
             return None
-        return AnswerPart(b"".join(parts), self._is_done)
+        return AnswerPart(b"".join(parts), self.is_done)
 
     def _next_bytes(self) -> AnswerPart | None:
         if not self._data:
@@ -139,8 +134,8 @@ class AnswerReader:
             return AnswerPart(part, is_last=False)
         part, self._data = self._data[: self._left], self._data[self._left :]
         self._left -= len(part)
-        self._is_done = not self._left
-        return AnswerPart(part, self._is_done)
+        self.is_done = not self._left
+        return AnswerPart(part, self.is_done)
 
 
 def _read_status_line(line: bytes) -> tuple[int, bool]:

@@ -57,14 +57,9 @@ class Relay:
         self._is_mid_event = False  # the line of an event has begun: a watch is not ended in it
         self._is_ending = False  # as soon as it has its end
         self._is_kept = False
-        self._task = asyncio.ensure_future(self._run())
+        self.task = asyncio.ensure_future(self._run())  # until the answer is through
         exchange.holder = self
         exchange.ask_for_body()
-
-    @property
-    def task(self) -> "asyncio.Task[None]":
-        """What runs until the answer is through."""
-        return self._task
 
     # What the client does
 
@@ -72,7 +67,7 @@ class Relay:
         """End the request at the member too."""
         if self._method in _HARMLESS and self._connection is not None:
             log.info("client %s closed request prematurely", self._client_host)
-        self._task.cancel()
+        self.task.cancel()
 
     def half_close(self) -> None:
         """End a watch as soon as it has begun; whatever else was asked is still answered."""

@@ -15,12 +15,12 @@ from typing import Protocol, cast
 from urllib.parse import urlsplit
 
 from etcdpy.base.urls import TLS_SCHEMES
+from etcdpy.http.acceptor import KEEPALIVE_S
 from etcdpy.proxy.answers import AnswerHead, AnswerPart, AnswerReader, BadAnswerError
 from etcdpy.tls.contexts import ClientTls
 
 #: Connections that wait for a request, at one member; etcd's number.
 IDLE_MAX = 128
-_KEEPALIVE_S = 30
 #: Of a body that nobody takes yet, so much is held before the member has to wait.
 _HELD_BYTES_MAX = 256 * 1024
 
@@ -159,7 +159,7 @@ class UpstreamConnection(asyncio.Protocol):
         sock = transport.get_extra_info("socket")
         if sock is not None and sock.family in (socket.AF_INET, socket.AF_INET6):
             sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, _KEEPALIVE_S)
+            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, KEEPALIVE_S)
 
     def data_received(self, data: bytes) -> None:
         """Read the answer as far as it has come."""
@@ -189,7 +189,7 @@ class UpstreamConnection(asyncio.Protocol):
         if self._reader is not None and self._is_over is None:
             reason = str(exc) if exc is not None else "EOF"
             self._finish(is_whole=self._reader.end(), reason=reason)
-        self._wake_writer()
+        self.resume_writing()
         self._on_lost(self)
 
     def pause_writing(self) -> None:
@@ -197,10 +197,7 @@ class UpstreamConnection(asyncio.Protocol):
         self._writable = self._loop.create_future()
 
     def resume_writing(self) -> None:
-        """Hear that it reads again."""
-        self._wake_writer()
-
-    def _wake_writer(self) -> None:
+        """Let go on who waits to send."""
         waiting, self._writable = self._writable, None
         if waiting is not None and not waiting.done():
             waiting.set_result(None)

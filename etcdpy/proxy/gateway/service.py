@@ -8,8 +8,7 @@ Source: spec/v2/cluster.md section 10.
 
 import asyncio
 import logging
-from collections.abc import Awaitable
-from typing import TypeVar
+from collections.abc import Callable
 
 from etcdpy.base import logs
 from etcdpy.base.dialing import describe_dial
@@ -19,14 +18,12 @@ from etcdpy.proxy.gateway.pairs import Pair
 
 log = logging.getLogger("etcdpy.tcpproxy")
 
-T = TypeVar("T")
-
 #: How long a member's machine may be silent; etcd waits for as long as the system does.
 DIAL_S = 5.0
 
 
 class Gateway:
-    """See the package.  `serve` once."""
+    """Pairs each client with a member.  `serve` once."""
 
     def __init__(self, endpoints: Endpoints, retry_delay_s: float, connections_max: int) -> None:
         """At most `connections_max` clients are served at once; more wait to be accepted."""
@@ -71,9 +68,8 @@ class Gateway:
     async def _connect(self, pair: Pair) -> None:
         """Give a client its member, or close it."""
         while (endpoint := self._endpoints.pick()) is not None:
-            loop = asyncio.get_running_loop()
             try:
-                await _dial(loop.create_connection(lambda: pair.member, *_target(endpoint)))
+                await _dial(endpoint, lambda: pair.member)
             except OSError as error:
                 self._deactivate(endpoint, error)
             else:
@@ -94,9 +90,8 @@ class Gateway:
             await asyncio.gather(*map(self._try_again, self._endpoints.inactive()))
 
     async def _try_again(self, endpoint: Endpoint) -> None:
-        loop = asyncio.get_running_loop()
         try:
-            transport, _ = await _dial(loop.create_connection(asyncio.Protocol, *_target(endpoint)))
+            transport = await _dial(endpoint, asyncio.Protocol)
         except OSError as error:
             text = "failed to activate endpoint (stay inactive for another interval)"
             self._warn(text, endpoint, error)
@@ -114,11 +109,9 @@ class Gateway:
         log.warning("%s", text, extra=fields)
 
 
-def _target(endpoint: Endpoint) -> tuple[str, int]:
-    return endpoint.host, endpoint.record.port
-
-
-async def _dial(connection: Awaitable[T]) -> T:
+async def _dial(endpoint: Endpoint, protocol: Callable[[], asyncio.Protocol]) -> asyncio.Transport:
     """Raises: OSError, also when it takes too long."""
+    loop = asyncio.get_running_loop()
     async with asyncio.timeout(DIAL_S):
-        return await connection
+        transport, _ = await loop.create_connection(protocol, endpoint.host, endpoint.record.port)
+    return transport
