@@ -11,10 +11,10 @@ from typing import NamedTuple
 from urllib.parse import quote_from_bytes
 
 from etcdpy.proxy.answers import AnswerHead
-from etcdpy.proxy.follower import INDEX
+from etcdpy.proxy.client_watch import INDEX
 from etcdpy.proxy.headers import Outgoing
 from etcdpy.proxy.members import ALL_FAILED, NO_ENDPOINTS, TOO_MANY, Members, NoAnswerError
-from etcdpy.proxy.upstream import CrowdedError, UpstreamConnection, UpstreamError
+from etcdpy.proxy.upstream import TooManyConnectionsError, UpstreamConnection, UpstreamError
 
 #: A longer event is no event of a member; so much is held of one that is not whole.
 EVENT_BYTES_MAX = 64 << 20
@@ -89,7 +89,7 @@ async def open_watch(members: Members, request: Outgoing) -> Opened:
             if answer.status == 200:
                 return Opened(answer, connection, None)
             return Opened(answer, connection, await _read_refusal(connection))
-        except CrowdedError:
+        except TooManyConnectionsError:
             raise NoAnswerError(503, TOO_MANY) from None
         except UpstreamError as error:
             members.fail(endpoint, str(error))

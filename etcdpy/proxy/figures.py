@@ -13,7 +13,7 @@ from etcdpy.http.limit_tracking import Reached
 ZERO_ENDPOINTS = "zero_endpoints"
 FAILED_SENDING = "failed_sending_request"
 FAILED_GETTING = "failed_getting_response"
-CROWDED = "too_many_requests"
+TOO_MANY_REQUESTS = "too_many_requests"
 #: The methods that have a name among the figures; clients may make up others without end.
 _METHODS = frozenset(
     ("GET", "HEAD", "PUT", "POST", "DELETE", "PATCH", "OPTIONS", "CONNECT", "TRACE")

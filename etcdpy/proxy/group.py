@@ -13,7 +13,7 @@ from collections.abc import Callable, Coroutine
 from typing import Any
 
 from etcdpy.proxy.asking import Opened, Question, open_watch
-from etcdpy.proxy.follower import Admission, Follower
+from etcdpy.proxy.client_watch import Admission, ClientWatch
 from etcdpy.proxy.members import NO_ENDPOINTS, Members, NoAnswerError
 from etcdpy.proxy.sharing import SharedWatch
 
@@ -38,8 +38,8 @@ class Group:
         self._on_end = on_end
         self._newest: SharedWatch | None = None  # what the stream tells goes there
         self._admission: Admission | None = None
-        self._arrived: list[Follower] = []  # and no member was asked since
-        self._asked: list[Follower] = []  # for whom a member is being asked
+        self._arrived: list[ClientWatch] = []  # and no member was asked since
+        self._asked: list[ClientWatch] = []  # for whom a member is being asked
         self._asked_at_s = -PACE_S
         self._fills: list[_Fill] = []
         self._is_admitting = False
@@ -54,27 +54,27 @@ class Group:
         waiting = len(self._arrived) + len(self._asked)
         return newest + waiting + sum(fill.watchers_count for fill in self._fills)
 
-    def arrive(self, follower: Follower) -> None:
+    def arrive(self, watch: ClientWatch) -> None:
         """Take a watch that was asked for just now."""
         self._stop_timer()
         admission, newest = self._admission, self._newest
         is_fresh = admission is not None and self._members.now_s() - admission.at_s <= ADMISSION_S
-        is_known = newest is not None and newest.covers(follower.position)
-        if follower.position and is_fresh and is_known:
+        is_known = newest is not None and newest.covers(watch.position)
+        if watch.position and is_fresh and is_known:
             assert admission is not None
-            self._place(follower, admission)
+            self._place(watch, admission)
             return
-        self._arrived.append(follower)
+        self._arrived.append(watch)
         if not self._is_admitting:
             self._is_admitting = True
             self._start(self._admit())
 
-    def left(self, follower: Follower) -> None:
+    def left(self, watch: ClientWatch) -> None:
         """Hear that a client has gone before its answer had ended."""
-        if follower in self._arrived:
-            self._arrived.remove(follower)
+        if watch in self._arrived:
+            self._arrived.remove(watch)
         for fill in self._fills:
-            fill.left(follower)
+            fill.left(watch)
         self.look_for_end()
 
     def look_for_end(self) -> None:
@@ -120,7 +120,7 @@ class Group:
             self.end()  # nobody was admitted
         self.look_for_end()
 
-    async def _admit_batch(self, batch: list[Follower]) -> None:
+    async def _admit_batch(self, batch: list[ClientWatch]) -> None:
         is_first = self._newest is None
         request = self._question.outgoing(is_stream=is_first)
         try:
@@ -129,9 +129,9 @@ class Group:
             self._answer(batch, error)
             return
         if opened.refusal is not None:
-            for follower in batch:
-                if not follower.is_gone:
-                    follower.refuse(opened.answer, opened.refusal)
+            for watch in batch:
+                if not watch.is_gone:
+                    watch.refuse(opened.answer, opened.refusal)
             return
         admission = Admission(opened.answer, opened.start_index, self._members.now_s())
         self._admission = admission
@@ -141,35 +141,35 @@ class Group:
         else:
             opened.connection.close()
         self._asked = []
-        for follower in batch:
-            if not follower.is_gone:
-                self._place(follower, admission)
+        for watch in batch:
+            if not watch.is_gone:
+                self._place(watch, admission)
 
-    def _answer(self, batch: list[Follower], error: NoAnswerError) -> None:
-        for follower in batch:
-            if not follower.is_gone:
-                follower.answer(error.response)
+    def _answer(self, batch: list[ClientWatch], error: NoAnswerError) -> None:
+        for watch in batch:
+            if not watch.is_gone:
+                watch.answer(error.response)
 
-    def _place(self, follower: Follower, admission: Admission) -> None:
+    def _place(self, watch: ClientWatch, admission: Admission) -> None:
         """Give an admitted watch its place in a history."""
         newest = self._newest
         assert newest is not None
         self._members.figures.handled["GET", 200] += 1
         index = max(admission.index, newest.next - 1)
-        if not follower.position:  # from now on: the member's now, or that of the history if later
+        if not watch.position:  # from now on: the member's now, or that of the history if later
             index = max(admission.index, newest.low - 1)
-            follower.position = index + 1
-        if newest.covers(follower.position):
-            follower.begin(admission, index)
-            newest.join(follower)
+            watch.position = index + 1
+        if newest.covers(watch.position):
+            watch.begin(admission, index)
+            newest.join(watch)
             return
         for fill in self._fills:
-            if fill.take(follower):
+            if fill.take(watch):
                 return
         if len(self._fills) >= FILLS_MAX:
-            follower.go_alone()
+            watch.go_alone()
             return
-        self._fill(SharedWatch(follower.position - 1)).take(follower)
+        self._fill(SharedWatch(watch.position - 1)).take(watch)
 
     # The stream
 
@@ -233,8 +233,8 @@ class Group:
             self._answer(fill.take_waiting(), error)
             return False
         if opened.refusal is not None:
-            for follower in fill.take_waiting():
-                follower.refuse(opened.answer, opened.refusal)
+            for watch in fill.take_waiting():
+                watch.refuse(opened.answer, opened.refusal)
             return False
         fill.open(Admission(opened.answer, opened.start_index, self._members.now_s()))
         found: list[tuple[int, bytes]] = []
@@ -275,7 +275,7 @@ class _Fill:
 
     def __init__(self, history: SharedWatch) -> None:
         self.history = history
-        self._waiting: list[Follower] = []  # until a member has said that this past is known
+        self._waiting: list[ClientWatch] = []  # until a member has said that this past is known
         self._admission: Admission | None = None
         self.task: asyncio.Task[None] | None = None  # that asks for the past
 
@@ -284,34 +284,34 @@ class _Fill:
         """How many wait for it."""
         return len(self.history) + len(self._waiting)
 
-    def take(self, follower: Follower) -> bool:
+    def take(self, watch: ClientWatch) -> bool:
         """Take a watch if this history covers it."""
-        if not self.history.covers(follower.position):
+        if not self.history.covers(watch.position):
             return False
         if self._admission is None:
-            self._waiting.append(follower)
+            self._waiting.append(watch)
         else:
-            self._begin(follower, self._admission)
+            self._begin(watch, self._admission)
         return True
 
     def open(self, admission: Admission) -> None:
         """Begin the answers of those who have waited."""
         self._admission = admission
-        for follower in self.take_waiting():
-            self._begin(follower, admission)
+        for watch in self.take_waiting():
+            self._begin(watch, admission)
 
-    def take_waiting(self) -> list[Follower]:
+    def take_waiting(self) -> list[ClientWatch]:
         """Return those whose answers have not begun, who are the caller's from now on."""
         waiting, self._waiting = self._waiting, []
-        return [follower for follower in waiting if not follower.is_gone]
+        return [watch for watch in waiting if not watch.is_gone]
 
-    def left(self, follower: Follower) -> None:
+    def left(self, watch: ClientWatch) -> None:
         """Forget a watch; nothing more is asked for when it was the last one."""
-        if follower in self._waiting:
-            self._waiting.remove(follower)
+        if watch in self._waiting:
+            self._waiting.remove(watch)
         if not self.watchers_count and self.task is not None:
             self.task.cancel()
 
-    def _begin(self, follower: Follower, admission: Admission) -> None:
-        follower.begin(admission, admission.index)
-        self.history.join(follower)
+    def _begin(self, watch: ClientWatch, admission: Admission) -> None:
+        watch.begin(admission, admission.index)
+        self.history.join(watch)

@@ -18,11 +18,17 @@ from etcdpy.http.heads import CHUNKED
 from etcdpy.proxy import headers
 from etcdpy.proxy.answers import AnswerHead
 from etcdpy.proxy.director import Endpoint
-from etcdpy.proxy.figures import CROWDED, FAILED_GETTING, FAILED_SENDING, ZERO_ENDPOINTS, label_of
+from etcdpy.proxy.figures import (
+    FAILED_GETTING,
+    FAILED_SENDING,
+    TOO_MANY_REQUESTS,
+    ZERO_ENDPOINTS,
+    label_of,
+)
 from etcdpy.proxy.headers import Outgoing
 from etcdpy.proxy.members import ALL_FAILED, NO_ENDPOINTS, TOO_MANY, Members, NoAnswerError
 from etcdpy.proxy.routing import is_watch
-from etcdpy.proxy.upstream import CrowdedError, UpstreamConnection, UpstreamError
+from etcdpy.proxy.upstream import TooManyConnectionsError, UpstreamConnection, UpstreamError
 
 log = logging.getLogger("etcdpy.proxy.httpproxy")
 
@@ -92,8 +98,8 @@ class Relay:
             await self._carry()
         except _BrokenBodyError as error:
             self._refuse(500, f"failed to read request body: {error.fault.decode('latin-1')}")
-        except CrowdedError:
-            self._members.figures.dropped[self._label, CROWDED] += 1
+        except TooManyConnectionsError:
+            self._members.figures.dropped[self._label, TOO_MANY_REQUESTS] += 1
             self._refuse(503, TOO_MANY)
         finally:
             if self._connection is not None:
@@ -131,7 +137,7 @@ class Relay:
         self._refuse(502, ALL_FAILED.format(len(endpoints)))
 
     async def _ask(self, endpoint: Endpoint, request: Outgoing, data: bytes) -> AnswerHead:
-        """Return the head of a member's answer.  Raises: UpstreamError, CrowdedError."""
+        """Return the head of a member's answer.  Raises: UpstreamError, TooManyConnectionsError."""
         connection = await self._members.upstream.connect(endpoint.url)
         try:
             return await self._send(connection, endpoint, request, data)

@@ -33,7 +33,7 @@ class UpstreamError(Exception):
         self.is_sent = is_sent
 
 
-class CrowdedError(Exception):
+class TooManyConnectionsError(Exception):
     """As many connections to members as there may be; which says nothing of any of them."""
 
 
@@ -267,7 +267,7 @@ class Upstream:
     async def connect(self, url: str, *, is_fresh: bool = False) -> UpstreamConnection:
         """Return a connection to a member that carries no request; an `is_fresh` one is new.
 
-        Raises: UpstreamError, CrowdedError.
+        Raises: UpstreamError, TooManyConnectionsError.
         """
         idle = self._idle.get(url)
         while idle and not is_fresh:
@@ -275,7 +275,7 @@ class Upstream:
             if connection.is_open:
                 return connection
         if len(self._open) >= self.connections_max and not self._give_up_idle():
-            raise CrowdedError
+            raise TooManyConnectionsError
         try:
             async with asyncio.timeout(self._timeouts.dial_s):
                 return await self._dial(url)

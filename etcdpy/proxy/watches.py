@@ -15,7 +15,7 @@ from etcdpy.http import target
 from etcdpy.http.exchange import Exchange
 from etcdpy.http.wire import Request
 from etcdpy.proxy.asking import Question
-from etcdpy.proxy.follower import Follower
+from etcdpy.proxy.client_watch import ClientWatch
 from etcdpy.proxy.group import Group
 from etcdpy.proxy.members import Members
 from etcdpy.v2 import keys
@@ -55,7 +55,7 @@ class Watches:
             self._groups[question] = group
         self._members.figures.shared_joined_count += 1
         group.arrive(
-            Follower(exchange, plan.since, group.left, self._relay, is_stream=plan.is_stream)
+            ClientWatch(exchange, plan.since, group.left, self._relay, is_stream=plan.is_stream)
         )
         return True
 

@@ -110,30 +110,30 @@ class FrozenListing:
 
         `node` is a directory, or has changed since.  Of a file only the first is of interest.
         """
-        note = self._find(above, name)
-        if note is None:
+        old = self._find(above, name)
+        if old is None:
             if node is None or node.modified_index > self.index:
                 return None, None  # it was not there yet
             return view(node, above + b"/" + name, self._now_ns), node
-        was = note.view
+        was = old.view
         shown = was._replace(ttl_s=ttl_s(was.expiration_ns, self._now_ns))
-        if was.is_dir and note.directory is None:  # only its time to live is another
+        if was.is_dir and old.directory is None:  # only its time to live is another
             return shown, node
-        return shown, note.directory
+        return shown, old.directory
 
     def _find(self, above: bytes, name: bytes) -> OldValue | None:
         """Return what was at a place, None if nothing of this listing's time is noted."""
         found: OldValue | None = None
         for layer in self._layers():
-            note = layer.find(above, name)
-            if note is None:
+            old = layer.find(above, name)
+            if old is None:
                 continue
             if found is None:
-                if born(note.view) > self.index:
+                if born(old.view) > self.index:
                     return None
-                found = note
-            elif note.view.created_index == found.view.created_index:
-                found = OldValue(found.view, note.directory)
+                found = old
+            elif old.view.created_index == found.view.created_index:
+                found = OldValue(found.view, old.directory)
             if found.directory is not None or not found.view.is_dir:
                 return found
         return found

@@ -23,7 +23,7 @@ from etcdpy.settings.limits import BODY_BYTES_MAX
 from etcdpy.tree.event import Event
 from etcdpy.tree.node import LargeListingError
 from etcdpy.v2 import keys
-from etcdpy.v2.auth.access import Doubt
+from etcdpy.v2.auth.access import PendingCheck
 from etcdpy.v2.backend import Backend
 from etcdpy.v2.events import KEYS_ROOT, render_value
 from etcdpy.v2.keys import KeysRenderer, Plan, Read, Watch, Write
@@ -150,21 +150,21 @@ class KeysApi:
     def _run_if_allowed(self, plan: Plan, exchange: Exchange) -> None:
         """Do what is planned if the caller may.  Raises: EtcdError 110."""
         names = exchange.connection.arrival.certificate_names
-        doubt = self._authority.judge_key(
+        pending = self._authority.judge_key(
             Caller(exchange.head.fields.authorization, names),
             keys.key_of(exchange.path),
             is_write=isinstance(plan, Write),
             is_recursive=plan.is_recursive,
         )
-        if doubt is None:
+        if pending is None:
             self._run(plan, exchange)
         else:
-            self._spawn(exchange, self._run_checked(plan, doubt, exchange))
+            self._spawn(exchange, self._run_checked(plan, pending, exchange))
 
-    async def _run_checked(self, plan: Plan, doubt: Doubt, exchange: Exchange) -> None:
+    async def _run_checked(self, plan: Plan, pending: PendingCheck, exchange: Exchange) -> None:
         """Do what is planned once the caller's password has been checked."""
         try:
-            await self._authority.settle(doubt)
+            await self._authority.settle(pending)
         except EtcdError as error:
             self._refuse(error, exchange)
         else:

@@ -36,7 +36,7 @@ _PLAIN_KEY = re.compile(
 _ASK_THE_SERVER = (b"*", "OPTIONS")
 
 
-class Face(Protocol):
+class ExchangeHandler(Protocol):
     """Who answers exchanges in its own time."""
 
     def serve(self, exchange: Exchange) -> Coroutine[Any, Any, None]:
@@ -54,7 +54,7 @@ class HttpServer(Server):
         cors: bytes = wire.CORS,
         limits: Limits = DEFAULT_LIMITS,
         connections_max: int = CONNECTIONS_MAX,
-        others: Mapping[Others, Face] | None = None,
+        others: Mapping[Others, ExchangeHandler] | None = None,
         access: Access | None = None,
         grpc: Grpc | None = None,
         spare_time: SpareTime | None = None,

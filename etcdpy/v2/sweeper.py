@@ -15,7 +15,7 @@ PAUSE_S = 0.004
 
 
 class Sweeper:
-    """Sweeps the debris of one tree; on one loop."""
+    """Sweeps the garbage of one tree; on one loop."""
 
     def __init__(self, tree: Tree) -> None:
         self._tree = tree
@@ -24,7 +24,7 @@ class Sweeper:
 
     def look(self) -> None:
         """Begin, if there is something to sweep and nothing begun."""
-        if self._timer is None and self._tree.usage.has_debris:
+        if self._timer is None and self._tree.usage.has_garbage:
             self._timer = self._loop.call_later(PAUSE_S, self._sweep)
 
     def stop(self) -> None:

@@ -4,8 +4,8 @@ import asyncio
 import contextlib
 
 from etcdpy.proxy.upstream import (
-    CrowdedError,
     Timeouts,
+    TooManyConnectionsError,
     Upstream,
     UpstreamConnection,
     UpstreamError,
@@ -24,7 +24,7 @@ def test_connections_that_are_being_dialled_count() -> None:
         dials = [upstream.connect(url, is_fresh=True) for _ in range(50)]
         results = await asyncio.gather(*dials, return_exceptions=True)
         assert sum(isinstance(result, UpstreamConnection) for result in results) == BOUND
-        assert sum(isinstance(result, CrowdedError) for result in results) == 50 - BOUND
+        assert sum(isinstance(result, TooManyConnectionsError) for result in results) == 50 - BOUND
         upstream.close()
         server.close()
 

@@ -99,7 +99,7 @@ def test_listings_show_one_index_while_the_tree_goes_on(seed: int) -> None:
             pass
     assert not tree.former.is_wanted
     tree.usage.sweep(10_000)
-    assert not tree.usage.has_debris
+    assert not tree.usage.has_garbage
 
 
 def test_many_names_are_sorted_in_runs() -> None:

@@ -294,7 +294,7 @@ class TreeMachine(RuleBasedStateMachine):
         assert list(restored.history) == list(self.tree.history)
         assert restored.stats == self.tree.stats
         assert restored.next_expiration_ns == self.tree.next_expiration_ns
-        assert not restored.usage.has_debris
+        assert not restored.usage.has_garbage
         self.take()
         self.tree = restored
         self.pairs = []

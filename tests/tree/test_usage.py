@@ -48,10 +48,10 @@ def test_what_a_removed_directory_held_is_swept_in_slices(is_deep: bool) -> None
     put(tree, b"/1/left", b"!")
     full = tree.usage.keys
     delete(tree, b"/1/d")
-    assert tree.usage.has_debris
+    assert tree.usage.has_garbage
     assert full - tree.usage.keys <= usage.SWEPT_AT_ONCE + 1
     slices = 0
-    while tree.usage.has_debris:
+    while tree.usage.has_garbage:
         before = tree.usage.keys
         tree.usage.sweep(100)
         assert before - tree.usage.keys <= 100
@@ -60,7 +60,7 @@ def test_what_a_removed_directory_held_is_swept_in_slices(is_deep: bool) -> None
     assert used(tree) == (1, len(b"left" + b"!"))
 
 
-def test_debris_waits_only_for_listings_that_were_taken_before() -> None:
+def test_garbage_waits_only_for_listings_that_were_taken_before() -> None:
     tree = Tree()
 
     def remove_and_take() -> FrozenListing:
@@ -81,15 +81,15 @@ def test_debris_waits_only_for_listings_that_were_taken_before() -> None:
     before.close()
     tree.usage.sweep(1_000)
     assert used(tree) == (0, 0)
-    assert not tree.usage.has_debris
+    assert not tree.usage.has_garbage
 
 
-def test_a_little_directory_leaves_no_debris() -> None:
+def test_a_little_directory_leaves_no_garbage() -> None:
     tree = Tree()
     for number in range(usage.SWEPT_AT_ONCE):
         put(tree, b"/1/d/%d" % number)
     delete(tree, b"/1/d")
-    assert not tree.usage.has_debris
+    assert not tree.usage.has_garbage
     assert used(tree) == (0, 0)
 
 
@@ -111,9 +111,9 @@ def test_the_nodes_of_a_tree_that_was_replaced_are_swept_and_count_nowhere() -> 
     before = tree.root.children
     replace_state(tree, other)
     assert before
-    assert tree.usage.has_debris
+    assert tree.usage.has_garbage
     sweeps = 0
-    while tree.usage.has_debris:
+    while tree.usage.has_garbage:
         tree.usage.sweep(500)
         sweeps += 1
     assert sweeps > 3
@@ -130,4 +130,4 @@ def test_a_tree_that_a_listing_shows_is_not_swept() -> None:
     assert [shown.key for shown, _ in listing.rows() if shown] == [b"/1", b"/1/a"]
     listing.close()
     tree.usage.sweep(1_000)
-    assert not tree.usage.has_debris
+    assert not tree.usage.has_garbage

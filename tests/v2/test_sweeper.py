@@ -19,7 +19,7 @@ def test_a_large_removal_is_swept_in_slices() -> None:
         left = [tree.usage.keys]
         sweeper.look()
         sweeper.look()
-        while tree.usage.has_debris:
+        while tree.usage.has_garbage:
             await asyncio.sleep(0.001)
             left.append(tree.usage.keys)
         assert max(before - after for before, after in pairwise(left)) <= SLICE_NODES
@@ -38,6 +38,6 @@ def test_a_sweeper_that_was_stopped_leaves_the_rest() -> None:
         sweeper.look()
         sweeper.stop()
         await asyncio.sleep(1)
-        assert tree.usage.has_debris
+        assert tree.usage.has_garbage
 
     run_virtual(main)

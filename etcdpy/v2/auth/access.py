@@ -95,7 +95,7 @@ class Claim(NamedTuple):
     user: StoredUser | None
 
 
-class Doubt(NamedTuple):
+class PendingCheck(NamedTuple):
     """What somebody wants to do to a key who has a password that must be checked first."""
 
     claim: Claim
@@ -129,13 +129,13 @@ class Authority:
 
         A watch is a read.  Raises: EtcdError 110 for others, 300 when too many wait for a check.
         """
-        doubt = self.judge_key(caller, key, is_write=is_write, is_recursive=is_recursive)
-        if doubt is not None:
-            await self.settle(doubt)
+        pending = self.judge_key(caller, key, is_write=is_write, is_recursive=is_recursive)
+        if pending is not None:
+            await self.settle(pending)
 
     def judge_key(
         self, caller: Caller, key: bytes, *, is_write: bool, is_recursive: bool
-    ) -> Doubt | None:
+    ) -> PendingCheck | None:
         """Do what `check_key` does without waiting; what has to be waited for is returned.
 
         Raises: EtcdError 110.
@@ -146,14 +146,14 @@ class Authority:
         else:
             found = self._recall(caller.authorization)
             if isinstance(found, Claim):
-                return Doubt(found, caller, key, is_write, is_recursive)
+                return PendingCheck(found, caller, key, is_write, is_recursive)
             user = found
         self._judge(user, caller, key, is_write=is_write, is_recursive=is_recursive)
         return None
 
-    async def settle(self, doubt: Doubt) -> None:
+    async def settle(self, pending: PendingCheck) -> None:
         """Do what `check_key` does once the password has been checked.  Raises: as that."""
-        claim, caller, key, is_write, is_recursive = doubt
+        claim, caller, key, is_write, is_recursive = pending
         user = await self._check(claim, caller.authorization)
         self._judge(user, caller, key, is_write=is_write, is_recursive=is_recursive)
 

@@ -68,7 +68,7 @@ def _pieces(path: bytes) -> list[str]:
     return [piece.decode("utf-8", "surrogateescape") for piece in path.rstrip(b"/").split(b"/")[4:]]
 
 
-# Faces
+# Handlers
 
 
 async def serve_users(backend: Backend, request: Request) -> Response:

@@ -77,7 +77,7 @@ class AuthStore:
         self._read_rights = lru_cache(_READ_MAX)(_read_rights)
         self._path_of = lru_cache(_READ_MAX)(_path_of)
         # Whether this process has seen to it that the directories are there.
-        self._is_founded = False
+        self._has_directories = False
         # What one request here grants must not be lost to another that read the same before.
         self._merging = asyncio.Lock()
 
@@ -282,7 +282,7 @@ class AuthStore:
 
         Raises: AuthError, EtcdError.
         """
-        await self._found()
+        await self._make_directories()
         path = _path_of(directory, name)
         assert path is not None  # it was a piece of a clean path
         try:
@@ -292,9 +292,9 @@ class AuthStore:
                 raise refusals[error.code] from None
             raise
 
-    async def _found(self) -> None:
+    async def _make_directories(self) -> None:
         """Make the directories and the switch, once in this process's life, as etcd does."""
-        if self._is_founded:
+        if self._has_directories:
             return
         for path, value in ((_PART, None), (_USERS, None), (_ROLES, None), (_SWITCH, b"false")):
             command = Command(
@@ -310,7 +310,7 @@ class AuthStore:
                 if error.code != KEY_EXISTS:
                     _log.error("failed to create auth directories in the store (%s)", error)
                     raise
-        self._is_founded = True
+        self._has_directories = True
 
 
 def _path_of(directory: bytes, name: str) -> bytes | None:

@@ -14,7 +14,7 @@ from etcdpy.proxy.answers import AnswerHead
 from etcdpy.proxy.sharing import SharedWatch, Told
 
 
-class Follower:
+class ClientWatch:
     """A watch from `position` on, 0 for from now on; the holder of its client's request."""
 
     __slots__ = (
@@ -32,7 +32,7 @@ class Follower:
         self,
         exchange: Exchange,
         position: int,
-        on_leave: Callable[["Follower"], None],
+        on_leave: Callable[["ClientWatch"], None],
         relay: Callable[[Exchange], None],
         *,
         is_stream: bool,
