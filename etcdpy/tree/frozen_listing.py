@@ -40,18 +40,22 @@ class FrozenListing:
         assert top.children is not None
         tree.stats.gets_success += 1
         self.index = tree.index
-        self.is_void = False
         self._children = top.children
         self._shown = view(top, path, now_ns)
         self._now_ns = now_ns
         self._is_recursive = is_recursive
         self._is_sorted = is_sorted
         self._old_values = tree.former
-        self._layer = tree.former.open(self, tree.index)
+        self._layer = tree.former.open(tree.index)
+
+    @property
+    def is_void(self) -> bool:
+        """Whether the tree has given up keeping what it was."""
+        return self._layer.is_void
 
     def close(self) -> None:
         """Let the tree forget what it was."""
-        self._old_values.close(self)
+        self._old_values.close(self._layer)
 
     def rows(self) -> Iterator[Row]:
         """Yield the top, then all that is shown below it, parents first."""

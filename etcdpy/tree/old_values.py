@@ -6,7 +6,7 @@ same however many listings are open.  What a listing looks for is in its own lay
 only later, in the next one that has it.
 """
 
-from typing import NamedTuple, Protocol
+from typing import NamedTuple
 
 from etcdpy.tree.event import Event, NodeView
 from etcdpy.tree.node import Node
@@ -15,12 +15,6 @@ from etcdpy.tree.node import Node
 OLD_VALUE_BYTES = 250
 #: What is kept at once before the oldest listing is given up.
 OLD_BYTES_MAX = 1_000_000 * OLD_VALUE_BYTES
-
-
-class Reader(Protocol):
-    """A frozen listing, as it is seen here."""
-
-    is_void: bool
 
 
 class OldValue(NamedTuple):
@@ -38,12 +32,13 @@ def born(shown: NodeView) -> int:
 class Layer:
     """What was replaced between one listing and the next: the first replacement of each place."""
 
-    __slots__ = ("directories", "index", "next")
+    __slots__ = ("directories", "index", "is_void", "next")
 
     def __init__(self, index: int) -> None:
         self.index = index  # of the tree when the layer begins
         self.directories: dict[bytes, dict[bytes, OldValue]] = {}  # by path, by name
         self.next: Layer | None = None
+        self.is_void = False  # its listing was given up
 
     def add(self, event: Event, removed: Node | None) -> bool:
         """Note what `event` has replaced, `removed` if it was a directory; tells if that is new."""
@@ -75,28 +70,28 @@ class OldValues:
 
     def __init__(self) -> None:
         self.is_wanted = False
-        # To its index, and to what was noted before it; oldest first.
-        self._open: dict[Reader, tuple[int, int]] = {}
+        # The first layer of each listing, to the bytes that were noted before it; oldest first.
+        self._open: dict[Layer, int] = {}
         self._newest = Layer(0)
         self._noted_bytes = 0
 
-    def open(self, listing: Reader, index: int) -> Layer:
+    def open(self, index: int) -> Layer:
         """Begin a listing of the tree at `index`; returns its first layer."""
         layer = Layer(index)
         self._newest.next = layer
         self._newest = layer
-        self._open[listing] = index, self._noted_bytes
+        self._open[layer] = self._noted_bytes
         self.is_wanted = True
         return layer
 
     @property
     def oldest_index(self) -> int | None:
         """Where the tree was when the oldest open listing was taken, None without one."""
-        return next(iter(self._open.values()))[0] if self._open else None
+        return next(iter(self._open)).index if self._open else None
 
-    def close(self, listing: Reader) -> None:
-        """End a listing; harmless when it has ended already."""
-        self._open.pop(listing, None)
+    def close(self, layer: Layer) -> None:
+        """End the listing that began with `layer`; harmless when it has ended already."""
+        self._open.pop(layer, None)
         if not self._open:
             self.is_wanted = False
             self._newest = Layer(0)
@@ -110,7 +105,7 @@ class OldValues:
             self._noted_bytes += OLD_VALUE_BYTES + len(event.prev_node.value or b"")
         if removed is not None and removed.children:  # they are kept, be they shown or not
             self._noted_bytes += OLD_VALUE_BYTES * len(removed.children)
-        oldest, (_, before_bytes) = next(iter(self._open.items()))
+        oldest, before_bytes = next(iter(self._open.items()))
         if self._noted_bytes - before_bytes > OLD_BYTES_MAX:
             oldest.is_void = True
             self.close(oldest)
