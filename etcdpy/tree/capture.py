@@ -9,7 +9,7 @@ change was seen as it is.  So rows and changes together are exactly the tree at 
 
 from collections.abc import Iterator
 
-from etcdpy.tree.event import COMPARE_AND_DELETE, DELETE, EXPIRE, Event, NodeView
+from etcdpy.tree.event import REMOVALS, Event, NodeView
 from etcdpy.tree.node import Node
 from etcdpy.tree.snapshot import END, EVENT, FORMAT_VERSION, HEADER, NODE, PLACED, REMOVED, Row
 from etcdpy.tree.tree import Tree
@@ -18,8 +18,6 @@ from etcdpy.tree.tree import Tree
 CHANGES_LEFT_MAX = 200
 #: So many events of the journal are looked at before the first row of them is told.
 CHANGES_AT_ONCE_MAX = 1_000
-
-_REMOVALS = (DELETE, COMPARE_AND_DELETE, EXPIRE)
 
 
 def rows(tree: Tree) -> Iterator[Row]:
@@ -33,7 +31,7 @@ def rows(tree: Tree) -> Iterator[Row]:
 
 
 class Capture:
-    """One taking of all rows, as `replica.machine.Capture` describes it."""
+    """One taking of all rows, as `base.machine.Capture` describes it."""
 
     def __init__(self, tree: Tree) -> None:
         assert tree.journal is None
@@ -83,7 +81,7 @@ class Capture:
         """
         events = self._journal[:CHANGES_AT_ONCE_MAX]
         del self._journal[:CHANGES_AT_ONCE_MAX]
-        removed = {event.node.key for event in events if event.action in _REMOVALS}
+        removed = {event.node.key for event in events if event.action in REMOVALS}
         for path in sorted(removed):
             self._change_count += 1
             yield (REMOVED, path)

@@ -1,6 +1,6 @@
 """What an operation on the tree returns and what a watcher is told: values, never live nodes.
 
-Paths are full internal paths (`/1/foo` is the client's `/foo`); the http package trims them.
+Paths are full internal paths (`/1/foo` is the client's `/foo`); `v2.events` trims them.
 `ttl_s` was computed once, from the operation's own clock, and stays as it was in the history.
 Source: spec/v2/keys.md sections 8 and 9.
 """
@@ -17,6 +17,7 @@ COMPARE_AND_SWAP = "compareAndSwap"
 DELETE = "delete"
 COMPARE_AND_DELETE = "compareAndDelete"
 EXPIRE = "expire"
+REMOVALS = (DELETE, COMPARE_AND_DELETE, EXPIRE)
 
 # An action as read from disk, to the one object that all events of it share.
 ACTIONS = {

@@ -1,4 +1,4 @@
-"""TreeMachine: the tree as one of the machines that the log drives (`replica.machine.Machine`).
+"""TreeMachine: the tree as one of the machines that the log drives (`base.machine.Machine`).
 
 This is all that replication sees of the tree.  The tree calls nobody: what its owner has to hear of
 goes through the two functions that are given here.

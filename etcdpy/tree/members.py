@@ -16,6 +16,7 @@ from typing import Any
 
 from etcdpy.base.errors import ContentError, EtcdError
 from etcdpy.tree.command import Command, CommandKind
+from etcdpy.tree.paths import MEMBERS_PART
 from etcdpy.tree.tree import Tree
 
 MEMBERS = b"/0/members"
@@ -24,7 +25,6 @@ CLUSTER_VERSION = b"/0/version"
 RAFT_ATTRIBUTES = b"raftAttributes"
 ATTRIBUTES = b"attributes"
 
-_ROOT = b"/0"
 _ATTRIBUTES_PATH = re.compile(MEMBERS + rb"/[0-9a-f]{1,16}/" + ATTRIBUTES)
 _VERSION = re.compile(rb"\d{1,6}\.\d{1,6}\.\d{1,6}")
 
@@ -145,7 +145,7 @@ def check_command(command: Command) -> None:
     Raises: ValueError if what it leaves could not be read as members and their version.
     """
     path, value = command.path, command.value
-    if path != _ROOT and not path.startswith(_ROOT + b"/"):
+    if path != MEMBERS_PART and not path.startswith(MEMBERS_PART + b"/"):
         return
     if command.kind == CommandKind.SET and not command.is_dir and command.expiration_ns is None:
         if path == CLUSTER_VERSION and _VERSION.fullmatch(value):

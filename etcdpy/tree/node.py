@@ -9,7 +9,7 @@ from collections.abc import Iterator
 
 from etcdpy.base.errors import KEY_NOT_FOUND, NOT_A_DIRECTORY, EtcdError
 from etcdpy.tree.event import NodeView, new_view
-from etcdpy.tree.paths import ROOT
+from etcdpy.tree.paths import ROOT, below
 
 NS_PER_S = 1_000_000_000
 TTL_S_MIN = -9_223_372_036  # a duration is a signed 64-bit count of nanoseconds
@@ -163,7 +163,7 @@ def _children_of(node: Node, is_sorted: bool) -> Iterator[tuple[bytes, Node]]:
 
 def walk_paths(top: Node, path: bytes) -> Iterator[tuple[bytes, Node]]:
     """Yield full path and node of all below `top`, which is at `path`; parents first."""
-    prefix = path if path == b"/" else path + b"/"
+    prefix = below(path)
     names: list[bytes] = []
     for depth, name, node in walk(top):
         del names[depth - 1 :]

@@ -8,7 +8,7 @@ Source: spec/v2/watch.md sections 3 and 4.
 
 from typing import NamedTuple
 
-from etcdpy.tree.event import COMPARE_AND_DELETE, DELETE, EXPIRE, Event
+from etcdpy.tree.event import REMOVALS, Event
 from etcdpy.tree.paths import below
 from etcdpy.tree.tree import Tree
 from etcdpy.tree.watch import Watcher, WatchHub
@@ -54,7 +54,7 @@ def tell(hub: WatchHub, event: Event) -> None:
     """
     if event.is_refresh:
         return
-    if event.action in (DELETE, COMPARE_AND_DELETE, EXPIRE):
+    if event.action in REMOVALS:
         if event.node.is_dir:
             for path in hub.paths_below(below(event.node.key)):
                 hub.notify_removed(path, event)

@@ -63,7 +63,7 @@ EXPIRATION_NS_MIN = 946_684_800 * 1_000_000_000
 class Tree:
     """The key tree, its index, events and watchers.
 
-    `index` counts changes.  `root`, `expiry` and `history` are for this package's own modules.
+    `index` counts changes.  Only this package changes `root`, `expiry` and `history`.
     """
 
     __slots__ = ("expiry", "former", "history", "hub", "index", "journal", "root", "stats", "usage")
@@ -298,11 +298,6 @@ class Tree:
     def has_expiring(self) -> bool:
         """Whether any node is not permanent."""
         return len(self.expiry) > 0
-
-    @property
-    def next_expiration_ns(self) -> int | None:
-        """The earliest expiration, None when all nodes are permanent."""
-        return self.expiry.next_ns
 
     def expire(self, now_ns: int, limit: int) -> list[Event]:
         """Remove at most `limit` nodes that have expired at `now_ns`, in the order of expiry.

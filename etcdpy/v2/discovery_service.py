@@ -16,10 +16,10 @@ from etcdpy.base.gotext import go_quote_bytes
 from etcdpy.http import form, wire
 from etcdpy.http.wire import TEXT_TYPE, Request, Response
 from etcdpy.tree.command import Command, CommandKind
+from etcdpy.tree.paths import KEYS_PART
 from etcdpy.v2 import keys
 from etcdpy.v2.auth.access import REFUSAL
 from etcdpy.v2.backend import Backend
-from etcdpy.v2.events import KEYS_ROOT
 
 log = logging.getLogger("etcdpy.discovery")
 
@@ -88,7 +88,7 @@ async def _create(backend: Backend, request: Request, key: bytes, size: int) -> 
     if backend.authority.is_enabled():
         await backend.authority.check_key(request.caller, key, is_write=True, is_recursive=True)
     now_ns = backend.now_ns()
-    path = KEYS_ROOT + key
+    path = KEYS_PART + key
     end_ns = keys.expiration(now_ns, TTL_S)
     create = CommandKind.CREATE
     await backend.propose(Command(create, now_ns, path, is_dir=True, expiration_ns=end_ns))

@@ -8,41 +8,17 @@ from collections.abc import Iterable, Iterator
 
 from etcdpy.base.errors import ERROR_TEXTS, EtcdError
 from etcdpy.base.gojson.writer import format_time, is_plain, quote
-from etcdpy.tree.event import (
-    COMPARE_AND_DELETE,
-    COMPARE_AND_SWAP,
-    CREATE,
-    DELETE,
-    EXPIRE,
-    GET,
-    SET,
-    UPDATE,
-    Event,
-    NodeView,
-)
+from etcdpy.tree.event import ACTIONS, GET, Event, NodeView
 from etcdpy.tree.frozen_listing import Row
+from etcdpy.tree.paths import KEYS_PART
 
-# Where the tree keeps the clients' keys; clients never see it.
-KEYS_ROOT = b"/1"
-_KEYS_ROOT_SIZE = len(KEYS_ROOT)
+_KEYS_PART_SIZE = len(KEYS_PART)
 
 _ERROR_HEADS = {
     code: b'{"errorCode":%d,"message":%b,' % (code, quote(text.message.encode()))
     for code, text in ERROR_TEXTS.items()
 }
-_EVENT_HEADS = {
-    action: b'{"action":"%b","node":' % action.encode()
-    for action in (
-        GET,
-        SET,
-        CREATE,
-        UPDATE,
-        COMPARE_AND_SWAP,
-        DELETE,
-        COMPARE_AND_DELETE,
-        EXPIRE,
-    )
-}
+_EVENT_HEADS = {action: b'{"action":"%b","node":' % action.encode() for action in (GET, *ACTIONS)}
 _VALUE = b'{"action":"get","node":{"key":"%b","value":%b,"modifiedIndex":%d,"createdIndex":%d}}\n'
 _FILE = b'{"key":%b,"value":%b,"modifiedIndex":%d,"createdIndex":%d}'
 _PLAIN_FILE = b'{"key":"%b","value":"%b","modifiedIndex":%d,"createdIndex":%d}'
@@ -77,7 +53,7 @@ def render_action(event: Event) -> bytes:
 def render_error(error: EtcdError) -> bytes:
     """Return the error's JSON object and its newline."""
     head = _ERROR_HEADS[error.code]
-    cause = error.cause.removeprefix(KEYS_ROOT)
+    cause = error.cause.removeprefix(KEYS_PART)
     if cause:
         return b'%b"cause":%b,"index":%d}\n' % (head, quote(cause), error.index)
     return b'%b"index":%d}\n' % (head, error.index)
@@ -88,7 +64,7 @@ def render_node(node: NodeView) -> bytes:
     key, value, _, expiration_ns, _, _, modified_index, created_index = node
     if value is not None and expiration_ns is None:
         # A permanent file, the commonest node by far, in one go.
-        name = key[_KEYS_ROOT_SIZE:]
+        name = key[_KEYS_PART_SIZE:]
         if is_plain(name + value):
             return _PLAIN_FILE % (name, value, modified_index, created_index)
         return _FILE % (quote(name), quote(value), modified_index, created_index)
@@ -129,7 +105,7 @@ def _render_replaced(head: bytes, node: NodeView, prev_node: NodeView) -> bytes:
     _, prev_value, _, _, _, _, prev_modified_index, prev_created_index = prev_node
     assert value is not None
     assert prev_value is not None
-    quoted = quote(key[_KEYS_ROOT_SIZE:])
+    quoted = quote(key[_KEYS_PART_SIZE:])
     return _REPLACED % (
         head,
         quoted,
@@ -176,8 +152,8 @@ _BEFORE_FIRST = b',"nodes":['
 def _head_of(node: NodeView) -> bytes:
     """Return the fields in front of `nodes`; never empty for a directory or a node with a key."""
     head = b""
-    if len(node.key) > _KEYS_ROOT_SIZE:
-        head = b'"key":%b' % quote(node.key[_KEYS_ROOT_SIZE:])
+    if len(node.key) > _KEYS_PART_SIZE:
+        head = b'"key":%b' % quote(node.key[_KEYS_PART_SIZE:])
     if node.value is not None:
         head += b',"value":%b' % quote(node.value)
     if node.is_dir:

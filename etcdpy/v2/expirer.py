@@ -48,6 +48,6 @@ class Expirer:
 
     def synced(self, command: Command) -> None:
         """Go on at once when the SYNC that was applied was not enough."""
-        due_ns = self._tree.next_expiration_ns
+        due_ns = self._tree.expiry.next_ns
         if due_ns is not None and due_ns <= command.now_ns:
             self._loop.call_soon(self.sync)

@@ -16,9 +16,11 @@ from etcdpy.http.form import FORM_TYPE, FormError, media_type
 from etcdpy.http.wire import JSON_TYPE, Request, Response
 from etcdpy.tree.command import Command, CommandKind
 from etcdpy.tree.event import CREATE, SET, Event
+from etcdpy.tree.node import NS_PER_S
+from etcdpy.tree.paths import KEYS_PART
 from etcdpy.v2 import params
 from etcdpy.v2.backend import RaftStatus
-from etcdpy.v2.events import KEYS_ROOT, render_action, render_error, render_event
+from etcdpy.v2.events import render_action, render_error, render_event
 from etcdpy.v2.params import Params
 
 PREFIX = b"/v2/keys"
@@ -28,7 +30,6 @@ METHODS_WITH_FORM = frozenset(("PUT", "POST"))
 
 FORM_TOO_LARGE = b"http: POST too large"
 
-_NS_PER_S = 1_000_000_000
 _PREFIX_SIZE = len(PREFIX)
 _STARTS_MAX = 64
 _SET = CommandKind.SET
@@ -82,7 +83,7 @@ def parse(request: Request, now_ns: int) -> Plan:
     """
     asked = params.parse(request)
     method = request.method
-    path = KEYS_ROOT + request.path[_PREFIX_SIZE:].rstrip(b"/")
+    path = KEYS_PART + request.path[_PREFIX_SIZE:].rstrip(b"/")
     if method == "GET":
         if asked.is_wait and not asked.is_quorum:
             return Watch(path, asked.is_recursive, asked.is_stream, asked.wait_index)
@@ -108,7 +109,7 @@ def find_plain_put(path: bytes, body: bytes, now_ns: int) -> Write | None:
             value = form.unescape(value)
         except FormError:
             return None
-    inside = KEYS_ROOT + path[_PREFIX_SIZE:].rstrip(b"/")
+    inside = KEYS_PART + path[_PREFIX_SIZE:].rstrip(b"/")
     return _new_write((_new_command((_SET, now_ns, inside, value, *_NOTHING_ELSE)), False, False))
 
 
@@ -172,7 +173,7 @@ def _removal(path: bytes, asked: Params, now_ns: int) -> Command:
 
 def expiration(now_ns: int, ttl_s: int) -> int:
     """Return when a TTL ends, in signed 64-bit nanoseconds that wrap as etcd's do."""
-    return _int64(now_ns + _int64(ttl_s * _NS_PER_S))
+    return _int64(now_ns + _int64(ttl_s * NS_PER_S))
 
 
 def _int64(number: int) -> int:

@@ -22,10 +22,11 @@ from etcdpy.http.wire import PLAIN, UNCHUNKED_BYTES_MAX, Caller, Request, Respon
 from etcdpy.settings.limits import BODY_BYTES_MAX
 from etcdpy.tree.event import Event
 from etcdpy.tree.node import LargeListingError
+from etcdpy.tree.paths import KEYS_PART
 from etcdpy.v2 import keys
 from etcdpy.v2.auth.access import PendingCheck
 from etcdpy.v2.backend import Backend
-from etcdpy.v2.events import KEYS_ROOT, render_value
+from etcdpy.v2.events import render_value
 from etcdpy.v2.keys import KeysRenderer, Plan, Read, Watch, Write
 from etcdpy.v2.listing import ListingSender
 from etcdpy.v2.routes import BodyRule
@@ -198,9 +199,9 @@ class KeysApi:
         """Answer the commonest request: a GET without parameters, of whoever may."""
         backend, traffic = self._backend, self._traffic
         traffic.received["GET"] += 1
-        found = backend.find_value(KEYS_ROOT + key)
+        found = backend.find_value(KEYS_PART + key)
         if found is None:
-            self._read(Read(KEYS_ROOT + key), exchange, "GET")
+            self._read(Read(KEYS_PART + key), exchange, "GET")
             return
         body = render_value(key, found.value, found.modified_index, found.created_index)
         traffic.succeeded("GET", exchange.path, exchange.took_ns())

@@ -81,9 +81,9 @@ def test_rows_and_changes_are_the_tree_at_the_end(seed: int) -> None:
         tree.usage.size_bytes,
     )
     while tree.has_expiring:
-        now_ns = tree.next_expiration_ns
+        now_ns = tree.expiry.next_ns
         assert now_ns is not None
-        assert restored.next_expiration_ns == now_ns
+        assert restored.expiry.next_ns == now_ns
         assert restored.expire(now_ns, 1) == tree.expire(now_ns, 1)
     assert not restored.has_expiring
     assert restored.digest() == tree.digest()

@@ -84,7 +84,7 @@ def test_what_expired_in_the_other_tree_expires_here() -> None:
     gone = Command(CommandKind.SET, NOW_NS, b"/1/gone", b"v", expiration_ns=LATER_NS)
     tree = tree_after([gone])
     jump(tree, tree_after([gone, remove(b"/1/gone"), soon]))
-    assert tree.next_expiration_ns == LATER_NS
+    assert tree.expiry.next_ns == LATER_NS
     assert [event.node.key for event in tree.expire(LATER_NS, 10)] == [b"/1/a"]
     assert not tree.has_expiring
 

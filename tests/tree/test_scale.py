@@ -57,7 +57,7 @@ def test_deep_write_and_expiry_tell_the_watcher_at_the_top(deep: Tree) -> None:
 def test_deep_snapshot_and_digest(deep: Tree) -> None:
     restored = restore(rows(deep))
     assert restored.digest() == deep.digest()
-    assert restored.next_expiration_ns == NOW_NS + 1
+    assert restored.expiry.next_ns == NOW_NS + 1
     restored.delete(b"/1/d", is_dir=True, is_recursive=True, now_ns=NOW_NS)
     assert restored.digest() != deep.digest()
 

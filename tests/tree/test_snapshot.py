@@ -46,7 +46,7 @@ def test_a_restored_tree_is_equal_and_goes_on_equally(tree: Tree) -> None:
     assert list(restored.history) == list(tree.history)
     assert restored.stats == tree.stats
     assert restored.index == tree.index
-    assert restored.next_expiration_ns == tree.next_expiration_ns == NOW_NS + 8
+    assert restored.expiry.next_ns == tree.expiry.next_ns == NOW_NS + 8
     for each in (tree, restored):
         each.expire(NOW_NS + 9, 9)
         each.set(b"/1/z", now_ns=NOW_NS)

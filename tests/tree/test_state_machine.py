@@ -293,7 +293,7 @@ class TreeMachine(RuleBasedStateMachine):
         assert restored.digest() == self.tree.digest()
         assert list(restored.history) == list(self.tree.history)
         assert restored.stats == self.tree.stats
-        assert restored.next_expiration_ns == self.tree.next_expiration_ns
+        assert restored.expiry.next_ns == self.tree.expiry.next_ns
         assert not restored.usage.has_garbage
         self.take()
         self.tree = restored

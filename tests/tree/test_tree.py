@@ -172,7 +172,7 @@ def test_set_replaces_a_ttl(tree: Tree) -> None:
     assert (event.node.expiration_ns, event.node.ttl_s) == (NOW_NS + 7 * S, 7)
     assert event.prev_node is not None
     assert (event.prev_node.expiration_ns, event.prev_node.ttl_s) == (NOW_NS + 5 * S, 5)
-    assert tree.next_expiration_ns == NOW_NS + 7 * S
+    assert tree.expiry.next_ns == NOW_NS + 7 * S
     assert set_(tree, b"/1/f").node.expiration_ns is None
     assert not tree.has_expiring
 
@@ -365,7 +365,7 @@ def test_expire_removes_in_order_each_with_its_index(tree: Tree) -> None:
     for name, after_s in ((b"c", 3), (b"b", 1), (b"a", 1), (b"later", 60)):
         set_(tree, b"/1/" + name, value=name, expiration_ns=NOW_NS + after_s * S)
     assert tree.has_expiring
-    assert tree.next_expiration_ns == NOW_NS + S
+    assert tree.expiry.next_ns == NOW_NS + S
     assert tree.expire(NOW_NS + S - 1, 10) == []
     events = tree.expire(NOW_NS + 3 * S, 2) + tree.expire(NOW_NS + 3 * S, 2)
     assert [(event.node.key, event.index) for event in events] == [
@@ -377,7 +377,7 @@ def test_expire_removes_in_order_each_with_its_index(tree: Tree) -> None:
     assert events[2].node == file(b"/1/c", None, 10, 4)
     assert events[2].prev_node == NodeView(b"/1/c", b"c", False, NOW_NS + 3 * S, 0, None, 4, 4)
     assert tree.stats.expire_count == 3
-    assert tree.next_expiration_ns == NOW_NS + 60 * S
+    assert tree.expiry.next_ns == NOW_NS + 60 * S
 
 
 def test_a_directory_expires_as_one_event_with_all_below(tree: Tree) -> None:
