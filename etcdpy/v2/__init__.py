@@ -1,1 +1,5 @@
-"""The v2 API's own part of a member: what its routes, in `http`, are given to work with."""
+"""v2: etcd's v2 API over HTTP/1, and what a member does for its tree (expiry, quota, sweeping).
+
+The main object is `server.HttpServer`.  It gives requests for keys to `keys_api` and all others to
+a handler that `routes` finds.  They see the member as a `backend.Backend`, which `own` makes of it.
+"""

@@ -1,18 +1,17 @@
 """Backend: what the handlers need of a member.  The tests give them a small one of their own."""
 
-import asyncio
 from collections.abc import Collection, Mapping
 from typing import Any, NamedTuple, Protocol
 
 from etcdpy.http.traffic import Traffic
 from etcdpy.replica.apply import Outcome
 from etcdpy.tree.command import Command
-from etcdpy.tree.event import Event
 from etcdpy.tree.frozen_listing import FrozenListing
 from etcdpy.tree.members import Member
 from etcdpy.tree.node import Node
 from etcdpy.tree.watch import Watcher
 from etcdpy.v2.auth.access import Authority
+from etcdpy.v2.auth.store import Storage
 
 
 class RaftStatus(NamedTuple):
@@ -62,7 +61,7 @@ class Monitor(Protocol):
         """How the member is."""
 
 
-class Backend(Protocol):
+class Backend(Storage, Protocol):
     """The member, as the handlers see it."""
 
     @property
@@ -73,22 +72,13 @@ class Backend(Protocol):
     def cluster_version(self) -> str | None:
         """The agreed cluster version, None until there is one."""
 
-    def now_ns(self) -> int:
-        """Return the wall clock, Unix nanoseconds."""
-
     def raft_status(self) -> RaftStatus:
         """Return commit index, term and leader as they are now: the same object while they stay."""
 
     def submit(self, command: Command, outcome: Outcome) -> None:
         """Replicate and apply `command`, and tell `outcome` what became of it, once.
 
-        Raises: EtcdError 121 when too much waits already.
-        """
-
-    def propose(self, command: Command) -> "asyncio.Future[Event]":
-        """Replicate and apply `command`; the future has its event or its EtcdError.
-
-        Raises: EtcdError 121 when too much waits already.
+        Raises: EtcdError 121 when too much waits already, 120 when the quota is exceeded.
         """
 
     def find_value(self, path: bytes) -> Node | None:
@@ -98,24 +88,11 @@ class Backend(Protocol):
     def store_index(self) -> int:
         """The store index."""
 
-    def get(self, path: bytes, *, is_recursive: bool, is_sorted: bool) -> Event:
-        """Read the local tree.
-
-        Raises: EtcdError; LargeListingError for a directory that has to be frozen.
-        """
-
     def frozen_listing(self, path: bytes, *, is_recursive: bool, is_sorted: bool) -> FrozenListing:
         """Begin to read a directory for which `get` has just raised LargeListingError."""
 
-    def linearized(self) -> "asyncio.Future[int]":
-        """Return a future that is done when the local tree holds all acknowledged before now.
-
-        It has EtcdError 300 when that can't be known in time.
-        Raises: EtcdError 121 when too much waits already.
-        """
-
     def watch(self, path: bytes, *, is_recursive: bool, is_stream: bool, since: int) -> Watcher:
-        """Register a watch.  Raises: EtcdError 401."""
+        """Register a watch.  Raises: EtcdError 401, 121 when there are as many as may be."""
 
     def unwatch(self, watcher: Watcher) -> None:
         """Forget a watch; harmless when it has ended already."""
@@ -127,9 +104,6 @@ class Backend(Protocol):
     @property
     def monitor(self) -> Monitor:
         """What an operator sees of the member: one for all listeners."""
-
-    def find_file(self, path: bytes) -> Node | None:
-        """Return the file at `path` of the local tree, None if there is none; counted as a read."""
 
     def members(self) -> list[Member]:
         """Return all members, ascending by id."""

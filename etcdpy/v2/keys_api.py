@@ -42,7 +42,7 @@ _UNWRITTEN = "an answer could not be written"
 
 
 class KeysApi:
-    """Answers requests for keys; see the module."""
+    """Takes each exchange through three steps: what is asked for, doing it, the answer."""
 
     __slots__ = (
         "_authority",

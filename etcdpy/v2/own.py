@@ -85,18 +85,10 @@ class OwnMember:
         return self._raft_status
 
     def submit(self, command: Command, outcome: Outcome) -> None:
-        """Replicate and apply `command`, and tell `outcome` what became of it, once.
-
-        Raises: EtcdError 121 when too much waits already, 120 when the quota is exceeded.
-        """
         self._quota.admit(command)
         self._propose(NUMBER, command, encode(command), outcome)
 
     def propose(self, command: Command) -> "asyncio.Future[Event]":
-        """Replicate and apply `command`; the future has its event or its EtcdError.
-
-        Raises: EtcdError 121 and 120, as `submit` does.
-        """
         result: asyncio.Future[Event] = self._loop.create_future()
         self.submit(command, result)
         return result
@@ -125,7 +117,6 @@ class OwnMember:
         )
 
     def watch(self, path: bytes, *, is_recursive: bool, is_stream: bool, since: int) -> Watcher:
-        """Register a watch.  Raises: EtcdError 401, 121 when there are as many as may be."""
         if self._watchers_max and self._tree.hub.count >= self._watchers_max:
             self.monitor.traffic.reached[Limit.WATCHERS] += 1
             raise EtcdError(TOO_MANY_REQUESTS, b"etcdserver: too many watchers")
@@ -147,11 +138,9 @@ class OwnMember:
         return self._tree.stats.as_json(self._tree.hub.count)
 
     def self_stats(self) -> Mapping[str, Any]:
-        """Return the object of `/v2/stats/self`."""
         return self._stats.render_self(self.now_ns(), self._transport.render_appends())
 
     def leader_stats(self) -> Mapping[str, Any] | None:
-        """Return the object of `/v2/stats/leader`, None when this member does not lead."""
         if self._raft.role is not Role.LEADER:
             return None
         return self._stats.render_leader(self._transport.render_followers())

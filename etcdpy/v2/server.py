@@ -85,7 +85,7 @@ class HttpServer(Server):
         super().set_ready()
 
     def serve(self, exchange: Exchange) -> None:
-        """Answer a request, now or later."""
+        """Answer a request; one for a plain key does not go through the table of routes."""
         head = exchange.head
         if log.isEnabledFor(logging.DEBUG) and self._routes.has_cors:
             log.debug("[%s] %s remote:%s", head.method, _shown(head.target), _source_of(exchange))

@@ -36,22 +36,32 @@ _log = logging.getLogger("etcdpy.etcdserver.auth")
 
 
 class Storage(Protocol):
-    """The replicated tree, as this package's auth needs it; a Backend is one."""
+    """The replicated tree: the part of `backend.Backend` that auth needs."""
 
     def now_ns(self) -> int:
         """Return the wall clock, Unix nanoseconds."""
 
     def propose(self, command: Command) -> "asyncio.Future[Event]":
-        """Replicate and apply `command`; the future has its event or its EtcdError."""
+        """Replicate and apply `command`; the future has its event or its EtcdError.
+
+        Raises: EtcdError 121 when too much waits already, 120 when the quota is exceeded.
+        """
 
     def linearized(self) -> "asyncio.Future[int]":
-        """Return a future, done when the local tree holds all acknowledged before now."""
+        """Return a future that is done when the local tree holds all acknowledged before now.
+
+        It has EtcdError 300 when that can't be known in time.
+        Raises: EtcdError 121 when too much waits already.
+        """
 
     def find_file(self, path: bytes) -> Node | None:
         """Return the file at `path` of the local tree, None if there is none; counted as a read."""
 
     def get(self, path: bytes, *, is_recursive: bool, is_sorted: bool) -> Event:
-        """Read the local tree.  Raises: EtcdError."""
+        """Read the local tree.
+
+        Raises: EtcdError; LargeListingError for a directory that has to be frozen.
+        """
 
 
 class StoredUser(NamedTuple):
