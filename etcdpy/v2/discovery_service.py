@@ -85,7 +85,7 @@ def _quoted(text: bytes) -> str:
 
 async def _create(backend: Backend, request: Request, key: bytes, size: int) -> None:
     """Write what a registry begins with, if the caller may.  Raises: EtcdError."""
-    if backend.authority.is_enabled():
+    if backend.authority.store.is_enabled():
         await backend.authority.check_key(request.caller, key, is_write=True, is_recursive=True)
     now_ns = backend.now_ns()
     path = KEYS_PART + key

@@ -83,7 +83,7 @@ class KeysApi:
         is_guarded = False
         if is_plain and not query and method == "GET":
             # Asked once for each request: clients see it in `/v2/stats/store`, as with etcd.
-            is_guarded = self._authority.is_enabled()
+            is_guarded = self._authority.store.is_enabled()
             if not is_guarded:
                 self._read_value(exchange, path[_PREFIX_SIZE:])
                 return
@@ -100,7 +100,7 @@ class KeysApi:
             if plan is None:
                 request = Request(method, path, query, content_type, form)
                 plan = keys.parse(request, self._backend.now_ns())
-            if is_guarded or self._authority.is_enabled():
+            if is_guarded or self._authority.store.is_enabled():
                 self._run_if_allowed(plan, exchange)
                 return
         except EtcdError as error:
@@ -140,7 +140,7 @@ class KeysApi:
                 plan = keys.parse(request, now_ns)
             else:
                 plan = await asyncio.to_thread(keys.parse, request, now_ns)
-            if self._authority.is_enabled():
+            if self._authority.store.is_enabled():
                 self._run_if_allowed(plan, exchange)
                 return
         except EtcdError as error:

@@ -47,7 +47,7 @@ def _queues(member: Parts) -> Values:
         "reads": backlog.new_reads,
         "quorum_reads": backlog.open_reads,
         "requests": sum(server.serving_count for server in member.servers.values()),
-        "passwords": member.authority.waiting_count,
+        "passwords": member.authority.passwords.waiting_count,
     }
 
 

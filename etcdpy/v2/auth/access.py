@@ -109,18 +109,9 @@ class Authority:
     """Judges callers by the replicated users and roles.  One for all listeners of a member."""
 
     def __init__(self, storage: Storage) -> None:
-        self._passwords = Passwords()
+        self.passwords = Passwords()
         self.remembered = Remembered()
-        self.store = AuthStore(storage, self._passwords)
-
-    @property
-    def waiting_count(self) -> int:
-        """How many passwords wait to be hashed or checked."""
-        return self._passwords.waiting_count
-
-    def is_enabled(self) -> bool:
-        """Tell whether anything is checked at all."""
-        return self.store.is_enabled()
+        self.store = AuthStore(storage, self.passwords)
 
     async def check_key(
         self, caller: Caller, key: bytes, *, is_write: bool, is_recursive: bool
@@ -187,7 +178,7 @@ class Authority:
 
     async def _may_administer(self, caller: Caller, path: bytes) -> bool:
         """Tell whether a caller has the root role, or auth is off; `path` is for the log."""
-        if not self.is_enabled():
+        if not self.store.is_enabled():
             return True
         user = await self._identify(caller)
         if user is not None and not user.is_root:
@@ -231,9 +222,9 @@ class Authority:
         credentials, found = claim
         self.remembered.misses_count += 1
         if found is None:
-            await self._passwords.check("", credentials.password)
+            await self.passwords.check("", credentials.password)
             return None
-        if not await self._passwords.check(found.user.password, credentials.password):
+        if not await self.passwords.check(found.user.password, credentials.password):
             _log.warning("auth: incorrect password for user: %s", credentials.name)
             return None
         self.remembered.add(header, found)

@@ -37,7 +37,7 @@ def read_role(data: bytes) -> Role:
     """Return the role in front of `data`; what follows is not looked at.  Raises: JsonError."""
     role = ""
     permissions = _Permissions()
-    changes = {"grant": _NONE, "revoke": _NONE}
+    changes: dict[str, _Permissions | None] = {"grant": None, "revoke": None}
     for name, field in fields_of(gojson_reader.parse_first(data)):
         if name == "role":
             role = string_of(field, role)
@@ -74,9 +74,6 @@ class _Permissions:
     def value(self) -> Permissions:
         """Return the permissions."""
         return Permissions(*(each.value() for each in self._lists.values()))
-
-
-_NONE: _Permissions | None = None
 
 
 def _assigned(before: _Permissions | None, field: Value) -> _Permissions | None:

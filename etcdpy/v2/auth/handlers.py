@@ -5,7 +5,8 @@ path, then the method, then who asks.
 Source: spec/v2/auth.md section 3.
 """
 
-from collections.abc import Awaitable
+from collections.abc import Awaitable, Callable
+from typing import TypeVar
 
 from etcdpy.base.errors import RAFT_INTERNAL, TOO_MANY_REQUESTS, EtcdError
 from etcdpy.base.gojson import writer as gojson
@@ -14,10 +15,11 @@ from etcdpy.http import form, wire
 from etcdpy.http.wire import JSON_TYPE, Request, Response
 from etcdpy.v2 import failures
 from etcdpy.v2.auth import documents as auth_json
-from etcdpy.v2.auth.rules import AuthError, Role, User, no_such_role
+from etcdpy.v2.auth.rules import AuthError, Role, User
 from etcdpy.v2.auth.store import AuthStore
 from etcdpy.v2.backend import Backend
 from etcdpy.v2.events import render_error
+from etcdpy.v2.member_requests import RequestError
 from etcdpy.v2.routes import BODY_TOO_LARGE
 
 USERS_PATH = b"/v2/auth/users"
@@ -30,17 +32,10 @@ LIST_ALLOWED = b"GET"
 # second to read, in which the loop does nothing else.
 BODY_BYTES_MAX = 64 * 1024
 
+_Named = TypeVar("_Named", User, Role)
+
 _BAD_PATH = wire.message(400, b'"Invalid path"')
 _ITEM_METHODS = frozenset(ITEM_ALLOWED.decode().split(","))
-
-
-class _RequestError(Exception):
-    """The request is refused before the store is asked; `words` are the answer's."""
-
-    def __init__(self, status: int, words: str) -> None:
-        super().__init__(status, words)
-        self.status = status
-        self.words = words
 
 
 # Guards
@@ -112,8 +107,8 @@ async def _answer(backend: Backend, work: Awaitable[Response]) -> Response:
     headers = b"X-Etcd-Cluster-Id: %x\r\n" % backend.cluster_id
     try:
         response = await work
-    except _RequestError as refusal:
-        return _refused(refusal.status, refusal.words, headers)
+    except RequestError as refusal:
+        return wire.message(refusal.status, gojson.quote(refusal.words), headers)
     except AuthError as refusal:
         return _refused(refusal.status, f"auth: {refusal.words}", headers)
     except EtcdError as error:
@@ -142,7 +137,7 @@ def _check_query(request: Request) -> None:
     error = form.parse(request.raw_query, {})
     if error is not None:
         failures.note(error.cause.decode("utf-8", "replace"))
-        raise _RequestError(500, "Internal Server Error")
+        raise RequestError(500, b"Internal Server Error")
 
 
 # Users
@@ -164,27 +159,17 @@ def _roles_of(store: AuthStore, user: User) -> list[Role]:
 async def _get_user(store: AuthStore, request: Request, name: str) -> Response:
     user = store.get_user(name)
     _check_query(request)
-    roles = []
-    for role_name in user.roles or ():
-        role = store.find_role(role_name)
-        if role is None:
-            raise no_such_role(role_name)
-        roles.append(role)
+    roles = [store.get_role(role) for role in user.roles or ()]
     return await _show(auth_json.render_user_with_roles(user, roles))
 
 
 async def _put_user(store: AuthStore, request: Request, name: str) -> Response:
     """Make a user or change one; which of them is meant is seen by what is given."""
-    try:
-        asked = auth_json.read_user(_body(request))
-    except JsonError:
-        raise _BAD_JSON from None
-    if asked.name != name:
-        raise _RequestError(400, "User JSON name does not match the name in the URL")
+    asked = _read_named(auth_json.read_user, request, b"User", name)
     is_created = False
     if asked.is_update:
         if asked.roles:
-            raise _RequestError(400, "User JSON contains both roles and grant/revoke")
+            raise RequestError(400, b"User JSON contains both roles and grant/revoke")
         user = await store.update_user(asked)
     elif asked.roles:
         user = await store.create_user(asked)
@@ -209,25 +194,25 @@ async def _get_role(store: AuthStore, name: str) -> Response:
 
 async def _put_role(store: AuthStore, request: Request, name: str) -> Response:
     """Make a role, or change one where something is granted or revoked."""
-    try:
-        asked = auth_json.read_role(_body(request))
-    except JsonError:
-        raise _BAD_JSON from None
-    if asked.name != name:
-        raise _RequestError(400, "Role JSON name does not match the name in the URL")
+    asked = _read_named(auth_json.read_role, request, b"Role", name)
     if not asked.is_update:
         await store.create_role(asked)
         return await _show(auth_json.render_role(asked), 201)
     if not asked.permissions.is_empty:
-        raise _RequestError(400, "Role JSON contains both permissions and grant/revoke")
+        raise RequestError(400, b"Role JSON contains both permissions and grant/revoke")
     return await _show(auth_json.render_role(await store.update_role(asked)))
 
 
-def _body(request: Request) -> bytes:
-    """Return the body, which may be followed by what nobody reads."""
+def _read_named(
+    read: Callable[[bytes], _Named], request: Request, kind: bytes, name: str
+) -> _Named:
+    """Return the user or role in a body, which may be followed by what nobody reads."""
     if request.body_error == BODY_TOO_LARGE:
-        raise _RequestError(400, BODY_TOO_LARGE.decode())
-    return request.body
-
-
-_BAD_JSON = _RequestError(400, "Invalid JSON in request body.")
+        raise RequestError(400, BODY_TOO_LARGE)
+    try:
+        asked = read(request.body)
+    except JsonError:
+        raise RequestError(400, b"Invalid JSON in request body.") from None
+    if asked.name != name:
+        raise RequestError(400, b"%b JSON name does not match the name in the URL" % kind)
+    return asked

@@ -160,16 +160,6 @@ def check_is_no_root_role(name: str) -> None:
         raise AuthError(403, f"Cannot modify role {name}: is root role.")
 
 
-def no_such_user(name: str) -> AuthError:
-    """Return the refusal for a user that is not there."""
-    return AuthError(404, f"User {name} does not exist.")
-
-
-def no_such_role(name: str) -> AuthError:
-    """Return the refusal for a role that is not there."""
-    return AuthError(404, f"Role {name} does not exist.")
-
-
 # Rights
 
 

@@ -113,7 +113,7 @@ class AuthStore:
         """Return a user.  Raises: AuthError."""
         found = self.find_user(name)
         if found is None:
-            raise auth_rules.no_such_user(name)
+            raise AuthError(404, f"User {name} does not exist.")
         return found.user
 
     def find_role(self, name: str) -> Role | None:
@@ -127,7 +127,7 @@ class AuthStore:
         """Return a role.  Raises: AuthError."""
         role = self.find_role(name)
         if role is None:
-            raise auth_rules.no_such_role(name)
+            raise AuthError(404, f"Role {name} does not exist.")
         return role
 
     def find_rights(self, name: str) -> Rights | None:

@@ -304,9 +304,9 @@ def test_what_a_role_allows_and_the_switch_are_neverremembered(
         await world.store.delete_role("bobs")
         assert not await world.may(BOB, b"/bob/x", is_write=True)
         await world.store.disable()
-        assert not world.authority.is_enabled()
+        assert not world.authority.store.is_enabled()
         await world.store.enable()
-        assert world.authority.is_enabled()
+        assert world.authority.store.is_enabled()
         assert checks.count == 1
 
     in_world(use(), world)
@@ -322,7 +322,7 @@ def test_no_password_stays_in_memory(world: World) -> None:
         assert len(world.authority.remembered) == 1
         for text in (secret.encode(), caller.authorization, caller.authorization[6:]):
             assert text not in remembered
-        assert not world.authority._passwords._checks
+        assert not world.authority.passwords._checks
 
     in_world(use(), world)
 

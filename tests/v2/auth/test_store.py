@@ -233,13 +233,13 @@ def test_a_user_that_goes_while_it_is_changed_stays_gone(
 
     async def use() -> None:
         await store.create_user(User("bob", "pw"))
-        real = backend.authority._passwords.hash
+        real = backend.authority.passwords.hash
 
         async def hash_slowly(password: str) -> str:
             await store.delete_user("bob")
             return await real(password)
 
-        monkeypatch.setattr(backend.authority._passwords, "hash", hash_slowly)
+        monkeypatch.setattr(backend.authority.passwords, "hash", hash_slowly)
         with pytest.raises(EtcdError) as caught:
             await store.update_user(User("bob", "new"))
         assert caught.value.code == KEY_NOT_FOUND
