@@ -15,7 +15,6 @@ from etcdpy.base.durations import format_duration
 from etcdpy.consensus.messages import Role
 from etcdpy.consensus.progress import ProgressState
 from etcdpy.http.server import Server
-from etcdpy.http.traffic import Traffic
 from etcdpy.ops import process_figures
 from etcdpy.ops.health import Health
 from etcdpy.ops.metrics.etcd import ETCD
@@ -58,15 +57,11 @@ class Telemetry:
     def __init__(self, parts: Parts, *, heartbeat_s: float, metrics: str = "basic") -> None:
         """`metrics` is the setting of that name; its other values mean the same as `basic`."""
         self.health = Health(parts)
+        self.traffic = parts.traffic
         self._parts = parts
         self._heartbeat_s = heartbeat_s
         self._is_extensive = metrics == EXTENSIVE
         self._late_beats_said = 0
-
-    @property
-    def traffic(self) -> Traffic:
-        """What is counted of the requests for keys."""
-        return self._parts.traffic
 
     def start(self, **servers: Server) -> None:
         """Begin to watch loop, collector and clocks, and the servers, by who comes there."""

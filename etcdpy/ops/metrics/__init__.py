@@ -1,1 +1,1 @@
-"""Every metric as one row: its name, its help, and how it is read (`etcd`, `own`)."""
+"""Every metric as one row: its name, its help, and how it is read."""

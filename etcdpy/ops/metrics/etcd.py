@@ -191,7 +191,7 @@ ETCD: tuple[Metric[Parts], ...] = (
     counter(
         "etcd_http_received_total",
         "Counter of requests received into the system (successfully parsed and authd).",
-        lambda m: {k: n for k, n in m.traffic.received.items() if n},
+        lambda m: _begun(m.traffic.received),
         "method",
     ),
     counter(

@@ -37,6 +37,7 @@ class Distribution(NamedTuple):
 Value = float | Histogram | Distribution
 #: By the value of the label, or those of all labels.
 Values = Mapping[str, Value] | Mapping[tuple[str, str], Value] | Mapping[tuple[str, ...], Value]
+Read = Callable[[S_contra], Value | Values | None]
 
 
 class Kind(StrEnum):
@@ -54,40 +55,28 @@ class Metric(Generic[S_contra]):
     name: str
     kind: Kind
     help: str
-    read: Callable[[S_contra], Value | Values | None]
+    read: Read[S_contra]
     labels: tuple[str, ...] = ()  # in the order of the text
     buckets: Buckets | None = None  # of a histogram
     is_extensive: bool = False  # shown with `--metrics extensive` only
 
 
 def counter(
-    name: str,
-    help: str,
-    read: Callable[[S_contra], Value | Values | None],
-    *labels: str,
-    is_extensive: bool = False,
+    name: str, help: str, read: Read[S_contra], *labels: str, is_extensive: bool = False
 ) -> Metric[S_contra]:
     """Return the row of what only grows."""
     return Metric(name, Kind.COUNTER, help, read, labels, is_extensive=is_extensive)
 
 
 def gauge(
-    name: str,
-    help: str,
-    read: Callable[[S_contra], Value | Values | None],
-    *labels: str,
-    is_extensive: bool = False,
+    name: str, help: str, read: Read[S_contra], *labels: str, is_extensive: bool = False
 ) -> Metric[S_contra]:
     """Return the row of what is as it is now."""
     return Metric(name, Kind.GAUGE, help, read, labels, is_extensive=is_extensive)
 
 
 def histogram(
-    name: str,
-    help: str,
-    read: Callable[[S_contra], Value | Values | None],
-    buckets: Buckets,
-    *labels: str,
+    name: str, help: str, read: Read[S_contra], buckets: Buckets, *labels: str
 ) -> Metric[S_contra]:
     """Return the row of what falls into `buckets`."""
     return Metric(name, Kind.HISTOGRAM, help, read, labels, buckets)

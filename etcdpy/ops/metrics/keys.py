@@ -23,10 +23,6 @@ from etcdpy.ops.metrics.parts import Parts
 _NS_PER_MS = 1_000_000
 
 
-def _count(read: Callable[[Figures], int | float | Histogram]) -> Callable[[Parts], float]:
-    return lambda member: read(member.keys.figures)  # type: ignore[return-value]
-
-
 def _in_units(
     name: str, help: str, read: Callable[[Figures], Histogram], buckets: Buckets, unit: int
 ) -> Metric[Parts]:
@@ -43,7 +39,7 @@ KEYS: tuple[Metric[Parts], ...] = (
     gauge(
         "etcd_debugging_mvcc_watcher_total",
         "Total number of watchers.",
-        _count(lambda f: f.watches_count),
+        lambda m: m.keys.figures.watches_count,
     ),
     gauge(
         "etcd_debugging_mvcc_slow_watcher_total",
@@ -53,17 +49,12 @@ KEYS: tuple[Metric[Parts], ...] = (
     gauge(
         "etcd_debugging_mvcc_pending_events_total",
         "Total number of pending events to be sent.",
-        _count(lambda f: f.waiting_count),
+        lambda m: m.keys.figures.waiting_count,
     ),
     counter(
         "etcd_debugging_mvcc_events_total",
         "Total number of events sent by this member.",
-        _count(lambda f: f.events_count),
-    ),
-    counter(
-        "etcd_debugging_mvcc_range_total",
-        "Total number of ranges seen by this member.",
-        lambda m: m.keys.range_count,
+        lambda m: m.keys.figures.events_count,
     ),
     gauge(
         "etcd_debugging_mvcc_total_put_size_in_bytes",
@@ -78,22 +69,22 @@ KEYS: tuple[Metric[Parts], ...] = (
     counter(
         "etcd_debugging_lease_granted_total",
         "The total number of granted leases.",
-        _count(lambda f: f.granted_count),
+        lambda m: m.keys.figures.granted_count,
     ),
     counter(
         "etcd_debugging_lease_renewed_total",
         "The number of renewed leases seen by the leader.",
-        _count(lambda f: f.renewed_count),
+        lambda m: m.keys.figures.renewed_count,
     ),
     counter(
         "etcd_debugging_lease_revoked_total",
         "The total number of revoked leases.",
-        _count(lambda f: f.revoked_count),
+        lambda m: m.keys.figures.revoked_count,
     ),
     counter(
         "etcd_debugging_server_lease_expired_total",
         "The total number of expired leases.",
-        _count(lambda f: f.expired_count),
+        lambda m: m.keys.figures.expired_count,
     ),
     _in_units(
         "etcd_debugging_lease_ttl_total",
@@ -105,12 +96,12 @@ KEYS: tuple[Metric[Parts], ...] = (
     counter(
         "etcd_debugging_mvcc_db_compaction_keys_total",
         "Total number of db keys compacted.",
-        _count(lambda f: f.compacted_count),
+        lambda m: m.keys.figures.compacted_count,
     ),
     gauge(
         "etcd_debugging_mvcc_db_compaction_last",
         "The unix time of the last db compaction. Resets to 0 on start.",
-        _count(lambda f: f.compacted_s),
+        lambda m: m.keys.figures.compacted_s,
     ),
     _in_units(
         "etcd_debugging_mvcc_db_compaction_pause_duration_milliseconds",
@@ -129,13 +120,13 @@ KEYS: tuple[Metric[Parts], ...] = (
     histogram(
         "etcd_mvcc_hash_duration_seconds",
         "The latency distribution of storage hash operation.",
-        _count(lambda f: f.hashes),
+        lambda m: m.keys.figures.hashes,
         HASH_BUCKETS,
     ),
     histogram(
         "etcd_mvcc_hash_rev_duration_seconds",
         "The latency distribution of storage hash by revision operation.",
-        _count(lambda f: f.history_hashes),
+        lambda m: m.keys.figures.history_hashes,
         HASH_BUCKETS,
     ),
     histogram(
@@ -153,13 +144,13 @@ KEYS: tuple[Metric[Parts], ...] = (
     histogram(
         "etcd_disk_backend_snapshot_duration_seconds",
         "The latency distribution of backend snapshots.",
-        _count(lambda f: f.backups),
+        lambda m: m.keys.figures.backups,
         BACKUP_BUCKETS,
     ),
     histogram(
         "etcd_disk_backend_defrag_duration_seconds",
         "The latency distribution of backend defragmentation.",
-        _count(lambda f: f.defragmentations),
+        lambda m: m.keys.figures.defragmentations,
         DEFRAGMENTATION_BUCKETS,
     ),
     gauge(
@@ -172,26 +163,5 @@ KEYS: tuple[Metric[Parts], ...] = (
         "The total number of pending read indexes not in sync with leader's or timed out read"
         " index requests.",
         lambda m: m.linearizer.slow_count,
-    ),
-    # These are of etcd 3.4, and still asked for.
-    gauge(
-        "etcd_debugging_mvcc_db_total_size_in_bytes",
-        "Total size of the underlying database physically allocated in bytes.",
-        lambda m: m.keys_size.look(),
-    ),
-    counter(
-        "etcd_debugging_mvcc_put_total",
-        "Total number of puts seen by this member.",
-        lambda m: m.keys.store.put_count,
-    ),
-    counter(
-        "etcd_debugging_mvcc_delete_total",
-        "Total number of deletes seen by this member.",
-        lambda m: m.keys.store.delete_count,
-    ),
-    counter(
-        "etcd_debugging_mvcc_txn_total",
-        "Total number of txns seen by this member.",
-        lambda m: m.keys.txn_count,
     ),
 )

@@ -3,6 +3,8 @@
 Source: the `/metrics` of etcd 3.5.16.
 """
 
+from dataclasses import replace
+
 from etcdpy.http.http2.server import GrpcServer
 from etcdpy.ops.metrics.exposition import Metric, counter, gauge
 from etcdpy.ops.metrics.grpc import grpc_metrics, methods_of
@@ -23,22 +25,12 @@ def _streams(member: Parts) -> int:
     return 0
 
 
-V3: tuple[Metric[Parts], ...] = (
-    *grpc_metrics(_find_server),
+#: In etcd 3.4 these begin with `etcd_debugging_`, and are still asked for by those names too.
+_RENAMED: tuple[Metric[Parts], ...] = (
     gauge(
         "etcd_mvcc_db_total_size_in_bytes",
         "Total size of the underlying database physically allocated in bytes.",
         lambda m: m.keys_size.look(),
-    ),
-    gauge(
-        "etcd_mvcc_db_total_size_in_use_in_bytes",
-        "Total size of the underlying database logically in use in bytes.",
-        lambda m: m.keys_size.in_use,
-    ),
-    gauge(
-        "etcd_server_quota_backend_bytes",
-        "Current backend storage quota size in bytes.",
-        lambda m: m.keys_quota_bytes,
     ),
     counter(
         "etcd_mvcc_put_total",
@@ -59,6 +51,22 @@ V3: tuple[Metric[Parts], ...] = (
         "etcd_mvcc_txn_total",
         "Total number of txns seen by this member.",
         lambda m: m.keys.txn_count,
+    ),
+)
+
+V3: tuple[Metric[Parts], ...] = (
+    *grpc_metrics(_find_server),
+    *_RENAMED,
+    *(replace(row, name=row.name.replace("etcd_", "etcd_debugging_")) for row in _RENAMED),
+    gauge(
+        "etcd_mvcc_db_total_size_in_use_in_bytes",
+        "Total size of the underlying database logically in use in bytes.",
+        lambda m: m.keys_size.in_use,
+    ),
+    gauge(
+        "etcd_server_quota_backend_bytes",
+        "Current backend storage quota size in bytes.",
+        lambda m: m.keys_quota_bytes,
     ),
     gauge(
         "etcd_debugging_mvcc_keys_total",
