@@ -1,5 +1,6 @@
 """Addresses as Go splits them: `host:port`, and a host with colons between brackets."""
 
+import ipaddress
 from typing import Final, NamedTuple
 
 PORT_MAX: Final = 65535
@@ -28,3 +29,17 @@ def split_host_port(text: str) -> HostPort:
     if "[" in host or "[" in port or "]" in port:
         raise ValueError(f"unexpected bracket in address {text}")
     return HostPort(host, port)
+
+
+def join_host_port(host: str, port: int | str) -> str:
+    """Return `host:port`, or `[host]:port` for a host with colons."""
+    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
+
+
+def is_ip(host: str) -> bool:
+    """Tell whether a host is an IP address; to Go one with a zone is none."""
+    try:
+        ipaddress.ip_address(host)
+    except ValueError:
+        return False
+    return "%" not in host

@@ -1,5 +1,7 @@
 """Text between double quotes as Go shows it with `%q`, in messages that are etcd's."""
 
+from collections.abc import Iterable
+
 _ESCAPES = {
     "\a": "\\a",
     "\b": "\\b",
@@ -21,6 +23,11 @@ def go_quote(text: str) -> str:
 def go_quote_bytes(text: bytes) -> bytes:
     """Return `text` quoted, whatever it is."""
     return go_quote(text.decode("utf-8", "surrogateescape")).encode()
+
+
+def go_strings(texts: Iterable[str]) -> str:
+    """Return a list of texts, each quoted: `["a" "b"]`."""
+    return f"[{' '.join(map(go_quote, texts))}]"
 
 
 def _escaped(char: str) -> str:

@@ -14,6 +14,7 @@ import socket
 from dataclasses import dataclass
 from typing import Any
 
+from etcdpy.base.addresses import join_host_port
 from etcdpy.base.libraries import asyncresolver, exception, resolver
 
 #: For how long one name may be asked for, over all servers and tries.
@@ -114,5 +115,4 @@ def _system_resolver() -> "asyncresolver.Resolver":
 
 def _refusal(name: str, asked: "asyncresolver.Resolver", reason: str) -> NameLookupError:
     server = str(asked.nameservers[-1]) if asked.nameservers else DEFAULT_SERVER
-    shown = f"[{server}]:{DNS_PORT}" if ":" in server else f"{server}:{DNS_PORT}"
-    return NameLookupError(f"lookup {name} on {shown}: {reason}")
+    return NameLookupError(f"lookup {name} on {join_host_port(server, DNS_PORT)}: {reason}")

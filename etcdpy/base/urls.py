@@ -7,13 +7,12 @@ a name or opens a socket.
 Source: spec/v2/config.md section 4, spec/v2/members.md section 3.1.
 """
 
-import ipaddress
 import string
 from collections.abc import Iterable
 from typing import NamedTuple
 from urllib.parse import quote
 
-from etcdpy.base.addresses import split_host_port
+from etcdpy.base.addresses import is_ip, split_host_port
 from etcdpy.base.gotext import go_quote
 
 SCHEMES = ("http", "https", "unix", "unixs")
@@ -103,13 +102,7 @@ def can_bind(url: str) -> bool:
     if parsed.scheme.startswith("unix"):
         return True
     host = split_host_port(parsed.host).host
-    if host == "localhost":
-        return True
-    try:
-        ipaddress.ip_address(host)
-    except ValueError:
-        return False
-    return "%" not in host
+    return host == "localhost" or is_ip(host)
 
 
 def _escape(text: str, safe: str) -> str:

@@ -25,7 +25,7 @@ from typing import TextIO
 from etcdpy.base import logs
 from etcdpy.base.background import BackgroundFile, open_text
 from etcdpy.base.errors import ConfigError
-from etcdpy.base.gotext import go_quote
+from etcdpy.base.gotext import go_quote, go_strings
 from etcdpy.base.logs import Output, StreamOutput
 from etcdpy.settings.rotation import Rotation
 
@@ -221,8 +221,7 @@ def _check_capnslog(names: Sequence[str]) -> str:
     """Return the one output that there may be.  Raises: ConfigError."""
     if len(names) != 1:
         raise ConfigError(
-            "--logger=capnslog supports only 1 value in '--log-outputs', got"
-            f" [{' '.join(map(go_quote, names))}]"
+            f"--logger=capnslog supports only 1 value in '--log-outputs', got {go_strings(names)}"
         )
     if names[0] not in (DEFAULT, STDERR, STDOUT):
         raise ConfigError(
@@ -238,7 +237,7 @@ def _check_zap(names: Sequence[str]) -> None:
     if len(names) > 1 and JOURNAL in names:
         raise ConfigError(
             "running with systemd/journal but other '--log-outputs' values"
-            f" ([{' '.join(map(go_quote, names))}]) are configured with 'default';"
+            f" ({go_strings(names)}) are configured with 'default';"
             " override 'default' value with something else"
         )
 

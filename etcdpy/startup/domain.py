@@ -12,7 +12,7 @@ from collections.abc import Mapping, Sequence
 from itertools import count
 
 from etcdpy.base import logs, srv
-from etcdpy.base.addresses import split_host_port
+from etcdpy.base.addresses import join_host_port, split_host_port
 from etcdpy.base.errors import ConfigError
 from etcdpy.base.gotext import go_quote
 from etcdpy.base.logs import NOTICE
@@ -107,9 +107,8 @@ class _Lookup:
     async def _entry(self, record: Record, service: str, scheme: str) -> str:
         """Raises: NameLookupError for a target without an address; _NotFoundError."""
         host = record.target.removesuffix(".")
-        shown = f"[{host}]" if ":" in host else host
         own = self._own.get(await _address_of(record.target, record.port))
-        url = f"{scheme}://{shown}:{record.port}"
+        url = f"{scheme}://{join_host_port(host, record.port)}"
         if own is None:
             return f"{next(self._numbers)}={url}"
         if parse_url(own).scheme != scheme:

@@ -16,6 +16,7 @@ from http import HTTPStatus
 from typing import Any
 
 from etcdpy.base import srv
+from etcdpy.base.addresses import join_host_port
 from etcdpy.base.dialing import describe_dial
 from etcdpy.base.libraries import aiohttp, yarl
 from etcdpy.base.srv import NameLookupError
@@ -270,8 +271,7 @@ async def _words(error: Exception, target: "yarl.URL") -> str:
             except NameLookupError as refusal:
                 return f"{prefix}dial tcp: {refusal}"
         elif cause.errno:
-            host = f"[{error.host}]" if ":" in error.host else error.host
-            return prefix + describe_dial(f"{host}:{error.port}", cause)
+            return prefix + describe_dial(join_host_port(error.host, str(error.port)), cause)
     if isinstance(error, ConnectionError | aiohttp.ClientPayloadError):
         return "unexpected EOF"
     return str(error) or type(error).__name__

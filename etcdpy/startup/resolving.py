@@ -7,14 +7,13 @@ Source: spec/v2/cluster.md section 2.
 """
 
 import asyncio
-import ipaddress
 import logging
 import socket
 from collections.abc import Sequence
 
 from etcdpy.base import logs
-from etcdpy.base.addresses import split_host_port
-from etcdpy.base.gotext import go_quote
+from etcdpy.base.addresses import is_ip, split_host_port
+from etcdpy.base.gotext import go_quote, go_strings
 from etcdpy.base.urls import parse_url
 
 log = logging.getLogger("etcdpy.pkg.netutil")
@@ -39,7 +38,7 @@ async def find_difference(one: Sequence[str], other: Sequence[str], deadline_s: 
     `deadline_s` is the loop time at which names are given up.
     """
     if len(one) != len(other):
-        return f"len({_quoted(one)}) != len({_quoted(other)})"
+        return f"len({go_strings(one)}) != len({go_strings(other)})"
     if sorted(one) == sorted(other):
         return ""
     try:
@@ -52,17 +51,13 @@ async def find_difference(one: Sequence[str], other: Sequence[str], deadline_s: 
     return ""
 
 
-def _quoted(urls: Sequence[str]) -> str:
-    return "[" + " ".join(go_quote(url) for url in urls) + "]"
-
-
 async def _resolve(text: str, deadline_s: float) -> str:
     """Return a URL with an address in place of its host's name.  Raises: UnresolvedError."""
     url = parse_url(text)
     if url.scheme.startswith("unix"):
         return text
     host, port = split_host_port(url.host)
-    if host == "localhost" or _is_address(host):
+    if host == "localhost" or is_ip(host):
         return text
     address = await _ask_until(deadline_s, text, host, url.host)
     shown = f"[{address}]" if ":" in address else address
@@ -74,14 +69,6 @@ async def _resolve(text: str, deadline_s: float) -> str:
         extra=logs.fields("resolved URL Host", url=text, host=url.host, resolved_addr=shown),
     )
     return str(url._replace(host=f"{shown}:{port or 0}"))
-
-
-def _is_address(host: str) -> bool:
-    try:
-        ipaddress.ip_address(host)
-    except ValueError:
-        return False
-    return "%" not in host
 
 
 async def _ask_until(deadline_s: float, text: str, host: str, where: str) -> str:

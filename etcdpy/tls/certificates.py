@@ -14,7 +14,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from etcdpy.base.gotext import go_quote
+from etcdpy.base.addresses import is_ip
 
 _PEM = re.compile(rb"-----BEGIN X509 CRL-----(.*?)-----END X509 CRL-----", re.DOTALL)
 _HOST = re.compile(r"[a-z0-9_](?:[a-z0-9_.-]*[a-z0-9_.])?")
@@ -52,7 +52,7 @@ def names_of(fields: Mapping[str, Any]) -> CertificateNames:
 def find_host_mismatch(names: CertificateNames, host: str) -> str:
     """Return why a certificate is not one for `host`, in Go's words; nothing if it is."""
     literal = host[1:-1] if host.startswith("[") and host.endswith("]") else host
-    if _is_ip(literal):
+    if is_ip(literal):
         if not names.ips:
             return (
                 f"x509: cannot validate certificate for {host}"
@@ -76,11 +76,6 @@ def is_peer_name(patterns: Sequence[str], resolved: str) -> bool:
         name.endswith(pattern[1:]) if pattern.startswith("*.") else name == pattern
         for pattern in patterns
     )
-
-
-def go_strings(texts: Sequence[str]) -> str:
-    """Return a list of texts as etcd's log has it."""
-    return "[" + " ".join(go_quote(text) for text in texts) + "]"
 
 
 def parse_revoked(content: bytes) -> frozenset[int]:
@@ -136,14 +131,6 @@ def _elements(content: bytes) -> Iterator[tuple[int, bytes]]:
 def _expect(is_so: bool) -> None:
     if not is_so:
         raise ValueError
-
-
-def _is_ip(text: str) -> bool:
-    try:
-        ipaddress.ip_address(text)
-    except ValueError:
-        return False
-    return "%" not in text
 
 
 def _plain_ip(text: str) -> str:

@@ -11,7 +11,7 @@ import logging
 import ssl
 from collections.abc import Callable, Sequence
 
-from etcdpy.tls.certificates import go_strings
+from etcdpy.base.gotext import go_strings
 from etcdpy.tls.ciphers import bound_versions, to_openssl
 from etcdpy.tls.farewells import OutspokenContext
 from etcdpy.tls.files import FromFiles, read

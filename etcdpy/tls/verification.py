@@ -13,11 +13,10 @@ import ssl
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from etcdpy.base.gotext import go_quote
+from etcdpy.base.gotext import go_quote, go_strings
 from etcdpy.tls.certificates import (
     CertificateNames,
     find_host_mismatch,
-    go_strings,
     is_peer_name,
     names_of,
     parse_revoked,
@@ -143,9 +142,6 @@ def log_refusal(remote: str, error: BaseException) -> None:
         names = error.names
         line += f", IPAddresses {go_strings(names.ips)}, DNSNames {go_strings(names.hosts)}"
     log.info("%s)", line)
-
-
-# Contexts
 
 
 async def _find_source_mismatch(names: CertificateNames, source: str) -> str:
