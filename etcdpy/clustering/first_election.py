@@ -14,6 +14,7 @@ from collections.abc import Callable
 
 from etcdpy.clustering.members import Cluster
 from etcdpy.consensus.driver import Driver
+from etcdpy.consensus.quorum import majority
 
 log = logging.getLogger("etcdpy.etcdserver")
 
@@ -62,7 +63,7 @@ class FirstElection:
             return  # who is alone campaigns at once
         others = [voter for voter in voters if voter != self._member_id]
         active_count = sum(map(self._is_active, others))
-        if active_count + (self._member_id in voters) > len(voters) // 2:
+        if active_count + (self._member_id in voters) >= majority(len(voters)):
             ticks = self._election_ticks - TICKS_LEFT
             log.info(
                 "%x initialized peer connection; fast-forwarding %d ticks (election ticks %d)"

@@ -9,6 +9,7 @@ import logging
 from collections.abc import Callable, Collection
 
 from etcdpy.base.errors import ReconfigurationError
+from etcdpy.clustering.reconfiguration import UNHEALTHY
 from etcdpy.consensus.driver import Driver
 from etcdpy.consensus.messages import Role
 
@@ -45,12 +46,12 @@ async def hand_over(
         if to is None or active_for_s(to) is None:
             to = _find_longest_connected(voters, active_for_s)
             if to is None:
-                _log_failure(member_id, "unhealthy cluster")
+                _log_failure(member_id, UNHEALTHY)
                 return
             log.info("%x starts leadership transfer from %x to %x", member_id, member_id, to)
             driver.transfer_leadership(to)
         if loop.time() - began_s > timeout_s:
-            _log_failure(member_id, "request timed out, leader transfer took too long")
+            _log_failure(member_id, _TRANSFER_TOOK_TOO_LONG)
             return
         await asyncio.sleep(_POLL_S)
     log.info(
@@ -89,4 +90,4 @@ def _find_longest_connected(
 
 
 def _log_failure(member_id: int, reason: str) -> None:
-    log.error("%x failed to transfer leadership (etcdserver: %s)", member_id, reason)
+    log.error("%x failed to transfer leadership (%s)", member_id, reason)

@@ -77,6 +77,15 @@ def apply_change(tree: Tree, change: ConfChange, cluster_id: int) -> MemberRefus
     return refusal
 
 
+def show_member(member: Member) -> str:
+    """Return a member as etcd's log and refusals have it."""
+    return (
+        f"{{ID:{member.id:x} RaftAttributes:{{PeerURLs:[{' '.join(member.peer_urls)}]"
+        f" IsLearner:{str(member.is_learner).lower()}}}"
+        f" Attributes:{{Name:{member.name} ClientURLs:[{' '.join(member.client_urls)}]}}}}"
+    )
+
+
 def _apply(tree: Tree, change: ConfChange) -> MemberRefusal | None:
     # No row of a member expires, so that the clock of the change is of no account.
     now_ns = 0

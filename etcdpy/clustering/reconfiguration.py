@@ -15,8 +15,15 @@ from dataclasses import dataclass, replace
 
 from etcdpy.base.errors import EtcdError, ReconfigurationError
 from etcdpy.clustering.identity import derive_member_id
-from etcdpy.clustering.membership import change_to_add, change_to_remove, change_to_update, token_of
+from etcdpy.clustering.membership import (
+    change_to_add,
+    change_to_remove,
+    change_to_update,
+    show_member,
+    token_of,
+)
 from etcdpy.consensus.messages import ConfChange
+from etcdpy.consensus.quorum import majority
 from etcdpy.tree import members
 from etcdpy.tree.members import Member, MemberRefusal
 from etcdpy.tree.tree import Tree
@@ -139,18 +146,18 @@ class Reconfiguration:
         started = sum(bool(m.name) for m in voters)
         # One that is alone may always be joined: that is how lost data is brought back.
         is_second = started == 1 and len(voters) == 1
-        if not member.is_learner and not is_second and started < (len(voters) + 1) // 2 + 1:
-            log.warning("not enough started members, rejecting member add %s", _shown(member))
+        if not member.is_learner and not is_second and started < majority(len(voters) + 1):
+            log.warning("not enough started members, rejecting member add %s", show_member(member))
             raise ReconfigurationError(NOT_ENOUGH_STARTED, member.id)
         if self._count_healthy(voters) < len(voters):
-            log.warning("not healthy for reconfigure, rejecting member add %s", _shown(member))
+            log.warning("not healthy for reconfigure, rejecting member add %s", show_member(member))
             raise ReconfigurationError(UNHEALTHY, member.id)
 
     def _check_promotion(self, member: Member) -> None:
         """Refuse a vote for whom the others would be a quorum no more if one failed."""
         voters = [m for m in members.list_members(self._tree) if not m.is_learner]
         started = 1 + sum(bool(m.name) for m in voters)
-        if started < (len(voters) + 1) // 2 + 1:
+        if started < majority(len(voters) + 1):
             log.warning("not enough started members, rejecting promote member %x", member.id)
             raise ReconfigurationError(NOT_ENOUGH_STARTED, member.id)
 
@@ -161,13 +168,13 @@ class Reconfiguration:
             return
         voters = [m for m in known if not m.is_learner]
         others = [m for m in voters if m.id != member_id]
-        if sum(bool(m.name) for m in others) < len(others) // 2 + 1:
+        if sum(bool(m.name) for m in others) < majority(len(others)):
             log.warning("not enough started members, rejecting remove member %x", member_id)
             raise ReconfigurationError(NOT_ENOUGH_STARTED, member_id)
         is_down = self._surroundings.active_for_s(member_id) is None
         if is_down and member_id != self._member_id:
             return  # the quorum does not rest on it
-        if self._count_healthy(voters) - 1 < 1 + (len(voters) - 1) // 2:
+        if self._count_healthy(voters) - 1 < majority(len(voters) - 1):
             log.warning("reconfigure breaks active quorum, rejecting remove member %x", member_id)
             raise ReconfigurationError(UNHEALTHY, member_id)
 
@@ -177,11 +184,3 @@ class Reconfiguration:
     def _is_healthy(self, member_id: int) -> bool:
         active_s = self._surroundings.active_for_s(member_id)
         return active_s is not None and active_s > HEALTHY_AFTER_S
-
-
-def _shown(member: Member) -> str:
-    """Return a member as etcd's log has it."""
-    return (
-        f"{{ID:{member.id:x} RaftAttributes:{{PeerURLs:[{' '.join(member.peer_urls)}]"
-        f" IsLearner:{str(member.is_learner).lower()}}} Attributes:{{Name: ClientURLs:[]}}}}"
-    )

@@ -18,6 +18,7 @@ from etcdpy.base.errors import ConfigError
 from etcdpy.base.libraries import aiohttp
 from etcdpy.base.urls import parse_urls
 from etcdpy.base.versions import MIN_CLUSTER_VERSION, parse_release
+from etcdpy.clustering.membership import show_member
 from etcdpy.peers.client import PeerClient
 from etcdpy.peers.protocol import (
     CLUSTER_ID,
@@ -52,7 +53,7 @@ class RunningCluster:
 
     def __str__(self) -> str:
         """Return the cluster as etcd's refusals show it."""
-        members = " ".join(_shown(member) for member in self.members)
+        members = " ".join(f"&{show_member(member)}" for member in self.members)
         return f"{{ClusterID:{self.id:x} Members:[{members}] RemovedMemberIDs:[]}}"
 
 
@@ -296,11 +297,3 @@ def _words(error: Exception, timeout_s: float) -> str:
         return f"no answer within {timeout_s:g} s"
     cause = getattr(error, "os_error", error)
     return str(getattr(cause, "strerror", None) or error) or type(error).__name__
-
-
-def _shown(member: Member) -> str:
-    return (
-        f"&{{ID:{member.id:x} RaftAttributes:{{PeerURLs:[{' '.join(member.peer_urls)}]"
-        f" IsLearner:{str(member.is_learner).lower()}}}"
-        f" Attributes:{{Name:{member.name} ClientURLs:[{' '.join(member.client_urls)}]}}}}"
-    )
