@@ -12,19 +12,19 @@ import asyncio
 import logging
 import posixpath
 import re
-from collections.abc import Mapping, Sequence
-from contextlib import suppress
+from collections.abc import AsyncIterator, Mapping
+from contextlib import asynccontextmanager, suppress
 from enum import Enum
+from typing import NamedTuple
 
 from etcdpy.base import logs
-from etcdpy.base.errors import ConfigError
+from etcdpy.base.durations import format_duration
+from etcdpy.base.errors import EVENT_INDEX_CLEARED, KEY_EXISTS, ConfigError
 from etcdpy.base.gotext import go_quote
 from etcdpy.base.libraries import yarl
 from etcdpy.base.logs import NOTICE
 from etcdpy.base.urls import UrlError, parse_initial_cluster, split_url
 from etcdpy.startup.registry import (
-    INDEX_CLEARED,
-    NODE_EXISTS,
     InvalidAnswerError,
     Node,
     RefusedError,
@@ -104,13 +104,8 @@ async def join_cluster(url: str, proxy: str, member_id: int, own: str) -> str:
     `own` is the founder as `name=peer-url,...`; `proxy` an HTTP proxy, or nothing.
     Raises: DiscoveryError.
     """
-    base, token = _split(url)
-    async with open_registry(base, _proxy_url(proxy)) as registry:
-        meeting = _Meeting(registry, base, token, f"{member_id:x}")
-        try:
-            return await meeting.join(own)
-        except RegistryError as error:
-            raise DiscoveryError(Failure.OTHER, str(error)) from error
+    async with _open_meeting(url, proxy, member_id) as meeting:
+        return await meeting.join(own)
 
 
 async def find_cluster(url: str, proxy: str) -> str:
@@ -118,23 +113,28 @@ async def find_cluster(url: str, proxy: str) -> str:
 
     Raises: DiscoveryError.
     """
+    async with _open_meeting(url, proxy, 0) as meeting:
+        return await meeting.find()
+
+
+@asynccontextmanager
+async def _open_meeting(url: str, proxy: str, member_id: int) -> AsyncIterator["_Meeting"]:
+    """Raises: DiscoveryError, also for what the registry refuses meanwhile."""
     base, token = _split(url)
     async with open_registry(base, _proxy_url(proxy)) as registry:
-        meeting = _Meeting(registry, base, token, "0")
         try:
-            return await meeting.find()
+            yield _Meeting(registry, base, token, f"{member_id:x}")
         except RegistryError as error:
             raise DiscoveryError(Failure.OTHER, str(error)) from error
 
 
-class _Attendance:
+class _Attendance(NamedTuple):
     """Who has registered so far, in the order in which they came, at most `size`."""
 
-    def __init__(self, nodes: Sequence[Node], size: int, index: int, *, is_full: bool) -> None:
-        self.nodes = list(nodes)[:size]
-        self.size = size
-        self.index = index  # of the server, when it was asked
-        self.is_full = is_full  # without whom asks
+    nodes: list[Node]
+    size: int
+    server_index: int  # when it was asked
+    is_full: bool  # without whom asks
 
 
 class _Meeting:
@@ -197,7 +197,7 @@ class _Meeting:
         try:
             created = await self._registry.create(path, own)
         except RefusedError as error:
-            if error.code == NODE_EXISTS:
+            if error.code == KEY_EXISTS:
                 raise DiscoveryError(Failure.DUPLICATE_ID) from error
             raise
         # Until it is seen, the server that was asked might not count it.
@@ -220,13 +220,13 @@ class _Meeting:
                 await self._back_off("waiting for other nodes")
             except RefusedError as error:
                 # So much else has been written there that the server has forgotten: look again.
-                if error.code != INDEX_CLEARED:
+                if error.code != EVENT_INDEX_CLEARED:
                     raise
             attendance = await self._check_room()
 
     async def _wait_for_missing(self, attendance: _Attendance) -> None:
         """Add to the attendance who comes until it is whole.  Raises: RegistryError."""
-        index = attendance.index + 1
+        index = attendance.server_index + 1
         while (missing := attendance.size - len(attendance.nodes)) > 0:
             found = len(attendance.nodes)
             self._say(
@@ -265,12 +265,11 @@ class _Meeting:
     async def _back_off(self, step: str) -> None:
         self._retries_count += 1
         wait_s = 1 << min(self._retries_count, BACKOFF_POWER_MAX)
-        shown = f"{wait_s}s" if wait_s < 60 else f"{wait_s // 60}m{wait_s % 60}s"
         log.info(
             "%s: error connecting to %s, retrying in %s",
             step,
             self._url,
-            shown,
+            format_duration(wait_s * 1_000_000_000),
             extra=logs.fields(
                 "retry connecting to discovery service",
                 url=self._url,

@@ -29,8 +29,6 @@ REDIRECTS_MAX = 10
 #: A registry of a cluster has a line for each of its members: this bounds a stranger.
 ANSWER_BYTES_MAX = 4 << 20
 
-NODE_EXISTS = 105
-INDEX_CLEARED = 401
 
 _SUCCESSES = (200, 201)
 _NO_LEADER = (500, 503)

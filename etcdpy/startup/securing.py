@@ -210,12 +210,10 @@ def _sign_ourselves(
     addresses = [parse_listen_url(url).host for url in urls]
     made = make_self_signed(directory, addresses, years)
     # As in etcd, nothing of what was told about verification counts then.
-    return replace(
-        TlsSettings(
-            cipher_suites=settings.cipher_suites,
-            min_version=settings.min_version,
-            max_version=settings.max_version,
-        ),
+    return TlsSettings(
+        cipher_suites=settings.cipher_suites,
+        min_version=settings.min_version,
+        max_version=settings.max_version,
         cert_file=str(made.cert),
         key_file=str(made.key),
         is_self_signed=True,

@@ -11,10 +11,10 @@ from contextlib import asynccontextmanager
 
 import pytest
 
+from etcdpy.base.errors import EVENT_INDEX_CLEARED
 from etcdpy.startup import discovery
 from etcdpy.startup.discovery import DiscoveryError, Failure, find_cluster, join_cluster
 from etcdpy.startup.registry import (
-    INDEX_CLEARED,
     Node,
     RefusedError,
     RegistryError,
@@ -159,7 +159,7 @@ def test_a_wait_that_breaks_is_begun_again_after_a_look(
 
 def test_a_history_that_has_moved_on_is_no_reason_to_fail(registry: FakeRegistry) -> None:
     """A registry with much to do has forgotten the index by then; etcd gives up."""
-    registry.events.put_nowait(RefusedError(INDEX_CLEARED, "cleared", "", 0))
+    registry.events.put_nowait(RefusedError(EVENT_INDEX_CLEARED, "cleared", "", 0))
     registry.events.put_nowait(Node("/t/b", OTHER, 20, 20))
     assert join() == f"{OWN},{OTHER}"
 
