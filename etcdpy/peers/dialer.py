@@ -6,7 +6,6 @@ dial nor what to send.
 
 import asyncio
 import json
-import logging
 from collections.abc import AsyncIterator, Callable
 
 from etcdpy.base.errors import PeerError
@@ -32,44 +31,34 @@ from etcdpy.peers.protocol import (
 from etcdpy.peers.stream import OutgoingStream
 from etcdpy.tls.contexts import ClientTls
 
-log = logging.getLogger("etcdpy.peers")
-
 # How much of a refusal is read: ours are a line.
 _REFUSAL_BYTES_MAX = 4096
 _CAUSES = {status: cause for cause, status in STATUSES.items() if cause is not Cause.STOPPED}
 
 
 class HttpDialer:
-    """Dials peers; see the module.  `start`, then `stop`, once each."""
+    """Dials peers until `stop`; nothing is opened before the first dial."""
 
     def __init__(
         self,
         identity: Callable[[], Identity],
         limits: PeerLimits,
-        tls: ClientTls,
+        tls: ClientTls | None,
     ) -> None:
         self._identity = identity
         self._limits = limits
-        self._tls = tls
-        self._client: PeerClient | None = None
-
-    def start(self) -> None:
-        """Make ready on the running loop."""
         # No pool: a stream keeps its connection, a snapshot's is not used again.
-        self._client = PeerClient(self._tls, self._limits.dial_s)
+        self._client = PeerClient(tls, limits.dial_s)
 
     async def stop(self) -> None:
         """Close what is left open."""
-        if self._client is not None:
-            await self._client.close()
-            self._client = None
+        await self._client.close()
 
     async def open_stream(self, peer: Peer, url: str) -> OutgoingStream:
         """Return a stream to `peer` at `url`, which has been told of it.
 
         Raises: DialError.
         """
-        assert self._client is not None
         identity = self._identity()
         headers = greet(identity, peer.member_id) | {"Connection": "Upgrade", "Upgrade": UPGRADE}
         try:
@@ -118,7 +107,6 @@ class HttpDialer:
 
         Raises: DialError, also for whatever `body` raises.
         """
-        assert self._client is not None
         headers = greet(self._identity(), peer.member_id)
         headers["Content-Type"] = "application/octet-stream"
         try:

@@ -6,7 +6,7 @@ begun anew when Raft asks again; nothing is resumed, for by then there may be a 
 
 import asyncio
 import logging
-from typing import Protocol
+from collections.abc import Callable
 
 from etcdpy.consensus.messages import SnapshotMeta, SnapshotRequest
 from etcdpy.peers.dialer import HttpDialer
@@ -26,13 +26,6 @@ log = logging.getLogger("etcdpy.peers")
 _LOOK_S = 0.5
 
 
-class SnapshotReports(Protocol):
-    """Who is told how a transfer ended; the driver, by shape."""
-
-    def report_snapshot(self, to: int, *, is_ok: bool) -> None:
-        """Tell how the transfer to `to` ended."""
-
-
 class SnapshotSender:
     """Runs the transfers, one task each."""
 
@@ -41,12 +34,13 @@ class SnapshotSender:
         source: Storage,
         dialer: HttpDialer,
         limits: PeerLimits,
-        reports: SnapshotReports,
+        report: Callable[[int, bool], None],
     ) -> None:
+        """`report` hears to whom a transfer has ended, and whether it ended well."""
         self._source = source
         self._dialer = dialer
         self._limits = limits
-        self._reports = reports
+        self._report = report
         self._room = asyncio.Semaphore(limits.snapshots_max)
         self._tasks: dict[int, asyncio.Task[None]] = {}  # by member id
         self._ending: set[asyncio.Task[None]] = set()
@@ -90,7 +84,7 @@ class SnapshotSender:
             peer.counters.snapshots_sent += 1
         else:
             peer.counters.snapshots_failed += 1
-        self._reports.report_snapshot(peer.member_id, is_ok=is_ok)
+        self._report(peer.member_id, is_ok)
 
     async def _transfer(self, request: SnapshotRequest, peer: Peer) -> None:
         """Send one snapshot.  Raises: DialError; whatever the file's reader raises."""

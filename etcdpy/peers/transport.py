@@ -97,16 +97,15 @@ class PeerTransport:
         self.logged_once = LoggedOnce()  # of guests, and of who is refused
         self.callbacks = PeerCallbacks()
         self.on_note: Callable[[int, bytes], None] = _ignore_note
-        self._source = source
         self._admission = Admission(checks)
         self._removed = removed
         self._random = random_source
-        self._dialer = HttpDialer(lambda: self.identity, limits, tls or ClientTls())
+        self._dialer = HttpDialer(lambda: self.identity, limits, tls)
         self._loop = asyncio.get_running_loop()
         self._peers: dict[int, Peer] = {}  # by member id, guests included
         self._stopping: set[asyncio.Task[None]] = set()  # of peers that were removed
         self._receiver: Receiver | None = None
-        self._snapshots: SnapshotSender | None = None
+        self._snapshots = SnapshotSender(source, self._dialer, limits, self._report_snapshot)
         self._is_running = False
 
     # Life
@@ -115,8 +114,6 @@ class PeerTransport:
         """Begin to dial the peers; what comes in goes to `receiver`."""
         assert self._receiver is None
         self._receiver = receiver
-        self._dialer.start()
-        self._snapshots = SnapshotSender(self._source, self._dialer, self.limits, receiver)
         self._is_running = True
         for peer in self._peers.values():
             peer.start()
@@ -124,8 +121,7 @@ class PeerTransport:
     async def stop(self) -> None:
         """End all streams and transfers; what was written already gets a moment to leave."""
         self._is_running = False
-        if self._snapshots is not None:
-            await self._snapshots.stop()
+        await self._snapshots.stop()
         peers = list(self._peers.values())
         await asyncio.gather(*(peer.stop() for peer in peers), *self._stopping)
         self._peers.clear()
@@ -165,9 +161,11 @@ class PeerTransport:
         if peer is None:
             return
         log.info("stopped peer %x", member_id)
-        if self._snapshots is not None:
-            self._snapshots.cancel(member_id)
-        task = self._loop.create_task(peer.stop(Cause.REMOVED))
+        self._snapshots.cancel(member_id)
+        self._stop_peer(peer, Cause.REMOVED)
+
+    def _stop_peer(self, peer: Peer, goodbye: Cause) -> None:
+        task = self._loop.create_task(peer.stop(goodbye))
         self._stopping.add(task)
         task.add_done_callback(self._stopping.discard)
 
@@ -248,11 +246,14 @@ class PeerTransport:
     def send_snapshot(self, request: SnapshotRequest) -> None:
         """Begin to stream the newest durable snapshot to `request.to`, and return at once."""
         peer = self._peers.get(request.to)
-        if peer is None or self._snapshots is None or not self._is_running:
-            if self._receiver is not None:
-                self._receiver.report_snapshot(request.to, is_ok=False)
+        if peer is None or not self._is_running:
+            self._report_snapshot(request.to, is_ok=False)
             return
         self._snapshots.begin(request, peer)
+
+    def _report_snapshot(self, to: int, is_ok: bool) -> None:
+        if self._receiver is not None:
+            self._receiver.report_snapshot(to, is_ok=is_ok)
 
     # Peers' events
 
@@ -313,9 +314,7 @@ class PeerTransport:
         if not (self._is_running and peer.is_guest and is_known and peer.incoming is None):
             return
         del self._peers[peer.member_id]
-        task = self._loop.create_task(peer.stop())
-        self._stopping.add(task)
-        task.add_done_callback(self._stopping.discard)
+        self._stop_peer(peer, Cause.STOPPED)
 
     def check(self, peer: Peer, messages: Sequence[Message]) -> None:
         """Raise PeerError unless the core may see all of what a peer says."""
