@@ -103,7 +103,7 @@ class Peer:
         self._limits = limits
         self._random = random_source
         self._loop = asyncio.get_running_loop()
-        self._outbox = Outbox(
+        self.outbox = Outbox(
             member_id,
             limits,
             counters=self.counters,
@@ -139,7 +139,7 @@ class Peer:
             self._task.cancel()
             await asyncio.gather(self._task, return_exceptions=True)
             self._task = None
-        self._outbox.forget()
+        self.outbox.forget()
         streams: list[PeerStream] = [*self._outgoing, *self._incoming]
         for outgoing in self._outgoing:
             ending = Ending(Cause.STOPPED, "this member stops", is_ours=True)
@@ -184,13 +184,9 @@ class Peer:
         if is_urgent or self._is_worth_a_poke:
             self._poked.set()
 
-    def send(self, messages: Sequence[Message]) -> None:
-        """Write `messages`, or keep them for a moment, or drop them; returns at once."""
-        self._outbox.send(messages)
-
     def send_note(self, payload: bytes) -> bool:
         """Write a note now, or not at all; tell whether it was written."""
-        stream = self._outbox.stream
+        stream = self.outbox.stream
         return stream is not None and stream.write_note(payload)
 
     # What is seen
@@ -226,7 +222,7 @@ class Peer:
     @property
     def queued_count(self) -> int:
         """How many messages wait."""
-        return self._outbox.queued_count
+        return self.outbox.queued_count
 
     # Streams
 
@@ -238,7 +234,7 @@ class Peer:
                 older.abort()
         self._outgoing.append(stream)
         stream.round_trips = self.round_trips
-        self._outbox.is_awaited = False
+        self.outbox.is_awaited = False
         self.version, stream.level = version, level
         self.counters.streams_opened += 1
         self._streams_changed()
@@ -274,8 +270,8 @@ class Peer:
 
     def writable(self, stream: PeerStream) -> None:
         """Go on with what waits: the stream takes more again."""
-        if stream is self._outbox.stream:
-            self._outbox.flush()
+        if stream is self.outbox.stream:
+            self.outbox.flush()
 
     def received(self, messages: Sequence[Message], size_bytes: int) -> None:
         """Hand on a batch that came on any stream.  Raises: PeerError if it is not admitted."""
@@ -287,7 +283,7 @@ class Peer:
 
     def ended(self, stream: PeerStream, ending: Ending) -> None:
         """Note the end of a stream."""
-        was_heard, was_spoken_on = self._is_heard, stream is self._outbox.stream
+        was_heard, was_spoken_on = self._is_heard, stream is self.outbox.stream
         newest = [*self._outgoing[-1:], *self._incoming[-1:]]
         is_superseded = stream not in newest
         self._outgoing = [one for one in self._outgoing if one is not stream]
@@ -342,7 +338,7 @@ class Peer:
         It is when it hears us and we hear it.
         """
         way = next(self._ways(), None)
-        self._outbox.speak_on(way)
+        self.outbox.speak_on(way)
         is_two_way = any(one.is_two_way and one.is_proven for one in self._outgoing)
         self._is_heard = bool(self._incoming) or is_two_way
         is_active = self._is_heard and way is not None and way.is_proven
@@ -383,9 +379,9 @@ class Peer:
                 self._dial_failed(Cause.UNREACHABLE, str(error))
             else:
                 await self._hold(stream)
-            self._outbox.give_up()
+            self.outbox.give_up()
             await self._back_off()
-            self._outbox.is_awaited = True
+            self.outbox.is_awaited = True
 
     async def _hold(self, stream: OutgoingStream) -> None:
         """Wait until a stream has ended or the peer has moved."""

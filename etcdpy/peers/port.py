@@ -70,7 +70,7 @@ class PeerPort:
             exchange.respond(self._refuse_etcd(exchange))
             return
         headers = exchange.head.fields.headers
-        greeting = hear(headers, self._transport.identity, self._transport.removed)
+        greeting = hear(headers, self._transport.identity, self._transport.removed())
         if isinstance(greeting, Refusal):
             exchange.respond(self._refusal(exchange, greeting))
             return

@@ -11,7 +11,7 @@ import asyncio
 import logging
 import time
 from collections.abc import Callable, Collection, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import Any, Protocol
 
 from etcdpy.consensus.interfaces import RandomSource
@@ -57,16 +57,6 @@ def _ignore_note(member_id: int, payload: bytes) -> None:
     pass
 
 
-@dataclass(frozen=True, slots=True)
-class PeerCallbacks:
-    """What the member wants to know of; called on the loop, from within a transport's callback."""
-
-    # A peer can't be heard any more, and not because this member wanted it so.
-    on_peer_lost: Callable[[int], None] = _ignore
-    # A peer says that this member was removed from the cluster for good.
-    on_removed: Callable[[int], None] = _ignore
-
-
 class PeerTransport:
     """The ways to the other members.  Made and used on one loop; `start`, then `stop`, once each.
 
@@ -95,10 +85,13 @@ class PeerTransport:
         self.counters = TransportCounters()
         self.appends = AppendStats()
         self.logged_once = LoggedOnce()  # of guests, and of who is refused
-        self.callbacks = PeerCallbacks()
+        # A peer can't be heard any more, and not because this member wanted it so.
+        self.on_peer_lost: Callable[[int], None] = _ignore
+        # A peer says that this member was removed from the cluster for good.
+        self.on_removed: Callable[[int], None] = _ignore
         self.on_note: Callable[[int, bytes], None] = _ignore_note
         self._admission = Admission(checks)
-        self._removed = removed
+        self.removed = removed
         self._random = random_source
         self._dialer = HttpDialer(lambda: self.identity, limits, tls)
         self._loop = asyncio.get_running_loop()
@@ -221,7 +214,7 @@ class PeerTransport:
         if len(messages) == 1:
             peer = peers.get(messages[0].to)
             if peer is not None:
-                peer.send(messages)
+                peer.outbox.send(messages)
             return
         batches: dict[int, list[Message]] = {}
         for message in messages:
@@ -233,7 +226,7 @@ class PeerTransport:
         for to, batch in batches.items():
             peer = peers.get(to)
             if peer is not None:
-                peer.send(batch)
+                peer.outbox.send(batch)
 
     def send_note(self, member_id: int, payload: bytes) -> bool:
         """Say something to another member's services, outside the log.
@@ -266,12 +259,12 @@ class PeerTransport:
         """Count, and tell the member if another one says that it is none any more."""
         self.counters.failed[cause] += 1
         if cause is Cause.REMOVED and self._is_running and not peer.is_guest:
-            self.callbacks.on_removed(peer.member_id)
+            self.on_removed(peer.member_id)
 
     def peer_lost(self, peer: Peer) -> None:
         """Tell the member."""
         if self._is_running:
-            self.callbacks.on_peer_lost(peer.member_id)
+            self.on_peer_lost(peer.member_id)
 
     def incoming_ended(self, peer: Peer, ending: Ending) -> None:
         """Count what a peer did wrong, and forget a guest that has left."""
@@ -282,11 +275,6 @@ class PeerTransport:
             self.counters.rejected[ending.cause] += 1
 
     # What comes in; for `port`
-
-    @property
-    def removed(self) -> Collection[int]:
-        """The ids that have left the cluster for good."""
-        return self._removed()
 
     def draw_seed(self) -> int:
         """Return where the checksums of a new incoming stream begin."""

@@ -17,7 +17,6 @@ from etcdpy.clustering.members import Cluster
 from etcdpy.clustering.reconfiguration import Reconfiguration, Surroundings
 from etcdpy.clustering.timeouts import TimeoutCauses
 from etcdpy.consensus.messages import ConfChange, Role, SoftState
-from etcdpy.peers.transport import PeerCallbacks
 from etcdpy.replica.raising import Raising
 from etcdpy.run.replica import Followers, Replica
 from etcdpy.settings.config import Config
@@ -67,7 +66,8 @@ class OwnCluster:
         self._first_election = FirstElection(
             driver, start.member_id, self.members, transport.is_active, config.election_ticks
         )
-        transport.callbacks = PeerCallbacks(self._early_election.peer_lost, self._told_of_removal)
+        transport.on_peer_lost = self._early_election.peer_lost
+        transport.on_removed = lambda _: self.members.leave(is_told=True)
         self._raising = Raising(replica.level, driver.status, self.members.levels, replica.proposer)
 
     # Life
@@ -107,9 +107,6 @@ class OwnCluster:
         self._replica.linearizer.withdraw(now_s, self._causes.explain)
 
     # What happens
-
-    def _told_of_removal(self, _: int) -> None:
-        self.members.leave(is_told=True)
 
     def _apply_change(self, change: ConfChange) -> bool:
         refusal = self.members.apply(change)

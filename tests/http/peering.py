@@ -23,7 +23,7 @@ from etcdpy.consensus.messages import (
 from etcdpy.http.acceptor import Listener
 from etcdpy.peers.port import PeerPort
 from etcdpy.peers.protocol import Identity, PeerLimits, greet
-from etcdpy.peers.transport import PeerCallbacks, PeerTransport
+from etcdpy.peers.transport import PeerTransport
 from etcdpy.run.tables import PEER_ROUTES
 from etcdpy.store.snapshot_file import PackedRows
 from etcdpy.v2.routes import Others
@@ -224,7 +224,8 @@ class Node:
             random_source=random.Random(member_id),
             limits=limits,
         )
-        self.transport.callbacks = PeerCallbacks(self.lost.append, self.removed_by.append)
+        self.transport.on_peer_lost = self.lost.append
+        self.transport.on_removed = self.removed_by.append
         self._is_running = False
         self.server: HttpServer | None = None
 
