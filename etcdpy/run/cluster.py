@@ -68,7 +68,8 @@ class OwnCluster:
         )
         transport.on_peer_lost = self._early_election.peer_lost
         transport.on_removed = lambda _: self.members.leave(is_told=True)
-        self._raising = Raising(replica.level, driver.status, self.members.levels, replica.proposer)
+        # Once started, it has the newest commands that all members know be in force.
+        self.raising = Raising(replica.level, driver.status, self.members.levels, replica.proposer)
 
     # Life
 
@@ -80,7 +81,7 @@ class OwnCluster:
             self._first_election.start()
 
     async def hand_over(self) -> None:
-        """Have another member lead, if this one does."""
+        """Have another member lead, if this one does; clients are served meanwhile."""
         await hand_over(
             self._replica.driver,
             self._member_id,
@@ -91,14 +92,10 @@ class OwnCluster:
 
     def stop(self) -> None:
         """Take no part in elections any more, and ask for nothing."""
-        self._raising.stop()
+        self.raising.stop()
         self._early_election.stop()
         self._first_election.stop()
         self.members.stop()
-
-    async def raise_level(self) -> None:
-        """Have the newest commands that all members know be in force, now and later."""
-        await self._raising.start()
 
     def withdraw(self) -> None:
         """Fail what has waited for too long, and say why."""

@@ -74,11 +74,11 @@ class Member:
         self._stats = ServerStats(config.name, start.member_id, self._clock.now_ns())
         spare_time = SpareTime()
         self.replica = Replica(config, start, tls.dialing, self._clock, spare_time, fail=self._fail)
-        self._cluster = OwnCluster(config, start, self.replica, self._clock, self._stats)
-        self.removed = self._cluster.members.removed
+        self.cluster = OwnCluster(config, start, self.replica, self._clock, self._stats)
+        self.removed = self.cluster.members.removed
         self._quota = Quota(start.tree, config.quota_keys, config.quota_bytes)
         self.v2 = self._make_v2(start.cluster_id)
-        self.v2.monitor = self.monitor = self._make_telemetry(disk or DiskFigures(), tls)
+        self.v2.monitor = self.monitor = self._make_telemetry(disk or DiskFigures())
         self._versions = self._make_version_monitor()
         self._servers = Servers(
             config,
@@ -91,7 +91,7 @@ class Member:
         )
 
     def _make_v2(self, cluster_id: int) -> v2.OwnMember:
-        replica, cluster = self.replica, self._cluster
+        replica, cluster = self.replica, self.cluster
         parts = v2.Parts(
             replica.tree,
             self._clock,
@@ -115,11 +115,11 @@ class Member:
             replica.driver.status,
             replica.proposer,
             replica.linearizer,
-            self._cluster.members,
+            self.cluster.members,
             replica.level,
             replica.transport,
             self._timers,
-            self._cluster.reconfiguration,
+            self.cluster.reconfiguration,
             partial(move_leader, replica.driver, self.member_id, config.request_timeout_s),
             open_tokens(
                 config.token_options,
@@ -151,7 +151,7 @@ class Member:
         self._comparison = Comparison(own, replica.transport, self._tls.dialing)
         return methods_of(own, asyncio.get_running_loop())
 
-    def _make_telemetry(self, disk: DiskFigures, tls: MemberTls) -> Telemetry:
+    def _make_telemetry(self, disk: DiskFigures) -> Telemetry:
         replica, config = self.replica, self._config
         parts = Parts(
             self.member_id,
@@ -167,7 +167,7 @@ class Member:
             replica.snapshotter,
             self._stats,
             disk,
-            ClockWatch(replica.transport, tls.dialing, self._clock.now_ns),
+            ClockWatch(replica.transport, self._tls.dialing, self._clock.now_ns),
             self._quota,
             self.v2.authority,
             config.limits(),
@@ -180,7 +180,7 @@ class Member:
         return VersionMonitor(
             current=partial(members.cluster_version, self.replica.tree),
             is_leader=lambda: status.role is Role.LEADER,
-            releases=self._cluster.members.releases,
+            releases=self.cluster.members.releases,
             agree=self.v2.set_cluster_version,
             on_fatal=self._fail,
         )
@@ -195,26 +195,22 @@ class Member:
         Returns then.
         """
         await self._servers.start(listeners)
-        self._cluster.start()
+        self.cluster.start()
         self.monitor.start(**self._servers.by_name())
-        self._timers.repeat(WITHDRAW_INTERVAL_S, self._cluster.withdraw)
+        self._timers.repeat(WITHDRAW_INTERVAL_S, self.cluster.withdraw)
         self._timers.repeat(QUOTA_INTERVAL_S, self._quota.look)
         self._timers.repeat(SYNC_INTERVAL_S, self.replica.expirer.sync)
         name, urls = self._config.name, self._config.advertise_client_urls
         await publish(self.v2, self.member_id, name, urls)
-        await self._cluster.raise_level()
+        await self.cluster.raising.start()
         if self._config.experimental_initial_corrupt_check and await self._comparison.differs():
             raise FatalError(f"{self.member_id:x} found data inconsistency with peers")
         self.replica.snapshotter.start()
-        self._servers.set_ready()
+        self._servers.clients.set_ready()
         log.info("ready to serve client requests")
         self._versions.start()
         if self._config.comparing_s:
             self._comparison.start(self._config.comparing_s)
-
-    async def hand_over(self) -> None:
-        """Have another member lead, if this one does; clients are served meanwhile."""
-        await self._cluster.hand_over()
 
     async def stop(self) -> None:
         """Cut the clients, finish what is being written, close the files."""
@@ -223,9 +219,9 @@ class Member:
         self.replica.stop_sweeping()
         await self._comparison.stop()
         await self.monitor.stop()
-        self._cluster.stop()
+        self.cluster.stop()
         drain_s = 0.0 if self.failed.done() else self._config.request_timeout_s
         await self._servers.stop_clients(drain_s)
         await self.replica.transport.stop()
-        await self._servers.stop_peers()
+        await self._servers.peers.stop()
         await self.replica.stop()

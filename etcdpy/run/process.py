@@ -179,7 +179,7 @@ async def _live(member: Member, held: _Resources) -> signal.Signals | None:
     if await _is_over(member, asked):
         return None
     log_signal(asked.result())
-    handing_over = asyncio.ensure_future(member.hand_over())
+    handing_over = asyncio.ensure_future(member.cluster.hand_over())
     await _is_over(member, handing_over)
     handing_over.cancel()
     return asked.result()

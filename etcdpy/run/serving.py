@@ -45,7 +45,7 @@ class Listeners:
 
 
 class Servers:
-    """All servers of a member; `start`, `set_ready`, then the two stops, once each."""
+    """All servers of a member; `start`, `clients.set_ready`, `stop_clients`, `peers.stop`."""
 
     def __init__(
         self,
@@ -66,7 +66,7 @@ class Servers:
         port = LocalPort(methods, grpc_limits, asyncio.get_running_loop())
         methods |= {**lock_methods(port), **election_methods(port)}
         others_max = config.peer_connections_max or CONNECTIONS_MAX
-        self._clients = HttpServer(
+        self.clients = HttpServer(
             backend,
             _client_routes(config),
             limits=limits,
@@ -76,7 +76,7 @@ class Servers:
             grpc=Grpc(methods, grpc_limits),
             others={Others.GATEWAY: Gateway(port)} if config.enable_grpc_gateway else None,
         )
-        self._peers = HttpServer(
+        self.peers = HttpServer(
             backend,
             PEER_ROUTES,
             cors=b"",
@@ -90,28 +90,20 @@ class Servers:
 
     def by_name(self) -> dict[str, HttpServer]:
         """Return the servers, named by who comes there."""
-        return {"client": self._clients, "metrics": self._metrics, "peer": self._peers}
+        return {"client": self.clients, "metrics": self._metrics, "peer": self.peers}
 
     async def start(self, listeners: Listeners) -> None:
         """Answer peers and metrics; clients are accepted and hear nothing before `set_ready`."""
-        await self._peers.start(listeners.peers, self._tls.peers)
-        self._peers.set_ready()
+        await self.peers.start(listeners.peers, self._tls.peers)
+        self.peers.set_ready()
         await self._metrics.start(listeners.metrics, self._tls.clients)
         self._metrics.set_ready()
-        await self._clients.start(listeners.clients, self._tls.clients)
-
-    def set_ready(self) -> None:
-        """Answer clients."""
-        self._clients.set_ready()
+        await self.clients.start(listeners.clients, self._tls.clients)
 
     async def stop_clients(self, drain_s: float) -> None:
         """Cut clients; requests that came with TLS may take `drain_s` more."""
-        await self._clients.stop(drain_s)
+        await self.clients.stop(drain_s)
         await self._metrics.stop()
-
-    async def stop_peers(self) -> None:
-        """Cut other members."""
-        await self._peers.stop()
 
 
 def _client_routes(config: Config) -> Routes:
