@@ -37,7 +37,7 @@ FLAGS = {
     "endpoints": Flag("endpoints", parse_list),
     "discovery-srv": Flag("discovery_srv"),
     "discovery-srv-name": Flag("discovery_srv_name"),
-    "insecure-discovery": Flag("insecure_discovery", parse_switch, is_boolean=True),
+    "insecure-discovery": Flag("insecure_discovery", parse_switch),
     "trusted-ca-file": Flag("trusted_ca_file"),
     "retry-delay": Flag("retry_delay_s", parse_seconds),
 }

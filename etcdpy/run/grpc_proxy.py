@@ -65,37 +65,33 @@ _START_FLAGS = """\
 """  # noqa: E501 - etcd's lines
 
 
-def _switch(field: str) -> Flag:
-    return Flag(field, parse_switch, is_boolean=True)
-
-
 #: The flags of `grpc-proxy start` by name.
 FLAGS = {
     "listen-addr": Flag("listen_addr"),
     "metrics-addr": Flag("metrics_addr"),
     "data-dir": Flag("data_dir"),
-    "debug": _switch("debug"),
-    "enable-pprof": _switch("enable_pprof"),
+    "debug": Flag("debug", parse_switch),
+    "enable-pprof": Flag("enable_pprof", parse_switch),
     "endpoints": Flag("endpoints", parse_list),
     "endpoints-auto-sync-interval": Flag("sync_interval_s", parse_seconds),
     "discovery-srv": Flag("discovery_srv"),
     "discovery-srv-name": Flag("discovery_srv_name"),
-    "insecure-discovery": _switch("insecure_discovery"),
+    "insecure-discovery": Flag("insecure_discovery", parse_switch),
     "cacert": Flag("ca_file"),
     "cert": Flag("cert"),
     "key": Flag("key"),
-    "insecure-skip-tls-verify": _switch("is_any_member_trusted"),
+    "insecure-skip-tls-verify": Flag("is_any_member_trusted", parse_switch),
     "max-send-bytes": Flag("sent_bytes_max", parse_integer),
     "max-recv-bytes": Flag("received_bytes_max", parse_integer),
     "dial-keepalive-time": Flag("ping_interval_s", parse_seconds),
     "dial-keepalive-timeout": Flag("ping_answer_s", parse_seconds),
-    "permit-without-stream": _switch("is_pinging_idle"),
+    "permit-without-stream": Flag("is_pinging_idle", parse_switch),
     "cert-file": Flag("cert_file"),
     "key-file": Flag("key_file"),
     "trusted-ca-file": Flag("trusted_ca_file"),
     "client-crl-file": Flag("client_crl_file"),
     "listen-cipher-suites": Flag("cipher_suites", parse_list),
-    "auto-tls": _switch("auto_tls"),
+    "auto-tls": Flag("auto_tls", parse_switch),
     "self-signed-cert-validity": Flag("self_signed_years", parse_uint32),
     "max-concurrent-streams": Flag("streams_max", parse_uint32),
     "grpc-keepalive-min-time": Flag("ping_min_s", parse_seconds),
@@ -105,7 +101,7 @@ FLAGS = {
     "resolver-prefix": Flag("resolver_prefix"),
     "resolver-ttl": Flag("resolver_ttl_s", parse_integer),
     "namespace": Flag("namespace"),
-    "experimental-serializable-ordering": _switch("is_ordered"),
+    "experimental-serializable-ordering": Flag("is_ordered", parse_switch),
     "experimental-leasing-prefix": Flag("leasing_prefix"),
 }
 

@@ -15,6 +15,7 @@ from typing import Any
 
 from etcdpy.base.gotext import go_quote
 from etcdpy.settings.kinds import parse_bool, parse_duration_ns, parse_signed
+from etcdpy.settings.sources import HelpWanted
 
 _HELP = frozenset({"-h", "--help"})
 
@@ -23,17 +24,12 @@ class UsageError(ValueError):
     """The words cannot be read; the text is etcd's."""
 
 
-class HelpWanted(Exception):
-    """Somebody has asked what there is."""
-
-
 @dataclass(frozen=True, slots=True)
 class Flag:
     """How the text of a flag is read; `parse` raises ValueError with the reason."""
 
     field: str
     parse: Callable[[str], object] = str
-    is_boolean: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -115,7 +111,7 @@ def parse_flags(words: Sequence[str], flags: Mapping[str, Flag]) -> dict[str, An
         flag = flags.get(name)
         if flag is None:
             raise UsageError(f"unknown flag: --{name}")
-        if not equals and flag.is_boolean:
+        if not equals and flag.parse is parse_switch:
             text = "true"
         elif not equals:
             if not left:
@@ -160,7 +156,7 @@ def parse_list(text: str) -> tuple[str, ...]:
 
 
 def parse_switch(text: str) -> bool:
-    """Read a boolean.  Raises: ValueError."""
+    """Read a boolean, whose flag needs no value.  Raises: ValueError."""
     try:
         return parse_bool(text)
     except ValueError:

@@ -3,6 +3,7 @@
 Source: spec/v2/config.md section 2.
 """
 
+from etcdpy.base import logs
 from etcdpy.settings.kinds import (
     BOOLEAN,
     DEPRECATED,
@@ -19,7 +20,7 @@ from etcdpy.settings.rotation import DEFAULT_ROTATION
 LOGGERS = ("capnslog", "zap")
 #: Where lines of text may go; what else there is takes JSON only.
 STREAMS = ("default", "stderr", "stdout")
-LOG_LEVELS = ("debug", "info", "warn", "error", "panic", "fatal")
+LOG_LEVELS = tuple(logs.LEVELS)
 
 
 class MonitoringSettings:
