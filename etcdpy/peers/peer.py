@@ -116,8 +116,8 @@ class Peer:
         self._is_heard = False
         self._url_position = 0
         self._failures = 0  # attempts in a row
-        self._is_worth_a_poke = True
-        self._poked = asyncio.Event()
+        self._is_worth_redialling = True
+        self._redial_wanted = asyncio.Event()
         self._moved: asyncio.Future[None] = self._loop.create_future()
         self._said: set[Cause] = set()  # of our dialling: logged since the last connection
         self._said_of_incoming: set[Cause] = set()
@@ -169,7 +169,7 @@ class Peer:
         if not is_kept and not self._moved.done():
             self._moved.set_result(None)
         self._failures = 0
-        self.poke(is_urgent=True)
+        self._redial(is_urgent=True)
 
     def hear_urls(self, urls: Sequence[str]) -> None:
         """Dial at `urls` too, where the peer says that it is.
@@ -179,10 +179,10 @@ class Peer:
         """
         self._told_urls = tuple(urls)
 
-    def poke(self, *, is_urgent: bool = False) -> None:
+    def _redial(self, *, is_urgent: bool = False) -> None:
         """Try at once again: the peer was just heard of.  One that refuses us gains nothing."""
-        if is_urgent or self._is_worth_a_poke:
-            self._poked.set()
+        if is_urgent or self._is_worth_redialling:
+            self._redial_wanted.set()
 
     def send_note(self, payload: bytes) -> bool:
         """Write a note now, or not at all; tell whether it was written."""
@@ -254,7 +254,7 @@ class Peer:
         self.version, stream.level = version, level
         self.counters.streams_accepted += 1
         self._streams_changed()
-        self.poke()
+        self._redial()
 
     def proven(self, stream: PeerStream) -> None:
         """Note that the peer has been heard on a stream; one of ours replaces older ones."""
@@ -306,7 +306,7 @@ class Peer:
             return
         self._failures = 0
         self._said.clear()
-        self._is_worth_a_poke = True
+        self._is_worth_redialling = True
         if self._may_say("lost ours"):
             log.warning(
                 "lost the TCP streaming connection with peer %x (%s)",
@@ -392,7 +392,7 @@ class Peer:
 
     def _dial_failed(self, cause: Cause, message: str) -> None:
         self.counters.dials_failed += 1
-        self._is_worth_a_poke = cause in _ABSENCES or cause is Cause.UNKNOWN
+        self._is_worth_redialling = cause in _ABSENCES or cause is Cause.UNKNOWN
         if cause not in self._said:
             self._said.add(cause)
             # Members start one after the other: not to reach one is no error yet.
@@ -410,7 +410,7 @@ class Peer:
         delay_s *= 0.5 + self._random.randrange(1024) / 2048
         try:
             async with asyncio.timeout(delay_s):
-                await self._poked.wait()
+                await self._redial_wanted.wait()
         except TimeoutError:
             pass
-        self._poked.clear()
+        self._redial_wanted.clear()

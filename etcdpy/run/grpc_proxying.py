@@ -114,7 +114,7 @@ async def _live(
 
     parts.server = make_server(grpc)
     servers = [parts.server]
-    chores = [asyncio.create_task(chore) for chore in _chores(settings, members, registry)]
+    tasks = [asyncio.create_task(job) for job in _background_work(settings, members, registry)]
     try:
         if settings.metrics_addr:
             servers.append(make_server(None))
@@ -128,9 +128,9 @@ async def _live(
         log_signal(received)
         return received
     finally:
-        for chore in chores:
-            chore.cancel()
-        await asyncio.gather(*chores, return_exceptions=True)
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)
         for server in servers:
             await server.stop()
         caller.close()
@@ -170,7 +170,7 @@ def _register(settings: Settings, cluster: Cluster) -> Registry | None:
     return Registry(cluster, settings.resolver_prefix, address, ttl_s)
 
 
-def _chores(
+def _background_work(
     settings: Settings, members: Members, registry: Registry | None
 ) -> Iterator[Coroutine[Any, Any, None]]:
     """Yield what goes on beside the serving."""

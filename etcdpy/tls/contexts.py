@@ -13,7 +13,7 @@ from collections.abc import Callable, Sequence
 
 from etcdpy.base.gotext import go_strings
 from etcdpy.tls.ciphers import bound_versions, to_openssl
-from etcdpy.tls.farewells import OutspokenContext
+from etcdpy.tls.farewells import AlertingContext
 from etcdpy.tls.files import FromFiles, read
 from etcdpy.tls.pem import (
     describe_no_authority,
@@ -119,7 +119,7 @@ def _check_pair(settings: TlsSettings) -> None:
 
 def _server_context(settings: TlsSettings, protocols: list[str]) -> ssl.SSLContext:
     """Raises: TlsError."""
-    context = OutspokenContext(ssl.PROTOCOL_TLS_SERVER)
+    context = AlertingContext(ssl.PROTOCOL_TLS_SERVER)
     _set_up(context, settings)
     context.set_alpn_protocols(protocols)
     if settings.trusted_ca_file or settings.client_cert_auth:

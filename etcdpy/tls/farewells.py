@@ -25,7 +25,7 @@ def send_alerts_by(connection: socket.socket) -> None:
     _route.set(connection)
 
 
-class OutspokenContext(ssl.SSLContext):
+class AlertingContext(ssl.SSLContext):
     """A context whose handshakes tell the other side why they fail."""
 
     # Python's own way to have other objects made; a class may not set it before there is one.
@@ -38,14 +38,14 @@ class OutspokenContext(ssl.SSLContext):
         session: ssl.SSLSession | None = None,
     ) -> ssl.SSLObject:
         """Return the object of one connection, as the event loop asks for it."""
-        self.sslobject_class = _Outspoken
+        self.sslobject_class = _AlertingObject
         made = super().wrap_bio(incoming, outgoing, server_side, server_hostname, session)
-        assert isinstance(made, _Outspoken)
+        assert isinstance(made, _AlertingObject)
         made.outgoing, made.route = outgoing, _route.get()
         return made
 
 
-class _Outspoken(ssl.SSLObject):
+class _AlertingObject(ssl.SSLObject):
     """One end of a connection, with what is needed to send its last words."""
 
     outgoing: ssl.MemoryBIO
@@ -77,7 +77,7 @@ def say_goodbye(session: ssl.SSLObject) -> None:
     Not one that resumes a session: OpenSSL forgets the session of a connection that ends without
     this word, so that the next handshake is a whole one, and its alert names the cause.
     """
-    if isinstance(session, _Outspoken) and not session.session_reused:
+    if isinstance(session, _AlertingObject) and not session.session_reused:
         with contextlib.suppress(ssl.SSLError):  # it would wait for an answer, which nobody needs
             session.unwrap()
         session.send(session.outgoing.read())
