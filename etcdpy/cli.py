@@ -17,14 +17,13 @@ from importlib import import_module
 
 from etcdpy import ETCD_VERSION, __version__
 from etcdpy.base import logs, system
-from etcdpy.base.errors import ConfigError, FatalError
+from etcdpy.base.errors import ConfigError, FatalError, StartRefusedError
 from etcdpy.run import log_outputs, process, restoring
 from etcdpy.settings import sources
 from etcdpy.settings.config import FIELDS, Config
-from etcdpy.settings.ignored import WITHOUT_EFFECT
+from etcdpy.settings.flags.ignored import WITHOUT_EFFECT
+from etcdpy.settings.flags.rotation import parse_rotation
 from etcdpy.settings.kinds import Setting, flag_to_env
-from etcdpy.settings.rotation import parse_rotation
-from etcdpy.settings.unused import StartRefusedError
 from etcdpy.startup.discovery import DiscoveryError, explain
 
 log = logging.getLogger("etcdpy.etcdmain")

@@ -98,6 +98,10 @@ class ConfigError(Exception):
         self.exit_code = exit_code
 
 
+class StartRefusedError(ConfigError):
+    """What etcd finds only when it starts; its line is that of a failed start."""
+
+
 class PeerError(Exception):
     """The other side broke the protocol or speaks another version: close, count, log."""
 

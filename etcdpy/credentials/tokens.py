@@ -4,13 +4,12 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Final
 
-from etcdpy.base.errors import ConfigError
+from etcdpy.base.errors import ConfigError, StartRefusedError
 from etcdpy.credentials.signed_tokens import SignedTokens
 from etcdpy.credentials.simple_tokens import Bearer, SimpleTokens
 from etcdpy.mvcc.machine import Keys
 from etcdpy.pb.refusals import LOGIN_FAILED, RefusedError
-from etcdpy.settings.access import SIMPLE, TokenOptions
-from etcdpy.settings.unused import StartRefusedError
+from etcdpy.settings.flags.access import SIMPLE, TokenOptions
 
 _TTL_S: Final = 300.0
 

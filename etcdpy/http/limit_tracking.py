@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import Self
 
-from etcdpy.settings.limits import (
+from etcdpy.settings.flags.limits import (
     BODY_BYTES_MAX,
     HEAD_BYTES_MAX,
     REQUEST_TIMEOUT_MS,

@@ -11,7 +11,7 @@ from typing import NamedTuple
 from etcdpy.http import wire
 from etcdpy.http.chunks import TRUNCATED, ChunkReader
 from etcdpy.http.heads import CHUNKED, Head, HeadReader, find_end
-from etcdpy.settings.limits import HEAD_BYTES_MAX
+from etcdpy.settings.flags.limits import HEAD_BYTES_MAX
 
 # So many CR and LF after the body of a POST are skipped, for the sake of very old clients.
 _STRAY_BYTES_MAX = 4

@@ -27,7 +27,7 @@ from etcdpy.base.background import BackgroundFile, open_text
 from etcdpy.base.errors import ConfigError
 from etcdpy.base.gotext import go_quote, go_strings
 from etcdpy.base.logs import Output, StreamOutput
-from etcdpy.settings.rotation import Rotation
+from etcdpy.settings.flags.rotation import Rotation
 
 DEFAULT = "default"
 STDERR = "stderr"

@@ -40,7 +40,7 @@ from etcdpy.proxy.server import ProxyServer
 from etcdpy.proxy.stored_cluster import StoredCluster
 from etcdpy.proxy.upstream import Timeouts, Upstream
 from etcdpy.settings.config import Config
-from etcdpy.settings.proxy import READONLY
+from etcdpy.settings.flags.proxy import READONLY
 from etcdpy.startup.discovery import find_cluster
 from etcdpy.startup.domain import find_founders
 from etcdpy.startup.joining import describe_cluster

@@ -1,11 +1,8 @@
 """Config: all settings together, and the rules that hold between them.
 
-The command line, the environment, the YAML file, `--help`, `config.example.yml` and the table in
-`docs/configuration.md` all come from the fields of its bases or are tested against them: to add a
-setting, add a field there, a row in each of the two documents, and nothing else.  A field's name
-carries its unit; the flag's name is etcd's, but for the limits.  Config only describes: building
-one opens, resolves and creates nothing.  Types are those of each setting's kind, by which flags,
-variables and the file are read.
+Its bases are the classes in `flags`.  Config only describes: building one opens, resolves and
+creates nothing.  Types are those of each setting's kind, by which flags, variables and the file are
+read.
 Source: spec/v2/config.md sections 2 and 4.
 """
 
@@ -16,14 +13,13 @@ from pydantic import ConfigDict, create_model
 from etcdpy.base.addresses import HostPort, split_host_port
 from etcdpy.base.errors import ConfigError
 from etcdpy.base.urls import UrlError, can_bind, parse_initial_cluster, parse_url
-from etcdpy.settings.access import AccessSettings
-from etcdpy.settings.clustering import DEFAULT_INITIAL_CLUSTER, ClusteringSettings
-from etcdpy.settings.comparing import ComparingSettings
-from etcdpy.settings.grpc import GrpcSettings
-from etcdpy.settings.history import HistorySettings
-from etcdpy.settings.kinds import SECTIONS, Setting, settings_of
-from etcdpy.settings.limits import LimitSettings
-from etcdpy.settings.member import (
+from etcdpy.settings.flags.access import AccessSettings
+from etcdpy.settings.flags.clustering import DEFAULT_INITIAL_CLUSTER, ClusteringSettings
+from etcdpy.settings.flags.comparing import ComparingSettings
+from etcdpy.settings.flags.grpc import GrpcSettings
+from etcdpy.settings.flags.history import HistorySettings
+from etcdpy.settings.flags.limits import LimitSettings
+from etcdpy.settings.flags.member import (
     DEFAULT_CATCH_UP_COUNT,
     DEFAULT_CLIENT_URL,
     DEFAULT_NAME,
@@ -33,7 +29,7 @@ from etcdpy.settings.member import (
     HEARTBEATS_PER_ELECTION_MIN,
     MemberSettings,
 )
-from etcdpy.settings.other import (
+from etcdpy.settings.flags.other import (
     LOG_LEVELS,
     LOGGERS,
     STREAMS,
@@ -42,8 +38,9 @@ from etcdpy.settings.other import (
     MonitoringSettings,
     UnsafeSettings,
 )
-from etcdpy.settings.proxy import OFF, ON, READONLY, ProxySettings
-from etcdpy.settings.security import SecuritySettings
+from etcdpy.settings.flags.proxy import OFF, ON, READONLY, ProxySettings
+from etcdpy.settings.flags.security import SecuritySettings
+from etcdpy.settings.kinds import SECTIONS, Setting, settings_of
 
 #: Settings that stand in place of the default of `initial_cluster`.
 OTHER_WAYS_TO_MEET = ("discovery", "discovery_srv", "discovery_srv_name")

@@ -1,6 +1,6 @@
 """How one setting is described and read: from a flag or the environment (text) or from YAML.
 
-A leaf below `config`, which lists the settings: here is what they have in common.  A kind knows
+A leaf below `flags`, which lists the settings: here is what they have in common.  A kind knows
 how its text is parsed and which type the YAML value must have; a setting adds name, unit, bound
 and help.  The refusals are those of Go's `flag` and `encoding/json`, as scripts know them.
 Source: spec/v2/config.md sections 1 and 3.

@@ -17,8 +17,14 @@ from dataclasses import dataclass, field
 from etcdpy.base.errors import ConfigError
 from etcdpy.base.gotext import go_quote
 from etcdpy.settings.config import FIELDS, replace_wildcard_host
-from etcdpy.settings.ignored import KINDS as KINDS_WITHOUT_EFFECT
-from etcdpy.settings.ignored import WITHOUT_EFFECT, explain_old, warn_of_no_effect
+from etcdpy.settings.flags.ignored import KINDS as KINDS_WITHOUT_EFFECT
+from etcdpy.settings.flags.ignored import (
+    WITHOUT_EFFECT,
+    check_unused,
+    explain_old,
+    warn_of_no_effect,
+)
+from etcdpy.settings.flags.proxy import OFF
 from etcdpy.settings.kinds import (
     BOOLEAN,
     TEXT,
@@ -26,8 +32,6 @@ from etcdpy.settings.kinds import (
     Kind,
     flag_to_env,
 )
-from etcdpy.settings.proxy import OFF
-from etcdpy.settings.unused import check_unused
 
 HELP = frozenset({"h", "help"})
 VERSION_FLAG = "version"

@@ -18,11 +18,15 @@ import yaml
 from etcdpy.base.errors import ConfigError
 from etcdpy.base.gotext import go_quote
 from etcdpy.base.urls import UrlError
-from etcdpy.settings.clustering import DEFAULT_INITIAL_CLUSTER
 from etcdpy.settings.config import FIELDS
-from etcdpy.settings.decoding import FileProblem, decode
-from etcdpy.settings.ignored import KINDS as KINDS_WITHOUT_EFFECT
-from etcdpy.settings.ignored import WITHOUT_EFFECT, explain_old, warn_of_no_effect
+from etcdpy.settings.flags.clustering import DEFAULT_INITIAL_CLUSTER
+from etcdpy.settings.flags.ignored import KINDS as KINDS_WITHOUT_EFFECT
+from etcdpy.settings.flags.ignored import (
+    WITHOUT_EFFECT,
+    check_unused,
+    explain_old,
+    warn_of_no_effect,
+)
 from etcdpy.settings.kinds import (
     BOOLEAN,
     DURATION,
@@ -33,7 +37,7 @@ from etcdpy.settings.kinds import (
     Setting,
 )
 from etcdpy.settings.sources import BareRefusalError
-from etcdpy.settings.unused import check_unused
+from etcdpy.settings.yaml_encoding import FileProblem, decode
 from etcdpy.settings.yaml_nodes import json_type, line_of, parse, tag_of
 
 #: Maps in the file: what stands in them are settings of their own.

@@ -11,7 +11,7 @@ from typing import Any
 
 import yaml
 
-from etcdpy.settings.decoding import FileProblem
+from etcdpy.settings.yaml_encoding import FileProblem
 
 log = logging.getLogger("etcdpy.etcdmain")
 

@@ -11,7 +11,7 @@ from enum import Enum
 from etcdpy.base.errors import ConfigError, FatalError
 from etcdpy.base.logs import NOTICE
 from etcdpy.settings.config import Config
-from etcdpy.settings.proxy import OFF
+from etcdpy.settings.flags.proxy import OFF
 from etcdpy.store.datadir import FORMAT_NAME
 from etcdpy.store.etcd_files import find_member_file, is_proxys
 from etcdpy.store.files import OsFiles

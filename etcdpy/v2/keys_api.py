@@ -19,7 +19,7 @@ from etcdpy.http.exchange import Exchange
 from etcdpy.http.form import FORM_TYPE
 from etcdpy.http.traffic import QUORUM_GET
 from etcdpy.http.wire import PLAIN, UNCHUNKED_BYTES_MAX, Caller, Request, Response
-from etcdpy.settings.limits import BODY_BYTES_MAX
+from etcdpy.settings.flags.limits import BODY_BYTES_MAX
 from etcdpy.tree.event import Event
 from etcdpy.tree.node import LargeListingError
 from etcdpy.tree.paths import KEYS_PART

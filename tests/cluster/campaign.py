@@ -15,7 +15,7 @@ from threading import Thread
 from types import TracebackType
 from typing import Any, Self
 
-from etcdpy.settings.member import DEFAULT_CATCH_UP_COUNT
+from etcdpy.settings.flags.member import DEFAULT_CATCH_UP_COUNT
 from tests.cluster import judge, nemesis, recovered, revisions
 from tests.cluster.flood import Flood
 from tests.cluster.nemesis import INSTALLED, Fault, Nemesis

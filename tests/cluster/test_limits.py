@@ -14,8 +14,8 @@ import pytest
 
 from etcdpy.http.limit_tracking import DEFAULT_LIMITS, Limit
 from etcdpy.settings.config import FIELDS
+from etcdpy.settings.flags.limits import BODY_BYTES_MAX, HEAD_BYTES_MAX
 from etcdpy.settings.kinds import LIMITS
-from etcdpy.settings.limits import BODY_BYTES_MAX, HEAD_BYTES_MAX
 from tests.harness.client import Connection
 from tests.harness.metrics import metrics
 from tests.harness.originals import find_original

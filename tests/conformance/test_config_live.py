@@ -16,7 +16,7 @@ import pytest
 from etcdpy import cli
 from etcdpy.run import process
 from etcdpy.settings.config import FIELDS, Config
-from etcdpy.settings.ignored import WITHOUT_EFFECT
+from etcdpy.settings.flags.ignored import WITHOUT_EFFECT
 from etcdpy.settings.kinds import LIMITS
 from etcdpy.settings.sources import IGNORED_FLAGS
 from tests.conformance.normal import of_any_release

@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from etcdpy.http.limit_tracking import Limits
-from etcdpy.settings.limits import BODY_BYTES_MAX, HEAD_BYTES_MAX
+from etcdpy.settings.flags.limits import BODY_BYTES_MAX, HEAD_BYTES_MAX
 from tests.http.rawsocket import (
     FORM_HEAD,
     connect,

@@ -7,7 +7,7 @@ from hypothesis import strategies as st
 from etcdpy.http import wire
 from etcdpy.http.heads import Head, HeadReader
 from etcdpy.http.receiver import BodyPart, Event, Receiver, Refusal
-from etcdpy.settings.limits import HEAD_BYTES_MAX
+from etcdpy.settings.flags.limits import HEAD_BYTES_MAX
 from tests.http.rawsocket import put, request
 from tests.http.test_fuzz import PIECES
 

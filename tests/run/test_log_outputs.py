@@ -19,7 +19,7 @@ from etcdpy.base import logs
 from etcdpy.base.errors import ConfigError
 from etcdpy.run import log_outputs
 from etcdpy.run.log_outputs import JournalOutput
-from etcdpy.settings.rotation import Rotation
+from etcdpy.settings.flags.rotation import Rotation
 from tests.harness.process import wait_until
 
 log = logging.getLogger("etcdpy.embed")

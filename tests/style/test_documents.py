@@ -13,7 +13,7 @@ from etcdpy.ctl.v2.commands import ROOT as OLD_ROOT
 from etcdpy.run import gateway, grpc_proxy
 from etcdpy.settings import sources, yaml_file
 from etcdpy.settings.config import FIELDS, Config
-from etcdpy.settings.ignored import WITHOUT_EFFECT
+from etcdpy.settings.flags.ignored import WITHOUT_EFFECT
 from etcdpy.settings.kinds import BOOLEAN, NUMBER, NUMBER64, SIGNED64, TEXTS, UINT32, URLS, Setting
 from tests.conformance import differences
 from tests.harness.together import together

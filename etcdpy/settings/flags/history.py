@@ -6,10 +6,9 @@ Source: spec/v2/config.md section 2, spec/v3/kv.md section 7.
 
 import re
 
-from etcdpy.base.errors import ConfigError
+from etcdpy.base.errors import ConfigError, StartRefusedError
 from etcdpy.base.gotext import go_quote
 from etcdpy.settings.kinds import INT64_MAX, MEMBER, SIGNED64, TEXT, Setting, parse_duration_ns
-from etcdpy.settings.unused import StartRefusedError
 
 PERIODIC = "periodic"
 REVISION = "revision"

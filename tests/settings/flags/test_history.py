@@ -2,9 +2,8 @@
 
 import pytest
 
-from etcdpy.base.errors import ConfigError
+from etcdpy.base.errors import ConfigError, StartRefusedError
 from etcdpy.settings.config import Config
-from etcdpy.settings.unused import StartRefusedError
 
 HOUR_NS = 3_600_000_000_000
 

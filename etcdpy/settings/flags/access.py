@@ -8,8 +8,8 @@ import logging
 from collections.abc import Mapping
 from typing import NamedTuple
 
+from etcdpy.base.errors import StartRefusedError
 from etcdpy.settings.kinds import NUMBER, SECURITY, TEXT, Setting, parse_duration_ns
-from etcdpy.settings.unused import StartRefusedError
 
 log = logging.getLogger("etcdpy.auth")
 

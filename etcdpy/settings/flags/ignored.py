@@ -7,7 +7,9 @@ Source: spec/v2/config.md section 2.
 """
 
 import logging
+from collections.abc import Mapping
 
+from etcdpy.base.errors import ConfigError
 from etcdpy.base.gotext import go_quote
 from etcdpy.settings.kinds import (
     BOOLEAN,
@@ -31,6 +33,8 @@ def parse_v2_phase(text: str) -> str:
 SIGNED = Kind("number", "int", parse_signed)
 V2_PHASE = Kind("one of its four phases", "string", parse_v2_phase)
 
+#: Of a million.
+_TRACES_MAX = 1_000_000
 _NO_FILE = "there is no database file"
 _NO_WAITING = "nobody waits for it"
 _NO_TRACES = "requests are not traced"
@@ -65,6 +69,22 @@ _FLAGS: dict[str, tuple[Kind[object], str]] = {
 WITHOUT_EFFECT: dict[str, str] = {flag: reason for flag, (_, reason) in _FLAGS.items()}
 #: What can be said of them, so that nonsense is refused as etcd refuses it.
 KINDS: dict[str, Kind[object]] = {flag: kind for flag, (kind, _) in _FLAGS.items()}
+
+
+def check_unused(values: Mapping[str, object]) -> None:
+    """Refuse what etcd refuses of `values`, by flag, of those that were given.
+
+    Raises: ConfigError in its words, though nothing else of these values is ever used.
+    """
+    if values.get("experimental-enable-distributed-tracing"):
+        rate = values.get("experimental-distributed-tracing-sampling-rate", 0)
+        assert isinstance(rate, int)
+        if not 0 <= rate <= _TRACES_MAX:
+            reason = "positive" if rate < 0 else f"less than {_TRACES_MAX}"
+            raise ConfigError(
+                "distributed tracing configurition is not valid:"
+                f" (tracing sampling rate must be {reason})"
+            )
 
 
 def warn_of_no_effect(name: str, flag: str) -> None:

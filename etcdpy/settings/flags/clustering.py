@@ -3,6 +3,7 @@
 Source: spec/v2/config.md section 2.
 """
 
+from etcdpy.settings.flags.member import DEFAULT_CLIENT_URL, DEFAULT_NAME, DEFAULT_PEER_URL
 from etcdpy.settings.kinds import (
     BOOLEAN,
     CLUSTER_STATE,
@@ -13,7 +14,6 @@ from etcdpy.settings.kinds import (
     URLS,
     Setting,
 )
-from etcdpy.settings.member import DEFAULT_CLIENT_URL, DEFAULT_NAME, DEFAULT_PEER_URL
 
 DEFAULT_INITIAL_CLUSTER = f"{DEFAULT_NAME}={DEFAULT_PEER_URL}"
 

@@ -4,6 +4,7 @@ Source: spec/v2/config.md section 2.
 """
 
 from etcdpy.base import logs
+from etcdpy.settings.flags.rotation import DEFAULT_ROTATION
 from etcdpy.settings.kinds import (
     BOOLEAN,
     DEPRECATED,
@@ -15,7 +16,6 @@ from etcdpy.settings.kinds import (
     URLS,
     Setting,
 )
-from etcdpy.settings.rotation import DEFAULT_ROTATION
 
 LOGGERS = ("capnslog", "zap")
 #: Where lines of text may go; what else there is takes JSON only.

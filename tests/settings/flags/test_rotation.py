@@ -4,7 +4,7 @@ import pytest
 
 from etcdpy.base.errors import ConfigError
 from etcdpy.settings.config import Config
-from etcdpy.settings.rotation import DEFAULT_ROTATION, Rotation, parse_rotation
+from etcdpy.settings.flags.rotation import DEFAULT_ROTATION, Rotation, parse_rotation
 
 
 def test_the_default_is_etcds() -> None:

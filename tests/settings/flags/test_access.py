@@ -2,9 +2,9 @@
 
 import pytest
 
-from etcdpy.settings.access import TokenOptions
+from etcdpy.base.errors import StartRefusedError
 from etcdpy.settings.config import Config
-from etcdpy.settings.unused import StartRefusedError
+from etcdpy.settings.flags.access import TokenOptions
 
 INVALID = "auth: invalid auth options"
 
