@@ -87,15 +87,12 @@ class HttpDialer:
         connection = response.connection
         if connection is None or connection.transport is None:
             raise PeerError("accepted and closed")
-        limits = self._limits
         stream = OutgoingStream(
             connection.transport,
             accepted.seed,
-            limits.ways(peer.member_id, self._identity().member_id),
+            self._limits.of_stream(peer.member_id, self._identity().member_id),
             peer,
             is_two_way=accepted.protocol >= TWO_WAY_VERSION,
-            ping_s=limits.ping_s,
-            silence_s=limits.silence_s,
         )
         # aiohttp forgets the connection when it is closed, and must be told so.
         stream.closed.add_done_callback(lambda _: response.close())

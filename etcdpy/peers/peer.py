@@ -337,7 +337,7 @@ class Peer:
 
         It is when it hears us and we hear it.
         """
-        way = next(self._ways(), None)
+        way = next(self._usable_streams(), None)
         self.outbox.speak_on(way)
         is_two_way = any(one.is_two_way and one.is_proven for one in self._outgoing)
         self._is_heard = bool(self._incoming) or is_two_way
@@ -356,7 +356,7 @@ class Peer:
         """Tell whether to log what has happened: with a guest each thing once, ever."""
         return not self.is_guest or self._said_of_guests.is_new(f"{self.member_id:x}", what)
 
-    def _ways(self) -> Iterator[PeerStream]:
+    def _usable_streams(self) -> Iterator[PeerStream]:
         """Yield the streams on which the peer can be spoken to, the best first."""
         outgoing = [one for one in reversed(self._outgoing) if not one.is_ending]
         yield from (one for one in outgoing if one.is_proven)

@@ -103,11 +103,9 @@ class PeerPort:
         stream = IncomingStream(
             socket,
             seed,
-            limits.ways(peer.member_id, transport.identity.member_id),
+            limits.of_stream(peer.member_id, transport.identity.member_id),
             peer,
             is_two_way=greeting.protocol >= TWO_WAY_VERSION,
-            ping_s=limits.ping_s,
-            silence_s=limits.silence_s,
         )
         peer.accepted(stream, greeting.version, greeting.level)
         await stream.wait_closed()

@@ -125,13 +125,15 @@ class Identity:
     level_min: int = FIRST_LEVEL  # in force: who does not know it can't follow the log any more
 
 
-class Ways(NamedTuple):
+class StreamSettings(NamedTuple):
     """From whom to whom what comes on a stream is, and the bounds of both directions."""
 
     sender: int
     to: int
     frame_bytes_max: int  # of what comes
     write_bytes_max: int  # what may wait unsent before the stream is full
+    ping_s: float
+    silence_s: float
 
 
 @dataclass(frozen=True, slots=True)
@@ -156,9 +158,11 @@ class PeerLimits:
     snapshots_max: int = 2  # sent at a time
     guests_max: int = 8  # members that dial before this one has heard of them
 
-    def ways(self, sender: int, to: int) -> Ways:
+    def of_stream(self, sender: int, to: int) -> StreamSettings:
         """Return from whom to whom a stream's messages are, with its bounds."""
-        return Ways(sender, to, self.frame_bytes_max, self.write_bytes_max)
+        return StreamSettings(
+            sender, to, self.frame_bytes_max, self.write_bytes_max, self.ping_s, self.silence_s
+        )
 
     def __post_init__(self) -> None:
         assert self.ping_s < self.silence_s

@@ -259,7 +259,7 @@ class Incoming:
             self._file = file  # to be given up
             raise
 
-    async def _store(self, file: SnapshotFile, block: "_Received") -> None:
+    async def _store(self, file: SnapshotFile, block: "_Block") -> None:
         try:
             await self._threaded.run(
                 lambda: file.write_packed(block.machine, block.item_count, block.data)
@@ -272,7 +272,7 @@ class Incoming:
         self._totals[1] += 1
         self._totals[2] += len(block.data)
 
-    async def _block(self, kinds: frozenset[BlockKind]) -> "_Received":
+    async def _block(self, kinds: frozenset[BlockKind]) -> "_Block":
         head = await self._read(HEAD_BYTES)
         number, machine, count, length = read_head(head)
         if number not in kinds:
@@ -284,7 +284,7 @@ class Incoming:
         if not self._chain.is_next(head, data):
             raise PeerError("damaged snapshot: checksum mismatch")
         self.size_bytes += HEAD_BYTES + length
-        return _Received(kind, machine, count, data)
+        return _Block(kind, machine, count, data)
 
     async def _read(self, count: int) -> bytes:
         try:
@@ -307,14 +307,14 @@ class Incoming:
         raise PeerError("something follows the snapshot's foot")
 
 
-class _Received(NamedTuple):
+class _Block(NamedTuple):
     kind: BlockKind
     machine: int
     item_count: int
     data: bytes
 
 
-def _message_of(block: _Received, sender: int, to: int) -> Message:
+def _message_of(block: _Block, sender: int, to: int) -> Message:
     """Return the message of a head.  Raises: PeerError unless it is one for this snapshot."""
     messages = decode_messages(block.data)
     if len(messages) != 1 or messages[0].kind is not MessageKind.SNAPSHOT:

@@ -32,7 +32,7 @@ from etcdpy.peers.frames import (
     FrameEncoder,
     FrameKind,
 )
-from etcdpy.peers.protocol import NOTES_LEVEL, Cause, Ways
+from etcdpy.peers.protocol import NOTES_LEVEL, Cause, StreamSettings
 
 _TOKEN = struct.Struct("<Q")
 _NS_PER_S = 1_000_000_000
@@ -79,7 +79,7 @@ class PeerStream(asyncio.Protocol):
         transport: asyncio.Transport,
         decoder: FrameDecoder,
         encoder: FrameEncoder,
-        ways: Ways,
+        settings: StreamSettings,
         owner: StreamOwner,
         *,
         is_two_way: bool,
@@ -89,7 +89,7 @@ class PeerStream(asyncio.Protocol):
         self._transport = transport
         self._decoder = decoder
         self._encoder = encoder
-        self._ways = ways
+        self._settings = settings
         self._owner = owner
         self._ending: Ending | None = None
         self._timer: asyncio.TimerHandle | None = None
@@ -104,7 +104,7 @@ class PeerStream(asyncio.Protocol):
         # cancelled: `wait_closed` does not.
         self.closed: asyncio.Future[Ending] = self._loop.create_future()
         self._former = transport.get_protocol()
-        transport.set_write_buffer_limits(ways.write_bytes_max, ways.write_bytes_max // 4)
+        transport.set_write_buffer_limits(settings.write_bytes_max, settings.write_bytes_max // 4)
         transport.set_protocol(self)
 
     @property
@@ -201,7 +201,7 @@ class PeerStream(asyncio.Protocol):
 
     def _check(self, messages: Sequence[Message]) -> None:
         """Raise PeerError unless all are from this peer to this member, of a stream's kinds."""
-        sender, to = self._ways.sender, self._ways.to
+        sender, to = self._settings.sender, self._settings.to
         for message in messages:
             if message.sender != sender or message.to != to:
                 raise PeerError(
@@ -224,23 +224,19 @@ class OutgoingStream(PeerStream):
         self,
         transport: asyncio.Transport,
         seed: int,
-        ways: Ways,
+        settings: StreamSettings,
         owner: StreamOwner,
         *,
         is_two_way: bool,
-        ping_s: float,
-        silence_s: float,
     ) -> None:
         """Take the connection over; it is proven when the peer has answered the first ping."""
         kinds = {FrameKind.PONG, FrameKind.GOODBYE}
         if is_two_way:
             kinds |= {FrameKind.MESSAGES, FrameKind.NOTE}
-        bytes_max = ways.frame_bytes_max if is_two_way else ANSWER_BYTES_MAX
+        bytes_max = settings.frame_bytes_max if is_two_way else ANSWER_BYTES_MAX
         decoder = FrameDecoder(seed ^ _ALL_ONES, frozenset(kinds), bytes_max)
         encoder = FrameEncoder(seed)
-        super().__init__(transport, decoder, encoder, ways, owner, is_two_way=is_two_way)
-        self._ping_s = ping_s
-        self._silence_s = silence_s
+        super().__init__(transport, decoder, encoder, settings, owner, is_two_way=is_two_way)
         self._token = 0
         self._pinged_s = 0.0
         self._alive_s = 0.0  # when there was last a reason to go on waiting for the pong
@@ -277,10 +273,10 @@ class OutgoingStream(PeerStream):
             self._pinged_s = self._alive_s = now
             self._is_awaiting_pong = True
             self._write_short(FrameKind.PING, _TOKEN.pack(self._token))
-        elif now - self._alive_s >= self._silence_s:
-            self.end(Ending(Cause.SILENT, f"no answer within {self._silence_s:g} s"))
+        elif now - self._alive_s >= self._settings.silence_s:
+            self.end(Ending(Cause.SILENT, f"no answer within {self._settings.silence_s:g} s"))
             return
-        self._timer = self._loop.call_later(self._ping_s, self._ping)
+        self._timer = self._loop.call_later(self._settings.ping_s, self._ping)
 
     def _take_pong(self, payload: bytes) -> None:
         if not self._is_awaiting_pong or payload != _TOKEN.pack(self._token):
@@ -298,23 +294,19 @@ class IncomingStream(PeerStream):
         self,
         transport: asyncio.Transport,
         seed: int,
-        ways: Ways,
+        settings: StreamSettings,
         owner: StreamOwner,
         *,
         is_two_way: bool,
-        ping_s: float,
-        silence_s: float,
     ) -> None:
         """Take the connection over; it is proven when a whole frame has come.
 
         It is silent when the peer, which pings every `ping_s`, was not heard for `silence_s`.
         """
         spoken = frozenset({FrameKind.MESSAGES, FrameKind.PING, FrameKind.NOTE})
-        decoder = FrameDecoder(seed, spoken, ways.frame_bytes_max)
+        decoder = FrameDecoder(seed, spoken, settings.frame_bytes_max)
         encoder = FrameEncoder(seed ^ _ALL_ONES)
-        super().__init__(transport, decoder, encoder, ways, owner, is_two_way=is_two_way)
-        self._ping_s = ping_s
-        self._silence_s = silence_s
+        super().__init__(transport, decoder, encoder, settings, owner, is_two_way=is_two_way)
         self._unread_bytes = 0  # of answers that were written while the stream was full
         self.heard_s = self._loop.time()
         self._watch()
@@ -361,10 +353,10 @@ class IncomingStream(PeerStream):
         now = self._loop.time()
         if self._is_leaving():  # the peer reads, and pings again when it has come to our answer
             self.heard_s = now
-        if now - self.heard_s >= self._silence_s:
-            self.end(Ending(Cause.SILENT, f"nothing heard for {self._silence_s:g} s"))
+        if now - self.heard_s >= self._settings.silence_s:
+            self.end(Ending(Cause.SILENT, f"nothing heard for {self._settings.silence_s:g} s"))
             return
-        self._timer = self._loop.call_later(self._ping_s, self._watch)
+        self._timer = self._loop.call_later(self._settings.ping_s, self._watch)
 
 
 def write_goodbye(cause: Cause, message: str) -> bytes:

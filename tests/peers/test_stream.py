@@ -155,22 +155,17 @@ class Owner:
 
 
 PING_S, SILENCE_S, TURNS = 0.05, 0.4, 100
+SETTINGS = LIMITS.of_stream(2, 1)._replace(ping_s=PING_S, silence_s=SILENCE_S)
 
 
 def outgoing(connection: asyncio.Transport, owner: Owner) -> PeerStream:
     """Return the end that has dialled."""
-    ways = LIMITS.ways(2, 1)
-    return OutgoingStream(
-        connection, 1, ways, owner, is_two_way=True, ping_s=PING_S, silence_s=SILENCE_S
-    )
+    return OutgoingStream(connection, 1, SETTINGS, owner, is_two_way=True)
 
 
 def incoming(connection: asyncio.Transport, owner: Owner) -> PeerStream:
     """Return the end that was dialled."""
-    ways = LIMITS.ways(2, 1)
-    return IncomingStream(
-        connection, 1, ways, owner, is_two_way=True, ping_s=PING_S, silence_s=SILENCE_S
-    )
+    return IncomingStream(connection, 1, SETTINGS, owner, is_two_way=True)
 
 
 @pytest.mark.parametrize("make", [outgoing, incoming])
