@@ -10,8 +10,10 @@ import logging
 import os
 import resource
 import signal
+from collections.abc import Coroutine
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from typing import Any, TypeVar
 
 import uvloop
 
@@ -31,6 +33,7 @@ RESERVED_DESCRIPTORS = 150
 #: the machine has.
 THREADS_MORE, THREADS_MAX = 4, 32
 
+_T = TypeVar("_T")
 _SIGNAL_WORDS = {signal.SIGTERM: "terminated", signal.SIGINT: "interrupt"}
 
 
@@ -115,9 +118,9 @@ def end_by(received: signal.Signals | None) -> int:
     return 128 + received
 
 
-def new_event_loop() -> asyncio.AbstractEventLoop:
-    """Return the loop of a process of ours; its threads go by the processors that we may use."""
-    loop: asyncio.AbstractEventLoop = uvloop.new_event_loop()
-    threads_max = min(THREADS_MAX, usable_count() + THREADS_MORE)
-    loop.set_default_executor(ThreadPoolExecutor(threads_max, "asyncio"))
-    return loop
+def run_on_loop(main: Coroutine[Any, Any, _T]) -> _T:
+    """Run a process of ours on its loop, whose threads go by the processors that we may use."""
+    with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
+        threads_max = min(THREADS_MAX, usable_count() + THREADS_MORE)
+        runner.get_loop().set_default_executor(ThreadPoolExecutor(threads_max, "asyncio"))
+        return runner.run(main)

@@ -3,14 +3,13 @@
 Source: spec/v2/cluster.md section 10.
 """
 
-import asyncio
 import random
 import sys
 from collections.abc import Sequence
 
 from etcdpy.base import logs
 from etcdpy.base.readiness import notify_systemd
-from etcdpy.base.system import RESERVED_DESCRIPTORS, new_event_loop, raise_descriptor_limit
+from etcdpy.base.system import RESERVED_DESCRIPTORS, raise_descriptor_limit, run_on_loop
 from etcdpy.proxy.domain import StartError
 from etcdpy.proxy.gateway.endpoints import Endpoints
 from etcdpy.proxy.gateway.finding import Settings, find_endpoints
@@ -55,8 +54,7 @@ def _start(settings: Settings) -> int:
     """Serve until a signal ends the process; return the exit code of a refusal."""
     logs.setup_gateway()
     try:
-        with asyncio.Runner(loop_factory=new_event_loop) as runner:
-            runner.run(_serve(settings))
+        run_on_loop(_serve(settings))
     except StartError as refusal:
         print(refusal, end=refusal.end, file=sys.stdout if refusal.is_on_stdout else sys.stderr)
     return 1

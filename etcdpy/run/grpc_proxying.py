@@ -16,13 +16,7 @@ from etcdpy.base import logs
 from etcdpy.base.collector import collect_seldom
 from etcdpy.base.errors import ConfigError
 from etcdpy.base.readiness import notify_systemd
-from etcdpy.base.system import (
-    catch_signals,
-    client_descriptors,
-    end_by,
-    log_signal,
-    new_event_loop,
-)
+from etcdpy.base.system import catch_signals, client_descriptors, end_by, log_signal, run_on_loop
 from etcdpy.http.acceptor import Listener
 from etcdpy.http.http2.client import Pings
 from etcdpy.http.http2.health import health_methods
@@ -70,8 +64,7 @@ def run(settings: Settings) -> int:
         address = logs.fields(address=settings.listen_addr)
         log.info("listening for gRPC proxy client requests", extra=address)
         dialing = _secure_members(settings)
-        with asyncio.Runner(loop_factory=new_event_loop) as runner:
-            received = runner.run(_live(settings, listener, listening, dialing, connections_max))
+        received = run_on_loop(_live(settings, listener, listening, dialing, connections_max))
     return end_by(received)
 
 

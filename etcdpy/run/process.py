@@ -18,13 +18,7 @@ from etcdpy import ETCD_VERSION
 from etcdpy.base.collector import collect_seldom
 from etcdpy.base.logs import NOTICE
 from etcdpy.base.readiness import notify_systemd
-from etcdpy.base.system import (
-    catch_signals,
-    client_descriptors,
-    end_by,
-    log_signal,
-    new_event_loop,
-)
+from etcdpy.base.system import catch_signals, client_descriptors, end_by, log_signal, run_on_loop
 from etcdpy.http.acceptor import Listener
 from etcdpy.http.listeners import (
     close_listeners,
@@ -119,8 +113,7 @@ def _run_member(config: Config) -> int:
         tls = MemberTls(clients, peers, dialing)
         listeners = Listeners(client_listeners, peer_listeners, metrics_listeners)
         held = _Resources(listeners, data_dir, client_connections_max, tls, files.figures)
-        with asyncio.Runner(loop_factory=new_event_loop) as runner:
-            received = runner.run(_serve(config, held))
+        received = run_on_loop(_serve(config, held))
     return end_by(received)
 
 

@@ -18,13 +18,7 @@ from etcdpy.base.collector import collect_seldom
 from etcdpy.base.errors import ConfigError
 from etcdpy.base.logs import NOTICE
 from etcdpy.base.readiness import notify_systemd
-from etcdpy.base.system import (
-    catch_signals,
-    client_descriptors,
-    end_by,
-    log_signal,
-    new_event_loop,
-)
+from etcdpy.base.system import catch_signals, client_descriptors, end_by, log_signal, run_on_loop
 from etcdpy.base.urls import parse_initial_cluster
 from etcdpy.http.access import Access
 from etcdpy.http.limit_tracking import Limits
@@ -68,8 +62,7 @@ def run(config: Config) -> int:
     tls = secure_proxy(config)
     stored = StoredCluster(Path(config.data_dir) / PROXY_NAME)
     known = stored.read()
-    with asyncio.Runner(loop_factory=new_event_loop) as runner:
-        received = runner.run(_live(config, tls, stored, known, connections_max))
+    received = run_on_loop(_live(config, tls, stored, known, connections_max))
     return end_by(received)
 
 

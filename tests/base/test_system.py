@@ -13,7 +13,7 @@ import pytest
 
 from etcdpy.base import system
 from etcdpy.base.signals import EXIT_CODE
-from etcdpy.base.system import new_event_loop, raise_descriptor_limit
+from etcdpy.base.system import raise_descriptor_limit, run_on_loop
 from tests.harness.filtered import filtered
 from tests.harness.first import as_first
 
@@ -78,8 +78,7 @@ def test_threads_go_by_the_processors_that_are_ours(monkeypatch: pytest.MonkeyPa
         await asyncio.gather(*waiting)
         return count
 
-    with asyncio.Runner(loop_factory=new_event_loop) as runner:
-        assert runner.run(count_threads()) == 2 + system.THREADS_MORE
+    assert run_on_loop(count_threads()) == 2 + system.THREADS_MORE
 
 
 @pytest.mark.parametrize("is_first", [False, True])
