@@ -26,9 +26,11 @@ SLICE_KEYS: Final = 250
 #: the loop is held for so long at a time, and not left to others beyond a turn.
 PRESSING: Final = 1.5
 PRESSING_S: Final = 0.001
-#: If also so much more comes each time that others have the loop, the file is written on the loop.
-#: That holds writers back; but a busy disk can then keep everybody for a tenth of a second.
+#: If also so much more has come while others had the loop, writers are held back: the loop is kept
+#: for so many times as long as they took, and the file is written on it, however busy the disk is.
 OUTRUN_BYTES: Final = 16 * 1024
+OUTRUN_SHARE: Final = 3
+OUTRUN_S_MAX: Final = 0.2  # far below an election time-out
 #: How long it takes until a disk that refused a write is asked again.
 RETRY_S: Final = 30.0
 
@@ -50,6 +52,7 @@ class KeysArchiver:
         self._limits = Limits(size_max_bytes)
         self._store = keys.store
         self._is_outrun = True
+        self._until_s = 0.0  # the loop may be held, while it is pressing
         self._archiver = self._new_archiver()
         self._task: asyncio.Task[None] | None = None
 
@@ -74,7 +77,6 @@ class KeysArchiver:
 
     async def _run(self) -> None:
         archiver = self._archiver
-        until_s = 0.0
         try:
             while archiver.is_due and self._keys.store is self._store:
                 try:
@@ -86,9 +88,8 @@ class KeysArchiver:
                     await self._write(archiver, data)
                 if not self._is_pressing:
                     await asyncio.sleep(PAUSE_S)
-                elif time.perf_counter() >= until_s:
+                elif time.perf_counter() >= self._until_s:
                     await self._give_way(asyncio.sleep(0))
-                    until_s = time.perf_counter() + PRESSING_S
         except Exception as error:  # an edge: a task of its own, nobody else would hear of it
             log.exception("moving old versions of keys to a file failed")
             self._fail(FatalError(f"moving old versions of keys to a file failed: {error}"))
@@ -96,10 +97,13 @@ class KeysArchiver:
             self._task = None
 
     async def _give_way(self, waiting: Awaitable[None]) -> None:
-        """Wait, and note how much is written meanwhile."""
-        before_bytes = self._store.written_bytes
+        """Wait, and note how much is written meanwhile, and so how long the next slice is."""
+        before_bytes, before_s = self._store.written_bytes, time.perf_counter()
         await waiting
         self._is_outrun = self._store.written_bytes - before_bytes > OUTRUN_BYTES
+        now_s = time.perf_counter()
+        owed_s = OUTRUN_SHARE * (now_s - before_s) if self._is_outrun else 0.0
+        self._until_s = now_s + min(max(PRESSING_S, owed_s), OUTRUN_S_MAX)
 
     @property
     def _is_pressing(self) -> bool:

@@ -125,18 +125,24 @@ def test_what_nobody_expects_ends_the_member() -> None:
     assert "of no shelf" in str(failure)
 
 
+@pytest.mark.parametrize("writes", [200, 2_000])
 def test_what_a_restart_replays_does_not_pile_up_in_memory(
-    monkeypatch: pytest.MonkeyPatch,
+    writes: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     keys = Keys()
     looks = count()
-    monkeypatch.setattr(archiving.time, "perf_counter", lambda: next(looks) * PRESSING_S / 10)
+
+    def clock() -> float:
+        """A slice of the archiver takes as long as a hundred writes."""
+        return (next(looks) + keys.store.revision / 100) * PRESSING_S / 10
+
+    monkeypatch.setattr(archiving.time, "perf_counter", clock)
 
     async def work(archiver: KeysArchiver) -> None:
-        for _ in range(30):
-            write(keys, 200)
+        for _ in range(15):
+            write(keys, writes)
             archiver.look()
             await asyncio.sleep(0)  # the next part is applied in the next turn
-        assert keys.store.history.size_bytes < 100_000
+        assert keys.store.history.size_bytes < 700 * writes  # those of two turns
 
     assert run(keys, lambda: MemoryShelf(Random(1)), work) == []
