@@ -18,7 +18,7 @@ class BodyError(Exception):
     """The body cannot be read whole; `cause` is Go's text."""
 
     def __init__(self, cause: bytes) -> None:
-        super().__init__(cause.decode())
+        super().__init__(cause.decode(errors="replace"))
         self.cause = cause
 
 

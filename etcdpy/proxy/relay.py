@@ -12,7 +12,7 @@ import logging
 import time
 
 from etcdpy.http import wire
-from etcdpy.http.body import Body
+from etcdpy.http.body import Body, BodyError
 from etcdpy.http.exchange import Exchange
 from etcdpy.http.heads import CHUNKED
 from etcdpy.proxy import headers
@@ -34,14 +34,6 @@ log = logging.getLogger("etcdpy.proxy.httpproxy")
 
 #: Methods that change nothing, so that they can be asked again.
 _HARMLESS = frozenset(("GET", "HEAD", "OPTIONS"))
-
-
-class _BrokenBodyError(Exception):
-    """The client's body breaks off, which says nothing of any member."""
-
-    def __init__(self, fault: bytes) -> None:
-        super().__init__(fault)
-        self.fault = fault
 
 
 class Relay:
@@ -96,8 +88,8 @@ class Relay:
     async def _run(self) -> None:
         try:
             await self._carry()
-        except _BrokenBodyError as error:
-            self._refuse(500, f"failed to read request body: {error.fault.decode('latin-1')}")
+        except BodyError as error:
+            self._refuse(500, f"failed to read request body: {error.cause.decode('latin-1')}")
         except TooManyConnectionsError:
             self._members.figures.dropped[self._label, TOO_MANY_REQUESTS] += 1
             self._refuse(503, TOO_MANY)
@@ -110,7 +102,7 @@ class Relay:
         body, data = exchange.body, exchange.data
         if body is not None:
             if await body.gathered() and body.fault:
-                raise _BrokenBodyError(body.fault)
+                raise BodyError(body.fault)
             data = body.take()
         endpoints = members.available()
         if not endpoints:
@@ -174,13 +166,13 @@ class Relay:
     ) -> None:
         """Send what comes of a large body, as it comes; a member may answer before its end.
 
-        Raises: UpstreamError, _BrokenBodyError.
+        Raises: UpstreamError, BodyError.
         """
         while not connection.has_answered:
             await body.more()
             is_over, data = body.is_over, body.take()
             if body.fault:
-                raise _BrokenBodyError(body.fault)
+                raise BodyError(body.fault)
             if data:
                 await connection.send(wire.chunk(data) if is_chunked else data)
             if is_over:

@@ -223,6 +223,12 @@ def test_a_bad_chunk_after_the_head_is_named(server: ServerThread) -> None:
     assert cause_of(data) == "invalid byte in chunk length"
 
 
+def test_a_bad_trailer_is_refused_whatever_its_bytes_are(server: ServerThread) -> None:
+    head = b"PUT /v2/keys/a HTTP/1.1\r\nHost: x\r\n" + FORM_HEAD
+    body = b"Transfer-Encoding: chunked\r\n\r\n0\r\nx\xff: y\r\n\r\n"
+    assert exchange(server.port, head + body, half_close=True).status == 400
+
+
 def test_a_put_followed_by_half_close_is_answered(server: ServerThread) -> None:
     data = put(b"/v2/keys/half", b"value=1", is_last=False)
     reply = exchange(server.port, data, half_close=True)
