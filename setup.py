@@ -18,7 +18,7 @@ from pathlib import Path
 
 from setuptools import setup
 
-_BUNDLES = 8
+_BUNDLES = 6
 _PATTERNS = (
     "base/blocks",
     "base/durations",
@@ -137,7 +137,7 @@ def _bundle(sources: list[str]) -> list[str]:
     Each of many would read the declarations of all, which is a third of the time; a single one
     would take 1.5 GB of memory.
     """
-    bundles = [Path(sources[0]).with_name(f"bundle{number}.c") for number in range(_BUNDLES)]
+    bundles = [Path("build", f"bundle{number}.c") for number in range(_BUNDLES)]
     for number, bundle in enumerate(bundles):
         paths = [Path(source).resolve() for source in sources[number::_BUNDLES]]
         bundle.write_text("".join(f'#include "{path}"\n' for path in paths))
@@ -166,7 +166,8 @@ def _options() -> dict[str, object]:
         multi_file=True,
         include_runtime_files=True,
     )
-    library.sources = _bundle(library.sources)
+    shared = [one for one in library.sources if "___" not in Path(one).name]  # of no module
+    library.sources = shared + _bundle([one for one in library.sources if one not in shared])
     # Nobody reads what is warned of in generated code, and to look for it takes time.
     library.extra_compile_args = [*library.extra_compile_args, "-w", "-Wno-all"]
     for loader in loaders:  # of each module: a few calls, which need few of Python's declarations
