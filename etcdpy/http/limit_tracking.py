@@ -1,4 +1,4 @@
-"""Limits as servers carry them, and how often each was reached.  The numbers: `settings.limits`.
+"""The limits of `settings.flags.limits` as servers carry them, and how often each was reached.
 
 Every protocol keeps to the same bounds and counts them alike.  The defaults are those of etcd, or
 so generous that no client of etcd's finds out.  A connection holds no more than one head, one body

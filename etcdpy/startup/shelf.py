@@ -24,7 +24,7 @@ class FileShelf:
         self._fetched: set[int] = set()
 
     def append(self, data: bytes) -> None:
-        """See Shelf.  Raises: OSError, and may then be called again."""
+        """Raises: OSError, and may then be called again."""
         self._file.append(data)
 
     def read(self, offset: int, size: int) -> bytes:

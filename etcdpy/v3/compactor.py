@@ -59,12 +59,10 @@ class ByRevisions:
         self._last = 0
 
     def look(self, revision: int) -> int:
-        """See Rule."""
         oldest = revision - self._count
         return oldest if oldest > 0 and oldest != self._last else 0
 
     def compacted(self, revision: int) -> None:
-        """See Rule."""
         self._last = revision
 
 
@@ -82,14 +80,12 @@ class ByTime:
         self._revisions = deque([revision], self._parts_min + 1)
 
     def look(self, revision: int) -> int:
-        """See Rule."""
         self._parts += 1
         oldest = self._revisions[0]
         self._revisions.append(revision)
         return oldest if self._parts >= self._parts_min else 0
 
     def compacted(self, revision: int) -> None:
-        """See Rule."""
         self._parts, self._parts_min = 0, PARTS
 
 
