@@ -159,17 +159,12 @@ def _options() -> dict[str, object]:
     # third longer to compile and makes our part of a request a tenth shorter; 2 adds nothing.
     level = os.environ.get("ETCDPY_COMPILE_LEVEL", "g")
     library, *loaders = modules = mypycify(
-        _paths(),
-        opt_level=level,
-        debug_level="0",
-        group_name="etcdpy",
-        multi_file=True,
-        include_runtime_files=True,
+        _paths(), opt_level=level, debug_level="0", group_name="etcdpy", multi_file=True
     )
     shared = [one for one in library.sources if "___" not in Path(one).name]  # of no module
     library.sources = shared + _bundle([one for one in library.sources if one not in shared])
     # Nobody reads what is warned of in generated code, and to look for it takes time.
-    library.extra_compile_args = [*library.extra_compile_args, "-w", "-Wno-all"]
+    library.extra_compile_args = [*library.extra_compile_args, "-Wno-all"]
     for loader in loaders:  # of each module: a few calls, which need few of Python's declarations
         loader.extra_compile_args = ["-O0", "-g0", "-DPy_LIMITED_API=0x030B0000"]
     return {"ext_modules": modules}
