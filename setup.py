@@ -74,6 +74,7 @@ _PATTERNS = (
     "peers/stats",
     "peers/stream",
     "peers/transport",
+    "proxy/grpc/server",
     "proxy/server",
     "replica/apply",
     "replica/entries",
