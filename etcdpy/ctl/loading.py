@@ -17,7 +17,7 @@ from etcdpy.ctl.terminal import printable
 yaml: Final = Later("yaml")
 
 _TAG: Final = "tag:yaml.org,2002:"
-_JSON: Final = re.compile(r"(?:\s++|//[^\n]*+|#[^\n]*+|/\*(?s:.*?)\*/)*+\{")
+_JSON: Final = re.compile(r"(?://[^\n]*+|#[^\n]*+|/\*(?s:.*?)\*/|\s++)*+\{")
 _REMARKS: Final = re.compile(r'("(?:\\.|[^"\\])*+")|//[^\n]*+|#[^\n]*+|/\*(?s:.*?)\*/')
 _LAST_COMMAS: Final = re.compile(r'("(?:\\.|[^"\\])*+")|,(?=\s*+[}\]])')
 _MEMBERS: Final = ("prefix", "revision", "keys", "base64_keys")

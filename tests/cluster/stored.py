@@ -153,7 +153,8 @@ def kill(members: Sequence[StoredMember]) -> None:
 def unpack(name: str, directory: Path) -> dict[str, Any]:
     """Put the members of an archive into `directory`; return what they answered last."""
     with tarfile.open(DATA / f"{name}.tar.xz") as archive:
-        archive.extractall(directory, filter="data")
+        archive.extraction_filter = getattr(tarfile, "data_filter", None)  # since 3.11.4
+        archive.extractall(directory)
     answers: dict[str, Any] = json.loads((directory / ANSWERS).read_text())
     return answers
 

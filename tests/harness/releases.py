@@ -24,7 +24,8 @@ def unpack_release(commit: str, directory: Path) -> Path:
     except (OSError, subprocess.CalledProcessError) as error:
         pytest.skip(f"the program of {commit} is not at hand: {error}")
     with tarfile.open(fileobj=io.BytesIO(archive)) as files:
-        files.extractall(directory, filter="data")
+        files.extraction_filter = getattr(tarfile, "data_filter", None)  # since 3.11.4
+        files.extractall(directory)
     return directory
 
 

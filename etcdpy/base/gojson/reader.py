@@ -18,7 +18,8 @@ from etcdpy.base.gotext import go_quote
 DEPTH_MAX = 10_000
 
 _SPACE = re.compile(rb"[ \t\r\n]*+")
-_IN_STRING = re.compile(rb'(?:[^"\\\x00-\x1f]++|\\(?:["\\/bfnrt]|u[0-9A-Fa-f]{4}))*+')
+# The plain bytes come last: Debian 12's Python stays within a last alternative that fails halfway.
+_IN_STRING = re.compile(rb'(?:\\(?:["\\/bfnrt]|u[0-9A-Fa-f]{4})|[^"\\\x00-\x1f]++)*+')
 _DIGITS = re.compile(rb"[0-9]*+")
 _HEX = re.compile(rb"[0-9A-Fa-f]*+")
 _SURROGATE = re.compile("[\ud800-\udfff]")
