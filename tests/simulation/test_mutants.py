@@ -49,6 +49,7 @@ BY_TRANSCRIPT = (
     "leader begins its term without an entry",
     "log check skipped in a vote",
     "read index given out before an own-term commit",
+    "read round ended by answers to an earlier one",
     "read without a quorum",
     "second change proposed before the first is applied",
     "snapshot installed over newer entries",

@@ -8,12 +8,13 @@ from pathlib import Path
 
 from etcdpy.consensus.core import Raft, Ready
 from tests.consensus.transcript import Case, Stage, parse
-from tests.mvcc import test_state_machine
+from tests.mvcc import test_machine, test_state_machine
 from tests.simulation.directed import DIRECTED
 from tests.simulation.mutants import elections, keys, leases, replication, requests, store, watches
 from tests.simulation.mutants.harness import MUTANTS, Mutant, Patches, sabotaged
 from tests.simulation.plan import draw_plan
 from tests.simulation.run import run
+from tests.tree import test_capture
 
 TRANSCRIPTS = Path(__file__).parents[2] / "consensus" / "data"
 #: Importing them is what fills MUTANTS.
@@ -22,7 +23,13 @@ SOURCES = (elections, replication, requests, store, keys, watches, leases)
 #: Actions per seed of a hunt: more short runs find more than few long ones.
 HUNT_ACTIONS = 600
 #: How often each plan that is directed at something is drawn anew.
-PLAN_SEEDS = 4
+PLAN_SEEDS = 8
+
+#: Of moments that no plan meets reliably: a snapshot is received amid other work.
+SINGLE_TESTS = (
+    test_machine.test_a_received_store_takes_the_place_of_an_unfinished_command,
+    test_capture.test_a_capture_is_void_once_another_state_was_put_into_the_tree,
+)
 
 #: Far above what any transcript takes.
 BATCHES_MAX = 20_000
@@ -35,7 +42,7 @@ class Catch:
     mutant: str
     seeds: int
     invariant: str
-    directed: str  # the directed plan that caught it where no drawn one did
+    directed: str  # the directed plan or single test that caught it where no drawn one did
     transcripts: tuple[str, ...] = ()
     histories: int = 0  # of the keys' own random tests, up to the one that caught it; 0: none did
 
@@ -62,6 +69,11 @@ def _simulate(defect: Mutant, seeds_max: int) -> Catch:
         violation = run(plan(seed)).violation
         if violation is not None:
             return Catch(defect.name, 0, violation.invariant, plan.__name__)
+    for test in SINGLE_TESTS:
+        try:
+            test()
+        except Exception:  # an edge: whatever a defect breaks is a catch
+            return Catch(defect.name, 0, "", test.__name__)
     return Catch(defect.name, 0, "", "")
 
 
