@@ -104,7 +104,8 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     if is_compiled():
         compiled = pytest.mark.skip(reason="the modules are compiled")
         for item in items:
-            if item.get_closest_marker("interpreted"):
+            # The simulator and its mutants stand in for calls, and replace methods.
+            if item.get_closest_marker("interpreted") or item.path.parent.name == "simulation":
                 item.add_marker(compiled)
 
 

@@ -18,7 +18,6 @@ from etcdpy.peers.snapshot_stream import (
     Threaded,
 )
 from etcdpy.store.snapshot_reader import SnapshotReader
-from etcdpy.store.storage import Storage
 
 log = logging.getLogger("etcdpy.peers")
 
@@ -31,13 +30,13 @@ class SnapshotSender:
 
     def __init__(
         self,
-        source: Storage,
+        open_snapshot: Callable[[], SnapshotReader | None],
         dialer: HttpDialer,
         limits: PeerLimits,
         report: Callable[[int, bool], None],
     ) -> None:
         """`report` hears to whom a transfer has ended, and whether it ended well."""
-        self._source = source
+        self._open_snapshot = open_snapshot
         self._dialer = dialer
         self._limits = limits
         self._report = report
@@ -115,7 +114,7 @@ class SnapshotSender:
         opened: list[SnapshotReader] = []
 
         def open_newest() -> None:
-            reader = self._source.open_snapshot()
+            reader = self._open_snapshot()
             if reader is not None:
                 opened.append(reader)
 

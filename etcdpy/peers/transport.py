@@ -24,7 +24,7 @@ from etcdpy.peers.protocol import Cause, Greeting, Identity, PeerLimits, Refusal
 from etcdpy.peers.snapshot_sender import SnapshotSender
 from etcdpy.peers.stats import AppendStats, TransportCounters
 from etcdpy.peers.stream import Ending
-from etcdpy.store.storage import Storage
+from etcdpy.store.snapshot_reader import SnapshotReader
 from etcdpy.tls.contexts import ClientTls
 
 log = logging.getLogger("etcdpy.peers")
@@ -67,7 +67,7 @@ class PeerTransport:
     def __init__(
         self,
         identity: Identity,
-        source: Storage,
+        open_snapshot: Callable[[], SnapshotReader | None],
         *,
         checks: DataChecks,
         removed: Callable[[], Collection[int]],
@@ -98,7 +98,7 @@ class PeerTransport:
         self._peers: dict[int, Peer] = {}  # by member id, guests included
         self._stopping: set[asyncio.Task[None]] = set()  # of peers that were removed
         self._receiver: Receiver | None = None
-        self._snapshots = SnapshotSender(source, self._dialer, limits, self._report_snapshot)
+        self._snapshots = SnapshotSender(open_snapshot, self._dialer, limits, self._report_snapshot)
         self._is_running = False
 
     # Life

@@ -125,7 +125,7 @@ class Replica:
         urls, level = config.initial_advertise_peer_urls, self.level.current
         return PeerTransport(
             Identity(start.cluster_id, start.member_id, ETCD_VERSION, urls, LATEST, level),
-            start.storage,
+            start.storage.open_snapshot,
             checks=self.applications.entry_checks(membership.check_data),
             removed=partial(members.removed_ids, start.tree),
             random_source=random.Random(secrets.randbits(64)),

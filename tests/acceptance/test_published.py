@@ -18,6 +18,7 @@ from tests.acceptance.environment import plain_environment, python_with
 from tests.acceptance.machine import on_a_machine_alone
 from tests.harness.originals import find_original
 from tests.harness.process import ROOT, Kind
+from tests.harness.reference import Trait, lacks
 
 pytestmark = [pytest.mark.acceptance, pytest.mark.timeout(900)]
 
@@ -84,4 +85,6 @@ def test_the_same_pass_and_fail(
         for name in ours.keys() | theirs.keys()
         if ours.get(name) != theirs.get(name)
     }
+    if lacks(Trait.DIRECTORY_UPDATES):
+        assert differing.pop(".TestSimple.test_directory_ttl_update") == ("passed", "failure")
     assert not differing

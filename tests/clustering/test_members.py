@@ -3,7 +3,6 @@
 import asyncio
 import random
 from collections.abc import Sequence
-from typing import cast
 
 import pytest
 
@@ -18,7 +17,6 @@ from etcdpy.clustering.membership import (
 from etcdpy.consensus.messages import ConfChange
 from etcdpy.peers.protocol import Identity
 from etcdpy.peers.transport import PeerTransport
-from etcdpy.store.storage import Storage
 from etcdpy.tree.members import Member, MemberRefusal
 from etcdpy.tree.replacement import replace_state
 from etcdpy.tree.tree import Tree
@@ -43,7 +41,7 @@ class Rig:
         self.tree = tree
         self.transport = PeerTransport(
             Identity(CLUSTER_ID, ME.id, ETCD_VERSION, ME.peer_urls),
-            cast(Storage, None),  # nothing is sent
+            lambda: None,  # nothing is sent
             checks={},
             removed=set,
             random_source=random.Random(1),

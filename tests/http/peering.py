@@ -218,7 +218,7 @@ class Node:
         self.fatal: list[FatalError] = []
         self.transport = PeerTransport(
             Identity(cluster_id, member_id, version, (self.url,), level),
-            self.disk,
+            self.disk.open_snapshot,
             checks=CHECKS,
             removed=lambda: self.removed,
             random_source=random.Random(member_id),

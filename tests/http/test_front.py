@@ -107,6 +107,7 @@ def test_who_stops_within_the_first_letters_is_cut(size: int, server: ServerThre
     assert server.backend.monitor.traffic.reached[Limit.HEAD_TIMEOUT] == 1
 
 
+@pytest.mark.interpreted
 def test_who_goes_on_in_time_is_not_cut() -> None:
     client = Client()  # for its loop and its transport
 

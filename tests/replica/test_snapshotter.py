@@ -210,6 +210,7 @@ def test_one_is_due_earlier_when_the_log_holds_much(monkeypatch: pytest.MonkeyPa
     run(test)
 
 
+@pytest.mark.interpreted
 def test_one_is_due_when_the_log_cannot_be_read(monkeypatch: pytest.MonkeyPatch) -> None:
     async def test(rig: Rig) -> None:
         rig.snapshotter._counts = Counts(99, TAIL_COUNT)

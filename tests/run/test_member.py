@@ -197,6 +197,7 @@ def test_a_request_that_is_not_committed_in_time_is_refused(
     run(test)
 
 
+@pytest.mark.interpreted
 def test_a_write_that_the_disk_refuses_ends_the_member(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
