@@ -9,7 +9,7 @@ import os
 import signal
 import threading
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import closing, contextmanager, suppress
 from types import FrameType
 from typing import Final, NamedTuple
 
@@ -108,7 +108,7 @@ class _Lease:
         threading.Thread(target=self._renew, daemon=True).start()
 
     def _renew(self) -> None:
-        with suppress(CallError):
+        with closing(self._client), suppress(CallError):
             while True:
                 stream = self._client.open("Lease/LeaseKeepAlive")
                 while True:
@@ -170,7 +170,7 @@ def _wait_for_turn(client: Client, name: bytes, place: _Place, recipe: str) -> N
             break
         _wait_for_deletion(client, answer.kvs[0].key, answer.header.revision + 1)
     own = client.call("KV/Range", RangeRequest(place.key).encode(), RangeAnswer, has_limit=False)
-    if not own.kvs:
+    if not own.kvs or own.kvs[0].create_revision != place.revision:
         raise CtlError(f"{recipe}: session is expired")
 
 

@@ -66,7 +66,8 @@ async def _campaign(caller: Caller, call: Call, message: bytes) -> None:
                 await _write(caller, leader, request.value)
         await caller.wait_for_older(request.name, leader.rev)
         # Its lease may have ended while it waited: the next candidate would lead beside it.
-        if not (await caller.read(RangeRequest(key=key))).kvs:
+        still = await caller.read(RangeRequest(key=key))
+        if not still.kvs or still.kvs[0].create_revision != leader.rev:
             raise RpcError(Code.UNKNOWN, _EXPIRED)
     except BaseException:
         await caller.leave(_give_up(caller, leader))

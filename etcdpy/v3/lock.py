@@ -47,7 +47,7 @@ async def _lock(caller: Caller, call: Call, message: bytes) -> None:
         except BaseException:
             await caller.leave(caller.remove(key))
             raise
-        if not still.kvs:
+        if not still.kvs or still.kvs[0].create_revision != own:
             raise RpcError(Code.UNKNOWN, _EXPIRED)
         header = still.header
     call.reply(lock_pb2.LockResponse(header=header, key=key).SerializeToString())

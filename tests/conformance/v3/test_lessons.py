@@ -53,7 +53,8 @@ def test_a_read_that_fails_a_transaction_fails_it_on_all_members(tmp_path: Path)
             assert (found.header.revision, found.count) == (2, 0)
 
 
-def test_a_candidate_whose_lease_is_gone_is_not_elected(tmp_path: Path) -> None:
+@pytest.mark.parametrize("is_made_anew", [False, True])
+def test_a_candidate_whose_lease_is_gone_is_not_elected(is_made_anew: bool, tmp_path: Path) -> None:
     with Member(Kind.ETCDPY, tmp_path) as member, Player(member.start().client_url) as player:
         ask(member, "KV/Put", key="e/leader")
         ask(member, "Lease/LeaseGrant", ID=2, TTL=600)
@@ -62,6 +63,8 @@ def test_a_candidate_whose_lease_is_gone_is_not_elected(tmp_path: Path) -> None:
         campaign.close()
         wait_until(lambda: ask(member, "KV/Range", key="e/2").count, DEADLINE_S, "it waits")
         ask(member, "Lease/LeaseRevoke", ID=2)
+        if is_made_anew:  # behind all who have come meanwhile
+            ask(member, "KV/Put", key="e/2")
         ask(member, "KV/DeleteRange", key="e/leader")
         end = {"code": "UNKNOWN", "message": "election: session is expired"}
         assert campaign.receive() == {"end": end}
