@@ -100,7 +100,8 @@ class Replica:
         )
         self.keys_sweeper = KeysSweeper(self.keys, loop.call_later)
         self._sweeper = Sweeper(start.tree)
-        self._archiver = KeysArchiver(self.keys, partial(new_shelf, start.data_dir), fail)
+        shelf, held_s_max = partial(new_shelf, start.data_dir), config.election_timeout_ms / 5000
+        self._archiver = KeysArchiver(self.keys, shelf, fail, held_s_max)
 
     def _make_applications(
         self, config: Config, start: StartUp, machines: Sequence[Machine[Any]]

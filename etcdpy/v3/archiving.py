@@ -30,7 +30,6 @@ PRESSING_S: Final = 0.001
 #: for so many times as long as they took, and the file is written on it, however busy the disk is.
 OUTRUN_BYTES: Final = 16 * 1024
 OUTRUN_SHARE: Final = 3
-OUTRUN_S_MAX: Final = 0.2  # far below an election time-out
 #: How long it takes until a disk that refused a write is asked again.
 RETRY_S: Final = 30.0
 
@@ -43,9 +42,11 @@ class KeysArchiver:
         keys: Keys,
         new_shelf: Callable[[], Shelf],
         fail: Callable[[FatalError], None],
+        held_s_max: float,
         size_max_bytes: int = HISTORY_BYTES_MAX,
     ) -> None:
-        """`fail` ends the member."""
+        """`fail` ends the member; no follower misses one whose loop is held for `held_s_max`."""
+        self._held_s_max = held_s_max
         self._keys = keys
         self._fail = fail
         self._new_shelf = new_shelf
@@ -103,7 +104,7 @@ class KeysArchiver:
         self._is_outrun = self._store.written_bytes - before_bytes > OUTRUN_BYTES
         now_s = time.perf_counter()
         owed_s = OUTRUN_SHARE * (now_s - before_s) if self._is_outrun else 0.0
-        self._until_s = now_s + min(max(PRESSING_S, owed_s), OUTRUN_S_MAX)
+        self._until_s = now_s + min(max(PRESSING_S, owed_s), self._held_s_max)
 
     @property
     def _is_pressing(self) -> bool:
@@ -118,6 +119,7 @@ class KeysArchiver:
                     archiver.shelf.append(data)
                 else:
                     await self._give_way(asyncio.to_thread(archiver.shelf.append, data))
+                    self._until_s = 0.0  # that time was the disk's, and not the others'
             except OSError as error:
                 await self._rest(error)
             else:

@@ -46,7 +46,7 @@ def run(
     failures: list[FatalError] = []
 
     async def main() -> None:
-        archiver = KeysArchiver(keys, new_shelf, failures.append, SIZE_MAX_BYTES)
+        archiver = KeysArchiver(keys, new_shelf, failures.append, 0.2, SIZE_MAX_BYTES)
         archiver.look()
         await archiver.stop()
         await work(archiver)  # type: ignore[misc]
