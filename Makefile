@@ -119,11 +119,12 @@ mutants: $(DEV_STAMP)
 	$(BIN)/python -m tests.simulation.mutants $(ARGS)
 
 # Who installs one of these needs no compiler.  auditwheel finds out which systems it runs on, refuses
-# one that runs on none but this, and names it after them.
+# one that runs on none but this, and names it after them.  It is dated as its sources were read.
 wheel: $(WHEEL_STAMP)
-	rm -rf build/wheels
+	rm -rf build/wheels && mkdir -p build/wheels && touch build/wheels/began
 	ETCDPY_COMPILE=1 $(BIN)/pip wheel --quiet --no-deps --wheel-dir build/wheels .
 	PATH="$(abspath $(BIN)):$$PATH" $(BIN)/auditwheel repair --wheel-dir dist build/wheels/*.whl
+	find dist -name '*.whl' -newer build/wheels/began -exec touch -r build/wheels/began {} +
 	@$(if $(filter-out file,$(origin PYTHON)),,for version in $(filter-out $(FIRST_VERSION),$(VERSIONS)); do \
 	    ! python$$version -c 'import ensurepip, venv' 2>/dev/null || \
 	    $(MAKE) --no-print-directory wheel PYTHON=python$$version || exit 1; \
