@@ -306,7 +306,8 @@ class TestWatch:
                 DEADLINE_S,
                 "two runs of the command",
             )
-        assert seen.read_text().splitlines() == [
+        # The second run does not wait for the first.
+        assert sorted(seen.read_text().splitlines(), reverse=True) == [
             f"set {prefix}/a 1 {index}",
             f"delete {prefix}/a  {index + 1}",
         ]

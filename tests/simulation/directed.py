@@ -135,6 +135,12 @@ def leases_of_a_stuck_leader(seed: int) -> Plan:
             Action((at + step) * MS, Act.LEASE, asked, step // 40, 10)  # a second, then renewals
             for step in range(0, 2_400, 40)
         ]
+    for stuck in range(3):  # for less than a lease lasts, and cut off when it goes on
+        at = 17_000 + 4_000 * stuck
+        actions += [Action((at + step) * MS, Act.LEASE, stuck, 0, 11) for step in (0, 50, 100)]
+        actions.append(Action((at + 150) * MS, Act.ISOLATE_LEADER, 0, 3_500, 0))
+        actions.append(Action((at + 150) * MS, Act.PAUSE, stuck, 1_600, 0))
+        actions.append(Action((at + 1_755) * MS, Act.LEASE, stuck, 0, 11))  # of two seconds
     return Plan(seed, profile, tuple(actions))
 
 
