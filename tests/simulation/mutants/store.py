@@ -221,7 +221,7 @@ def changes_left_out(patches: Patches) -> None:
 
 @mutant("snapshot keeps what was removed while its rows were taken")
 def removals_left_out(patches: Patches) -> None:
-    patches.replace(capture, "_REMOVALS", ())
+    patches.replace(capture, "REMOVALS", ())
 
 
 @mutant("snapshot finished over a received one that took its tree's place")
