@@ -12,6 +12,11 @@ DEADLINE_S = 60.0
 BEGIN = "import os, signal; from etcdpy.base import signals\n{before}\nsignals.begin()\n"
 # What a supervisor may leave to its children.
 BLOCKED = "signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())"
+#: As Python begins at a terminal, even where the tests run under `nohup` or in the background.
+FOREGROUND = (
+    "signal.signal(signal.SIGINT, signal.default_int_handler)\n"
+    "signal.signal(signal.SIGHUP, signal.SIG_DFL)"
+)
 IGNORED = "[signal.signal(number, signal.SIG_IGN) for number in ({numbers})]"
 
 
@@ -44,7 +49,7 @@ def test_a_request_to_end_is_heard_whatever_the_parent_did(before: str) -> None:
 
 @pytest.mark.parametrize("name", ENDING)
 def test_what_ends_etcd_ends_by_itself_and_says_nothing(name: str) -> None:
-    done = run_after_begin(f"os.kill(os.getpid(), signal.{name}); signal.pause()")
+    done = run_after_begin(f"os.kill(os.getpid(), signal.{name}); signal.pause()", FOREGROUND)
     assert (done.returncode, done.stderr) == (-getattr(signal, name), "")
 
 
