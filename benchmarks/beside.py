@@ -49,11 +49,13 @@ def _checked_out(commit: str) -> Path:
     found = subprocess.run(words, capture_output=True, text=True, check=False).stdout.strip()
     if not found:
         raise ValueError(f"{commit} is neither a directory nor a commit")
-    top = subprocess.check_output(["git", "-C", str(ROOT), "rev-parse", "--show-toplevel"])
-    tree = Path(os.fsdecode(top).strip(), "build", "beside", found[:12])
+    # ROOT may be the compiled copy, of which git would archive nothing.
+    said = subprocess.check_output(["git", "-C", str(ROOT), "rev-parse", "--show-toplevel"])
+    top = os.fsdecode(said).strip()
+    tree = Path(top, "build", "beside", found[:12])
     if not tree.exists():
         tree.mkdir(parents=True)
-        files = subprocess.Popen(["git", "-C", str(ROOT), "archive", found], stdout=subprocess.PIPE)
+        files = subprocess.Popen(["git", "-C", top, "archive", found], stdout=subprocess.PIPE)
         subprocess.run(["tar", "-x", "-C", str(tree)], stdin=files.stdout, check=True)
         files.wait()
     return tree
