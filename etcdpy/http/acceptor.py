@@ -18,6 +18,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import cast
 
+from etcdpy.base.addresses import join_host_port
 from etcdpy.tls.contexts import HTTP2, ServerTls
 from etcdpy.tls.farewells import say_goodbye, send_alerts_by
 from etcdpy.tls.verification import NotAdmittedError, log_refusal
@@ -288,7 +289,7 @@ class Source:
         """Return it as etcd's log shows it."""
         if not self.host:
             return "@"
-        return f"[{self.host}]:{self.port}" if ":" in self.host else f"{self.host}:{self.port}"
+        return join_host_port(self.host, self.port)
 
 
 class _Gate(asyncio.Protocol):

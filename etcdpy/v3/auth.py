@@ -234,7 +234,7 @@ class _Asking(Waiting):
         """Answer.  Raises: RefusedError."""
         desk = self.desk
         fields = self._tell(desk.identify(self.call) if desk.users.is_enabled else Bearer(b"", 0))
-        self.call.reply(desk.headers.at(desk.backend.keys.store.revision) + fields)
+        self.call.reply(desk.headers.at(desk.keys.store.revision) + fields)
 
 
 def _show_status(users: Users, _asked: Any, bearer: Bearer) -> Any:
@@ -340,7 +340,7 @@ class _Login(Waiting):
             token = tokens.sign(self._user, desk.users.revision)
         except VerifyOnlyError:
             raise RpcError(Code.UNKNOWN, _VERIFY_ONLY) from None
-        _give(desk, self.call, desk.backend.keys.store.revision, token)
+        _give(desk, self.call, desk.keys.store.revision, token)
 
 
 def _give(desk: Desk, call: Call, revision: int, token: str) -> None:

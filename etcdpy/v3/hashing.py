@@ -37,7 +37,7 @@ class HashKV(Unary):
         request, desk = parse(rpc_pb2.HashKVRequest, message), self._desk
         desk.admit(call)
         check_operator(desk, call)
-        durations = desk.backend.keys.figures.history_hashes
+        durations = desk.keys.figures.history_hashes
         desk.turns.add(_Hashing(call, _hash_keys(desk, call, request.revision), durations))
 
 
@@ -49,7 +49,7 @@ class Hash(Unary):
         parse(rpc_pb2.HashRequest, message)
         self._desk.admit(call)
         check_operator(self._desk, call)
-        durations = self._desk.backend.keys.figures.hashes
+        durations = self._desk.keys.figures.hashes
         self._desk.turns.add(_Hashing(call, _hash_all(self._desk, call), durations))
 
 
@@ -105,8 +105,8 @@ def _hash_keys(desk: Desk, call: Call, asked: int) -> _Work:
     What was there before a compaction can't be hashed at its revision any more.  There etcd 3.4
     refuses too, and 3.5 remembers.
     """
-    yield from desk.backend.keys.end_sweep()
-    store = desk.backend.keys.store
+    yield from desk.keys.end_sweep()
+    store = desk.keys.store
     now, compacted = store.revision, store.compacted
     if asked == compacted > 0:
         raise RefusedError(COMPACTED)
@@ -117,8 +117,8 @@ def _hash_keys(desk: Desk, call: Call, asked: int) -> _Work:
 
 def _hash_all(desk: Desk, call: Call) -> _Work:
     """Hash what a backup would have, but for the place in the log."""
-    yield from desk.backend.keys.end_sweep()
-    store, checksum = desk.backend.keys.store, 0
+    yield from desk.keys.end_sweep()
+    store, checksum = desk.keys.store, 0
     revision, pinned = store.revision, store.pin_changes()
     try:
         for name, parts in sorted(buckets_of(desk.backend).items()):

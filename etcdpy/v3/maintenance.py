@@ -86,7 +86,7 @@ def _tell_alarms(desk: Desk, call: Call, alarms: Iterable[tuple[int, int]]) -> N
         rpc_pb2.AlarmMember(memberID=member, alarm=kind)  # type: ignore[arg-type]
         for kind, member in alarms
     ]
-    header = desk.headers.at(desk.backend.keys.store.revision)
+    header = desk.headers.at(desk.keys.store.revision)
     call.reply(header + rpc_pb2.AlarmResponse(alarms=shown).SerializeToString())
 
 
@@ -101,7 +101,7 @@ class _Alarms(Waiting):
 
     def go_on(self) -> None:
         """Answer."""
-        alarms = self.desk.backend.keys.store.alarms.find(self._kind)
+        alarms = self.desk.keys.store.alarms.find(self._kind)
         _tell_alarms(self.desk, self.call, alarms)
 
 
@@ -132,7 +132,7 @@ class Defragment(Unary):
         parse(rpc_pb2.DefragmentRequest, message)
         self._desk.admit(call)
         check_operator(self._desk, call)
-        self._desk.backend.keys.figures.defragmenting_count += 1
+        self._desk.keys.figures.defragmenting_count += 1
         began_ns = perf_counter_ns()
         self._desk.backend.when_swept(lambda: self._finish(call, began_ns))
 

@@ -89,7 +89,7 @@ class _Sending:
             self._store = None
 
     def _run(self, desk: Desk) -> Generator[None, None, None]:
-        keys = desk.backend.keys
+        keys = desk.keys
         yield from keys.end_sweep()
         self._store = keys.store
         self._pinned = keys.store.pin_changes()
@@ -108,7 +108,7 @@ class _Sending:
             self._send(unsent, 0)
         self._send(digest.digest(), 0)
         self._call.finish()
-        desk.backend.keys.figures.backups.observe(perf_counter_ns() - self._began_ns)
+        desk.keys.figures.backups.observe(perf_counter_ns() - self._began_ns)
 
     def _send(self, blob: bytes | bytearray, left_bytes: int) -> None:
         answer = rpc_pb2.SnapshotResponse(remaining_bytes=left_bytes, blob=bytes(blob))

@@ -19,7 +19,7 @@ from tests.conformance.test_etcdctl import (
     transcript_alone,
 )
 from tests.ctl.v2.ours import OurCtl
-from tests.harness.process import Kind, Launcher, Member
+from tests.harness.process import Launcher
 
 __all__ = ["TestCluster", "TestDirectories", "TestKeys", "TestOutput", "TestWatch"]
 
@@ -32,16 +32,6 @@ _ONLY_THEIRS = re.compile(r"stty: .*\n|(?<=Roles:) (?= )|^nobody\n", re.MULTILIN
 #: Checking a password takes long on a machine that has much to do.
 PATIENCE = ("--timeout", "20s", "--total-timeout", "20s")
 _INDEX = re.compile(r"\[\d+\]$", re.MULTILINE)  # that user counts
-
-
-@pytest.fixture(scope="module")
-def kind() -> Kind:
-    return Kind.ETCDPY
-
-
-@pytest.fixture
-def ctl(member: Member) -> Ctl:
-    return OurCtl(member)
 
 
 def without_help(text: str) -> str:

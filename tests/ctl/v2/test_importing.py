@@ -8,20 +8,8 @@ from typing import Any
 import pytest
 
 from tests.conformance.test_etcdctl import Ctl
-from tests.ctl.v2.ours import OurCtl
-from tests.harness.process import Kind, Member
 
 pytest_plugins = ("tests.harness.plugin",)
-
-
-@pytest.fixture(scope="module")
-def kind() -> Kind:
-    return Kind.ETCDPY
-
-
-@pytest.fixture
-def ctl(member: Member) -> Ctl:
-    return OurCtl(member)
 
 
 def node(path: str, value: str = "", end: str = "", **children: Any) -> dict[str, Any]:

@@ -2,18 +2,11 @@
 
 from dataclasses import replace
 
-import pytest
-
 from tests.conformance.guarded import files, member
 from tests.ctl.v2.ours import OurCtl
-from tests.harness.process import Kind, Member
+from tests.harness.process import Member
 
 __all__ = ["files", "member"]
-
-
-@pytest.fixture(scope="module")
-def kind() -> Kind:
-    return Kind.ETCDPY
 
 
 def test_certificates_and_password_are_shown(member: Member) -> None:
