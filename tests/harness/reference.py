@@ -21,12 +21,13 @@ class Trait(StrEnum):
     LONG_PASSWORDS = "new passwords of more than 72 bytes"
     NEW_FLAGS = "the flags of 3.5"
     NEW_GO = r"\b and \f in JSON; other verdicts at the edges of HTTP"
+    ARGUMENTS_CODE = "an exit code of its own where v2's etcdctl misses an argument"
     SOCKET_PATHS = "unix sockets at any path"
 
 
 _TRAITS = {
     "3.4": {Trait.PLAIN_LOG, Trait.DIRECTORY_UPDATES, Trait.LONG_PASSWORDS},
-    "3.5": {Trait.NEW_FLAGS, Trait.NEW_GO, Trait.SOCKET_PATHS},
+    "3.5": {Trait.NEW_FLAGS, Trait.NEW_GO, Trait.ARGUMENTS_CODE, Trait.SOCKET_PATHS},
 }
 
 

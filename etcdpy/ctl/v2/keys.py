@@ -8,7 +8,7 @@ import sys
 from typing import Any
 
 from etcdpy.base.gojson.writer import dumps
-from etcdpy.ctl.errors import CtlError
+from etcdpy.ctl.errors import ArgumentsError, CtlError
 from etcdpy.ctl.v2.call import Call
 from etcdpy.ctl.v2.client import Client, Request, RequestError, read_json
 from etcdpy.ctl.v2.http1 import escape
@@ -154,7 +154,7 @@ def form_of(value: str | None, ttl_s: int) -> str:
 def key_of(call: Call) -> str:
     """Return the key that was typed.  Raises: CtlError."""
     if not call.arguments:
-        raise CtlError("Error:  key required")
+        raise ArgumentsError("Error:  key required")
     return call.arguments[0]
 
 
@@ -164,7 +164,7 @@ def _value(call: Call) -> str:
     if value is None:
         value = sys.stdin.buffer.read().decode("utf-8", "surrogateescape")
         if not value:
-            raise CtlError("Error:  value required")
+            raise ArgumentsError("Error:  value required")
     return value
 
 

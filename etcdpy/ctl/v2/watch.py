@@ -9,7 +9,7 @@ import subprocess
 import sys
 from collections.abc import Iterator
 
-from etcdpy.ctl.errors import CtlError
+from etcdpy.ctl.errors import ArgumentsError, CtlError
 from etcdpy.ctl.v2.call import Call
 from etcdpy.ctl.v2.client import Request
 from etcdpy.ctl.v2.keys import Node, ask, key_of, show, target_of
@@ -34,7 +34,7 @@ def run_each(call: Call) -> None:
     """Run a command for each change, without waiting for its end."""
     words = call.arguments
     if len(words) < 2:
-        raise CtlError("Error:  key and command to exec required")
+        raise ArgumentsError("Error:  key and command to exec required")
     if "--" in words[1:]:
         key, command = words[0], words[words.index("--", 1) + 1 :]
     else:  # as etcdctl takes them

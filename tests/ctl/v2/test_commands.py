@@ -20,6 +20,7 @@ from tests.conformance.test_etcdctl import (
 )
 from tests.ctl.v2.ours import OurCtl
 from tests.harness.process import Launcher
+from tests.harness.reference import Trait, lacks
 
 __all__ = ["TestCluster", "TestDirectories", "TestKeys", "TestOutput", "TestWatch"]
 
@@ -54,12 +55,18 @@ def test_users_have_the_rights_of_their_roles(launch_etcdpy: Launcher) -> None:
     assert ctl.run("get", "/a").code == 4
 
 
-@pytest.mark.soak
+@pytest.mark.parametrize("line", ["get", "set /a", "exec-watch /a"])
+def test_a_missing_argument_has_its_own_exit_code(ctl: Ctl, line: str) -> None:
+    assert ctl.run(*line.split()).code == 128
+
+
 @pytest.mark.skipif(ETCDCTL is None, reason="etcdctl is not on PATH")
 def test_a_session_prints_the_same_as_with_etcdctl(launch_etcdpy: Launcher) -> None:
     theirs, ours = (
         transcript_alone(program(launch_etcdpy().start(), *PATIENCE)) for program in (Ctl, OurCtl)
     )
+    if lacks(Trait.ARGUMENTS_CODE):
+        ours = [text.replace(" -> 128\n", " -> 1\n") for text in ours]
     for wanted, found in zip(theirs, ours, strict=True):
         assert without_help(found) == without_help(wanted)
 
