@@ -1,8 +1,8 @@
 """The sockets a member listens on, opened before anything is read from disk, as etcd does.
 
 A unix socket `unix://NAME:PORT` is the file `NAME:PORT` in the working directory; it is removed
-when the member stops.  One that another process has left behind stays in the way of clients'
-listeners and is replaced by peers', as with etcd.
+when the member stops.  One that another process has left behind is replaced where the caller
+says so; no other kind of file is.
 Source: spec/v2/config.md section 5 (order, texts), spec/v2/keys.md section 19 (keep-alive).
 """
 
@@ -11,6 +11,7 @@ import contextlib
 import os
 import socket
 from collections.abc import Iterable, Iterator
+from pathlib import Path
 
 from etcdpy.base.addresses import PORT_MAX, split_host_port
 from etcdpy.base.errors import ConfigError
@@ -115,9 +116,8 @@ def _binding(family: socket.AddressFamily, shown: str) -> Iterator[socket.socket
 
 def _listen_unix(path: str, *, is_replaced: bool) -> socket.socket:
     with _binding(socket.AF_UNIX, f"unix {path}") as listener:
-        if is_replaced:
-            with contextlib.suppress(FileNotFoundError):
-                os.unlink(path)
+        if is_replaced and Path(path).is_socket():  # a mistyped URL must not cost a file
+            Path(path).unlink(missing_ok=True)
         listener.bind(path)
     return listener
 

@@ -149,6 +149,14 @@ def test_a_socket_left_behind_is_replaced_where_it_may_be(
     close_listeners(open_listeners(["unix://a:1"], is_unix_replaced=True))
 
 
+def test_a_file_that_is_no_socket_is_never_replaced(tmp_path: Path) -> None:
+    notes = tmp_path / "notes"
+    notes.write_text("mine")
+    with pytest.raises(ConfigError, match="address already in use"):
+        open_listeners([f"unix://{notes}"], is_unix_replaced=True)
+    assert notes.read_text() == "mine"
+
+
 def test_who_connects_before_the_start_is_turned_away_at_once_and_served_after_it() -> None:
     async def ask(port: int) -> bytes:
         reader, writer = await asyncio.open_connection("127.0.0.1", port)
