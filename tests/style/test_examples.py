@@ -9,6 +9,7 @@ background prints may stand anywhere among the lines of the next ones.
 import os
 import re
 import select
+import shlex
 import shutil
 import signal
 import socket
@@ -16,6 +17,7 @@ import subprocess
 import sys
 import time
 from collections.abc import Iterator
+from contextlib import ExitStack
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -23,6 +25,7 @@ from typing import Self
 
 import pytest
 
+from tests.harness.dns import NameServer
 from tests.harness.metrics import metrics
 from tests.harness.ports import free_port
 from tests.harness.process import Kind, Member, wait_until
@@ -31,6 +34,7 @@ from tests.style.files import name_of, prose_files
 DEADLINE_S = 20
 _END = re.compile(rb"\x1e(\d+)")
 _BLOCK = re.compile(r"^```console\n(.*?)^```", re.MULTILINE | re.DOTALL)
+_ZONE = re.compile(r"^```dns\n(.*?)^```", re.MULTILINE | re.DOTALL)
 _VARYING = (
     (re.compile(r"(?:127\.0\.0\.1|localhost):\d+"), "HOST"),
     (re.compile(r"^http://(?=HOST(?: is healthy|, ))", re.MULTILINE), ""),  # as it was given
@@ -134,17 +138,27 @@ def test_a_document_shows_what_a_new_member_prints(path: Path, tmp_path: Path) -
         kept.pop("PYTHONUNBUFFERED", None)  # lines of two programs would mix
         kept["PATH"] = f"{Path(sys.executable).parent}:{kept['PATH']}"
         kept["ETCDCTL_ENDPOINTS"] = member.client_url  # as the v2 API has them
-        with Shell(tmp_path / "shell", kept) as shell:
+        with Shell(tmp_path / "shell", kept) as shell, ExitStack() as stack:
             ports = dict[str, str]()
             for example in examples(path):
                 command = example.command.replace("127.0.0.1:2379", address)
                 command = command.replace("etcdctl --endpoints", _NAMED_ENDPOINTS)
                 command = _with_free_ports(command, ports)
+                if "--discovery-srv" in command:
+                    names = stack.enter_context(NameServer(tmp_path))
+                    _serve_zone(names, _with_free_ports(path.read_text(), ports), shell)
                 shell.check(command, example.output)
                 for port in _LISTENS.findall(command):
                     wait_until(partial(_is_open, int(port)), DEADLINE_S, "the gateway")
                 if _WATCHES.search(command) and command.endswith("&\n"):
                     wait_until(lambda: _is_watched(member), DEADLINE_S, "the watch")
+
+
+def _serve_zone(names: NameServer, page: str, shell: Shell) -> None:
+    """Have the members that a shell starts from now on find the page's records, and no others."""
+    for line in "".join(_ZONE.findall(page)).splitlines():
+        names.add(*line.split(maxsplit=2))
+    shell.check(f'etcdpy() {{ {shlex.join(names.private("etcdpy"))} "$@"; }}\n', "")
 
 
 def _is_open(port: int) -> bool:
