@@ -1,6 +1,6 @@
 """Rows of a store that goes on changing: how a snapshot is taken without holding anybody up.
 
-Apart from `snapshot` because it is about time.  Versions never change, so that one revision, kept
+Their form is in `snapshot_content`.  Versions never change, so that one revision, kept
 readable, can be walked over for as long as it takes; what was done meanwhile is in the log of
 changes, and is told after it.
 """
@@ -11,7 +11,7 @@ from itertools import chain
 from etcdpy.base.machine import Row
 from etcdpy.mvcc.archive import NotAtHandError
 from etcdpy.mvcc.compaction import Sweeper
-from etcdpy.mvcc.snapshot import (
+from etcdpy.mvcc.snapshot_content import (
     ALARMS,
     CHANGES,
     END,

@@ -19,7 +19,7 @@ from etcdpy.mvcc.leases import Lease
 from etcdpy.mvcc.leasing import grant, keep, revoke
 from etcdpy.mvcc.results import AlarmResult, Result
 from etcdpy.mvcc.slices import SLICE_KEYS, Slice, Work
-from etcdpy.mvcc.snapshot import Restorer
+from etcdpy.mvcc.snapshot_content import Restorer
 from etcdpy.mvcc.store import Store
 from etcdpy.mvcc.txn import check_put, delete_range, put, transact
 from etcdpy.mvcc.user_requests import UserRequest

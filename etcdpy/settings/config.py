@@ -19,6 +19,13 @@ from etcdpy.settings.flags.comparing import ComparingSettings
 from etcdpy.settings.flags.grpc import GrpcSettings
 from etcdpy.settings.flags.history import HistorySettings
 from etcdpy.settings.flags.limits import LimitSettings
+from etcdpy.settings.flags.logs import (
+    LOG_LEVELS,
+    LOGGERS,
+    STREAMS,
+    DeprecatedSettings,
+    LoggingSettings,
+)
 from etcdpy.settings.flags.member import (
     DEFAULT_CATCH_UP_COUNT,
     DEFAULT_CLIENT_URL,
@@ -29,17 +36,10 @@ from etcdpy.settings.flags.member import (
     HEARTBEATS_PER_ELECTION_MIN,
     MemberSettings,
 )
-from etcdpy.settings.flags.other import (
-    LOG_LEVELS,
-    LOGGERS,
-    STREAMS,
-    DeprecatedSettings,
-    LoggingSettings,
-    MonitoringSettings,
-    UnsafeSettings,
-)
+from etcdpy.settings.flags.monitoring import MonitoringSettings
 from etcdpy.settings.flags.proxy import OFF, ON, READONLY, ProxySettings
 from etcdpy.settings.flags.security import SecuritySettings
+from etcdpy.settings.flags.unsafe import UnsafeSettings
 from etcdpy.settings.kinds import SECTIONS, Setting, settings_of
 
 #: Settings that stand in place of the default of `initial_cluster`.

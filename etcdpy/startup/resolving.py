@@ -12,7 +12,7 @@ import socket
 from collections.abc import Sequence
 
 from etcdpy.base import logs
-from etcdpy.base.addresses import is_ip, split_host_port
+from etcdpy.base.addresses import is_ip, join_host_port, split_host_port
 from etcdpy.base.gotext import go_quote, go_strings
 from etcdpy.base.urls import parse_url
 
@@ -60,15 +60,10 @@ async def _resolve(text: str, deadline_s: float) -> str:
     if host == "localhost" or is_ip(host):
         return text
     address = await _ask_until(deadline_s, text, host, url.host)
-    shown = f"[{address}]" if ":" in address else address
-    log.info(
-        "resolving %s to %s:%s",
-        url.host,
-        shown,
-        port or "0",
-        extra=logs.fields("resolved URL Host", url=text, host=url.host, resolved_addr=shown),
-    )
-    return str(url._replace(host=f"{shown}:{port or 0}"))
+    shown = join_host_port(address, port or 0)
+    fields = logs.fields("resolved URL Host", url=text, host=url.host, resolved_addr=shown)
+    log.info("resolving %s to %s", url.host, shown, extra=fields)
+    return str(url._replace(host=shown))
 
 
 async def _ask_until(deadline_s: float, text: str, host: str, where: str) -> str:

@@ -20,7 +20,7 @@ from etcdpy.base.errors import ConfigError, ContentError
 from etcdpy.base.machine import Machine, Row
 from etcdpy.clustering.membership import apply_change, change_to_add
 from etcdpy.consensus.messages import ConfState, SnapshotMeta
-from etcdpy.mvcc import snapshot as rows
+from etcdpy.mvcc import snapshot_content as rows
 from etcdpy.mvcc.machine import Keys
 from etcdpy.mvcc.rights import Permission
 from etcdpy.mvcc.store import FIRST_REVISION, NEVER

@@ -1,6 +1,6 @@
 """Rows of a tree that goes on changing: how a snapshot is taken without holding anybody up.
 
-Apart from `snapshot` because it is about time.  Nodes are walked as they are when their turn comes,
+Their form is in `snapshot_content`.  Nodes are walked as they are when their turn comes,
 so the rows alone are a mixture of many indexes.  But while the walk goes on the tree keeps a
 journal of its events, and of each path in it the rows then say what is there now.  That is
 idempotent: whatever the walk has seen of a path that changed is corrected, and a path that did not
@@ -11,7 +11,16 @@ from collections.abc import Iterator
 
 from etcdpy.tree.event import REMOVALS, Event, NodeView
 from etcdpy.tree.node import Node
-from etcdpy.tree.snapshot import END, EVENT, FORMAT_VERSION, HEADER, NODE, PLACED, REMOVED, Row
+from etcdpy.tree.snapshot_content import (
+    END,
+    EVENT,
+    FORMAT_VERSION,
+    HEADER,
+    NODE,
+    PLACED,
+    REMOVED,
+    Row,
+)
 from etcdpy.tree.tree import Tree
 
 #: So few changes are left for the end, when the tree must stand still: a millisecond's.

@@ -16,7 +16,7 @@ from etcdpy.store.storage import Limits
 from etcdpy.tree.machine import NUMBER as TREE
 from etcdpy.tree.machine import TreeMachine
 from etcdpy.tree.replacement import replace_state
-from etcdpy.tree.snapshot import HEADER
+from etcdpy.tree.snapshot_content import HEADER
 from etcdpy.tree.tree import Tree
 from tests.harness.virtual_time import run_virtual
 from tests.replica import ledger

@@ -10,7 +10,7 @@ import pytest
 from etcdpy.base.errors import EtcdError
 from etcdpy.tree.capture import CHANGES_AT_ONCE_MAX, CHANGES_LEFT_MAX, Capture, rows
 from etcdpy.tree.replacement import replace_state
-from etcdpy.tree.snapshot import FORMAT_VERSION, Restorer, Row, RowKind, restore
+from etcdpy.tree.snapshot_content import FORMAT_VERSION, Restorer, Row, RowKind, restore
 from etcdpy.tree.tree import Tree
 from tests.harness.together import together
 

@@ -6,7 +6,7 @@ import pytest
 
 from etcdpy.base.errors import EtcdError
 from etcdpy.tree.capture import rows
-from etcdpy.tree.snapshot import restore
+from etcdpy.tree.snapshot_content import restore
 from etcdpy.tree.tree import Tree
 
 NOW_NS = 1_790_000_000 * 10**9

@@ -21,7 +21,7 @@ from etcdpy.tree import removal, usage
 from etcdpy.tree.capture import rows
 from etcdpy.tree.command import Command, CommandKind, apply, decode, encode
 from etcdpy.tree.event import NodeView
-from etcdpy.tree.snapshot import restore
+from etcdpy.tree.snapshot_content import restore
 from etcdpy.tree.stats import STAT_NAMES
 from etcdpy.tree.tree import Tree
 from etcdpy.tree.watch import Watcher

@@ -7,7 +7,7 @@ import os
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from etcdpy.base.addresses import PORT_MAX, split_host_port
+from etcdpy.base.addresses import PORT_MAX, join_host_port, split_host_port
 from etcdpy.base.later import ssl
 
 _SCHEMES = {"http": False, "https": True, "unix": False, "unixs": True}
@@ -44,8 +44,7 @@ class Endpoint(NamedTuple):
     @property
     def authority(self) -> str:
         """Whom a request names."""
-        host = f"[{self.host}]" if ":" in self.host else self.host
-        return host if self.path else f"{host}:{self.port}"
+        return self.host if self.path else join_host_port(self.host, self.port)
 
 
 class Rotation:

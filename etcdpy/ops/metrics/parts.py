@@ -42,7 +42,7 @@ class Probes:
         self.checks[name, "success" if is_well else "error", page] += 1
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Parts:
     """What of a member is shown.  Those with a default are of no other use."""
 

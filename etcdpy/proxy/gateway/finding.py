@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from etcdpy.base import srv
-from etcdpy.base.addresses import PORT_MAX, HostPort, split_host_port
+from etcdpy.base.addresses import PORT_MAX, HostPort, join_host_port, split_host_port
 from etcdpy.base.errors import ConfigError
 from etcdpy.base.gotext import go_quote
 from etcdpy.base.srv import NameLookupError, Record
@@ -106,8 +106,7 @@ def _open_listener(listen: HostPort, own: Sequence[str]) -> Listener:
             raise StartError(text, is_on_stdout=False) from error
     else:
         port = int(listen.port)
-    host = f"[{own[0]}]" if ":" in own[0] else own[0]
     try:
-        return Listener(listen_tcp(f"{host}:{port}"))
+        return Listener(listen_tcp(join_host_port(own[0], port)))
     except ConfigError as error:
         raise StartError(str(error), is_on_stdout=False) from error

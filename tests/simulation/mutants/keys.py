@@ -12,7 +12,7 @@ from etcdpy.mvcc.conditions import Decision, decide
 from etcdpy.mvcc.history import History
 from etcdpy.mvcc.results import DeleteResult, RangeResult, TxnResult
 from etcdpy.mvcc.slices import Slice, Work
-from etcdpy.mvcc.snapshot import CHANGES, END, Restorer
+from etcdpy.mvcc.snapshot_content import CHANGES, END, Restorer
 from etcdpy.mvcc.store import NEVER, Page, Store
 from etcdpy.mvcc.version import mod_revision
 from etcdpy.pb.requests import RangeRequest, TxnRequest

@@ -13,7 +13,7 @@ from etcdpy.store.storage import Storage
 from etcdpy.store.wal import Wal
 from etcdpy.tree import capture
 from etcdpy.tree.capture import Capture
-from etcdpy.tree.snapshot import Row
+from etcdpy.tree.snapshot_content import Row
 from tests.simulation.member import Captures, SimulatedMember
 from tests.simulation.mutants.harness import Patches, mutant
 

@@ -15,7 +15,7 @@ from etcdpy.mvcc.capture import (
     ROW_VERSIONS_MAX,
 )
 from etcdpy.mvcc.machine import Keys
-from etcdpy.mvcc.snapshot import CHANGES, END, LEASES, PAUSE, START, VERSIONS
+from etcdpy.mvcc.snapshot_content import CHANGES, END, LEASES, PAUSE, START, VERSIONS
 from etcdpy.mvcc.version import new_deletion, new_version
 from etcdpy.pb.requests import CompactionRequest, DeleteRangeRequest, PutRequest
 from tests.mvcc.session import Session

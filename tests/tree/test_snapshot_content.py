@@ -10,7 +10,7 @@ import pytest
 
 from etcdpy.base.errors import ContentError, EtcdError
 from etcdpy.tree.capture import rows
-from etcdpy.tree.snapshot import EVENT, FORMAT_VERSION, Restorer, Row, restore
+from etcdpy.tree.snapshot_content import EVENT, FORMAT_VERSION, Restorer, Row, restore
 from etcdpy.tree.tree import Tree
 from tests.tree.first_rows import first_rows
 

@@ -1,39 +1,16 @@
-"""Settings of monitoring and logs, and those that are unsafe or out of date.
+"""Settings of what a member says, and where to.
 
 Source: spec/v2/config.md section 2.
 """
 
 from etcdpy.base import logs
 from etcdpy.settings.flags.rotation import DEFAULT_ROTATION
-from etcdpy.settings.kinds import (
-    BOOLEAN,
-    DEPRECATED,
-    LOGGING,
-    MONITORING,
-    TEXT,
-    TEXTS,
-    UNSAFE,
-    URLS,
-    Setting,
-)
+from etcdpy.settings.kinds import BOOLEAN, DEPRECATED, LOGGING, TEXT, TEXTS, Setting
 
 LOGGERS = ("capnslog", "zap")
 #: Where lines of text may go; what else there is takes JSON only.
 STREAMS = ("default", "stderr", "stdout")
 LOG_LEVELS = tuple(logs.LEVELS)
-
-
-class MonitoringSettings:
-    """Where a member may be looked at."""
-
-    section = MONITORING
-
-    listen_metrics_urls = Setting(
-        (),
-        URLS,
-        "Where `/metrics` and the health pages are served as well, beside the clients' URLs.",
-        bound="host is an IP address or localhost",
-    )
 
 
 class LoggingSettings:
@@ -74,22 +51,6 @@ class LoggingSettings:
         TEXT,
         "How much `/metrics` shows: `extensive` has more for those who work on etcdpy.",
         bound="basic, extensive",
-    )
-
-
-class UnsafeSettings:
-    """What gives up a promise."""
-
-    section = UNSAFE
-
-    force_new_cluster = Setting(
-        False,
-        BOOLEAN,
-        "Go on alone with the data of a cluster that has lost its majority;"
-        " for one start, ignored where there is no log.",
-    )
-    unsafe_no_fsync = Setting(
-        False, BOOLEAN, "Answer writes before they are safe on disk: a power cut loses data."
     )
 
 

@@ -1,0 +1,22 @@
+"""Settings that can cost acknowledged writes.
+
+Source: spec/v2/config.md section 2.
+"""
+
+from etcdpy.settings.kinds import BOOLEAN, UNSAFE, Setting
+
+
+class UnsafeSettings:
+    """What gives up a promise."""
+
+    section = UNSAFE
+
+    force_new_cluster = Setting(
+        False,
+        BOOLEAN,
+        "Go on alone with the data of a cluster that has lost its majority;"
+        " for one start, ignored where there is no log.",
+    )
+    unsafe_no_fsync = Setting(
+        False, BOOLEAN, "Answer writes before they are safe on disk: a power cut loses data."
+    )
