@@ -17,14 +17,6 @@ wal-dir: ''
 # (entries, 0 means 100000)
 snapshot-count: 100000
 
-# How often the leader tells the others that it is there.
-# (ms, > 0)
-heartbeat-interval: 100
-
-# How long a member waits for a leader before it stands for election.
-# (ms, 5 heartbeats to 50000)
-election-timeout: 1000
-
 # Where this member listens for other members.
 # (host is an IP address or localhost)
 listen-peer-urls: 'http://localhost:2380'
@@ -52,6 +44,21 @@ socket-options:
   # Accepted for etcd's sake; every listener has SO_REUSEADDR.
   reuse-address: false
 
+# Entries that stay in memory behind a snapshot, for members that lag a little.
+# (entries, 0 means 5000)
+experimental-snapshot-catch-up-entries: 5000
+
+# Serve the v2 API; without it `/v2` is not found.
+enable-v2: true
+
+# How often the leader tells the others that it is there.
+# (ms, > 0)
+heartbeat-interval: 100
+
+# How long a member waits for a leader before it stands for election.
+# (ms, 5 heartbeats to 50000)
+election-timeout: 1000
+
 # How long another member may be silent before it is dialled anew; the longer one of this and
 # --raft-write-timeout counts.
 # (5s at least)
@@ -60,13 +67,6 @@ raft-read-timeout: '5s'
 # See --raft-read-timeout.
 # (5s at least)
 raft-write-timeout: '5s'
-
-# Entries that stay in memory behind a snapshot, for members that lag a little.
-# (entries, 0 means 5000)
-experimental-snapshot-catch-up-entries: 5000
-
-# Serve the v2 API; without it `/v2` is not found.
-enable-v2: true
 
 # What --auto-compaction-retention counts: time, or revisions.
 # (`periodic` or `revision`)

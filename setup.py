@@ -75,7 +75,7 @@ _PATTERNS = (
     "peers/stream",
     "peers/transport",
     "proxy/grpc/server",
-    "proxy/server",
+    "proxy/v2/server",
     "replica/apply",
     "replica/entries",
     "replica/level",

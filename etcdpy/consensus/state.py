@@ -11,7 +11,6 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from etcdpy.base.errors import FatalError
-from etcdpy.consensus.election_timeout import draw_election_timeout
 from etcdpy.consensus.interfaces import RandomSource, Storage
 from etcdpy.consensus.log import RaftLog
 from etcdpy.consensus.messages import (
@@ -230,7 +229,8 @@ class State:
 
     def draw_election_timeout(self) -> None:
         """Choose when to campaign next."""
-        self.election_timeout = draw_election_timeout(self.random, self.config.election_ticks)
+        ticks = self.config.election_ticks
+        self.election_timeout = ticks + self.random.randrange(ticks)
 
     def new_progress(self, next_index: int) -> Progress:
         """Return what is known of a member of which nothing is known."""

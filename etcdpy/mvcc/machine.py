@@ -7,7 +7,6 @@ from etcdpy.base.machine import UNFINISHED, Place, Progress
 from etcdpy.mvcc import command as commands
 from etcdpy.mvcc.administration import administer
 from etcdpy.mvcc.alarms import AlarmRequest
-from etcdpy.mvcc.capture import Capture
 from etcdpy.mvcc.checks import check_request
 from etcdpy.mvcc.command import Command
 from etcdpy.mvcc.compaction import Sweeper, compact
@@ -19,7 +18,8 @@ from etcdpy.mvcc.leases import Lease
 from etcdpy.mvcc.leasing import grant, keep, revoke
 from etcdpy.mvcc.results import AlarmResult, Result
 from etcdpy.mvcc.slices import SLICE_KEYS, Slice, Work
-from etcdpy.mvcc.snapshot_content import Restorer
+from etcdpy.mvcc.snapshot_content import Capture
+from etcdpy.mvcc.snapshot_restore import Restorer
 from etcdpy.mvcc.store import Store
 from etcdpy.mvcc.txn import check_put, delete_range, put, transact
 from etcdpy.mvcc.user_requests import UserRequest

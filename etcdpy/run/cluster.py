@@ -15,7 +15,7 @@ from etcdpy.clustering.first_election import FirstElection
 from etcdpy.clustering.handover import hand_over
 from etcdpy.clustering.members import Cluster
 from etcdpy.clustering.reconfiguration import Reconfiguration, Surroundings
-from etcdpy.clustering.timeouts import TimeoutCauses
+from etcdpy.clustering.timeout_causes import TimeoutCauses
 from etcdpy.consensus.messages import ConfChange, Role, SoftState
 from etcdpy.replica.raising import Raising
 from etcdpy.run.replica import Followers, Replica

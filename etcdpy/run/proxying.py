@@ -24,15 +24,14 @@ from etcdpy.http.access import Access
 from etcdpy.http.limit_tracking import Limits
 from etcdpy.http.listeners import close_listeners, open_listeners
 from etcdpy.ops.metrics.exposition import render
-from etcdpy.proxy.director import Director
-from etcdpy.proxy.figures import Figures
-from etcdpy.proxy.members import Members
-from etcdpy.proxy.metrics import PROXY
-from etcdpy.proxy.refreshing import Description, Refresher, UnknownClusterError
-from etcdpy.proxy.routing import Routing
-from etcdpy.proxy.server import ProxyServer
-from etcdpy.proxy.stored_cluster import StoredCluster
-from etcdpy.proxy.upstream import Timeouts, Upstream
+from etcdpy.proxy.v2.failover import Director, Members
+from etcdpy.proxy.v2.figures import Figures
+from etcdpy.proxy.v2.metrics import PROXY
+from etcdpy.proxy.v2.refreshing import Description, Refresher, UnknownClusterError
+from etcdpy.proxy.v2.routing import Routing
+from etcdpy.proxy.v2.server import ProxyServer
+from etcdpy.proxy.v2.stored_cluster import StoredCluster
+from etcdpy.proxy.v2.upstream import Timeouts, Upstream
 from etcdpy.settings.config import Config
 from etcdpy.settings.flags.proxy import READONLY
 from etcdpy.startup.discovery import find_cluster

@@ -32,27 +32,24 @@ from etcdpy.settings.flags.member import (
     DEFAULT_NAME,
     DEFAULT_PEER_URL,
     DEFAULT_SNAPSHOT_COUNT,
-    ELECTION_TIMEOUT_MS_MAX,
-    HEARTBEATS_PER_ELECTION_MIN,
     MemberSettings,
 )
 from etcdpy.settings.flags.monitoring import MonitoringSettings
 from etcdpy.settings.flags.proxy import OFF, ON, READONLY, ProxySettings
 from etcdpy.settings.flags.security import SecuritySettings
+from etcdpy.settings.flags.timing import TimingSettings
 from etcdpy.settings.flags.unsafe import UnsafeSettings
 from etcdpy.settings.kinds import SECTIONS, Setting, settings_of
 
 #: Settings that stand in place of the default of `initial_cluster`.
 OTHER_WAYS_TO_MEET = ("discovery", "discovery_srv", "discovery_srv_name")
 
-#: What a request may take beside two elections before it is answered with an error.
-REQUEST_TIMEOUT_BASE_MS = 5_000
-
 
 class Config(
     GrpcSettings,
     ComparingSettings,
     HistorySettings,
+    TimingSettings,
     MemberSettings,
     ClusteringSettings,
     ProxySettings,
@@ -109,7 +106,7 @@ class Config(
         _check_hosts("initial-advertise-peer-urls", self.initial_advertise_peer_urls)
         _check_hosts("advertise-client-urls", self.advertise_client_urls)
         self._check_start()
-        self._check_times()
+        self.check_times()
         if self.discovery_service and not self.enable_v2:
             raise ConfigError("--discovery-service needs the v2 API: --enable-v2=false is set")
         if not self.advertise_client_urls and self.proxy == OFF:
@@ -141,37 +138,10 @@ class Config(
         if self.proxy not in (OFF, READONLY, ON):
             raise ConfigError("unexpected error setting up proxyFlag: invalid value")
 
-    def _check_times(self) -> None:
-        heartbeat_ms, election_ms = self.heartbeat_interval_ms, self.election_timeout_ms
-        if heartbeat_ms <= 0:
-            raise ConfigError(f"--heartbeat-interval must be >0 (set to {heartbeat_ms}ms)")
-        if election_ms <= 0:
-            raise ConfigError(f"--election-timeout must be >0 (set to {election_ms}ms)")
-        if election_ms < HEARTBEATS_PER_ELECTION_MIN * heartbeat_ms:
-            raise ConfigError(
-                f"--election-timeout[{election_ms}ms] should be at least as"
-                f" {HEARTBEATS_PER_ELECTION_MIN} times as --heartbeat-interval[{heartbeat_ms}ms]"
-            )
-        if election_ms > ELECTION_TIMEOUT_MS_MAX:
-            raise ConfigError(
-                f"--election-timeout[{election_ms}ms] is too long,"
-                f" and should be set less than {ELECTION_TIMEOUT_MS_MAX}ms"
-            )
-
     @property
     def client_urls(self) -> tuple[str, ...]:
         """Where clients are served."""
         return self.listen_client_urls + self.listen_client_http_urls
-
-    @property
-    def election_ticks(self) -> int:
-        """The election time-out in heartbeats."""
-        return self.election_timeout_ms // self.heartbeat_interval_ms
-
-    @property
-    def request_timeout_s(self) -> float:
-        """How long a write or a quorum read may wait for its result."""
-        return (REQUEST_TIMEOUT_BASE_MS + 2 * self.election_timeout_ms) / 1000
 
     def initial_cluster_urls(self) -> dict[str, tuple[str, ...]]:
         """Return the founding members' peer URLs by name.

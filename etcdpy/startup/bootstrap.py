@@ -23,7 +23,7 @@ from etcdpy.clustering.identity import derive_cluster_id, derive_member_id
 from etcdpy.clustering.membership import change_to_add
 from etcdpy.consensus.membership import bootstrap_entries, bootstrap_hard_state
 from etcdpy.mvcc import machine as keys_machine
-from etcdpy.mvcc.snapshot_content import Restorer as KeysRestorer
+from etcdpy.mvcc.snapshot_restore import Restorer as KeysRestorer
 from etcdpy.replica.level import V2
 from etcdpy.replica.restoring import Restorers, restore
 from etcdpy.settings.config import Config

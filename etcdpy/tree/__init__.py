@@ -7,8 +7,8 @@ store index that counts changes, the last 1000 events, and the watchers.  The or
     for watcher in tree.hub.take_ready():  # those whom this command told something
         ...                                # watcher.owner takes watcher.take() to its client
 
-Reads are `Tree.get`, watches `Tree.watch` and `Tree.unwatch`.  `capture.rows` and
-`snapshot_content` are the way out and in; `members` keeps the cluster's members as rows of the
+Reads are `Tree.get`, watches `Tree.watch` and `Tree.unwatch`.  `snapshot_content` and
+`snapshot_restore` are the way out and in; `members` keeps the cluster's members as rows of the
 same tree, under `/0`, beside the users' keys under `/1`.
 
 Nothing here reads a clock, does I/O or calls back into its caller: time comes in as `now_ns`, what

@@ -5,8 +5,8 @@ from pathlib import Path
 import pytest
 
 from etcdpy.consensus.messages import ConfState, SnapshotMeta
-from etcdpy.tree.capture import rows
 from etcdpy.tree.machine import NUMBER as TREE
+from etcdpy.tree.snapshot_content import rows
 from etcdpy.tree.tree import Tree
 from tests.cluster.recovered import find_faults
 from tests.simulation.disk import save_snapshot

@@ -4,10 +4,10 @@ from random import Random
 
 import pytest
 
-from etcdpy.mvcc import command, snapshot_content
+from etcdpy.mvcc import command, snapshot_restore
 from etcdpy.mvcc.archiving import Limits
 from etcdpy.mvcc.audience import WITH_FORMER, Watcher
-from etcdpy.mvcc.snapshot_content import Restorer
+from etcdpy.mvcc.snapshot_restore import Restorer
 from etcdpy.mvcc.store import RECENT_REVISIONS
 from etcdpy.mvcc.version import key_of, read_version
 from etcdpy.pb import rpc_pb2
@@ -93,7 +93,7 @@ def test_a_watch_hears_of_old_changes_and_what_was_before_them(session: Session)
 def test_a_snapshot_is_read_with_no_more_in_memory(
     session: Session, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(snapshot_content, "HISTORY_BYTES_MAX", SIZE_MAX_BYTES)
+    monkeypatch.setattr(snapshot_restore, "HISTORY_BYTES_MAX", SIZE_MAX_BYTES)
     capture = session.keys.capture()
     rows = [*capture.moving_rows(), *capture.moving_rows(), *capture.last_rows()]
     capture.close()

@@ -8,14 +8,19 @@ import pytest
 
 from etcdpy.base.errors import ContentError
 from etcdpy.mvcc import command
-from etcdpy.mvcc.capture import (
+from etcdpy.mvcc.machine import Keys
+from etcdpy.mvcc.snapshot_content import (
+    CHANGES,
     CHANGES_LEFT_MAX,
+    END,
+    LEASES,
+    PAUSE,
     REVISIONS_LEFT_MAX,
     ROW_BYTES_MAX,
     ROW_VERSIONS_MAX,
+    START,
+    VERSIONS,
 )
-from etcdpy.mvcc.machine import Keys
-from etcdpy.mvcc.snapshot_content import CHANGES, END, LEASES, PAUSE, START, VERSIONS
 from etcdpy.mvcc.version import new_deletion, new_version
 from etcdpy.pb.requests import CompactionRequest, DeleteRangeRequest, PutRequest
 from tests.mvcc.session import Session

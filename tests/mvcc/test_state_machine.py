@@ -10,13 +10,13 @@ from typing import Any, TypeVar
 import pytest
 
 from etcdpy.base.system import is_compiled
-from etcdpy.mvcc import capture, command, digest
+from etcdpy.mvcc import command, digest, snapshot_content
 from etcdpy.mvcc.archiving import Limits
-from etcdpy.mvcc.capture import Capture
 from etcdpy.mvcc.checks import check_request
 from etcdpy.mvcc.fetching import changes_of
 from etcdpy.mvcc.reading import Reading
 from etcdpy.mvcc.slices import Work
+from etcdpy.mvcc.snapshot_content import Capture
 from etcdpy.mvcc.version import read_version
 from etcdpy.pb import rpc_pb2
 from etcdpy.pb.refusals import DUPLICATE_KEY, Refusal, RefusedError
@@ -58,7 +58,7 @@ def done(work: Work[T]) -> T:
 
 def recent_revisions() -> int:
     """Return how many revisions have to be in memory: in plain Python that can be few."""
-    return capture.REVISIONS_LEFT_MAX
+    return snapshot_content.REVISIONS_LEFT_MAX
 
 
 @pytest.fixture(autouse=True)
@@ -66,7 +66,7 @@ def few_are_recent(monkeypatch: pytest.MonkeyPatch) -> None:
     """Have most of a short history be old."""
     if not is_compiled():
         monkeypatch.setattr(digest, "RECENT_REVISIONS", 3)
-        monkeypatch.setattr(capture, "REVISIONS_LEFT_MAX", 3)
+        monkeypatch.setattr(snapshot_content, "REVISIONS_LEFT_MAX", 3)
 
 
 class Twins:

@@ -12,8 +12,8 @@ from etcdpy.replica.received import ROOM_BYTES_MIN, Installed, ReceivedSnapshots
 from etcdpy.replica.restoring import restore
 from etcdpy.startup.bootstrap import RESTORERS
 from etcdpy.store.storage import Limits, Recovered
-from etcdpy.tree.capture import rows
 from etcdpy.tree.machine import NUMBER as TREE
+from etcdpy.tree.snapshot_content import rows
 from etcdpy.tree.tree import Tree
 from tests.store.helpers import Storage, open_store, simulated
 from tests.store.simulated_files import SimulatedFiles

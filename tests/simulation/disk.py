@@ -14,7 +14,7 @@ from etcdpy.base.machine import Row
 from etcdpy.consensus.membership import bootstrap_entries, bootstrap_hard_state
 from etcdpy.consensus.messages import ConfChange, SnapshotMeta
 from etcdpy.mvcc import machine as keys
-from etcdpy.mvcc.snapshot_content import Restorer as KeysRestorer
+from etcdpy.mvcc.snapshot_restore import Restorer as KeysRestorer
 from etcdpy.mvcc.store import Store
 from etcdpy.replica.level import V2
 from etcdpy.replica.restoring import Restorers, restore
@@ -23,7 +23,7 @@ from etcdpy.store.files import Files
 from etcdpy.store.snapshot_file import PackedRows
 from etcdpy.store.storage import Limits, Storage
 from etcdpy.tree import machine as tree
-from etcdpy.tree.snapshot_content import Restorer
+from etcdpy.tree.snapshot_restore import Restorer
 from etcdpy.tree.tree import Tree
 from tests.replica import ledger
 from tests.replica.ledger import LedgerRestorer

@@ -5,12 +5,12 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 
-from etcdpy.mvcc import capture as keys_capture
 from etcdpy.mvcc import catching_up
 from etcdpy.mvcc import digest as keys_digest
-from etcdpy.tree import capture as tree_capture
+from etcdpy.mvcc import snapshot_content as keys_capture
 from etcdpy.tree import history as tree_history
-from etcdpy.tree import snapshot_content as tree_snapshot
+from etcdpy.tree import snapshot_content as tree_capture
+from etcdpy.tree import snapshot_restore as tree_snapshot
 from etcdpy.tree.command import Command, CommandKind
 from tests.simulation.acts import carry_out
 from tests.simulation.agreement import MACHINE_SAFETY

@@ -24,9 +24,9 @@ from etcdpy.startup.recovering import UNKNOWN_PEER_URL, force_new_cluster
 from etcdpy.store.datadir import DataDir
 from etcdpy.store.files import OsFiles
 from etcdpy.store.storage import Storage
-from etcdpy.tree.capture import rows
 from etcdpy.tree.machine import NUMBER as TREE
 from etcdpy.tree.members import Member, list_members
+from etcdpy.tree.snapshot_content import rows
 from etcdpy.tree.tree import Tree
 from tests.simulation.disk import save_snapshot
 

@@ -9,7 +9,7 @@ import pytest
 from etcdpy.ops.metrics.etcd import PROCESS
 from etcdpy.ops.metrics.exposition import Metric
 from etcdpy.proxy.grpc.metrics import SHARING
-from etcdpy.proxy.metrics import PROXY
+from etcdpy.proxy.v2.metrics import PROXY
 from tests.style.files import ROOT, name_of
 from tests.style.test_monitoring import row_of
 

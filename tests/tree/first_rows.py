@@ -1,7 +1,6 @@
 """Rows of a tree in the order of the first release's snapshots: the header before all others."""
 
-from etcdpy.tree.capture import rows
-from etcdpy.tree.snapshot_content import HEADER, Row
+from etcdpy.tree.snapshot_content import HEADER, Row, rows
 from etcdpy.tree.tree import Tree
 
 

@@ -11,7 +11,7 @@ from etcdpy.tree.frozen_listing import END, PAUSE, FrozenListing
 from etcdpy.tree.node import LargeListingError
 from etcdpy.tree.tree import Tree
 from tests.harness.together import together
-from tests.tree.test_capture import NOW_NS, change
+from tests.tree.test_snapshot_content import NOW_NS, change
 
 SEEDS = 200 * int(os.environ.get("ETCDPY_SOAK_EXAMPLES", "1"))
 LATER_NS = NOW_NS + 7 * 10**9

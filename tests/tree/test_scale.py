@@ -5,8 +5,8 @@ import sys
 import pytest
 
 from etcdpy.base.errors import EtcdError
-from etcdpy.tree.capture import rows
-from etcdpy.tree.snapshot_content import restore
+from etcdpy.tree.snapshot_content import rows
+from etcdpy.tree.snapshot_restore import restore
 from etcdpy.tree.tree import Tree
 
 NOW_NS = 1_790_000_000 * 10**9

@@ -1,18 +1,16 @@
-"""Settings of one member: its name, its disk, its time, and where it listens.
+"""Settings of one member: its name, its disk, and where it listens.
 
 Source: spec/v2/config.md section 2.
 """
 
 from etcdpy.settings.kinds import (
     BOOLEAN,
-    DURATION,
     MEMBER,
     NUMBER,
     NUMBER64,
     TEXT,
     URLS,
     Setting,
-    parse_duration_ns,
 )
 
 DEFAULT_NAME = "default"
@@ -20,12 +18,6 @@ DEFAULT_CLIENT_URL = "http://localhost:2379"
 DEFAULT_PEER_URL = "http://localhost:2380"
 DEFAULT_SNAPSHOT_COUNT = 100_000
 DEFAULT_CATCH_UP_COUNT = 5_000
-#: Less would cut members off that only have much to do.
-RAFT_TIMEOUT_S_MIN = 5.0
-#: A longer election would leave a cluster without a leader for minutes.
-ELECTION_TIMEOUT_MS_MAX = 50_000
-#: Fewer heartbeats than this in one election time-out, and one lost packet starts an election.
-HEARTBEATS_PER_ELECTION_MIN = 5
 
 
 class MemberSettings:
@@ -42,15 +34,6 @@ class MemberSettings:
         "Entries that are applied between two snapshots.",
         unit="entries",
         bound=f"0 means {DEFAULT_SNAPSHOT_COUNT}",
-    )
-    heartbeat_interval_ms = Setting(
-        100, NUMBER, "How often the leader tells the others that it is there.", bound="> 0"
-    )
-    election_timeout_ms = Setting(
-        1000,
-        NUMBER,
-        "How long a member waits for a leader before it stands for election.",
-        bound=f"{HEARTBEATS_PER_ELECTION_MIN} heartbeats to {ELECTION_TIMEOUT_MS_MAX}",
     )
     listen_peer_urls = Setting(
         (DEFAULT_PEER_URL,),
@@ -93,14 +76,6 @@ class MemberSettings:
         "Accepted for etcd's sake; every listener has SO_REUSEADDR.",
         yaml="socket-options.reuse-address",
     )
-    raft_read_timeout = Setting(
-        "5s",
-        DURATION,
-        "How long another member may be silent before it is dialled anew;"
-        " the longer one of this and --raft-write-timeout counts.",
-        bound="5s at least",
-    )
-    raft_write_timeout = Setting("5s", DURATION, "See --raft-read-timeout.", bound="5s at least")
     catch_up_count = Setting(
         DEFAULT_CATCH_UP_COUNT,
         NUMBER64,
@@ -111,9 +86,3 @@ class MemberSettings:
         yaml="experimental-snapshot-catch-up-entries",
     )
     enable_v2 = Setting(True, BOOLEAN, "Serve the v2 API; without it `/v2` is not found.")
-
-    @property
-    def peer_silence_s(self) -> float:
-        """How long another member may be silent before its connection is given up."""
-        given = (self.raft_read_timeout, self.raft_write_timeout)
-        return max(RAFT_TIMEOUT_S_MIN, *(parse_duration_ns(text) / 1e9 for text in given))

@@ -14,7 +14,7 @@ from tests.simulation.mutants import elections, keys, leases, replication, reque
 from tests.simulation.mutants.harness import MUTANTS, Mutant, Patches, sabotaged
 from tests.simulation.plan import draw_plan
 from tests.simulation.run import run
-from tests.tree import test_capture
+from tests.tree import test_snapshot_content
 
 TRANSCRIPTS = Path(__file__).parents[2] / "consensus" / "data"
 #: Importing them is what fills MUTANTS.
@@ -28,7 +28,7 @@ PLAN_SEEDS = 8
 #: Of moments that no plan meets reliably: a snapshot is received amid other work.
 SINGLE_TESTS = (
     test_machine.test_a_received_store_takes_the_place_of_an_unfinished_command,
-    test_capture.test_a_capture_is_void_once_another_state_was_put_into_the_tree,
+    test_snapshot_content.test_a_capture_is_void_once_another_state_was_put_into_the_tree,
 )
 
 #: Far above what any transcript takes.

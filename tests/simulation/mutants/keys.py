@@ -6,13 +6,13 @@ from typing import Any
 from etcdpy.base.machine import Row
 from etcdpy.mvcc import conditions, machine, ranges, reading, txn
 from etcdpy.mvcc.archive import Archive
-from etcdpy.mvcc.capture import Capture
 from etcdpy.mvcc.checks import Touched
 from etcdpy.mvcc.conditions import Decision, decide
 from etcdpy.mvcc.history import History
 from etcdpy.mvcc.results import DeleteResult, RangeResult, TxnResult
 from etcdpy.mvcc.slices import Slice, Work
-from etcdpy.mvcc.snapshot_content import CHANGES, END, Restorer
+from etcdpy.mvcc.snapshot_content import CHANGES, END, Capture
+from etcdpy.mvcc.snapshot_restore import Restorer
 from etcdpy.mvcc.store import NEVER, Page, Store
 from etcdpy.mvcc.version import mod_revision
 from etcdpy.pb.requests import RangeRequest, TxnRequest

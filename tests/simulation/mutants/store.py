@@ -11,9 +11,8 @@ from etcdpy.store.segments import Tail
 from etcdpy.store.snapshot_writer import SnapshotWriter
 from etcdpy.store.storage import Storage
 from etcdpy.store.wal import Wal
-from etcdpy.tree import capture
-from etcdpy.tree.capture import Capture
-from etcdpy.tree.snapshot_content import Row
+from etcdpy.tree import snapshot_content
+from etcdpy.tree.snapshot_content import Capture, Row
 from tests.simulation.member import Captures, SimulatedMember
 from tests.simulation.mutants.harness import Patches, mutant
 
@@ -221,7 +220,7 @@ def changes_left_out(patches: Patches) -> None:
 
 @mutant("snapshot keeps what was removed while its rows were taken")
 def removals_left_out(patches: Patches) -> None:
-    patches.replace(capture, "REMOVALS", ())
+    patches.replace(snapshot_content, "REMOVALS", ())
 
 
 @mutant("snapshot finished over a received one that took its tree's place")

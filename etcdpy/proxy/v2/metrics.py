@@ -10,9 +10,9 @@ from etcdpy.base.metrics import HTTP_BUCKETS
 from etcdpy.http.limit_tracking import Limit
 from etcdpy.ops.metrics.etcd import PROCESS
 from etcdpy.ops.metrics.exposition import Metric, Values, counter, gauge, histogram, limit_reached
-from etcdpy.proxy.figures import Figures
-from etcdpy.proxy.server import ProxyServer
-from etcdpy.proxy.watches import Watches
+from etcdpy.proxy.v2.figures import Figures
+from etcdpy.proxy.v2.server import ProxyServer
+from etcdpy.proxy.v2.watches import Watches
 
 _TIMEOUTS = (Limit.HEAD_TIMEOUT, Limit.BODY_TIMEOUT, Limit.SEND_TIMEOUT)
 

@@ -8,12 +8,12 @@ import time
 
 import pytest
 
-from etcdpy.proxy.upstream import Timeouts
+from etcdpy.proxy.v2.upstream import Timeouts
 from tests.conformance.rawhttp import Wire
 from tests.harness.loop_thread import DEADLINE_S
 from tests.harness.process import wait_until
 from tests.http.server import ServerThread
-from tests.proxy.serving import (
+from tests.proxy.v2.serving import (
     ProxyThread,
     ScriptedMember,
     dead_url,

@@ -14,10 +14,10 @@ from etcdpy.base.errors import EtcdError
 from etcdpy.http import target
 from etcdpy.http.exchange import Exchange
 from etcdpy.http.wire import Request
-from etcdpy.proxy.asking import Question
-from etcdpy.proxy.client_watch import ClientWatch
-from etcdpy.proxy.group import Group
-from etcdpy.proxy.members import Members
+from etcdpy.proxy.v2.asking import Question
+from etcdpy.proxy.v2.client_watch import ClientWatch
+from etcdpy.proxy.v2.failover import Members
+from etcdpy.proxy.v2.group import Group
 from etcdpy.v2 import keys
 
 #: More different watches than these are not shared, but carried one by one.

@@ -9,9 +9,9 @@ from collections.abc import Callable, Sequence
 
 from etcdpy.http import wire
 from etcdpy.http.exchange import Exchange
-from etcdpy.proxy import headers
-from etcdpy.proxy.answers import AnswerHead
-from etcdpy.proxy.sharing import SharedWatch, Told
+from etcdpy.proxy.v2 import headers
+from etcdpy.proxy.v2.answers import AnswerHead
+from etcdpy.proxy.v2.sharing import SharedWatch, Told
 
 
 class ClientWatch:

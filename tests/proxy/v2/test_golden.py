@@ -9,7 +9,7 @@ from tests.conformance import differences, transcript
 from tests.conformance.replay import Player
 from tests.conformance.test_golden import compare
 from tests.http.server import ServerThread
-from tests.proxy.serving import ProxyThread, url_of
+from tests.proxy.v2.serving import ProxyThread, url_of
 
 SCENARIOS = transcript.load()
 

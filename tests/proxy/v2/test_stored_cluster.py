@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from etcdpy.base.errors import ConfigError
-from etcdpy.proxy.stored_cluster import StoredCluster
+from etcdpy.proxy.v2.stored_cluster import StoredCluster
 
 
 def test_what_was_written_is_read_in_etcds_form(tmp_path: Path) -> None:

@@ -12,8 +12,8 @@ from dataclasses import dataclass
 
 from etcdpy.base.gotext import go_quote
 from etcdpy.base.logs import NOTICE
-from etcdpy.proxy.members import Members
-from etcdpy.proxy.stored_cluster import StoredCluster
+from etcdpy.proxy.v2.failover import Members
+from etcdpy.proxy.v2.stored_cluster import StoredCluster
 
 main_log = logging.getLogger("etcdpy.etcdmain")
 log = logging.getLogger("etcdpy.proxy.httpproxy")

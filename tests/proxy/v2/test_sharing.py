@@ -10,8 +10,8 @@ from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
 
-from etcdpy.proxy import sharing
-from etcdpy.proxy.sharing import SharedWatch, Told
+from etcdpy.proxy.v2 import sharing
+from etcdpy.proxy.v2.sharing import SharedWatch, Told
 
 
 class Client:

@@ -13,7 +13,7 @@ from typing import NamedTuple
 from etcdpy.http import wire
 from etcdpy.http.heads import CHUNKED, Head
 from etcdpy.http.wire import Framing
-from etcdpy.proxy.answers import AnswerHead
+from etcdpy.proxy.v2.answers import AnswerHead
 
 FORWARDED_FOR = b"x-forwarded-for"
 #: Methods whose body is announced even when it is empty.

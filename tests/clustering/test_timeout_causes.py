@@ -6,7 +6,7 @@ from typing import cast
 
 import pytest
 
-from etcdpy.clustering.timeouts import TimeoutCauses
+from etcdpy.clustering.timeout_causes import TimeoutCauses
 from etcdpy.consensus.status import Status
 from tests.harness.virtual_time import run_virtual
 

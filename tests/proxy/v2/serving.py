@@ -9,11 +9,10 @@ from types import TracebackType
 from typing import Any, Self
 
 from etcdpy.http.acceptor import Listener
-from etcdpy.proxy.director import Director
-from etcdpy.proxy.figures import Figures
-from etcdpy.proxy.members import Members
-from etcdpy.proxy.server import ProxyServer
-from etcdpy.proxy.upstream import Timeouts, Upstream
+from etcdpy.proxy.v2.failover import Director, Members
+from etcdpy.proxy.v2.figures import Figures
+from etcdpy.proxy.v2.server import ProxyServer
+from etcdpy.proxy.v2.upstream import Timeouts, Upstream
 from etcdpy.run import proxying
 from etcdpy.settings.config import Config
 from etcdpy.tls.contexts import ClientTls

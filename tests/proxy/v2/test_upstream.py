@@ -3,7 +3,7 @@
 import asyncio
 import contextlib
 
-from etcdpy.proxy.upstream import (
+from etcdpy.proxy.v2.upstream import (
     Timeouts,
     TooManyConnectionsError,
     Upstream,
@@ -11,7 +11,7 @@ from etcdpy.proxy.upstream import (
     UpstreamError,
 )
 from etcdpy.tls.contexts import ClientTls
-from tests.proxy.serving import dead_url, url_of
+from tests.proxy.v2.serving import dead_url, url_of
 
 BOUND = 2
 

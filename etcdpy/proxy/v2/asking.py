@@ -10,11 +10,11 @@ from collections.abc import Callable
 from typing import NamedTuple
 from urllib.parse import quote_from_bytes
 
-from etcdpy.proxy.answers import AnswerHead
-from etcdpy.proxy.client_watch import INDEX
-from etcdpy.proxy.headers import Outgoing
-from etcdpy.proxy.members import ALL_FAILED, NO_ENDPOINTS, TOO_MANY, Members, NoAnswerError
-from etcdpy.proxy.upstream import TooManyConnectionsError, UpstreamConnection, UpstreamError
+from etcdpy.proxy.v2.answers import AnswerHead
+from etcdpy.proxy.v2.client_watch import INDEX
+from etcdpy.proxy.v2.failover import Endpoint, Members
+from etcdpy.proxy.v2.headers import Outgoing
+from etcdpy.proxy.v2.upstream import UpstreamConnection, UpstreamError
 
 #: A longer event is no event of a member; so much is held of one that is not whole.
 EVENT_BYTES_MAX = 64 << 20
@@ -75,29 +75,21 @@ async def open_watch(members: Members, request: Outgoing) -> Opened:
 
     Raises: NoAnswerError.
     """
-    endpoints = members.available()
-    if not endpoints:
-        raise NoAnswerError(503, NO_ENDPOINTS)
-    for endpoint in endpoints:
+
+    async def ask(endpoint: Endpoint) -> Opened:
         members.figures.shared_opened_count += 1
-        connection: UpstreamConnection | None = None
+        connection = await members.upstream.connect(endpoint.url, is_fresh=True)
         try:
-            connection = await members.upstream.connect(endpoint.url, is_fresh=True)
             connection.begin(is_for_head=False)
             await connection.send(request.head(endpoint.host, 0))
             answer = await connection.head()
-            if answer.status == 200:
-                return Opened(answer, connection, None)
-            return Opened(answer, connection, await _read_refusal(connection))
-        except TooManyConnectionsError:
-            raise NoAnswerError(503, TOO_MANY) from None
-        except UpstreamError as error:
-            members.fail(endpoint, str(error))
+            refusal = None if answer.status == 200 else await _read_refusal(connection)
         except BaseException:
-            if connection is not None:
-                connection.close()
+            connection.close()
             raise
-    raise NoAnswerError(502, ALL_FAILED.format(len(endpoints)))
+        return Opened(answer, connection, refusal)
+
+    return await members.ask_by_turns(ask)
 
 
 async def _read_refusal(connection: UpstreamConnection) -> bytes:

@@ -12,10 +12,10 @@ import logging
 from collections.abc import Callable, Coroutine
 from typing import Any
 
-from etcdpy.proxy.asking import Opened, Question, open_watch
-from etcdpy.proxy.client_watch import Admission, ClientWatch
-from etcdpy.proxy.members import NO_ENDPOINTS, Members, NoAnswerError
-from etcdpy.proxy.sharing import SharedWatch
+from etcdpy.proxy.v2.asking import Opened, Question, open_watch
+from etcdpy.proxy.v2.client_watch import Admission, ClientWatch
+from etcdpy.proxy.v2.failover import NO_ENDPOINTS, Members, NoAnswerError
+from etcdpy.proxy.v2.sharing import SharedWatch
 
 log = logging.getLogger("etcdpy.proxy.httpproxy")
 

@@ -9,12 +9,11 @@ from pathlib import Path
 
 import pytest
 
-from etcdpy.proxy.director import Director
-from etcdpy.proxy.figures import Figures
-from etcdpy.proxy.members import Members
-from etcdpy.proxy.refreshing import Description, Refresher, UnknownClusterError
-from etcdpy.proxy.stored_cluster import StoredCluster
-from etcdpy.proxy.upstream import Timeouts, Upstream
+from etcdpy.proxy.v2.failover import Director, Members
+from etcdpy.proxy.v2.figures import Figures
+from etcdpy.proxy.v2.refreshing import Description, Refresher, UnknownClusterError
+from etcdpy.proxy.v2.stored_cluster import StoredCluster
+from etcdpy.proxy.v2.upstream import Timeouts, Upstream
 from etcdpy.tls.contexts import ClientTls
 
 OLD = ("http://a:2380",)

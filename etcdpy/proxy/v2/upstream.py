@@ -16,7 +16,7 @@ from urllib.parse import urlsplit
 
 from etcdpy.base.urls import TLS_SCHEMES
 from etcdpy.http.acceptor import KEEPALIVE_S
-from etcdpy.proxy.answers import AnswerHead, AnswerPart, AnswerReader, BadAnswerError
+from etcdpy.proxy.v2.answers import AnswerHead, AnswerPart, AnswerReader, BadAnswerError
 from etcdpy.tls.contexts import ClientTls
 
 #: Connections that wait for a request, at one member; etcd's number.

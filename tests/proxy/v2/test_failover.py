@@ -2,7 +2,7 @@
 
 import random
 
-from etcdpy.proxy.director import Director
+from etcdpy.proxy.v2.failover import Director
 
 URLS = ["http://a:1", "http://b:1", "http://c:1"]
 

@@ -12,13 +12,13 @@ from contextlib import ExitStack, contextmanager
 
 import pytest
 
-from etcdpy.proxy import group as groups
+from etcdpy.proxy.v2 import group as groups
 from tests.conformance.rawhttp import Head, Wire, WireError
 from tests.harness.loop_thread import DEADLINE_S
 from tests.harness.process import wait_until
 from tests.http.server import ServerThread
-from tests.proxy.serving import ProxyThread, ScriptedMember, read_head, url_of
-from tests.proxy.test_relay import put
+from tests.proxy.v2.serving import ProxyThread, ScriptedMember, read_head, url_of
+from tests.proxy.v2.test_relay import put
 
 Pair = tuple[ServerThread, ProxyThread]
 

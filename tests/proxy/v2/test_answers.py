@@ -2,7 +2,7 @@
 
 import pytest
 
-from etcdpy.proxy.answers import (
+from etcdpy.proxy.v2.answers import (
     HEAD_BYTES_MAX,
     AnswerHead,
     AnswerPart,

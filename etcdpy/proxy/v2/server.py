@@ -11,11 +11,11 @@ from etcdpy.http.exchange import Exchange
 from etcdpy.http.limit_tracking import Limits
 from etcdpy.http.server import Server
 from etcdpy.http.target import TargetError
-from etcdpy.proxy.figures import label_of
-from etcdpy.proxy.members import Members
-from etcdpy.proxy.relay import Relay
-from etcdpy.proxy.routing import Routing
-from etcdpy.proxy.watches import Watches
+from etcdpy.proxy.v2.failover import Members
+from etcdpy.proxy.v2.figures import label_of
+from etcdpy.proxy.v2.relay import Relay
+from etcdpy.proxy.v2.routing import Routing
+from etcdpy.proxy.v2.watches import Watches
 
 log = logging.getLogger("etcdpy.proxy.httpproxy")
 

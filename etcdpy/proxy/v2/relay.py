@@ -1,6 +1,5 @@
 """One request on its way to a member, and the answer on its way back.
 
-Members are tried in the director's order until one answers; who does not is left alone for a while.
 A request that changes something is not sent to a second member once the first may have seen it: it
 could be done twice.  An answer that breaks off is cut at the client too, which must not take it for
 whole.
@@ -15,20 +14,20 @@ from etcdpy.http import wire
 from etcdpy.http.body import Body, BodyError
 from etcdpy.http.exchange import Exchange
 from etcdpy.http.heads import CHUNKED
-from etcdpy.proxy import headers
-from etcdpy.proxy.answers import AnswerHead
-from etcdpy.proxy.director import Endpoint
-from etcdpy.proxy.figures import (
-    FAILED_GETTING,
+from etcdpy.proxy.v2 import headers
+from etcdpy.proxy.v2.answers import AnswerHead
+from etcdpy.proxy.v2.failover import (
+    Endpoint,
+    Members,
+    NoAnswerError,
+)
+from etcdpy.proxy.v2.figures import (
     FAILED_SENDING,
-    TOO_MANY_REQUESTS,
-    ZERO_ENDPOINTS,
     label_of,
 )
-from etcdpy.proxy.headers import Outgoing
-from etcdpy.proxy.members import ALL_FAILED, NO_ENDPOINTS, TOO_MANY, Members, NoAnswerError
-from etcdpy.proxy.routing import is_watch
-from etcdpy.proxy.upstream import TooManyConnectionsError, UpstreamConnection, UpstreamError
+from etcdpy.proxy.v2.headers import Outgoing
+from etcdpy.proxy.v2.routing import is_watch
+from etcdpy.proxy.v2.upstream import UpstreamConnection, UpstreamError
 
 log = logging.getLogger("etcdpy.proxy.httpproxy")
 
@@ -89,10 +88,11 @@ class Relay:
         try:
             await self._carry()
         except BodyError as error:
-            self._refuse(500, f"failed to read request body: {error.cause.decode('latin-1')}")
-        except TooManyConnectionsError:
-            self._members.figures.dropped[self._label, TOO_MANY_REQUESTS] += 1
-            self._refuse(503, TOO_MANY)
+            cause = error.cause.decode("latin-1")
+            self._refuse(NoAnswerError(500, f"failed to read request body: {cause}"))
+        except NoAnswerError as error:
+            self._members.figures.dropped[self._label, error.label] += 1
+            self._refuse(error)
         finally:
             if self._connection is not None:
                 self._connection.close()
@@ -104,29 +104,23 @@ class Relay:
             if await body.gathered() and body.fault:
                 raise BodyError(body.fault)
             data = body.take()
-        endpoints = members.available()
-        if not endpoints:
-            members.figures.dropped[self._label, ZERO_ENDPOINTS] += 1
-            self._refuse(503, NO_ENDPOINTS)
-            return
         request = headers.outgoing(exchange.head, self._client_host)
         began_ns = time.perf_counter_ns()
-        for endpoint in endpoints:
+
+        async def ask(endpoint: Endpoint) -> tuple[Endpoint, AnswerHead]:
             try:
-                answer = await self._ask(endpoint, request, data)
-            except UpstreamError as error:
+                return endpoint, await self._ask(endpoint, request, data)
+            except UpstreamError:
                 members.figures.dropped[self._label, FAILED_SENDING] += 1
-                members.fail(endpoint, str(error))
-                if self._is_body_sent or (error.is_sent and self._method not in _HARMLESS):
-                    break
-                continue
-            took_ns = time.perf_counter_ns() - began_ns
-            members.figures.handled[self._label, answer.status] += 1
-            members.figures.durations[self._label].observe(took_ns)
-            await self._return(endpoint, answer)
-            return
-        members.figures.dropped[self._label, FAILED_GETTING] += 1
-        self._refuse(502, ALL_FAILED.format(len(endpoints)))
+                raise
+
+        endpoint, answer = await members.ask_by_turns(ask, self._may_repeat)
+        members.figures.handled[self._label, answer.status] += 1
+        members.figures.durations[self._label].observe(time.perf_counter_ns() - began_ns)
+        await self._return(endpoint, answer)
+
+    def _may_repeat(self, error: UpstreamError) -> bool:
+        return not self._is_body_sent and (not error.is_sent or self._method in _HARMLESS)
 
     async def _ask(self, endpoint: Endpoint, request: Outgoing, data: bytes) -> AnswerHead:
         """Return the head of a member's answer.  Raises: UpstreamError, TooManyConnectionsError."""
@@ -136,8 +130,7 @@ class Relay:
         except UpstreamError as error:
             # A connection that has waited may have been closed under us, which says nothing of the
             # member.
-            is_stale = connection.is_used and not self._is_body_sent
-            if not is_stale or (error.is_sent and self._method not in _HARMLESS):
+            if not (connection.is_used and self._may_repeat(error)):
                 raise
         fresh = await self._members.upstream.connect(endpoint.url, is_fresh=True)
         return await self._send(fresh, endpoint, request, data)
@@ -228,6 +221,6 @@ class Relay:
         else:
             self._exchange.cut()
 
-    def _refuse(self, status: int, words: str) -> None:
-        log.info("%s", words)
-        self._exchange.respond(NoAnswerError(status, words).response)
+    def _refuse(self, error: NoAnswerError) -> None:
+        log.info("%s", error)
+        self._exchange.respond(error.response)

@@ -1,0 +1,133 @@
+"""Failover: which members a request is sent to, in which order, and what is done when one fails.
+
+The order is drawn anew at each refresh and kept until the next one, so that requests of one moment
+see one member.  Who fails a request or a shared watch is left alone by all, for a while or until
+the next refresh, and the next one is asked.
+Source: spec/v2/cluster.md section 9.
+"""
+
+import asyncio
+import logging
+import random
+import time
+from collections.abc import Awaitable, Callable, Iterable
+from dataclasses import dataclass
+from typing import TypeVar
+
+from etcdpy.http import wire
+from etcdpy.proxy.v2.figures import FAILED_GETTING, TOO_MANY_REQUESTS, ZERO_ENDPOINTS, Figures
+from etcdpy.proxy.v2.upstream import TooManyConnectionsError, Upstream, UpstreamError
+
+log = logging.getLogger("etcdpy.proxy.httpproxy")
+
+Answer = TypeVar("Answer")
+
+NO_ENDPOINTS = "zero endpoints currently available"
+#: From this interval on a proxy without endpoints does not wait so long; etcd's numbers.
+PATIENT_REFRESH_S = 30.0
+HURRIED_REFRESH_S = 1.0
+#: However short the interval is said to be: members have other work than to describe themselves.
+REFRESH_S_MIN = 0.1
+
+
+class NoAnswerError(Exception):
+    """No member has answered; `response` is what clients get instead."""
+
+    def __init__(self, status: int, words: str, label: str = "") -> None:
+        super().__init__(words)
+        self.label = label  # of its cause, in the metrics
+        quoted = words.replace("\\", "\\\\").replace('"', '\\"')
+        self.response = wire.message(status, f'"httpproxy: {quoted}"'.encode())
+
+
+class Endpoint:
+    """A member's client URL, and until when it is left alone."""
+
+    __slots__ = ("failed_until_s", "host", "url")
+
+    def __init__(self, url: str) -> None:
+        self.url = url
+        self.host = url.partition("://")[2].partition("/")[0].encode("utf-8", "surrogateescape")
+        self.failed_until_s: float | None = None
+
+    def is_available(self, now_s: float) -> bool:
+        """Tell whether requests may be sent there."""
+        return self.failed_until_s is None or now_s >= self.failed_until_s
+
+
+class Director:
+    """The endpoints of one proxy; moments come as arguments, chance from a seeded source."""
+
+    def __init__(self, failure_wait_s: float, refresh_s: float, chance: random.Random) -> None:
+        self._failure_wait_s = failure_wait_s
+        self._refresh_s = refresh_s
+        self._chance = chance
+        self._endpoints: list[Endpoint] = []
+
+    def refresh(self, urls: Iterable[str]) -> None:
+        """Take the URLs that the members advertise now; all of them count as reachable."""
+        self._endpoints = [Endpoint(url) for url in urls]
+        self._chance.shuffle(self._endpoints)
+
+    def available(self, now_s: float) -> list[Endpoint]:
+        """Return whom to try, in this order."""
+        return [endpoint for endpoint in self._endpoints if endpoint.is_available(now_s)]
+
+    def fail(self, endpoint: Endpoint, now_s: float) -> bool:
+        """Leave an endpoint alone for a while; False if it was left alone already."""
+        if not endpoint.is_available(now_s):
+            return False
+        endpoint.failed_until_s = now_s + self._failure_wait_s
+        return True
+
+    def refresh_delay_s(self, now_s: float) -> float:
+        """Return how long to wait before the members are asked again."""
+        if self._refresh_s >= PATIENT_REFRESH_S and not self.available(now_s):
+            return HURRIED_REFRESH_S
+        return max(self._refresh_s, REFRESH_S_MIN)
+
+
+@dataclass(frozen=True, slots=True)
+class Members:
+    """The members, as all requests of a proxy see them."""
+
+    director: Director
+    upstream: Upstream
+    figures: Figures
+    failure_wait_s: float
+    now_s: Callable[[], float] = time.monotonic
+
+    def available(self) -> list[Endpoint]:
+        """Return whom to ask, in this order."""
+        return self.director.available(self.now_s())
+
+    async def ask_by_turns(
+        self,
+        ask: Callable[[Endpoint], Awaitable[Answer]],
+        may_repeat: Callable[[UpstreamError], bool] = lambda _: True,
+    ) -> Answer:
+        """Return what the first member says that answers at all.  Raises: NoAnswerError."""
+        endpoints = self.available()
+        if not endpoints:
+            raise NoAnswerError(503, NO_ENDPOINTS, ZERO_ENDPOINTS)
+        for endpoint in endpoints:
+            try:
+                return await ask(endpoint)
+            except TooManyConnectionsError:
+                raise NoAnswerError(503, "too many requests at once", TOO_MANY_REQUESTS) from None
+            except UpstreamError as error:
+                self.fail(endpoint, str(error))
+                if not may_repeat(error):
+                    break
+        words = f"unable to get response from {len(endpoints)} endpoint(s)"
+        raise NoAnswerError(502, words, FAILED_GETTING)
+
+    def fail(self, endpoint: Endpoint, reason: str) -> None:
+        """Leave a member alone for a while, and say so."""
+        log.info("failed to direct request to %s: %s", endpoint.url, reason)
+        if not self.director.fail(endpoint, self.now_s()):
+            return
+        log.info("marked endpoint %s unavailable", endpoint.url)
+        words = "marked endpoint %s available, to retest connectivity"
+        loop = asyncio.get_running_loop()
+        loop.call_later(self.failure_wait_s, log.info, words, endpoint.url)
