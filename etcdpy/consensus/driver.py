@@ -184,7 +184,8 @@ class Driver:
         """Tell `reader` the index of which `read_index` returns a future."""
         if self._reads.is_full or self._is_over or self._loop is None:
             raise self._refusal()
-        if self.status.is_current and not self._pump.is_persisting:
+        # No read needs a write under way; but a disk that stands still must not look healthy.
+        if self.status.is_current and self._inbox.tick_count < self._config.election_ticks:
             reader.set_result(self.status.applied)
         else:
             self._reads.add(reader)
@@ -237,7 +238,6 @@ class Driver:
         """Do `job` in the thread that owns the log's files, between two frames.
 
         The future has whatever `job` raises.
-
         Raises: EtcdError 300 if the member has stopped.
         """
         if self._writer is None or self._is_over:
@@ -289,9 +289,9 @@ class Driver:
         assert self._loop is not None
         # One tick however late this is, and one for all that pass while a batch is written: the
         # silence of a loop that stood still is not the leader's.
-        if self._inbox.has_ticked and self.status.role is Role.LEADER:
+        if self._inbox.tick_count and self.status.role is Role.LEADER:
             self.late_beats_count += 1
-        self._inbox.has_ticked = True
+        self._inbox.tick_count += 1
         self._timer = self._loop.call_later(self._tick_s, self._tick)
         self._schedule()
 

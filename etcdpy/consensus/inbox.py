@@ -24,7 +24,7 @@ class Inbox:
     def _clear(self) -> None:
         """Forget all but proposals."""
         self.messages: list[Message] = []
-        self.has_ticked = False
+        self.tick_count = 0  # more than one only while a batch is being written
         self.ticks_ahead = 0
         self.changes: list[ConfChange] = []
         self.transfer_to = 0
@@ -40,14 +40,14 @@ class Inbox:
             return True
         if self.transfer_to or self.unreachable or self.entries_read:
             return True
-        return self.must_campaign or self.has_ticked or self.ticks_ahead > 0
+        return self.must_campaign or self.tick_count > 0 or self.ticks_ahead > 0
 
     def take(self, read_tokens: Sequence[int]) -> Batch:
         """Return all that has come, of proposals as many as one batch may have."""
         proposals = self.proposals
         batch = Batch(
             self.messages,
-            int(self.has_ticked) + self.ticks_ahead,
+            min(self.tick_count, 1) + self.ticks_ahead,
             proposals[:BATCH_PROPOSALS_MAX],
             self.changes,
             read_tokens,

@@ -140,6 +140,12 @@ class Rig:
         loop = asyncio.get_running_loop()
         assert await loop.run_in_executor(None, self.storage.began.wait, DEADLINE_S)
 
+    def stand_still(self) -> None:
+        """Have the write that is held last for an election time-out: reads wait from then on."""
+        for _ in range(RaftConfig(1).election_ticks):
+            self.driver._timer.cancel()
+            self.driver._tick()
+
     async def go_on_to_the_next(self) -> None:
         """Let the write that is held end; return in the midst of the next one, which is held."""
         self.storage.began.clear()

@@ -115,6 +115,7 @@ def test_what_is_on_disk_is_applied_while_the_next_write_goes_on() -> None:
         rig = await Rig(bootstrapped([1])).started()
         await rig.propose_and_hold(b"a")
         rig.driver.propose(b"b")
+        rig.stand_still()
         read = rig.driver.read_index()
         await rig.go_on_to_the_next()
         await rig.until_applied(1)
@@ -183,6 +184,7 @@ def test_a_failed_write_is_fatal_and_nothing_is_answered() -> None:
         rig.storage.gate.clear()
         rig.driver.propose(b"a")
         await asyncio.sleep(0)
+        rig.stand_still()
         read = rig.driver.read_index()
         rig.storage.gate.set()
         await rig.until(lambda: rig.fatal)
@@ -532,11 +534,14 @@ def test_without_a_soft_state_callback_nothing_is_told() -> None:
     run(main)
 
 
-def test_who_decides_alone_reads_at_once_unless_the_disk_is_at_work() -> None:
+def test_who_decides_alone_reads_at_once_unless_the_disk_stands_still() -> None:
     async def main() -> None:
         rig = await Rig(bootstrapped([1])).started()
         assert rig.driver.read_index().result() == rig.driver.status.applied
         await rig.propose_and_hold(b"a")
+        assert rig.driver.read_index().result() == rig.driver.status.applied
+        assert rig.collector.datas == []
+        rig.stand_still()
         read = rig.driver.read_index()
         assert not read.done()  # a member whose disk stands still is not healthy
         rig.storage.gate.set()
@@ -570,11 +575,13 @@ def test_reads_given_up_are_passed_over_when_others_are_answered_or_refused() ->
     async def main() -> None:
         rig = await Rig(bootstrapped([1])).started()
         await rig.propose_and_hold(b"a")
+        rig.stand_still()
         given_up, other = rig.driver.read_index(), rig.driver.read_index()
         given_up.cancel()
         rig.storage.gate.set()
         assert await other == rig.driver.status.applied
         await rig.propose_and_hold(b"b")
+        rig.stand_still()
         given_up, other = rig.driver.read_index(), rig.driver.read_index()
         given_up.cancel()
         rig.storage.gate.set()
@@ -634,6 +641,7 @@ def test_what_waits_is_told() -> None:
         rig = await Rig(bootstrapped([1])).started()
         await rig.propose_and_hold(b"a")
         rig.driver.propose(b"b")
+        rig.stand_still()
         read = rig.driver.read_index()
         backlog = rig.driver.backlog
         assert (backlog.proposals, backlog.new_reads) == (1, 1)

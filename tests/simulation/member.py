@@ -278,6 +278,10 @@ class SimulatedMember:
     def read(self, on_ready: Callable[[int], None]) -> None:
         """Call `on_ready` with the applied index when a read here is current."""
         self._last_token += 1
+        # As the driver does, even amid a write; every other one as if the disk stood still.
+        if self._last_token % 2 and Status(self.core).is_current:
+            on_ready(self.applied)
+            return
         self._reads[self._last_token] = on_ready
         self._tokens.append(self._last_token)
         self._wake()
