@@ -93,6 +93,9 @@ class Archiver:
                     yield from piece.put_bases(self._slice)
                 if self._slice.spend(1):
                     yield None
+                    if store.compacted > piece.end and store.readers_count == 1:
+                        store.unpin(first - 1)  # nobody will read it, and the sweeper waits for it
+                        return
             piece.end_revision()
         yield from piece.put_bases(self._slice)
         yield from piece.put_changes()

@@ -53,7 +53,7 @@ class History:
             return None
         if isinstance(versions, bytes):
             return versions if mod_revision(versions) <= revision else None
-        place = bisect_right(versions, revision, key=mod_revision)
+        place = _count_up_to(versions, revision)
         return versions[place - 1] if place else None
 
     def forget(self, key: bytes, newest: bytes, revision: int) -> None:
@@ -67,7 +67,7 @@ class History:
             versions = [versions]
         count = len(versions)
         if mod_revision(newest) > revision:
-            count = bisect_right(versions, revision, key=mod_revision)
+            count = _count_up_to(versions, revision)
             # A read at `revision` needs the last of these, unless it is the deletion before that.
             if count and not _is_over(versions[count - 1], revision):
                 count -= 1
@@ -80,6 +80,16 @@ class History:
                 former[key] = versions
             else:
                 del former[key]
+
+
+def _count_up_to(versions: list[bytes], revision: int) -> int:
+    """Return how many were made up to `revision`.
+
+    Who sweeps asks again for each change of a key, when at most one of those is left.
+    """
+    if len(versions) > 1 and mod_revision(versions[1]) <= revision:
+        return bisect_right(versions, revision, key=mod_revision)
+    return 1 if mod_revision(versions[0]) <= revision else 0
 
 
 def _is_over(version: bytes, revision: int) -> bool:

@@ -4,6 +4,7 @@ It has no name once it is open: nothing is left of it, however the process ends.
 """
 
 import errno
+import threading
 import weakref
 from contextlib import suppress
 
@@ -27,7 +28,9 @@ class ScratchFile:
         self._handle = files.create(path)
         files.unlink(path)
         self._size = 0
-        weakref.finalize(self, files.close, self._handle)
+        # To give back a gigabyte takes the system a good part of a second.
+        closing = threading.Thread(target=files.close, args=(self._handle,), daemon=True)
+        weakref.finalize(self, closing.start).atexit = False
 
     def append(self, data: bytes) -> None:
         """Write behind the rest.  Raises: OSError, and may then be called again."""

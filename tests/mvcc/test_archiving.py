@@ -78,6 +78,23 @@ def test_a_compaction_within_the_archive_only_refuses_reads(session: Session) ->
     assert len(values_at(session, COUNT // 2)) == 2
 
 
+@pytest.mark.parametrize("is_read", [False, True])
+def test_what_is_compacted_on_its_way_goes_to_the_shelf_only_for_a_reader(is_read: bool) -> None:
+    session = Session()
+    store = session.keys.store
+    for number in range(COUNT):
+        session.write(command.PUT, PutRequest(b"often", b"%0300d" % number).encode())
+    archivist = Archivist(session.keys, Random(1), Limits(SIZE_MAX_BYTES), 10)
+    assert archivist.step()
+    if is_read:
+        store.pin(2)
+    session.write(command.COMPACT, CompactionRequest(store.revision).encode())
+    while archivist.step():
+        pass
+    assert (store.archive is not None) == is_read
+    assert session.keys.sweeper.is_done == is_read
+
+
 def test_a_watch_hears_of_old_changes_and_what_was_before_them(session: Session) -> None:
     keys, watcher = session.keys, Watcher(KeyInterval(b"often"), 2, WITH_FORMER)
     keys.hub.watch(watcher, keys.store)

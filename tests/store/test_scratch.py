@@ -2,6 +2,8 @@
 
 import random
 from pathlib import Path
+from queue import SimpleQueue
+from threading import get_ident
 
 import pytest
 
@@ -33,12 +35,12 @@ def test_the_log_has_the_last_of_the_disk() -> None:
     assert file.read_cached(0, 1) == b"c"
 
 
-def test_a_file_that_is_needed_no_more_is_closed() -> None:
+def test_a_file_that_is_needed_no_more_is_closed_while_its_owner_goes_on() -> None:
     files = SimulatedFiles(random.Random(1))
     files.mkdir("data")
-    operations: list[str] = []
-    files.on_operation = lambda operation, _: operations.append(operation)
     file = ScratchFile(files, "data")
-    assert "close" not in operations
+    operations = SimpleQueue[tuple[str, bool]]()
+    owner = get_ident()
+    files.on_operation = lambda operation, _: operations.put((operation, get_ident() == owner))
     del file
-    assert operations[-1] == "close"
+    assert operations.get(timeout=10) == ("close", False)
