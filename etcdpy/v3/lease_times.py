@@ -102,10 +102,10 @@ class LeaseTimes:
 
     def renew(self, lease_id: int, waiter: Outcome) -> None:
         """Begin a lease's time anew; on the leader one confirmation does for all of this turn."""
-        if self._backend.raft.leader_id != self._backend.member_id:
-            self._begin(Kind.RENEW, lease_id, waiter)
-            return
         if not self._renewals:
+            if self._backend.raft.leader_id != self._backend.member_id:
+                self._begin(Kind.RENEW, lease_id, waiter)
+                return
             self._loop.call_soon(self._renew_all)
         self._renewals.append((lease_id, waiter))
 
