@@ -149,10 +149,8 @@ def run_million(plan: Plan) -> Iterator[Sample]:
 
 
 def run_versions(plan: Plan) -> Iterator[Sample]:
-    for kind in plan.kinds:
-        print(f"  {plan.keys:,} v3 keys on {kind}", file=sys.stderr, flush=True)
-        with running(plan, (kind,)) as (member,):
-            yield from versions.measure(member, plan.keys, plan.rounds)
+    with running(plan, plan.kinds) as members:
+        yield from versions.measure(members, plan.keys, plan.rounds)
 
 
 def run_listings(plan: Plan) -> Iterator[Sample]:

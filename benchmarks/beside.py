@@ -34,6 +34,8 @@ def built(source: str) -> Path:
     build = "build/compiled/.ready" if is_compiled() else ".venv/.ready-to-run"
     print(f"building {source}", file=sys.stderr, flush=True)
     environment = {k: v for k, v in os.environ.items() if not k.startswith(("MAKE", "PYTHONPATH"))}
+    # By the same Python: one that was built without optimisations is much slower.
+    environment["PATH"] = f"{Path(sys.executable).parent}{os.pathsep}{environment['PATH']}"
     subprocess.run(["make", build], cwd=tree, env=environment, stdout=sys.stderr, check=True)
     sources = tree / "build/compiled" if is_compiled() else tree
     program = tree / "build/bin/etcd"

@@ -148,7 +148,7 @@ def runs_of_wrk(plan: Plan) -> int:
     cases = {
         "throughput": 4 * usual + 2 * curve,
         "values": 8,
-        "calls": 5 * usual + 6,
+        "calls": 5 * usual + 8,
         "events": 4,
         "watchers": 6,
         "million": 8,

@@ -3,10 +3,10 @@
 h2load makes one call again and again, so a Put is always of one key; `growth` has many.
 """
 
+import resource
 import sys
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
-from functools import partial
 
 from benchmarks.samples import Sample
 from benchmarks.throughput import told
@@ -49,13 +49,13 @@ class Case:
         return f"v3 {self.name}, {self.clients} conn"
 
 
-def again(name: str, clients: int, method: str, request: Request) -> Case:
-    """Return the case of one call that is made again and again."""
-    return Case(name, clients, partial(_call, path_of(method), request.encode()))
+def again(name: str, clients: int, method: str, request: Request, at_once: int = 1) -> Case:
+    """Return the case of one call that is made again and again, `at_once` on a connection."""
 
+    def run(url: str, count: int, seconds: int) -> Load:
+        return h2load.run(url + path_of(method), request.encode(), count, seconds, at_once)
 
-def _call(path: str, message: bytes, url: str, clients: int, seconds: int) -> Load:
-    return h2load.run(url + path, message, clients, seconds)
+    return Case(name, clients, run)
 
 
 def _renew(url: str, clients: int, seconds: int) -> Load:
@@ -81,6 +81,8 @@ def cases(connections: Sequence[int]) -> list[Case]:
     return [
         *(again("Range", count, "Range", RangeRequest(KEY)) for count in connections),
         *(again("Range, serializable", count, "Range", serializable) for count in connections),
+        again(f"Range, {FEW} at once", FEW, "Range", RangeRequest(KEY), FEW),
+        again(f"Range, serializable, {FEW} at once", FEW, "Range", serializable, FEW),
         again(f"Range of {LISTED_KEYS:,} keys", FEW, "Range", versions.ALL),
         again("Range of 1 MB", FEW, "Range", RangeRequest(LARGE_KEY)),
         *(again("Put", count, "Put", PUT) for count in connections),
@@ -97,17 +99,25 @@ def prepare(member: Member) -> None:
     pour(member, "LeaseGrant", (LeaseGrant(id_, LEASE_S) for id_ in _lease_ids()))
 
 
+def _loads_us() -> float:
+    """Return the processor time of all load generators that have ended."""
+    usage = resource.getrusage(resource.RUSAGE_CHILDREN)
+    return (usage.ru_utime + usage.ru_stime) * 1e6
+
+
 def measure(members: Sequence[Member], case: Case, seconds: int, rounds: int) -> Iterator[Sample]:
     """Have a case go to the members by turns; the processor time is theirs alone."""
     print(f"  {case}", file=sys.stderr, flush=True)
     loads: list[list[Load]] = [[] for _ in members]
     for _ in range(rounds):
         for found, member in zip(loads, members, strict=True):
-            before_us = cpu_us(member)
+            before_us, load_before_us = cpu_us(member), _loads_us()
             load = case.run(member.client_url, case.clients, seconds)
             took_us = cpu_us(member) - before_us
             found.append(load)
             yield Sample(str(case), "cpu us each", member.kind, took_us / max(1, load.requests))
+            load_us = (_loads_us() - load_before_us) / max(1, load.requests)
+            yield Sample(f"{case}: the load's own", "us each", member.kind, load_us)
             # Else the quicker one would have more history in each round, and work on it while the
             # other one has its turn.
             versions.compact(member)

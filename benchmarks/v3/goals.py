@@ -45,6 +45,13 @@ GOALS = (
     Goal("1", "Put, one member, 64 and 256 clients", "≥ 2, p99 ≥ 2", both("v3 Put")),
     Goal("2", "Range", "≥ 3, p99 ≥ 2", both("v3 Range")),
     Goal("2", "Range, serializable", "≥ 3, p99 ≥ 2", both("v3 Range, serializable")),
+    _rates(
+        "",
+        "both, where 256 clients share 16 connections",
+        "",
+        "Range, 16 at once, 16",
+        "Range, serializable, 16 at once, 16",
+    ),
     _rates("3", "Put and Range, 1 client", "≥ 1.2, ≥ 2", "Put, 1", "Range, 1"),
     _rates("4", "compare and put, 64 clients", "≥ 2.5", "Txn, 64"),
     Goal("5", "Put, three members, to the leader", "≥ 2", both("v3 Put, 3 members, leader")),

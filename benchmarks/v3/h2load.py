@@ -1,6 +1,6 @@
 """The load generator for v3: h2load, from the distribution's packages, with one call's bytes.
 
-It costs a few microseconds a call, where a client of gRPC's costs as much as the server.  It knows
+It costs little beside its system calls, where a gRPC client costs more than a server.  It knows
 nothing of gRPC: a call that was refused is one whose answer has no message.
 """
 
@@ -22,9 +22,10 @@ _DATA = re.compile(r"\((\d+)\) data$", re.MULTILINE)
 _ANSWER_BYTES = 25
 
 
-def run(url: str, message: bytes, clients: int, seconds: int) -> Load:
+def run(url: str, message: bytes, clients: int, seconds: int, at_once: int = 1) -> Load:
     """Have `clients` connections make one call again and again, and return what they saw."""
-    return _run(url, [message], clients, ["--duration", str(seconds)])
+    extent = ["--duration", str(seconds), "--max-concurrent-streams", str(at_once)]
+    return _run(url, [message], clients, extent)
 
 
 def make(url: str, message: bytes, clients: int, calls: int) -> Load:

@@ -9,7 +9,7 @@ import contextlib
 import re
 import sys
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from benchmarks.memory import MIB, PeakMemory, pss_bytes
 from benchmarks.probe import quantile
@@ -44,9 +44,26 @@ PREFIX, _END = b"fill/", b"fill0"
 ALL = RangeRequest(PREFIX, _END)
 
 
-def measure(member: Member, keys: int, rounds: int) -> Iterator[Sample]:
-    """Measure one freshly started member."""
+def measure(members: Sequence[Member], keys: int, rounds: int) -> Iterator[Sample]:
+    """Measure freshly started members, each step by turns."""
     case = f"{keys:,} v3 keys"
+    for member in members:
+        yield from _load(member, case, keys)
+        _fill_log(member)
+    for member in [*members] * rounds:
+        member.kill()
+        yield Sample(f"{case}: restart", "s to ready", member.kind, seconds_to_health(member))
+    for member in members:
+        # Until a snapshot was nearly due one has written more than the other: that is not to count.
+        compact(member)
+        yield from _one(member, f"{case}: Range of all", "Range", ALL)
+        request = DeleteRangeRequest(PREFIX, _END)
+        yield from _one(member, f"{case}: DeleteRange of all", "DeleteRange", request)
+        yield from _one(member, f"{case}: compaction of all", "Compact", _compaction(member))
+
+
+def _load(member: Member, case: str, keys: int) -> Iterator[Sample]:
+    print(f"  {case}, {member.kind}", file=sys.stderr, flush=True)
 
     def sample(name: str, unit: str, value: float) -> Sample:
         return Sample(f"{case}: {name}", unit, member.kind, value)
@@ -59,13 +76,6 @@ def measure(member: Member, keys: int, rounds: int) -> Iterator[Sample]:
     yield from _waits(member, f"{case}: load", probes)
     yield sample("memory after the load", "MiB", pss_bytes(member.pid) / MIB)
     yield sample("memory at peak", "MiB", memory.peak_bytes / MIB)
-    yield from (sample("restart", "s to ready", took_s) for took_s in _restarts(member, rounds))
-    # Until a snapshot was nearly due one has written more than the other: that is not to count.
-    compact(member)
-    yield from _one(member, f"{case}: Range of all", "Range", ALL)
-    request = DeleteRangeRequest(PREFIX, _END)
-    yield from _one(member, f"{case}: DeleteRange of all", "DeleteRange", request)
-    yield from _one(member, f"{case}: compaction of all", "Compact", _compaction(member))
 
 
 def compact(member: Member) -> None:
@@ -94,16 +104,13 @@ def transactions(keys: int) -> Iterator[TxnRequest]:
         yield txn
 
 
-def _restarts(member: Member, rounds: int) -> Iterator[float]:
-    """Kill the member when a snapshot is nearly due, and yield how long it takes to start."""
+def _fill_log(member: Member) -> None:
+    """Write until a snapshot was taken and the next one is nearly due."""
     print(f"  writing until a snapshot is nearly due, {member.kind}", file=sys.stderr, flush=True)
     write(member, writes_until_snapshot(member) + SPARE_WRITES)
     wait_for_snapshots([member])
     write(member, writes_until_snapshot(member) - SPARE_WRITES)
     assert len(BEGUN.findall(member.log_text())) == 1
-    for _ in range(rounds):
-        member.kill()
-        yield seconds_to_health(member)
 
 
 def writes_until_snapshot(member: Member) -> int:
