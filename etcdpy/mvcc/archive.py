@@ -130,7 +130,8 @@ class Archive:
 
     def take_keys(self, count: int) -> list[bytes]:
         """Forget some keys, and return them: none once all are forgotten."""
-        keys = self._revisions.take_keys(count)
+        # A piece that was given up has left bases alone.
+        keys = self._revisions.take_keys(count) or self._bases.take_keys(count)
         for key in keys:
             self._bases.part(key).pop(key, None)
         return keys

@@ -94,7 +94,7 @@ class Archiver:
                 if self._slice.spend(1):
                     yield None
                     if store.compacted > piece.end and store.readers_count == 1:
-                        store.unpin(first - 1)  # nobody will read it, and the sweeper waits for it
+                        yield from self._give_up(archive, first)
                         return
             piece.end_revision()
         yield from piece.put_bases(self._slice)
@@ -103,6 +103,12 @@ class Archiver:
         yield from self._note(archive, first, piece.end)
         yield from self._forget(piece.end)
         store.unpin(first - 1)
+
+    def _give_up(self, archive: Archive, first: int) -> Moving:
+        """Leave to the sweeper a piece that nobody will read; free an archive made for it."""
+        self._store.unpin(first - 1)
+        while self._store.archive is None and archive.take_keys(PART_VERSIONS):
+            yield None
 
     def _note(self, archive: Archive, first: int, end: int) -> Moving:
         """Have the archive know all keys of some revisions, before memory forgets one of them."""

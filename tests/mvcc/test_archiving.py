@@ -5,7 +5,7 @@ from random import Random
 import pytest
 
 from etcdpy.mvcc import command, snapshot_restore
-from etcdpy.mvcc.archiving import Limits
+from etcdpy.mvcc.archiving import PART_VERSIONS, Limits
 from etcdpy.mvcc.audience import WITH_FORMER, Watcher
 from etcdpy.mvcc.snapshot_restore import Restorer
 from etcdpy.mvcc.store import RECENT_REVISIONS
@@ -82,12 +82,19 @@ def test_a_compaction_within_the_archive_only_refuses_reads(session: Session) ->
 def test_what_is_compacted_on_its_way_goes_to_the_shelf_only_for_a_reader(is_read: bool) -> None:
     session = Session()
     store = session.keys.store
-    for number in range(COUNT):
-        session.write(command.PUT, PutRequest(b"often", b"%0300d" % number).encode())
-    archivist = Archivist(session.keys, Random(1), Limits(SIZE_MAX_BYTES), 10)
-    assert archivist.step()
+    for number in range(2 * PART_VERSIONS):
+        session.write(command.PUT, PutRequest(b"key%d" % number, b"1").encode())
+    session.write(command.DELETE_RANGE, DeleteRangeRequest(b"key", b"kez").encode())
+    deleted = store.revision
+    session.write(command.COMPACT, CompactionRequest(deleted - 1).encode())
+    while not session.keys.sweeper.is_done:
+        session.keys.sweeper.sweep(COUNT)
+    session.write(command.PUT, PutRequest(b"later", b"1").encode())
+    archivist = Archivist(session.keys, Random(1), Limits(SIZE_MAX_BYTES, 1), PART_VERSIONS // 2)
+    for _ in range(5):  # some bases are written, not all
+        assert archivist.step()
     if is_read:
-        store.pin(2)
+        store.pin(deleted - 1)
     session.write(command.COMPACT, CompactionRequest(store.revision).encode())
     while archivist.step():
         pass
