@@ -1,6 +1,6 @@
 """When a snapshot is taken, how, and what may be forgotten after it.
 
-The order is the promise: rows are gathered on the loop, in slices of a millisecond between which
+The order is the promise: rows are gathered on the loop, in short slices between which
 the machines go on changing, and written meanwhile; with what changed since, taken in one turn, they
 are the states at that turn's applied index; a thread syncs, renames and reads the file back; only
 then is the log compacted, to a tail for followers that lag a little, and are old files removed.
@@ -27,12 +27,12 @@ purge_log = logging.getLogger("etcdpy.pkg.fileutil")
 
 #: How long the loop is kept from others at a time, and how long it is left to them in between.  A
 #: write goes through several turns of the loop: without a rest each of them would take a slice.
-SLICE_S = 0.001
+SLICE_S = 0.000_5
 REST_S = 0.002
 #: Where others keep the loop for longer a slice grows to this share of their time, up to so many:
 #: else it might never catch up with what they write.
 SHARE_MIN = 0.15
-SLICES_MAX = 10
+SLICES_MAX = 20
 
 #: One is due, however few entries there were, when the log has grown by so much more than the last
 #: snapshot's file: a restart has to read all of it, and values of 10 kB are a gigabyte before their
@@ -183,7 +183,7 @@ class Snapshotter:
         return self._driver.applied_meta()
 
     async def _put_moving_rows(self, captures: Mapping[int, Capture], spool: Spool) -> bool:
-        """Pack rows of machines that go on changing, a millisecond at a time.
+        """Pack rows of machines that go on changing, a slice at a time.
 
         Return whether all were taken, and not given up because this is to stop.
         """

@@ -31,8 +31,9 @@ from etcdpy.store.snapshot_file import (
 from etcdpy.store.snapshot_reader import SnapshotReader
 
 # How much may wait in the system's memory for the disk.  Without it the sync at the end would
-# push all of a large snapshot at once and hold up the log's syncs meanwhile.
-UNSYNCED_BYTES_MAX = 4 * 1024 * 1024
+# push all of a large snapshot at once and hold up the log's syncs meanwhile; four times as
+# much already doubles the p99 of writes.
+UNSYNCED_BYTES_MAX = 1024 * 1024
 
 
 class SnapshotWriter:
