@@ -162,10 +162,6 @@ class PeerTransport:
         self._stopping.add(task)
         task.add_done_callback(self._stopping.discard)
 
-    def find_peer(self, member_id: int) -> Peer | None:
-        """Return what is known of the connections with a member."""
-        return self._peers.get(member_id)
-
     def is_active(self, member_id: int) -> bool:
         """Tell whether a member hears us and we hear it, now."""
         return self.active_for_s(member_id) is not None

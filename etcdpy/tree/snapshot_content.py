@@ -49,16 +49,6 @@ class RowKind(IntEnum):
 HEADER, NODE, EVENT, END, REMOVED, PLACED = map(int, RowKind)
 
 
-def rows(tree: Tree) -> Iterator[Row]:
-    """Yield all rows of `tree`, lazily; it must not change until the last one is taken."""
-    capture = Capture(tree)
-    try:
-        yield from capture.moving_rows()
-        yield from capture.last_rows()
-    finally:
-        capture.close()
-
-
 class Capture:
     """One taking of all rows, as `base.machine.Capture` describes it."""
 

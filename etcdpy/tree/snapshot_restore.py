@@ -1,6 +1,6 @@
 """The tree from a snapshot's rows, each of which is checked: they may come from a peer."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from typing import Any
 
 from etcdpy.base.errors import ContentError
@@ -31,17 +31,6 @@ _NOTHING = -1
 _BEFORE_NODE = (_NOTHING, NODE)
 _BEFORE_CHANGE = (NODE, *_CHANGES)
 _BEFORE_EVENT = (NODE, *_CHANGES, EVENT)
-
-
-def restore(source: Iterable[Sequence[Any]]) -> Tree:
-    """Return the tree whose rows `source` gives.
-
-    Raises: ContentError when the rows are of another format version, damaged or incomplete.
-    """
-    restorer = Restorer()
-    for row in source:
-        restorer.feed(row)
-    return restorer.finish()
 
 
 class Restorer:

@@ -6,11 +6,11 @@ import pytest
 
 from etcdpy.consensus.messages import ConfState, SnapshotMeta
 from etcdpy.tree.machine import NUMBER as TREE
-from etcdpy.tree.snapshot_content import rows
 from etcdpy.tree.tree import Tree
 from tests.cluster.recovered import find_faults
 from tests.simulation.disk import save_snapshot
 from tests.startup.test_start_up import Start
+from tests.tree.rows import rows
 
 NAMES = ("m1", "m2", "m3")
 #: The only entry of each directory: the founder.

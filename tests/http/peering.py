@@ -21,6 +21,7 @@ from etcdpy.consensus.messages import (
     SnapshotMeta,
 )
 from etcdpy.http.acceptor import Listener
+from etcdpy.peers.peer import Peer
 from etcdpy.peers.port import PeerPort
 from etcdpy.peers.protocol import Identity, PeerLimits, greet
 from etcdpy.peers.transport import PeerTransport
@@ -253,8 +254,12 @@ class Node:
     def has(self, other: "Node") -> bool:
         return self.transport.is_active(other.id)
 
+    def find_peer(self, member_id: int) -> Peer | None:
+        """Return what is known of the connections with a member."""
+        return next((peer for peer in self.transport.peers if peer.member_id == member_id), None)
+
     def has_dialled(self, other: "Node") -> bool:
-        peer = self.transport.find_peer(other.id)
+        peer = self.find_peer(other.id)
         return peer is not None and peer.round_trip_s > 0
 
     def send(self, *messages: Message) -> None:

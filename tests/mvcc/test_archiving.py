@@ -105,6 +105,7 @@ def test_what_is_compacted_on_its_way_goes_to_the_shelf_only_for_a_reader(is_rea
 def test_a_watch_hears_of_old_changes_and_what_was_before_them(session: Session) -> None:
     keys, watcher = session.keys, Watcher(KeyInterval(b"often"), 2, WITH_FORMER)
     keys.hub.watch(watcher, keys.store)
+    assert keys.hub.behind_count == 1
     while keys.hub.is_behind:
         keys.hub.catch_up(keys.store)
     heard = b"".join(event for news in keys.hub.take_news() for event in news.events)

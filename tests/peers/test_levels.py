@@ -47,7 +47,7 @@ def test_one_that_accepts_and_is_too_old_is_left() -> None:
 
 def level_of(node: Node, other: Node) -> int:
     """Return what `node` knows of the level of another one."""
-    peer = node.transport.find_peer(other.id)
+    peer = node.find_peer(other.id)
     assert peer is not None
     return peer.level
 

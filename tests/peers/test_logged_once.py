@@ -41,7 +41,7 @@ def test_a_guest_that_comes_again_and_again_is_said_once(
                     await dialled.receive()
                     dialled.writer.write(b"\xff" * 100)
                     await dialled.ends()
-                await until(lambda: node.transport.find_peer(0xBAD) is None, "forgotten")
+                await until(lambda: node.find_peer(0xBAD) is None, "forgotten")
             assert rejected[Cause.BROKEN] == TIMES
 
     run(test)

@@ -69,7 +69,7 @@ def test_who_is_no_member_yet_has_nothing_to_say() -> None:
         async with pair(2, 2) as (one, two):
             heard: list[bytes] = []
             two.transport.on_note = lambda _sender, note: heard.append(note)
-            peer = two.transport.find_peer(1)
+            peer = two.find_peer(1)
             assert peer is not None
             peer.is_guest = True
             assert one.transport.send_note(2, b"a")

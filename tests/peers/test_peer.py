@@ -37,7 +37,7 @@ def test_a_dead_peer_is_reported_and_costs_the_others_nothing() -> None:
                 one.send(heartbeat(1, 9, i), heartbeat(1, 2, i))
             await until(lambda: len(two.driver.contexts) == 100, "arrived")
             await until(lambda: 9 in one.driver.unreachable, "reported")
-            dead = one.transport.find_peer(9)
+            dead = one.find_peer(9)
             assert dead is not None
             await until(lambda: dead.queued_count == 0, "nothing waits for it")
             assert 2 not in one.driver.unreachable
@@ -53,7 +53,7 @@ def test_dialling_goes_on_slower_and_is_logged_once(caplog: pytest.LogCaptureFix
         one.transport.add_peer(2, [closed_port_url()])
         try:
             await one.start()
-            peer = one.transport.find_peer(2)
+            peer = one.find_peer(2)
             assert peer is not None
             await until(lambda: peer.counters.dials_failed >= 8, "dialled again and again")
         finally:
@@ -75,7 +75,7 @@ def test_a_peer_that_comes_back_is_connected_again_at_once() -> None:
         try:
             two.socket.close()
             await one.start()
-            peer = one.transport.find_peer(2)
+            peer = one.find_peer(2)
             assert peer is not None
             await until(lambda: peer.counters.dials_failed == 1, "found nobody")
             again = Node(2)
@@ -138,7 +138,7 @@ def test_a_peer_that_moves_is_dialled_at_its_new_address() -> None:
                 one.send(append(1, 2, 1, bytes(500_000)))
                 one.transport.add_peer(2, [moved.url])
                 one.send(heartbeat(1, 2, 1))
-                peer = one.transport.find_peer(2)
+                peer = one.find_peer(2)
                 assert peer is not None
                 await until(lambda: peer.counters.streams_opened == 2, "dialled there")
                 await until(lambda: one.has_dialled(moved), "connected there")
@@ -147,7 +147,7 @@ def test_a_peer_that_moves_is_dialled_at_its_new_address() -> None:
                 await until(lambda: two.driver.contexts == [1], "what was on its way has arrived")
                 assert len(two.driver.messages) == 2
                 assert one.driver.unreachable == []
-                incoming = two.transport.find_peer(1)
+                incoming = two.find_peer(1)
                 assert incoming is not None
                 await until(lambda: incoming.incoming is None, "the former stream has ended")
             finally:
@@ -160,7 +160,7 @@ def test_a_peer_that_is_not_where_it_moved_to_is_spoken_to_where_it_was() -> Non
     async def test() -> None:
         async with cluster(1, 2) as (one, two):
             one.transport.add_peer(2, [closed_port_url()])
-            peer = one.transport.find_peer(2)
+            peer = one.find_peer(2)
             assert peer is not None
             await until(lambda: peer.counters.dials_failed, "not there")
             one.send(heartbeat(1, 2, 1))
@@ -183,7 +183,7 @@ def test_a_peer_that_moved_unbeknown_is_answered_where_it_says_it_is() -> None:
             await two.start()
             await until(lambda: one.has(two) and two.has(one), "connected both ways")
             one.transport.add_peer(2, [closed_port_url()])  # an old place comes up in the log
-            peer = one.transport.find_peer(2)
+            peer = one.find_peer(2)
             assert peer is not None
             await until(lambda: peer.counters.streams_opened == 2 and one.has(two), "again")
         finally:
@@ -199,7 +199,7 @@ def test_an_update_to_the_same_address_keeps_the_stream() -> None:
             one.transport.add_peer(2, [two.url, closed_port_url()])
             one.send(heartbeat(1, 2, 1))
             await until(lambda: two.driver.contexts == [1], "arrived")
-            peer = one.transport.find_peer(2)
+            peer = one.find_peer(2)
             assert peer is not None
             assert peer.counters.streams_opened == 1
 

@@ -129,7 +129,7 @@ async def lone(**changes: Any) -> AsyncIterator[Node]:
 
 def peer_of(node: Node) -> Peer:
     """Return the member 2 of `lone`."""
-    peer = node.transport.find_peer(2)
+    peer = node.find_peer(2)
     assert peer is not None
     return peer
 
@@ -201,7 +201,7 @@ def test_a_guest_that_never_had_a_stream_is_forgotten() -> None:
             stranger = greeting(9, 1) | {"Content-Length": "0"}
             answer = await ask(node, "POST /raft/snapshot/etcdpy", stranger)
             assert answer.status == 400
-            await until(lambda: node.transport.find_peer(9) is None, "it is forgotten")
+            await until(lambda: node.find_peer(9) is None, "it is forgotten")
 
     run(test)
 

@@ -155,7 +155,7 @@ def test_rows_that_the_disk_finds_wrong_are_refused() -> None:
             await until(lambda: one.driver.reports == [(2, False)], "reported")
             assert two.disk.received[0].state == "aborted"
             assert two.driver.messages == []
-            peer = two.transport.find_peer(1)
+            peer = two.find_peer(1)
             assert peer is not None
             assert peer.counters.snapshots_refused == 1
 

@@ -49,7 +49,7 @@ def test_a_peer_that_reads_nothing_holds_no_more_than_the_bounds_then_is_cut() -
         async with raw_server(accept_and_hold) as url:
             one.transport.add_peer(2, [url])
             await one.start()
-            peer = one.transport.find_peer(2)
+            peer = one.find_peer(2)
             assert peer is not None
             await until(lambda: peer.counters.streams_opened == 1, "connected")
             # The system's buffers take some; then ours fill, then the rest is dropped.
@@ -71,7 +71,7 @@ def test_the_queue_is_bounded_in_count() -> None:
         one.transport.add_peer(2, [closed_port_url()])
         for i in range(12):
             one.send(heartbeat(1, 2, i))
-        peer = one.transport.find_peer(2)
+        peer = one.find_peer(2)
         assert peer is not None
         assert peer.queued_count == 10
         assert peer.counters.dropped_messages == 2
@@ -85,8 +85,8 @@ def test_what_waited_for_a_slow_peer_arrives_in_order_when_it_reads_again() -> N
     async def test() -> None:
         limits = faster(write_bytes_max=64 << 10, queue_bytes_max=64 << 20)
         async with cluster(1, 2, limits=limits) as (one, two):
-            peer = two.transport.find_peer(1)
-            sending = one.transport.find_peer(2)
+            peer = two.find_peer(1)
+            sending = one.find_peer(2)
             assert peer is not None
             assert sending is not None
             assert peer.incoming is not None
@@ -259,7 +259,7 @@ def test_strange_answers_are_failures_like_others(answer: bytes) -> None:
         async with raw_server(serve) as url:
             one.transport.add_peer(2, [url])
             await one.start()
-            peer = one.transport.find_peer(2)
+            peer = one.find_peer(2)
             assert peer is not None
             await until(lambda: peer.counters.dials_failed >= 2, "failed")
             assert peer.counters.streams_opened == 0
@@ -338,7 +338,7 @@ def test_stop_does_not_wait_for_a_peer_that_reads_nothing() -> None:
         async with raw_server(accept_and_hold) as url:
             one.transport.add_peer(2, [url])
             await one.start()
-            peer = one.transport.find_peer(2)
+            peer = one.find_peer(2)
             assert peer is not None
             await until(lambda: peer.counters.streams_opened, "connected")
             for i in range(20):

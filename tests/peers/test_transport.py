@@ -61,7 +61,7 @@ def test_a_batch_is_one_frame() -> None:
         async with cluster(1, 2) as (one, two):
             one.send(*(heartbeat(1, 2, i) for i in range(50)))
             await until(lambda: len(two.driver.messages) == 50, "all arrived")
-            sent, received = one.transport.find_peer(2), two.transport.find_peer(1)
+            sent, received = one.find_peer(2), two.transport.find_peer(1)
             assert sent is not None
             assert received is not None
             assert (sent.counters.sent_frames, sent.counters.sent_messages) == (1, 50)
@@ -128,10 +128,10 @@ def test_active_means_both_ways_and_since_when(monkeypatch: pytest.MonkeyPatch) 
             first_s = one.transport.active_for_s(2)
             assert first_s is not None
             assert 0 <= first_s < DEADLINE_S
-            peer = one.transport.find_peer(2)
+            peer = one.find_peer(2)
             assert peer is not None
             assert peer.round_trip_s > 0
-            other = two.transport.find_peer(1)
+            other = two.find_peer(1)
             assert other is not None
             assert peer.incoming is not None
             assert other.incoming is not None
@@ -151,7 +151,7 @@ def test_active_means_both_ways_and_since_when(monkeypatch: pytest.MonkeyPatch) 
 def test_a_cut_stream_is_dialled_again_and_what_was_lost_is_reported() -> None:
     async def test() -> None:
         async with cluster(1, 2) as (one, two):
-            peer = two.transport.find_peer(1)
+            peer = two.find_peer(1)
             assert peer is not None
             assert peer.incoming is not None
             peer.incoming.abort()
@@ -172,7 +172,7 @@ def test_a_removed_peer_is_told_and_refused() -> None:
         async with cluster(1, 2, 3) as (one, two, three):
             one.removed.add(2)
             one.transport.remove_peer(2)
-            await until(lambda: one.transport.find_peer(2) is None and 1 in two.removed_by, "told")
+            await until(lambda: one.find_peer(2) is None and 1 in two.removed_by, "told")
             await until(lambda: one.transport.counters.rejected[Cause.REMOVED], "refused again")
             assert one.has(three)
             assert one.lost == []
@@ -204,11 +204,11 @@ def test_a_member_not_known_here_yet_is_heard_and_answered() -> None:
             await until(lambda: two.driver.contexts == [1], "heard")
             two.send(heartbeat(2, 1, 2))
             await until(lambda: one.driver.contexts == [2], "answered")
-            guest = two.transport.find_peer(1)
+            guest = two.find_peer(1)
             assert guest is not None
             assert guest.is_guest
             two.knows(one)
-            assert two.transport.find_peer(1) is guest
+            assert two.find_peer(1) is guest
             assert not guest.is_guest
         finally:
             await stop_all([one, two])
@@ -266,7 +266,7 @@ def test_appends_are_counted_and_their_answers_timed() -> None:
             await until(lambda: len(two.driver.messages) == 3, "arrived")
             two.send(Message(MessageKind.APPEND_RESPONSE, 1, 2, 3, 3))
             await until(lambda: one.driver.messages, "answered")
-            follower = one.transport.find_peer(2)
+            follower = one.find_peer(2)
             assert follower is not None
             shown = follower.latency.render()
             assert shown["counts"] == {"fail": 0, "success": 2}
@@ -284,7 +284,7 @@ def test_appends_that_could_not_be_sent_are_failures() -> None:
         one = Node(1)
         one.transport.add_peer(2, [closed_port_url()])
         await one.start()
-        peer = one.transport.find_peer(2)
+        peer = one.find_peer(2)
         assert peer is not None
         one.send(append(1, 2))
         await until(lambda: peer.latency.failed_count == 1, "counted")

@@ -74,7 +74,7 @@ def test_what_was_said_before_there_was_a_stream_is_said_on_it() -> None:
         one.send(heartbeat(1, 2, 1))  # nobody was dialled yet
         try:
             await two.start()
-            peer = two.transport.find_peer(1)
+            peer = two.find_peer(1)
             assert peer is not None
             await one.start()
             await until(lambda: one.has(two), "connected")
@@ -89,14 +89,14 @@ def test_what_was_said_before_there_was_a_stream_is_said_on_it() -> None:
 def test_a_stream_of_its_own_is_used_once_it_is_there() -> None:
     async def test() -> None:
         async with hidden() as (one, two):
-            peer = two.transport.find_peer(1)
+            peer = two.find_peer(1)
             assert peer is not None
             assert peer.counters.streams_accepted == 0
             one.transport.add_peer(2, [two.url])
             await until(lambda: one.has_dialled(two), "found")
             one.send(heartbeat(1, 2, 1))
             await until(lambda: two.driver.contexts == [1], "heard")
-            outgoing = two.transport.find_peer(1)
+            outgoing = two.find_peer(1)
             assert outgoing is peer
             assert peer.incoming is not None
             peer.incoming.abort()  # and the other one again when that is lost
@@ -111,7 +111,7 @@ def test_a_stream_of_its_own_is_used_once_it_is_there() -> None:
 def test_the_end_of_the_only_stream_is_the_loss_of_the_peer_on_both_sides() -> None:
     async def test() -> None:
         async with hidden() as (one, two):
-            peer = one.transport.find_peer(2)
+            peer = one.find_peer(2)
             assert peer is not None
             assert peer.incoming is not None
             peer.incoming.abort()

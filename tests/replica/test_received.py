@@ -13,11 +13,10 @@ from etcdpy.replica.restoring import restore
 from etcdpy.startup.bootstrap import RESTORERS
 from etcdpy.store.storage import Limits, Recovered
 from etcdpy.tree.machine import NUMBER as TREE
-from etcdpy.tree.snapshot_content import rows
 from etcdpy.tree.tree import Tree
 from tests.store.helpers import Storage, open_store, simulated
 from tests.store.simulated_files import SimulatedFiles
-from tests.tree.first_rows import first_rows
+from tests.tree.rows import first_rows, rows
 
 META = SnapshotMeta(40, 3, ConfState((1, 2), ()))
 HARD_STATE = HardState(3, 0, 40)

@@ -26,9 +26,9 @@ from etcdpy.store.files import OsFiles
 from etcdpy.store.storage import Storage
 from etcdpy.tree.machine import NUMBER as TREE
 from etcdpy.tree.members import Member, list_members
-from etcdpy.tree.snapshot_content import rows
 from etcdpy.tree.tree import Tree
 from tests.simulation.disk import save_snapshot
+from tests.tree.rows import rows
 
 ME, SECOND, THIRD = 1, 2, 3
 FOUNDERS = [change_to_add(Member(i, (f"http://127.0.0.1:{i}",))) for i in (ME, SECOND, THIRD)]

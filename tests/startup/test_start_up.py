@@ -23,10 +23,10 @@ from etcdpy.store.files import OsFiles
 from etcdpy.store.storage import Storage
 from etcdpy.tree.machine import NUMBER as TREE
 from etcdpy.tree.members import Member
-from etcdpy.tree.snapshot_content import rows
 from etcdpy.tree.tree import Tree
 from tests.harness.fake_peer import CLUSTER_ID, FakePeer, row
 from tests.simulation.disk import save_snapshot
+from tests.tree.rows import rows
 
 
 class Start:

@@ -13,9 +13,8 @@ from typing import TypeVar
 
 from etcdpy.tree.command import Command, CommandKind, apply, decode, encode
 from etcdpy.tree.event import NodeView, new_view
-from etcdpy.tree.snapshot_content import rows
-from etcdpy.tree.snapshot_restore import restore
 from etcdpy.tree.tree import Tree
+from tests.tree.rows import restore, rows
 
 NOW_NS = 1_790_000_000 * 10**9
 VALUE = b"x" * 256

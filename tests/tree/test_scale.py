@@ -5,9 +5,8 @@ import sys
 import pytest
 
 from etcdpy.base.errors import EtcdError
-from etcdpy.tree.snapshot_content import rows
-from etcdpy.tree.snapshot_restore import restore
 from etcdpy.tree.tree import Tree
+from tests.tree.rows import restore, rows
 
 NOW_NS = 1_790_000_000 * 10**9
 LEVELS = 10_000

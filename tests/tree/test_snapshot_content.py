@@ -8,19 +8,19 @@ import msgpack
 import pytest
 
 from etcdpy.base.errors import EtcdError
+from etcdpy.base.machine import Row
 from etcdpy.tree.replacement import replace_state
 from etcdpy.tree.snapshot_content import (
     CHANGES_AT_ONCE_MAX,
     CHANGES_LEFT_MAX,
     FORMAT_VERSION,
     Capture,
-    Row,
     RowKind,
-    rows,
 )
-from etcdpy.tree.snapshot_restore import Restorer, restore
+from etcdpy.tree.snapshot_restore import Restorer
 from etcdpy.tree.tree import Tree
 from tests.harness.together import together
+from tests.tree.rows import restore, rows
 
 NOW_NS = 1_790_000_000 * 10**9
 SEEDS = 150 * int(os.environ.get("ETCDPY_SOAK_EXAMPLES", "1"))

@@ -9,10 +9,11 @@ import msgpack
 import pytest
 
 from etcdpy.base.errors import ContentError, EtcdError
-from etcdpy.tree.snapshot_content import EVENT, FORMAT_VERSION, Row, rows
-from etcdpy.tree.snapshot_restore import Restorer, restore
+from etcdpy.base.machine import Row
+from etcdpy.tree.snapshot_content import EVENT, FORMAT_VERSION
+from etcdpy.tree.snapshot_restore import Restorer
 from etcdpy.tree.tree import Tree
-from tests.tree.first_rows import first_rows
+from tests.tree.rows import first_rows, restore, rows
 
 NOW_NS = 1_790_000_000 * 10**9
 

@@ -20,12 +20,11 @@ from etcdpy.base.errors import EtcdError
 from etcdpy.tree import removal, usage
 from etcdpy.tree.command import Command, CommandKind, apply, decode, encode
 from etcdpy.tree.event import NodeView
-from etcdpy.tree.snapshot_content import rows
-from etcdpy.tree.snapshot_restore import restore
 from etcdpy.tree.stats import STAT_NAMES
 from etcdpy.tree.tree import Tree
 from etcdpy.tree.watch import Watcher
 from tests.tree.model import Model, ModelWatcher, Record, parts, text
+from tests.tree.rows import restore, rows
 
 SOAK_FACTOR = int(os.environ.get("ETCDPY_SOAK_EXAMPLES", "1"))
 START_NS = 1_790_000_000 * 10**9

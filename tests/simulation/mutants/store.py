@@ -4,6 +4,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from typing import Any
 
+from etcdpy.base.machine import Row
 from etcdpy.consensus.messages import ConfState, SnapshotMeta
 from etcdpy.store import segments, wal
 from etcdpy.store.record import EntryTuple, HardStateTuple
@@ -12,7 +13,7 @@ from etcdpy.store.snapshot_writer import SnapshotWriter
 from etcdpy.store.storage import Storage
 from etcdpy.store.wal import Wal
 from etcdpy.tree import snapshot_content
-from etcdpy.tree.snapshot_content import Capture, Row
+from etcdpy.tree.snapshot_content import Capture
 from tests.simulation.member import Captures, SimulatedMember
 from tests.simulation.mutants.harness import Patches, mutant
 

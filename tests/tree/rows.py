@@ -1,0 +1,38 @@
+"""A tree that stands still to a snapshot's rows, and back."""
+
+from collections.abc import Iterable, Iterator, Sequence
+from typing import Any
+
+from etcdpy.base.machine import Row
+from etcdpy.tree.snapshot_content import HEADER, Capture
+from etcdpy.tree.snapshot_restore import Restorer
+from etcdpy.tree.tree import Tree
+
+
+def rows(tree: Tree) -> Iterator[Row]:
+    """Yield all rows of `tree`, lazily; it must not change until the last one is taken."""
+    capture = Capture(tree)
+    try:
+        yield from capture.moving_rows()
+        yield from capture.last_rows()
+    finally:
+        capture.close()
+
+
+def restore(source: Iterable[Sequence[Any]]) -> Tree:
+    """Return the tree whose rows `source` gives.
+
+    Raises: ContentError when the rows are of another format version, damaged or incomplete.
+    """
+    restorer = Restorer()
+    for row in source:
+        restorer.feed(row)
+    return restorer.finish()
+
+
+def first_rows(tree: Tree) -> list[Row]:
+    """Return them in the order of the first release's snapshots: the header before all others."""
+    given = list(rows(tree))
+    header = next(row for row in given if row[0] == HEADER)
+    given.remove(header)
+    return [header, *given]
