@@ -124,9 +124,9 @@ def run_starts(plan: Plan) -> Iterator[Sample]:
 
 
 def _watchers_with_room(plan: Plan) -> int:
-    """Return how many watchers with a connection each there can be."""
+    """Return how many watchers with a connection each there can be, beside a tenth as many."""
     files_max = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
-    count = min(plan.watchers, files_max - SPARE_FILES)
+    count = min(plan.watchers, (files_max - SPARE_FILES) * 10 // 11)
     if count < plan.watchers:
         print(f"only {count:,} watchers: the limit of open files is {files_max:,}")
     return count
@@ -136,8 +136,8 @@ def run_watchers(plan: Plan) -> Iterator[Sample]:
     count = _watchers_with_room(plan)
     for kind in plan.kinds:
         print(f"  {count:,} watchers on {kind}", file=sys.stderr, flush=True)
-        with running(plan, (kind,)) as (member,):
-            yield from watchers.measure(member, count, plan.seconds, plan.rounds)
+        with running(plan, (kind,) * 3) as members:
+            yield from watchers.measure(members, count, plan.seconds, plan.rounds)
 
 
 def run_million(plan: Plan) -> Iterator[Sample]:
@@ -173,10 +173,9 @@ def run_history(plan: Plan) -> Iterator[Sample]:
 
 
 def run_auth(plan: Plan) -> Iterator[Sample]:
-    with running(plan, plan.kinds) as members:
-        for member in members:
-            throughput.prepare(member)
-        yield from authenticated.measure(members, plan.seconds, plan.rounds)
+    for kind in plan.kinds:
+        with running(plan, (kind, kind)) as (plain, guarded):
+            yield from authenticated.measure(plain, guarded, plan.seconds, plan.rounds)
 
 
 def run_failover(plan: Plan) -> Iterator[Sample]:

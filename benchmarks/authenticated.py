@@ -4,7 +4,7 @@ etcd checks the password with each request, which takes a processor some 60 ms.
 """
 
 import base64
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 
 from benchmarks import throughput
 from benchmarks.samples import Sample
@@ -19,15 +19,14 @@ SECONDS_MIN = 3  # etcd answers some 30 such requests a second
 CREDENTIALS = "Basic " + base64.b64encode(f"root:{PASSWORD}".encode()).decode()
 
 
-def measure(members: Sequence[Member], seconds: int, rounds: int) -> Iterator[Sample]:
-    """Measure with auth off, switch it on, and measure again."""
-    urls = throughput.targets(members)
-    for case in _cases("off", ""):
-        yield from throughput.measure(urls, case, seconds, rounds)
-    for member in members:
-        _enable(member)
-    for case in _cases("on", CREDENTIALS):
-        yield from throughput.measure(urls, case, max(seconds, SECONDS_MIN), rounds)
+def measure(plain: Member, guarded: Member, seconds: int, rounds: int) -> Iterator[Sample]:
+    """Switch auth on at one of two members, and measure them by turns."""
+    for member in (plain, guarded):
+        throughput.prepare(member)
+    _enable(guarded)
+    for off, on in zip(_cases("off", ""), _cases("on", CREDENTIALS), strict=True):
+        cases = [(off, plain), (on, guarded)]
+        yield from throughput.by_turns(cases, max(seconds, SECONDS_MIN), rounds)
 
 
 def _cases(state: str, credentials: str) -> list[Case]:

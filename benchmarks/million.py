@@ -20,7 +20,7 @@ from benchmarks.probe import Probe, quantile
 from benchmarks.samples import Sample
 from benchmarks.settling import wait_for_snapshots
 from benchmarks.throughput import Case
-from benchmarks.wrk import Load, Requests
+from benchmarks.wrk import Requests
 from tests.harness.process import Member, ServerError, wait_until
 
 CONNECTIONS = 64
@@ -86,12 +86,7 @@ def _single_requests(
             for size, member in filled
         ]
         print(f"  {verb} by the number of keys", file=sys.stderr, flush=True)
-        loads: list[list[Load]] = [[] for _ in cases]
-        for _ in range(rounds):
-            for found, (case, member) in zip(loads, cases, strict=True):
-                found.append(wrk.run(member.client_url, CONNECTIONS, seconds, case.requests))
-        for found, (case, member) in zip(loads, cases, strict=True):
-            yield from throughput.told(str(case), member.kind, found)
+        yield from throughput.by_turns(cases, seconds, rounds)
 
 
 def _restart(member: Member) -> float:

@@ -1,7 +1,7 @@
 """The pages on performance, made from kept runs: `python -m benchmarks.report FILE [PLAIN]`.
 
 FILE is a run of the compiled build, PLAIN one of plain Python; without it the last one stays.  With
-`--v3 FILE` only the figures of the v3 API are written anew: they have another etcd beside them.
+`--v3 FILE` only the figures of the v3 API are written anew.
 
 Their text is written by hand; what stands there between the comments `figures: NAME` and `end` is
 written here, and the charts beside it, and the run itself.  A test holds that all of it fits.
@@ -33,6 +33,7 @@ _BLOCK = re.compile(r"(<!-- figures: (\w+) -->\n).*?(<!-- end -->)", re.DOTALL)
 TABLES = {
     "calls": re.compile(r"^v3 [A-Z]|^start "),
     "versions": re.compile(r" v3 keys: "),
+    "listings": re.compile(r" keys: etcdctl "),
     "history": re.compile(r"^v[23], .* writes of "),
     "requests": re.compile(r"^(quorum )?(GET|PUT)( 1 key| 10k keys)?, \d+ conn$"),
     "values": re.compile(r"^(GET|PUT) \d+ B, "),
@@ -160,6 +161,7 @@ V3_BLOCKS: dict[str, Callable[[Run], str]] = {
     "v3_costs": lambda run: v3_goals.costs(Figures(run.rows)),
     "v3": lambda run: table_of(_rows(run, "calls")),
     "v3_keys": lambda run: table_of(_rows(run, "versions") + _rows(run, "history")),
+    "v3_listings": lambda run: table_of(_rows(run, "listings")),
 }
 NOT_MEASURED = "Not measured.\n"
 BLOCKS: dict[str, Callable[[Run], str]] = {

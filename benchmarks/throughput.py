@@ -86,6 +86,16 @@ def told(case: str, kind: Kind, found: Sequence[Load]) -> Iterator[Sample]:
         yield Sample(case, "errors", kind, errors)
 
 
+def by_turns(cases: Sequence[tuple[Case, Member]], seconds: int, rounds: int) -> Iterator[Sample]:
+    """Have each round go to all cases that are compared, each on a member of its own."""
+    loads: list[list[Load]] = [[] for _ in cases]
+    for _ in range(rounds):
+        for found, (case, member) in zip(loads, cases, strict=True):
+            found.append(wrk.run(member.client_url, case.connections, seconds, case.requests))
+    for found, (case, member) in zip(loads, cases, strict=True):
+        yield from told(str(case), member.kind, found)
+
+
 def targets(members: Sequence[Member]) -> list[tuple[Kind, Callable[[], str]]]:
     """Return single members as targets."""
     return [(member.kind, _url_of(member)) for member in members]

@@ -4,7 +4,7 @@ import contextlib
 import selectors
 import socket
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from benchmarks import throughput
 from benchmarks.memory import pss_bytes
@@ -75,39 +75,39 @@ class Crowd:
             one.close()
 
 
-def idle_counts(count: int) -> tuple[int, ...]:
-    """Return how many watchers wait while others are measured."""
-    return (0, count // 10, count)
-
-
-def measure(member: Member, count: int, seconds: int, rounds: int) -> Iterator[Sample]:
+def measure(members: Sequence[Member], count: int, seconds: int, rounds: int) -> Iterator[Sample]:
     """Let `count` watches wait, write once, take the time to the last; `rounds` times over.
 
-    Before that, single requests are measured beside fewer and as many watches that only wait; and
+    Before that, single requests are measured on three members with none, a tenth and all; and
     before all, on a member that has nothing to use again, the memory of each.
     """
+    *_, other, member = members
     member.request("PUT", KEY, {"value": "0"})
     case = f"{count:,} watchers"
     before = pss_bytes(member.pid)
     with contextlib.closing(Crowd(member, count)):
         per_watch = (pss_bytes(member.pid) - before) / count
         yield Sample(case, "kB each", member.kind, per_watch / 1000)
-    throughput.prepare(member)
-    for idle in idle_counts(count)[:-1]:
-        with contextlib.closing(Crowd(member, idle)):
-            yield from _beside(member, idle, seconds, rounds)
+    for one in members:
+        throughput.prepare(one)
     with contextlib.closing(Crowd(member, count)) as crowd:
-        yield from _beside(member, count, seconds, rounds)
+        with contextlib.closing(Crowd(other, count // 10)):
+            yield from _beside(members, (0, count // 10, count), seconds, rounds)
         for number in range(rounds):
             if number:
                 crowd.wait_again()
             yield Sample(case, "ms to last", member.kind, _tell_all(member, crowd, number) * 1000)
 
 
-def _beside(member: Member, idle: int, seconds: int, rounds: int) -> Iterator[Sample]:
+def _beside(
+    members: Sequence[Member], idle_counts: Sequence[int], seconds: int, rounds: int
+) -> Iterator[Sample]:
     for verb, requests in (("GET", throughput.GET), ("PUT", throughput.PUT_MANY)):
-        case = Case(f"{verb} beside {idle:,} idle watchers", requests, CONNECTIONS)
-        yield from throughput.measure(throughput.targets([member]), case, seconds, rounds)
+        cases = [
+            (Case(f"{verb} beside {idle:,} idle watchers", requests, CONNECTIONS), member)
+            for idle, member in zip(idle_counts, members, strict=True)
+        ]
+        yield from throughput.by_turns(cases, seconds, rounds)
 
 
 def _tell_all(member: Member, crowd: Crowd, number: int) -> float:
