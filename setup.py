@@ -3,7 +3,7 @@
     ETCDPY_COMPILE=1 pip install .
 
 mypyc compiles them from the same typed source (a C compiler and Python's headers are needed, and
-two minutes); whatever is not compiled, and everything without that variable, is plain Python.  All
+some minutes); whatever is not compiled, and everything without that variable, is plain Python.  All
 else that the build has to know is in pyproject.toml.
 
 Compiled is what a request or a batch passes through.  Left out are what is subclassed or replaced
