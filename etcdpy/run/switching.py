@@ -23,7 +23,7 @@ import struct
 import sys
 from pathlib import Path
 
-#: A half of the slices in which long work is done on the loop.
+#: A half of the slices in which long work is done on the loop without a rest.
 INTERVAL_S = 0.000_5
 #: How long the process may go on while others wait for its processor; the shortest that there is.
 TURN_NS = 100_000

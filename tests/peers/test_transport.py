@@ -61,7 +61,7 @@ def test_a_batch_is_one_frame() -> None:
         async with cluster(1, 2) as (one, two):
             one.send(*(heartbeat(1, 2, i) for i in range(50)))
             await until(lambda: len(two.driver.messages) == 50, "all arrived")
-            sent, received = one.find_peer(2), two.transport.find_peer(1)
+            sent, received = one.find_peer(2), two.find_peer(1)
             assert sent is not None
             assert received is not None
             assert (sent.counters.sent_frames, sent.counters.sent_messages) == (1, 50)

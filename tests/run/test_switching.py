@@ -31,7 +31,8 @@ print(policy, nice, turn_ns)
 """
 
 
-@pytest.mark.parametrize("slice_s", [snapshotter.SLICE_S, listing.SLICE_S, notifier.SLICE_S])
+# A snapshot's slices are shorter, but it rests between them: a thread is heard then.
+@pytest.mark.parametrize("slice_s", [snapshotter.REST_S, listing.SLICE_S, notifier.SLICE_S])
 def test_a_waiting_thread_is_heard_within_a_slice(slice_s: float) -> None:
     assert 0 < INTERVAL_S < slice_s
     assert slice_s * 1e9 > TURN_NS
