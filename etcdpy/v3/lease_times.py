@@ -84,7 +84,11 @@ class _Confirmation:
 class LeaseTimes:
     """The questions of one member, and those that others ask it."""
 
-    def __init__(self, backend: Backend, lessor: Lessor, loop: Loop) -> None:
+    def __init__(self, backend: Backend, lessor: Lessor, loop: Loop, *, boot: int) -> None:
+        """Questions are numbered from `boot` on, 63 bits that are drawn at each start.
+
+        The leader may still answer what an earlier start has asked, about another lease.
+        """
         self._backend = backend
         self._lessor = lessor
         self._loop = loop
@@ -95,7 +99,7 @@ class LeaseTimes:
             Kind.CAUGHT_UP: self._look_at_learner,
         }
         self._questions: dict[int, _Question] = {}  # by number
-        self._last_number = 0
+        self._last_number = boot
         self._notes: dict[int, list[bytes]] = {}  # of this turn, by member
         self._timer: Timer | None = None
         backend.hear_notes(self._take_note)

@@ -3,6 +3,7 @@
 What is not in it is answered by gRPC's own words: such a method or service is not known.
 """
 
+import secrets
 from collections.abc import Callable
 from time import perf_counter
 
@@ -35,7 +36,7 @@ def methods_of(
     teller = Teller(backend.keys, Turns(loop.call_soon, clock))
     guard = Guard(backend, loop)
     lessor = Lessor(backend, loop)
-    times = LeaseTimes(backend, lessor, loop)
+    times = LeaseTimes(backend, lessor, loop, boot=secrets.randbits(63))
     start_compactor(backend, loop)
     return {
         **kv_methods(desk),

@@ -146,7 +146,7 @@ class SimulatedMember:
         loop = VirtualLoop(host.scheduler, lambda: -1 if self.is_dead else self.paused_until)
         election_s = profile.election_ticks * profile.tick / SECOND
         times = Times(election_s, CLIENT_PATIENCE / SECOND, checkpoint_s=profile.checkpoint_s)
-        self.services = Services(self, loop, times)
+        self.services = Services(self, loop, times, boot)
         self._init_seen()
         self.writing: Persist | Install | None = None
         self.saving: SnapshotMeta | None = None

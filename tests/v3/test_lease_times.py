@@ -33,13 +33,13 @@ class Answer:
 class Member(SmallBackend):
     """One of two, whose notes arrive when the other's turn comes, unless the link is cut."""
 
-    def __init__(self, member_id: int, loop: Loop) -> None:
+    def __init__(self, member_id: int, loop: Loop, boot: int = 0) -> None:
         super().__init__()
         self.member_id = member_id
         self.raft.leader_id = 1
         self.lessor = Lessor(self, loop)
         self.times = self.times._replace(request_s=7.0)
-        self.lease_times = LeaseTimes(self, self.lessor, loop)
+        self.lease_times = LeaseTimes(self, self.lessor, loop, boot=boot)
 
     def ask(self, *, is_renewal: bool = True) -> Answer:
         answer = Answer()
@@ -168,3 +168,15 @@ def test_nobody_waits_for_ever(leader_id: int, words: str) -> None:
 def test_a_note_that_is_none(note: bytes) -> None:
     with pytest.raises(PeerError):
         Pair().one.take_note(2, note)
+
+
+def test_an_answer_to_an_earlier_start_is_not_taken_for_one_to_this_start() -> None:
+    pair = Pair()
+    pair.grant(7, 10)
+    pair.two.lease_times.renew(8, Answer())  # there is no such lease
+    pair.loop.turn()
+    restarted = pair.members[2] = Member(2, pair.loop, boot=2**63 - 1)
+    restarted.notes = pair.two.notes  # still on their way
+    answer = restarted.ask()
+    pair.turn()
+    assert answer.left == TimeLeft(10, 10)

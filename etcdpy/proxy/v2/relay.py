@@ -16,15 +16,8 @@ from etcdpy.http.exchange import Exchange
 from etcdpy.http.heads import CHUNKED
 from etcdpy.proxy.v2 import headers
 from etcdpy.proxy.v2.answers import AnswerHead
-from etcdpy.proxy.v2.failover import (
-    Endpoint,
-    Members,
-    NoAnswerError,
-)
-from etcdpy.proxy.v2.figures import (
-    FAILED_SENDING,
-    label_of,
-)
+from etcdpy.proxy.v2.failover import Endpoint, Members, NoAnswerError
+from etcdpy.proxy.v2.figures import FAILED_SENDING, label_of
 from etcdpy.proxy.v2.headers import Outgoing
 from etcdpy.proxy.v2.routing import is_watch
 from etcdpy.proxy.v2.upstream import UpstreamConnection, UpstreamError

@@ -3,15 +3,7 @@
 Source: spec/v2/config.md section 2.
 """
 
-from etcdpy.settings.kinds import (
-    BOOLEAN,
-    MEMBER,
-    NUMBER,
-    NUMBER64,
-    TEXT,
-    URLS,
-    Setting,
-)
+from etcdpy.settings.kinds import BOOLEAN, MEMBER, NUMBER, NUMBER64, TEXT, URLS, Setting
 
 DEFAULT_NAME = "default"
 DEFAULT_CLIENT_URL = "http://localhost:2379"

@@ -105,7 +105,9 @@ class MemberBackend:
 class Services:
     """Those of one member."""
 
-    def __init__(self, member: "SimulatedMember", loop: VirtualLoop, times: Times) -> None:
+    def __init__(
+        self, member: "SimulatedMember", loop: VirtualLoop, times: Times, boot: int
+    ) -> None:
         self.loop = loop
         self.backend = MemberBackend(member, loop, times)
         turns = Turns(loop.call_soon, _new_clock())
@@ -113,7 +115,7 @@ class Services:
         self.teller = Teller(member.keys, turns)
         lessor = Lessor(self.backend, loop)
         lessor._turns = turns  # its own would look at a real clock
-        self.lease_times = LeaseTimes(self.backend, lessor, loop)
+        self.lease_times = LeaseTimes(self.backend, lessor, loop, boot=boot)
         random = Random(f"{member.id}/shelf")
         limits = Limits(0, RECENT_REVISIONS)
         self.watching: dict[int, Watching] = {}  # clients that are connected here
