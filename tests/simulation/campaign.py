@@ -39,7 +39,6 @@ def do(job: Job) -> Summary:
     began = time.process_time()
     result = run(draw_plan(*job))
     seconds = time.process_time() - began
-    gc.unfreeze()  # an entry that takes long has put this world out of its sight
     gc.collect()
     gc.enable()
     violation = "" if result.violation is None else str(result.violation)

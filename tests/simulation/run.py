@@ -1,5 +1,6 @@
 """One run: a plan carried out, healed, and judged at its end."""
 
+import gc
 import logging
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
@@ -70,6 +71,7 @@ def run(plan: Plan, actions: Sequence[Action] | None = None, *, is_kept: bool = 
         except Exception as error:  # an edge: whatever the code under test raises is a finding
             violation = Violation(NO_EXCEPTION, f"{type(error).__name__}: {error}")
             violation.__cause__ = error
+    gc.unfreeze()  # an entry that takes long has put this world out of the collector's sight
     if violation is not None:
         trace.add(f"violation {violation}")
     if world is None:
