@@ -61,7 +61,8 @@ async def _resolve(text: str, deadline_s: float) -> str:
         return text
     address = await _ask_until(deadline_s, text, host, url.host)
     shown = join_host_port(address, port or 0)
-    fields = logs.fields("resolved URL Host", url=text, host=url.host, resolved_addr=shown)
+    bare = shown.rpartition(":")[0]
+    fields = logs.fields("resolved URL Host", url=text, host=url.host, resolved_addr=bare)
     log.info("resolving %s to %s", url.host, shown, extra=fields)
     return str(url._replace(host=shown))
 

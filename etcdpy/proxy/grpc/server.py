@@ -83,7 +83,7 @@ class GrpcProxy(Server):
         except TargetError:
             exchange.refuse(400)
             return
-        if path == b"/proxy/v2/metrics":
+        if path == b"/proxy/metrics":
             accepted = exchange.head.fields.headers.get("Accept-Encoding", "")
             exchange.respond(show_metrics(self._render_metrics(), accepted))
         elif path == b"/metrics":

@@ -40,7 +40,7 @@ def watch(proxy: GrpcProxy, *words: str) -> subprocess.Popen[str]:
 
 def figures_of(proxy: GrpcProxy) -> dict[str, str]:
     """Return the proxy's own metrics."""
-    text = proxy.request("GET", "/proxy/v2/metrics").body.decode()
+    text = proxy.request("GET", "/proxy/metrics").body.decode()
     return dict(line.rsplit(" ", 1) for line in text.splitlines() if line[0] != "#")
 
 
@@ -84,7 +84,7 @@ def test_clients_are_told_of_the_proxy_and_operators_of_both(proxy: GrpcProxy) -
     assert proxy.request("POST", "/health").status == 405
     with Connection(proxy.options[-1], 10.0) as connection:
         assert connection.request("GET", "/health").status == 200
-        assert b"etcd_grpc_proxy_cache_keys" in connection.request("GET", "/proxy/v2/metrics").body
+        assert b"etcd_grpc_proxy_cache_keys" in connection.request("GET", "/proxy/metrics").body
 
 
 def test_a_proxy_without_members_says_so_and_ends_by_its_signal(tmp_path: Path) -> None:
