@@ -68,12 +68,7 @@ def measure(
     The rates are one for each round; the latencies are those of all requests of all rounds.
     """
     print(f"  {case}", file=sys.stderr, flush=True)
-    loads: dict[Kind, list[Load]] = {kind: [] for kind, _ in targets}
-    for _ in range(rounds):
-        for kind, url in targets:
-            loads[kind].append(wrk.run(url(), case.connections, seconds, case.requests))
-    for kind, found in loads.items():
-        yield from told(str(case), kind, found)
+    yield from _by_turns([(case, kind, url) for kind, url in targets], seconds, rounds)
 
 
 def told(case: str, kind: Kind, found: Sequence[Load]) -> Iterator[Sample]:
@@ -88,12 +83,18 @@ def told(case: str, kind: Kind, found: Sequence[Load]) -> Iterator[Sample]:
 
 def by_turns(cases: Sequence[tuple[Case, Member]], seconds: int, rounds: int) -> Iterator[Sample]:
     """Have each round go to all cases that are compared, each on a member of its own."""
-    loads: list[list[Load]] = [[] for _ in cases]
+    return _by_turns([(case, one.kind, _url_of(one)) for case, one in cases], seconds, rounds)
+
+
+def _by_turns(
+    turns: Sequence[tuple[Case, Kind, Callable[[], str]]], seconds: int, rounds: int
+) -> Iterator[Sample]:
+    loads: list[list[Load]] = [[] for _ in turns]
     for _ in range(rounds):
-        for found, (case, member) in zip(loads, cases, strict=True):
-            found.append(wrk.run(member.client_url, case.connections, seconds, case.requests))
-    for found, (case, member) in zip(loads, cases, strict=True):
-        yield from told(str(case), member.kind, found)
+        for found, (case, _kind, url) in zip(loads, turns, strict=True):
+            found.append(wrk.run(url(), case.connections, seconds, case.requests))
+    for found, (case, kind, _url) in zip(loads, turns, strict=True):
+        yield from told(str(case), kind, found)
 
 
 def targets(members: Sequence[Member]) -> list[tuple[Kind, Callable[[], str]]]:
