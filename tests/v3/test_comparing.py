@@ -28,12 +28,16 @@ async def compare(ours: bytes, theirs: bytes | None, compacted: int = -1) -> lis
     peer = SimpleNamespace(member_id=2, is_guest=False)
     comparison = Comparison(own, cast("PeerTransport", SimpleNamespace(peers=[peer])), None)
 
+    asked = asyncio.Queue[int]()
+
     async def ask(client: object, peer: object, revision: int) -> Checksum | None:
+        asked.put_nowait(revision)
         return None if theirs is None else await sum_up(other.keys, revision)
 
     comparison._ask = ask  # type: ignore[method-assign, assignment]
     comparison.start(0.001)
-    await asyncio.sleep(0.02)
+    for _ in range(2):  # the first comparison has ended when the second one asks
+        await asyncio.wait_for(asked.get(), 30)
     await comparison.stop()
     return proposed
 
