@@ -47,7 +47,7 @@ class Capture(Protocol):
 
     @property
     def is_void(self) -> bool:
-        """Whether a received state was put in the place of this one: the rows are of neither."""
+        """Whether `last_rows` could not complete it now, as after a received state was put in."""
 
     def moving_rows(self) -> Iterator[Row]:
         """Yield rows, lazily; those of another call begin where the last one's ended."""

@@ -21,6 +21,7 @@ from collections.abc import Iterable, Iterator
 from enum import IntEnum
 from itertools import chain
 
+from etcdpy.base.errors import FatalError
 from etcdpy.base.machine import Row
 from etcdpy.mvcc.archive import NotAtHandError
 from etcdpy.mvcc.compaction import Sweeper
@@ -75,8 +76,14 @@ class Capture:
 
     @property
     def is_void(self) -> bool:
-        """Whether a received store was put in the place of this one."""
-        return self._store.is_replaced
+        """Whether a received store has replaced this one, or what is left has left memory."""
+        return self._store.is_replaced or self._is_rest_archived
+
+    @property
+    def _is_rest_archived(self) -> bool:
+        """Whether changes that are not told yet may have to be waited for."""
+        archive = self._store.archive
+        return archive is not None and self._next < archive.end
 
     def close(self) -> None:
         """End it, whether all rows were taken or not."""
@@ -101,7 +108,7 @@ class Capture:
     def _has_more(self) -> bool:
         """Tell whether there is more to tell than can be left for the end."""
         store = self._store
-        if store.archive is not None and self._next < store.archive.end:
+        if self._is_rest_archived:
             return True
         left = range(self._next, store.revision + 1)
         return len(left) > REVISIONS_LEFT_MAX or (
@@ -109,7 +116,9 @@ class Capture:
         )
 
     def last_rows(self) -> Iterator[Row]:
-        """Yield what is left; the store must stand still."""
+        """Yield what is left; the store must stand still.  Raises: FatalError."""
+        if self._is_rest_archived:
+            raise FatalError(f"a snapshot of the keys would lack revisions from {self._next} on")
         store = self._store
         yield from self._changes(store.revision + 1)
         leases = [

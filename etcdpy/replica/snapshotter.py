@@ -162,7 +162,7 @@ class Snapshotter:
             meta = await self._find_place()
             is_void = any(capture.is_void for capture in captures.values())
             if meta is None or is_void or self._level() != level:
-                log.info("gave up the snapshot: what it was taken of has been replaced")
+                log.info("gave up the snapshot: what it was taken of has been replaced or moved")
                 await spool.abort()
                 return None
             last_blocks = _pack_last_rows(captures)

@@ -4,6 +4,7 @@ from random import Random
 
 import pytest
 
+from etcdpy.base.errors import FatalError
 from etcdpy.mvcc import command, snapshot_restore
 from etcdpy.mvcc.archiving import PART_VERSIONS, Limits
 from etcdpy.mvcc.audience import WITH_FORMER, Watcher
@@ -100,6 +101,21 @@ def test_what_is_compacted_on_its_way_goes_to_the_shelf_only_for_a_reader(is_rea
         pass
     assert (store.archive is not None) == is_read
     assert session.keys.sweeper.is_done == is_read
+
+
+def test_no_snapshot_ends_once_changes_that_it_lacks_have_gone_to_the_shelf() -> None:
+    session = Session()
+    archivist = Archivist(session.keys, Random(1), Limits(SIZE_MAX_BYTES), 500)
+    capture = session.keys.capture()
+    list(capture.moving_rows())
+    for number in range(COUNT):
+        session.write(command.PUT, PutRequest(b"often", b"%0300d" % number).encode())
+    assert not capture.is_void
+    while archivist.step():
+        pass
+    assert capture.is_void
+    with pytest.raises(FatalError, match="would lack"):
+        list(capture.last_rows())
 
 
 def test_a_watch_hears_of_old_changes_and_what_was_before_them(session: Session) -> None:
