@@ -80,13 +80,9 @@ class KeysApi:
         """
         head, path = exchange.head, exchange.path
         method = head.method
-        is_guarded = False
         if is_plain and not query and method == "GET":
-            # Asked once for each request: clients see it in `/v2/stats/store`, as with etcd.
-            is_guarded = self._authority.store.is_enabled()
-            if not is_guarded:
-                self._read_value(exchange, path[_PREFIX_SIZE:])
-                return
+            self._serve_value(exchange, path[_PREFIX_SIZE:])
+            return
         content_type = form = b""
         if method in keys.METHODS_WITH_FORM:
             content_type, form = head.fields.content_type, exchange.data
@@ -100,13 +96,28 @@ class KeysApi:
             if plan is None:
                 request = Request(method, path, query, content_type, form)
                 plan = keys.parse(request, self._backend.now_ns())
-            if is_guarded or self._authority.store.is_enabled():
+            if self._authority.store.is_enabled():
                 self._run_if_allowed(plan, exchange)
                 return
         except EtcdError as error:
             self._refuse(error, exchange)
             return
         self._run(plan, exchange)
+
+    def _serve_value(self, exchange: Exchange, key: bytes) -> None:
+        """Answer the commonest request: a GET without parameters."""
+        pending = None
+        # Asked once for each request: clients see it in `/v2/stats/store`, as with etcd.
+        if self._authority.store.is_enabled():
+            try:
+                pending = self._judge(exchange, is_write=False, is_recursive=False)
+            except EtcdError as error:
+                self._refuse(error, exchange)
+                return
+        if pending is None:
+            self._read_value(exchange, key)
+        else:
+            self._spawn(exchange, self._run_checked(Read(KEYS_PART + key), pending, exchange))
 
     def _wait_for_form(self, exchange: Exchange, query: bytes) -> None:
         """Have a request served when its body is here, without a task for a short one."""
@@ -148,15 +159,18 @@ class KeysApi:
             return
         self._run(plan, exchange)
 
+    def _judge(
+        self, exchange: Exchange, *, is_write: bool, is_recursive: bool
+    ) -> PendingCheck | None:
+        """Let pass who may, or return what has to be checked first.  Raises: EtcdError 110."""
+        names = exchange.connection.arrival.certificate_names
+        caller, key = Caller(exchange.head.fields.authorization, names), keys.key_of(exchange.path)
+        return self._authority.judge_key(caller, key, is_write=is_write, is_recursive=is_recursive)
+
     def _run_if_allowed(self, plan: Plan, exchange: Exchange) -> None:
         """Do what is planned if the caller may.  Raises: EtcdError 110."""
-        names = exchange.connection.arrival.certificate_names
-        pending = self._authority.judge_key(
-            Caller(exchange.head.fields.authorization, names),
-            keys.key_of(exchange.path),
-            is_write=isinstance(plan, Write),
-            is_recursive=plan.is_recursive,
-        )
+        is_write = isinstance(plan, Write)
+        pending = self._judge(exchange, is_write=is_write, is_recursive=plan.is_recursive)
         if pending is None:
             self._run(plan, exchange)
         else:
@@ -196,7 +210,7 @@ class KeysApi:
             self.fail(error, exchange, method)
 
     def _read_value(self, exchange: Exchange, key: bytes) -> None:
-        """Answer the commonest request: a GET without parameters, of whoever may."""
+        """Answer a GET without parameters, of whoever may."""
         backend, traffic = self._backend, self._traffic
         traffic.received["GET"] += 1
         found = backend.find_value(KEYS_PART + key)

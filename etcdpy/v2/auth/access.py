@@ -21,6 +21,7 @@ from etcdpy.credentials.passwords import Passwords, new_digest
 from etcdpy.http import wire
 from etcdpy.http.wire import Caller, Request, Response
 from etcdpy.v2 import failures
+from etcdpy.v2.auth.changes import AuthChanges
 from etcdpy.v2.auth.rules import GUEST, User
 from etcdpy.v2.auth.store import AuthStore, Storage, StoredUser
 
@@ -111,7 +112,8 @@ class Authority:
     def __init__(self, storage: Storage) -> None:
         self.passwords = Passwords()
         self.remembered = Remembered()
-        self.store = AuthStore(storage, self.passwords)
+        self.store = AuthStore(storage)
+        self.changes = AuthChanges(storage, self.store, self.passwords)
 
     async def check_key(
         self, caller: Caller, key: bytes, *, is_write: bool, is_recursive: bool
@@ -160,7 +162,9 @@ class Authority:
             roles, is_recursive = (GUEST,), False
         for role in roles:
             rights = self.store.find_rights(role)
-            if rights and rights.allow(key, is_write=is_write, is_recursive=is_recursive):
+            if rights is not None and rights.allow(
+                key, is_write=is_write, is_recursive=is_recursive
+            ):
                 return
         what = "unauthenticated user on resource" if user is None else f"user {user.name} on key"
         _log.warning("auth: invalid access for %s %s.", what, _shown(key))

@@ -15,6 +15,7 @@ from etcdpy.http import form, wire
 from etcdpy.http.wire import JSON_TYPE, Request, Response
 from etcdpy.v2 import failures
 from etcdpy.v2.auth import documents as auth_json
+from etcdpy.v2.auth.changes import AuthChanges
 from etcdpy.v2.auth.rules import AuthError, Role, User
 from etcdpy.v2.auth.store import AuthStore
 from etcdpy.v2.backend import Backend
@@ -68,37 +69,37 @@ def _pieces(path: bytes) -> list[str]:
 
 async def serve_users(backend: Backend, request: Request) -> Response:
     """Answer what the guard let pass of the list of users and of each."""
-    store = backend.authority.store
+    store, changes = backend.authority.store, backend.authority.changes
     pieces = _pieces(request.path)
     if not pieces:
         return await _answer(backend, _list_users(store, request))
     if request.method == "GET":
         return await _answer(backend, _get_user(store, request, pieces[0]))
     if request.method == "PUT":
-        return await _answer(backend, _put_user(store, request, pieces[0]))
-    return await _answer(backend, _done(store.delete_user(pieces[0])))
+        return await _answer(backend, _put_user(changes, request, pieces[0]))
+    return await _answer(backend, _done(changes.delete_user(pieces[0])))
 
 
 async def serve_roles(backend: Backend, request: Request) -> Response:
     """Answer what the guard let pass of the list of roles and of each."""
-    store = backend.authority.store
+    store, changes = backend.authority.store, backend.authority.changes
     pieces = _pieces(request.path)
     if not pieces:
         return await _answer(backend, _list_roles(store, request))
     if request.method == "GET":
         return await _answer(backend, _get_role(store, pieces[0]))
     if request.method == "PUT":
-        return await _answer(backend, _put_role(store, request, pieces[0]))
-    return await _answer(backend, _done(store.delete_role(pieces[0])))
+        return await _answer(backend, _put_role(changes, request, pieces[0]))
+    return await _answer(backend, _done(changes.delete_role(pieces[0])))
 
 
 async def serve_switch(backend: Backend, request: Request) -> Response:
     """Answer what the guard let pass of the switch."""
-    store = backend.authority.store
+    store, changes = backend.authority.store, backend.authority.changes
     is_enabled = store.is_enabled()
     if request.method == "GET":
         return await _answer(backend, _show(gojson.dumps({"enabled": is_enabled})))
-    change = store.enable() if request.method == "PUT" else store.disable()
+    change = changes.enable() if request.method == "PUT" else changes.disable()
     return await _answer(backend, _done(change))
 
 
@@ -163,18 +164,18 @@ async def _get_user(store: AuthStore, request: Request, name: str) -> Response:
     return await _show(auth_json.render_user_with_roles(user, roles))
 
 
-async def _put_user(store: AuthStore, request: Request, name: str) -> Response:
+async def _put_user(changes: AuthChanges, request: Request, name: str) -> Response:
     """Make a user or change one; which of them is meant is seen by what is given."""
     asked = _read_named(auth_json.read_user, request, b"User", name)
     is_created = False
     if asked.is_update:
         if asked.roles:
             raise RequestError(400, b"User JSON contains both roles and grant/revoke")
-        user = await store.update_user(asked)
+        user = await changes.update_user(asked)
     elif asked.roles:
-        user = await store.create_user(asked)
+        user = await changes.create_user(asked)
     else:
-        user, is_created = await store.create_or_update_user(asked)
+        user, is_created = await changes.create_or_update_user(asked)
     shown = auth_json.render_user(User(user.name, roles=user.roles))
     return await _show(shown, 201 if is_created else 200)
 
@@ -192,15 +193,15 @@ async def _get_role(store: AuthStore, name: str) -> Response:
     return await _show(auth_json.render_role(store.get_role(name)))
 
 
-async def _put_role(store: AuthStore, request: Request, name: str) -> Response:
+async def _put_role(changes: AuthChanges, request: Request, name: str) -> Response:
     """Make a role, or change one where something is granted or revoked."""
     asked = _read_named(auth_json.read_role, request, b"Role", name)
     if not asked.is_update:
-        await store.create_role(asked)
+        await changes.create_role(asked)
         return await _show(auth_json.render_role(asked), 201)
     if not asked.permissions.is_empty:
         raise RequestError(400, b"Role JSON contains both permissions and grant/revoke")
-    return await _show(auth_json.render_role(await store.update_role(asked)))
+    return await _show(auth_json.render_role(await changes.update_role(asked)))
 
 
 def _read_named(

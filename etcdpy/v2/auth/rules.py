@@ -8,7 +8,6 @@ Source: spec/v2/auth.md sections 1, 3 and 5.
 
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import NamedTuple
 
 ROOT = "root"  # the user, and the role
 GUEST = "guest"
@@ -163,43 +162,36 @@ def check_is_no_root_role(name: str) -> None:
 # Rights
 
 
-class Patterns(NamedTuple):
+class Patterns:
     """The patterns of a list, ready to be compared with keys."""
 
-    keys: frozenset[bytes]
-    prefixes: tuple[bytes, ...]
+    def __init__(self, texts: Sequence[str]) -> None:
+        """An empty one, at which etcd stumbles, matches nothing."""
+        encoded = [text.encode() for text in texts if text]
+        self._keys = frozenset(pattern for pattern in encoded if not pattern.endswith(b"*"))
+        self._prefixes = tuple(pattern[:-1] for pattern in encoded if pattern.endswith(b"*"))
 
     def match(self, key: bytes, *, is_recursive: bool) -> bool:
         """Tell whether a key is allowed; with all below it, only a prefix can allow it."""
-        return key.startswith(self.prefixes) or (not is_recursive and key in self.keys)
+        return key.startswith(self._prefixes) or (not is_recursive and key in self._keys)
 
 
-class Rights(NamedTuple):
+class Rights:
     """What a role allows."""
 
-    read: Patterns
-    write: Patterns
+    def __init__(self, permissions: Permissions) -> None:
+        self._read = Patterns(permissions.read or ())
+        self._write = Patterns(permissions.write or ())
 
     def allow(self, key: bytes, *, is_write: bool, is_recursive: bool) -> bool:
         """Tell whether the role may do that to a key."""
-        patterns = self.write if is_write else self.read
+        patterns = self._write if is_write else self._read
         return patterns.match(key, is_recursive=is_recursive)
+
+
+_ALL_RIGHTS = Rights(Permissions(("*",), ("*",)))
 
 
 def rights_of(role: Role) -> Rights:
     """Return what a role allows."""
-    if role.name == ROOT:
-        return _ALL_RIGHTS
-    return Rights(_patterns(role.permissions.read or ()), _patterns(role.permissions.write or ()))
-
-
-def _patterns(texts: Sequence[str]) -> Patterns:
-    """Return a list's patterns; an empty one, at which etcd stumbles, matches nothing."""
-    encoded = [text.encode() for text in texts if text]
-    return Patterns(
-        frozenset(pattern for pattern in encoded if not pattern.endswith(b"*")),
-        tuple(pattern[:-1] for pattern in encoded if pattern.endswith(b"*")),
-    )
-
-
-_ALL_RIGHTS = Rights(_patterns(["*"]), _patterns(["*"]))
+    return _ALL_RIGHTS if role.name == ROOT else Rights(role.permissions)

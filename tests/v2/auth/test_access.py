@@ -65,15 +65,15 @@ class World:
     def __init__(self) -> None:
         self.backend = TreeBackend()
         self.authority = self.backend.authority
-        self.store = self.authority.store
+        self.store, self.changes = self.authority.store, self.authority.changes
 
     async def make(self) -> None:
         bobs = Permissions(("/bob/*", "/one"), ("/bob/*",))
-        await self.store.create_role(Role("bobs", bobs))
-        await self.store.create_role(Role("guest", Permissions(("/pub",), None)))
-        await self.store.create_user(User("root", "pw"))
-        await self.store.create_user(User("bob", "pw", ("gone", "bobs")))
-        await self.store.enable()
+        await self.changes.create_role(Role("bobs", bobs))
+        await self.changes.create_role(Role("guest", Permissions(("/pub",), None)))
+        await self.changes.create_user(User("root", "pw"))
+        await self.changes.create_user(User("bob", "pw", ("gone", "bobs")))
+        await self.changes.enable()
 
     async def may(
         self, caller: Caller, key: bytes, *, is_write: bool = False, is_recursive: bool = False
@@ -217,10 +217,10 @@ def test_only_a_holder_of_the_root_role_administers(
     world: World, caller: Caller, expected: bool
 ) -> None:
     async def use() -> None:
-        await world.store.create_user(User("admin", "pw", ("root",)))
-        await world.store.update_user(User("root", revoke=("root",)))  # of no avail
+        await world.changes.create_user(User("admin", "pw", ("root",)))
+        await world.changes.update_user(User("root", revoke=("root",)))  # of no avail
         assert await world.is_root(caller) is expected
-        await world.store.disable()
+        await world.changes.disable()
         assert await world.is_root(caller)
 
     in_world(use(), world)
@@ -264,9 +264,9 @@ def test_bad_credentials_are_checked_each_time(world: World, checks: Checks) -> 
 
 
 CHANGES = {
-    "password": lambda store: store.update_user(User("bob", "new")),
-    "roles": lambda store: store.update_user(User("bob", grant=("x",))),
-    "removal": lambda store: store.delete_user("bob"),
+    "password": lambda changes: changes.update_user(User("bob", "new")),
+    "roles": lambda changes: changes.update_user(User("bob", grant=("x",))),
+    "removal": lambda changes: changes.delete_user("bob"),
 }
 
 
@@ -274,7 +274,7 @@ CHANGES = {
 def test_any_change_of_the_user_is_seen_at_once(world: World, checks: Checks, change: str) -> None:
     async def use() -> None:
         assert await world.may(BOB, b"/bob/x")
-        await CHANGES[change](world.store)
+        await CHANGES[change](world.changes)
         assert await world.may(BOB, b"/bob/x") is (change == "roles")
         assert checks.count == 2
         assert len(world.authority.remembered) == (1 if change == "roles" else 0)
@@ -285,8 +285,8 @@ def test_any_change_of_the_user_is_seen_at_once(world: World, checks: Checks, ch
 def test_the_same_user_made_anew_is_another(world: World) -> None:
     async def use() -> None:
         assert await world.may(BOB, b"/bob/x")
-        await world.store.delete_user("bob")
-        await world.store.create_user(User("bob", "other", ("bobs",)))
+        await world.changes.delete_user("bob")
+        await world.changes.create_user(User("bob", "other", ("bobs",)))
         assert not await world.may(BOB, b"/bob/x")
         assert await world.may(basic("bob:other"), b"/bob/x")
 
@@ -298,14 +298,14 @@ def test_what_a_role_allows_and_the_switch_are_neverremembered(
 ) -> None:
     async def use() -> None:
         assert await world.may(BOB, b"/bob/x")
-        await world.store.update_role(Role("bobs", revoke=Permissions(("/bob/*",), None)))
+        await world.changes.update_role(Role("bobs", revoke=Permissions(("/bob/*",), None)))
         assert not await world.may(BOB, b"/bob/x")
         assert await world.may(BOB, b"/bob/x", is_write=True)
-        await world.store.delete_role("bobs")
+        await world.changes.delete_role("bobs")
         assert not await world.may(BOB, b"/bob/x", is_write=True)
-        await world.store.disable()
+        await world.changes.disable()
         assert not world.authority.store.is_enabled()
-        await world.store.enable()
+        await world.changes.enable()
         assert world.authority.store.is_enabled()
         assert checks.count == 1
 
@@ -315,7 +315,7 @@ def test_what_a_role_allows_and_the_switch_are_neverremembered(
 def test_no_password_stays_in_memory(world: World) -> None:
     async def use() -> None:
         secret = "correct horse battery staple"
-        await world.store.update_user(User("bob", secret))
+        await world.changes.update_user(User("bob", secret))
         caller = basic(f"bob:{secret}")
         assert await world.may(caller, b"/bob/x")
         remembered = repr(world.authority.remembered._users).encode()

@@ -10,11 +10,12 @@ from collections.abc import Awaitable, Callable
 import pytest
 
 from etcdpy.base.errors import KEY_NOT_FOUND, RAFT_INTERNAL, EtcdError
+from etcdpy.base.logs import NOTICE
 from etcdpy.credentials import passwords as auth_passwords
 from etcdpy.credentials.passwords import Passwords
 from etcdpy.tree.command import Command
 from etcdpy.tree.event import Event
-from etcdpy.v2.auth import store as auth_store
+from etcdpy.v2.auth.changes import AuthChanges
 from etcdpy.v2.auth.rules import AuthError, Permissions, Role, User
 from etcdpy.v2.auth.store import AuthStore
 from tests.http.backend import TreeBackend
@@ -66,15 +67,22 @@ def store(backend: Recorder) -> AuthStore:
     return backend.authority.store
 
 
-def test_the_first_change_founds_the_directories_once(backend: Recorder, store: AuthStore) -> None:
+@pytest.fixture
+def changes(backend: Recorder) -> AuthChanges:
+    return backend.authority.changes
+
+
+def test_the_first_change_founds_the_directories_once(
+    backend: Recorder, changes: AuthChanges
+) -> None:
     async def use() -> None:
-        await store.create_user(User("bob", "pw"))
+        await changes.create_user(User("bob", "pw"))
         assert backend.paths() == [*FOUNDED, "/2/users/bob"]
         assert backend.tree.index == 3 + 5
-        await store.create_role(Role("r"))
+        await changes.create_role(Role("r"))
         assert backend.paths() == ["/2/roles/r"]
         with pytest.raises(AuthError):
-            await store.create_role(Role("r"))
+            await changes.create_role(Role("r"))
         assert backend.tree.index == 3 + 6
 
     asyncio.run(use())
@@ -86,38 +94,40 @@ def test_the_first_change_founds_the_directories_once(backend: Recorder, store: 
 def test_another_process_asks_again_and_changes_nothing(backend: Recorder) -> None:
     async def use() -> None:
         for number in range(2):
-            store = AuthStore(backend, Passwords())
-            await store.create_role(Role(f"r{number}"))
+            changes = AuthChanges(backend, AuthStore(backend), Passwords())
+            await changes.create_role(Role(f"r{number}"))
             assert backend.paths() == [*FOUNDED, f"/2/roles/r{number}"]
         assert backend.tree.index == 3 + 4 + 2
 
     asyncio.run(use())
 
 
-def test_enabling_makes_a_guest_unless_there_is_one(backend: Recorder, store: AuthStore) -> None:
+def test_enabling_makes_a_guest_unless_there_is_one(
+    backend: Recorder, store: AuthStore, changes: AuthChanges
+) -> None:
     async def use() -> None:
-        await store.create_user(User("root", "pw"))
+        await changes.create_user(User("root", "pw"))
         backend.paths()
-        await store.enable()
+        await changes.enable()
         assert backend.paths() == ["/2/roles/guest", "/2/enabled"]
-        await store.disable()
-        await store.enable()
+        await changes.disable()
+        await changes.enable()
         assert backend.paths() == ["/2/enabled", "/2/enabled"]
         assert store.get_role("guest").permissions == Permissions(("/*",), ("/*",))
 
     asyncio.run(use())
 
 
-def test_what_is_refused_proposes_nothing(backend: Recorder, store: AuthStore) -> None:
+def test_what_is_refused_proposes_nothing(backend: Recorder, changes: AuthChanges) -> None:
     async def use() -> None:
         for change, words in (
-            (store.enable(), "No root user available, please create one"),
-            (store.disable(), "already disabled"),
-            (store.create_user(User("bob")), "Cannot create user bob with an empty password"),
-            (store.update_user(User("bob", grant=("r",))), "User bob does not exist."),
-            (store.create_role(Role("root")), "Cannot modify role root: is root role."),
-            (store.delete_role("root"), "Cannot modify role root: is root role."),
-            (store.update_role(Role("r")), "Role r does not exist."),
+            (changes.enable(), "No root user available, please create one"),
+            (changes.disable(), "already disabled"),
+            (changes.create_user(User("bob")), "Cannot create user bob with an empty password"),
+            (changes.update_user(User("bob", grant=("r",))), "User bob does not exist."),
+            (changes.create_role(Role("root")), "Cannot modify role root: is root role."),
+            (changes.delete_role("root"), "Cannot modify role root: is root role."),
+            (changes.update_role(Role("r")), "Role r does not exist."),
         ):
             with pytest.raises(AuthError) as caught:
                 await change
@@ -127,10 +137,12 @@ def test_what_is_refused_proposes_nothing(backend: Recorder, store: AuthStore) -
     asyncio.run(use())
 
 
-def test_names_that_lead_elsewhere_are_nobodys(backend: Recorder, store: AuthStore) -> None:
+def test_names_that_lead_elsewhere_are_nobodys(
+    backend: Recorder, store: AuthStore, changes: AuthChanges
+) -> None:
     async def use() -> None:
-        await store.create_user(User("bob", "pw"))
-        await store.create_role(Role("r"))
+        await changes.create_user(User("bob", "pw"))
+        await changes.create_role(Role("r"))
         before = backend.tree.stats.counts()
         for name in ("", ".", "..", "/bob", "../users/bob", "x/../bob", "bob/", "../roles/r"):
             assert store.find_user(name) is None
@@ -147,13 +159,15 @@ def test_of_names_that_are_too_long_for_anybody_nothing_is_kept(store: AuthStore
     assert store._path_of.cache_info().currsize == 2
 
 
-def test_lists_are_sorted_by_bytes_and_hide_what_is_hidden(store: AuthStore) -> None:
+def test_lists_are_sorted_by_bytes_and_hide_what_is_hidden(
+    store: AuthStore, changes: AuthChanges
+) -> None:
     async def use() -> None:
         assert store.user_names() == []
         assert store.role_names() == ["root"]
         for name in ("é", "b", "_h", "Z", "a b", "s"):
-            await store.create_user(User(name, "pw"))
-            await store.create_role(Role(name))
+            await changes.create_user(User(name, "pw"))
+            await changes.create_role(Role(name))
         assert store.user_names() == ["Z", "a b", "b", "s", "é"]
         assert store.role_names() == ["Z", "a b", "b", "root", "s", "é"]
         assert store.get_user("_h").name == "_h"
@@ -161,13 +175,13 @@ def test_lists_are_sorted_by_bytes_and_hide_what_is_hidden(store: AuthStore) -> 
     asyncio.run(use())
 
 
-def test_two_grants_at_once_are_both_done(store: AuthStore) -> None:
+def test_two_grants_at_once_are_both_done(store: AuthStore, changes: AuthChanges) -> None:
     async def use() -> None:
-        await store.create_user(User("bob", "pw"))
-        await store.create_role(Role("r"))
+        await changes.create_user(User("bob", "pw"))
+        await changes.create_role(Role("r"))
         await asyncio.gather(
-            *(store.update_user(User("bob", grant=(f"r{n}",))) for n in range(5)),
-            *(store.update_role(Role("r", grant=Permissions((f"/{n}",)))) for n in range(5)),
+            *(changes.update_user(User("bob", grant=(f"r{n}",))) for n in range(5)),
+            *(changes.update_role(Role("r", grant=Permissions((f"/{n}",)))) for n in range(5)),
         )
         assert store.get_user("bob").roles == ("r0", "r1", "r2", "r3", "r4")
         assert store.get_role("r").permissions.read == ("/0", "/1", "/2", "/3", "/4")
@@ -175,73 +189,73 @@ def test_two_grants_at_once_are_both_done(store: AuthStore) -> None:
     asyncio.run(use())
 
 
-Change = Callable[[AuthStore], Awaitable[object]]
+Change = Callable[[AuthChanges], Awaitable[object]]
 WRITES: dict[str, Change] = {
-    "new user": lambda store: store.create_user(User("new", "pw")),
-    "user": lambda store: store.update_user(User("bob", "pw")),
-    "removed user": lambda store: store.delete_user("bob"),
-    "new role": lambda store: store.create_role(Role("new")),
-    "role": lambda store: store.update_role(Role("r", grant=Permissions(("/a",)))),
-    "removed role": lambda store: store.delete_role("r"),
-    "on": lambda store: store.enable(),
+    "new user": lambda changes: changes.create_user(User("new", "pw")),
+    "user": lambda changes: changes.update_user(User("bob", "pw")),
+    "removed user": lambda changes: changes.delete_user("bob"),
+    "new role": lambda changes: changes.create_role(Role("new")),
+    "role": lambda changes: changes.update_role(Role("r", grant=Permissions(("/a",)))),
+    "removed role": lambda changes: changes.delete_role("r"),
+    "on": lambda changes: changes.enable(),
 }
 
 
 @pytest.mark.parametrize("change", WRITES.values(), ids=WRITES)
 def test_a_write_that_fails_is_an_error(
-    backend: Recorder, store: AuthStore, change: Change, caplog: pytest.LogCaptureFixture
+    backend: Recorder, changes: AuthChanges, change: Change, caplog: pytest.LogCaptureFixture
 ) -> None:
     async def use() -> None:
-        await store.create_user(User("root", "pw"))
-        await store.create_user(User("bob", "pw"))
-        await store.create_role(Role("r"))
+        await changes.create_user(User("root", "pw"))
+        await changes.create_user(User("bob", "pw"))
+        await changes.create_role(Role("r"))
         backend.fails_writes = True
         caplog.clear()
         with pytest.raises(EtcdError) as caught:
-            await change(store)
+            await change(changes)
         assert caught.value.code == RAFT_INTERNAL
-        assert all(record.levelno != auth_store.NOTICE for record in caplog.records)
+        assert all(record.levelno != NOTICE for record in caplog.records)
 
     caplog.set_level(logging.INFO, "etcdpy")
     asyncio.run(use())
 
 
 def test_without_a_quorum_a_user_is_taken_for_absent_where_that_is_safe(
-    backend: Recorder, store: AuthStore
+    backend: Recorder, changes: AuthChanges
 ) -> None:
     async def use() -> None:
-        await store.create_user(User("root", "pw"))
+        await changes.create_user(User("root", "pw"))
         backend.fails_reads = True
         with pytest.raises(AuthError) as caught:
-            await store.enable()
+            await changes.enable()
         assert caught.value.status == 409
         with pytest.raises(AuthError) as caught:
-            await store.create_or_update_user(User("root", "pw"))
+            await changes.create_or_update_user(User("root", "pw"))
         assert caught.value.words == "User root already exists."
         with pytest.raises(EtcdError):
-            await store.update_user(User("root", grant=("r",)))
+            await changes.update_user(User("root", grant=("r",)))
         with pytest.raises(EtcdError):
-            await store.update_role(Role("r"))
+            await changes.update_role(Role("r"))
 
     asyncio.run(use())
 
 
 def test_a_user_that_goes_while_it_is_changed_stays_gone(
-    backend: Recorder, store: AuthStore, monkeypatch: pytest.MonkeyPatch
+    backend: Recorder, store: AuthStore, changes: AuthChanges, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Its password is being hashed while another member removes it."""
 
     async def use() -> None:
-        await store.create_user(User("bob", "pw"))
+        await changes.create_user(User("bob", "pw"))
         real = backend.authority.passwords.hash
 
         async def hash_slowly(password: str) -> str:
-            await store.delete_user("bob")
+            await changes.delete_user("bob")
             return await real(password)
 
         monkeypatch.setattr(backend.authority.passwords, "hash", hash_slowly)
         with pytest.raises(EtcdError) as caught:
-            await store.update_user(User("bob", "new"))
+            await changes.update_user(User("bob", "new"))
         assert caught.value.code == KEY_NOT_FOUND
         assert store.find_user("bob") is None
 
@@ -249,16 +263,16 @@ def test_a_user_that_goes_while_it_is_changed_stays_gone(
 
 
 def test_what_was_done_is_noticed_in_etcds_words(
-    store: AuthStore, caplog: pytest.LogCaptureFixture
+    changes: AuthChanges, caplog: pytest.LogCaptureFixture
 ) -> None:
     async def use() -> None:
-        await store.create_user(User("root", "pw"))
-        await store.update_user(User("root", "pw"))
-        await store.enable()
-        await store.update_role(Role("guest", revoke=Permissions(("/*",))))
-        await store.delete_role("guest")
-        await store.disable()
-        await store.delete_user("root")
+        await changes.create_user(User("root", "pw"))
+        await changes.update_user(User("root", "pw"))
+        await changes.enable()
+        await changes.update_role(Role("guest", revoke=Permissions(("/*",))))
+        await changes.delete_role("guest")
+        await changes.disable()
+        await changes.delete_user("root")
 
     caplog.set_level(logging.INFO, "etcdpy")
     asyncio.run(use())

@@ -1,0 +1,190 @@
+"""AuthChanges: makes, changes and removes users and roles, and turns the switch, through the log.
+
+Which commands a change takes is part of the API: the store's index and counters show it.
+Source: spec/v2/auth.md sections 2 and 3.
+"""
+
+import asyncio
+import logging
+from collections.abc import Callable
+
+from etcdpy.base.errors import KEY_EXISTS, KEY_NOT_FOUND, EtcdError
+from etcdpy.base.logs import NOTICE
+from etcdpy.credentials.passwords import Passwords
+from etcdpy.tree.command import Command, CommandKind
+from etcdpy.v2.auth import documents as auth_json
+from etcdpy.v2.auth import rules as auth_rules
+from etcdpy.v2.auth.rules import AuthError, Role, User
+from etcdpy.v2.auth.store import PART, ROLES, SWITCH, USERS, AuthStore, Storage, path_of
+
+_log = logging.getLogger("etcdpy.etcdserver.auth")
+
+
+class AuthChanges:
+    """The changes that one member is asked for."""
+
+    def __init__(self, storage: Storage, store: AuthStore, passwords: Passwords) -> None:
+        self._storage = storage
+        self._store = store
+        self._passwords = passwords
+        # Whether this process has seen to it that the directories are there.
+        self._has_directories = False
+        # What one request here grants must not be lost to another that read the same before.
+        self._merging = asyncio.Lock()
+
+    # Users
+
+    async def create_or_update_user(self, user: User) -> tuple[User, bool]:
+        """Make a user, or give it another password; return it, and whether it was made.
+
+        Raises: AuthError, EtcdError.
+        """
+        if await self._exists(self._store.get_user, user.name):
+            return await self.update_user(user), False
+        return await self.create_user(user), True
+
+    async def create_user(self, user: User) -> User:
+        """Make a user.  Raises: AuthError, EtcdError."""
+        if not user.password:
+            words = f"Cannot create user {user.name} with an empty password"
+            raise AuthError(400, words)
+        hashed = await self._passwords.hash(user.password)
+        created = auth_rules.with_root_role(User(user.name, hashed, user.roles))
+        exists = AuthError(409, f"User {user.name} already exists.")
+        data = auth_json.render_user(created)
+        await self._write(CommandKind.CREATE, USERS, user.name, data, {KEY_EXISTS: exists})
+        _log.log(NOTICE, "created user %s", user.name)
+        return created
+
+    async def update_user(self, user: User) -> User:
+        """Change roles, or the password, or both.  Raises: AuthError, EtcdError."""
+        await self._storage.linearized()
+        async with self._merging:
+            old = self._store.get_user(user.name)
+            hashed = await self._passwords.hash(user.password) if user.password else ""
+            new = auth_rules.merge_user(old, user, hashed)
+            await self._write(CommandKind.UPDATE, USERS, user.name, auth_json.render_user(new))
+        _log.log(NOTICE, "updated user %s", user.name)
+        return new
+
+    async def delete_user(self, name: str) -> None:
+        """Remove a user.  Raises: AuthError, EtcdError."""
+        if self._store.is_enabled() and name == auth_rules.ROOT:
+            raise AuthError(403, "Cannot delete root user while auth is enabled.")
+        missing = AuthError(404, f"User {name} does not exist")
+        await self._write(CommandKind.DELETE, USERS, name, refusals={KEY_NOT_FOUND: missing})
+        _log.log(NOTICE, "deleted user %s", name)
+
+    # Roles
+
+    async def create_role(self, role: Role) -> None:
+        """Make a role.  Raises: AuthError, EtcdError."""
+        auth_rules.check_is_no_root_role(role.name)
+        exists = AuthError(409, f"Role {role.name} already exists.")
+        data = auth_json.render_role(role)
+        await self._write(CommandKind.CREATE, ROLES, role.name, data, {KEY_EXISTS: exists})
+        _log.log(NOTICE, "created new role %s", role.name)
+
+    async def update_role(self, role: Role) -> Role:
+        """Grant and revoke patterns.  Raises: AuthError, EtcdError."""
+        auth_rules.check_is_no_root_role(role.name)
+        await self._storage.linearized()
+        async with self._merging:
+            new = auth_rules.merge_role(self._store.get_role(role.name), role)
+            await self._write(CommandKind.UPDATE, ROLES, role.name, auth_json.render_role(new))
+        _log.log(NOTICE, "updated role %s", role.name)
+        return new
+
+    async def delete_role(self, name: str) -> None:
+        """Remove a role; users may keep its name.  Raises: AuthError, EtcdError."""
+        auth_rules.check_is_no_root_role(name)
+        missing = AuthError(404, f"Role {name} doesn't exist.")
+        await self._write(CommandKind.DELETE, ROLES, name, refusals={KEY_NOT_FOUND: missing})
+        _log.log(NOTICE, "deleted role %s", name)
+
+    # The switch
+
+    async def enable(self) -> None:
+        """Turn auth on; who has no credentials may do all until the guest role is changed.
+
+        Raises: AuthError, EtcdError.
+        """
+        if self._store.is_enabled():
+            raise AuthError(409, "already enabled")
+        if not await self._exists(self._store.get_user, auth_rules.ROOT):
+            raise AuthError(409, "No root user available, please create one")
+        if not await self._exists(self._store.get_role, auth_rules.GUEST):
+            _log.info("no guest role access found, creating default")
+            try:
+                await self.create_role(auth_rules.NEW_GUEST_ROLE)
+            except (AuthError, EtcdError):
+                _log.error("error creating guest role. aborting auth enable.")
+                raise
+        await self._turn(b"true", "enabl")
+
+    async def disable(self) -> None:
+        """Turn auth off.  Raises: AuthError, EtcdError."""
+        if not self._store.is_enabled():
+            raise AuthError(409, "already disabled")
+        await self._turn(b"false", "disabl")
+
+    async def _turn(self, value: bytes, verb: str) -> None:
+        try:
+            await self._write(CommandKind.UPDATE, PART, "enabled", value)
+        except EtcdError as error:
+            _log.error("error %sing auth (%s)", verb, error)
+            raise
+        _log.log(NOTICE, "auth: %sed auth", verb)
+
+    # Writing
+
+    async def _exists(self, get: Callable[[str], object], name: str) -> bool:
+        """Tell whether the cluster has a user or role; one that cannot be asked has none."""
+        try:
+            await self._storage.linearized()
+            get(name)
+        except (AuthError, EtcdError):
+            return False
+        return True
+
+    async def _write(
+        self,
+        kind: CommandKind,
+        directory: bytes,
+        name: str,
+        value: bytes = b"",
+        refusals: dict[int, AuthError] | None = None,
+    ) -> None:
+        """Change one file; `refusals` has what to say for which error of the store.
+
+        Raises: AuthError, EtcdError.
+        """
+        await self._make_directories()
+        path = path_of(directory, name)
+        assert path is not None  # it was a piece of a clean path
+        try:
+            await self._storage.propose(Command(kind, self._storage.now_ns(), path, value))
+        except EtcdError as error:
+            if refusals and error.code in refusals:
+                raise refusals[error.code] from None
+            raise
+
+    async def _make_directories(self) -> None:
+        """Make the directories and the switch, once in this process's life, as etcd does."""
+        if self._has_directories:
+            return
+        for path, value in ((PART, None), (USERS, None), (ROLES, None), (SWITCH, b"false")):
+            command = Command(
+                CommandKind.CREATE,
+                self._storage.now_ns(),
+                path,
+                value or b"",
+                is_dir=value is None,
+            )
+            try:
+                await self._storage.propose(command)
+            except EtcdError as error:
+                if error.code != KEY_EXISTS:
+                    _log.error("failed to create auth directories in the store (%s)", error)
+                    raise
+        self._has_directories = True
