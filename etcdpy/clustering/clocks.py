@@ -6,19 +6,14 @@ short, and is said.
 Source: spec/v2/cluster.md section 8, spec/v2/members.md section 6.
 """
 
-import asyncio
 import calendar
 import logging
-import re
 import time
 from collections.abc import Callable
 
 from etcdpy.base.durations import format_duration
 from etcdpy.base.gojson.writer import format_time
-from etcdpy.peers.client import PeerClient
-from etcdpy.peers.peer import Peer
 from etcdpy.peers.transport import PeerTransport
-from etcdpy.tls.contexts import ClientTls
 from etcdpy.tree.tree import EXPIRATION_NS_MIN
 
 log = logging.getLogger("etcdpy.peers")
@@ -29,15 +24,8 @@ RELEASED_NS = calendar.timegm((2026, 1, 1, 0, 0, 0)) * 1_000_000_000
 
 #: A larger difference is said; etcd's number.
 DIFFERENCE_MAX_NS = 1_000_000_000
-#: How often the others are asked, and how soon after the start.
-INTERVAL_S = 30.0
-FIRST_S = 3.0
-#: How long one of them may take to answer, and how much it may say.
-TIMEOUT_S = 5.0
-ANSWER_BYTES_MAX = 1024
-
-_NOW = re.compile(rb'"Now":"(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d)(?:\.(\d{1,9}))?Z"')
-_NS_PER_S = 1_000_000_000
+#: How often; etcd's number too.
+AGAIN_NS = 30_000_000_000
 
 
 def steady_ns() -> int:
@@ -102,75 +90,33 @@ class WallClock:
 
 
 class ClockWatch:
-    """Asks each peer for its time, again and again; `start`, then `stop`, once each.
+    """Says whose clock is far from this one, by the time that the peers' pongs tell."""
 
-    `differences_ns` is by member id, of those that have answered when last asked: how much the
-    other's clock is ahead of this one's, give or take half of the time that the answer took.
-    """
-
-    def __init__(
-        self,
-        transport: PeerTransport,
-        tls: ClientTls | None,
-        now_ns: Callable[[], int],
-    ) -> None:
-        self.differences_ns: dict[int, int] = {}
+    def __init__(self, transport: PeerTransport) -> None:
         self._transport = transport
-        self._tls = tls
-        self._now_ns = now_ns
-        self._task: asyncio.Task[None] | None = None
+        self._next_ns = 0  # before which nothing is said again
 
-    def start(self) -> None:
-        """Begin to ask."""
-        self._task = asyncio.get_running_loop().create_task(self._run())
+    @property
+    def differences_ns(self) -> dict[int, int]:
+        """How much each clock is ahead of this one, by ascending member id, where it is known."""
+        return dict(
+            sorted(
+                (peer.member_id, peer.clock_ahead_ns)
+                for peer in self._transport.peers
+                if not peer.is_guest and peer.clock_ahead_ns is not None
+            )
+        )
 
-    async def stop(self) -> None:
-        """End it; harmless when it never began."""
-        if self._task is not None:
-            self._task.cancel()
-            await asyncio.gather(self._task, return_exceptions=True)
-
-    async def _run(self) -> None:
-        await asyncio.sleep(FIRST_S)
-        async with PeerClient(self._tls, TIMEOUT_S) as client:
-            while True:
-                peers = [peer for peer in self._transport.peers if not peer.is_guest]
-                found = await asyncio.gather(*(self._ask(client, peer) for peer in peers))
-                self.differences_ns = {
-                    peer.member_id: difference_ns
-                    for peer, difference_ns in zip(peers, found, strict=True)
-                    if difference_ns is not None
-                }
-                self._say()
-                await asyncio.sleep(INTERVAL_S)
-
-    async def _ask(self, client: PeerClient, peer: Peer) -> int | None:
-        """Return how far a peer's clock is ahead, None when it does not tell."""
-        asked_ns = self._now_ns()
-        url = f"{peer.current_url}/raft/probing"
-        answer = await client.find(url, TIMEOUT_S, ANSWER_BYTES_MAX)
-        answered_ns = self._now_ns()
-        theirs_ns = find_time(answer or b"")  # that it is not reached is the transport's to say
-        return None if theirs_ns is None else theirs_ns - (asked_ns + answered_ns) // 2
-
-    def _say(self) -> None:
-        for member_id, difference_ns in sorted(self.differences_ns.items()):
+    def look(self) -> None:
+        """Say the differences that are too large, unless that was done a short time ago."""
+        if steady_ns() < self._next_ns:
+            return
+        for member_id, difference_ns in self.differences_ns.items():
             if abs(difference_ns) > DIFFERENCE_MAX_NS:
+                self._next_ns = steady_ns() + AGAIN_NS
                 log.warning(
                     "the clock difference against peer %x is too high [%s > %s]",
                     member_id,
                     format_duration(abs(difference_ns)),
                     format_duration(DIFFERENCE_MAX_NS),
                 )
-
-
-def find_time(answer: bytes) -> int | None:
-    """Return the time that a peer's answer tells, Unix nanoseconds, None if it tells none."""
-    match = _NOW.search(answer)
-    if match is None:
-        return None
-    try:
-        second = calendar.timegm(time.strptime(match[1].decode(), "%Y-%m-%dT%H:%M:%S"))
-    except ValueError:
-        return None
-    return second * _NS_PER_S + int((match[2] or b"").ljust(9, b"0"))

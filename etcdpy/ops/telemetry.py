@@ -64,17 +64,15 @@ class Telemetry:
         self._late_beats_said = 0
 
     def start(self, **servers: Server) -> None:
-        """Begin to watch loop, collector and clocks, and the servers, by who comes there."""
+        """Begin to watch loop and collector, and the servers, by who comes there."""
         self._parts.servers.update(servers)
         self._parts.loop.start(self._heartbeat_s, self._look)
         self._parts.collector.start()
-        self._parts.clocks.start()
 
-    async def stop(self) -> None:
+    def stop(self) -> None:
         """End it; harmless when it never began."""
         self._parts.loop.stop()
         self._parts.collector.stop()
-        await self._parts.clocks.stop()
 
     def render_metrics(self) -> bytes:
         return render(METRICS, self._parts, is_extensive=self._is_extensive)

@@ -27,8 +27,8 @@ class FrameKind(IntEnum):
     """What a frame holds; the numbers are a wire format."""
 
     MESSAGES = 1  # one batch, as the codec of consensus packs it
-    PING = 2  # a token
-    PONG = 3  # the token of the ping, from the accepting side
+    PING = 2  # a token, which may ask for the time
+    PONG = 3  # the token of the ping, and that time; from the accepting side
     GOODBYE = 4  # why the accepting side ends the stream, from it
     NOTE = 5  # what the services of two members have to say to each other, outside the log
 

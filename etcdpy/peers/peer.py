@@ -215,9 +215,9 @@ class Peer:
         return self._incoming[-1] if self._incoming else None
 
     @property
-    def round_trip_s(self) -> float:
-        """How long the last ping took, 0 while there is no stream of ours."""
-        return self._outgoing[-1].round_trip_s if self._outgoing else 0.0
+    def clock_ahead_ns(self) -> int | None:
+        """How much its clock is ahead of this one, None unless a stream of ours has told."""
+        return self._outgoing[-1].clock_ahead_ns if self._outgoing else None
 
     @property
     def queued_count(self) -> int:

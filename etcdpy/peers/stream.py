@@ -34,7 +34,12 @@ from etcdpy.peers.frames import (
 )
 from etcdpy.peers.protocol import NOTES_LEVEL, Cause, StreamSettings
 
-_TOKEN = struct.Struct("<Q")
+# A ping that ends so asks for the peer's time.  Older releases send it back as it is, and accept
+# nothing but their own token in a pong.
+_WHAT_TIME = b"time?"
+_TIME = struct.Struct("<q")
+# A pong that took longer has waited behind batches, on either way: its time is not used.
+_TIMED_TRIP_MAX_NS = 1_000_000_000
 _NS_PER_S = 1_000_000_000
 _ALL_ONES = 0xFFFFFFFF
 # What answers may add up to while nothing is read: a dialler that pings and never reads is cut.
@@ -237,11 +242,11 @@ class OutgoingStream(PeerStream):
         decoder = FrameDecoder(seed ^ _ALL_ONES, frozenset(kinds), bytes_max)
         encoder = FrameEncoder(seed)
         super().__init__(transport, decoder, encoder, settings, owner, is_two_way=is_two_way)
-        self._token = 0
+        self._pings_count = 0
         self._pinged_s = 0.0
         self._alive_s = 0.0  # when there was last a reason to go on waiting for the pong
-        self._is_awaiting_pong = False
-        self.round_trip_s = 0.0  # of the last ping
+        self._awaited = b""  # the token of the ping that is not answered
+        self.clock_ahead_ns: int | None = None  # the peer's, give or take half of a round trip
         # Of all pings; the peer puts in its place one that outlives the stream.
         self.round_trips = Histogram.of_durations(ROUND_TRIP_BUCKETS)
         self._ping()
@@ -268,22 +273,25 @@ class OutgoingStream(PeerStream):
         now = time.monotonic()  # uvloop's clock counts in ms
         if self._is_leaving():
             self._alive_s = now
-        if not self._is_awaiting_pong:
-            self._token += 1
+        if not self._awaited:
+            self._pings_count += 1
             self._pinged_s = self._alive_s = now
-            self._is_awaiting_pong = True
-            self._write_short(FrameKind.PING, _TOKEN.pack(self._token))
+            self._awaited = b"%d %b" % (self._pings_count, _WHAT_TIME)
+            self._write_short(FrameKind.PING, self._awaited)
         elif now - self._alive_s >= self._settings.silence_s:
             self.end(Ending(Cause.SILENT, f"no answer within {self._settings.silence_s:g} s"))
             return
         self._timer = self._loop.call_later(self._settings.ping_s, self._ping)
 
     def _take_pong(self, payload: bytes) -> None:
-        if not self._is_awaiting_pong or payload != _TOKEN.pack(self._token):
+        token, self._awaited = self._awaited, b""
+        told = payload[len(token) :]
+        if not token or not payload.startswith(token) or len(told) not in (0, _TIME.size):
             raise PeerError("an answer to no ping of ours")
-        self._is_awaiting_pong = False
-        self.round_trip_s = time.monotonic() - self._pinged_s
-        self.round_trips.observe(int(self.round_trip_s * _NS_PER_S))
+        trip_ns = int((time.monotonic() - self._pinged_s) * _NS_PER_S)
+        self.round_trips.observe(trip_ns)
+        if told and trip_ns <= _TIMED_TRIP_MAX_NS:
+            self.clock_ahead_ns = _TIME.unpack(told)[0] - (time.time_ns() - trip_ns // 2)
         self._prove()
 
 
@@ -320,7 +328,8 @@ class IncomingStream(PeerStream):
                     return
                 self._prove()
                 if kind is FrameKind.PING:
-                    self._answer(FrameKind.PONG, payload)
+                    now = _TIME.pack(time.time_ns()) if payload.endswith(_WHAT_TIME) else b""
+                    self._answer(FrameKind.PONG, payload + now)
                 elif kind is FrameKind.NOTE:
                     self._owner.noted(payload)
                 else:

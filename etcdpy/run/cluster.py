@@ -9,7 +9,7 @@ import logging
 import random
 import secrets
 
-from etcdpy.clustering.clocks import WallClock
+from etcdpy.clustering.clocks import ClockWatch, WallClock
 from etcdpy.clustering.failover import EarlyElection
 from etcdpy.clustering.first_election import FirstElection
 from etcdpy.clustering.handover import hand_over
@@ -43,6 +43,7 @@ class OwnCluster:
         self._soft_state = SoftState()  # as told last
         election_s = config.election_timeout_ms / 1000
         self.members = Cluster(start.tree, transport, election_s, start.remotes)
+        self.clocks = ClockWatch(transport)
         self._causes = TimeoutCauses(
             start.member_id, driver.status, self.members.ids, transport.active_for_s, election_s
         )

@@ -12,7 +12,7 @@ from functools import partial
 from etcdpy.base.errors import FatalError
 from etcdpy.base.spare_time import SpareTime
 from etcdpy.base.timers import Timers
-from etcdpy.clustering.clocks import ClockWatch, WallClock
+from etcdpy.clustering.clocks import WallClock
 from etcdpy.clustering.handover import move_leader
 from etcdpy.clustering.versions import VersionMonitor
 from etcdpy.consensus.messages import Role
@@ -47,6 +47,8 @@ log = logging.getLogger("etcdpy.embed")
 WITHDRAW_INTERVAL_S = 0.1
 #: How often the quota is looked at while nobody writes.
 QUOTA_INTERVAL_S = 0.5
+#: How often the clocks of the others are.
+CLOCKS_INTERVAL_S = 3.0
 
 
 class Member:
@@ -167,7 +169,7 @@ class Member:
             snapshotter=replica.snapshotter,
             stats=self._stats,
             disk=disk,
-            clocks=ClockWatch(replica.transport, self._tls.dialing, self._clock.now_ns),
+            clocks=self.cluster.clocks,
             quota=self._quota,
             authority=self.v2.authority,
             limits=config.limits(),
@@ -199,6 +201,7 @@ class Member:
         self.monitor.start(**self._servers.by_name())
         self._timers.repeat(WITHDRAW_INTERVAL_S, self.cluster.withdraw)
         self._timers.repeat(QUOTA_INTERVAL_S, self._quota.look)
+        self._timers.repeat(CLOCKS_INTERVAL_S, self.cluster.clocks.look)
         self._timers.repeat(SYNC_INTERVAL_S, self.replica.expirer.sync)
         name, urls = self._config.name, self._config.advertise_client_urls
         await publish(self.v2, self.member_id, name, urls)
@@ -218,7 +221,7 @@ class Member:
         self._versions.stop()
         self.replica.stop_sweeping()
         await self._comparison.stop()
-        await self.monitor.stop()
+        self.monitor.stop()
         self.cluster.stop()
         drain_s = 0.0 if self.failed.done() else self._config.request_timeout_s
         await self._servers.stop_clients(drain_s)

@@ -1,5 +1,6 @@
 """This machine's clock, however wrong; how far others' are off, from what they answer."""
 
+import json
 import re
 import time
 from collections.abc import Iterator
@@ -9,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from etcdpy.clustering.clocks import WallClock, find_time
+from etcdpy.clustering.clocks import WallClock
 from etcdpy.ops.handlers import get_probing
 from etcdpy.tree.tree import EXPIRATION_NS_MIN
 from tests.harness.cluster import Cluster, ClusterMember
@@ -23,26 +24,10 @@ SECOND_NS = 1_000_000_000
 YEAR_1990_S = 631_152_000
 
 
-@pytest.mark.parametrize(
-    ("answer", "time_ns"),
-    [
-        (b'{"OK":true,"Now":"1970-01-01T00:00:01Z"}\n', 1_000_000_000),
-        (b'{"OK":true,"Now":"1970-01-01T00:00:01.5Z"}\n', 1_500_000_000),
-        (b'{"OK":true,"Now":"1970-01-02T00:00:00.000000001Z"}\n', 86_400_000_000_001),
-        (b'{"OK":true,"Now":"1970-13-01T00:00:01Z"}\n', None),
-        (b"404 page not found\n", None),
-        (b"", None),
-    ],
-)
-def test_the_time_is_read_to_the_nanosecond(answer: bytes, time_ns: int | None) -> None:
-    assert find_time(answer) == time_ns
-
-
-def test_what_a_member_says_of_its_time_is_read() -> None:
-    before_ns = time.time_ns()
-    told_ns = find_time(ask(get_probing, TreeBackend()).body)
-    assert told_ns is not None
-    assert before_ns <= told_ns <= time.time_ns()
+def test_a_member_tells_its_time_to_older_ones_that_ask_for_it() -> None:
+    before_s = time.time()
+    told = datetime.fromisoformat(json.loads(ask(get_probing, TreeBackend()).body)["Now"])
+    assert before_s - 1e-5 <= told.timestamp() <= time.time()
 
 
 @pytest.fixture

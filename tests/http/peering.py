@@ -260,7 +260,7 @@ class Node:
 
     def has_dialled(self, other: "Node") -> bool:
         peer = self.find_peer(other.id)
-        return peer is not None and peer.round_trip_s > 0
+        return peer is not None and peer.clock_ahead_ns is not None
 
     def send(self, *messages: Message) -> None:
         self.transport.send(messages)

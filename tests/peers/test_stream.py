@@ -214,6 +214,32 @@ def test_a_peer_that_talks_for_long_is_not_taken_for_a_dead_one(
     run_virtual(main)
 
 
+@pytest.mark.parametrize(
+    ("told", "trip_s", "ahead_s"),
+    [
+        pytest.param(struct.pack("<q", 130 * 10**9), 0.5, 30.25, id="ahead"),
+        pytest.param(struct.pack("<q", 70 * 10**9), 0.5, -29.75, id="behind"),
+        pytest.param(struct.pack("<q", 98 * 10**9), 2.0, None, id="held up on its way"),
+        pytest.param(b"", 0.5, None, id="of an older release"),
+    ],
+)
+def test_a_pong_tells_how_far_the_peers_clock_is_off(
+    monkeypatch: pytest.MonkeyPatch, told: bytes, trip_s: float, ahead_s: float | None
+) -> None:
+    async def main() -> None:
+        monkeypatch.setattr("etcdpy.peers.stream.time.monotonic", asyncio.get_running_loop().time)
+        monkeypatch.setattr("etcdpy.peers.stream.time.time_ns", lambda: 100 * 10**9)
+        settings = SETTINGS._replace(silence_s=5.0)
+        stream = OutgoingStream(Backlog(), 1, settings, Owner(), is_two_way=True)
+        await asyncio.sleep(trip_s)
+        pong = b"1 time?" + told
+        stream.data_received(FrameEncoder(1 ^ 0xFFFFFFFF).encode(FrameKind.PONG, pong) + pong)
+        assert stream.is_proven
+        assert stream.clock_ahead_ns == (ahead_s and pytest.approx(ahead_s * 1e9))
+
+    run_virtual(main)
+
+
 async def never_answer(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
     """Take the request and say nothing."""
     await reader.read()

@@ -130,7 +130,7 @@ def test_active_means_both_ways_and_since_when(monkeypatch: pytest.MonkeyPatch) 
             assert 0 <= first_s < DEADLINE_S
             peer = one.find_peer(2)
             assert peer is not None
-            assert peer.round_trip_s > 0
+            assert peer.round_trips.total > 0
             other = two.find_peer(1)
             assert other is not None
             assert peer.incoming is not None

@@ -66,7 +66,7 @@ def _lookups(member: Parts) -> Values:
 
 
 def _clock_differences(member: Parts) -> Values:
-    found = sorted(member.clocks.differences_ns.items())
+    found = member.clocks.differences_ns.items()
     return {f"{member_id:x}": difference / 1_000_000_000 for member_id, difference in found}
 
 
