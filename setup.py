@@ -11,7 +11,9 @@ by plain Python (errors) and what mypyc cannot make (data classes that are gener
 class can be subclassed by compiled ones alone: so all services of v3 are here.
 """
 
+import gc
 import os
+import sys
 import tomllib
 from glob import glob
 from pathlib import Path
@@ -156,6 +158,9 @@ def _options() -> dict[str, object]:
         # Types are checked on the way: what is imported has to be there.
         types = ["types-PyYAML>=6.0", "types-protobuf>=6.32"]
         return {"setup_requires": ["mypy>=1.13,<3", *types, *project["dependencies"]]}
+    if "dist_info" in sys.argv:  # pip asks for the metadata next, in a process of its own
+        return {}
+    gc.disable()  # what mypyc makes lives to its end: to look for garbage in it takes seconds
     # Most of the time goes by in Python's own objects.  Level 1, at which wheels are built, takes a
     # third longer to compile and makes our part of a request a tenth shorter; 2 adds nothing.
     level = os.environ.get("ETCDPY_COMPILE_LEVEL", "g")
