@@ -4,7 +4,9 @@ Source: spec/v3/cluster-maintenance.md section 2.
 """
 
 from collections.abc import Iterable
+from functools import partial
 from time import perf_counter_ns
+from typing import Final
 
 from etcdpy import ETCD_VERSION
 from etcdpy.http.http2.calls import Call
@@ -17,16 +19,20 @@ from etcdpy.v3.calls import Desk, Proposal, Unary, Waiting
 from etcdpy.v3.downgrade import Downgrade
 from etcdpy.v3.failures import NO_LEADER, NOT_CAPABLE
 from etcdpy.v3.hashing import Hash, HashKV
+from etcdpy.v3.loop import Loop
 from etcdpy.v3.messages import parse
 from etcdpy.v3.operators import check_operator
 from etcdpy.v3.snapshot import Snapshot
 
+#: How often a defragmentation looks whether the readers of compacted revisions have ended.
+READERS_LOOK_S: Final = 0.05
 
-def maintenance_methods(desk: Desk) -> dict[bytes, Method]:
+
+def maintenance_methods(desk: Desk, loop: Loop) -> dict[bytes, Method]:
     """Return the service's methods by their paths."""
     return {
         b"/etcdserverpb.Maintenance/Alarm": Alarm(desk),
-        b"/etcdserverpb.Maintenance/Defragment": Defragment(desk),
+        b"/etcdserverpb.Maintenance/Defragment": Defragment(desk, loop),
         b"/etcdserverpb.Maintenance/Downgrade": Downgrade(desk),
         b"/etcdserverpb.Maintenance/Hash": Hash(desk),
         b"/etcdserverpb.Maintenance/HashKV": HashKV(desk),
@@ -127,14 +133,24 @@ class Defragment(Unary):
     Source: spec/v3/cluster-maintenance.md, "MoveLeader, Defragment, Downgrade".
     """
 
+    def __init__(self, desk: Desk, loop: Loop) -> None:
+        super().__init__(desk)
+        self._loop = loop
+
     def answer(self, call: Call, message: bytes) -> None:
         """Answer a DefragmentRequest, once all that was compacted is gone."""
         parse(rpc_pb2.DefragmentRequest, message)
         self._desk.admit(call)
         check_operator(self._desk, call)
         self._desk.keys.figures.defragmenting_count += 1
-        began_ns = perf_counter_ns()
-        self._desk.backend.when_swept(lambda: self._finish(call, began_ns))
+        self._wait(call, self._desk.keys.store.compacted, perf_counter_ns())
+
+    def _wait(self, call: Call, compacted: int, began_ns: int) -> None:
+        """Wait for who still reads what is compacted, a snapshot perhaps, then for the sweeper."""
+        if self._desk.keys.store.floor < compacted and not call.is_over:
+            self._loop.call_later(READERS_LOOK_S, partial(self._wait, call, compacted, began_ns))
+        else:
+            self._desk.backend.when_swept(partial(self._finish, call, began_ns))
 
     def _finish(self, call: Call, began_ns: int) -> None:
         backend = self._desk.backend

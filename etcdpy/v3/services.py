@@ -44,5 +44,5 @@ def methods_of(
         **lease_methods(desk, lessor, times, guard),
         **cluster_methods(desk, times),
         **auth_methods(desk),
-        **maintenance_methods(desk),
+        **maintenance_methods(desk, loop),
     }

@@ -88,6 +88,27 @@ def test_the_size_falls_when_the_member_is_defragmented() -> None:
     assert sizes() == (20_480, 20_480)
 
 
+def test_a_defragmentation_waits_for_who_still_reads_what_is_compacted() -> None:
+    """Else the way out of a full quota would lead nowhere while a snapshot is written."""
+    backend = SmallBackend()
+    caller, store = Caller(backend), backend.keys.store
+    for _ in range(60):
+        caller.call("KV/Put", rpc.PutRequest(key=b"a", value=b"v" * 900), rpc.PutResponse)
+    store.pin(2)
+    request = rpc.CompactionRequest(revision=store.revision, physical=True)
+    caller.call("KV/Compact", request, rpc.CompactionResponse)
+    waiting = caller.open("Maintenance/Defragment", rpc.DefragmentRequest())
+    caller.open("Maintenance/Defragment", rpc.DefragmentRequest(), ("grpc-timeout", "1S"))
+    for _ in range(3):
+        caller.pass_time(1.0)
+    assert not caller.messages(waiting)
+    assert backend.keys.figures.defragmenting_count == 1
+    store.unpin(2)
+    caller.pass_time(1.0)
+    caller.answer(rpc.DefragmentResponse, waiting)
+    assert backend.size.look() == 20_480
+
+
 def test_the_checksum_of_the_history_is_etcds() -> None:
     """The numbers are recorded: spec/v3/cluster-maintenance.md, "Hash, HashKV"."""
     backend = SmallBackend()
