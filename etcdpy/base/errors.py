@@ -35,6 +35,12 @@ REFRESH_WITHOUT_TTL = 212
 RAFT_INTERNAL = 300
 EVENT_INDEX_CLEARED = 401
 
+# Causes that several parts give, on both APIs; clients compare these words of etcd's.
+NOT_CAPABLE = b"etcdserver: not capable"
+STOPPED = b"etcdserver: server stopped"
+TIMED_OUT = b"etcdserver: request timed out"
+TOO_MANY = b"etcdserver: too many requests"
+
 ERROR_TEXTS: dict[int, ErrorText] = {
     KEY_NOT_FOUND: ErrorText(404, "Key not found"),
     COMPARE_FAILED: ErrorText(412, "Compare failed"),

@@ -8,10 +8,10 @@ Source: spec/v2/cluster.md section 8.
 import asyncio
 from collections.abc import Callable, Collection
 
+from etcdpy.base.errors import TIMED_OUT
 from etcdpy.consensus.quorum import majority
 from etcdpy.consensus.status import Status
 
-TIMED_OUT = b"etcdserver: request timed out"
 _LEADER_FAILED = TIMED_OUT + b", possibly due to previous leader failure"
 _CONNECTION_LOST = TIMED_OUT + b", possibly due to connection lost"
 

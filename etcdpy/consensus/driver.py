@@ -12,7 +12,14 @@ import asyncio
 from collections.abc import Callable, Sequence
 from functools import partial
 
-from etcdpy.base.errors import RAFT_INTERNAL, TOO_MANY_REQUESTS, EtcdError, FatalError
+from etcdpy.base.errors import (
+    RAFT_INTERNAL,
+    STOPPED,
+    TOO_MANY,
+    TOO_MANY_REQUESTS,
+    EtcdError,
+    FatalError,
+)
 from etcdpy.base.spare_time import SpareTime
 from etcdpy.consensus.core import Raft
 from etcdpy.consensus.inbox import BATCH_PROPOSALS_MAX, Inbox
@@ -51,9 +58,6 @@ from etcdpy.consensus.writer import Pace, Writer
 # Messages: peers resend what is lost.
 MESSAGES_COUNT_MAX = 65_536
 OWN_PART = 16  # one in so many proposals may be the member's own when clients are refused
-
-_TOO_MANY = b"etcdserver: too many requests"
-_STOPPED = b"etcdserver: server stopped"
 
 
 class Driver:
@@ -162,6 +166,7 @@ class Driver:
 
     def propose_conf_change(self, change: ConfChange) -> None:
         """Have a configuration change replicated, as `propose` does.
+
         Raises: EtcdError 121 if too many wait already, 300 if the member has stopped.
         """
         count = len(self._inbox.changes) + len(self._core.state.held_changes)
@@ -170,18 +175,12 @@ class Driver:
         self._inbox.changes.append(change)
         self._schedule()
 
-    def read_index(self) -> "asyncio.Future[int]":
-        """Return a future of an index, done when a read here sees all acknowledged before now.
+    def tell_index(self, reader: Reader) -> None:
+        """Tell `reader` an index, once a read here sees all that was acknowledged before now.
 
-        It may never be done: the caller bounds the wait, and cancels.
+        That may never be: the caller bounds the wait.
         Raises: EtcdError 121 if too much waits already, 300 if the member has stopped.
         """
-        future: asyncio.Future[int] = asyncio.get_running_loop().create_future()
-        self.tell_index(future)
-        return future
-
-    def tell_index(self, reader: Reader) -> None:
-        """Tell `reader` the index of which `read_index` returns a future."""
         if self._reads.is_full or self._is_over or self._loop is None:
             raise self._refusal()
         # No read needs a write under way; but a disk that stands still must not look healthy.
@@ -275,8 +274,8 @@ class Driver:
 
     def _refusal(self) -> EtcdError:
         if self._is_over:
-            return EtcdError(RAFT_INTERNAL, _STOPPED)
-        return EtcdError(TOO_MANY_REQUESTS, _TOO_MANY)
+            return EtcdError(RAFT_INTERNAL, STOPPED)
+        return EtcdError(TOO_MANY_REQUESTS, TOO_MANY)
 
     # ---- the loop
 

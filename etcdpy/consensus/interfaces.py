@@ -1,6 +1,6 @@
 """What consensus needs of others: a Storage, an Applier, a Transport, a source of randomness.
 
-Declared by the consumer; `store.storage`, `http.transport` and the member fulfil them by shape
+Declared by the consumer; `store.storage`, `peers.transport` and the member fulfil them by shape
 and import nothing from here but values.
 """
 

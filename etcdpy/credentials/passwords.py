@@ -13,7 +13,7 @@ from typing import TypeVar
 
 import bcrypt
 
-from etcdpy.base.errors import RAFT_INTERNAL, EtcdError
+from etcdpy.base.errors import RAFT_INTERNAL, TOO_MANY, EtcdError
 from etcdpy.base.processors import usable_count
 
 #: etcd's cost and prefix, so that its members could check what ours have hashed.
@@ -81,7 +81,7 @@ class Passwords:
     async def _run(self, work: Callable[..., _Result], *arguments: bytes | str | int) -> _Result:
         """Do in a thread what would hold up the loop, when it is its turn."""
         if self.waiting_count >= WAITING_MAX:
-            raise EtcdError(RAFT_INTERNAL, b"etcdserver: too many requests")
+            raise EtcdError(RAFT_INTERNAL, TOO_MANY)
         self.waiting_count += 1
         try:
             async with self._turns:

@@ -10,6 +10,7 @@ import time
 from importlib import import_module
 from typing import Final, NamedTuple, TypeVar
 
+from etcdpy.base.errors import NOT_CAPABLE
 from etcdpy.base.later import ssl
 from etcdpy.ctl.errors import NO_CONNECTION, CallError
 from etcdpy.ctl.messages import Login, LoginAnswer, Message
@@ -38,7 +39,7 @@ _REPEATABLE: Final = (
 #: What is said of a token that counts no longer, before anything is done.
 _OVER: Final = (INVALID_TOKEN.text, OLD_AUTH_REVISION.text)
 #: What a member says until its cluster has agreed on a version, a moment after its start.
-_STARTING: Final = "etcdserver: not capable"
+_STARTING: Final = NOT_CAPABLE.decode()
 _CODES: Final = {code: name for name, code in vars(Code).items() if isinstance(code, int)}
 
 

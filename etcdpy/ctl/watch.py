@@ -28,6 +28,7 @@ from etcdpy.ctl.keys import end_of
 from etcdpy.ctl.messages import Event, WatchAnswer, WatchCreate, WatchProgress, WatchRequest
 from etcdpy.http.http2.blocking_client import BlockingStream
 from etcdpy.http.http2.methods import Code
+from etcdpy.pb.refusals import COMPACTED
 
 if TYPE_CHECKING:
     from etcdpy.ctl.state_file import StateFile
@@ -200,7 +201,7 @@ class _Watching:
         if answer.compact_revision:
             if self._state is not None:
                 self._state.explain_compaction()
-            reason = "etcdserver: mvcc: required revision has been compacted"
+            reason = COMPACTED.text
             if self._output.form != "simple":
                 self._output.show(answer, (), _fields(answer), json=_json(answer))
         print(f"watch was canceled ({reason})", file=sys.stderr)

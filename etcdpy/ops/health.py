@@ -10,7 +10,7 @@ import logging
 from collections.abc import Collection
 from typing import Final
 
-from etcdpy.base.errors import EtcdError
+from etcdpy.base.errors import TIMED_OUT, EtcdError
 from etcdpy.mvcc.alarms import ALARM_NAMES, CORRUPT, NOSPACE, name_alarm
 from etcdpy.ops.metrics.parts import Parts
 
@@ -60,15 +60,14 @@ class Health:
         return ""
 
     async def _find_trouble_of_cluster(self) -> str:
-        driver = self._parts.driver
-        if driver.status.leader_id == 0:
+        if self._parts.raft.leader_id == 0:
             log.warning("/health error; no leader (status code 503)")
             return "RAFT NO LEADER"
         try:
-            await asyncio.wait_for(driver.read_index(), HEALTH_TIMEOUT_S)
+            await asyncio.wait_for(self._parts.linearizer.read(), HEALTH_TIMEOUT_S)
         except TimeoutError:
             self._parts.linearizer.failed_count += 1
-            cause = "etcdserver: request timed out"
+            cause = TIMED_OUT.decode()
         except EtcdError as error:
             cause = error.cause.decode()
         else:

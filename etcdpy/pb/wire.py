@@ -15,6 +15,7 @@ _GROUP_END: Final = 4
 _FIXED32: Final = 5
 
 _BYTES: Final = [bytes((byte,)) for byte in range(256)]
+_TWO_63: Final = 1 << 63
 _TWO_64: Final = 1 << 64
 _FIELD_MAX: Final = (1 << 31) - 1
 
@@ -74,7 +75,7 @@ class Reader:
         if self._kind != VARINT:
             raise self._wrong_type(name)
         number = self._varint()
-        return number - _TWO_64 if number >> 63 else number
+        return number - _TWO_64 if number >= _TWO_63 else number
 
     def flag(self, name: str) -> bool:
         """Return the field as a bool."""
@@ -129,7 +130,7 @@ def read_varint(data: bytes, at: int) -> tuple[int, int]:
     value = shift = 0
     for place in range(at, min(at + 10, len(data))):
         byte = data[place]
-        value |= (byte & 0x7F) << shift
+        value += (byte & 0x7F) << shift
         if byte < 0x80:
             return (value if shift < 63 else value % _TWO_64), place + 1
         shift += 7

@@ -13,7 +13,14 @@ from typing import Any, Final, NamedTuple, Protocol
 
 from etcdpy.base.collector import overlook_what_is_there
 from etcdpy.base.durations import format_duration
-from etcdpy.base.errors import RAFT_INTERNAL, TOO_MANY_REQUESTS, EtcdError, FatalError
+from etcdpy.base.errors import (
+    NOT_CAPABLE,
+    RAFT_INTERNAL,
+    TOO_MANY,
+    TOO_MANY_REQUESTS,
+    EtcdError,
+    FatalError,
+)
 from etcdpy.base.logs import fields
 from etcdpy.base.machine import UNFINISHED, Commands, Machine, Place
 from etcdpy.consensus.codec import decode_conf_change
@@ -23,9 +30,6 @@ from etcdpy.replica import entries as envelopes
 from etcdpy.replica.level import Level
 
 log = logging.getLogger("etcdpy.apply")
-
-#: Why nothing of a later level can be proposed yet; etcd's words.
-NOT_CAPABLE = b"etcdserver: not capable"
 
 #: By kind of entry: what raises ValueError for data that could not be applied, or that no member
 #: proposes.
@@ -129,7 +133,7 @@ class Applications:
         self._check_level(machine)
         if len(self._pending) >= self._pending_max:
             self.refused_count += 1
-            raise EtcdError(TOO_MANY_REQUESTS, b"etcdserver: too many requests")
+            raise EtcdError(TOO_MANY_REQUESTS, TOO_MANY)
         self._counter = counter = self._counter + 1
         self._pending[counter] = _Pending(command, result, deadline_s)
         return envelopes.HEAD.pack(self._origin, counter, machine) + data

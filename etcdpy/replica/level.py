@@ -57,7 +57,7 @@ def _ignore(level: int) -> None:
 
 
 class Level:
-    """The level of one member, as far as it has applied the log; `replica.machine.Commands`.
+    """The level of one member, as far as it has applied the log; `base.machine.Commands`.
 
     Invariant: `current` never falls, and the data directory says so before it rises.  `on_raised`
     is told of it then.

@@ -13,7 +13,7 @@ from functools import partial
 from typing import Any, NamedTuple
 
 from etcdpy import ETCD_VERSION
-from etcdpy.base.errors import FatalError
+from etcdpy.base.errors import STOPPED, FatalError
 from etcdpy.base.machine import Machine
 from etcdpy.base.spare_time import SpareTime
 from etcdpy.clustering import membership
@@ -178,7 +178,7 @@ class Replica:
         await self.driver.stop()
         await self.snapshotter.stop()
         await self._archiver.stop()
-        self.applications.withdraw_all(b"etcdserver: server stopped")
+        self.applications.withdraw_all(STOPPED)
         self.storage.close()
 
     # What the driver calls

@@ -5,13 +5,15 @@ Source: spec/v2/members.md section 3.2, spec/v2/auth.md section 3.4.
 
 import logging
 
+from etcdpy.clustering.reconfiguration import NOT_ENOUGH_STARTED, UNHEALTHY
+
 _log = logging.getLogger("etcdpy.etcdserver.api.etcdhttp")
 
 # The causes that etcd expects; it says of any other that it did not.
 _EXPECTED_CAUSES = frozenset(
     (
-        "etcdserver: re-configuration failed due to not enough started members",
-        "etcdserver: unhealthy cluster",
+        NOT_ENOUGH_STARTED,
+        UNHEALTHY,
         "etcdserver: request timed out, possibly due to connection lost",
         "etcdserver: request timed out, possibly due to previous leader failure",
     )

@@ -6,13 +6,14 @@ Source: spec/v3/rpc.md sections 3 to 6.
 
 from typing import Final
 
+from etcdpy.base import errors
 from etcdpy.base.errors import TOO_MANY_REQUESTS, EtcdError
 from etcdpy.http.http2.methods import Code, RpcError
 from etcdpy.pb.readers import NestingError
 from etcdpy.pb.refusals import TOO_MANY_OPERATIONS, RefusedError
 from etcdpy.pb.wire import MalformedError
 
-NOT_CAPABLE: Final = "etcdserver: not capable"
+NOT_CAPABLE: Final = errors.NOT_CAPABLE.decode()
 NOT_FOR_LEARNER: Final = "etcdserver: rpc not supported for learner"
 NO_LEADER: Final = "etcdserver: no leader"
 

@@ -7,7 +7,7 @@ import random
 from functools import partial
 from typing import Final
 
-from etcdpy.base.errors import EtcdError
+from etcdpy.base.errors import TOO_MANY, EtcdError
 from etcdpy.http.http2.calls import Call
 from etcdpy.http.http2.methods import Code, Method, RpcError
 from etcdpy.mvcc.command import LEASE_GRANT, LEASE_REVOKE, Command
@@ -139,7 +139,7 @@ def _renewals_of(call: Call) -> "_Renewals":
 class _Renewals:
     """What a stream has asked for, by number: an answer waits for those before it."""
 
-    __slots__ = ("_asked_count", "_early", "_is_finished", "_sent_count", "call")
+    __slots__ = ("_asked_count", "_early", "_is_finished", "_sent_count", "_ttl", "_ttl_s", "call")
 
     def __init__(self, call: Call) -> None:
         self.call = call
@@ -147,11 +147,18 @@ class _Renewals:
         self._sent_count = 0
         self._early: dict[int, bytes] = {}
         self._is_finished = False
+        self._ttl_s, self._ttl = 0, b""
+
+    def ttl_field(self, ttl_s: int) -> bytes:
+        """Return the field of a time to live; most answers on a stream have the same."""
+        if ttl_s != self._ttl_s:
+            self._ttl_s, self._ttl = ttl_s, number_field(b"\x18", ttl_s)
+        return self._ttl
 
     def add(self, head: bytes) -> "_Renewal":
         """Return who waits for an answer that begins so.  Raises: RpcError when too many do."""
         if self._asked_count - self._sent_count >= RENEWALS_MAX:
-            raise RpcError(Code.RESOURCE_EXHAUSTED, "etcdserver: too many requests")
+            raise RpcError(Code.RESOURCE_EXHAUSTED, TOO_MANY.decode())
         self._asked_count += 1
         return _Renewal(self, self._asked_count, head)
 
@@ -190,7 +197,8 @@ class _Renewal:
 
     def set_result(self, left: TimeLeft, /) -> None:
         """Answer; a lease that is not there has no time."""
-        self._renewals.send(self._number, self._head + number_field(b"\x18", max(0, left.left_s)))
+        renewals = self._renewals
+        renewals.send(self._number, self._head + renewals.ttl_field(max(0, left.left_s)))
 
     def set_exception(self, error: EtcdError, /) -> None:
         """End the call: its client asks elsewhere."""

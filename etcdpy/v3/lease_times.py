@@ -17,7 +17,7 @@ from enum import IntEnum
 from functools import partial
 from typing import Final
 
-from etcdpy.base.errors import RAFT_INTERNAL, EtcdError, PeerError
+from etcdpy.base.errors import RAFT_INTERNAL, TIMED_OUT, EtcdError, PeerError
 from etcdpy.replica.apply import Outcome
 from etcdpy.v3.backend import Backend
 from etcdpy.v3.failures import NO_LEADER
@@ -25,7 +25,6 @@ from etcdpy.v3.lessor import Answer, Lessor, TimeLeft
 from etcdpy.v3.loop import Loop, Timer
 
 _RECORD: Final = struct.Struct(">BQqq")
-_TIMED_OUT: Final = b"etcdserver: request timed out"
 
 #: How often it looks which questions have to be asked again.
 LOOK_S: Final = 0.1
@@ -194,7 +193,7 @@ class LeaseTimes:
                 del self._questions[number]
             elif question.deadline_s <= now_s:
                 del self._questions[number]
-                cause = _TIMED_OUT if self._backend.raft.leader_id else NO_LEADER.encode()
+                cause = TIMED_OUT if self._backend.raft.leader_id else NO_LEADER.encode()
                 question.waiter.set_exception(EtcdError(RAFT_INTERNAL, cause))
             elif question.term != term or question.asked_at_s + LOST_S <= now_s:
                 self._ask(number, question)

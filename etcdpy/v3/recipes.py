@@ -17,6 +17,7 @@ from etcdpy.http.http2.client import Stream
 from etcdpy.http.http2.local import LocalClient, LocalPort
 from etcdpy.http.http2.methods import Code, RpcError
 from etcdpy.pb import kv_pb2, rpc_pb2
+from etcdpy.pb.refusals import COMPACTED
 from etcdpy.v3.lengthy import Lengthy
 from etcdpy.v3.messages import parse
 
@@ -179,7 +180,7 @@ def if_created_at(key: bytes, revision: int) -> rpc_pb2.Compare:
 
 def _reason_of(response: rpc_pb2.WatchResponse) -> str:
     if response.compact_revision:
-        return "etcdserver: mvcc: required revision has been compacted"
+        return COMPACTED.text
     return response.cancel_reason or "etcdserver: mvcc: watch canceled"
 
 

@@ -132,6 +132,12 @@ class Rig:
             pace=pace,
         )
 
+    def read(self) -> "asyncio.Future[int]":
+        """Return a future of the index that a read has to see."""
+        future: asyncio.Future[int] = asyncio.get_running_loop().create_future()
+        self.driver.tell_index(future)
+        return future
+
     async def propose_and_hold(self, data: bytes) -> None:
         """Propose, and return when the thread is in the midst of writing it; the gate is shut."""
         self.storage.gate.clear()

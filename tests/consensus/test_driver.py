@@ -116,7 +116,7 @@ def test_what_is_on_disk_is_applied_while_the_next_write_goes_on() -> None:
         await rig.propose_and_hold(b"a")
         rig.driver.propose(b"b")
         rig.stand_still()
-        read = rig.driver.read_index()
+        read = rig.read()
         await rig.go_on_to_the_next()
         await rig.until_applied(1)
         assert rig.collector.datas == [b"a"]
@@ -185,7 +185,7 @@ def test_a_failed_write_is_fatal_and_nothing_is_answered() -> None:
         rig.driver.propose(b"a")
         await asyncio.sleep(0)
         rig.stand_still()
-        read = rig.driver.read_index()
+        read = rig.read()
         rig.storage.gate.set()
         await rig.until(lambda: rig.fatal)
         assert str(rig.fatal[0]) == "disk full"
@@ -243,7 +243,7 @@ def test_stop_before_start_is_harmless() -> None:
         rig = Rig(bootstrapped([1]))
         await rig.driver.stop()
         with pytest.raises(EtcdError, match="too many"):
-            rig.driver.read_index()
+            rig.read()
 
     run(main)
 
@@ -331,7 +331,7 @@ def test_read_index_resolves_after_what_was_acknowledged_before() -> None:
         rig = await Rig(bootstrapped([1])).started()
         rig.driver.propose(b"a")
         await rig.until(lambda: rig.collector.datas)
-        assert await rig.driver.read_index() >= rig.driver.status.commit
+        assert await rig.read() >= rig.driver.status.commit
         await rig.driver.stop()
 
     run(main)
@@ -345,13 +345,13 @@ def test_reads_share_questions_and_those_given_up_make_room(
         monkeypatch.setattr(waiting, "READS_COUNT_MAX", 3)
         rig = Rig(with_log([2], (1, 2, 3)))
         rig.driver.start()
-        first = rig.driver.read_index()
+        first = rig.read()
         await asyncio.sleep(0)
-        second, third = rig.driver.read_index(), rig.driver.read_index()
+        second, third = rig.read(), rig.read()
         with pytest.raises(EtcdError, match="too many requests"):
-            rig.driver.read_index()
+            rig.read()
         first.cancel()
-        fourth = rig.driver.read_index()
+        fourth = rig.read()
         rig.driver.step(Message(MessageKind.HEARTBEAT, 1, 2, 2, commit=2))
         await rig.until(lambda: len(rig.collector.of_kind(MessageKind.READ_INDEX)) == 1)
         answer = MessageKind.READ_INDEX_RESPONSE
@@ -537,12 +537,12 @@ def test_without_a_soft_state_callback_nothing_is_told() -> None:
 def test_who_decides_alone_reads_at_once_unless_the_disk_stands_still() -> None:
     async def main() -> None:
         rig = await Rig(bootstrapped([1])).started()
-        assert rig.driver.read_index().result() == rig.driver.status.applied
+        assert rig.read().result() == rig.driver.status.applied
         await rig.propose_and_hold(b"a")
-        assert rig.driver.read_index().result() == rig.driver.status.applied
+        assert rig.read().result() == rig.driver.status.applied
         assert rig.collector.datas == []
         rig.stand_still()
-        read = rig.driver.read_index()
+        read = rig.read()
         assert not read.done()  # a member whose disk stands still is not healthy
         rig.storage.gate.set()
         assert await read == rig.driver.status.commit
@@ -562,8 +562,8 @@ def test_who_has_a_learner_still_decides_alone_and_who_has_another_voter_does_no
             applied = rig.driver.status.applied
             rig.driver.propose_conf_change(ConfChange(kind, peer))
             await rig.until(lambda before=applied: rig.driver.status.applied > before)
-            assert rig.driver.read_index().done() == decides_alone
-        stopped = rig.driver.read_index()
+            assert rig.read().done() == decides_alone
+        stopped = rig.read()
         await rig.driver.stop()
         with pytest.raises(EtcdError, match="server stopped"):
             await stopped
@@ -576,13 +576,13 @@ def test_reads_given_up_are_passed_over_when_others_are_answered_or_refused() ->
         rig = await Rig(bootstrapped([1])).started()
         await rig.propose_and_hold(b"a")
         rig.stand_still()
-        given_up, other = rig.driver.read_index(), rig.driver.read_index()
+        given_up, other = rig.read(), rig.read()
         given_up.cancel()
         rig.storage.gate.set()
         assert await other == rig.driver.status.applied
         await rig.propose_and_hold(b"b")
         rig.stand_still()
-        given_up, other = rig.driver.read_index(), rig.driver.read_index()
+        given_up, other = rig.read(), rig.read()
         given_up.cancel()
         rig.storage.gate.set()
         await rig.driver.stop()
@@ -642,7 +642,7 @@ def test_what_waits_is_told() -> None:
         await rig.propose_and_hold(b"a")
         rig.driver.propose(b"b")
         rig.stand_still()
-        read = rig.driver.read_index()
+        read = rig.read()
         backlog = rig.driver.backlog
         assert (backlog.proposals, backlog.new_reads) == (1, 1)
         rig.storage.gate.set()

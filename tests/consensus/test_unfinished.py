@@ -35,7 +35,7 @@ def test_what_comes_meanwhile_is_written_and_applied_after_it() -> None:
         rig = await new_rig(1 << 40)
         applied = rig.driver.status.applied
         rig.driver.propose(b"next")
-        read = rig.driver.read_index()
+        read = rig.read()
         await rig.until(lambda: rig.storage.last_index() == applied + 2)
         assert (rig.driver.status.applied, rig.collector.datas) == (applied, [])
         assert read.result() == applied  # nobody else can have applied more, and told it

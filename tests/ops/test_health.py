@@ -6,7 +6,6 @@ from pathlib import Path
 import pytest
 
 from etcdpy.base.errors import RAFT_INTERNAL, EtcdError
-from etcdpy.consensus.driver import Driver
 from etcdpy.http.wire import Request, Response
 from etcdpy.mvcc.alarms import CORRUPT
 from etcdpy.ops.handlers import get_checks, get_health
@@ -120,18 +119,18 @@ def test_a_member_finds_what_is_wrong(
 ) -> None:
     monkeypatch.setattr("etcdpy.ops.health.HEALTH_TIMEOUT_S", 0.01)
 
-    def refuse(driver: Driver) -> "asyncio.Future[int]":
+    def refuse(linearizer: Linearizer) -> "asyncio.Future[int]":
         raise EtcdError(RAFT_INTERNAL, b"etcdserver: too many requests")
 
     async def check(health: Health) -> None:
         loop = asyncio.get_running_loop()
         assert await health.find_trouble() == ""
-        monkeypatch.setattr(Driver, "read_index", refuse)
+        assert await health.check("readyz", "linearizable_read") == ""
+        monkeypatch.setattr(Linearizer, "read", refuse)
         assert await health.find_trouble() == "RANGE ERROR:etcdserver: too many requests"
-        monkeypatch.setattr(Driver, "read_index", lambda driver: loop.create_future())
+        monkeypatch.setattr(Linearizer, "read", lambda _: loop.create_future())
         assert await health.find_trouble() == "RANGE ERROR:etcdserver: request timed out"
         assert await health.find_trouble(is_local=True) == ""
-        assert await health.check("readyz", "linearizable_read") == ""
         monkeypatch.setattr(Linearizer, "read", refuse)
         found = await health.check("readyz", "linearizable_read")
         assert found == "etcdserver: too many requests"
