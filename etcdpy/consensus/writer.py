@@ -162,6 +162,7 @@ class Writer:
         else:
             self._handed_over += 1
             self._flush = on_done, now_s
+            self._spare_time.is_flushing = True
         return True
 
     def may_write_here(self, count: int) -> bool:
@@ -216,6 +217,7 @@ class Writer:
         assert self._flusher is not None
         assert self._flush is not None
         (on_done, began_s), self._flush = self._flush, None
+        self._spare_time.is_flushing = False
         error: OSError | None = None
         try:
             self._flusher.end()

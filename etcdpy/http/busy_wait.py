@@ -50,7 +50,9 @@ class BusyWait:
         self._skipped = 0
 
     def begin(self) -> None:
-        """Look for what comes next, unless that has been in vain of late."""
+        """Look for what comes next, unless that has been in vain of late or is in the way."""
+        if self._spare_time.is_flushing:
+            return
         self._skipped += 1
         if self._skipped >> self._misses == 0:
             return

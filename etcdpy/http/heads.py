@@ -320,10 +320,11 @@ class HeadReader:
 
         Usual is a block whose rest is remembered: at a sixth of what `_read_fields` takes.
         """
-        line = _PLAIN_SECRET.search(block) if _PLAIN_SECRET_PART in block else None
+        start = block.find(_PLAIN_SECRET_PART) - 1
+        line = _PLAIN_SECRET.match(block, start) if start >= 0 else None
         if line is None:
             return None
-        fields = self._usual.get(block[: line.start()] + block[line.end() :])
+        fields = self._usual.get(block[:start] + block[line.end() :])
         if fields is None or fields.refusal:
             return None
         return fields.with_authorization(line[1])

@@ -70,6 +70,15 @@ def test_the_time_is_counted_as_spare() -> None:
     assert spare_time.total_s == pytest.approx(LOOK_S * 3 / 2)
 
 
+def test_the_processor_is_left_to_a_flush() -> None:
+    spare_time = SpareTime()
+    turns, busy_wait = new_busy_wait(spare_time)
+    spare_time.is_flushing = True
+    assert looks(turns, busy_wait, 10) == 0
+    spare_time.is_flushing = False
+    assert looks(turns, busy_wait, 1) == 1
+
+
 def test_the_loop_sleeps_when_nothing_comes() -> None:
     turns, busy_wait = new_busy_wait()
     busy_wait.begin()
