@@ -87,7 +87,6 @@ class Keys:
         self._work: Work[Result] | None = None  # of a command that is not finished
 
     def decode(self, data: bytes, /) -> Command:
-        """Return the command in an entry.  Raises: ValueError when this release can't read it."""
         return commands.decode(data)
 
     def check(self, command: Command, /) -> None:
@@ -175,11 +174,9 @@ class Keys:
             yield
 
     def capture(self) -> Capture:
-        """Begin to take all rows of the state."""
         return Capture(self.store, self.sweeper)
 
     def restorer(self) -> Restorer:
-        """Return what makes a state from rows; it touches nothing of this machine."""
         return Restorer()
 
     def replace(self, state: Store, /) -> None:
@@ -192,5 +189,4 @@ class Keys:
         self.tell_watchers()
 
     def digest(self) -> bytes:
-        """Return a digest of the state: equal on all members that have applied the same entries."""
         return digest_of(self.store)

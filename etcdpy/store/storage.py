@@ -57,7 +57,7 @@ class Recovered:
 
 
 class Storage:
-    """The log, the hard state and the snapshots of one member."""
+    """The log, the hard state and the snapshots of one member; see `interfaces.Storage`."""
 
     def __init__(
         self,
@@ -201,32 +201,19 @@ class Storage:
         return self._hard_state, self._snapshot_meta
 
     def first_index(self) -> int:
-        """Return the index of the first entry that can be read."""
         return self._spans.compacted_index + 1
 
     def first_in_memory(self) -> int:
-        """Return the index from which on entries are in memory; those before are on disk alone."""
         return self._view.compacted_index + 1
 
     def last_index(self) -> int:
-        """Return the index of the last durable entry, the snapshot's if there is none."""
         return self._view.last_index
 
     def term(self, index: int) -> int:
-        """Return the term at `index`, from `first_index() - 1` to `last_index()`.
-
-        Raises: LookupError outside that range.
-        """
         view = self._view
         return (view if index >= view.compacted_index else self._spans).term(index)
 
     def entries(self, low: int, high: int, bytes_max: int) -> list[Entry]:
-        """Return entries of [low, high), at least one, then no more than fit `bytes_max`.
-
-        Those that are not in memory it reads, blocking: that is for what a restart applies.
-        Raises: LookupError if `low` is compacted or `high` is past the end; FatalError if they
-            can't be read.
-        """
         first = self._view.compacted_index + 1
         if low >= first:
             self._recalled = []
@@ -238,11 +225,6 @@ class Storage:
         return fitting(recalled, start, min(start + high - low, len(recalled)), bytes_max)
 
     def reader(self, low: int, high: int, bytes_max: int) -> Callable[[], list[Entry]]:
-        """Return what reads, in any thread, entries of [low, high) that are on disk alone.
-
-        At least one, and no more than fit `bytes_max`.  It raises FatalError if it can't.
-        Raises: LookupError if `low` is compacted.
-        """
         assert high <= self._view.compacted_index + 1
         return partial(self._span_reader.read, self._spans.stretch(low, high), bytes_max)
 
@@ -252,7 +234,6 @@ class Storage:
         return failure
 
     def snapshot_meta(self) -> SnapshotMeta:
-        """Return the newest durable snapshot's place, the empty one if there is none."""
         return self._snapshot_meta
 
     def write(self, hard_state: HardState | None, entries: Sequence[Entry]) -> None:
@@ -265,7 +246,6 @@ class Storage:
             self._wal.append(hard_state, entries)
 
     def flusher(self) -> Flusher | None:
-        """Return a new one for what `begin_write` returns, None where there can't be one."""
         return self._wal.flusher()
 
     def begin_write(self, hard_state: HardState | None, entries: Sequence[Entry]) -> int | None:
@@ -277,7 +257,6 @@ class Storage:
         return self._wal.begin(hard_state, entries)
 
     def end_write(self, error: OSError | None) -> None:
-        """Take note of how making it durable ended.  Raises: FatalError if the disk refused."""
         self._wal.end_begun(error)
 
     def stabilise(self, hard_state: HardState | None, entries: Sequence[Entry]) -> None:
@@ -292,7 +271,6 @@ class Storage:
             self._hard_state = hard_state
 
     def applied_to(self, index: int) -> None:
-        """Take note that entries up to and including `index` need not stay in memory."""
         self._view.shrink(index, self._limits.memory_bytes)
 
     @property

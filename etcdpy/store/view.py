@@ -6,10 +6,9 @@ freeing a hundred thousand entries in one go would hold up the loop.
 """
 
 from collections.abc import Sequence
-from operator import itemgetter
 
 from etcdpy.base.errors import FatalError
-from etcdpy.consensus.messages import Entry
+from etcdpy.consensus.messages import Entry, size_of
 from etcdpy.store.record import ENTRY_MEMORY_BYTES
 
 # What an entry costs on the wire beside its data: term, index and kind in msgpack, and lengths.
@@ -20,8 +19,6 @@ RELEASE_COUNT = 1024
 # Up to so many entries are added up in a loop of C, and nearly always fit; of more than that (a
 # peer far behind) only as many are looked at as fit.
 PLAIN_COUNT_MAX = 1024
-
-_data_of = itemgetter(3)
 
 
 class LogView:
@@ -70,7 +67,7 @@ class LogView:
         start, end = low - self._offset - 1, high - self._offset - 1
         if end - start <= PLAIN_COUNT_MAX:
             found = self._entries[start:end]
-            if _size_of(found) <= bytes_max:
+            if _wire_bytes(found) <= bytes_max:
                 return found
         return fitting(self._entries, start, end, bytes_max)
 
@@ -153,13 +150,9 @@ def fitting(entries: list[Entry], start: int, end: int, bytes_max: int) -> list[
     return entries[start:end]
 
 
-def _data_bytes(entries: Sequence[Entry]) -> int:
-    return sum(map(len, map(_data_of, entries)))
-
-
 def _memory_bytes(entries: Sequence[Entry]) -> int:
-    return _data_bytes(entries) + ENTRY_MEMORY_BYTES * len(entries)
+    return size_of(entries) + ENTRY_MEMORY_BYTES * len(entries)
 
 
-def _size_of(entries: Sequence[Entry]) -> int:
-    return _data_bytes(entries) + ENTRY_OVERHEAD_BYTES * len(entries)
+def _wire_bytes(entries: Sequence[Entry]) -> int:
+    return size_of(entries) + ENTRY_OVERHEAD_BYTES * len(entries)

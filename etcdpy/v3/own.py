@@ -81,22 +81,18 @@ class OwnMember:
 
     @property
     def is_capable(self) -> bool:
-        """Whether all members know the v3 API."""
         return self._level.has(V3)
 
     @property
     def has_users(self) -> bool:
-        """Whether all members know v3's users."""
         return self._level.has(V3_USERS)
 
     @property
     def has_alarms(self) -> bool:
-        """Whether all members know v3's alarms."""
         return self._level.has(V3_ALARMS)
 
     @property
     def is_learner(self) -> bool:
-        """Whether the member only copies the log."""
         return self.raft.is_learner
 
     def propose(self, command: Command, waiter: Outcome) -> None:
@@ -113,14 +109,11 @@ class OwnMember:
 
     @property
     def cluster_version(self) -> str:
-        """The version that all members have agreed on, empty before they have."""
         return self._cluster.version or ""
 
     def is_caught_up(self, member_id: int) -> bool:
-        """Tell, as the leader, whether a member has nearly all of the log."""
         progress = self.raft.progress.get(member_id)
         return progress is not None and progress.match >= CAUGHT_UP * self.raft.last_index
 
     def members(self) -> Sequence[Member]:
-        """Return all members, ascending by id."""
         return self._cluster.members

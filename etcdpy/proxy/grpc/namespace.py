@@ -53,7 +53,6 @@ class Namespace:
         return PrefixedWatch(stream, self._keys) if path == _WATCH else stream
 
     def leave(self, stream: OpenCall) -> None:
-        """Hear that such a call has ended because its member does not serve."""
         self._cluster.leave(stream.inner if isinstance(stream, PrefixedWatch) else stream)
 
 
@@ -66,7 +65,6 @@ class PrefixedWatch:
 
     @property
     def status(self) -> Status | None:
-        """How it has ended, None while it goes on."""
         return self.inner.status
 
     def send(self, message: bytes, *, is_last: bool = False) -> None:
@@ -76,18 +74,15 @@ class PrefixedWatch:
         self.inner.send(message, is_last=is_last)
 
     async def receive(self) -> bytes | None:
-        """Wait for the next answer; None when no more come."""
         keys, message = self._keys, await self.inner.receive()
         if message is None:
             return None
         return keys.translate(rpc_pb2.WatchResponse, message, keys.strip)
 
     async def read_answer(self) -> Answer:
-        """Wait for the one answer of a call that has no more."""
         return await self.inner.read_answer()
 
     def cancel(self) -> None:
-        """Give the call up."""
         self.inner.cancel()
 
 

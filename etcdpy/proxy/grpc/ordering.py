@@ -56,5 +56,4 @@ class Ordered:
         return await self._members.open(path, fields=fields)
 
     def leave(self, stream: OpenCall) -> None:
-        """Hear that such a call has ended because its member does not serve."""
         self._members.leave(stream)
