@@ -11,16 +11,19 @@ from time import monotonic_ns
 from typing import TYPE_CHECKING, Protocol
 
 from etcdpy.http import wire
-from etcdpy.http.body import Body
+from etcdpy.http.body import Body, BodyError
 from etcdpy.http.heads import Head
+from etcdpy.http.limit_tracking import Limit
 from etcdpy.http.receiver import BodyPart
-from etcdpy.http.wire import Framing, Response
+from etcdpy.http.wire import Caller, Framing, Response
 
 if TYPE_CHECKING:
     from etcdpy.http.connection import Connection
 
 #: A body that nobody reads is waited for if it is smaller; a larger one ends the connection.
 _UNREAD_BYTES_MAX = 256 * 1024
+#: What is wrong with a body that is longer than its handler reads.
+BODY_TOO_LARGE = b"http: request body too large"
 
 
 class Holder(Protocol):
@@ -54,6 +57,7 @@ class Exchange:
         "is_begun",
         "is_done",
         "path",
+        "query",
     )
 
     def __init__(
@@ -68,6 +72,7 @@ class Exchange:
         self.connection = connection
         self.head = head
         self.path = head.target  # decoded, once it is known who answers
+        self.query = b""  # as it came, from then on
         self.framing = framing
         self.data = data
         self.body = body
@@ -81,6 +86,15 @@ class Exchange:
     def date(self) -> bytes:
         """The Date line of now."""
         return self.connection.service.date()
+
+    @property
+    def caller(self) -> Caller:
+        """Who asks, as far as head and connection tell."""
+        return Caller(self.head.fields.authorization, self.connection.arrival.certificate_names)
+
+    def header(self, name: str) -> str:
+        """Return the first header of that name, empty where there is none."""
+        return self.head.fields.headers.get(name, "")
 
     def took_ns(self) -> int:
         """Return for how long the request has been served."""
@@ -127,6 +141,19 @@ class Exchange:
         finally:
             if self.is_done:
                 raise ConnectionResetError("the client is gone")
+
+    async def read_whole(self, bytes_max: int, too_large: bytes = BODY_TOO_LARGE) -> bytes:
+        """Return a body that is no longer than that, nor than the listener allows.
+
+        Raises: as `read_body`; BodyError with `too_large` for a longer one.
+        """
+        service = self.connection.service
+        bytes_max = min(bytes_max, service.limits.body_bytes_max)
+        body = await self.read_body(bytes_max)
+        if len(body) > bytes_max:
+            service.reached[Limit.BODY_BYTES] += 1
+            raise BodyError(too_large)
+        return body
 
     # Answers
 

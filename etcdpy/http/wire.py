@@ -42,14 +42,8 @@ class Caller(NamedTuple):
     certificate_names: tuple[str, ...] = ()
 
 
-ANONYMOUS = Caller()
-
-
 class Request(NamedTuple):
-    """A request as the handlers see it: path decoded, query and form as they came.
-
-    `asked_at` is the URL by which the client knows the server.
-    """
+    """A request as a value, for parsers: path decoded, query and form as they came."""
 
     method: str
     path: bytes
@@ -57,9 +51,6 @@ class Request(NamedTuple):
     content_type: bytes = b""
     body: bytes = b""
     body_error: bytes = b""
-    caller: Caller = ANONYMOUS
-    accept_encoding: str = ""
-    asked_at: str = ""
 
 
 class Response(NamedTuple):

@@ -14,7 +14,9 @@ from etcdpy.base.gojson import writer as gojson
 from etcdpy.base.gojson.fields import fields_of, string_of
 from etcdpy.base.gojson.reader import JsonError
 from etcdpy.http import form, wire
-from etcdpy.http.wire import JSON_TYPE, TEXT_TYPE, Request, Response
+from etcdpy.http.body import BodyError
+from etcdpy.http.exchange import Exchange
+from etcdpy.http.wire import JSON_TYPE, TEXT_TYPE, Response
 from etcdpy.ops.health import CHECKS
 from etcdpy.ops.metrics.exposition import CONTENT_TYPE
 from etcdpy.v2.backend import Backend
@@ -32,13 +34,15 @@ CHECK_PATHS = (
 _GZIP_LEVEL = 1
 #: Of a number of 63 bits.
 _REVISION_DIGITS_MAX = 18
+#: A level is a word; etcd has no bound.
+_LEVEL_BYTES_MAX = 16 * 1024
 _VARS_TYPE = b"Content-Type: application/json; charset=utf-8\r\n"
 _BAD_BODY = wire.message(400, b'"Invalid json body"')
 
 
-async def get_health(backend: Backend, request: Request) -> Response:
+async def get_health(backend: Backend, exchange: Exchange) -> Response:
     """Answer GET /health; the value is a string, as clients expect it."""
-    query = request.raw_query
+    query = exchange.query
     is_local = _values(query, b"serializable")[:1] == ["true"]
     trouble = await backend.monitor.health.find_trouble(
         _values(query, b"exclude"), is_local=is_local
@@ -47,10 +51,10 @@ async def get_health(backend: Backend, request: Request) -> Response:
     return wire.text(503, body + b"\n") if trouble else Response(200, TEXT_TYPE, body)
 
 
-async def get_checks(backend: Backend, request: Request) -> Response:
+async def get_checks(backend: Backend, exchange: Exchange) -> Response:
     """Answer GET /livez and /readyz, and each of their checks alone."""
-    page, _, name = request.path.decode()[1:].partition("/")
-    names = (name,) if name else _wanted_checks(page, _values(request.raw_query, b"exclude"))
+    page, _, name = exchange.path.decode()[1:].partition("/")
+    names = (name,) if name else _wanted_checks(page, _values(exchange.query, b"exclude"))
     found = {name: await backend.monitor.health.check(page, name) for name in names}
     text = "".join(
         f"[-]{name} failed: {trouble}\n" if trouble else f"[+]{name} ok\n"
@@ -58,7 +62,7 @@ async def get_checks(backend: Backend, request: Request) -> Response:
     )
     if any(found.values()):
         return wire.text(503, f"{text}\n".encode())
-    shown = text if _values(request.raw_query, b"verbose") else ""
+    shown = text if _values(exchange.query, b"verbose") else ""
     return wire.text(200, f"{shown}ok\n".encode())
 
 
@@ -80,15 +84,15 @@ def _values(raw_query: bytes, name: bytes) -> list[str]:
     return found
 
 
-async def get_probing(backend: Backend, request: Request) -> Response:
+async def get_probing(backend: Backend, exchange: Exchange) -> Response:
     """Answer /raft/probing, by which real members measure round trips: any method, always 200."""
     now = gojson.format_time(backend.now_ns())
     return Response(200, TEXT_TYPE, b'{"OK":true,"Now":"%b"}\n' % now.encode())
 
 
-async def get_checksum(backend: Backend, request: Request) -> Response:
+async def get_checksum(backend: Backend, exchange: Exchange) -> Response:
     """Answer GET /members/hashkv, by which members compare v3's keys up to a revision."""
-    (revision,) = _values(request.raw_query, b"revision")[:1] or ("0",)
+    (revision,) = _values(exchange.query, b"revision")[:1] or ("0",)
     if not revision.isdecimal() or len(revision) > _REVISION_DIGITS_MAX:
         return wire.text(400, b"invalid revision\n")
     try:
@@ -97,16 +101,16 @@ async def get_checksum(backend: Backend, request: Request) -> Response:
         return wire.text(400, error.cause + b"\n")
 
 
-async def get_version(backend: Backend, request: Request) -> Response:
+async def get_version(backend: Backend, exchange: Exchange) -> Response:
     """Answer GET /version: the server's, and the one that the cluster has agreed on."""
     cluster_version = backend.cluster_version or "not_decided"
     versions = {"etcdserver": ETCD_VERSION, "etcdcluster": cluster_version}
     return Response(200, JSON_TYPE, gojson.dumps(versions))
 
 
-async def get_metrics(backend: Backend, request: Request) -> Response:
+async def get_metrics(backend: Backend, exchange: Exchange) -> Response:
     """Answer /metrics: any method, as by etcd."""
-    return show_metrics(backend.monitor.render_metrics(), request.accept_encoding)
+    return show_metrics(backend.monitor.render_metrics(), exchange.header("Accept-Encoding"))
 
 
 def show_metrics(text: bytes, accept_encoding: str) -> Response:
@@ -123,7 +127,7 @@ def is_gzip_accepted(accept_encoding: str) -> bool:
     return any(word == "gzip" or word.startswith("gzip;") for word in words)
 
 
-async def get_vars(backend: Backend, request: Request) -> Response:
+async def get_vars(backend: Backend, exchange: Exchange) -> Response:
     """Answer GET /debug/vars: one variable a line."""
     lines = [
         b"%b: %b" % (gojson.quote(name.encode()), gojson.dumps(value))
@@ -132,13 +136,11 @@ async def get_vars(backend: Backend, request: Request) -> Response:
     return Response(200, _VARS_TYPE, b"{\n%b\n}\n" % b",\n".join(lines))
 
 
-async def put_log_level(backend: Backend, request: Request) -> Response:
+async def put_log_level(backend: Backend, exchange: Exchange) -> Response:
     """Answer PUT /config/local/log: `{"Level":"DEBUG"}`, the key in any case."""
-    if request.body_error:
-        return _BAD_BODY
     try:
-        level = _read_level(request.body)
-    except JsonError:
+        level = _read_level(await exchange.read_whole(_LEVEL_BYTES_MAX))
+    except (BodyError, JsonError):
         return _BAD_BODY
     if not backend.monitor.set_log_level(level):
         words = f"Invalid log level {level}".encode("utf-8", "surrogateescape")

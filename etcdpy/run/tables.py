@@ -7,18 +7,8 @@ Source: spec/v2/keys.md section 1, spec/v2/observability.md section 0, spec/v2/c
 from etcdpy.ops import handlers as ops
 from etcdpy.v2 import discovery_service, keys, member_requests, members, stats
 from etcdpy.v2.auth import handlers as auth
-from etcdpy.v2.routes import BodyRule, Others, Route, Routes
+from etcdpy.v2.routes import Others, Route, Routes
 from etcdpy.v3.gateway.paths import PREFIXES as GATEWAY_PREFIXES
-
-_PUT = frozenset(("PUT",))
-#: A level is a word; etcd has no bound.
-_LEVEL_BODY = BodyRule(_PUT, 16 * 1024)
-_AUTH_BODY = BodyRule(_PUT, auth.BODY_BYTES_MAX)
-_MEMBERS_BODY = BodyRule(
-    member_requests.METHODS_WITH_BODY,
-    member_requests.BODY_BYTES_MAX,
-    member_requests.is_body_wanted,
-)
 
 _FOR_METRICS = {
     b"/health": Route(ops.get_health, b"GET"),
@@ -29,20 +19,18 @@ _FOR_CLIENTS = {
     **_FOR_METRICS,
     b"/version": Route(ops.get_version, b"GET"),
     b"/debug/vars": Route(ops.get_vars, b"GET"),
-    ops.LOG_LEVEL_PATH: Route(ops.put_log_level, b"PUT", _LEVEL_BODY),
+    ops.LOG_LEVEL_PATH: Route(ops.put_log_level, b"PUT"),
     b"/v2/machines": Route(members.get_machines, b"GET,HEAD"),
     b"/v2/stats/self": Route(stats.get_self, b"GET"),
     b"/v2/stats/leader": Route(stats.get_leader, b"GET"),
     b"/v2/stats/store": Route(stats.get_store, b"GET"),
-    auth.SWITCH_PATH: Route(auth.serve_switch, auth.SWITCH_ALLOWED, guard=auth.guard_switch),
+    auth.SWITCH_PATH: Route(auth.serve_switch, auth.SWITCH_ALLOWED),
 }
 _CLIENT_SUBTREES = {
     keys.PREFIX: Route(Others.KEYS_API, keys.ALLOWED),
-    member_requests.PREFIX: Route(
-        members.serve_members, members.ALLOWED, _MEMBERS_BODY, members.guard
-    ),
-    auth.USERS_PATH: Route(auth.serve_users, b"", _AUTH_BODY, auth.guard_named),
-    auth.ROLES_PATH: Route(auth.serve_roles, b"", _AUTH_BODY, auth.guard_named),
+    member_requests.PREFIX: Route(members.serve_members, members.ALLOWED),
+    auth.USERS_PATH: Route(auth.serve_users, b""),
+    auth.ROLES_PATH: Route(auth.serve_roles, b""),
 }
 _GATEWAY = {prefix: Route(Others.GATEWAY, b"") for prefix in GATEWAY_PREFIXES}
 _DISCOVERY = {discovery_service.PATH: Route(discovery_service.make_token, b"GET")}

@@ -14,7 +14,8 @@ import secrets
 from etcdpy.base.errors import UNAUTHORIZED, EtcdError
 from etcdpy.base.gotext import go_quote_bytes
 from etcdpy.http import form, wire
-from etcdpy.http.wire import TEXT_TYPE, Request, Response
+from etcdpy.http.exchange import Exchange
+from etcdpy.http.wire import TEXT_TYPE, Response
 from etcdpy.tree.command import Command, CommandKind
 from etcdpy.tree.paths import KEYS_PART
 from etcdpy.v2 import keys
@@ -41,25 +42,26 @@ class _SizeError(ValueError):
     """No size of a cluster; the text is for the client."""
 
 
-async def make_token(backend: Backend, request: Request) -> Response:
+async def make_token(backend: Backend, exchange: Exchange) -> Response:
     """Answer GET /new with a URL for `--discovery`."""
-    if not request.asked_at:
+    host = exchange.header("Host").encode("utf-8", "surrogateescape")
+    if not host:
         return wire.text(400, b"missing required Host header\n")
     try:
-        size = _read_size(request.raw_query)
+        size = _read_size(exchange.query)
     except _SizeError as refusal:
         return wire.text(400, b"%b\n" % str(refusal).encode("utf-8", "replace"))
     key = REGISTRY + secrets.token_hex(TOKEN_BYTES).encode()
     try:
-        await _create(backend, request, key, size)
+        await _create(backend, exchange, key, size)
     except EtcdError as error:
         log.warning("cannot make a discovery token: %s", error)
         if error.code == UNAUTHORIZED:
             return wire.text(401, REFUSAL + b"\n")
         return wire.text(500, b"unable to generate token\n")
     log.info("made a discovery token for %d members: %s", size, key.decode())
-    url = request.asked_at.encode("utf-8", "surrogateescape") + keys.PREFIX + key
-    return Response(200, TEXT_TYPE, url)
+    scheme = b"https://" if exchange.connection.arrival.is_tls else b"http://"
+    return Response(200, TEXT_TYPE, scheme + host + keys.PREFIX + key)
 
 
 def _read_size(raw_query: bytes) -> int:
@@ -83,10 +85,10 @@ def _quoted(text: bytes) -> str:
     return go_quote_bytes(text).decode("utf-8", "replace")
 
 
-async def _create(backend: Backend, request: Request, key: bytes, size: int) -> None:
+async def _create(backend: Backend, exchange: Exchange, key: bytes, size: int) -> None:
     """Write what a registry begins with, if the caller may.  Raises: EtcdError."""
     if backend.authority.store.is_enabled():
-        await backend.authority.check_key(request.caller, key, is_write=True, is_recursive=True)
+        await backend.authority.check_key(exchange.caller, key, is_write=True, is_recursive=True)
     now_ns = backend.now_ns()
     path = KEYS_PART + key
     end_ns = keys.expiration(now_ns, TTL_S)

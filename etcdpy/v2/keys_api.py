@@ -15,10 +15,11 @@ from functools import partial
 from typing import Any
 
 from etcdpy.base.errors import EtcdError
+from etcdpy.http.body import BodyError
 from etcdpy.http.exchange import Exchange
 from etcdpy.http.form import FORM_TYPE
 from etcdpy.http.traffic import QUORUM_GET
-from etcdpy.http.wire import PLAIN, UNCHUNKED_BYTES_MAX, Caller, Request, Response
+from etcdpy.http.wire import PLAIN, UNCHUNKED_BYTES_MAX, Request, Response
 from etcdpy.settings.flags.limits import BODY_BYTES_MAX
 from etcdpy.tree.event import Event
 from etcdpy.tree.node import LargeListingError
@@ -29,14 +30,12 @@ from etcdpy.v2.backend import Backend
 from etcdpy.v2.events import render_value
 from etcdpy.v2.keys import KeysRenderer, Plan, Read, Watch, Write
 from etcdpy.v2.listing import ListingSender
-from etcdpy.v2.routes import BodyRule
 from etcdpy.v2.watch import EventRenderer, WatchFeed
 
 log = logging.getLogger("etcdpy.v2.server")
 
 # A longer form may hold millions of fields and escapes: it is read beside the loop.
 _SHORT_FORM_BYTES_MAX = 256 * 1024
-_FORM = BodyRule(keys.METHODS_WITH_FORM, BODY_BYTES_MAX, keys.has_form, keys.FORM_TOO_LARGE)
 _PREFIX_SIZE = len(keys.PREFIX)
 _UNWRITTEN = "an answer could not be written"
 
@@ -73,12 +72,12 @@ class KeysApi:
 
     # What is asked for, and whether it may be
 
-    def serve(self, exchange: Exchange, query: bytes, *, is_plain: bool = False) -> None:
+    def serve(self, exchange: Exchange, *, is_plain: bool = False) -> None:
         """Answer a request, now or when what it waits for has come.
 
         The path of one that `is_plain` is as JSON shows it.
         """
-        head, path = exchange.head, exchange.path
+        head, path, query = exchange.head, exchange.path, exchange.query
         method = head.method
         if is_plain and not query and method == "GET":
             self._serve_value(exchange, path[_PREFIX_SIZE:])
@@ -87,7 +86,7 @@ class KeysApi:
         if method in keys.METHODS_WITH_FORM:
             content_type, form = head.fields.content_type, exchange.data
             if exchange.body is not None or len(form) > self._short_bytes_max:
-                self._wait_for_form(exchange, query)
+                self._wait_for_form(exchange)
                 return
         try:
             plan: Plan | None = None
@@ -119,7 +118,7 @@ class KeysApi:
         else:
             self._spawn(exchange, self._run_checked(Read(KEYS_PART + key), pending, exchange))
 
-    def _wait_for_form(self, exchange: Exchange, query: bytes) -> None:
+    def _wait_for_form(self, exchange: Exchange) -> None:
         """Have a request served when its body is here, without a task for a short one."""
         body = exchange.body
         if body is None or body.is_over or body.is_chunked or body.is_asked_for:
@@ -127,24 +126,30 @@ class KeysApi:
         else:
             is_short = body.held_bytes + body.left_bytes <= self._short_bytes_max
         if body is not None and is_short:
-            body.when_over(partial(self._serve_short, exchange, query))
+            body.when_over(partial(self._serve_short, exchange))
         else:
-            self._spawn(exchange, self._serve_long(exchange, query))
+            self._spawn(exchange, self._serve_long(exchange))
 
-    def _serve_short(self, exchange: Exchange, query: bytes) -> None:
+    def _serve_short(self, exchange: Exchange) -> None:
         """Serve a request whose short form is here, or breaks off."""
         body = exchange.body
         assert body is not None
         if body.fault:
-            self._spawn(exchange, self._serve_long(exchange, query))
+            self._spawn(exchange, self._serve_long(exchange))
         else:
             exchange.data, exchange.body = body.take(), None
-            self.serve(exchange, query)
+            self.serve(exchange)
 
-    async def _serve_long(self, exchange: Exchange, query: bytes) -> None:
+    async def _serve_long(self, exchange: Exchange) -> None:
         """Serve a request whose form is long, may be, or breaks off."""
-        request = Request(exchange.head.method, exchange.path, query)
-        request = await _FORM.add_body(request, exchange)
+        head = exchange.head
+        request = Request(head.method, exchange.path, exchange.query, head.fields.content_type)
+        if keys.has_form(request):
+            try:
+                form = await exchange.read_whole(BODY_BYTES_MAX, keys.FORM_TOO_LARGE)
+                request = request._replace(body=form)
+            except BodyError as broken:
+                request = request._replace(body_error=broken.cause)
         now_ns = self._backend.now_ns()
         try:
             if len(request.body) <= _SHORT_FORM_BYTES_MAX:
@@ -163,8 +168,7 @@ class KeysApi:
         self, exchange: Exchange, *, is_write: bool, is_recursive: bool
     ) -> PendingCheck | None:
         """Let pass who may, or return what has to be checked first.  Raises: EtcdError 110."""
-        names = exchange.connection.arrival.certificate_names
-        caller, key = Caller(exchange.head.fields.authorization, names), keys.key_of(exchange.path)
+        caller, key = exchange.caller, keys.key_of(exchange.path)
         return self._authority.judge_key(caller, key, is_write=is_write, is_recursive=is_recursive)
 
     def _run_if_allowed(self, plan: Plan, exchange: Exchange) -> None:

@@ -1,6 +1,6 @@
 """What a request that changes members wants, or the refusal that needs no cluster.
 
-Pure functions, apart from `members` because their order and words are a contract of their own:
+Apart from `members` because the order and the words of the checks are a contract of their own:
 whose id, which media type, is the body JSON, is it what Go's decoder puts into a list of strings,
 are these URLs.  A body is read only when what stands before it is accepted.
 Source: spec/v2/members.md sections 3 and 3.1.
@@ -13,10 +13,10 @@ from etcdpy.base.gojson import reader as gojson_reader
 from etcdpy.base.gojson.fields import StringList, fields_of
 from etcdpy.base.gojson.reader import JsonError, Value
 from etcdpy.base.urls import UrlError, parse_urls
-from etcdpy.http.wire import Request
+from etcdpy.http.body import BodyError
+from etcdpy.http.exchange import Exchange
 
 PREFIX = b"/v2/members"
-METHODS_WITH_BODY = frozenset(("POST", "PUT"))
 
 # Hundreds of URLs, more than a member ever has; etcd has no bound.  The worst of JSON of that
 # length takes tens of milliseconds to read, in which the loop does nothing else.
@@ -46,34 +46,19 @@ class Change(NamedTuple):
     peer_urls: tuple[str, ...]  # ascending, repeated as the caller repeated them
 
 
-def parse(request: Request) -> Change:
-    """Return what a POST, PUT or DELETE wants.  Raises: RequestError."""
-    member_id = _check_head(request)
-    if request.method not in METHODS_WITH_BODY:
+async def read_change(exchange: Exchange) -> Change:
+    """Return what a POST, whose path says nothing, a PUT or DELETE wants.  Raises: RequestError."""
+    method = exchange.head.method
+    member_id = 0 if method == "POST" else _parse_id(exchange.path)
+    if method == "DELETE":
         return Change(member_id, ())
-    if request.body_error:
-        raise RequestError(400, request.body_error)
-    return Change(member_id, _parse_peer_urls(request.body))
-
-
-def is_body_wanted(request: Request) -> bool:
-    """Tell whether all that stands before the body is accepted."""
+    media_type = _media_type(exchange.head.fields.content_type)
+    if media_type != b"application/json":
+        raise RequestError(415, b"Bad Content-Type %b, accept application/json" % media_type)
     try:
-        _check_head(request)
-    except RequestError:
-        return False
-    return True
-
-
-def _check_head(request: Request) -> int:
-    """Return the id that the path names, 0 for a POST, whose path says nothing."""
-    member_id = 0 if request.method == "POST" else _parse_id(request.path)
-    if request.method in METHODS_WITH_BODY:
-        media_type = _media_type(request.content_type)
-        if media_type != b"application/json":
-            words = b"Bad Content-Type %b, accept application/json" % media_type
-            raise RequestError(415, words)
-    return member_id
+        return Change(member_id, _parse_peer_urls(await exchange.read_whole(BODY_BYTES_MAX)))
+    except BodyError as broken:
+        raise RequestError(400, broken.cause) from None
 
 
 def _parse_id(path: bytes) -> int:

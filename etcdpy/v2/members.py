@@ -9,12 +9,13 @@ from typing import Any, NamedTuple
 from etcdpy.base.errors import ReconfigurationError
 from etcdpy.base.gojson import writer as gojson
 from etcdpy.http import wire
-from etcdpy.http.wire import JSON_TYPE, TEXT_TYPE, Request, Response
+from etcdpy.http.exchange import Exchange
+from etcdpy.http.wire import JSON_TYPE, TEXT_TYPE, Response
 from etcdpy.peers.protocol import PROTOCOL, PROTOCOL_VERSION
 from etcdpy.tree.members import Member, MemberRefusal
-from etcdpy.v2 import failures, member_requests
+from etcdpy.v2 import failures
 from etcdpy.v2.backend import Backend
-from etcdpy.v2.member_requests import PREFIX, Change, RequestError
+from etcdpy.v2.member_requests import PREFIX, Change, RequestError, read_change
 
 ALLOWED = b"GET,POST,DELETE,PUT"
 
@@ -44,26 +45,21 @@ _REFUSED: dict[tuple[str, str], _Refused] = {
 _GERUNDS = {"POST": "adding", "PUT": "updating", "DELETE": "removing"}
 
 
-async def guard(backend: Backend, request: Request) -> Response | None:
-    """Refuse changes by others than root; who only looks is not asked."""
-    if request.method == "GET":
-        return None
-    return await backend.authority.refuse(request)
-
-
-async def serve_members(backend: Backend, request: Request) -> Response:
-    """Answer every request under /v2/members."""
+async def serve_members(backend: Backend, exchange: Exchange) -> Response:
+    """Answer every request under /v2/members: all may look, root may change."""
     headers = b"X-Etcd-Cluster-Id: %x\r\n" % backend.cluster_id
-    if request.method == "GET":
-        return _show(backend, request.path, headers)
+    if exchange.head.method == "GET":
+        return _show(backend, exchange.path, headers)
+    if refused := await backend.authority.refuse(exchange.caller, exchange.path):
+        return refused
     try:
-        return await _change(backend, request.method, member_requests.parse(request), headers)
+        return await _change(backend, exchange.head.method, await read_change(exchange), headers)
     except RequestError as refusal:
         if refusal.status == 405:  # a member is missing in the path, which is not a wrong verb
             return wire.text(405, refusal.words, headers)
         return wire.message(refusal.status, gojson.quote(refusal.words), headers)
     except ReconfigurationError as refusal:
-        return _respond_refused(request.method, refusal, headers)
+        return _respond_refused(exchange.head.method, refusal, headers)
 
 
 def _show(backend: Backend, path: bytes, headers: bytes) -> Response:
@@ -113,7 +109,7 @@ def _shown(member: Member) -> dict[str, Any]:
     }
 
 
-async def get_peer_members(backend: Backend, request: Request) -> Response:
+async def get_peer_members(backend: Backend, exchange: Exchange) -> Response:
     """Answer GET /members of the peer port: ids are numbers, empty fields are left out."""
     rows = []
     for member in backend.members():
@@ -130,7 +126,7 @@ async def get_peer_members(backend: Backend, request: Request) -> Response:
     return Response(200, headers, gojson.dumps(rows) + b"\n")
 
 
-async def get_machines(backend: Backend, request: Request) -> Response:
+async def get_machines(backend: Backend, exchange: Exchange) -> Response:
     """Answer GET and HEAD of /v2/machines: all client URLs in a line of text, for old clients."""
     urls = sorted(url for member in backend.members() for url in member.client_urls)
     return Response(200, TEXT_TYPE, ", ".join(urls).encode())

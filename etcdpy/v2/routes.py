@@ -10,17 +10,12 @@ from enum import Enum
 from typing import NamedTuple
 
 from etcdpy.http import target, wire
-from etcdpy.http.body import BodyError
 from etcdpy.http.exchange import Exchange
-from etcdpy.http.limit_tracking import Limit
-from etcdpy.http.wire import Request, Response
+from etcdpy.http.wire import Response
 from etcdpy.v2.backend import Backend
 
-Handler = Callable[[Backend, Request], Awaitable[Response]]
-Guard = Callable[[Backend, Request], Awaitable[Response | None]]
-
-#: What is wrong with a body that is longer than its handler reads.
-BODY_TOO_LARGE = b"http: request body too large"
+#: Asks the exchange for what it needs, and returns the answer; a body is not read unasked.
+Handler = Callable[[Backend, Exchange], Awaitable[Response]]
 
 _OPTIONS = Response(200)
 _OPTIONS_OF_SERVER = Response(200, is_bare=True)
@@ -28,62 +23,18 @@ _BAD_ASTERISK = Response(400, is_closing=True)
 
 
 class Others(Enum):
-    """Who answers exchanges, which they can hold, and no requests."""
+    """Who holds an exchange, and ends it in its own time."""
 
     KEYS_API = 0
     PEERS = 1  # what members say to each other
     GATEWAY = 2  # the v3 API as JSON
 
 
-def _is_any_wanted(request: Request) -> bool:
-    return True
-
-
-class BodyRule(NamedTuple):
-    """What of the requests' bodies a handler reads; all other bodies stay unread.
-
-    `is_wanted` judges the head, the media type being there; `too_large` is what
-    `Request.body_error` is for a longer one.
-    """
-
-    methods: frozenset[str]
-    bytes_max: int
-    is_wanted: Callable[[Request], bool] = _is_any_wanted
-    too_large: bytes = BODY_TOO_LARGE
-
-    async def add_body(self, request: Request, exchange: Exchange) -> Request:
-        """Return the request with its media type, and its body as far as it could be read.
-
-        Raises: ConnectionError when the client is gone.
-        """
-        if request.method not in self.methods:
-            return request
-        request = request._replace(content_type=exchange.head.fields.content_type)
-        if not self.is_wanted(request):
-            return request
-        service = exchange.connection.service
-        bytes_max = min(self.bytes_max, service.limits.body_bytes_max)
-        try:
-            body = await exchange.read_body(bytes_max)
-        except BodyError as broken:
-            return request._replace(body_error=broken.cause)
-        if len(body) > bytes_max:
-            service.reached[Limit.BODY_BYTES] += 1
-            return request._replace(body_error=self.too_large)
-        return request._replace(body=body)
-
-
 class Route(NamedTuple):
-    """Who answers at a path, and the methods there are, in the order in which a 405 names them.
-
-    A `guard` answers what is refused before the body is read; where no methods are named it judges
-    these too.
-    """
+    """Who answers at a path, and its methods as a 405 names them; none leaves that to them."""
 
     handler: Handler | Others
     allowed: bytes
-    body: BodyRule | None = None
-    guard: Guard | None = None
 
 
 class Match(NamedTuple):

@@ -19,11 +19,11 @@ from etcdpy.http.http2.server import Grpc
 from etcdpy.http.limit_tracking import DEFAULT_LIMITS, Limits
 from etcdpy.http.server import CONNECTIONS_MAX, Server
 from etcdpy.http.target import TargetError, host_of
-from etcdpy.http.wire import Caller, Request, Response
+from etcdpy.http.wire import Response
 from etcdpy.v2.backend import Backend
 from etcdpy.v2.keys import METHODS
 from etcdpy.v2.keys_api import KeysApi
-from etcdpy.v2.routes import Handler, Match, Others, Routes
+from etcdpy.v2.routes import Handler, Others, Routes
 
 log = logging.getLogger("etcdpy.v2.server")
 
@@ -95,8 +95,8 @@ class HttpServer(Server):
             if api is None or plain is None or head.method not in METHODS:
                 self._route(exchange)
             elif self._access is None or self._is_admitted(self._access, exchange):
-                exchange.path, query = plain.groups(b"")
-                api.serve(exchange, query, is_plain=True)
+                exchange.path, exchange.query = plain.groups(b"")
+                api.serve(exchange, is_plain=True)
         except Exception as error:
             self.fail(exchange, error)
 
@@ -113,13 +113,13 @@ class HttpServer(Server):
         if isinstance(match, Response):
             exchange.respond(match)
             return
-        exchange.path = match.path
+        exchange.path, exchange.query = match.path, match.raw_query
         handler = match.route.handler
         if handler is Others.KEYS_API:
             assert self._keys_api is not None
-            self._keys_api.serve(exchange, match.raw_query)
+            self._keys_api.serve(exchange)
         elif not isinstance(handler, Others):
-            self.spawn(exchange, self._handle(exchange, match, handler))
+            self.spawn(exchange, self._handle(exchange, handler))
         elif handler in self._others:
             self.spawn(exchange, self._others[handler].serve(exchange))
         else:
@@ -127,36 +127,20 @@ class HttpServer(Server):
 
     def _is_admitted(self, access: Access, exchange: Exchange) -> bool:
         """Refuse who calls us by a wrong name, and see to the CORS lines of all others."""
-        head, headers = exchange.head, exchange.head.fields.headers
+        head = exchange.head
         if (head.target, head.method) == _ASK_THE_SERVER:
             return True
-        exchange.cors = access.cors_for(headers.get("Origin", ""))
+        exchange.cors = access.cors_for(exchange.header("Origin"))
         if exchange.connection.arrival.is_tls:
             return True
         host = host_of(head.target, head.method)
-        refusal = access.find_refusal(_shown(host) if host else headers.get("Host", ""))
+        refusal = access.find_refusal(_shown(host) if host else exchange.header("Host"))
         if refusal is not None:
             exchange.respond(refusal)
         return refusal is None
 
-    async def _handle(self, exchange: Exchange, match: Match, handler: Handler) -> None:
-        """Have a handler answer."""
-        route, fields, arrival = match.route, exchange.head.fields, exchange.connection.arrival
-        request = Request(
-            exchange.head.method,
-            match.path,
-            match.raw_query,
-            caller=Caller(fields.authorization, arrival.certificate_names),
-            accept_encoding=fields.headers.get("Accept-Encoding", ""),
-            asked_at=_url_of_server(exchange),
-        )
-        refusal = None if route.guard is None else await route.guard(self._backend, request)
-        if refusal is not None:
-            exchange.respond(refusal)
-            return
-        if route.body is not None:
-            request = await route.body.add_body(request, exchange)
-        exchange.respond(await handler(self._backend, request))
+    async def _handle(self, exchange: Exchange, handler: Handler) -> None:
+        exchange.respond(await handler(self._backend, exchange))
 
     def say_failed(self, error: BaseException) -> None:
         """Log that a request met a bug of ours."""
@@ -170,10 +154,3 @@ def _shown(text: bytes) -> str:
 def _source_of(exchange: Exchange) -> Source:
     transport = exchange.connection.transport
     return Source.of(None if transport is None else transport.get_extra_info("peername"))
-
-
-def _url_of_server(exchange: Exchange) -> str:
-    """Return the URL by which a client knows the server, nothing if its `Host` does not say."""
-    host = exchange.head.fields.headers.get("Host", "")
-    scheme = "https" if exchange.connection.arrival.is_tls else "http"
-    return f"{scheme}://{host}" if host else ""

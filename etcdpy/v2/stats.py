@@ -12,16 +12,17 @@ from etcdpy.base.durations import format_duration
 from etcdpy.base.gojson import writer as gojson
 from etcdpy.base.gojson.writer import format_time
 from etcdpy.http import wire
-from etcdpy.http.wire import JSON_TYPE, Request, Response
+from etcdpy.http.exchange import Exchange
+from etcdpy.http.wire import JSON_TYPE, Response
 from etcdpy.v2.backend import Backend
 
 
-async def get_self(backend: Backend, request: Request) -> Response:
+async def get_self(backend: Backend, exchange: Exchange) -> Response:
     """Answer GET /v2/stats/self."""
     return Response(200, JSON_TYPE, gojson.dumps(backend.self_stats()))
 
 
-async def get_leader(backend: Backend, request: Request) -> Response:
+async def get_leader(backend: Backend, exchange: Exchange) -> Response:
     """Answer GET /v2/stats/leader; only the leader knows."""
     figures = backend.leader_stats()
     if figures is None:
@@ -29,7 +30,7 @@ async def get_leader(backend: Backend, request: Request) -> Response:
     return Response(200, JSON_TYPE, gojson.dumps(figures))
 
 
-async def get_store(backend: Backend, request: Request) -> Response:
+async def get_store(backend: Backend, exchange: Exchange) -> Response:
     """Answer GET /v2/stats/store."""
     return Response(200, JSON_TYPE, gojson.dumps(backend.store_stats()))
 

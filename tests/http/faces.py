@@ -1,16 +1,54 @@
-"""Asks one face directly, without a server."""
+"""Asks one handler directly: a real exchange, on a connection without a socket."""
 
 import asyncio
+from collections.abc import Awaitable, Callable
+from functools import partial
+from typing import TypeVar
 
-from etcdpy.http.wire import Request, Response
+from etcdpy.base.spare_time import SpareTime
+from etcdpy.http.acceptor import PLAIN, Arrival
+from etcdpy.http.body import Body
+from etcdpy.http.connection import Connection, Service
+from etcdpy.http.exchange import Exchange
+from etcdpy.http.heads import Head, HeadReader, read_fields
+from etcdpy.http.limit_tracking import DEFAULT_LIMITS, Reached
+from etcdpy.http.outgoing import Outgoing
+from etcdpy.http.receiver import BodyPart
+from etcdpy.http.wire import Framing, Request, Response
 from etcdpy.v2.backend import Backend
 from etcdpy.v2.routes import Handler
 
+T = TypeVar("T")
 
-def ask(handler: Handler, backend: Backend, path: bytes = b"/", method: str = "GET") -> Response:
-    """Return the answer of a face."""
 
-    async def run() -> Response:
-        return await handler(backend, Request(method, path))
+def hand(
+    take: Callable[[Exchange], Awaitable[T]],
+    request: Request,
+    headers: bytes = b"",
+    arrival: Arrival = PLAIN,
+) -> T:
+    """Return what is made of a request that has these header lines too."""
+    fields = read_fields(headers + b"\r\n", is_http10=False, needs_host=False)
+    fields.content_type = request.content_type
+    body = Body(len(request.body), lambda: None)
+    body.take_part(BodyPart(request.body, is_last=True, fault=request.body_error))
+
+    def ignore(_: object) -> None: ...
+
+    async def run() -> T:
+        outgoing = Outgoing(asyncio.get_running_loop(), SpareTime())
+        service = Service(
+            ignore, ignore, ignore, limits=DEFAULT_LIMITS, reached=Reached(), outgoing=outgoing
+        )
+        connection = Connection(service, arrival, HeadReader(is_muxed=False))
+        head = Head(request.method, request.path, False, fields)
+        exchange = Exchange(connection, head, Framing(), body=body)
+        exchange.query = request.raw_query
+        return await take(exchange)
 
     return asyncio.run(run())
+
+
+def ask(handler: Handler, backend: Backend, path: bytes = b"/", method: str = "GET") -> Response:
+    """Return the answer of a handler."""
+    return hand(partial(handler, backend), Request(method, path))

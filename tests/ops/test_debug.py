@@ -1,7 +1,7 @@
 """/debug/vars and /config/local/log."""
 
-import asyncio
 import json
+from functools import partial
 
 import pytest
 
@@ -9,17 +9,14 @@ from etcdpy.http.wire import Request, Response
 from etcdpy.ops.handlers import get_vars, put_log_level
 from etcdpy.run.tables import CLIENT_ROUTES
 from tests.http.backend import TreeBackend
-from tests.http.faces import ask
+from tests.http.faces import ask, hand
 
 JSON = b"Content-Type: application/json\r\n"
 
 
 def put(backend: TreeBackend, body: bytes, error: bytes = b"") -> Response:
-    async def run() -> Response:
-        request = Request("PUT", b"/config/local/log", body=body, body_error=error)
-        return await put_log_level(backend, request)
-
-    return asyncio.run(run())
+    request = Request("PUT", b"/config/local/log", body=body, body_error=error)
+    return hand(partial(put_log_level, backend), request)
 
 
 def test_variables_stand_one_in_a_line() -> None:

@@ -1,6 +1,7 @@
 """/health, /livez and /readyz: as etcd 3.5.16 answers, and as a member finds it."""
 
 import asyncio
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -14,6 +15,7 @@ from etcdpy.replica.linearizer import Linearizer
 from etcdpy.run.tables import CLIENT_ROUTES, METRICS_ROUTES
 from etcdpy.v2.routes import Match
 from tests.http.backend import TreeBackend
+from tests.http.faces import hand
 from tests.ops.test_telemetry import scrape
 from tests.run.test_member import run, running
 
@@ -25,7 +27,7 @@ CORRUPTED = "alarm activated: CORRUPT"
 def ask(target: bytes, backend: TreeBackend) -> Response:
     path, _, query = target.partition(b"?")
     handler = get_health if path == b"/health" else get_checks
-    return asyncio.run(handler(backend, Request("GET", path, query)))
+    return hand(partial(handler, backend), Request("GET", path, query))
 
 
 def test_healthy_is_a_string_without_a_newline() -> None:

@@ -1,7 +1,7 @@
 """/metrics, and what a listener for metrics only has."""
 
-import asyncio
 import gzip
+from functools import partial
 
 import pytest
 
@@ -10,7 +10,7 @@ from etcdpy.ops.handlers import get_metrics, is_gzip_accepted
 from etcdpy.run.tables import CLIENT_ROUTES, METRICS_ROUTES
 from etcdpy.v2.routes import Match
 from tests.http.backend import TreeBackend
-from tests.http.faces import ask
+from tests.http.faces import ask, hand
 
 TYPE = b"Content-Type: text/plain; version=0.0.4; charset=utf-8; escaping=underscores\r\n"
 
@@ -24,11 +24,8 @@ def test_the_text_has_the_type_of_its_format() -> None:
 
 def test_the_text_is_compressed_for_who_accepts_it() -> None:
     backend = TreeBackend()
-
-    async def get() -> Response:
-        return await get_metrics(backend, Request("GET", b"/metrics", accept_encoding="gzip"))
-
-    response = asyncio.run(get())
+    request = Request("GET", b"/metrics")
+    response = hand(partial(get_metrics, backend), request, b"Accept-Encoding: gzip\r\n")
     assert response.headers == b"Content-Encoding: gzip\r\n" + TYPE
     assert gzip.decompress(response.body) == backend.monitor.text
 

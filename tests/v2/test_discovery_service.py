@@ -1,28 +1,24 @@
 """GET /new."""
 
-import asyncio
+from functools import partial
 
 import pytest
 
 from etcdpy.base.errors import EtcdError
+from etcdpy.http.acceptor import Arrival
 from etcdpy.http.wire import Caller, Request, Response
 from etcdpy.run.tables import CLIENT_ROUTES, CLIENT_ROUTES_WITH_DISCOVERY
 from etcdpy.tree.command import Command
 from etcdpy.v2.discovery_service import SIZE_MAX, TTL_S, make_token
 from tests.http.backend import TreeBackend
+from tests.http.faces import hand
 from tests.http.rawsocket import exchange, request
 from tests.http.server import ServerThread
 
-ASKED_AT = "https://h:1"
 
-
-def ask(backend: TreeBackend, query: bytes = b"", asked_at: str = ASKED_AT) -> Response:
-    values = Request("GET", b"/new", query, asked_at=asked_at, caller=Caller())
-
-    async def run() -> Response:
-        return await make_token(backend, values)
-
-    return asyncio.run(run())
+def ask(backend: TreeBackend, query: bytes = b"", host: bytes = b"Host: h:1\r\n") -> Response:
+    request = Request("GET", b"/new", query)
+    return hand(partial(make_token, backend), request, host, Arrival(is_tls=True))
 
 
 def size_at(backend: TreeBackend, url: bytes) -> bytes:
@@ -85,7 +81,7 @@ def test_a_size_that_no_cluster_has_is_refused(size: bytes, words: bytes) -> Non
 
 
 def test_who_does_not_say_whom_he_asks_gets_no_url() -> None:
-    assert ask(TreeBackend(), asked_at="").status == 400
+    assert ask(TreeBackend(), host=b"").status == 400
 
 
 def test_what_cannot_be_written_is_said(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -8,7 +8,8 @@ import json
 import pytest
 
 from etcdpy.http.wire import Request
-from etcdpy.v2.member_requests import Change, RequestError, is_body_wanted, parse
+from etcdpy.v2.member_requests import Change, RequestError, read_change
+from tests.http.faces import hand
 
 JSON = b"application/json"
 BODY = b'{"peerURLs":["http://a:1"]}'
@@ -18,7 +19,7 @@ OWN = PATH + b"/abc"
 
 def refusal_of(request: Request) -> tuple[int, bytes]:
     with pytest.raises(RequestError) as refusal:
-        parse(request)
+        hand(read_change, request)
     return refusal.value.status, refusal.value.words
 
 
@@ -45,7 +46,7 @@ def test_an_id_is_any_hexadecimal_number_of_64_bits(
     method: str, text: bytes, member_id: int
 ) -> None:
     request = Request(method, PATH + b"/" + text, content_type=JSON, body=BODY)
-    assert parse(request).member_id == member_id
+    assert hand(read_change, request).member_id == member_id
 
 
 @pytest.mark.parametrize("method", ["PUT", "DELETE"])
@@ -94,8 +95,7 @@ def test_without_an_id_there_is_nothing_to_change(method: str, path: bytes) -> N
 @pytest.mark.parametrize(("method", "path"), [("POST", PATH), ("PUT", OWN)])
 def test_json_is_read(content_type: bytes, method: str, path: bytes) -> None:
     request = Request(method, path, content_type=content_type, body=BODY)
-    assert is_body_wanted(request)
-    assert parse(request).peer_urls == ("http://a:1",)
+    assert hand(read_change, request).peer_urls == ("http://a:1",)
 
 
 @pytest.mark.parametrize(
@@ -117,13 +117,11 @@ def test_another_type_is_refused_without_reading(
     content_type: bytes, shown: bytes, method: str, path: bytes
 ) -> None:
     request = Request(method, path, content_type=content_type, body=b"?", body_error=b"broken")
-    assert not is_body_wanted(request)
     words = b"Bad Content-Type " + shown + b", accept application/json"
     assert refusal_of(request) == (415, words)
 
 
 def test_an_id_is_judged_before_the_type_and_the_type_before_the_body() -> None:
-    assert not is_body_wanted(Request("PUT", PATH + b"/zz", content_type=JSON))
     assert refusal_of(Request("PUT", PATH + b"/zz"))[0] == 404
     assert refusal_of(Request("PUT", OWN))[0] == 415
     broken = Request("PUT", OWN, content_type=JSON, body=BODY, body_error=b"unexpected EOF")
@@ -131,7 +129,7 @@ def test_an_id_is_judged_before_the_type_and_the_type_before_the_body() -> None:
 
 
 def test_a_removal_needs_no_body() -> None:
-    assert parse(Request("DELETE", OWN)) == Change(0xABC, ())
+    assert hand(read_change, Request("DELETE", OWN)) == Change(0xABC, ())
 
 
 # The body
@@ -238,7 +236,7 @@ def test_the_first_bad_url_is_refused(urls: list[str | None], words: str) -> Non
     ],
 )
 def test_good_urls_are_taken(body: bytes, peer_urls: tuple[str, ...]) -> None:
-    assert parse(post(body)) == Change(0, peer_urls)
+    assert hand(read_change, post(body)) == Change(0, peer_urls)
 
 
 @pytest.mark.parametrize(
@@ -255,7 +253,7 @@ def test_good_urls_are_taken(body: bytes, peer_urls: tuple[str, ...]) -> None:
 def test_a_null_leaves_what_an_earlier_list_had_in_its_place(
     body: bytes, peer_urls: tuple[str, ...]
 ) -> None:
-    assert parse(post(body)).peer_urls == peer_urls
+    assert hand(read_change, post(body)).peer_urls == peer_urls
 
 
 @pytest.mark.parametrize("later", [b"null", b"[]"])

@@ -1,9 +1,9 @@
 """/v2/members and the peer port's /members."""
 
-import asyncio
 import json
 import logging
 from collections.abc import Iterator
+from functools import partial
 from typing import Any
 
 import pytest
@@ -12,9 +12,9 @@ from etcdpy.base.errors import ReconfigurationError
 from etcdpy.http.wire import Request, Response
 from etcdpy.tree.members import Member, MemberRefusal
 from etcdpy.v2.member_requests import BODY_BYTES_MAX
-from etcdpy.v2.members import get_peer_members, guard, serve_members
+from etcdpy.v2.members import get_peer_members, serve_members
 from tests.http.backend import CLIENT_URL, MEMBER_ID, PEER_URL, TreeBackend
-from tests.http.faces import ask
+from tests.http.faces import ask, hand
 from tests.http.rawsocket import exchange, request
 from tests.http.server import ServerThread
 
@@ -51,11 +51,7 @@ def change(
     if body is None:
         body = json.dumps({"peerURLs": peer_urls}).encode()
     values = Request(method, path, content_type=JSON, body=body)
-
-    async def run() -> Response:
-        return await serve_members(backend, values)
-
-    return asyncio.run(run())
+    return hand(partial(serve_members, backend), values)
 
 
 def add(backend: TreeBackend, *peer_urls: str) -> dict[str, Any]:
@@ -252,7 +248,7 @@ def test_a_change_looks_up_the_auth_switch_first(
     backend: TreeBackend, method: str, probes: int
 ) -> None:
     before = backend.tree.stats.gets_fail
-    assert asyncio.run(guard(backend, Request(method, b"/v2/members"))) is None
+    ask(serve_members, backend, b"/v2/members", method)
     assert backend.tree.stats.gets_fail - before == probes
 
 

@@ -19,7 +19,7 @@ from typing import NamedTuple
 from etcdpy.base.errors import UNAUTHORIZED, EtcdError
 from etcdpy.credentials.passwords import Passwords, new_digest
 from etcdpy.http import wire
-from etcdpy.http.wire import Caller, Request, Response
+from etcdpy.http.wire import Caller, Response
 from etcdpy.v2 import failures
 from etcdpy.v2.auth.changes import AuthChanges
 from etcdpy.v2.auth.rules import GUEST, User
@@ -170,10 +170,10 @@ class Authority:
         _log.warning("auth: invalid access for %s %s.", what, _shown(key))
         raise _refused()
 
-    async def refuse(self, request: Request) -> Response | None:
+    async def refuse(self, caller: Caller, path: bytes) -> Response | None:
         """Return the refusal of what only root may do, None for root and while auth is off."""
         try:
-            if await self._may_administer(request.caller, request.path):
+            if await self._may_administer(caller, path):
                 return None
         except EtcdError as error:
             failures.note(error.cause.decode())

@@ -1,7 +1,6 @@
 """/v2/auth/users, /v2/auth/roles and /v2/auth/enable: who there is, what they may, and the switch.
 
-Each route has a guard, which answers what can be refused before a body is read: the shape of the
-path, then the method, then who asks.
+Before a body is read: the shape of the path, then the method, then who asks.
 Source: spec/v2/auth.md section 3.
 """
 
@@ -12,7 +11,9 @@ from etcdpy.base.errors import RAFT_INTERNAL, TOO_MANY_REQUESTS, EtcdError
 from etcdpy.base.gojson import writer as gojson
 from etcdpy.base.gojson.reader import JsonError
 from etcdpy.http import form, wire
-from etcdpy.http.wire import JSON_TYPE, Request, Response
+from etcdpy.http.body import BodyError
+from etcdpy.http.exchange import BODY_TOO_LARGE, Exchange
+from etcdpy.http.wire import JSON_TYPE, Response
 from etcdpy.v2 import failures
 from etcdpy.v2.auth import documents as auth_json
 from etcdpy.v2.auth.changes import AuthChanges
@@ -21,7 +22,6 @@ from etcdpy.v2.auth.store import AuthStore
 from etcdpy.v2.backend import Backend
 from etcdpy.v2.events import render_error
 from etcdpy.v2.member_requests import RequestError
-from etcdpy.v2.routes import BODY_TOO_LARGE
 
 USERS_PATH = b"/v2/auth/users"
 ROLES_PATH = b"/v2/auth/roles"
@@ -39,24 +39,14 @@ _BAD_PATH = wire.message(400, b'"Invalid path"')
 _ITEM_METHODS = frozenset(ITEM_ALLOWED.decode().split(","))
 
 
-# Guards
-
-
-async def guard_named(backend: Backend, request: Request) -> Response | None:
+async def _refuse_named(backend: Backend, exchange: Exchange) -> Response | None:
     """Refuse what needs no body to be refused: of the lists, and of a user or role by its name."""
-    pieces = _pieces(request.path)
+    pieces = _pieces(exchange.path)
     if len(pieces) > 1:
         return _BAD_PATH
-    if request.method not in (_ITEM_METHODS if pieces else (LIST_ALLOWED.decode(),)):
+    if exchange.head.method not in (_ITEM_METHODS if pieces else (LIST_ALLOWED.decode(),)):
         return wire.method_not_allowed(ITEM_ALLOWED if pieces else LIST_ALLOWED)
-    return await backend.authority.refuse(request)
-
-
-async def guard_switch(backend: Backend, request: Request) -> Response | None:
-    """Refuse to let others than root turn the switch; who looks at it is not asked."""
-    if request.method == "GET":
-        return None
-    return await backend.authority.refuse(request)
+    return await backend.authority.refuse(exchange.caller, exchange.path)
 
 
 def _pieces(path: bytes) -> list[str]:
@@ -67,39 +57,46 @@ def _pieces(path: bytes) -> list[str]:
 # Handlers
 
 
-async def serve_users(backend: Backend, request: Request) -> Response:
-    """Answer what the guard let pass of the list of users and of each."""
+async def serve_users(backend: Backend, exchange: Exchange) -> Response:
+    """Answer for the list of users and for each."""
+    if refusal := await _refuse_named(backend, exchange):
+        return refusal
     store, changes = backend.authority.store, backend.authority.changes
-    pieces = _pieces(request.path)
+    pieces = _pieces(exchange.path)
     if not pieces:
-        return await _answer(backend, _list_users(store, request))
-    if request.method == "GET":
-        return await _answer(backend, _get_user(store, request, pieces[0]))
-    if request.method == "PUT":
-        return await _answer(backend, _put_user(changes, request, pieces[0]))
+        return await _answer(backend, _list_users(store, exchange))
+    if exchange.head.method == "GET":
+        return await _answer(backend, _get_user(store, exchange, pieces[0]))
+    if exchange.head.method == "PUT":
+        return await _answer(backend, _put_user(changes, exchange, pieces[0]))
     return await _answer(backend, _done(changes.delete_user(pieces[0])))
 
 
-async def serve_roles(backend: Backend, request: Request) -> Response:
-    """Answer what the guard let pass of the list of roles and of each."""
+async def serve_roles(backend: Backend, exchange: Exchange) -> Response:
+    """Answer for the list of roles and for each."""
+    if refusal := await _refuse_named(backend, exchange):
+        return refusal
     store, changes = backend.authority.store, backend.authority.changes
-    pieces = _pieces(request.path)
+    pieces = _pieces(exchange.path)
     if not pieces:
-        return await _answer(backend, _list_roles(store, request))
-    if request.method == "GET":
+        return await _answer(backend, _list_roles(store, exchange))
+    if exchange.head.method == "GET":
         return await _answer(backend, _get_role(store, pieces[0]))
-    if request.method == "PUT":
-        return await _answer(backend, _put_role(changes, request, pieces[0]))
+    if exchange.head.method == "PUT":
+        return await _answer(backend, _put_role(changes, exchange, pieces[0]))
     return await _answer(backend, _done(changes.delete_role(pieces[0])))
 
 
-async def serve_switch(backend: Backend, request: Request) -> Response:
-    """Answer what the guard let pass of the switch."""
+async def serve_switch(backend: Backend, exchange: Exchange) -> Response:
+    """Answer for the switch: all may look at it, root may turn it."""
+    is_look = exchange.head.method == "GET"
+    if not is_look and (refusal := await backend.authority.refuse(exchange.caller, exchange.path)):
+        return refusal
     store, changes = backend.authority.store, backend.authority.changes
     is_enabled = store.is_enabled()
-    if request.method == "GET":
+    if is_look:
         return await _answer(backend, _show(gojson.dumps({"enabled": is_enabled})))
-    change = changes.enable() if request.method == "PUT" else changes.disable()
+    change = changes.enable() if exchange.head.method == "PUT" else changes.disable()
     return await _answer(backend, _done(change))
 
 
@@ -133,9 +130,9 @@ async def _done(change: Awaitable[None]) -> Response:
     return Response(200)
 
 
-def _check_query(request: Request) -> None:
+def _check_query(exchange: Exchange) -> None:
     """Refuse a query that is none, as etcd does where it has no use for it."""
-    error = form.parse(request.raw_query, {})
+    error = form.parse(exchange.query, {})
     if error is not None:
         failures.note(error.cause.decode("utf-8", "replace"))
         raise RequestError(500, b"Internal Server Error")
@@ -144,9 +141,9 @@ def _check_query(request: Request) -> None:
 # Users
 
 
-async def _list_users(store: AuthStore, request: Request) -> Response:
+async def _list_users(store: AuthStore, exchange: Exchange) -> Response:
     names = store.user_names()
-    _check_query(request)
+    _check_query(exchange)
     users = [store.get_user(name) for name in names]
     return await _show(auth_json.render_users((user, _roles_of(store, user)) for user in users))
 
@@ -157,16 +154,16 @@ def _roles_of(store: AuthStore, user: User) -> list[Role]:
     return [role for role in found if role is not None]
 
 
-async def _get_user(store: AuthStore, request: Request, name: str) -> Response:
+async def _get_user(store: AuthStore, exchange: Exchange, name: str) -> Response:
     user = store.get_user(name)
-    _check_query(request)
+    _check_query(exchange)
     roles = [store.get_role(role) for role in user.roles or ()]
     return await _show(auth_json.render_user_with_roles(user, roles))
 
 
-async def _put_user(changes: AuthChanges, request: Request, name: str) -> Response:
+async def _put_user(changes: AuthChanges, exchange: Exchange, name: str) -> Response:
     """Make a user or change one; which of them is meant is seen by what is given."""
-    asked = _read_named(auth_json.read_user, request, b"User", name)
+    asked = await _read_named(auth_json.read_user, exchange, b"User", name)
     is_created = False
     if asked.is_update:
         if asked.roles:
@@ -183,9 +180,9 @@ async def _put_user(changes: AuthChanges, request: Request, name: str) -> Respon
 # Roles
 
 
-async def _list_roles(store: AuthStore, request: Request) -> Response:
+async def _list_roles(store: AuthStore, exchange: Exchange) -> Response:
     names = store.role_names()
-    _check_query(request)
+    _check_query(exchange)
     return await _show(auth_json.render_roles(store.get_role(name) for name in names))
 
 
@@ -193,9 +190,9 @@ async def _get_role(store: AuthStore, name: str) -> Response:
     return await _show(auth_json.render_role(store.get_role(name)))
 
 
-async def _put_role(changes: AuthChanges, request: Request, name: str) -> Response:
+async def _put_role(changes: AuthChanges, exchange: Exchange, name: str) -> Response:
     """Make a role, or change one where something is granted or revoked."""
-    asked = _read_named(auth_json.read_role, request, b"Role", name)
+    asked = await _read_named(auth_json.read_role, exchange, b"Role", name)
     if not asked.is_update:
         await changes.create_role(asked)
         return await _show(auth_json.render_role(asked), 201)
@@ -204,16 +201,16 @@ async def _put_role(changes: AuthChanges, request: Request, name: str) -> Respon
     return await _show(auth_json.render_role(await changes.update_role(asked)))
 
 
-def _read_named(
-    read: Callable[[bytes], _Named], request: Request, kind: bytes, name: str
+async def _read_named(
+    read: Callable[[bytes], _Named], exchange: Exchange, kind: bytes, name: str
 ) -> _Named:
     """Return the user or role in a body, which may be followed by what nobody reads."""
-    if request.body_error == BODY_TOO_LARGE:
-        raise RequestError(400, BODY_TOO_LARGE)
     try:
-        asked = read(request.body)
-    except JsonError:
-        raise RequestError(400, b"Invalid JSON in request body.") from None
+        asked = read(await exchange.read_whole(BODY_BYTES_MAX))
+    except (BodyError, JsonError) as error:
+        is_long = isinstance(error, BodyError) and error.cause == BODY_TOO_LARGE
+        words = BODY_TOO_LARGE if is_long else b"Invalid JSON in request body."
+        raise RequestError(400, words) from None
     if asked.name != name:
         raise RequestError(400, b"%b JSON name does not match the name in the URL" % kind)
     return asked

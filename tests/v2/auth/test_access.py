@@ -14,7 +14,7 @@ import pytest
 
 from etcdpy.base.errors import RAFT_INTERNAL, UNAUTHORIZED, EtcdError
 from etcdpy.credentials import passwords as auth_passwords
-from etcdpy.http.wire import ANONYMOUS, Caller, Request
+from etcdpy.http.wire import Caller
 from etcdpy.v2.auth import access as auth_access
 from etcdpy.v2.auth.access import Credentials, read_basic
 from etcdpy.v2.auth.rules import Permissions, Role, User
@@ -27,6 +27,7 @@ def basic(login: str) -> Caller:
 
 NOBODY = bcrypt.hashpw(b"", bcrypt.gensalt(4)).decode()
 REFUSED = (UNAUTHORIZED, b"Insufficient credentials", 0)
+ANONYMOUS = Caller()
 BOB = basic("bob:pw")
 ROOT = basic("root:pw")
 
@@ -89,7 +90,7 @@ class World:
         return True
 
     async def is_root(self, caller: Caller) -> bool:
-        return await self.authority.refuse(Request("PUT", b"/x", caller=caller)) is None
+        return await self.authority.refuse(caller, b"/x") is None
 
 
 @pytest.fixture(autouse=True)
@@ -228,7 +229,7 @@ def test_only_a_holder_of_the_root_role_administers(
 
 def test_a_refusal_is_a_message_without_the_clusters_id(world: World) -> None:
     async def use() -> None:
-        refusal = await world.authority.refuse(Request("PUT", b"/x"))
+        refusal = await world.authority.refuse(ANONYMOUS, b"/x")
         assert refusal is not None
         assert (refusal.status, refusal.body) == (401, b'{"message":"Insufficient credentials"}')
         assert refusal.headers == b"Content-Type: application/json\r\n"
@@ -356,7 +357,7 @@ def test_a_flood_of_passwords_is_an_error_of_its_own(
         with pytest.raises(EtcdError) as caught:
             await world.may(BOB, b"/bob/x")
         assert caught.value.code == RAFT_INTERNAL
-        refusal = await world.authority.refuse(Request("PUT", b"/x", caller=BOB))
+        refusal = await world.authority.refuse(BOB, b"/x")
         assert refusal is not None
         assert (refusal.status, refusal.body) == (500, b'{"message":"Internal Server Error"}')
         assert await world.may(ANONYMOUS, b"/pub")
