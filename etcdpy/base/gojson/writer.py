@@ -13,9 +13,10 @@ from typing import Any
 
 _NS_PER_S = 1_000_000_000
 
-# Bytes that a string literal cannot simply contain: deleting them and comparing lengths is the
-# fastest test that bytes offer.  Bytes from 0x80 on need a look (invalid, or U+2028/9).
+# Bytes that a string literal cannot simply contain; from 0x80 on they need a look (invalid, or
+# U+2028/9).  To replace them is the fastest test: deleting them builds a table for each call.
 _SPECIAL_BYTES = bytes(range(0x20)) + b'"\\<>&' + bytes(range(0x80, 0x100))
+_MARK_SPECIAL = bytes.maketrans(_SPECIAL_BYTES, b"?" * len(_SPECIAL_BYTES))
 
 
 def _escapes() -> dict[int, str]:
@@ -33,7 +34,7 @@ _ESCAPES = _escapes()
 
 def is_plain(text: bytes) -> bool:
     """Tell whether a JSON string literal shows `text` as it is."""
-    return len(text.translate(None, _SPECIAL_BYTES)) == len(text)
+    return text.translate(_MARK_SPECIAL) == text
 
 
 def quote(text: bytes) -> bytes:
