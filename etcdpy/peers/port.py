@@ -205,5 +205,5 @@ class PeerPort:
 
 def _sender(exchange: Exchange) -> str:
     """Return who asks, in the one way to write its id, or from where."""
-    member_id = find_id(exchange.head.fields.headers.get(SENDER, ""))
+    member_id = find_id(exchange.header(SENDER))
     return exchange.connection.client_host if member_id is None else f"{member_id:x}"

@@ -84,7 +84,7 @@ class GrpcProxy(Server):
             exchange.refuse(400)
             return
         if path == b"/proxy/metrics":
-            accepted = exchange.head.fields.headers.get("Accept-Encoding", "")
+            accepted = exchange.header("Accept-Encoding")
             exchange.respond(show_metrics(self._render_metrics(), accepted))
         elif path == b"/metrics":
             self.spawn(exchange, self._show_members_metrics(exchange))
