@@ -1,6 +1,5 @@
 """This machine's clock, however wrong; how far others' are off, from what they answer."""
 
-import json
 import re
 import time
 from collections.abc import Iterator
@@ -25,9 +24,11 @@ YEAR_1990_S = 631_152_000
 
 
 def test_a_member_tells_its_time_to_older_ones_that_ask_for_it() -> None:
-    before_s = time.time()
-    told = datetime.fromisoformat(json.loads(ask(get_probing, TreeBackend()).body)["Now"])
-    assert before_s - 1e-5 <= told.timestamp() <= time.time()
+    before_ns = time.time_ns()
+    as_they_read = r'"Now":"(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d)(?:\.(\d{1,9}))?Z"'
+    ((second, part),) = re.findall(as_they_read, ask(get_probing, TreeBackend()).body.decode())
+    told_s = int(datetime.fromisoformat(second + "Z").timestamp())
+    assert before_ns <= told_s * SECOND_NS + int(part.ljust(9, "0")) <= time.time_ns()
 
 
 @pytest.fixture

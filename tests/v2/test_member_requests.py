@@ -4,9 +4,11 @@ The words were recorded from etcd 3.4.23.
 """
 
 import json
+from contextlib import suppress
 
 import pytest
 
+from etcdpy.http.exchange import Exchange
 from etcdpy.http.wire import Request
 from etcdpy.v2.member_requests import Change, RequestError, read_change
 from tests.http.faces import hand
@@ -21,6 +23,15 @@ def refusal_of(request: Request) -> tuple[int, bytes]:
     with pytest.raises(RequestError) as refusal:
         hand(read_change, request)
     return refusal.value.status, refusal.value.words
+
+
+def is_body_read(request: Request) -> bool:
+    async def look(exchange: Exchange) -> bool:
+        with suppress(RequestError):
+            await read_change(exchange)
+        return exchange.open_body().is_taken
+
+    return hand(look, request)
 
 
 def post(body: bytes, content_type: bytes = JSON) -> Request:
@@ -95,6 +106,7 @@ def test_without_an_id_there_is_nothing_to_change(method: str, path: bytes) -> N
 @pytest.mark.parametrize(("method", "path"), [("POST", PATH), ("PUT", OWN)])
 def test_json_is_read(content_type: bytes, method: str, path: bytes) -> None:
     request = Request(method, path, content_type=content_type, body=BODY)
+    assert is_body_read(request)
     assert hand(read_change, request).peer_urls == ("http://a:1",)
 
 
@@ -117,11 +129,13 @@ def test_another_type_is_refused_without_reading(
     content_type: bytes, shown: bytes, method: str, path: bytes
 ) -> None:
     request = Request(method, path, content_type=content_type, body=b"?", body_error=b"broken")
+    assert not is_body_read(request)
     words = b"Bad Content-Type " + shown + b", accept application/json"
     assert refusal_of(request) == (415, words)
 
 
 def test_an_id_is_judged_before_the_type_and_the_type_before_the_body() -> None:
+    assert not is_body_read(Request("PUT", PATH + b"/zz", content_type=JSON, body=BODY))
     assert refusal_of(Request("PUT", PATH + b"/zz"))[0] == 404
     assert refusal_of(Request("PUT", OWN))[0] == 415
     broken = Request("PUT", OWN, content_type=JSON, body=BODY, body_error=b"unexpected EOF")

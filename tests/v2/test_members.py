@@ -248,7 +248,8 @@ def test_a_change_looks_up_the_auth_switch_first(
     backend: TreeBackend, method: str, probes: int
 ) -> None:
     before = backend.tree.stats.gets_fail
-    ask(serve_members, backend, b"/v2/members", method)
+    status = ask(serve_members, backend, b"/v2/members", method).status
+    assert status == {"GET": 200, "POST": 415, "PUT": 405, "DELETE": 405}[method]  # was let pass
     assert backend.tree.stats.gets_fail - before == probes
 
 
