@@ -21,6 +21,10 @@ from etcdpy.pb.wire import MalformedError, Reader, number_field
 #: So deep may transactions lie in each other.  Each level uses up one of `--max-txn-ops`, 128.
 NESTING_MAX: Final = 128
 
+# Of a RangeRequest.
+_KEY_TAG: Final = 0x0A
+_SERIALIZABLE: Final = number_field(b"\x38", 1)
+
 
 class NestingError(MalformedError):
     """A transaction in a transaction, too often; to clients that is too many operations."""
@@ -51,6 +55,13 @@ def read_put(data: bytes) -> PutRequest:
 
 def read_range(data: bytes) -> RangeRequest:
     """Return a RangeRequest.  Raises: MalformedError."""
+    if len(data) > 1 and data[0] == _KEY_TAG and data[1] < 0x80:
+        end = 2 + data[1]
+        is_serializable = data[end:] == _SERIALIZABLE
+        if is_serializable or end == len(data):  # one key and no more, as most are
+            request = RangeRequest(data[2:end])
+            request.serializable = is_serializable
+            return request
     request, reader = RangeRequest(), Reader(data, "RangeRequest")
     key = range_end = b""
     while reader.next():

@@ -46,8 +46,16 @@ class Reader:
 
     def next(self) -> bool:
         """Go to the next field; False at the end.  Raises: MalformedError."""
-        if self._at >= self._end:
+        at = self._at
+        if at >= self._end:
             return False
+        tag = self._data[at]
+        field, kind = tag >> 3, tag & 7
+        if self.field < field < 16 and kind != _GROUP_END:  # nearly always: one byte, and in order
+            self._at = at + 1
+            self._kind = kind
+            self.field = field
+            return True
         tag = self._varint()
         field, self._kind = (tag >> 3) & 0xFFFF_FFFF, tag & 7
         if self._kind == _GROUP_END:
@@ -117,6 +125,9 @@ class Reader:
         if at < self._end and data[at] < 0x80:  # nearly always
             self._at = at + 1
             return data[at]
+        if at + 1 < self._end and data[at + 1] < 0x80:  # the size of most values
+            self._at = at + 2
+            return data[at] - 0x80 + data[at + 1] * 0x80
         value, self._at = read_varint(data, at)
         return value
 
@@ -141,10 +152,10 @@ def varint(value: int) -> bytes:
     """Return a number as protobuf writes it; negative ones take ten bytes."""
     if value < 0x80:
         return _BYTES[value] if value >= 0 else varint(value + _TWO_64)
+    if value < 0x4000:
+        return _BYTES[value & 0x7F | 0x80] + _BYTES[value >> 7]
     low = value & 0xFFF_FFFF
     spread = low & 0x7F | low << 1 & 0x7F00 | low << 2 & 0x7F_0000 | low << 3 & 0x7F00_0000
-    if value < 0x4000:
-        return (spread | 0x80).to_bytes(2, "little")
     if value < 0x20_0000:
         return (spread | 0x8080).to_bytes(3, "little")
     if value == low:

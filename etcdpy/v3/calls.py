@@ -156,23 +156,17 @@ class Unary(Method):
     def take(self, call: Call, message: bytes) -> None:
         """Take the message."""
         try:
-            self._answer_known(call, message)
+            try:
+                self.answer(call, message)
+            except RefusedError as error:
+                if error.refusal is not INVALID_TOKEN or not self._desk.may_come(call):
+                    raise
+                # Whoever has logged in elsewhere just now waits until that is known here.
+                self._desk.backend.linearize(_Again(self._desk, call, self, message))
         except EtcdError as error:
             raise failure_of(error) from None
         except MalformedError as error:
             raise failure_to_read(error) from None
-
-    def _answer_known(self, call: Call, message: bytes) -> None:
-        """Answer, but have whoever has logged in elsewhere just now wait until that is known here.
-
-        Raises: as `answer`.
-        """
-        try:
-            self.answer(call, message)
-        except RefusedError as error:
-            if error.refusal is not INVALID_TOKEN or not self._desk.may_come(call):
-                raise
-            self._desk.backend.linearize(_Again(self._desk, call, self, message))
 
     def answer(self, call: Call, message: bytes) -> None:
         """Answer now or later.  Raises: EtcdError, MalformedError, RpcError."""

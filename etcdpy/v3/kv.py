@@ -17,7 +17,7 @@ from etcdpy.pb.readers import (
 )
 from etcdpy.pb.requests import RangeRequest, TxnRequest
 from etcdpy.v3.calls import Desk, Proposal, Unary
-from etcdpy.v3.reads import Read
+from etcdpy.v3.reads import LinearizableRead, read
 
 
 def kv_methods(desk: Desk) -> dict[bytes, Method]:
@@ -39,11 +39,10 @@ class Range(Unary):
         request, desk = read_range(message), self._desk
         desk.admit(call, is_for_learners=request.serializable)
         check_request(request, 0)
-        read = Read(desk, call, request)
         if request.serializable:
-            read.go_on()
+            read(desk, call, request)
         else:
-            desk.backend.linearize(read)
+            desk.backend.linearize(LinearizableRead(desk, call, request))
 
 
 class Put(Unary):
@@ -86,9 +85,9 @@ class Txn(Unary):
         if ranges is None:
             desk.propose(call, Command(TXN, request, message))
         elif (ranges or not request.compare) and all(each.serializable for each in ranges):
-            Read(desk, call, request).go_on()
+            read(desk, call, request)
         else:
-            desk.backend.linearize(Read(desk, call, request))
+            desk.backend.linearize(LinearizableRead(desk, call, request))
 
 
 def _find_ranges(request: TxnRequest) -> list[RangeRequest] | None:

@@ -18,39 +18,53 @@ from etcdpy.v3.failures import failure_of
 _COUNT_ONE: Final = b"\x20\x01"
 
 
-class Read(Waiting):
-    """A call that reads: have it `go_on` at once, or wait for `Backend.linearize`."""
+def read(desk: Desk, call: Call, request: Request) -> None:
+    """Answer a checked request now, or after more slices.  Raises: RefusedError."""
+    keys = desk.keys
+    if isinstance(request, RangeRequest):
+        keys.range_count += 1
+    else:
+        keys.txn_count += 1
+    desk.judge(call, request)
+    if not isinstance(request, RangeRequest) or not _is_lookup(request):
+        desk.turns.add(_SlicedRead(desk, call, request))
+        return
+    revision = keys.store.revision
+    version = keys.store.find(request.key, revision)
+    header = desk.headers.at(revision)
+    if version is None:
+        call.reply(header)
+    elif len(version) <= PIECE_BYTES:
+        call.reply(header + version + _COUNT_ONE)
+    else:  # not copied
+        parts = [header, version, _COUNT_ONE]
+        call.reply_parts(sum(map(len, parts)), iter(parts))
 
-    __slots__ = ("_reading", "_request")
+
+class LinearizableRead(Waiting):
+    """A `read` that waits for `Backend.linearize`."""
+
+    __slots__ = ("_request",)
 
     def __init__(self, desk: Desk, call: Call, request: Request) -> None:
-        """`request` is checked."""
-        super().__init__(desk, call)
+        Waiting.__init__(self, desk, call)  # `super()` would make an object for each read
         self._request = request
-        self._reading: Reading | None = None
 
     def go_on(self) -> None:
-        """Read, and answer now or after more slices.  Raises: RefusedError."""
-        desk, request = self.desk, self._request
-        if isinstance(request, RangeRequest):
-            desk.keys.range_count += 1
-        else:
-            desk.keys.txn_count += 1
-        desk.judge(self.call, request)
-        if isinstance(request, RangeRequest) and _is_lookup(request):
-            store = desk.keys.store
-            revision = store.revision
-            version = store.find(request.key, revision)
-            header = desk.headers.at(revision)
-            if version is None:
-                self.call.reply(header)
-            elif len(version) <= PIECE_BYTES:
-                self.call.reply(header + version + _COUNT_ONE)
-            else:  # not copied
-                parts = [header, version, _COUNT_ONE]
-                self.call.reply_parts(sum(map(len, parts)), iter(parts))
-            return
-        desk.turns.add(self)
+        """Read.  Raises: RefusedError."""
+        read(self.desk, self.call, self._request)
+
+
+class _SlicedRead:
+    """A read that takes turns with others."""
+
+    __slots__ = ("_reading", "_request", "call", "desk")
+
+    def __init__(self, desk: Desk, call: Call, request: Request) -> None:
+        self.desk = desk
+        self.call = call
+        self._request = request
+        self._reading: Reading | None = None
 
     def step(self) -> bool:
         """Do a slice, and tell whether there is more."""

@@ -197,6 +197,16 @@ def test_what_others_could_read_differently_is_written_anew(
             read(bytes.fromhex(data))
 
 
+@pytest.mark.parametrize("size", [0, 1, 126, 127, 128, 16383, 16384])
+@pytest.mark.parametrize("rest", ["", "3801", "3800", "38014001", "4001"])
+def test_a_range_of_one_key_is_read_whole_or_refused(size: int, rest: str) -> None:
+    message_type, read = READERS["range"]
+    data = sized(b"\x0a", (b"\x38\x01" * size)[:size]) + bytes.fromhex(rest)
+    assert_same(read(data), message_type.FromString(data))
+    with pytest.raises(MalformedError, match="unexpected EOF"):
+        read(data[:-1])
+
+
 def nested(depth: int) -> bytes:
     """Return a transaction in so many others."""
     data = b""
