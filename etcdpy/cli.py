@@ -14,6 +14,7 @@ import socket
 import sys
 from collections.abc import Mapping, Sequence
 from importlib import import_module
+from itertools import groupby
 
 from etcdpy import ETCD_VERSION, __version__
 from etcdpy.base import logs, system
@@ -27,7 +28,6 @@ from etcdpy.settings.kinds import Setting, flag_to_env
 from etcdpy.startup.discovery import DiscoveryError, explain
 
 log = logging.getLogger("etcdpy.etcdmain")
-pkg_flags_log = logging.getLogger("etcdpy.pkg.flags")
 
 #: The modules of commands with flags of their own, by their first word.
 SUBCOMMANDS = {"gateway": "etcdpy.run.gateway", "grpc-proxy": "etcdpy.run.grpc_proxy"}
@@ -172,7 +172,7 @@ def _refuse(refusal: ConfigError) -> int:
     """Say in one line why nothing was started; return the exit code."""
     match refusal:
         case sources.EnvironmentConflictError():
-            pkg_flags_log.critical("%s", refusal)
+            sources.pkg_flags_log.critical("%s", refusal)
         case StartRefusedError():
             log.critical("%s", refusal)
         case sources.BareRefusalError():
@@ -203,25 +203,19 @@ def version_lines() -> list[str]:
 def render_flags() -> str:
     """Return the list of all flags, by section, with defaults and help."""
     lines: list[str] = []
-    section = ""
-    for row in FIELDS:
-        if row.section != section:
-            section = row.section
-            lines += ["", f"{section}:"]
-        lines += _render_flag(row)
+    for section, rows in groupby(FIELDS, lambda row: row.section):
+        lines += ["", f"{section}:", *map(_render_flag, rows)]
     lines += ["", "Without effect, taken so that a unit file of etcd's works:"]
-    lines += [f"  --{flag}\n    No effect: {reason}." for flag, reason in WITHOUT_EFFECT.items()]
+    lines += [f"  --{flag}\n    No effect: {row.help}." for flag, row in WITHOUT_EFFECT.items()]
     lines += ["", "Commands:", "  --config-file ''", "    Path to a YAML file with the settings."]
     lines += ["  --version 'false'", "    Show the version and exit."]
     return "\n".join(lines[1:])
 
 
-def _render_flag(setting: Setting[object]) -> list[str]:
+def _render_flag(setting: Setting[object]) -> str:
     notes = ", ".join(note for note in (setting.unit, setting.bound) if note)
-    return [
-        f"  --{setting.flag} '{show_default(setting)}'",
-        f"    {setting.help}" + (f" ({notes})" if notes else ""),
-    ]
+    text = f"  --{setting.flag} '{show_default(setting)}'\n    {setting.help}"
+    return f"{text} ({notes})" if notes else text
 
 
 def show_default(row: Setting[object]) -> str:

@@ -19,42 +19,35 @@ from etcdpy.settings.flags.comparing import ComparingSettings
 from etcdpy.settings.flags.grpc import GrpcSettings
 from etcdpy.settings.flags.history import HistorySettings
 from etcdpy.settings.flags.limits import LimitSettings
-from etcdpy.settings.flags.logs import (
-    LOG_LEVELS,
-    LOGGERS,
-    STREAMS,
-    DeprecatedSettings,
-    LoggingSettings,
-)
+from etcdpy.settings.flags.logs import STREAMS, DeprecatedSettings, LoggingSettings
 from etcdpy.settings.flags.member import (
     DEFAULT_CATCH_UP_COUNT,
-    DEFAULT_CLIENT_URL,
     DEFAULT_NAME,
     DEFAULT_PEER_URL,
     DEFAULT_SNAPSHOT_COUNT,
     MemberSettings,
 )
 from etcdpy.settings.flags.monitoring import MonitoringSettings
-from etcdpy.settings.flags.proxy import OFF, ON, READONLY, ProxySettings
+from etcdpy.settings.flags.proxy import OFF, ProxySettings
 from etcdpy.settings.flags.security import SecuritySettings
 from etcdpy.settings.flags.timing import TimingSettings
 from etcdpy.settings.flags.unsafe import UnsafeSettings
-from etcdpy.settings.kinds import SECTIONS, Setting, settings_of
+from etcdpy.settings.kinds import settings_of
 
 #: Settings that stand in place of the default of `initial_cluster`.
 OTHER_WAYS_TO_MEET = ("discovery", "discovery_srv", "discovery_srv_name")
 
 
 class Config(
-    GrpcSettings,
-    ComparingSettings,
-    HistorySettings,
-    TimingSettings,
     MemberSettings,
+    TimingSettings,
+    HistorySettings,
+    ComparingSettings,
+    GrpcSettings,
     ClusteringSettings,
     ProxySettings,
-    AccessSettings,
     SecuritySettings,
+    AccessSettings,
     MonitoringSettings,
     LoggingSettings,
     LimitSettings,
@@ -99,7 +92,7 @@ class Config(
 
     def _check(self) -> None:
         """Refuse settings that contradict each other, in etcd's order and words."""
-        self._check_words()
+        self.check_logging()
         for url in self.listen_peer_urls + self.client_urls + self.listen_metrics_urls:
             if not can_bind(url):
                 raise ConfigError(f"expected IP in URL for binding ({url})")
@@ -120,12 +113,6 @@ class Config(
         self.check_comparing()
         _ = self.token_options  # which refuses what there is not
 
-    def _check_words(self) -> None:
-        if self.logger not in LOGGERS:
-            raise ConfigError(f'unknown logger option "{self.logger}"')
-        if self.log_level not in LOG_LEVELS:
-            raise ConfigError(f'unknown level "{self.log_level}"', exit_code=2)
-
     def _check_start(self) -> None:
         if self.initial_cluster_state not in ("new", "existing"):
             raise ConfigError(f'unexpected clusterState "{self.initial_cluster_state}"')
@@ -134,9 +121,6 @@ class Config(
                 "multiple discovery or bootstrap flags are set."
                 ' Choose one of "initial-cluster", "discovery" or "discovery-srv"'
             )
-
-        if self.proxy not in (OFF, READONLY, ON):
-            raise ConfigError("unexpected error setting up proxyFlag: invalid value")
 
     @property
     def client_urls(self) -> tuple[str, ...]:
@@ -156,36 +140,11 @@ class Config(
             raise ConfigError(f"error setting up initial cluster: {refusal}") from None
 
 
-#: Every setting, in the order in which help and documentation show them.
-FIELDS: tuple[Setting[object], ...] = tuple(
-    sorted(
-        (row for part in reversed(Config.__mro__) for row in settings_of(part)),
-        key=lambda row: SECTIONS.index(row.section),
-    )
-)
+#: Every setting; help and documentation show them in this order, which is that of the bases.
+FIELDS = tuple(row for part in Config.__bases__ for row in settings_of(part))
 _TYPES: dict[str, Any] = {row.name: (type(row.default), row.default) for row in FIELDS}
 #: Fills in the defaults, and refuses a name that no setting has or a value of another type.
 _Values = create_model("Values", __config__=ConfigDict(strict=True, extra="forbid"), **_TYPES)
-
-
-def replace_wildcard_host(values: dict[str, object], host: str) -> dict[str, object]:
-    """Return what is to be advertised in place of the default by a member on `0.0.0.0`.
-
-    `values` are settings by field name; `host` is this machine's address on its default route.
-    """
-    replaced: dict[str, object] = {}
-    for listen, advertise, default in (
-        ("listen_peer_urls", "initial_advertise_peer_urls", DEFAULT_PEER_URL),
-        ("listen_client_urls", "advertise_client_urls", DEFAULT_CLIENT_URL),
-    ):
-        listen_urls = values.get(listen, (default,))
-        assert isinstance(listen_urls, tuple)
-        if listen_urls[0].startswith("unix"):
-            continue
-        address = host_port(listen_urls[0])
-        if address.host == "0.0.0.0" and values.get(advertise, (default,)) == (default,):
-            replaced[advertise] = (f"http://{host}:{address.port}",)
-    return replaced
 
 
 def host_port(url: str) -> HostPort:

@@ -21,6 +21,7 @@ UINT64_MAX = 2**64 - 1
 INT64_MAX = 2**63 - 1
 UINT32_MAX = 2**32 - 1
 
+# The sections of help and documentation.
 MEMBER = "Member"
 CLUSTERING = "Clustering"
 PROXY = "Proxy"
@@ -30,18 +31,6 @@ LOGGING = "Logging"
 LIMITS = "Limits (not etcd's)"
 UNSAFE = "Unsafe"
 DEPRECATED = "Deprecated"
-#: In the order of help and documentation.
-SECTIONS = (
-    MEMBER,
-    CLUSTERING,
-    PROXY,
-    SECURITY,
-    MONITORING,
-    LOGGING,
-    LIMITS,
-    UNSAFE,
-    DEPRECATED,
-)
 
 _TRUE = frozenset({"1", "t", "T", "TRUE", "true", "True"})
 _FALSE = frozenset({"0", "f", "F", "FALSE", "false", "False"})
@@ -50,7 +39,7 @@ _GO_NUMBER = re.compile(
     r"0[xX](?:_?[0-9a-fA-F])+|0[bB](?:_?[01])+|0[oO]?(?:_?[0-7])+|0|[1-9][0-9]*(?:_[0-9]+)*"
 )
 #: One part of a duration: a number, and all up to the next one.
-_DURATION_PART = re.compile(r"(?P<number>[0-9]*\.?[0-9]*)(?P<unit>[^.0-9]*)")
+_DURATION_PART = re.compile(r"(?!\Z)([0-9]*\.?[0-9]*)([^.0-9]*)")
 _UNITS_NS = {
     "ns": 1,
     "us": 1_000,
@@ -76,14 +65,15 @@ class Setting(Generic[T_co]):
     """What one setting is called and what it means, and in a `Config` its value.
 
     It is a field of a class whose `section` it is shown in.  The flag has the field's name, without
-    the unit if that is `_ms` or `_s`, where no other one is given.
+    the unit if that is `_ms` or `_s`, where no other one is given.  Without a `kind` it takes any
+    text, boolean or unsigned number, whichever its default is.
     """
 
     def __init__(
         self,
         default: T_co,
-        kind: Kind[T_co],
         help: str,
+        kind: Kind[T_co] | None = None,
         *,
         flag: str = "",
         unit: str = "",
@@ -92,7 +82,7 @@ class Setting(Generic[T_co]):
     ) -> None:
         """`yaml` is its key in the file, `map.key` in a map; the flag's name if empty."""
         self.default = default
-        self.kind = kind
+        self.kind: Kind[T_co] = kind or _PLAIN_KINDS[type(default)]
         self.help = help
         self.flag = flag
         self.unit = unit
@@ -135,56 +125,54 @@ def parse_bool(text: str) -> bool:
     raise ValueError("parse error")
 
 
-def parse_number(text: str) -> int:
-    """Read an unsigned 64-bit number, decimal or with a base prefix.  Raises: ValueError."""
+def parse_number(text: str, value_max: int = UINT64_MAX) -> int:
+    """Read an unsigned number, decimal or with a base prefix.  Raises: ValueError."""
     if not _GO_NUMBER.fullmatch(text):
         raise ValueError("parse error")
     is_bare_octal = (text[0] == "0" and text[1:2].isdigit()) or text[:2] == "0_"
     value = int(text.replace("_", ""), 8 if is_bare_octal else 0)
-    if value > UINT64_MAX:
+    if value > value_max:
         raise ValueError("value out of range")
     return value
 
 
 def parse_signed(text: str) -> int:
     """Read a 64-bit number that may be negative.  Raises: ValueError."""
-    sign = -1 if text.startswith("-") else 1
-    value = parse_number(text[1:] if text[:1] in ("-", "+") else text)
-    if value > INT64_MAX + (sign < 0):
-        raise ValueError("value out of range")
-    return sign * value
+    if text.startswith("-"):
+        return -parse_number(text[1:], INT64_MAX + 1)
+    return parse_number(text.removeprefix("+"), INT64_MAX)
 
 
-def parse_uint32(text: str) -> int:
-    """Read a number of 32 bits.  Raises: ValueError in the words of Go's strconv."""
-    try:
-        value = parse_number(text)
-    except ValueError as reason:
-        words = "value out of range" if "range" in str(reason) else "invalid syntax"
-        raise ValueError(f"strconv.ParseUint: parsing {go_quote(text)}: {words}") from None
-    if value > UINT32_MAX:
-        raise ValueError(f"strconv.ParseUint: parsing {go_quote(text)}: value out of range")
-    return value
+def in_strconv_words(function: str, parse: Callable[[str], T_co]) -> Callable[[str], T_co]:
+    """Return a parser that refuses what `parse` does, as that function of Go's strconv says it."""
+
+    def read(text: str) -> T_co:
+        try:
+            return parse(text)
+        except ValueError as reason:
+            words = "value out of range" if "range" in str(reason) else "invalid syntax"
+            raise ValueError(f"strconv.{function}: parsing {go_quote(text)}: {words}") from None
+
+    return read
+
+
+parse_uint32 = in_strconv_words("ParseUint", lambda text: parse_number(text, UINT32_MAX))
 
 
 def parse_duration_ns(text: str) -> int:
     """Read a duration as Go writes it, `1h30m`.  Raises: ValueError with Go's reason."""
     whole = text[1:] if text[:1] in ("-", "+") else text
-    total = Decimal(0)
-    at = 0
     if whole == "0":
         return 0
-    while at < len(whole) or not whole:
-        part = _DURATION_PART.match(whole, at)
-        if part is None or not part["number"].strip("."):
+    total = Decimal(0)
+    for number, unit in _DURATION_PART.findall(whole) or [("", "")]:
+        if not number.strip("."):
             raise ValueError(f"time: invalid duration {go_quote(text)}")
-        if not part["unit"]:
+        if not unit:
             raise ValueError(f"time: missing unit in duration {go_quote(text)}")
-        if part["unit"] not in _UNITS_NS:
-            unit = go_quote(part["unit"])
-            raise ValueError(f"time: unknown unit {unit} in duration {go_quote(text)}")
-        total += Decimal(part["number"]) * _UNITS_NS[part["unit"]]
-        at = part.end()
+        if unit not in _UNITS_NS:
+            raise ValueError(f"time: unknown unit {go_quote(unit)} in duration {go_quote(text)}")
+        total += Decimal(number) * _UNITS_NS[unit]
     if total > INT64_MAX:
         raise ValueError(f"time: invalid duration {go_quote(text)}")
     return -int(total) if text.startswith("-") else int(total)
@@ -204,16 +192,6 @@ def parse_url_list(text: str) -> tuple[str, ...]:
     return tuple(sorted(str(parse_listen_url(url)) for url in text.split(",")))
 
 
-def parse_texts(text: str) -> tuple[str, ...]:
-    """Read a comma-separated list of words."""
-    return tuple(text.split(","))
-
-
-def parse_word_set(text: str) -> tuple[str, ...]:
-    """Read a comma-separated list of words, of which each counts once."""
-    return tuple(sorted(set(text.split(","))))
-
-
 def parse_members(text: str) -> str:
     """Return `name=url,...` without blanks between two members, which would belong to a name."""
     return ",".join(part.strip() for part in text.split(","))
@@ -224,15 +202,16 @@ def parse_origins(text: str) -> tuple[str, ...]:
     return ("*",) if text == "*" else parse_urls(text.split(","))
 
 
-def parse_choice(allowed: tuple[str, ...]) -> Callable[[str], str]:
-    """Return a parser that takes the given words only."""
+def choice(*allowed: str) -> Kind[str]:
+    """Return the kind that takes the given words only."""
 
     def parse(text: str) -> str:
         if text not in allowed:
             raise ValueError("invalid value")
         return text
 
-    return parse
+    *others, last = (f"`{word}`" for word in allowed)
+    return Kind(f"{', '.join(others)} or {last}", "string", parse)
 
 
 TEXT = Kind("text", "string", str)
@@ -244,11 +223,9 @@ UINT32 = Kind("number", "uint32", parse_uint32)
 NUMBER64 = Kind("number", "uint64", parse_number)
 DURATION = Kind("duration", "time.Duration", parse_duration)
 URLS = Kind("URL list", "string", parse_url_list)
-TEXTS = Kind("list", "[]string", parse_texts)
-HOSTS = Kind("list of hosts", "string", parse_word_set)
+TEXTS = Kind("list", "[]string", lambda text: tuple(text.split(",")))
+HOSTS = Kind("list of hosts", "string", lambda text: tuple(sorted(set(text.split(",")))))
 ORIGINS = Kind("URL list or `*`", "string", parse_origins)
 #: Lists that are one text with commas, in a file as well.
 LISTS_IN_TEXT = (URLS, HOSTS, ORIGINS)
-FALLBACK = Kind("`proxy` or `exit`", "string", parse_choice(("proxy", "exit")))
-PROXY_MODE = Kind("`off`, `readonly` or `on`", "string", parse_choice(("off", "readonly", "on")))
-CLUSTER_STATE = Kind("`new` or `existing`", "string", parse_choice(("new", "existing")))
+_PLAIN_KINDS: dict[type, Kind[Any]] = {str: TEXT, bool: BOOLEAN, int: NUMBER}

@@ -11,27 +11,23 @@ Source: spec/v2/config.md sections 1 and 3.
 
 import logging
 import os
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections import deque
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
+from typing import Any
 
 from etcdpy.base.errors import ConfigError
 from etcdpy.base.gotext import go_quote
-from etcdpy.settings.config import FIELDS, replace_wildcard_host
-from etcdpy.settings.flags.ignored import KINDS as KINDS_WITHOUT_EFFECT
+from etcdpy.settings.config import FIELDS, host_port
 from etcdpy.settings.flags.ignored import (
     WITHOUT_EFFECT,
     check_unused,
     explain_old,
     warn_of_no_effect,
 )
+from etcdpy.settings.flags.member import DEFAULT_CLIENT_URL, DEFAULT_PEER_URL
 from etcdpy.settings.flags.proxy import OFF
-from etcdpy.settings.kinds import (
-    BOOLEAN,
-    TEXT,
-    URLS,
-    Kind,
-    flag_to_env,
-)
+from etcdpy.settings.kinds import BOOLEAN, TEXT, URLS, Kind, flag_to_env
 
 HELP = frozenset({"h", "help"})
 VERSION_FLAG = "version"
@@ -60,8 +56,7 @@ log = logging.getLogger("etcdpy.etcdmain")
 
 _BY_FLAG = {row.flag: row for row in FIELDS}
 _KINDS: dict[str, Kind[object]] = {
-    **{flag: row.kind for flag, row in _BY_FLAG.items()},
-    **KINDS_WITHOUT_EFFECT,
+    **{flag: row.kind for flag, row in (_BY_FLAG | WITHOUT_EFFECT).items()},
     **dict.fromkeys(IGNORED_FLAGS, Kind("ignored", "bool", str)),
     VERSION_FLAG: BOOLEAN,
     CONFIG_FILE_FLAG: TEXT,
@@ -93,7 +88,6 @@ class CommandLine:
 
     values: dict[str, object] = field(default_factory=dict)
     given: set[str] = field(default_factory=set)  # also those that were given empty
-    unused: dict[str, object] = field(default_factory=dict)  # of flags without effect
     extra: list[str] = field(default_factory=list)  # from the first word that is no flag
 
     def put(self, flag: str, text: str) -> None:
@@ -101,12 +95,10 @@ class CommandLine:
         kind = _KINDS[flag]
         if flag in IGNORED_FLAGS:
             pkg_flags_log.warning('flag "-%s" is no longer supported - ignoring.', flag)
-        elif flag in WITHOUT_EFFECT:
-            self.unused[flag] = kind.parse(text)
-            if flag not in self.given:
-                warn_of_no_effect(f"--{flag}", flag)
         elif not (kind is URLS and text == ""):  # an empty list leaves the default
             self.values[flag] = kind.parse(text)
+        if flag in WITHOUT_EFFECT and flag not in self.given:
+            warn_of_no_effect(f"--{flag}", flag)
         self.given.add(flag)
 
 
@@ -116,21 +108,18 @@ def read_command_line(arguments: Sequence[str]) -> CommandLine:
     Raises: UsageError at the first flag that is wrong; HelpWanted.
     """
     line = CommandLine()
-    at = 0
-    while at < len(arguments):
-        word = arguments[at]
-        if len(word) < 2 or word[0] != "-":
-            break
-        at += 1
+    left = deque(arguments)
+    while left and left[0].startswith("-") and left[0] != "-":
+        word = left.popleft()
         if word == "--":
             break
-        at += _read_flag(line, word, arguments[at : at + 1])
-    line.extra = list(arguments[at:])
+        _read_flag(line, word, left)
+    line.extra = list(left)
     return line
 
 
-def _read_flag(line: CommandLine, word: str, following: Sequence[str]) -> int:
-    """Read one flag; return how many of the following words it took.  Raises: UsageError."""
+def _read_flag(line: CommandLine, word: str, following: deque[str]) -> None:
+    """Read one flag, which may take the first of the following words.  Raises: UsageError."""
     body = word[2:] if word.startswith("--") else word[1:]
     if body[0] in "-=":
         raise UsageError(f"bad flag syntax: {word}")
@@ -142,22 +131,18 @@ def _read_flag(line: CommandLine, word: str, following: Sequence[str]) -> int:
         refusal = f"flag provided but not defined: -{flag}"
         raise UsageError(f"{refusal}\n-{flag}: {hint}" if hint else refusal)
     is_boolean = _KINDS[flag].yaml_type == "bool"
-    taken = 0
     if not equals and is_boolean:
         text = "true"
     elif not equals:
         if not following:
             raise UsageError(f"flag needs an argument: -{flag}")
-        text, taken = following[0], 1
+        text = following.popleft()
     try:
         line.put(flag, text)
     except ValueError as reason:
-        if is_boolean:
-            raise UsageError(
-                f"invalid boolean value {go_quote(text)} for -{flag}: {reason}"
-            ) from None
-        raise UsageError(f"invalid value {go_quote(text)} for flag -{flag}: {reason}") from None
-    return taken
+        shown = go_quote(text)
+        words = f"boolean value {shown} for" if is_boolean else f"value {shown} for flag"
+        raise UsageError(f"invalid {words} -{flag}: {reason}") from None
 
 
 def read_environment(line: CommandLine, environ: Mapping[str, str]) -> None:
@@ -217,7 +202,7 @@ def values_of_command_line(line: CommandLine) -> dict[str, object]:
 
     Raises: ConfigError for what etcd refuses of flags without effect.
     """
-    check_unused(line.unused)
+    check_unused(line.values)
     values = {_BY_FLAG[flag].name: value for flag, value in line.values.items() if flag in _BY_FLAG}
     # Who may become a proxy advertises nothing then.
     falls_back = values.get("discovery") and values.get("discovery_fallback") != "exit"
@@ -229,19 +214,20 @@ def values_of_command_line(line: CommandLine) -> dict[str, object]:
 
 
 def advertise_default_host(
-    values: dict[str, object], find_host: Callable[[], str | None]
-) -> dict[str, object]:
+    values: dict[str, Any], find_host: Callable[[], str | None]
+) -> dict[str, Any]:
     """Return `values`, with this machine's address where `0.0.0.0` would have been advertised."""
-    wildcards: Iterable[object] = (
-        values.get("listen_peer_urls", ()),
-        values.get("listen_client_urls", ()),
-    )
-    if not any("://0.0.0.0:" in str(urls) for urls in wildcards):
-        return values
-    host = find_host()
+    ports = {}
+    for listen, advertise, default in (
+        ("listen_peer_urls", "initial_advertise_peer_urls", DEFAULT_PEER_URL),
+        ("listen_client_urls", "advertise_client_urls", DEFAULT_CLIENT_URL),
+    ):
+        url = values.get(listen, (default,))[0]
+        is_wildcard = url.startswith(("http://0.0.0.0:", "https://0.0.0.0:"))
+        if is_wildcard and values.get(advertise, (default,)) == (default,):
+            ports[advertise] = host_port(url).port
+    host = find_host() if ports else None
     if host is None:
         return values
-    replaced = replace_wildcard_host(values, host)
-    if replaced:
-        log.info('advertising using detected default host "%s"', host)
-    return values | replaced
+    log.info('advertising using detected default host "%s"', host)
+    return values | {name: (f"http://{host}:{port}",) for name, port in ports.items()}

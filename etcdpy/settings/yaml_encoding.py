@@ -7,6 +7,11 @@ line is named and nothing is guessed.
 
 import codecs
 import re
+from dataclasses import dataclass
+
+#: How etcd's refusals begin: of what is no YAML, and of a value of another type.
+NO_YAML = "error converting YAML to JSON: yaml: "
+WRONG_TYPE = "error unmarshaling JSON: while decoding JSON: json: cannot unmarshal "
 
 _UTF16_MARKS = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
 #: What a byte becomes that is no UTF-8.
@@ -20,15 +25,13 @@ _QUOTED_OR_BLANK = re.compile(
 _WIDTHLESS = "\u200b\u2060\ufeff"
 
 
+@dataclass
 class FileProblem(Exception):
     """Why a file can't be read: where, in words for who wrote it, and in etcd's."""
 
-    def __init__(self, line: int, cause: str, etcds: str) -> None:
-        """`line` counts from 1; 0 stands for the whole file."""
-        super().__init__(cause)
-        self.line = line
-        self.cause = cause
-        self.etcds = etcds
+    line: int  # from 1; 0 stands for the whole file
+    cause: str
+    etcds: str
 
 
 def decode(data: bytes) -> str:
@@ -38,11 +41,11 @@ def decode(data: bytes) -> str:
             return _use_plain_blanks(data.decode("utf-16"))
         except UnicodeDecodeError:
             cause = "it begins as UTF-16 and does not go on so"
-            raise _refuse(0, cause, "incomplete UTF-16 character") from None
+            raise FileProblem(0, cause, NO_YAML + "incomplete UTF-16 character") from None
     if b"\0" in data:
         line = data.count(b"\n", 0, data.index(b"\0")) + 1
         cause = "it has zero bytes, as UTF-16 without a mark has them: save the file as UTF-8"
-        raise _refuse(line, cause, "control characters are not allowed")
+        raise FileProblem(line, cause, NO_YAML + "control characters are not allowed")
     text = data.removeprefix(codecs.BOM_UTF8).decode("utf-8", "surrogateescape")
     return _use_plain_blanks(_without_foreign(text))
 
@@ -57,7 +60,7 @@ def _without_foreign(text: str) -> str:
                 f"the byte 0x{ord(found.group()) - 0xDC00:02x} is not UTF-8, but of another"
                 " encoding, such as Windows-1252: save the file as UTF-8"
             )
-            raise _refuse(line, cause, "invalid leading UTF-8 octet")
+            raise FileProblem(line, cause, NO_YAML + "invalid leading UTF-8 octet")
     return _FOREIGN.sub("\ufffd", text)
 
 
@@ -71,7 +74,3 @@ def _use_plain_blanks(text: str) -> str:
         return "" if part in _WIDTHLESS else " "
 
     return _QUOTED_OR_BLANK.sub(replace, text)
-
-
-def _refuse(line: int, cause: str, problem: str) -> FileProblem:
-    return FileProblem(line, cause, f"error converting YAML to JSON: yaml: {problem}")

@@ -9,9 +9,8 @@ Source: spec/v2/config.md section 3.
 import difflib
 import logging
 import re
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
-from typing import NamedTuple
 
 import yaml
 
@@ -20,25 +19,16 @@ from etcdpy.base.gotext import go_quote
 from etcdpy.base.urls import UrlError
 from etcdpy.settings.config import FIELDS
 from etcdpy.settings.flags.clustering import DEFAULT_INITIAL_CLUSTER
-from etcdpy.settings.flags.ignored import KINDS as KINDS_WITHOUT_EFFECT
 from etcdpy.settings.flags.ignored import (
     WITHOUT_EFFECT,
     check_unused,
     explain_old,
     warn_of_no_effect,
 )
-from etcdpy.settings.kinds import (
-    BOOLEAN,
-    DURATION,
-    LISTS_IN_TEXT,
-    TEXT,
-    TEXTS,
-    Kind,
-    Setting,
-)
+from etcdpy.settings.kinds import BOOLEAN, DURATION, LISTS_IN_TEXT, TEXT, TEXTS, Kind, Setting
 from etcdpy.settings.sources import BareRefusalError
-from etcdpy.settings.yaml_encoding import FileProblem, decode
-from etcdpy.settings.yaml_nodes import json_type, line_of, parse, tag_of
+from etcdpy.settings.yaml_encoding import WRONG_TYPE, FileProblem, decode
+from etcdpy.settings.yaml_nodes import FLOAT, json_type, line_of, parse, tag_of
 
 #: Maps in the file: what stands in them are settings of their own.
 MAPS = frozenset(row.key.partition(".")[0] for row in FIELDS if "." in row.key)
@@ -65,17 +55,9 @@ _BY_KEY = {row.key: row for row in FIELDS}
 _PRETTY_QUOTED = re.compile(
     "[\u201c-\u201f\u2018-\u201b](.*)[\u201c-\u201f\u2018-\u201b\"']", re.DOTALL
 )
-_FLOAT = re.compile(r"[-+]?(?:\.[0-9]+|[0-9]+(?:\.[0-9]*)?)(?:[eE][-+]?[0-9]+)?")
 _YES = {"yes": "true", "on": "true", "no": "false", "off": "false"}
 
 log = logging.getLogger("etcdpy.etcdmain")
-
-
-class _Entry(NamedTuple):
-    """What one line of the file sets."""
-
-    key: str  # as it is written; `map.key` in a map
-    node: yaml.Node
 
 
 def values_of_file(path: str) -> dict[str, object]:
@@ -102,34 +84,29 @@ def _words_of(problem: FileProblem, path: str) -> str:
 
 def _values_of(root: yaml.MappingNode, path: str) -> dict[str, object]:
     """Raises: FileProblem; ConfigError; BareRefusalError."""
-    given: dict[str, _Entry] = {}
-    for entry in _entries(root):
-        name = entry.key.lower()  # Go's decoder does not mind the case of a key
+    given: dict[str, tuple[str, yaml.Node]] = {}
+    for key, node in _entries(root):
+        name = key.lower()  # Go's decoder does not mind the case of a key
         name = _ALIASES.get(name, name)
         if name in given:
-            former = line_of(given[name].node)
-            log.warning(
-                'the configuration file sets "%s" twice: line %d counts, line %d does not',
-                entry.key,
-                line_of(entry.node),
-                former,
-            )
-        given[name] = entry
+            _, former = given[name]
+            words = 'the configuration file sets "%s" twice: line %d counts, line %d does not'
+            log.warning(words, key, line_of(node), line_of(former))
+        given[name] = key, node
     values: dict[str, object] = {}
     unused: dict[str, object] = {}
-    for name, entry in sorted(given.items()):
-        if tag_of(entry.node) == "null":
+    for name, (key, node) in sorted(given.items()):
+        if tag_of(node) == "null":
             continue
         row = _BY_KEY.get(name)
         if name in WITHOUT_EFFECT:
-            setting = Setting(None, KINDS_WITHOUT_EFFECT[name], "", flag=name, yaml=name)
-            unused[name] = _read(setting, entry.node, path)
-            warn_of_no_effect(entry.key, name)
+            unused[name] = _read(WITHOUT_EFFECT[name], node, path)
+            warn_of_no_effect(key, name)
         elif row is None:
             hint = _explain_unknown(name)
-            log.warning('the configuration file sets "%s", which is ignored%s', entry.key, hint)
-        elif not _is_left_out(row, entry.node):
-            values[row.name] = _read(row, entry.node, path)
+            log.warning('the configuration file sets "%s", which is ignored%s', key, hint)
+        elif not _is_left_out(row, node):
+            values[row.name] = _read(row, node, path)
     check_unused(unused)
     if values.get("initial_cluster") == DEFAULT_INITIAL_CLUSTER and (
         values.get("discovery") or values.get("discovery_srv")
@@ -138,21 +115,18 @@ def _values_of(root: yaml.MappingNode, path: str) -> dict[str, object]:
     return values
 
 
-def _entries(root: yaml.MappingNode) -> Iterator[_Entry]:
-    """Go through all that is set, that in the maps too.  Raises: FileProblem."""
+def _entries(root: yaml.MappingNode) -> Iterator[tuple[str, yaml.Node]]:
+    """Yield each key as it is written, `map.key` in a map, with its value.  Raises: FileProblem."""
     for key, node in root.value:
         name = _plain(key)
         if name.lower() not in MAPS or tag_of(node) == "null":
-            yield _Entry(name, node)
+            yield name, node
         elif isinstance(node, yaml.MappingNode):
-            yield from (_Entry(f"{name}.{_plain(inner)}", value) for inner, value in node.value)
+            yield from ((f"{name}.{_plain(inner)}", value) for inner, value in node.value)
         else:
             cause = f"{name} has settings of its own: they stand below it, indented"
             struct = "transport.SocketOpts" if name == "socket-options" else "embed.securityConfig"
-            etcds = (
-                "error unmarshaling JSON: while decoding JSON: json: cannot unmarshal"
-                f" {json_type(node)} into Go struct field configYAML.{name} of type {struct}"
-            )
+            etcds = _cannot_unmarshal(json_type(node), f"configYAML.{name}", struct)
             raise FileProblem(line_of(node), cause, etcds)
 
 
@@ -196,10 +170,8 @@ def _read(setting: Setting[object], node: yaml.Node, path: str) -> object:
         if setting.flag not in CHOICES or not isinstance(node, yaml.ScalarNode):
             raise _refuse_type(setting, node) from None
         shown = go_quote(node.value)
-        cause, etcds = (
-            f"it is {setting.kind.name}, not {shown}",
-            CHOICES[setting.flag].format(shown),
-        )
+        cause = f"it is {setting.kind.name}, not {shown}"
+        etcds = CHOICES[setting.flag].format(shown)
     problem = FileProblem(line_of(node), f"{setting.flag}: {cause}", etcds)
     if etcds.startswith("unexpected error"):
         raise BareRefusalError(_words_of(problem, path))
@@ -217,45 +189,27 @@ def _read_kind(setting: Setting[object], node: yaml.Node) -> object:
             raise ValueError("a list")
         return kind.parse(",".join(texts))
     text = _plain(node)
-    return _READERS.get(kind.yaml_type, _read_text)(kind, text)
+    if kind is TEXTS and not text:
+        return ()
+    return kind.parse(_as_in_a_flag(kind, text))
 
 
-def _read_text(kind: Kind[object], text: str) -> object:
-    # An `off` that is in no quotes is a boolean for YAML, and written in any case.
-    return kind.parse(text.lower() if text.lower() in _YES and kind is not TEXT else text)
-
-
-def _read_list(kind: Kind[object], text: str) -> object:
-    return kind.parse(text) if text else ()
-
-
-def _read_bool(kind: Kind[object], text: str) -> object:
-    return kind.parse(_YES.get(text.lower(), text))
-
-
-def _read_number(kind: Kind[object], text: str) -> object:
-    """Read a number, `1e3` too.  Raises: ValueError."""
-    text = text.strip()
-    if _FLOAT.fullmatch(text) and not text.strip("+-").isdigit():
-        value = float(text)
-        if not value.is_integer():  # nor is it, if it is too large
+def _as_in_a_flag(kind: Kind[object], text: str) -> str:
+    """Return a value that only a file may write so as a flag has it.  Raises: ValueError."""
+    if kind is BOOLEAN:
+        return _YES.get(text.lower(), text)
+    if kind is DURATION:  # etcd's file has nanoseconds
+        text = text.strip()
+        return f"{text}ns" if text.lstrip("-").isdigit() else text
+    if kind.name == "number":
+        text = text.strip()
+        if not re.fullmatch(FLOAT, text) or text.strip("+-").isdigit():
+            return text.removeprefix("+")
+        if not float(text).is_integer():  # nor is it, if it is too large
             raise ValueError("a fraction")
-        text = str(int(value))
-    return kind.parse(text.removeprefix("+"))
-
-
-def _read_duration(kind: Kind[object], text: str) -> object:
-    """Read a duration as flags have it, or nanoseconds as etcd's file has them."""
-    text = text.strip()
-    return kind.parse(f"{text}ns" if text.lstrip("-").isdigit() else text)
-
-
-_READERS: dict[str, Callable[[Kind[object], str], object]] = {
-    "[]string": _read_list,
-    BOOLEAN.yaml_type: _read_bool,
-    DURATION.yaml_type: _read_duration,
-    **dict.fromkeys(("int", "int64", "uint", "uint32", "uint64"), _read_number),
-}
+        return str(int(float(text)))
+    # An `off` that is in no quotes is a boolean for YAML, and written in any case.
+    return text.lower() if text.lower() in _YES and kind not in (TEXT, TEXTS) else text
 
 
 def _plain(node: yaml.Node) -> str:
@@ -284,9 +238,12 @@ def _refuse_type(setting: Setting[object], node: yaml.Node) -> FileProblem:
     return FileProblem(
         line_of(node),
         f"{setting.key} has to be {_WANTED.get(setting.kind.yaml_type, 'a text')}, not {shown}",
-        "error unmarshaling JSON: while decoding JSON: json: cannot unmarshal"
-        f" {found} into Go struct field {struct}.{setting.key} of type {setting.kind.yaml_type}",
+        _cannot_unmarshal(found, f"{struct}.{setting.key}", setting.kind.yaml_type),
     )
+
+
+def _cannot_unmarshal(found: str, field: str, wanted: str) -> str:
+    return f"{WRONG_TYPE}{found} into Go struct field {field} of type {wanted}"
 
 
 _SHAPES = {"array": "list", "object": "map"}

@@ -11,11 +11,11 @@ from typing import Any
 
 import yaml
 
-from etcdpy.settings.yaml_encoding import FileProblem
+from etcdpy.settings.yaml_encoding import NO_YAML, WRONG_TYPE, FileProblem
 
 log = logging.getLogger("etcdpy.etcdmain")
 
-_YAML = "error converting YAML to JSON: yaml: "
+FLOAT = r"[-+]?(?:\.[0-9]+|[0-9]+(?:\.[0-9]*)?)(?:[eE][-+]?[0-9]+)?"
 #: A colon that is followed by its value at once, which makes it a part of one long word.
 _NO_BLANK = re.compile(r"^[ -]*[A-Za-z][\w-]*:[^\s/]", re.MULTILINE)
 #: What libyaml says, and what has happened then.
@@ -46,26 +46,14 @@ _Loader: Any = type(
     (getattr(yaml, "CSafeLoader", yaml.SafeLoader),),
     {"yaml_implicit_resolvers": {}},
 )
-for _tag, _pattern, _first in (
-    ("null", r"(?:~|null|Null|NULL|)$", ["~", "n", "N", ""]),
-    (
-        "bool",
-        r"(?:yes|Yes|YES|no|No|NO|true|True|TRUE|false|False|FALSE|on|On|ON|off|Off|OFF)$",
-        list("yYnNtTfFoO"),
-    ),
-    (
-        "int",
-        r"[-+]?(?:0b[01_]+|0x[0-9a-fA-F_]+|0[0-7_]*|[1-9][0-9_]*)$",
-        list("-+0123456789"),
-    ),
-    (
-        "float",
-        r"[-+]?(?:\.[0-9]+|[0-9]+(?:\.[0-9]*)?)(?:[eE][-+]?[0-9]+)?$",
-        list("-+0123456789."),
-    ),
-    ("merge", r"<<$", ["<"]),
+for _tag, _pattern in (
+    ("null", r"~|null|Null|NULL|"),
+    ("bool", r"yes|Yes|YES|no|No|NO|true|True|TRUE|false|False|FALSE|on|On|ON|off|Off|OFF"),
+    ("int", r"[-+]?(?:0b[01_]+|0x[0-9a-fA-F_]+|0[0-7_]*|[1-9][0-9_]*)"),
+    ("float", FLOAT),
+    ("merge", "<<"),
 ):
-    _Loader.add_implicit_resolver(f"tag:yaml.org,2002:{_tag}", re.compile(_pattern), _first)
+    _Loader.add_implicit_resolver(f"tag:yaml.org,2002:{_tag}", re.compile(f"(?:{_pattern})$"), None)
 
 
 def line_of(node: yaml.Node) -> int:
@@ -81,7 +69,7 @@ def tag_of(node: yaml.Node) -> str:
     tag = str(node.tag).removeprefix("tag:yaml.org,2002:")
     if tag not in _TAGS:
         problem = f"could not determine a constructor for the tag '{node.tag}'"
-        raise FileProblem(line_of(node), f"{tag} stands for nothing here", _YAML + problem)
+        raise FileProblem(line_of(node), f"{tag} stands for nothing here", NO_YAML + problem)
     return tag
 
 
@@ -107,17 +95,14 @@ def parse(text: str) -> yaml.MappingNode | None:
     except yaml.reader.ReaderError as error:
         line = text.encode()[: int(error.position)].count(b"\n") + 1
         reason = str(error.reason)
-        raise FileProblem(line, _CAUSES.get(reason, reason), _YAML + reason) from None
+        raise FileProblem(line, _CAUSES.get(reason, reason), NO_YAML + reason) from None
     finally:
         loader.dispose()
     if root is None or tag_of(root) == "null":
         return None
     if not isinstance(root, yaml.MappingNode):
         cause = _CAUSES["could not find expected ':'"]
-        etcds = (
-            "error unmarshaling JSON: while decoding JSON: json: cannot unmarshal"
-            f" {json_type(root)} into Go value of type embed.configYAML"
-        )
+        etcds = f"{WRONG_TYPE}{json_type(root)} into Go value of type embed.configYAML"
         raise FileProblem(line_of(root), cause, etcds)
     return root
 
@@ -149,7 +134,7 @@ def _explain(error: yaml.MarkedYAMLError, text: str) -> FileProblem:
     elif glued := _NO_BLANK.search("\n".join(lines)):
         line = text.count("\n", 0, glued.end()) + 1
         cause = "there is no blank after the colon"
-    return FileProblem(line, cause, f"{_YAML}{_etcds_line(error)}{problem}")
+    return FileProblem(line, cause, f"{NO_YAML}{_etcds_line(error)}{problem}")
 
 
 def _etcds_line(error: yaml.MarkedYAMLError) -> str:

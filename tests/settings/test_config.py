@@ -9,7 +9,7 @@ import pytest
 from pydantic import ValidationError
 
 from etcdpy.base.errors import ConfigError
-from etcdpy.settings.config import FIELDS, Config, replace_wildcard_host
+from etcdpy.settings.config import FIELDS, Config
 
 TWO_WAYS = (
     'multiple discovery or bootstrap flags are set. Choose one of "initial-cluster", "discovery"'
@@ -154,34 +154,6 @@ def test_a_field_that_has_a_unit_in_its_name_says_it_to_operators_too(suffix: st
     for row in FIELDS:
         if row.name.endswith(suffix):
             assert row.unit == suffix[1:]
-
-
-@pytest.mark.parametrize(
-    ("values", "replaced"),
-    [
-        ({}, {}),
-        (
-            {"listen_client_urls": ("http://0.0.0.0:9",)},
-            {"advertise_client_urls": ("http://192.0.2.7:9",)},
-        ),
-        (
-            {"listen_peer_urls": ("http://0.0.0.0:9",)},
-            {"initial_advertise_peer_urls": ("http://192.0.2.7:9",)},
-        ),
-        (
-            {
-                "listen_client_urls": ("http://0.0.0.0:9",),
-                "advertise_client_urls": ("http://me:9",),
-            },
-            {},
-        ),
-        ({"listen_client_urls": ("http://[::]:9",)}, {}),
-    ],
-)
-def test_a_wildcard_listener_advertises_this_machines_address(
-    values: dict[str, object], replaced: dict[str, object]
-) -> None:
-    assert replace_wildcard_host(values, "192.0.2.7") == replaced
 
 
 def test_a_name_that_is_no_utf8_is_shown_as_go_shows_it() -> None:

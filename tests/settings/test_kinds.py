@@ -2,13 +2,7 @@
 
 import pytest
 
-from etcdpy.settings.kinds import (
-    CLUSTER_STATE,
-    flag_to_env,
-    parse_bool,
-    parse_duration_ns,
-    parse_number,
-)
+from etcdpy.settings.kinds import choice, flag_to_env, parse_bool, parse_duration_ns, parse_number
 
 
 @pytest.mark.parametrize(
@@ -49,9 +43,9 @@ def test_booleans_are_gos() -> None:
 
 
 def test_a_choice_takes_its_words_only() -> None:
-    assert CLUSTER_STATE.parse("existing") == "existing"
+    assert choice("new", "existing").parse("existing") == "existing"
     with pytest.raises(ValueError, match=r"^invalid value$"):
-        CLUSTER_STATE.parse("Existing")
+        choice("new", "existing").parse("Existing")
 
 
 def test_the_variable_is_the_flag_in_capitals() -> None:

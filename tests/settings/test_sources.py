@@ -215,3 +215,31 @@ def test_a_wildcard_listener_advertises_the_default_host(
     assert found["initial_advertise_peer_urls"] == ("http://192.0.2.7:2380",)
     assert caplog.messages == ['advertising using detected default host "192.0.2.7"']
     assert sources.advertise_default_host(values, lambda: None) == values
+
+
+@pytest.mark.parametrize(
+    ("values", "replaced"),
+    [
+        ({}, {}),
+        (
+            {"listen_client_urls": ("http://0.0.0.0:9",)},
+            {"advertise_client_urls": ("http://192.0.2.7:9",)},
+        ),
+        (
+            {"listen_peer_urls": ("http://0.0.0.0:9",)},
+            {"initial_advertise_peer_urls": ("http://192.0.2.7:9",)},
+        ),
+        (
+            {
+                "listen_client_urls": ("http://0.0.0.0:9",),
+                "advertise_client_urls": ("http://me:9",),
+            },
+            {},
+        ),
+        ({"listen_client_urls": ("http://[::]:9",)}, {}),
+    ],
+)
+def test_a_wildcard_listener_advertises_this_machines_address(
+    values: dict[str, object], replaced: dict[str, object]
+) -> None:
+    assert sources.advertise_default_host(values, lambda: "192.0.2.7") == values | replaced

@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from typing import NamedTuple
 
 from etcdpy.base.errors import StartRefusedError
-from etcdpy.settings.kinds import NUMBER, SECURITY, TEXT, Setting, parse_duration_ns
+from etcdpy.settings.kinds import SECURITY, Setting, parse_duration_ns
 
 log = logging.getLogger("etcdpy.auth")
 
@@ -41,19 +41,16 @@ class AccessSettings:
 
     auth_token = Setting(
         SIMPLE,
-        TEXT,
         "Tokens of v3's users: `simple`, or `jwt` with sign-method, priv-key, pub-key and ttl.",
         bound="`jwt,sign-method=RS256,priv-key=FILE`; empty: nobody can log in",
     )
     auth_token_ttl_s = Setting(
         _TOKEN_TTL_S,
-        NUMBER,
         "How long a simple token counts after it was used.",
         bound=f"0 means {_TOKEN_TTL_S}",
     )
     bcrypt_cost = Setting(
         _COST,
-        NUMBER,
         "How slowly new passwords of v3's users are hashed; one more doubles the time.",
         bound=f"{_COST_MIN} to {_COST_MAX}, else {_COST}",
     )

@@ -4,7 +4,7 @@ Source: spec/v3/cluster-maintenance.md section 3.
 """
 
 from etcdpy.base.errors import ConfigError
-from etcdpy.settings.kinds import BOOLEAN, DURATION, MEMBER, Setting, parse_duration_ns
+from etcdpy.settings.kinds import DURATION, MEMBER, Setting, parse_duration_ns
 
 
 class ComparingSettings:
@@ -13,19 +13,19 @@ class ComparingSettings:
     section = MEMBER
 
     experimental_initial_corrupt_check = Setting(
-        False, BOOLEAN, "Compare v3's keys with the other members' before clients are served."
+        False, "Compare v3's keys with the other members' before clients are served."
     )
     experimental_corrupt_check_time = Setting(
         "0s",
-        DURATION,
         "How often the leader does that, and raises the alarm CORRUPT where they differ.",
+        DURATION,
         bound="0s means never",
     )
     experimental_compact_hash_check_enabled = Setting(
-        False, BOOLEAN, "The same, every --experimental-compact-hash-check-time."
+        False, "The same, every --experimental-compact-hash-check-time."
     )
     experimental_compact_hash_check_time = Setting(
-        "1m", DURATION, "How often that is.", bound="more than 0s"
+        "1m", "How often that is.", DURATION, bound="more than 0s"
     )
 
     def check_comparing(self) -> None:

@@ -4,16 +4,7 @@ Source: spec/v2/config.md section 2, spec/v3/rpc.md section 4.
 """
 
 from etcdpy.base.errors import ConfigError
-from etcdpy.settings.kinds import (
-    BOOLEAN,
-    DURATION,
-    MEMBER,
-    NUMBER,
-    UINT32,
-    UINT32_MAX,
-    Setting,
-    parse_duration_ns,
-)
+from etcdpy.settings.kinds import DURATION, MEMBER, UINT32, UINT32_MAX, Setting, parse_duration_ns
 
 #: What a message may have beyond the largest write.
 MESSAGE_OVERHEAD_BYTES = 512 * 1024
@@ -28,66 +19,58 @@ class GrpcSettings:
 
     max_request_bytes = Setting(
         1536 * 1024,
-        NUMBER,
         "Size of a write of the v3 API; any other request may have 512 KiB more.",
         unit="bytes",
     )
     max_txn_ops = Setting(
-        128,
-        NUMBER,
-        "Operations of a transaction of the v3 API, and comparisons.",
-        unit="operations",
+        128, "Operations of a transaction of the v3 API, and comparisons.", unit="operations"
     )
     max_concurrent_streams = Setting(
         UINT32_MAX,
-        UINT32,
         "Calls of gRPC that one connection may have open, watches too.",
+        UINT32,
         unit="calls",
         bound="100000 at most, whatever is given",
     )
     grpc_keepalive_min_time = Setting(
         "5s",
-        DURATION,
         "How often a client of gRPC may ask whether it is still connected.",
+        DURATION,
         bound="0s means 5m",
     )
     grpc_keepalive_interval = Setting(
         "2h",
-        DURATION,
         "After how long a silent client of gRPC is asked whether it is there.",
+        DURATION,
         bound="1s at least, 0s means 2h",
     )
     grpc_keepalive_timeout = Setting(
         "20s",
-        DURATION,
         "How long it may take for its answer before its connection is closed.",
+        DURATION,
         bound="0s means 20s",
     )
 
-    enable_grpc_gateway = Setting(True, BOOLEAN, "Serve the v3 API as JSON too, below `/v3/`.")
+    enable_grpc_gateway = Setting(True, "Serve the v3 API as JSON too, below `/v3/`.")
 
     experimental_watch_progress_notify_interval = Setting(
         "10m",
-        DURATION,
         "How often a watch of the v3 API that has heard nothing, and asked for it, is told so.",
+        DURATION,
         bound="100ms at least, 0s means 10m",
     )
 
     experimental_warning_apply_duration = Setting(
         "100ms",
-        DURATION,
         "After how long a request of the v3 API, or changing the keys, is said to be slow.",
+        DURATION,
     )
 
     experimental_enable_lease_checkpoint = Setting(
-        False,
-        BOOLEAN,
-        "Keep what is left of leases of more than five minutes, so that a new leader knows.",
+        False, "Keep what is left of leases of more than five minutes, so that a new leader knows."
     )
     experimental_enable_lease_checkpoint_persist = Setting(
-        False,
-        BOOLEAN,
-        "Accepted for etcd's sake, with the flag before it; that is always kept on disk too.",
+        False, "Accepted for etcd's sake, with the flag before it; that is always kept on disk too."
     )
 
     def check_leases(self) -> None:

@@ -8,7 +8,7 @@ import re
 
 from etcdpy.base.errors import ConfigError, StartRefusedError
 from etcdpy.base.gotext import go_quote
-from etcdpy.settings.kinds import INT64_MAX, MEMBER, SIGNED64, TEXT, Setting, parse_duration_ns
+from etcdpy.settings.kinds import INT64_MAX, MEMBER, SIGNED64, Setting, parse_duration_ns
 
 PERIODIC = "periodic"
 REVISION = "revision"
@@ -24,13 +24,11 @@ class HistorySettings:
 
     auto_compaction_mode = Setting(
         PERIODIC,
-        TEXT,
         "What --auto-compaction-retention counts: time, or revisions.",
         bound="`periodic` or `revision`",
     )
     auto_compaction_retention = Setting(
         "0",
-        TEXT,
         "History of v3's keys that stays where nobody compacts.",
         unit="hours, or a duration, or revisions",
         bound="0 keeps all",
@@ -38,8 +36,8 @@ class HistorySettings:
 
     quota_backend_bytes = Setting(
         0,
-        SIGNED64,
         "Size of v3's keys with their history from which on they can only be read and deleted.",
+        SIGNED64,
         unit="bytes",
         bound=f"0 means {_QUOTA_BYTES}; negative: no quota",
     )

@@ -11,14 +11,7 @@ from collections.abc import Mapping
 
 from etcdpy.base.errors import ConfigError
 from etcdpy.base.gotext import go_quote
-from etcdpy.settings.kinds import (
-    BOOLEAN,
-    DURATION,
-    NUMBER,
-    TEXT,
-    Kind,
-    parse_signed,
-)
+from etcdpy.settings.kinds import BOOLEAN, DURATION, NUMBER, TEXT, Kind, Setting, parse_signed
 
 log = logging.getLogger("etcdpy.etcdmain")
 
@@ -65,10 +58,11 @@ _FLAGS: dict[str, tuple[Kind[object], str]] = {
     "v2-deprecation": (V2_PHASE, "the v2 API stays; --enable-v2=false turns it off"),
 }
 
-#: Why each of these flags does nothing.
-WITHOUT_EFFECT: dict[str, str] = {flag: reason for flag, (_, reason) in _FLAGS.items()}
-#: What can be said of them, so that nonsense is refused as etcd refuses it.
-KINDS: dict[str, Kind[object]] = {flag: kind for flag, (kind, _) in _FLAGS.items()}
+#: By flag: its kind refuses nonsense as etcd does, its help says why it does nothing.
+WITHOUT_EFFECT = {
+    flag: Setting(None, reason, kind, flag=flag, yaml=flag)
+    for flag, (kind, reason) in _FLAGS.items()
+}
 
 
 def check_unused(values: Mapping[str, object]) -> None:
@@ -89,7 +83,7 @@ def check_unused(values: Mapping[str, object]) -> None:
 
 def warn_of_no_effect(name: str, flag: str) -> None:
     """Say why a flag does nothing; `name` is as it was written."""
-    log.warning('"%s" has no effect: %s', name, WITHOUT_EFFECT[flag])
+    log.warning('"%s" has no effect: %s', name, WITHOUT_EFFECT[flag].help)
 
 
 #: Flags of etcd 2 and 0.4 that etcd 3 does not know, and what took their place, if anything did.

@@ -5,7 +5,7 @@ nothing then.
 """
 
 from etcdpy.base.errors import ConfigError
-from etcdpy.settings.kinds import LIMITS, NUMBER, NUMBER64, Setting, settings_of
+from etcdpy.settings.kinds import LIMITS, NUMBER64, Setting, settings_of
 
 #: As much as Go's server reads of a head: 1 MiB and 4 KiB.
 HEAD_BYTES_MAX = 1024 * 1024 + 4096
@@ -27,14 +27,12 @@ class LimitSettings:
 
     connections_max = Setting(
         0,
-        NUMBER,
         "Connections of clients at once; who comes then waits until another one ends.",
         unit="connections",
         bound="0 means as many as there are file descriptors, less 150",
     )
     peer_connections_max = Setting(
         0,
-        NUMBER,
         "The same for the peers' port, and for that of --listen-metrics-urls; leave room"
         " for ten of each other member.",
         unit="connections",
@@ -42,61 +40,54 @@ class LimitSettings:
     )
     head_bytes_max = Setting(
         HEAD_BYTES_MAX,
-        NUMBER,
         "Size of a request's head, with its target; a larger one is refused with 431.",
         unit="bytes",
         bound=f"1024 to {HEAD_BYTES_MAX}",
     )
     body_bytes_max = Setting(
         BODY_BYTES_MAX,
-        NUMBER,
         "Size of a request's body, with its value in escaped form; a larger one is refused.",
         unit="bytes",
         bound=f"1 to {BODY_BYTES_MAX}",
     )
     head_timeout_ms = Setting(
         REQUEST_TIMEOUT_MS,
-        NUMBER,
         "How long a client may take for a head from its first byte on.",
         bound="0 means for ever",
     )
     body_timeout_ms = Setting(
         REQUEST_TIMEOUT_MS,
-        NUMBER,
         "How long nothing may come of a body that has begun.",
         bound="0 means for ever",
     )
     send_timeout_ms = Setting(
         SEND_TIMEOUT_MS,
-        NUMBER,
         "How long a client may take nothing of an answer or a watch that waits for it.",
         bound="0 means for ever",
     )
     watchers_max = Setting(
         0,
-        NUMBER,
         "Watches at once; one more is refused. A connection never has more than one.",
         unit="watches",
         bound="0 means no bound",
     )
     proposals_max = Setting(
         PROPOSALS_MAX,
-        NUMBER,
         "Writes that wait for their result at once; one more is refused.",
         unit="writes",
         bound=f"1 to {PROPOSALS_MAX}",
     )
     quota_keys = Setting(
         0,
-        NUMBER64,
         "Keys and directories of clients from which on they can only read and delete.",
+        NUMBER64,
         unit="keys",
         bound="0 means no quota",
     )
     quota_bytes = Setting(
         0,
-        NUMBER64,
         "The same for the bytes of their names and values.",
+        NUMBER64,
         unit="bytes",
         bound="0 means no quota",
     )

@@ -4,13 +4,13 @@ Source: spec/v2/config.md section 2.
 """
 
 from etcdpy.base import logs
+from etcdpy.base.errors import ConfigError
 from etcdpy.settings.flags.rotation import DEFAULT_ROTATION
-from etcdpy.settings.kinds import BOOLEAN, DEPRECATED, LOGGING, TEXT, TEXTS, Setting
+from etcdpy.settings.kinds import DEPRECATED, LOGGING, TEXTS, Setting
 
 LOGGERS = ("capnslog", "zap")
 #: Where lines of text may go; what else there is takes JSON only.
 STREAMS = ("default", "stderr", "stdout")
-LOG_LEVELS = tuple(logs.LEVELS)
 
 
 class LoggingSettings:
@@ -20,38 +20,42 @@ class LoggingSettings:
 
     logger = Setting(
         "capnslog",
-        TEXT,
         "The form of log lines: `capnslog` (plain text) or `zap` (JSON);"
         " `zap` where --log-outputs has what needs it.",
         bound="capnslog, zap",
     )
     log_level = Setting(
-        "info", TEXT, "The least serious lines that are written.", bound=", ".join(LOG_LEVELS)
+        "info", "The least serious lines that are written.", bound=", ".join(logs.LEVELS)
     )
     log_outputs = Setting(
         ("default",),
-        TEXTS,
         "Where log lines go: `default` (stderr, or the journal under systemd), `stderr`,"
         " `stdout`; with `zap` also a file's path or `systemd/journal`, and several.",
+        TEXTS,
     )
     enable_log_rotation = Setting(
-        False, BOOLEAN, "Put the log file aside when it is large, and begin a new one."
+        False, "Put the log file aside when it is large, and begin a new one."
     )
     log_rotation_config_json = Setting(
         DEFAULT_ROTATION,
-        TEXT,
         "When that is (MB), how many days and how many files are kept (0 for all), whether"
         " their names have local time, and whether they are compressed.",
     )
     log_package_levels = Setting(
-        "", TEXT, "Levels of single parts, `etcdserver=DEBUG,*=WARNING`; with `capnslog` only."
+        "", "Levels of single parts, `etcdserver=DEBUG,*=WARNING`; with `capnslog` only."
     )
     metrics = Setting(
         "basic",
-        TEXT,
         "How much `/metrics` shows: `extensive` has more for those who work on etcdpy.",
         bound="basic, extensive",
     )
+
+    def check_logging(self) -> None:
+        """Refuse a form or a level that there is not.  Raises: ConfigError in etcd's words."""
+        if self.logger not in LOGGERS:
+            raise ConfigError(f'unknown logger option "{self.logger}"')
+        if self.log_level not in logs.LEVELS:
+            raise ConfigError(f'unknown level "{self.log_level}"', exit_code=2)
 
 
 class DeprecatedSettings:
@@ -59,4 +63,4 @@ class DeprecatedSettings:
 
     section = DEPRECATED
 
-    debug = Setting(False, BOOLEAN, "The same as --log-level=debug.")
+    debug = Setting(False, "The same as --log-level=debug.")

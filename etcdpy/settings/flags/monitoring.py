@@ -13,7 +13,7 @@ class MonitoringSettings:
 
     listen_metrics_urls = Setting(
         (),
-        URLS,
         "Where `/metrics` and the health pages are served as well, beside the clients' URLs.",
+        URLS,
         bound="host is an IP address or localhost",
     )

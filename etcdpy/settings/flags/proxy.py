@@ -3,7 +3,7 @@
 Source: spec/v2/config.md section 2, spec/v2/cluster.md section 9.
 """
 
-from etcdpy.settings.kinds import BOOLEAN, NUMBER, PROXY, PROXY_MODE, Setting
+from etcdpy.settings.kinds import PROXY, Setting, choice
 
 OFF, READONLY, ON = "off", "readonly", "on"
 
@@ -15,32 +15,30 @@ class ProxySettings:
 
     proxy = Setting(
         OFF,
-        PROXY_MODE,
         "Hand requests to the members of --initial-cluster instead of being one of them;"
         " `readonly` hands on GET only. Once a data directory is used, it is what decides."
         " In a YAML file, in quotes.",
+        choice(OFF, READONLY, ON),
     )
     proxy_failure_wait_ms = Setting(
-        5000, NUMBER, "How long a member is left alone that could not be reached."
+        5000, "How long a member is left alone that could not be reached."
     )
     proxy_refresh_interval_ms = Setting(
         30000,
-        NUMBER,
         "How often the members are asked who they are and where clients reach them.",
         bound="100 at least",
     )
     proxy_dial_timeout_ms = Setting(
-        1000, NUMBER, "How long a connection to a member may take.", bound="0 for any time"
+        1000, "How long a connection to a member may take.", bound="0 for any time"
     )
     proxy_write_timeout_ms = Setting(
-        5000, NUMBER, "How long a member may leave a request unread.", bound="0 for any time"
+        5000, "How long a member may leave a request unread.", bound="0 for any time"
     )
     proxy_read_timeout_ms = Setting(
-        0, NUMBER, "How long a member may be silent; ends watches too.", bound="0 for any time"
+        0, "How long a member may be silent; ends watches too.", bound="0 for any time"
     )
     proxy_coalesce = Setting(
         False,
-        BOOLEAN,
         "Hold watches of the same key by the same user as one watch at a member, and tell all"
         " of them what it is told.",
     )

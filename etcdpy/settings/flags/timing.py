@@ -6,7 +6,7 @@ Source: spec/v2/config.md section 2.
 """
 
 from etcdpy.base.errors import ConfigError
-from etcdpy.settings.kinds import DURATION, MEMBER, NUMBER, Setting, parse_duration_ns
+from etcdpy.settings.kinds import DURATION, MEMBER, Setting, parse_duration_ns
 
 #: What a request may take beside two elections before it is answered with an error.
 REQUEST_TIMEOUT_BASE_MS = 5_000
@@ -24,22 +24,21 @@ class TimingSettings:
     section = MEMBER
 
     heartbeat_interval_ms = Setting(
-        100, NUMBER, "How often the leader tells the others that it is there.", bound="> 0"
+        100, "How often the leader tells the others that it is there.", bound="> 0"
     )
     election_timeout_ms = Setting(
         1000,
-        NUMBER,
         "How long a member waits for a leader before it stands for election.",
         bound=f"{HEARTBEATS_PER_ELECTION_MIN} heartbeats to {ELECTION_TIMEOUT_MS_MAX}",
     )
     raft_read_timeout = Setting(
         "5s",
-        DURATION,
         "How long another member may be silent before it is dialled anew;"
         " the longer one of this and --raft-write-timeout counts.",
+        DURATION,
         bound="5s at least",
     )
-    raft_write_timeout = Setting("5s", DURATION, "See --raft-read-timeout.", bound="5s at least")
+    raft_write_timeout = Setting("5s", "See --raft-read-timeout.", DURATION, bound="5s at least")
 
     def check_times(self) -> None:
         """Refuse times with which no leader could last.  Raises: ConfigError."""

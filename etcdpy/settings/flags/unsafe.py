@@ -3,7 +3,7 @@
 Source: spec/v2/config.md section 2.
 """
 
-from etcdpy.settings.kinds import BOOLEAN, UNSAFE, Setting
+from etcdpy.settings.kinds import UNSAFE, Setting
 
 
 class UnsafeSettings:
@@ -13,10 +13,9 @@ class UnsafeSettings:
 
     force_new_cluster = Setting(
         False,
-        BOOLEAN,
         "Go on alone with the data of a cluster that has lost its majority;"
         " for one start, ignored where there is no log.",
     )
     unsafe_no_fsync = Setting(
-        False, BOOLEAN, "Answer writes before they are safe on disk: a power cut loses data."
+        False, "Answer writes before they are safe on disk: a power cut loses data."
     )
