@@ -90,10 +90,10 @@ class BackgroundFile(io.RawIOBase):
         self,
         handle: int,
         explain: Callable[[int, str], str],
-        complain: Callable[[str], None] = lambda _reason: None,
+        complain: Callable[[str], None],
         *,
         is_owned: bool = False,
-        make_room: Callable[[int], None] = lambda _size_bytes: None,
+        make_room: Callable[[int], None] | None = None,
     ) -> None:
         """A descriptor that `is_owned` is closed with the file.
 
@@ -187,7 +187,8 @@ class BackgroundFile(io.RawIOBase):
                 self._said_count = batch.dropped_count
                 before = self._written_bytes
             data = b"".join(batch.pieces)
-            self._make_room(len(data))
+            if self._make_room:
+                self._make_room(len(data))
             self._write_all(data)
             self._refusal = ""
         except OSError as error:

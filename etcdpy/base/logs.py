@@ -16,7 +16,7 @@ import sys
 import time
 from collections import Counter
 from collections.abc import Mapping, Sequence
-from typing import Any, Protocol, TextIO
+from typing import Any, TextIO
 
 from etcdpy.base import background
 
@@ -44,9 +44,9 @@ CAPNSLOG_LEVELS: Mapping[str, int] = {
     "DEBUG": logging.DEBUG,
     "TRACE": TRACE,
 }
-#: Their short forms: the first letter, and a digit; the most serious one has none.
-_SHORT_LEVELS: Mapping[str, str] = {
-    **{name[0]: name for name in CAPNSLOG_LEVELS},
+#: Their names by each form: itself, the first letter, and a digit, which the most serious lacks.
+_LEVEL_NAMES: Mapping[str, str] = {
+    **{form: name for name in CAPNSLOG_LEVELS for form in (name, name[0])},
     **{str(number): name for number, name in enumerate([*CAPNSLOG_LEVELS][1:])},
 }
 
@@ -71,14 +71,7 @@ _OURS = "etcdpy"
 #: The part whose plain lines have a form of their own: etcd's Raft library logs by itself.
 RAFT = "raft"
 
-_LETTERS = {
-    logging.DEBUG: "D",
-    logging.INFO: "I",
-    NOTICE: "N",
-    logging.WARNING: "W",
-    logging.ERROR: "E",
-    logging.CRITICAL: "C",
-}
+_LETTERS = {level: name[0] for name, level in CAPNSLOG_LEVELS.items()}
 _ZAP_LEVELS = {
     logging.DEBUG: "debug",
     logging.INFO: "info",
@@ -93,21 +86,7 @@ _EVENT_ATTRIBUTE = "etcdpy_event"
 _CONTROL = {code: f"\\x{code:02x}" for code in [*range(32), *range(127, 160)]}
 
 
-class Output(Protocol):
-    """Where lines go."""
-
-    @property
-    def stream(self) -> TextIO:
-        """The text stream that it writes to, if only where there is no other way."""
-
-    def write(self, line: str, record: logging.LogRecord) -> None:
-        """Take one line, without its end; `record` is what it was made of."""
-
-    def close(self) -> None:
-        """Give back what is held for it."""
-
-
-class StreamOutput:
+class Output:
     """Writes lines to a text stream; one that is full, closed or gone is no reason to say more."""
 
     def __init__(self, stream: TextIO, *, is_owned: bool = False) -> None:
@@ -116,6 +95,7 @@ class StreamOutput:
         self._is_owned = is_owned
 
     def write(self, line: str, record: logging.LogRecord) -> None:
+        """Take one line, without its end; `record` is what it was made of."""
         try:
             self.stream.write(line + "\n")
             self.stream.flush()
@@ -123,6 +103,7 @@ class StreamOutput:
             pass
 
     def close(self) -> None:
+        """Give back what is held for it."""
         if self._is_owned:
             self.stream.close()
 
@@ -145,11 +126,7 @@ class LogHandler(logging.Handler):
         self.counts: Counter[str] = Counter()
         self._outputs = tuple(outputs)
         self._raft_outputs = self._outputs if raft_output is None else (raft_output,)
-
-    @property
-    def streams(self) -> set[TextIO]:
-        """The streams that lines go to."""
-        return {output.stream for output in (*self._outputs, *self._raft_outputs)}
+        self.streams = {output.stream for output in (*self._outputs, *self._raft_outputs)}
 
     def filter(self, record: logging.LogRecord) -> bool:
         """Leave out what the part's own level does not let pass."""
@@ -185,7 +162,7 @@ def setup(
     are heard from warning upwards.
     """
     logging.addLevelName(NOTICE, "NOTICE")
-    stderr = StreamOutput(sys.stderr)
+    stderr = Output(sys.stderr)
     if logger == "zap":
         handler = LogHandler(ZapFormatter(), outputs or [stderr], None)
     else:
@@ -195,9 +172,7 @@ def setup(
 
 def setup_gateway() -> None:
     """Send all log lines of a gateway to stderr, in the one form that it has."""
-    install(
-        LogHandler(ZapFormatter(has_epoch=True), [StreamOutput(sys.stderr)], None), logging.INFO
-    )
+    install(LogHandler(ZapFormatter(has_epoch=True), [Output(sys.stderr)], None), logging.INFO)
 
 
 def install(handler: LogHandler, level: int) -> None:
@@ -214,8 +189,7 @@ def install(handler: LogHandler, level: int) -> None:
 
 def find_level(text: str) -> str | None:
     """Return capnslog's name of a level given by name, letter or digit, None for no level."""
-    word = text.upper()
-    return word if word in CAPNSLOG_LEVELS else _SHORT_LEVELS.get(word)
+    return _LEVEL_NAMES.get(text.upper())
 
 
 def set_level(name: str) -> None:
@@ -236,7 +210,7 @@ def set_part_levels(text: str) -> str:
         if len(levels) != 1:
             return f"oddly structured `pkg=level` option: {setting}"
         # Capitals only, other than at the route: etcd has it so.
-        name = levels[0] if levels[0] in CAPNSLOG_LEVELS else _SHORT_LEVELS.get(levels[0])
+        name = _LEVEL_NAMES.get(levels[0])
         if name is None:
             return f"couldn't parse log level {levels[0]}"
         chosen[part] = CAPNSLOG_LEVELS[name]
@@ -303,27 +277,6 @@ def part_of(logger_name: str) -> str:
     return logger_name.removeprefix("etcdpy.").replace(".", "/")
 
 
-class CapnslogFormatter(logging.Formatter):
-    """`2026-11-21 01:11:25.635369 I | embed: ready to serve client requests`, local time."""
-
-    def format(self, record: logging.LogRecord) -> str:
-        """Return one line, and below it the trace where the record has one."""
-        part = part_of(record.name)
-        message = record.getMessage().translate(_CONTROL)
-        local = time.localtime(record.created)
-        if part == RAFT:
-            level = "WARN" if record.levelno == logging.WARNING else record.levelname
-            line = f"raft{time.strftime('%Y/%m/%d %H:%M:%S', local)} {level}: {message}"
-        else:
-            stamp = time.strftime("%Y-%m-%d %H:%M:%S", local)
-            micros = int(record.created % 1 * 1_000_000)
-            letter = _LETTERS.get(record.levelno, "I")
-            line = f"{stamp}.{micros:06d} {letter} | {part}: {message}"
-        if record.exc_info:
-            line += "\n" + self.formatException(record.exc_info)
-        return line.encode("utf-8", "backslashreplace").decode()
-
-
 class BareFormatter(logging.Formatter):
     """The sentence alone, for what keeps time, level and part beside it."""
 
@@ -333,6 +286,25 @@ class BareFormatter(logging.Formatter):
         if record.exc_info:
             text += "\n" + self.formatException(record.exc_info)
         return text
+
+
+class CapnslogFormatter(BareFormatter):
+    """`2026-11-21 01:11:25.635369 I | embed: ready to serve client requests`, local time."""
+
+    def format(self, record: logging.LogRecord) -> str:
+        """Return one line, and below it the trace where the record has one."""
+        part = part_of(record.name)
+        message = super().format(record)
+        local = time.localtime(record.created)
+        if part == RAFT:
+            level = "WARN" if record.levelno == logging.WARNING else record.levelname
+            line = f"raft{time.strftime('%Y/%m/%d %H:%M:%S', local)} {level}: {message}"
+        else:
+            stamp = time.strftime("%Y-%m-%d %H:%M:%S", local)
+            micros = int(record.created % 1 * 1_000_000)
+            letter = _LETTERS.get(record.levelno, "I")
+            line = f"{stamp}.{micros:06d} {letter} | {part}: {message}"
+        return line.encode("utf-8", "backslashreplace").decode()
 
 
 class ZapFormatter(logging.Formatter):

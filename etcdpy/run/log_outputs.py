@@ -13,25 +13,25 @@ import logging
 import os
 import shutil
 import socket
-import stat
 import struct
 import sys
 import threading
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from datetime import UTC, datetime
+from functools import partial
+from pathlib import Path
 from typing import TextIO
 
 from etcdpy.base import logs
 from etcdpy.base.background import BackgroundFile, open_text
 from etcdpy.base.errors import ConfigError
 from etcdpy.base.gotext import go_quote, go_strings
-from etcdpy.base.logs import Output, StreamOutput
+from etcdpy.base.logs import Output
+from etcdpy.settings.flags.logs import STREAMS
 from etcdpy.settings.flags.rotation import Rotation
 
-DEFAULT = "default"
-STDERR = "stderr"
-STDOUT = "stdout"
+DEFAULT, STDERR, STDOUT = STREAMS
 JOURNAL = "systemd/journal"
 
 JOURNAL_SOCKET = "/run/systemd/journal/socket"
@@ -50,13 +50,14 @@ _PRIORITIES = {
 _DEBUG_PRIORITY = 7
 
 
-class JournalOutput:
+class JournalOutput(Output):
     """Sends lines to systemd's journal by its own protocol; what it does not take goes to stderr.
 
     Raises: OSError where there is no journal.
     """
 
     def __init__(self, path: str = JOURNAL_SOCKET) -> None:
+        super().__init__(sys.stderr)
         self._socket = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM | socket.SOCK_CLOEXEC)
         try:
             self._socket.connect(path)
@@ -64,8 +65,6 @@ class JournalOutput:
             self._socket.close()
             raise
         self._socket.setblocking(False)
-        self.stream = sys.stderr
-        self._stderr = StreamOutput(sys.stderr)
         self._identifier = os.path.basename(sys.argv[0])
 
     def write(self, line: str, record: logging.LogRecord) -> None:
@@ -78,7 +77,7 @@ class JournalOutput:
         try:
             self._socket.send(b"".join(map(_encode_field, fields, fields.values())))
         except OSError:
-            self._stderr.write(line, record)
+            super().write(line, record)
 
     def close(self) -> None:
         self._socket.close()
@@ -100,7 +99,8 @@ def free_stream(name: str) -> TextIO:
     stream: TextIO = getattr(sys, name)
     if stream is not getattr(sys, f"__{name}__"):
         return stream
-    freed = _open_background(stream.fileno(), name, encoding=stream.encoding)
+    file = BackgroundFile(stream.fileno(), _explain, partial(_complain, name))
+    freed = open_text(file, stream.encoding)
     setattr(sys, name, freed)
     atexit.register(logs.finish)
     return freed
@@ -161,24 +161,13 @@ def _compress(path: str) -> None:
     os.unlink(path)
 
 
-def _open_background(
-    handle: int,
-    name: str,
-    *,
-    encoding: str = "utf-8",
-    is_owned: bool = False,
-    make_room: Callable[[int], None] = lambda _size_bytes: None,
-) -> TextIO:
-    def explain(count: int, reason: str) -> str:
-        return logs.render(f"{count} lines were dropped here: {reason}")
+def _explain(count: int, reason: str) -> str:
+    return logs.render(f"{count} lines were dropped here: {reason}")
 
-    def complain(reason: str) -> None:
-        if name != STDERR:  # else there is nobody to tell
-            sys.stderr.write(logs.render(f"cannot write the log to {name}: {reason}"))
 
-    return open_text(
-        BackgroundFile(handle, explain, complain, is_owned=is_owned, make_room=make_room), encoding
-    )
+def _complain(name: str, reason: str) -> None:
+    if name != STDERR:  # else there is nobody to tell
+        sys.stderr.write(logs.render(f"cannot write the log to {name}: {reason}"))
 
 
 def setup(
@@ -196,7 +185,7 @@ def setup(
     """
     if logger == "zap":
         _check_zap(names)
-        if rotation and sum(name not in (DEFAULT, STDERR, STDOUT, JOURNAL) for name in names) != 1:
+        if rotation and sum(name not in (*STREAMS, JOURNAL) for name in names) != 1:
             raise ConfigError(
                 "--log-outputs requires a single file path when --log-rotate-config-json is defined"
             )
@@ -205,16 +194,14 @@ def setup(
     name = _check_capnslog(names)
     journal = _find_journal() if name == DEFAULT and os.getppid() == 1 else None
     if journal is not None:  # started by systemd: the journal has time and level of its own
-        stderr = StreamOutput(sys.stderr)
+        stderr = Output(sys.stderr)
         logs.install(logs.LogHandler(logs.BareFormatter(), [journal], stderr), logs.LEVELS[level])
     else:
         logs.setup(logger, level, [_open(name)])
-    if part_levels:
-        refusal = logs.set_part_levels(part_levels)
-        if refusal:
-            logging.getLogger("etcdpy.embed").warning(
-                "couldn't parse log level string: %s, continuing with default levels", refusal
-            )
+    if part_levels and (refusal := logs.set_part_levels(part_levels)):
+        logging.getLogger("etcdpy.embed").warning(
+            "couldn't parse log level string: %s, continuing with default levels", refusal
+        )
 
 
 def _check_capnslog(names: Sequence[str]) -> str:
@@ -223,7 +210,7 @@ def _check_capnslog(names: Sequence[str]) -> str:
         raise ConfigError(
             f"--logger=capnslog supports only 1 value in '--log-outputs', got {go_strings(names)}"
         )
-    if names[0] not in (DEFAULT, STDERR, STDOUT):
+    if names[0] not in STREAMS:
         raise ConfigError(
             f"unknown log-output {go_quote(names[0])}"
             f' (only supports "{DEFAULT}", "{STDERR}", "{STDOUT}")'
@@ -252,9 +239,9 @@ def _open(name: str, rotation: Rotation | None = None) -> Output:
                 f"can't find journal (dial unixgram {JOURNAL_SOCKET}: connect: {_reason(error)})"
             ) from None
     if name in (DEFAULT, STDERR):
-        return StreamOutput(sys.stderr)
+        return Output(sys.stderr)
     if name == STDOUT:
-        return StreamOutput(free_stream(STDOUT))
+        return Output(free_stream(STDOUT))
     return _open_file(name, rotation)
 
 
@@ -265,23 +252,15 @@ def _open_file(name: str, rotation: Rotation | None) -> Output:
     path = name.removeprefix("file://")
     try:
         # A pipe that is open at both ends needs no reader to be opened, nor to stay open.
-        access = os.O_RDWR if _is_pipe(path) else os.O_WRONLY
+        is_pipe = Path(path).is_fifo()
+        access = os.O_RDWR if is_pipe else os.O_WRONLY
         handle = os.open(path, access | _FILE_FLAGS, _FILE_MODE)
     except OSError as error:
         raise ConfigError(f'open sink "{name}": open {path}: {_reason(error)}') from None
-    if rotation is None or _is_pipe(path):
-        return StreamOutput(_open_background(handle, path, is_owned=True), is_owned=True)
-    make_room = Rotator(path, handle, rotation).make_room
-    return StreamOutput(
-        _open_background(handle, path, is_owned=True, make_room=make_room), is_owned=True
-    )
-
-
-def _is_pipe(path: str) -> bool:
-    try:
-        return stat.S_ISFIFO(os.stat(path).st_mode)
-    except (OSError, ValueError):
-        return False
+    make_room = Rotator(path, handle, rotation).make_room if rotation and not is_pipe else None
+    complain = partial(_complain, path)
+    file = BackgroundFile(handle, _explain, complain, is_owned=True, make_room=make_room)
+    return Output(open_text(file), is_owned=True)
 
 
 def _find_journal() -> JournalOutput | None:
