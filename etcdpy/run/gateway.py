@@ -14,7 +14,7 @@ from etcdpy.proxy.domain import StartError
 from etcdpy.proxy.gateway.endpoints import Endpoints
 from etcdpy.proxy.gateway.finding import Settings, find_endpoints
 from etcdpy.proxy.gateway.service import Gateway
-from etcdpy.run.subcommands import Flag, Subcommand, parse_list, parse_seconds, parse_switch
+from etcdpy.run.subcommands import Subcommand, flags_of
 
 #: How long inactive endpoints wait where no delay is wanted; etcd's.
 DEFAULT_RETRY_DELAY_S = 300.0
@@ -30,24 +30,13 @@ _START_FLAGS = """\
       --trusted-ca-file string      path to the client server TLS CA file for verifying the discovered endpoints when discovery-srv is provided.
 """  # noqa: E501 - etcd's lines
 
-#: The flags of `gateway start` by name.
-FLAGS = {
-    "listen-addr": Flag("listen_addr"),
-    "endpoints": Flag("endpoints", parse_list),
-    "discovery-srv": Flag("discovery_srv"),
-    "discovery-srv-name": Flag("discovery_srv_name"),
-    "insecure-discovery": Flag("insecure_discovery", parse_switch),
-    "trusted-ca-file": Flag("trusted_ca_file"),
-    "retry-delay": Flag("retry_delay_s", parse_seconds),
-}
-
+FLAGS = flags_of(_START_FLAGS, Settings)
 COMMAND = Subcommand("gateway", "gateway related command", "start the gateway", _START_FLAGS, FLAGS)
 
 
 def run(arguments: Sequence[str]) -> int:
     """Run the command whose words follow `gateway`; return the exit code."""
-    found = COMMAND.read(arguments)
-    return found if isinstance(found, int) else _start(Settings(**found))
+    return COMMAND.run(arguments, lambda values: _start(Settings(**values)))
 
 
 def _start(settings: Settings) -> int:
@@ -65,11 +54,7 @@ async def _serve(settings: Settings) -> None:
     records, listener = await find_endpoints(settings)
     endpoints = Endpoints(records, random.Random())
     delay_s = settings.retry_delay_s or DEFAULT_RETRY_DELAY_S
-    gateway = Gateway(endpoints, delay_s, _connections_max())
+    descriptors = raise_descriptor_limit() - RESERVED_DESCRIPTORS
+    gateway = Gateway(endpoints, delay_s, max(1, descriptors // 2))  # a client takes two
     notify_systemd()
     await gateway.serve(listener)
-
-
-def _connections_max() -> int:
-    """Return how many clients there are descriptors for, of which each takes two."""
-    return max(1, (raise_descriptor_limit() - RESERVED_DESCRIPTORS) // 2)

@@ -12,15 +12,7 @@ from etcdpy.base.errors import ConfigError
 from etcdpy.proxy.domain import StartError
 from etcdpy.proxy.grpc.settings import Settings
 from etcdpy.run import grpc_proxying
-from etcdpy.run.subcommands import (
-    Flag,
-    Subcommand,
-    parse_integer,
-    parse_list,
-    parse_seconds,
-    parse_switch,
-)
-from etcdpy.settings.kinds import parse_uint32
+from etcdpy.run.subcommands import Subcommand, flags_of
 
 log = logging.getLogger("etcdpy.grpcproxy")
 
@@ -65,46 +57,7 @@ _START_FLAGS = """\
 """  # noqa: E501 - etcd's lines
 
 
-#: The flags of `grpc-proxy start` by name.
-FLAGS = {
-    "listen-addr": Flag("listen_addr"),
-    "metrics-addr": Flag("metrics_addr"),
-    "data-dir": Flag("data_dir"),
-    "debug": Flag("debug", parse_switch),
-    "enable-pprof": Flag("enable_pprof", parse_switch),
-    "endpoints": Flag("endpoints", parse_list),
-    "endpoints-auto-sync-interval": Flag("sync_interval_s", parse_seconds),
-    "discovery-srv": Flag("discovery_srv"),
-    "discovery-srv-name": Flag("discovery_srv_name"),
-    "insecure-discovery": Flag("insecure_discovery", parse_switch),
-    "cacert": Flag("ca_file"),
-    "cert": Flag("cert"),
-    "key": Flag("key"),
-    "insecure-skip-tls-verify": Flag("is_any_member_trusted", parse_switch),
-    "max-send-bytes": Flag("sent_bytes_max", parse_integer),
-    "max-recv-bytes": Flag("received_bytes_max", parse_integer),
-    "dial-keepalive-time": Flag("ping_interval_s", parse_seconds),
-    "dial-keepalive-timeout": Flag("ping_answer_s", parse_seconds),
-    "permit-without-stream": Flag("is_pinging_idle", parse_switch),
-    "cert-file": Flag("cert_file"),
-    "key-file": Flag("key_file"),
-    "trusted-ca-file": Flag("trusted_ca_file"),
-    "client-crl-file": Flag("client_crl_file"),
-    "listen-cipher-suites": Flag("cipher_suites", parse_list),
-    "auto-tls": Flag("auto_tls", parse_switch),
-    "self-signed-cert-validity": Flag("self_signed_years", parse_uint32),
-    "max-concurrent-streams": Flag("streams_max", parse_uint32),
-    "grpc-keepalive-min-time": Flag("ping_min_s", parse_seconds),
-    "grpc-keepalive-interval": Flag("client_idle_s", parse_seconds),
-    "grpc-keepalive-timeout": Flag("client_answer_s", parse_seconds),
-    "advertise-client-url": Flag("advertise_client_url"),
-    "resolver-prefix": Flag("resolver_prefix"),
-    "resolver-ttl": Flag("resolver_ttl_s", parse_integer),
-    "namespace": Flag("namespace"),
-    "experimental-serializable-ordering": Flag("is_ordered", parse_switch),
-    "experimental-leasing-prefix": Flag("leasing_prefix"),
-}
-
+FLAGS = flags_of(_START_FLAGS, Settings)
 COMMAND = Subcommand(
     "grpc-proxy", "grpc-proxy related command", "start the grpc proxy", _START_FLAGS, FLAGS
 )
@@ -112,8 +65,7 @@ COMMAND = Subcommand(
 
 def run(arguments: Sequence[str]) -> int:
     """Run the command whose words follow `grpc-proxy`; return the exit code."""
-    found = COMMAND.read(arguments)
-    return found if isinstance(found, int) else _start(Settings(**found))
+    return COMMAND.run(arguments, lambda values: _start(Settings(**values)))
 
 
 def _start(settings: Settings) -> int:

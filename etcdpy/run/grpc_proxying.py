@@ -7,10 +7,10 @@ Source: spec/v3/gateway.md section 6.
 import asyncio
 import logging
 import signal
-from collections.abc import Coroutine, Iterator, Sequence
+from collections.abc import Sequence
 from contextlib import ExitStack
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 from etcdpy.base import logs
 from etcdpy.base.collector import collect_seldom
@@ -19,8 +19,6 @@ from etcdpy.base.readiness import notify_systemd
 from etcdpy.base.system import catch_signals, client_descriptors, end_by, log_signal, run_on_loop
 from etcdpy.http.acceptor import Listener
 from etcdpy.http.http2.client import Pings
-from etcdpy.http.http2.health import health_methods
-from etcdpy.http.http2.local import LocalPort
 from etcdpy.http.http2.server import STREAMS_MAX, Grpc, GrpcLimits
 from etcdpy.http.listeners import close_listeners, listen_tcp, open_listeners
 from etcdpy.ops.metrics.exposition import render
@@ -34,10 +32,9 @@ from etcdpy.proxy.grpc.ordering import Ordered
 from etcdpy.proxy.grpc.server import GrpcProxy
 from etcdpy.proxy.grpc.services import Shared, methods_of
 from etcdpy.proxy.grpc.settings import Settings
+from etcdpy.run.serving import complete_services
 from etcdpy.tls.contexts import ClientTls, ServerTls
 from etcdpy.tls.settings import TlsError, TlsSettings
-from etcdpy.v3.election import election_methods
-from etcdpy.v3.lock import lock_methods
 
 log = logging.getLogger("etcdpy.grpcproxy")
 
@@ -81,18 +78,20 @@ async def _live(
         members = Members(
             endpoints,
             None if dialing is None else dialing.context,
-            sent_bytes_max=settings.sent_bytes_max,
-            received_bytes_max=settings.received_bytes_max,
+            sent_bytes_max=settings.max_send_bytes,
+            received_bytes_max=settings.max_recv_bytes,
             pings=pings_of(settings),
         )
     except ValueError as error:
         raise ConfigError(str(error)) from None
-    cluster: Cluster = Ordered(members) if settings.is_ordered else members
+    cluster: Cluster = Ordered(members) if settings.experimental_serializable_ordering else members
     if settings.namespace:
         cluster = Namespace(cluster, settings.namespace.encode("utf-8", "surrogateescape"))
-    registry = _register(settings, cluster)
+    own, prefix = settings.advertise_client_url, settings.resolver_prefix
+    # Who the proxies are; without it clients are told of the members.
+    registry = Registry(cluster, prefix, own, settings.resolver_ttl_s) if own else None
     parts = Parts(Shared(cluster))
-    grpc, port = _make_services(settings, parts.shared, registry)
+    grpc, port = complete_services(methods_of(parts.shared, registry), limits_of(settings))
     caller = port.connect()
 
     def make_server(served: Grpc | None) -> GrpcProxy:
@@ -107,7 +106,11 @@ async def _live(
 
     parts.server = make_server(grpc)
     servers = [parts.server]
-    tasks = [asyncio.create_task(job) for job in _background_work(settings, members, registry)]
+    tasks = []
+    if prefix and registry is not None:
+        tasks.append(asyncio.create_task(registry.run()))
+    if interval_s := settings.endpoints_auto_sync_interval_s:
+        tasks.append(asyncio.create_task(_follow_members(members, interval_s)))
     try:
         if settings.metrics_addr:
             servers.append(make_server(None))
@@ -130,56 +133,24 @@ async def _live(
         await members.close()
 
 
-def _make_services(
-    settings: Settings, shared: Shared, registry: Registry | None
-) -> tuple[Grpc, LocalPort]:
-    """Return what clients are served, and where this process calls the same."""
-    limits = limits_of(settings)
-    methods = {
-        **health_methods(),
-        **methods_of(shared, registry),
-    }
-    port = LocalPort(methods, limits, asyncio.get_running_loop())
-    methods |= {**lock_methods(port), **election_methods(port)}
-    return Grpc(methods, limits), port
-
-
 def limits_of(settings: Settings) -> GrpcLimits:
     """Return the bounds of clients; 0 stands for what there is without the flag, as in grpc-go."""
     return GrpcLimits(
         message_bytes_max=MESSAGE_BYTES_MAX,
-        streams_max=min(settings.streams_max or STREAMS_MAX, STREAMS_MAX),
-        ping_min_s=settings.ping_min_s,
-        idle_s=settings.client_idle_s or GrpcLimits().idle_s,
-        answer_s=settings.client_answer_s or GrpcLimits().answer_s,
+        streams_max=min(settings.max_concurrent_streams or STREAMS_MAX, STREAMS_MAX),
+        ping_min_s=settings.grpc_keepalive_min_time_s,
+        idle_s=settings.grpc_keepalive_interval_s or GrpcLimits().idle_s,
+        answer_s=settings.grpc_keepalive_timeout_s or GrpcLimits().answer_s,
     )
-
-
-def _register(settings: Settings, cluster: Cluster) -> Registry | None:
-    """Return who the proxies are, None where clients are told of the members."""
-    if not settings.advertise_client_url:
-        return None
-    address, ttl_s = settings.advertise_client_url, settings.resolver_ttl_s
-    return Registry(cluster, settings.resolver_prefix, address, ttl_s)
-
-
-def _background_work(
-    settings: Settings, members: Members, registry: Registry | None
-) -> Iterator[Coroutine[Any, Any, None]]:
-    """Yield what goes on beside the serving."""
-    if settings.resolver_prefix and registry is not None:
-        yield registry.run()
-    if settings.sync_interval_s:
-        yield _follow_members(members, settings.sync_interval_s)
 
 
 def pings_of(settings: Settings) -> Pings | None:
     """Return how members are asked whether they are there, None where they are not."""
-    if not settings.ping_interval_s:
+    if not settings.dial_keepalive_time_s:
         return None
-    interval_s = max(settings.ping_interval_s, PING_INTERVAL_MIN_S)
-    answer_s = settings.ping_answer_s or Settings().ping_answer_s
-    return Pings(interval_s, answer_s, settings.is_pinging_idle)
+    interval_s = max(settings.dial_keepalive_time_s, PING_INTERVAL_MIN_S)
+    answer_s = settings.dial_keepalive_timeout_s or Settings().dial_keepalive_timeout_s
+    return Pings(interval_s, answer_s, settings.permit_without_stream)
 
 
 async def _follow_members(members: Members, interval_s: float) -> None:
@@ -203,13 +174,12 @@ async def find_endpoints(settings: Settings) -> Sequence[str]:
         found = await find_proven(
             settings.discovery_srv,
             settings.discovery_srv_name,
-            settings.ca_file,
+            settings.cacert,
             is_insecure=settings.insecure_discovery,
         )
         if found:
-            scheme = {url: url.partition("://")[0] for url in found}
             return [
-                f"{scheme[url]}://{record.target.removesuffix('.')}:{record.port}"
+                f"{url.partition('://')[0]}://{record.target.removesuffix('.')}:{record.port}"
                 for url, record in found.items()
             ]
     return settings.endpoints
@@ -228,14 +198,16 @@ def secure_clients(settings: Settings) -> ServerTls | None:
         from etcdpy.tls.self_signed import make_self_signed  # noqa: PLC0415
 
         directory = Path(settings.data_dir) / "fixtures" / "proxy"
-        made = make_self_signed(directory, [settings.listen_addr], settings.self_signed_years)
+        made = make_self_signed(
+            directory, [settings.listen_addr], settings.self_signed_cert_validity
+        )
         cert_file, key_file = str(made.cert), str(made.key)
     files = TlsSettings(
         cert_file=cert_file,
         key_file=key_file,
         trusted_ca_file=settings.trusted_ca_file,
         crl_file=settings.client_crl_file,
-        cipher_suites=settings.cipher_suites,
+        cipher_suites=settings.listen_cipher_suites,
     )
     log.info("gRPC proxy server TLS", extra=logs.fields(tls_info=str(files)))
     return ServerTls(files, has_http2=True)
@@ -243,13 +215,13 @@ def secure_clients(settings: Settings) -> ServerTls | None:
 
 def _secure_members(settings: Settings) -> ClientTls | None:
     """Return the TLS with which members are dialled, None for none.  Raises: ConfigError."""
-    is_any_trusted = settings.is_any_member_trusted
-    if not (settings.cert or settings.key or settings.ca_file or is_any_trusted):
+    is_any_trusted = settings.insecure_skip_tls_verify
+    if not (settings.cert or settings.key or settings.cacert or is_any_trusted):
         return None
     files = TlsSettings(
         cert_file=settings.cert,
         key_file=settings.key,
-        trusted_ca_file=settings.ca_file,
+        trusted_ca_file=settings.cacert,
         is_self_signed=is_any_trusted,
     )
     if is_any_trusted:

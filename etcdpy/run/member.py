@@ -198,7 +198,7 @@ class Member:
         """
         await self._servers.start(listeners)
         self.cluster.start()
-        self.monitor.start(**self._servers.by_name())
+        self.monitor.start(**self._servers.by_name)
         self._timers.repeat(WITHDRAW_INTERVAL_S, self.cluster.withdraw)
         self._timers.repeat(QUOTA_INTERVAL_S, self._quota.look)
         self._timers.repeat(CLOCKS_INTERVAL_S, self.cluster.clocks.look)

@@ -9,8 +9,8 @@ import asyncio
 import logging
 import signal
 import time
+from collections.abc import Sequence
 from contextlib import ExitStack, nullcontext
-from dataclasses import dataclass
 from importlib import import_module
 from typing import Any
 
@@ -20,12 +20,7 @@ from etcdpy.base.logs import NOTICE
 from etcdpy.base.readiness import notify_systemd
 from etcdpy.base.system import catch_signals, client_descriptors, end_by, log_signal, run_on_loop
 from etcdpy.http.acceptor import Listener
-from etcdpy.http.listeners import (
-    close_listeners,
-    listening_address,
-    open_listeners,
-    turning_away,
-)
+from etcdpy.http.listeners import close_listeners, listening_address, open_listeners, turning_away
 from etcdpy.ops.disk import DiskFigures, MeasuredFiles, MeasuredUnsyncedFiles
 from etcdpy.run.member import Member
 from etcdpy.run.serving import Listeners
@@ -49,83 +44,67 @@ LOCK_RETRY_S = 0.2
 LOCK_WARN_S = 10.0
 
 
-@dataclass(frozen=True, slots=True)
-class _Resources:
-    """What this process holds of the system, from before the start until after the end."""
-
-    listeners: Listeners
-    data_dir: DataDir
-    client_connections_max: int
-    tls: MemberTls
-    disk: DiskFigures
-
-
 def run(config: Config) -> int:
     """Run a member, or a proxy, until a signal or a fault ends it; return the exit code.
 
     Raises: ConfigError or FatalError where it can't start or go on.
     """
-    if find_role(config) is Role.PROXY:
-        return _run_proxy(config)
-    try:
-        return _run_member(config)
-    except DiscoveryError as refusal:
-        if refusal.failure is not Failure.FULL or config.discovery_fallback != "proxy":
-            raise
-    main_log.log(NOTICE, "discovery cluster full, falling back to proxy")
-    return _run_proxy(config)
-
-
-def _run_proxy(config: Config) -> int:
-    """Run a proxy, of which a member loads nothing.  Raises: ConfigError."""
-    code: int = import_module("etcdpy.run.proxying").run(config)
+    if find_role(config) is not Role.PROXY:
+        try:
+            return _run_member(config)
+        except DiscoveryError as refusal:
+            if refusal.failure is not Failure.FULL or config.discovery_fallback != "proxy":
+                raise
+        main_log.log(NOTICE, "discovery cluster full, falling back to proxy")
+    code: int = import_module("etcdpy.run.proxying").run(config)  # a member loads nothing of it
     return code
 
 
 def _run_member(config: Config) -> int:
     """Raises: ConfigError or FatalError."""
-    client_connections_max = client_descriptors()
+    clients_max = client_descriptors()
     collect_seldom()
     switch_soon()
     _log_settings(config)
     with ExitStack() as stack:
-        peers, dialing = secure_peers(config)
-        is_reused = config.socket_reuse_port
-        peer_listeners = open_listeners(
-            config.listen_peer_urls,
-            is_unix_replaced=True,
-            is_shared=False,
-            is_port_reused=is_reused,
-        )
-        stack.callback(close_listeners, peer_listeners)
-        clients = secure_clients(config)
-        client_listeners = open_listeners(
-            config.client_urls, is_unix_replaced=True, is_port_reused=is_reused
-        )
-        stack.callback(close_listeners, client_listeners)
-        metrics_listeners = open_listeners(
-            config.listen_metrics_urls, is_unix_replaced=True, is_port_reused=is_reused
-        )
-        stack.callback(close_listeners, metrics_listeners)
+
+        def listen(urls: Sequence[str], *, is_shared: bool = True) -> list[Listener]:
+            is_reused = config.socket_reuse_port
+            opened = open_listeners(
+                urls, is_unix_replaced=True, is_shared=is_shared, is_port_reused=is_reused
+            )
+            stack.callback(close_listeners, opened)
+            return opened
+
+        peers_tls, dialing = secure_peers(config)
+        peers = listen(config.listen_peer_urls, is_shared=False)
+        tls = MemberTls(secure_clients(config), peers_tls, dialing)
+        listeners = Listeners(listen(config.client_urls), peers, listen(config.listen_metrics_urls))
         files = MeasuredUnsyncedFiles() if config.unsafe_no_fsync else MeasuredFiles()
         data_dir = _lock_data_dir(config, files)
         stack.callback(data_dir.close)
-        tls = MemberTls(clients, peers, dialing)
-        listeners = Listeners(client_listeners, peer_listeners, metrics_listeners)
-        held = _Resources(listeners, data_dir, client_connections_max, tls, files.figures)
-        received = run_on_loop(_serve(config, held))
+        received = run_on_loop(
+            _serve(config, listeners, data_dir, tls, files.figures, clients_max=clients_max)
+        )
     return end_by(received)
 
 
-async def _serve(config: Config, held: _Resources) -> signal.Signals | None:
+async def _serve(
+    config: Config,
+    listeners: Listeners,
+    data_dir: DataDir,
+    tls: MemberTls,
+    disk: DiskFigures,
+    *,
+    clients_max: int,
+) -> signal.Signals | None:
     """Start the member, wait for a reason to stop it, stop it; return the signal, if it was one.
 
     Raises: FatalError when the reason was a fault.
     """
     # Founders ask each other whether the cluster runs already: none is to wait for one that asks.
-    is_asking = held.data_dir.is_fresh
-    with turning_away(held.listeners.peers) if is_asking else nullcontext():
-        start = await start_up(config, held.data_dir, held.tls.dialing)
+    with turning_away(listeners.peers) if data_dir.is_fresh else nullcontext():
+        start = await start_up(config, data_dir, tls.dialing)
     for note in start.findings:
         store_log.warning("%s", note)
     hard_state, meta = start.storage.initial_state()
@@ -147,25 +126,25 @@ async def _serve(config: Config, held: _Resources) -> signal.Signals | None:
     server_log.info(
         "starting server... [version: %s, cluster version: to_be_decided]", ETCD_VERSION
     )
-    member = Member(config, start, held.client_connections_max, held.tls, held.disk)
+    member = Member(config, start, clients_max, tls, disk)
     try:
-        return await _live(member, held)
+        return await _live(member, listeners)
     finally:
         await member.stop()
 
 
-async def _live(member: Member, held: _Resources) -> signal.Signals | None:
+async def _live(member: Member, listeners: Listeners) -> signal.Signals | None:
     """Serve until a signal comes, or the member fails or is removed from the cluster."""
-    for listener in held.listeners.peers:
+    for listener in listeners.peers:
         embed_log.info("listening for peers on %s", listening_address(listener))
-    for listener in held.listeners.metrics:
+    for listener in listeners.metrics:
         embed_log.info("listening for metrics on %s", listening_address(listener))
-    starting = asyncio.ensure_future(member.start(held.listeners))
+    starting = asyncio.ensure_future(member.start(listeners))
     if await _is_over(member, starting):
         starting.cancel()
         return None
     starting.result()
-    for listener in held.listeners.clients:
+    for listener in listeners.clients:
         _log_service(listener)
     notify_systemd()
     asked = catch_signals()

@@ -60,16 +60,13 @@ def run(config: Config) -> int:
     log.log(NOTICE, "proxy: this proxy supports v2 API only!")
     tls = secure_proxy(config)
     stored = StoredCluster(Path(config.data_dir) / PROXY_NAME)
-    known = stored.read()
-    received = run_on_loop(_live(config, tls, stored, known, connections_max))
+    received = run_on_loop(_live(config, tls, stored, connections_max))
     return end_by(received)
 
 
-async def _find_peer_urls(config: Config, known: Sequence[str] | None, path: Path) -> Sequence[str]:
-    """Return where the members are to be asked first; `known` stands in the file at `path`.
-
-    Raises: ConfigError.
-    """
+async def _find_peer_urls(config: Config, stored: StoredCluster) -> Sequence[str]:
+    """Return where the members are to be asked first.  Raises: ConfigError."""
+    known, path = stored.read(), stored.path
     if known is not None:
         for setting, words in (
             (config.discovery, "discovery token"),
@@ -104,17 +101,13 @@ async def _find_founders(config: Config) -> Mapping[str, Sequence[str]]:
 
 
 async def _live(
-    config: Config,
-    tls: ProxyTls,
-    stored: StoredCluster,
-    known: Sequence[str] | None,
-    connections_max: int,
+    config: Config, tls: ProxyTls, stored: StoredCluster, connections_max: int
 ) -> signal.Signals:
     """Serve until a signal comes; return it.
 
     Raises: ConfigError where the members can't be known or a listener can't be had.
     """
-    peer_urls = await _find_peer_urls(config, known, stored.path)
+    peer_urls = await _find_peer_urls(config, stored)
     # A client that waits needs a connection to a member too, unless many share one.
     share = UPSTREAM_SHARE_COALESCED if config.proxy_coalesce else UPSTREAM_SHARE
     members = _make_members(config, tls.to_clients, connections_max // share)
@@ -159,18 +152,13 @@ def _make_members(config: Config, tls: ClientTls, connections_max: int) -> Membe
 
 def make_server(config: Config, members: Members, connections_max: int) -> ProxyServer:
     """Return the server of a proxy with these settings; its caller starts and stops it."""
-    server: ProxyServer
-
-    def render_metrics() -> bytes:
-        return render(PROXY, server)
-
     routing = Routing(
         Access(config.cors),
         is_readonly=config.proxy == READONLY,
-        render_metrics=render_metrics,
+        render_metrics=lambda: render(PROXY, server),
         endpoints=lambda: [endpoint.url for endpoint in members.available()],
     )
-    server = ProxyServer(
+    server: ProxyServer = ProxyServer(
         routing, members, connections_max, Limits.of(config), is_coalescing=config.proxy_coalesce
     )
     return server

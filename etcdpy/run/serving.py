@@ -61,10 +61,7 @@ class Servers:
         """`services` are the methods of gRPC that clients may call, by path."""
         self._tls = tls
         limits = Limits.of(config)
-        methods = {**health_methods(), **services}
-        grpc_limits = _grpc_limits_of(config)
-        port = LocalPort(methods, grpc_limits, asyncio.get_running_loop())
-        methods |= {**lock_methods(port), **election_methods(port)}
+        grpc, port = complete_services(services, _grpc_limits_of(config))
         others_max = config.peer_connections_max or CONNECTIONS_MAX
         self.clients = HttpServer(
             backend,
@@ -73,7 +70,7 @@ class Servers:
             connections_max=min(config.connections_max or CONNECTIONS_MAX, client_connections_max),
             access=make_access(config.cors, config.host_whitelist),
             spare_time=spare_time,
-            grpc=Grpc(methods, grpc_limits),
+            grpc=grpc,
             others={Others.GATEWAY: Gateway(port)} if config.enable_grpc_gateway else None,
         )
         self.peers = HttpServer(
@@ -87,10 +84,7 @@ class Servers:
         self._metrics = HttpServer(
             backend, METRICS_ROUTES, cors=b"", limits=limits, connections_max=others_max
         )
-
-    def by_name(self) -> dict[str, HttpServer]:
-        """Return the servers, named by who comes there."""
-        return {"client": self.clients, "metrics": self._metrics, "peer": self.peers}
+        self.by_name = {"client": self.clients, "metrics": self._metrics, "peer": self.peers}
 
     async def start(self, listeners: Listeners) -> None:
         """Answer peers and metrics; clients are accepted and hear nothing before `set_ready`."""
@@ -104,6 +98,14 @@ class Servers:
         """Cut clients; requests that came with TLS may take `drain_s` more."""
         await self.clients.stop(drain_s)
         await self._metrics.stop()
+
+
+def complete_services(services: dict[bytes, Method], limits: GrpcLimits) -> tuple[Grpc, LocalPort]:
+    """Return these with health, locks and elections, and where this process calls the same."""
+    methods = health_methods() | services
+    port = LocalPort(methods, limits, asyncio.get_running_loop())
+    methods |= lock_methods(port) | election_methods(port)
+    return Grpc(methods, limits), port
 
 
 def _client_routes(config: Config) -> Routes:

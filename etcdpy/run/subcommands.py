@@ -7,21 +7,26 @@ Source: spec/v2/cluster.md section 10.
 """
 
 import csv
+import re
 import sys
 from collections import deque
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, fields
 from typing import Any
 
 from etcdpy.base.gotext import go_quote
-from etcdpy.settings.kinds import parse_bool, parse_duration_ns, parse_signed
-from etcdpy.settings.sources import HelpWanted
+from etcdpy.settings.kinds import (
+    in_strconv_words,
+    parse_bool,
+    parse_duration_ns,
+    parse_signed,
+    parse_uint32,
+)
+from etcdpy.settings.sources import HelpWanted, UsageError
 
 _HELP = frozenset({"-h", "--help"})
-
-
-class UsageError(ValueError):
-    """The words cannot be read; the text is etcd's."""
+#: A line of the help: a flag's name, and its type unless it is a switch.
+_SHOWN_FLAG = re.compile(r"^ +--(\S+) (\w*)", re.MULTILINE)
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,7 +34,13 @@ class Flag:
     """How the text of a flag is read; `parse` raises ValueError with the reason."""
 
     field: str
-    parse: Callable[[str], object] = str
+    parse: Callable[[str], object]
+
+
+def flags_of(shown: str, settings: type[Any]) -> dict[str, Flag]:
+    """Return the flags that a help shows, by name; `settings` has a field named after each."""
+    named = {one.name.removesuffix("_s").replace("_", "-"): one.name for one in fields(settings)}
+    return {name: Flag(named[name], _PARSERS[kind]) for name, kind in _SHOWN_FLAG.findall(shown)}
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,31 +53,22 @@ class Subcommand:
     start_flags: str  # as the help shows them
     flags: Mapping[str, Flag]
 
-    def read(self, arguments: Sequence[str]) -> dict[str, Any] | int:
-        """Return what is to be started, by fields, or the exit code where nothing is.
-
-        `arguments` follow the name.
-        """
+    def run(self, arguments: Sequence[str], start: Callable[[dict[str, Any]], int]) -> int:
+        """Read the words behind the name, have `start` run their values; return the exit code."""
         words = list(arguments)
-        start = _find_command(words)
-        is_start = start is not None and words[start] == "start"
-        if is_start:
-            assert start is not None
-            del words[start]
-        help_text = f"{self.start_about if is_start else self.about}\n\n{self._usage(is_start)}"
+        is_start = _take_start(words)
+        usage = self._usage(is_start)
         try:
             values = parse_flags(words, self.flags if is_start else {})
+            if is_start:
+                return start(values)
         except HelpWanted:
-            print(help_text, end="")
-            return 0
+            pass
         except UsageError as refusal:
-            usage = self._usage(is_start)
             print(f"Error: {refusal}\n{usage}\n{refusal}", end="", file=sys.stderr)
             return 1
-        if not is_start:
-            print(help_text, end="")
-            return 0
-        return values
+        print(f"{self.start_about if is_start else self.about}\n\n{usage}", end="")
+        return 0
 
     def _usage(self, is_start: bool) -> str:
         if is_start:
@@ -84,19 +86,16 @@ Use "etcdpy {self.name} [command] --help" for more information about a command.
 """
 
 
-def _find_command(words: Sequence[str]) -> int | None:
-    """Return where the first word stands that is neither a flag nor the value of one."""
+def _take_start(words: list[str]) -> bool:
+    """Remove the first word that is neither a flag nor the value of one; tell if it is `start`."""
     at = 0
-    while at < len(words):
-        word = words[at]
-        if word == "--":
-            return None
+    while at < len(words) and (word := words[at]) != "--":
         if not word.startswith("-") or word == "-":
-            return at
+            return words.pop(at) == "start"
         # A flag is not known here, so that what follows it counts as its value.
         is_whole = "=" in word or (not word.startswith("--") and len(word) != 2)
         at += 1 if is_whole else 2
-    return None
+    return False
 
 
 def parse_flags(words: Sequence[str], flags: Mapping[str, Flag]) -> dict[str, Any]:
@@ -117,7 +116,11 @@ def parse_flags(words: Sequence[str], flags: Mapping[str, Flag]) -> dict[str, An
             if not left:
                 raise UsageError(f"flag needs an argument: --{name}")
             text = left.popleft()
-        value = _read(name, flag, text)
+        try:
+            value = flag.parse(text)
+        except ValueError as reason:
+            refusal = f'invalid argument {go_quote(text)} for "--{name}" flag: {reason}'
+            raise UsageError(refusal) from None
         if isinstance(value, tuple):  # lists add up
             value = values.get(flag.field, ()) + value
         values[flag.field] = value
@@ -138,30 +141,12 @@ def _split(word: str) -> tuple[str, str, str]:
     return word[2:].partition("=")
 
 
-def _read(name: str, flag: Flag, text: str) -> object:
-    try:
-        return flag.parse(text)
-    except ValueError as reason:
-        raise UsageError(
-            f'invalid argument {go_quote(text)} for "--{name}" flag: {reason}'
-        ) from None
-
-
 # Kinds of values
 
 
 def parse_list(text: str) -> tuple[str, ...]:
     """Read a line of comma-separated values."""
     return tuple(next(csv.reader([text]), ())) if text else ()
-
-
-def parse_switch(text: str) -> bool:
-    """Read a boolean, whose flag needs no value.  Raises: ValueError."""
-    try:
-        return parse_bool(text)
-    except ValueError:
-        reason = f"strconv.ParseBool: parsing {go_quote(text)}: invalid syntax"
-        raise ValueError(reason) from None
 
 
 def parse_seconds(text: str) -> float:
@@ -172,10 +157,14 @@ def parse_seconds(text: str) -> float:
     return nanoseconds / 1_000_000_000
 
 
-def parse_integer(text: str) -> int:
-    """Read a number of 64 bits with its sign.  Raises: ValueError."""
-    try:
-        return parse_signed(text)
-    except ValueError as reason:
-        words = "value out of range" if "range" in str(reason) else "invalid syntax"
-        raise ValueError(f"strconv.ParseInt: parsing {go_quote(text)}: {words}") from None
+parse_switch = in_strconv_words("ParseBool", parse_bool)
+#: By the type that the help names.
+_PARSERS: dict[str, Callable[[str], object]] = {
+    "": parse_switch,
+    "string": str,
+    "strings": parse_list,
+    "duration": parse_seconds,
+    "int": in_strconv_words("ParseInt", parse_signed),
+    "uint": parse_uint32,
+    "uint32": parse_uint32,
+}

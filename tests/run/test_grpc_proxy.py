@@ -51,9 +51,9 @@ def test_flags_are_read(started: list[Settings]) -> None:
         resolver_prefix="r",
         resolver_ttl_s=5,
         auto_tls=True,
-        client_idle_s=60.0,
-        sent_bytes_max=7,
-        streams_max=9,
+        grpc_keepalive_interval_s=60.0,
+        max_send_bytes=7,
+        max_concurrent_streams=9,
     )
     assert started == [expected]
 

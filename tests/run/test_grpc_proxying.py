@@ -37,8 +37,10 @@ def test_a_certificate_is_made_only_when_none_is_given(tmp_path: Path) -> None:
 
 
 def test_nought_is_as_no_flag_at_all() -> None:
-    noughts = Settings(streams_max=0, client_idle_s=0, client_answer_s=0)
+    noughts = Settings(
+        max_concurrent_streams=0, grpc_keepalive_interval_s=0, grpc_keepalive_timeout_s=0
+    )
     assert limits_of(noughts) == limits_of(Settings())
     assert pings_of(Settings()) is None
-    pings = pings_of(Settings(ping_interval_s=30, ping_answer_s=0))
-    assert pings == pings_of(Settings(ping_interval_s=30))
+    pings = pings_of(Settings(dial_keepalive_time_s=30, dial_keepalive_timeout_s=0))
+    assert pings == pings_of(Settings(dial_keepalive_time_s=30))

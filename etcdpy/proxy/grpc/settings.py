@@ -14,7 +14,7 @@ _GO_UINT32_MAX = 2**32 - 1
 
 @dataclass(frozen=True, slots=True)
 class Settings:
-    """One field for each flag that has an effect."""
+    """One field for each flag, by its name; `_s` behind that where it is a time."""
 
     listen_addr: str = "127.0.0.1:23790"
     metrics_addr: str = ""
@@ -24,40 +24,40 @@ class Settings:
 
     # The members
     endpoints: tuple[str, ...] = ("127.0.0.1:2379",)
-    sync_interval_s: float = 0.0  # 0: never
+    endpoints_auto_sync_interval_s: float = 0.0  # 0: never
     discovery_srv: str = ""
     discovery_srv_name: str = ""
     insecure_discovery: bool = False
-    ca_file: str = ""
+    cacert: str = ""
     cert: str = ""
     key: str = ""
-    is_any_member_trusted: bool = False
-    sent_bytes_max: int = 3 * 2**19
-    received_bytes_max: int = _GO_INT32_MAX
-    ping_interval_s: float = 0.0  # 0: never
-    ping_answer_s: float = 20.0
-    is_pinging_idle: bool = False
+    insecure_skip_tls_verify: bool = False
+    max_send_bytes: int = 3 * 2**19
+    max_recv_bytes: int = _GO_INT32_MAX
+    dial_keepalive_time_s: float = 0.0  # 0: never
+    dial_keepalive_timeout_s: float = 20.0
+    permit_without_stream: bool = False
 
     # Clients
     cert_file: str = ""
     key_file: str = ""
     trusted_ca_file: str = ""
     client_crl_file: str = ""
-    cipher_suites: tuple[str, ...] = ()
+    listen_cipher_suites: tuple[str, ...] = ()
     auto_tls: bool = False
-    self_signed_years: int = 1
-    streams_max: int = _GO_UINT32_MAX
-    ping_min_s: float = 5.0
-    client_idle_s: float = 7200.0
-    client_answer_s: float = 20.0
+    self_signed_cert_validity: int = 1
+    max_concurrent_streams: int = _GO_UINT32_MAX
+    grpc_keepalive_min_time_s: float = 5.0
+    grpc_keepalive_interval_s: float = 7200.0
+    grpc_keepalive_timeout_s: float = 20.0
 
     # What clients see
     advertise_client_url: str = "127.0.0.1:23790"
     resolver_prefix: str = ""
     resolver_ttl_s: int = 0
     namespace: str = ""
-    is_ordered: bool = False
-    leasing_prefix: str = ""
+    experimental_serializable_ordering: bool = False
+    experimental_leasing_prefix: str = ""
 
     def check(self) -> None:
         """Refuse what contradicts itself.  Raises: ConfigError, with etcd's words."""
@@ -68,9 +68,9 @@ class Settings:
         if self.resolver_prefix and not self.advertise_client_url:
             url = go_quote(self.advertise_client_url)
             raise ConfigError(f"invalid advertise-client-url {url}")
-        if self.auto_tls and self.self_signed_years < 1:
+        if self.auto_tls and self.self_signed_cert_validity < 1:
             raise ConfigError("selfSignedCertValidity is invalid,it should be greater than 0")
-        if self.leasing_prefix:
+        if self.experimental_leasing_prefix:
             raise ConfigError(
                 "--experimental-leasing-prefix is not supported: reads that must be current are"
                 " always answered by the cluster; leave the flag out"
