@@ -8,7 +8,6 @@ Source: spec/v2/tls.md section 4, spec/v2/config.md section 5.
 
 import asyncio
 import socket
-from functools import cached_property
 from typing import Any, Self
 
 from etcdpy.base.libraries import aiohttp, yarl
@@ -16,15 +15,16 @@ from etcdpy.base.urls import TLS_SCHEMES
 from etcdpy.tls.contexts import ClientTls
 
 
-def open_session(
-    connect_s: float | None = None, connector: "aiohttp.TCPConnector | None" = None
-) -> "aiohttp.ClientSession":
+def open_session(connect_s: float | None, *, is_unix: bool = False) -> "aiohttp.ClientSession":
     """Return a client that keeps nothing: no connection, no cookie, no bound on a whole request.
 
     `connect_s` bounds what it takes to connect.
     """
+    options: dict[str, Any] = {}
+    if is_unix:
+        options = {"resolver": _FileNames(), "use_dns_cache": False, "socket_factory": _FileSocket}
     return aiohttp.ClientSession(
-        connector=connector or aiohttp.TCPConnector(limit=0, force_close=True),
+        connector=aiohttp.TCPConnector(limit=0, force_close=True, **options),
         cookie_jar=aiohttp.DummyCookieJar(),
         timeout=aiohttp.ClientTimeout(total=None, sock_connect=connect_s),
         auto_decompress=False,
@@ -35,28 +35,9 @@ class PeerClient:
     """Sends requests to peers, each over a connection of its own; to be closed."""
 
     def __init__(self, tls: ClientTls | None, connect_s: float | None = None) -> None:
-        """`connect_s` bounds what it takes to connect."""
         self._tls = tls or ClientTls()
         self._connect_s = connect_s
-        self._open: list[aiohttp.ClientSession] = []
-
-    @cached_property
-    def _tcp(self) -> "aiohttp.ClientSession":
-        self._open.append(open_session(self._connect_s))
-        return self._open[-1]
-
-    @cached_property
-    def _unix(self) -> "aiohttp.ClientSession":
-        names: Any = _FileNames()  # an `AbstractResolver` in all but its base
-        files = aiohttp.TCPConnector(
-            limit=0,
-            force_close=True,
-            resolver=names,
-            use_dns_cache=False,
-            socket_factory=lambda address: _FileSocket("{}:{}".format(*address[4])),
-        )
-        self._open.append(open_session(self._connect_s, files))
-        return self._open[-1]
+        self._sessions: dict[bool, aiohttp.ClientSession] = {}  # by whether it is for unix sockets
 
     async def ask(self, method: str, url: str, **options: Any) -> "aiohttp.ClientResponse":
         """Return the answer of a peer, which is to be closed; `options` are aiohttp's.
@@ -64,16 +45,14 @@ class PeerClient:
         Raises: TlsError for files that can't be used, and what aiohttp raises.
         """
         scheme, _, rest = url.partition("://")
-        is_tls = scheme in TLS_SCHEMES
-        if scheme.startswith("unix"):
-            # Encoded already: a socket's name keeps its capitals.
-            target = yarl.URL(f"{'https' if is_tls else 'http'}://{rest}", encoded=True)
-            session = self._unix
-        else:
-            session, target = self._tcp, yarl.URL(url)
-        return await session.request(
+        is_tls, is_unix = scheme in TLS_SCHEMES, scheme.startswith("unix")
+        if is_unix not in self._sessions:
+            self._sessions[is_unix] = open_session(self._connect_s, is_unix=is_unix)
+        if is_unix:
+            url = f"{'https' if is_tls else 'http'}://{rest}"
+        return await self._sessions[is_unix].request(
             method,
-            target,
+            yarl.URL(url, encoded=is_unix),  # a socket's name keeps its capitals
             allow_redirects=False,
             ssl=self._tls.context() if is_tls else True,
             server_hostname=self._tls.server_name,
@@ -90,7 +69,7 @@ class PeerClient:
 
     async def close(self) -> None:
         """Close what is left open."""
-        for session in self._open:
+        for session in self._sessions.values():
             await session.close()
 
     async def __aenter__(self) -> Self:
@@ -101,7 +80,7 @@ class PeerClient:
 
 
 class _FileNames:
-    """Leaves names as they are: they are a file's."""
+    """An `AbstractResolver` in all but its base, which leaves the names of files as they are."""
 
     async def resolve(
         self, host: str, port: int = 0, family: socket.AddressFamily = socket.AF_INET
@@ -117,9 +96,9 @@ class _FileNames:
 class _FileSocket(socket.socket):
     """A unix socket that connects to its file, whatever address it is given."""
 
-    def __init__(self, path: str) -> None:
+    def __init__(self, resolved: "aiohttp.AddrInfoType") -> None:
         super().__init__(socket.AF_UNIX, socket.SOCK_STREAM)
-        self._path = path
+        self._path = "{}:{}".format(*resolved[4])
 
     def connect(self, address: Any) -> None:
         """Connect to the file."""

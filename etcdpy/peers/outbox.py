@@ -33,44 +33,31 @@ class Outbox:
         self,
         member_id: int,
         limits: PeerLimits,
-        *,
-        counters: PeerCounters,
-        latency: FollowerStats,
         appends: AppendStats,
         on_dropped: Callable[[], None],
     ) -> None:
         """`on_dropped` hears that messages were lost here."""
         self.is_awaited = True  # a stream may be there soon: what comes before the first one waits
         self._member_id = member_id
-        self._counters = counters
-        self._latency = latency
+        self.counters = PeerCounters()
+        self.latency = FollowerStats()
         self._appends = appends
         self._limits = limits
         self._on_dropped = on_dropped
-        self._stream: PeerStream | None = None
-        self._queue: list[Message] = []
+        self.stream: PeerStream | None = None  # that is spoken on
+        self.queue: list[Message] = []
         self._queue_bytes = 0
-
-    @property
-    def stream(self) -> PeerStream | None:
-        """The stream that is spoken on."""
-        return self._stream
-
-    @property
-    def queued_count(self) -> int:
-        """How many messages wait."""
-        return len(self._queue)
 
     def speak_on(self, stream: PeerStream | None) -> None:
         """Use another stream from now on, for what waits too."""
-        if stream is not self._stream:
-            self._stream = stream
+        if stream is not self.stream:
+            self.stream = stream
             self.flush()
 
     def send(self, messages: Sequence[Message]) -> None:
         """Write `messages`, or keep them for a moment, or drop them; returns at once."""
-        stream = self._stream
-        if stream is not None and not stream.is_full and not self._queue:
+        stream = self.stream
+        if stream is not None and not stream.is_full and not self.queue:
             self._write(stream, messages)
         elif stream is not None or self.is_awaited:
             self._enqueue(messages)
@@ -79,26 +66,26 @@ class Outbox:
 
     def flush(self) -> None:
         """Write what waits, as far as the stream takes it."""
-        stream = self._stream
+        stream = self.stream
         queue = self._take_queue()
         position = 0
         while stream is not None and position < len(queue) and not stream.is_full:
             end = _end_of_batch(queue, position, self._limits.batch_bytes_max)
             self._write(stream, queue[position:end])
             position = end
-        self._queue = queue[position:]
-        self._queue_bytes = _size_of(self._queue)
+        self.queue = queue[position:]
+        self._queue_bytes = _size_of(self.queue)
 
     def give_up(self) -> None:
         """Drop what waits unless there is a stream: no other one comes soon."""
         self.is_awaited = False
-        if self._stream is None:
+        if self.stream is None:
             self._drop(self._take_queue())
 
     def forget(self) -> None:
         """Keep nothing and tell nobody: the peer is one no longer."""
         self.is_awaited = False
-        self._stream = None
+        self.stream = None
         self._take_queue()
 
     def _write(self, stream: PeerStream, messages: Sequence[Message]) -> None:
@@ -114,7 +101,7 @@ class Outbox:
             self._drop(messages)
             return
         stream.write(payload)
-        counters = self._counters
+        counters = self.counters
         counters.sent_frames += 1
         counters.sent_messages += len(messages)
         counters.sent_bytes += len(payload) + HEAD_BYTES
@@ -126,31 +113,31 @@ class Outbox:
         for message in messages:
             if message.kind is MessageKind.APPEND:
                 if message.hint != HINT_COMMIT_ONLY:
-                    self._latency.append_sent(message.index + len(message.entries), now)
-                self._appends.sent(now, share)
+                    self.latency.append_sent(message.index + len(message.entries), now)
+                self._appends.sent.add(now, share)
 
     def _enqueue(self, messages: Sequence[Message]) -> None:
         limits = self._limits
         size = _size_of(messages)
-        count = len(self._queue) + len(messages)
+        count = len(self.queue) + len(messages)
         if count > limits.queue_count_max or self._queue_bytes + size > limits.queue_bytes_max:
             self._drop(messages)
             return
-        self._queue.extend(messages)
+        self.queue.extend(messages)
         self._queue_bytes += size
 
     def _take_queue(self) -> list[Message]:
-        queue, self._queue = self._queue, []
+        queue, self.queue = self.queue, []
         self._queue_bytes = 0
         return queue
 
     def _drop(self, messages: Sequence[Message]) -> None:
         if not messages:
             return
-        self._counters.dropped_messages += len(messages)
+        self.counters.dropped_messages += len(messages)
         for message in messages:
             if message.kind is MessageKind.APPEND and message.hint != HINT_COMMIT_ONLY:
-                self._latency.append_failed()
+                self.latency.failed_count += 1
         self._on_dropped()
 
 

@@ -12,15 +12,17 @@ takes as it takes loss.
 import asyncio
 import logging
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from typing import Any, Protocol
 
 from etcdpy.base.metrics import ROUND_TRIP_BUCKETS, Histogram
 from etcdpy.consensus.interfaces import RandomSource
 from etcdpy.consensus.messages import Message
+from etcdpy.peers.dialer import HttpDialer
 from etcdpy.peers.logged_once import LoggedOnce
 from etcdpy.peers.outbox import Outbox
-from etcdpy.peers.protocol import Cause, PeerLimits
-from etcdpy.peers.stats import AppendStats, FollowerStats, PeerCounters
+from etcdpy.peers.protocol import Cause, PeerLimits, RefusedError
+from etcdpy.peers.stats import AppendStats
 from etcdpy.peers.stream import Ending, IncomingStream, OutgoingStream, PeerStream
 
 log = logging.getLogger("etcdpy.peers")
@@ -29,29 +31,20 @@ log = logging.getLogger("etcdpy.peers")
 _REFUSALS = frozenset({Cause.BROKEN, Cause.REMOVED})
 _ABSENCES = frozenset({Cause.UNREACHABLE, Cause.SILENT})
 _GOODBYES = {Cause.STOPPED: "the peer stops", Cause.REMOVED: "this member was removed"}
+_MOVED = Ending(Cause.STOPPED, "the peer has moved", is_ours=True)
+_LOST = "lost the TCP streaming connection %s peer %x (%s)"
 # Streams that a peer may have dialled: one, and the one that it is about to leave.
 _INCOMING_MAX = 2
 
 
-class DialError(Exception):
-    """The peer was not reached, or would not have us."""
+class PeerOwner(Protocol):
+    """The transport that a peer belongs to: what all peers share, and what they tell it."""
 
-    def __init__(self, cause: Cause, message: str) -> None:
-        super().__init__(message)
-        self.cause = cause
-
-
-class Dialer(Protocol):
-    """Opens streams; `dialer` does, over aiohttp."""
-
-    async def open_stream(self, peer: "Peer", url: str) -> OutgoingStream:
-        """Return a stream to `peer` at `url`.  Raises: DialError."""
-
-
-class PeerEvents(Protocol):
-    """What a peer tells the transport that it belongs to."""
-
+    limits: PeerLimits
+    dialer: HttpDialer
+    random_source: RandomSource
     appends: AppendStats
+    logged_once: LoggedOnce
 
     def deliver(self, peer: "Peer", messages: Sequence[Message], size_bytes: int) -> None:
         """Hand on a batch of `peer`.  Raises: PeerError for one that is not admitted."""
@@ -76,41 +69,26 @@ class Peer:
     """One other member.  Made and used on one loop; `start`, then `stop`, once each."""
 
     def __init__(
-        self,
-        member_id: int,
-        urls: Sequence[str],
-        *,
-        dialer: Dialer,
-        events: PeerEvents,
-        limits: PeerLimits,
-        random_source: RandomSource,
-        logged_once: LoggedOnce,
-        is_guest: bool = False,
+        self, member_id: int, urls: Sequence[str], owner: PeerOwner, *, is_guest: bool
     ) -> None:
-        """`logged_once` is of all guests, and outlives them."""
         assert urls
         self.member_id = member_id
         self.urls = tuple(urls)  # where this member knows it to be
-        self._told_urls: tuple[str, ...] = ()  # where it says itself that it is
+        # Where it says itself that it is.  Who lags behind the change that moved the leader learns
+        # of it only from that leader, which goes on only when it is answered.
+        self._told_urls: tuple[str, ...] = ()
         self.is_guest = is_guest
         self.version = ""  # as it said last
-        self.counters = PeerCounters()
-        self.latency = FollowerStats()
+        self.limits = owner.limits
+        self.outbox = Outbox(
+            member_id, owner.limits, owner.appends, lambda: owner.peer_unreachable(self)
+        )
+        self.counters = self.outbox.counters
+        self.latency = self.outbox.latency
         self.round_trips = Histogram.of_durations(ROUND_TRIP_BUCKETS)  # of pings
         self.active_since_s: float | None = None  # on the loop's clock
-        self._dialer = dialer
-        self._events = events
-        self._limits = limits
-        self._random = random_source
+        self._owner = owner
         self._loop = asyncio.get_running_loop()
-        self.outbox = Outbox(
-            member_id,
-            limits,
-            counters=self.counters,
-            latency=self.latency,
-            appends=events.appends,
-            on_dropped=lambda: events.peer_unreachable(self),
-        )
         self._outgoing: list[OutgoingStream] = []  # the newest last; all but that one will end
         self._incoming: list[IncomingStream] = []  # the newest last
         self._is_heard = False
@@ -120,8 +98,7 @@ class Peer:
         self._redial_wanted = asyncio.Event()
         self._moved: asyncio.Future[None] = self._loop.create_future()
         self._said: set[Cause] = set()  # of our dialling: logged since the last connection
-        self._said_of_incoming: set[Cause] = set()
-        self._said_of_guests = logged_once
+        self._was_incoming_broken = False  # the last one that the peer has ended
         self._task: asyncio.Task[None] | None = None
 
     # Life
@@ -148,7 +125,7 @@ class Peer:
             incoming.dismiss(goodbye, _GOODBYES[goodbye], is_ours=True)
         if not streams:
             return
-        await asyncio.wait([s.closed for s in streams], timeout=self._limits.goodbye_s)
+        await asyncio.wait([s.closed for s in streams], timeout=self.limits.goodbye_s)
         for stream in streams:
             stream.abort()
             await stream.wait_closed()
@@ -169,25 +146,7 @@ class Peer:
         if not is_kept and not self._moved.done():
             self._moved.set_result(None)
         self._failures = 0
-        self._redial(is_urgent=True)
-
-    def hear_urls(self, urls: Sequence[str]) -> None:
-        """Dial at `urls` too, where the peer says that it is.
-
-        Who lags behind the change that moved the leader learns of it only from that leader, which
-        goes on only when it is answered.
-        """
-        self._told_urls = tuple(urls)
-
-    def _redial(self, *, is_urgent: bool = False) -> None:
-        """Try at once again: the peer was just heard of.  One that refuses us gains nothing."""
-        if is_urgent or self._is_worth_redialling:
-            self._redial_wanted.set()
-
-    def send_note(self, payload: bytes) -> bool:
-        """Write a note now, or not at all; tell whether it was written."""
-        stream = self.outbox.stream
-        return stream is not None and stream.write_note(payload)
+        self._redial_wanted.set()
 
     # What is seen
 
@@ -222,39 +181,40 @@ class Peer:
     @property
     def queued_count(self) -> int:
         """How many messages wait."""
-        return self.outbox.queued_count
+        return len(self.outbox.queue)
 
     # Streams
 
-    def opened(self, stream: OutgoingStream, version: str, level: int) -> None:
+    def _opened(self, stream: OutgoingStream) -> None:
         """Take a stream that the dialer has opened; called before anything can happen to it."""
         for older in self._outgoing:
             if older.is_ending or not older.is_proven:  # else it is needed until this one is proven
-                older.end(Ending(Cause.STOPPED, "the peer has moved", is_ours=True))
+                older.end(_MOVED)
                 older.abort()
         self._outgoing.append(stream)
-        stream.round_trips = self.round_trips
         self.outbox.is_awaited = False
-        self.version, stream.level = version, level
+        self.version = stream.version
         self.counters.streams_opened += 1
         self._streams_changed()
 
-    def accepted(self, stream: IncomingStream, version: str, level: int) -> None:
+    def accepted(self, stream: IncomingStream, told_urls: tuple[str, ...]) -> None:
         """Take a stream that the peer has dialled.
 
         The one before it is heard until it ends: if the peer dials anew only because this member
         has moved, there is more to come on it.
         """
+        self._told_urls = told_urls
         former = self.incoming
-        if former is not None and self._loop.time() - former.heard_s > 2 * self._limits.ping_s:
+        if former is not None and self._loop.time() - former.heard_s > 2 * self.limits.ping_s:
             self.active_since_s = None  # there was a break, whether or not anybody noticed
         self._incoming.append(stream)
         for older in self._incoming[:-_INCOMING_MAX]:
             older.dismiss(Cause.STOPPED, "there are newer streams", is_ours=True)
-        self.version, stream.level = version, level
+        self.version = stream.version
         self.counters.streams_accepted += 1
         self._streams_changed()
-        self._redial()
+        if self._is_worth_redialling:  # one that refuses us gains nothing
+            self._redial_wanted.set()
 
     def proven(self, stream: PeerStream) -> None:
         """Note that the peer has been heard on a stream; one of ours replaces older ones."""
@@ -265,8 +225,7 @@ class Peer:
         if self._may_say("established"):
             log.info("established a TCP streaming connection with peer %x", self.member_id)
         for older in self._outgoing[: self._outgoing.index(stream)]:
-            moved = Ending(Cause.STOPPED, "the peer has moved", is_ours=True)
-            older.end(moved, is_flushed=True)
+            older.end(_MOVED, is_flushed=True)
 
     def writable(self, stream: PeerStream) -> None:
         """Go on with what waits: the stream takes more again."""
@@ -275,11 +234,11 @@ class Peer:
 
     def received(self, messages: Sequence[Message], size_bytes: int) -> None:
         """Hand on a batch that came on any stream.  Raises: PeerError if it is not admitted."""
-        self._events.deliver(self, messages, size_bytes)
+        self._owner.deliver(self, messages, size_bytes)
 
     def noted(self, payload: bytes) -> None:
         """Hand on a note.  Raises: PeerError if it is none."""
-        self._events.deliver_note(self, payload)
+        self._owner.deliver_note(self, payload)
 
     def ended(self, stream: PeerStream, ending: Ending) -> None:
         """Note the end of a stream."""
@@ -292,13 +251,13 @@ class Peer:
             self.latency.connection_lost()
         self._streams_changed()
         if was_spoken_on and not ending.is_ours:
-            self._events.peer_unreachable(self)
+            self._owner.peer_unreachable(self)
         if isinstance(stream, OutgoingStream) and not ending.is_ours:
             self._outgoing_ended(stream, ending)
         elif isinstance(stream, IncomingStream) and not is_superseded:
             self._incoming_ended(stream, ending)
         if was_heard and not self._is_heard and not ending.is_ours:
-            self._events.peer_lost(self)
+            self._owner.peer_lost(self)
 
     def _outgoing_ended(self, stream: OutgoingStream, ending: Ending) -> None:
         if not stream.is_proven or ending.cause in _REFUSALS:
@@ -308,29 +267,18 @@ class Peer:
         self._said.clear()
         self._is_worth_redialling = True
         if self._may_say("lost ours"):
-            log.warning(
-                "lost the TCP streaming connection with peer %x (%s)",
-                self.member_id,
-                ending.message,
-            )
+            log.warning(_LOST, "with", self.member_id, ending.message)
 
     def _incoming_ended(self, stream: IncomingStream, ending: Ending) -> None:
         """Tell of the end of a stream; what the peer breaks again and again is said once."""
-        self._events.incoming_ended(self, ending)
+        self._owner.incoming_ended(self, ending)
         if ending.is_ours:
             return
-        if ending.cause is Cause.BROKEN:
-            is_new = ending.cause not in self._said_of_incoming
-            self._said_of_incoming.add(ending.cause)
-        else:
-            is_new = stream.is_proven
-            self._said_of_incoming.clear()
+        is_broken = ending.cause is Cause.BROKEN
+        is_new = not self._was_incoming_broken if is_broken else stream.is_proven
+        self._was_incoming_broken = is_broken
         if is_new and self._may_say(f"lost theirs: {ending.cause}"):
-            log.warning(
-                "lost the TCP streaming connection from peer %x (%s)",
-                self.member_id,
-                ending.message,
-            )
+            log.warning(_LOST, "from", self.member_id, ending.message)
 
     def _streams_changed(self) -> None:
         """Choose anew which stream to speak on, and note whether the peer is active.
@@ -354,7 +302,7 @@ class Peer:
 
     def _may_say(self, what: str) -> bool:
         """Tell whether to log what has happened: with a guest each thing once, ever."""
-        return not self.is_guest or self._said_of_guests.is_new(f"{self.member_id:x}", what)
+        return not self.is_guest or self._owner.logged_once.is_new(f"{self.member_id:x}", what)
 
     def _usable_streams(self) -> Iterator[PeerStream]:
         """Yield the streams on which the peer can be spoken to, the best first."""
@@ -368,10 +316,12 @@ class Peer:
     # Dialling
 
     async def _run(self) -> None:
+        dialer = self._owner.dialer
         while True:
             try:
-                stream = await self._dialer.open_stream(self, self.current_url)
-            except DialError as error:
+                stream = await dialer.open_stream(self.member_id, self.current_url, self)
+                self._opened(stream)
+            except RefusedError as error:
                 self._dial_failed(error.cause, str(error))
                 self._url_position = (self._url_position + 1) % len(self._addresses)
             except Exception as error:  # an edge: this task is all that ever dials the peer
@@ -399,18 +349,16 @@ class Peer:
             level = logging.WARNING if cause in _ABSENCES else logging.ERROR
             if self._may_say(f"dialled: {cause}"):
                 log.log(level, "peer %x at %s: %s", self.member_id, self.current_url, message)
-        self._events.dial_failed(self, cause)
+        self._owner.dial_failed(self, cause)
 
     async def _back_off(self) -> None:
         """Wait before the next attempt: longer each time, less when the peer is heard of."""
-        limits = self._limits
+        limits = self.limits
         delay_s = min(limits.backoff_max_s, limits.backoff_min_s * 2 ** min(self._failures, 16))
         self._failures += 1
         # Between a half and the whole, so that two members do not go on colliding.
-        delay_s *= 0.5 + self._random.randrange(1024) / 2048
-        try:
+        delay_s *= 0.5 + self._owner.random_source.randrange(1024) / 2048
+        with suppress(TimeoutError):
             async with asyncio.timeout(delay_s):
                 await self._redial_wanted.wait()
-        except TimeoutError:
-            pass
         self._redial_wanted.clear()

@@ -9,6 +9,7 @@ Source: spec/v2/cluster.md section 2, spec/v2/members.md sections 5 and 6.
 
 import logging
 from collections.abc import Callable
+from dataclasses import dataclass, field
 from functools import partial
 
 from etcdpy.base.errors import FatalError, PeerError
@@ -27,18 +28,17 @@ from etcdpy.peers.protocol import (
     SENDER,
     SERVER_VERSION,
     SNAPSHOT_PATH,
+    STATUSES,
     STREAM_PATH,
     STREAM_SEED,
-    TWO_WAY_VERSION,
     UPGRADE,
     Cause,
     Greeting,
-    Refusal,
     RefusedError,
+    check_cluster,
     check_versions,
     find_id,
     hear,
-    refuse,
 )
 from etcdpy.peers.snapshot_stream import Incoming, SnapshotSink
 from etcdpy.peers.stream import IncomingStream
@@ -47,21 +47,15 @@ from etcdpy.peers.transport import PeerTransport
 log = logging.getLogger("etcdpy.peers")
 
 
+@dataclass
 class PeerPort:
     """Answers everything under /raft of one member's peer port."""
 
-    def __init__(
-        self,
-        transport: PeerTransport,
-        sink: SnapshotSink,
-        on_fatal: Callable[[FatalError], None],
-    ) -> None:
-        """`on_fatal` hears of a disk that refuses a snapshot; the member must stop."""
-        self._transport = transport
-        self._sink = sink
-        self._on_fatal = on_fatal
-        self._said_of_snapshots = LoggedOnce()
-        self._is_receiving = False
+    transport: PeerTransport
+    sink: SnapshotSink
+    on_fatal: Callable[[FatalError], None]  # a disk refuses a snapshot: the member must stop
+    _said_of_snapshots: LoggedOnce = field(default_factory=LoggedOnce)
+    _is_receiving: bool = False
 
     async def serve(self, exchange: Exchange) -> None:
         """Answer one request; for a stream that is when it has ended."""
@@ -70,48 +64,41 @@ class PeerPort:
             exchange.respond(self._refuse_etcd(exchange))
             return
         headers = exchange.head.fields.headers
-        greeting = hear(headers, self._transport.identity, self._transport.removed())
-        if isinstance(greeting, Refusal):
-            exchange.respond(self._refusal(exchange, greeting))
-            return
-        peer = self._transport.admit(greeting)
-        if isinstance(peer, Refusal):
-            exchange.respond(self._refusal(exchange, peer))
+        try:
+            greeting = hear(headers, self.transport.identity, self.transport.removed())
+            peer = self.transport.admit(greeting)
+        except RefusedError as error:
+            sender, cause = _sender(exchange), error.cause
+            if cause is not Cause.STOPPED and self.transport.logged_once.is_new(sender, cause):
+                log.error("%s from %s refused", error, sender)
+            exchange.respond(self._refusal(cause, str(error)))
             return
         if not peer.is_guest:
-            self._transport.logged_once.forget(f"{greeting.sender:x}")
+            self.transport.logged_once.forget(f"{greeting.sender:x}")
         try:
             if path.startswith(stream_path):
                 await self._serve_stream(greeting, peer, exchange)
             else:
                 exchange.respond(await self._serve_snapshot(exchange, peer))
         finally:
-            self._transport.served(peer)
+            self.transport.served(peer)
 
     # Streams
 
     async def _serve_stream(self, greeting: Greeting, peer: Peer, exchange: Exchange) -> None:
         """Accept a stream, which takes the connection over, and wait until it ends."""
-        transport, limits = self._transport, self._transport.limits
         socket = exchange.connection.transport
         if socket is None or exchange.connection.is_half_closed:
             exchange.cut()
             return
-        seed = transport.draw_seed()
-        peer.hear_urls(greeting.peer_urls)
+        seed = self.transport.random_source.randrange(2**32)
         exchange.write(self._acceptance(seed, greeting.protocol))
-        stream = IncomingStream(
-            socket,
-            seed,
-            limits.of_stream(peer.member_id, transport.identity.member_id),
-            peer,
-            is_two_way=greeting.protocol >= TWO_WAY_VERSION,
-        )
-        peer.accepted(stream, greeting.version, greeting.level)
+        stream = IncomingStream(socket, seed, greeting, peer)
+        peer.accepted(stream, greeting.peer_urls)
         await stream.wait_closed()
 
     def _acceptance(self, seed: int, protocol: int) -> bytes:
-        identity = self._transport.identity
+        identity = self.transport.identity
         return (
             "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\n"
             f"Upgrade: {UPGRADE}\r\n{PROTOCOL}: {protocol}\r\n{STREAM_SEED}: {seed:x}\r\n"
@@ -125,10 +112,10 @@ class PeerPort:
         """Take one snapshot to the disk, then hand on the message that it came for."""
         if self._is_receiving:
             busy = RefusedError(Cause.BUSY, "another snapshot is being received")
-            return self._refuse_snapshot(exchange, peer, busy)
+            return self._refuse_snapshot(peer, busy)
         self._is_receiving = True
-        transport = self._transport
-        incoming = Incoming(exchange.open_body(), self._sink, transport.limits.snapshot_stall_s)
+        transport = self.transport
+        incoming = Incoming(exchange.open_body(), self.sink, transport.limits.snapshot_stall_s)
         sender = f"{peer.member_id:x}"
         if not self._said_of_snapshots.has(sender):  # else it tries what was refused again
             log.info("receiving database snapshot from %s", sender)
@@ -139,11 +126,11 @@ class PeerPort:
             transport.deliver(peer, [received.message], received.size_bytes)
         except BodyError as error:
             broken = PeerError(f"the snapshot's request breaks off: {error.cause.decode()}")
-            return self._refuse_snapshot(exchange, peer, broken)
+            return self._refuse_snapshot(peer, broken)
         except PeerError as error:
-            return self._refuse_snapshot(exchange, peer, error)
+            return self._refuse_snapshot(peer, error)
         except FatalError as error:
-            self._on_fatal(error)
+            self.on_fatal(error)
             return wire.message(500, b'"Internal Server Error"')
         finally:
             self._is_receiving = False
@@ -156,47 +143,38 @@ class PeerPort:
         )
         return Response(204, self._headers())
 
-    def _refuse_snapshot(self, exchange: Exchange, peer: Peer, error: PeerError) -> Response:
+    def _refuse_snapshot(self, peer: Peer, error: PeerError) -> Response:
         peer.counters.snapshots_refused += 1
         cause = error.cause if isinstance(error, RefusedError) else Cause.BROKEN
         if self._said_of_snapshots.is_new(f"{peer.member_id:x}", cause):
             log.error("failed to save database snapshot from %x: %s", peer.member_id, error)
-        return self._refusal(exchange, refuse(cause, str(error)), is_said=True)
+        return self._refusal(cause, str(error))
 
     # Refusals
 
-    def _refusal(self, exchange: Exchange, refusal: Refusal, *, is_said: bool = False) -> Response:
-        """Count and log a refusal, and return its answer, which ends the connection."""
-        self._transport.counters.rejected[refusal.cause] += 1
-        sender = _sender(exchange)
-        is_said = is_said or refusal.cause is Cause.STOPPED
-        if not is_said and self._transport.logged_once.is_new(sender, refusal.cause):
-            log.error("%s from %s refused", refusal.message, sender)
-        body = b'{"message":%b}' % gojson.quote(refusal.message.encode())
-        headers = wire.JSON_TYPE + self._headers()
-        return Response(refusal.status, headers, body, is_closing=True)
+    def _refusal(self, cause: Cause, message: str) -> Response:
+        """Count a refusal, and return its answer, which ends the connection."""
+        self.transport.counters.rejected[cause] += 1
+        body = b'{"message":%b}' % gojson.quote(message.encode())
+        return Response(STATUSES[cause], wire.JSON_TYPE + self._headers(), body, is_closing=True)
 
     def _refuse_etcd(self, exchange: Exchange) -> Response:
         """Return what a real etcd understands of why it can't be a peer."""
-        headers, identity = exchange.head.fields.headers, self._transport.identity
+        headers, identity = exchange.head.fields.headers, self.transport.identity
         words = b"incompatible version\n"
         cause, complaint = Cause.REAL_ETCD, "a real etcd can't be in a cluster with etcdpy"
-        if find_id(headers.get(CLUSTER_ID, "")) != identity.cluster_id:
-            got = headers.get(CLUSTER_ID, "")[:16]
-            words = b"cluster ID mismatch\n"
-            complaint = f"request cluster ID mismatch (got {got} want {identity.cluster_id:x})"
-        version_complaint = check_versions(headers, identity)
-        if version_complaint:
-            words = b"incompatible version\n"
-            complaint = f"request version incompatibility ({version_complaint})"
-        self._transport.counters.rejected[cause] += 1
+        if mismatch := check_versions(headers, identity):
+            complaint = f"request version incompatibility ({mismatch})"
+        elif mismatch := check_cluster(headers, identity):
+            words, complaint = b"cluster ID mismatch\n", mismatch
+        self.transport.counters.rejected[cause] += 1
         sender = _sender(exchange)
-        if self._transport.logged_once.is_new(sender, cause):
+        if self.transport.logged_once.is_new(sender, cause):
             log.error("request of a real etcd from %s refused: %s", sender, complaint)
         return wire.text(412, words, self._headers())
 
     def _headers(self) -> bytes:
-        identity = self._transport.identity
+        identity = self.transport.identity
         return (
             f"{PROTOCOL}: {PROTOCOL_VERSION}\r\n{SERVER_VERSION}: {identity.version}\r\n"
             f"X-Etcd-Cluster-Id: {identity.cluster_id:x}\r\n"

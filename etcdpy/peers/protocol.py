@@ -22,7 +22,6 @@ import re
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from enum import StrEnum
-from typing import NamedTuple
 
 from etcdpy.base.errors import PeerError
 from etcdpy.base.urls import UrlError, parse_urls
@@ -82,19 +81,11 @@ class Cause(StrEnum):
 
 
 class RefusedError(PeerError):
-    """What a peer brings is refused, and not because it broke the protocol."""
+    """A peer is refused, or refuses this member, or is not reached."""
 
     def __init__(self, cause: Cause, message: str) -> None:
         super().__init__(message)
         self.cause = cause
-
-
-class Refusal(NamedTuple):
-    """An answer that ends the conversation."""
-
-    status: int
-    cause: Cause
-    message: str
 
 
 #: The statuses of our own refusals, by cause; a dialling member reads them the other way round.
@@ -125,17 +116,6 @@ class Identity:
     level_min: int = FIRST_LEVEL  # in force: who does not know it can't follow the log any more
 
 
-class StreamSettings(NamedTuple):
-    """From whom to whom what comes on a stream is, and the bounds of both directions."""
-
-    sender: int
-    to: int
-    frame_bytes_max: int  # of what comes
-    write_bytes_max: int  # what may wait unsent before the stream is full
-    ping_s: float
-    silence_s: float
-
-
 @dataclass(frozen=True, slots=True)
 class PeerLimits:
     """Bounds and times, the same on all members but for tests."""
@@ -158,34 +138,22 @@ class PeerLimits:
     snapshots_max: int = 2  # sent at a time
     guests_max: int = 8  # members that dial before this one has heard of them
 
-    def of_stream(self, sender: int, to: int) -> StreamSettings:
-        """Return from whom to whom a stream's messages are, with its bounds."""
-        return StreamSettings(
-            sender, to, self.frame_bytes_max, self.write_bytes_max, self.ping_s, self.silence_s
-        )
-
     def __post_init__(self) -> None:
         assert self.ping_s < self.silence_s
         assert 0 < self.backoff_min_s <= self.backoff_max_s
         assert self.batch_bytes_max <= self.frame_bytes_max
 
 
-class Greeting(NamedTuple):
-    """Who has dialled, once all that can be checked without the membership is checked."""
+@dataclass(frozen=True, slots=True)
+class Greeting:
+    """The other side of a connection, as far as it can be checked without the membership."""
 
     sender: int
+    to: int
     version: str
     peer_urls: tuple[str, ...]  # where it can be dialled; what a stranger says of itself
-    protocol: int  # the newest version that both sides speak
     level: int  # the newest that its release knows
-
-
-class Acceptance(NamedTuple):
-    """What the accepting side has said of a stream."""
-
-    protocol: int
-    level: int
-    seed: int
+    protocol: int  # the newest version that both sides speak
 
 
 def greet(identity: Identity, to: int) -> dict[str, str]:
@@ -202,51 +170,42 @@ def greet(identity: Identity, to: int) -> dict[str, str]:
     }
 
 
-def refuse(cause: Cause, message: str) -> Refusal:
-    """Return the refusal for one of our own causes."""
-    return Refusal(STATUSES[cause], cause, message)
-
-
-def hear(
-    headers: Mapping[str, str], identity: Identity, removed: Collection[int]
-) -> Greeting | Refusal:
-    """Return who dials, or why that one is not heard.  The order of the checks is etcd's."""
+def hear(headers: Mapping[str, str], identity: Identity, removed: Collection[int]) -> Greeting:
+    """Return who dials.  Raises: RefusedError; the order of the checks is etcd's."""
     spoken = headers.get(PROTOCOLS, "").replace(" ", "").split(",")
     protocol = next((v for v in PROTOCOL_VERSIONS if str(v) in spoken), None)
     if protocol is None:
         got = headers.get(PROTOCOLS, "none")[:32]
-        return refuse(
-            Cause.PROTOCOL,
-            f"peer protocol version {PROTOCOL_VERSION} is spoken here (got {got})",
-        )
-    complaint = check_versions(headers, identity) or _check_level(headers, identity)
-    if complaint:
-        return refuse(Cause.VERSION, complaint)
-    return _check_ids(headers, identity, removed, protocol)
-
-
-def _check_ids(
-    headers: Mapping[str, str], identity: Identity, removed: Collection[int], protocol: int
-) -> Greeting | Refusal:
-    got = headers.get(CLUSTER_ID, "")
-    if find_id(got) != identity.cluster_id:
-        return refuse(
-            Cause.CLUSTER_ID,
-            f"request cluster ID mismatch (got {got[:16]} want {identity.cluster_id:x})",
-        )
-    sender = find_id(headers.get(SENDER, ""))
+        complaint = f"peer protocol version {PROTOCOL_VERSION} is spoken here (got {got})"
+        raise RefusedError(Cause.PROTOCOL, complaint)
+    if complaint := check_versions(headers, identity):
+        raise RefusedError(Cause.VERSION, complaint)
+    sender = find_id(headers.get(SENDER, "")) or 0
+    greeting = _read_greeting(headers, identity, sender, protocol)
+    if complaint := check_cluster(headers, identity):
+        raise RefusedError(Cause.CLUSTER_ID, complaint)
     if not sender:
-        return refuse(Cause.UNKNOWN, "invalid from")
+        raise RefusedError(Cause.UNKNOWN, "invalid from")
     if sender in removed:
-        return refuse(Cause.REMOVED, f"removed member {sender:x}")
+        raise RefusedError(Cause.REMOVED, f"removed member {sender:x}")
     addressee = headers.get(ADDRESSEE, "")
     if find_id(addressee) != identity.member_id or sender == identity.member_id:
-        return refuse(
-            Cause.MEMBER_ID,
-            f"request member ID mismatch (got {addressee[:16]} want {identity.member_id:x})",
-        )
-    version = headers.get(SERVER_VERSION, "")[:32]
-    return Greeting(sender, version, _peer_urls(headers), protocol, _level_in(headers))
+        complaint = f"request member ID mismatch (got {addressee[:16]} want {identity.member_id:x})"
+        raise RefusedError(Cause.MEMBER_ID, complaint)
+    return greeting
+
+
+def hear_acceptor(
+    headers: Mapping[str, str], identity: Identity, sender: int
+) -> tuple[Greeting, int]:
+    """Return who has accepted a stream, and the stream's seed.  Raises: RefusedError."""
+    chosen = headers.get(PROTOCOL, "none")[:32]
+    if chosen not in map(str, PROTOCOL_VERSIONS):
+        raise RefusedError(Cause.NOT_A_MEMBER, f"accepted with protocol version {chosen}")
+    seed = find_id(headers.get(STREAM_SEED, ""))
+    if seed is None or seed >= 2**32:
+        raise RefusedError(Cause.NOT_A_MEMBER, "accepted without a seed for the stream")
+    return _read_greeting(headers, identity, sender, int(chosen)), seed
 
 
 def find_id(text: str) -> int | None:
@@ -270,36 +229,25 @@ def check_versions(headers: Mapping[str, str], identity: Identity) -> str:
     return ""
 
 
-def _check_level(headers: Mapping[str, str], identity: Identity) -> str:
-    """Return why a release can't follow this cluster's log, nothing if it can."""
-    level = _level_in(headers)
-    if level >= identity.level_min:
+def check_cluster(headers: Mapping[str, str], identity: Identity) -> str:
+    """Return that a request is of another cluster, nothing if it is of this one."""
+    got = headers.get(CLUSTER_ID, "")
+    if find_id(got) == identity.cluster_id:
         return ""
-    return f"the cluster is at level {identity.level_min}, a release of level {level} is too old"
+    return f"request cluster ID mismatch (got {got[:16]} want {identity.cluster_id:x})"
 
 
-def _level_in(headers: Mapping[str, str]) -> int:
-    """Return the level that the other side knows; what is no level is that of who says none."""
+def _read_greeting(
+    headers: Mapping[str, str], own: Identity, sender: int, protocol: int
+) -> Greeting:
+    """Raises: RefusedError for a release that can't follow this cluster's log."""
     text = headers.get(LEVEL, "")
-    return int(text) if _LEVEL.fullmatch(text) else FIRST_LEVEL
-
-
-def check_acceptor(headers: Mapping[str, str], identity: Identity) -> Acceptance:
-    """Return what the other side has said of the stream that it accepted.
-
-    Raises: PeerError if it accepted something else; RefusedError if it is too old.
-    """
-    chosen = headers.get(PROTOCOL, "none")[:32]
-    protocol = next((v for v in PROTOCOL_VERSIONS if str(v) == chosen), None)
-    if protocol is None:
-        raise PeerError(f"accepted with protocol version {chosen}")
-    seed = find_id(headers.get(STREAM_SEED, ""))
-    if seed is None or seed >= 2**32:
-        raise PeerError("accepted without a seed for the stream")
-    complaint = _check_level(headers, identity)
-    if complaint:
-        raise RefusedError(Cause.VERSION, complaint)
-    return Acceptance(protocol, _level_in(headers), seed)
+    level = int(text) if _LEVEL.fullmatch(text) else FIRST_LEVEL
+    if level < own.level_min:
+        words = f"the cluster is at level {own.level_min}, a release of level {level} is too old"
+        raise RefusedError(Cause.VERSION, words)
+    version = headers.get(SERVER_VERSION, "")[:32]
+    return Greeting(sender, own.member_id, version, _peer_urls(headers), level, protocol)
 
 
 def _peer_urls(headers: Mapping[str, str]) -> tuple[str, ...]:

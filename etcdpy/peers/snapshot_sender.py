@@ -10,8 +10,8 @@ from collections.abc import Callable
 
 from etcdpy.consensus.messages import SnapshotMeta, SnapshotRequest
 from etcdpy.peers.dialer import HttpDialer
-from etcdpy.peers.peer import DialError, Peer
-from etcdpy.peers.protocol import Cause, PeerLimits
+from etcdpy.peers.peer import Peer
+from etcdpy.peers.protocol import Cause, PeerLimits, RefusedError
 from etcdpy.peers.snapshot_stream import (
     Outgoing,
     Pace,
@@ -75,7 +75,7 @@ class SnapshotSender:
             async with self._room:
                 await self._transfer(request, peer)
             is_ok = True
-        except DialError as error:
+        except RefusedError as error:
             log.warning("database snapshot failed to be sent to %x (%s)", peer.member_id, error)
         except Exception as error:  # an edge: a task of its own, nobody else would hear of it
             log.error("database snapshot failed to be sent to %x: %s", peer.member_id, error)
@@ -86,19 +86,21 @@ class SnapshotSender:
         self._report(peer.member_id, is_ok)
 
     async def _transfer(self, request: SnapshotRequest, peer: Peer) -> None:
-        """Send one snapshot.  Raises: DialError; whatever the file's reader raises."""
+        """Send one snapshot.  Raises: RefusedError; whatever the file's reader raises."""
         meta = request.message.snapshot
         assert meta is not None
         reader = await self._open(meta)
         outgoing = Outgoing(reader, request.message, Pace(self._limits.snapshot_bytes_s))
         log.info("start to send database snapshot [index: %d, to %x]", meta.index, peer.member_id)
-        post = asyncio.ensure_future(self._dialer.post_snapshot(peer, outgoing.body()))
+        post = asyncio.ensure_future(
+            self._dialer.post_snapshot(peer.member_id, peer.current_url, outgoing.body())
+        )
         try:
             while not post.done():
                 await asyncio.wait({post}, timeout=_LOOK_S)
                 self._check_progress(outgoing)
             await post
-        except DialError:
+        except RefusedError:
             if outgoing.error is not None:
                 raise outgoing.error from None
             raise
@@ -121,7 +123,7 @@ class SnapshotSender:
         try:
             await threaded.run(open_newest)
             if not opened or (opened[0].meta[0], opened[0].meta[1]) != (meta.index, meta.term):
-                raise DialError(Cause.STOPPED, "there is a newer snapshot by now")
+                raise RefusedError(Cause.STOPPED, "there is a newer snapshot by now")
         except BaseException:
             await threaded.settle()
             for reader in opened:
@@ -133,4 +135,4 @@ class SnapshotSender:
         limits = self._limits
         bound_s = limits.snapshot_finish_s if outgoing.is_sent else limits.snapshot_stall_s
         if asyncio.get_running_loop().time() - outgoing.progressed_s > bound_s:
-            raise DialError(Cause.SILENT, f"no progress for {bound_s:g} s")
+            raise RefusedError(Cause.SILENT, f"no progress for {bound_s:g} s")

@@ -55,64 +55,41 @@ class Rate(NamedTuple):
 
 
 class RateWindow:
-    """The rate of the last messages."""
-
-    __slots__ = ("_samples", "_size_bytes")
+    """How many messages there were, and the rate of the last ones."""
 
     def __init__(self) -> None:
-        self._samples: deque[tuple[float, int]] = deque()
-        self._size_bytes = 0
+        self.count = 0
+        self._samples: deque[tuple[float, int]] = deque(maxlen=RATE_SAMPLES_MAX)
 
     def add(self, now_s: float, size_bytes: int) -> None:
         """Count one message; the time must not go back."""
-        samples = self._samples
-        samples.append((now_s, size_bytes))
-        self._size_bytes += size_bytes
-        if len(samples) > RATE_SAMPLES_MAX:
-            self._size_bytes -= samples.popleft()[1]
+        self.count += 1
+        self._samples.append((now_s, size_bytes))
 
     def rate(self, now_s: float) -> Rate:
         """Return the rate, 0 if nothing came of late or if no time lies between what came."""
         samples = self._samples
         if not samples or now_s - samples[-1][0] > RATE_AGE_S_MAX:
             samples.clear()
-            self._size_bytes = 0
             return Rate(0.0, 0.0)
         elapsed_s = samples[-1][0] - samples[0][0]
         if elapsed_s <= 0:
             return Rate(0.0, 0.0)
-        return Rate(len(samples) / elapsed_s, self._size_bytes / elapsed_s)
+        return Rate(len(samples) / elapsed_s, sum(size for _, size in samples) / elapsed_s)
 
 
 class AppendStats:
     """The appends that this member has received and sent, for `/v2/stats/self`."""
 
-    __slots__ = ("_received", "_sent", "received_count", "sent_count")
-
     def __init__(self) -> None:
-        self.received_count = 0
-        self.sent_count = 0
-        self._received = RateWindow()
-        self._sent = RateWindow()
-
-    def received(self, now_s: float, size_bytes: int) -> None:
-        """Count an append from the leader."""
-        self.received_count += 1
-        self._received.add(now_s, size_bytes)
-
-    def sent(self, now_s: float, size_bytes: int) -> None:
-        """Count an append to one follower."""
-        self.sent_count += 1
-        self._sent.add(now_s, size_bytes)
+        self.received = RateWindow()  # from the leader
+        self.sent = RateWindow()  # to all followers
 
     def render(self, now_s: float) -> dict[str, Any]:
         """Return the fields in the API's order; a rate of 0 is left out."""
         rendered: dict[str, Any] = {}
-        for word, count, window in (
-            ("recv", self.received_count, self._received),
-            ("send", self.sent_count, self._sent),
-        ):
-            rendered[f"{word}AppendRequestCnt"] = count
+        for word, window in (("recv", self.received), ("send", self.sent)):
+            rendered[f"{word}AppendRequestCnt"] = window.count
             rate = window.rate(now_s)
             if rate.messages:
                 rendered[f"{word}PkgRate"] = rate.messages
@@ -123,17 +100,6 @@ class AppendStats:
 
 class FollowerStats:
     """How long one follower takes to answer appends, for `/v2/stats/leader`."""
-
-    __slots__ = (
-        "_awaited",
-        "_current_ms",
-        "_maximum_ms",
-        "_minimum_ms",
-        "_square_sum",
-        "_sum",
-        "failed_count",
-        "succeeded_count",
-    )
 
     def __init__(self) -> None:
         self.succeeded_count = 0
@@ -148,10 +114,6 @@ class FollowerStats:
     def append_sent(self, last_index: int, now_s: float) -> None:
         """Note that an append up to `last_index` left."""
         self._awaited.append((last_index, now_s))
-
-    def append_failed(self) -> None:
-        """Note that an append could not be sent."""
-        self.failed_count += 1
 
     def answered(self, index: int, now_s: float) -> None:
         """Note an answer: the follower has all up to `index`.

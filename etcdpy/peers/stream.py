@@ -19,20 +19,14 @@ import asyncio
 import struct
 import time
 from collections.abc import Sequence
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 from etcdpy.base.errors import PeerError
-from etcdpy.base.metrics import ROUND_TRIP_BUCKETS, Histogram
+from etcdpy.base.metrics import Histogram
 from etcdpy.consensus.codec import decode_messages
 from etcdpy.consensus.messages import Message, MessageKind
-from etcdpy.peers.frames import (
-    ANSWER_BYTES_MAX,
-    HEAD_BYTES,
-    FrameDecoder,
-    FrameEncoder,
-    FrameKind,
-)
-from etcdpy.peers.protocol import NOTES_LEVEL, Cause, StreamSettings
+from etcdpy.peers.frames import ANSWER_BYTES_MAX, HEAD_BYTES, FrameDecoder, FrameEncoder, FrameKind
+from etcdpy.peers.protocol import NOTES_LEVEL, TWO_WAY_VERSION, Cause, Greeting, PeerLimits
 
 # A ping that ends so asks for the peer's time.  Older releases send it back as it is, and accept
 # nothing but their own token in a pong.
@@ -46,19 +40,19 @@ _ALL_ONES = 0xFFFFFFFF
 _UNREAD_ANSWERS_MAX = 16 * ANSWER_BYTES_MAX
 
 
-class Ending:
+class Ending(NamedTuple):
     """How a stream ended: why, and in the words of the log."""
 
-    __slots__ = ("cause", "is_ours", "message")
-
-    def __init__(self, cause: Cause, message: str, *, is_ours: bool = False) -> None:
-        self.cause = cause
-        self.message = message
-        self.is_ours = is_ours  # this member wanted it so
+    cause: Cause
+    message: str
+    is_ours: bool = False  # this member wanted it so
 
 
 class StreamOwner(Protocol):
     """Who has a stream, and hears of it on the loop."""
+
+    limits: PeerLimits
+    round_trips: Histogram  # of all pings
 
     def proven(self, stream: "PeerStream") -> None:
         """Bytes have come back from the peer: it is a connection, not half of one."""
@@ -84,32 +78,30 @@ class PeerStream(asyncio.Protocol):
         transport: asyncio.Transport,
         decoder: FrameDecoder,
         encoder: FrameEncoder,
-        settings: StreamSettings,
+        greeting: Greeting,
         owner: StreamOwner,
-        *,
-        is_two_way: bool,
     ) -> None:
-        """`is_two_way` is whether the accepting side may carry batches on it too."""
         self._loop = asyncio.get_running_loop()
         self._transport = transport
         self._decoder = decoder
         self._encoder = encoder
-        self._settings = settings
+        self._sender, self._to = greeting.sender, greeting.to
         self._owner = owner
         self._ending: Ending | None = None
         self._timer: asyncio.TimerHandle | None = None
         self._written_bytes = 0
         self._sent_bytes = 0  # of what was written, taken by the system
         self._was_backed_up = False
-        self.is_two_way = is_two_way
-        self.level = 0  # that the peer's release knows, as it said when this was opened
+        self.is_two_way = greeting.protocol >= TWO_WAY_VERSION  # the acceptor may carry batches too
+        self.level, self.version = greeting.level, greeting.version
         self.is_full = False
         self.is_proven = False
         # Done when the socket is closed.  A task that awaited it would cancel it when it is itself
         # cancelled: `wait_closed` does not.
         self.closed: asyncio.Future[Ending] = self._loop.create_future()
         self._former = transport.get_protocol()
-        transport.set_write_buffer_limits(settings.write_bytes_max, settings.write_bytes_max // 4)
+        unsent_bytes_max = owner.limits.write_bytes_max
+        transport.set_write_buffer_limits(unsent_bytes_max, unsent_bytes_max // 4)
         transport.set_protocol(self)
 
     @property
@@ -199,14 +191,9 @@ class PeerStream(asyncio.Protocol):
             self._owner.proven(self)
 
     def _take_messages(self, payload: bytes) -> None:
-        """Hand on a batch.  Raises: PeerError unless it is one that the owner takes."""
+        """Hand on a batch.  Raises: PeerError unless it is this peer's, and the owner takes it."""
         messages = decode_messages(payload)
-        self._check(messages)
-        self._owner.received(messages, len(payload) + HEAD_BYTES)
-
-    def _check(self, messages: Sequence[Message]) -> None:
-        """Raise PeerError unless all are from this peer to this member, of a stream's kinds."""
-        sender, to = self._settings.sender, self._settings.to
+        sender, to = self._sender, self._to
         for message in messages:
             if message.sender != sender or message.to != to:
                 raise PeerError(
@@ -215,6 +202,7 @@ class PeerStream(asyncio.Protocol):
                 )
             if message.kind is MessageKind.SNAPSHOT:
                 raise PeerError("a snapshot without its bytes")
+        self._owner.received(messages, len(payload) + HEAD_BYTES)
 
 
 class OutgoingStream(PeerStream):
@@ -226,29 +214,21 @@ class OutgoingStream(PeerStream):
     """
 
     def __init__(
-        self,
-        transport: asyncio.Transport,
-        seed: int,
-        settings: StreamSettings,
-        owner: StreamOwner,
-        *,
-        is_two_way: bool,
+        self, transport: asyncio.Transport, seed: int, greeting: Greeting, owner: StreamOwner
     ) -> None:
         """Take the connection over; it is proven when the peer has answered the first ping."""
         kinds = {FrameKind.PONG, FrameKind.GOODBYE}
-        if is_two_way:
+        bytes_max = ANSWER_BYTES_MAX
+        if greeting.protocol >= TWO_WAY_VERSION:
             kinds |= {FrameKind.MESSAGES, FrameKind.NOTE}
-        bytes_max = settings.frame_bytes_max if is_two_way else ANSWER_BYTES_MAX
+            bytes_max = owner.limits.frame_bytes_max
         decoder = FrameDecoder(seed ^ _ALL_ONES, frozenset(kinds), bytes_max)
-        encoder = FrameEncoder(seed)
-        super().__init__(transport, decoder, encoder, settings, owner, is_two_way=is_two_way)
+        super().__init__(transport, decoder, FrameEncoder(seed), greeting, owner)
         self._pings_count = 0
         self._pinged_s = 0.0
         self._alive_s = 0.0  # when there was last a reason to go on waiting for the pong
         self._awaited = b""  # the token of the ping that is not answered
         self.clock_ahead_ns: int | None = None  # the peer's, give or take half of a round trip
-        # Of all pings; the peer puts in its place one that outlives the stream.
-        self.round_trips = Histogram.of_durations(ROUND_TRIP_BUCKETS)
         self._ping()
 
     def data_received(self, data: bytes) -> None:
@@ -263,7 +243,7 @@ class OutgoingStream(PeerStream):
                 elif kind is FrameKind.NOTE:
                     self._owner.noted(payload)
                 elif kind is FrameKind.GOODBYE:
-                    self.end(read_goodbye(payload))
+                    self.end(_read_goodbye(payload))
                 else:
                     self._take_pong(payload)
         except PeerError as error:
@@ -278,10 +258,10 @@ class OutgoingStream(PeerStream):
             self._pinged_s = self._alive_s = now
             self._awaited = b"%d %b" % (self._pings_count, _WHAT_TIME)
             self._write_short(FrameKind.PING, self._awaited)
-        elif now - self._alive_s >= self._settings.silence_s:
-            self.end(Ending(Cause.SILENT, f"no answer within {self._settings.silence_s:g} s"))
+        elif now - self._alive_s >= self._owner.limits.silence_s:
+            self.end(Ending(Cause.SILENT, f"no answer within {self._owner.limits.silence_s:g} s"))
             return
-        self._timer = self._loop.call_later(self._settings.ping_s, self._ping)
+        self._timer = self._loop.call_later(self._owner.limits.ping_s, self._ping)
 
     def _take_pong(self, payload: bytes) -> None:
         token, self._awaited = self._awaited, b""
@@ -289,7 +269,7 @@ class OutgoingStream(PeerStream):
         if not token or not payload.startswith(token) or len(told) not in (0, _TIME.size):
             raise PeerError("an answer to no ping of ours")
         trip_ns = int((time.monotonic() - self._pinged_s) * _NS_PER_S)
-        self.round_trips.observe(trip_ns)
+        self._owner.round_trips.observe(trip_ns)
         if told and trip_ns <= _TIMED_TRIP_MAX_NS:
             self.clock_ahead_ns = _TIME.unpack(told)[0] - (time.time_ns() - trip_ns // 2)
         self._prove()
@@ -299,22 +279,15 @@ class IncomingStream(PeerStream):
     """The accepting end: batches and pings in, answers and batches out."""
 
     def __init__(
-        self,
-        transport: asyncio.Transport,
-        seed: int,
-        settings: StreamSettings,
-        owner: StreamOwner,
-        *,
-        is_two_way: bool,
+        self, transport: asyncio.Transport, seed: int, greeting: Greeting, owner: StreamOwner
     ) -> None:
         """Take the connection over; it is proven when a whole frame has come.
 
         It is silent when the peer, which pings every `ping_s`, was not heard for `silence_s`.
         """
         spoken = frozenset({FrameKind.MESSAGES, FrameKind.PING, FrameKind.NOTE})
-        decoder = FrameDecoder(seed, spoken, settings.frame_bytes_max)
-        encoder = FrameEncoder(seed ^ _ALL_ONES)
-        super().__init__(transport, decoder, encoder, settings, owner, is_two_way=is_two_way)
+        decoder = FrameDecoder(seed, spoken, owner.limits.frame_bytes_max)
+        super().__init__(transport, decoder, FrameEncoder(seed ^ _ALL_ONES), greeting, owner)
         self._unread_bytes = 0  # of answers that were written while the stream was full
         self.heard_s = self._loop.time()
         self._watch()
@@ -340,7 +313,7 @@ class IncomingStream(PeerStream):
     def dismiss(self, cause: Cause, message: str, *, is_ours: bool = False) -> None:
         """Tell the peer why the stream ends, and end it."""
         if self._ending is None:
-            self._answer(FrameKind.GOODBYE, write_goodbye(cause, message))
+            self._answer(FrameKind.GOODBYE, f"{cause}\n{message}".encode()[:ANSWER_BYTES_MAX])
             self.end(Ending(cause, message, is_ours=is_ours), is_flushed=True)
 
     def resume_writing(self) -> None:
@@ -362,22 +335,14 @@ class IncomingStream(PeerStream):
         now = self._loop.time()
         if self._is_leaving():  # the peer reads, and pings again when it has come to our answer
             self.heard_s = now
-        if now - self.heard_s >= self._settings.silence_s:
-            self.end(Ending(Cause.SILENT, f"nothing heard for {self._settings.silence_s:g} s"))
+        if now - self.heard_s >= self._owner.limits.silence_s:
+            self.end(Ending(Cause.SILENT, f"nothing heard for {self._owner.limits.silence_s:g} s"))
             return
-        self._timer = self._loop.call_later(self._settings.ping_s, self._watch)
+        self._timer = self._loop.call_later(self._owner.limits.ping_s, self._watch)
 
 
-def write_goodbye(cause: Cause, message: str) -> bytes:
-    """Return the payload of the frame that ends a stream."""
-    return f"{cause}\n{message}".encode()[:ANSWER_BYTES_MAX]
-
-
-def read_goodbye(payload: bytes) -> Ending:
-    """Return how the acceptor ends the stream.
-
-    Raises: PeerError if it does not say.
-    """
+def _read_goodbye(payload: bytes) -> Ending:
+    """Return how the acceptor ends the stream.  Raises: PeerError if it does not say."""
     word, _, message = payload.decode("utf-8", "replace").partition("\n")
     try:
         return Ending(Cause(word), message[:1024])

@@ -17,10 +17,11 @@ from typing import Any, Protocol
 from etcdpy.consensus.interfaces import RandomSource
 from etcdpy.consensus.messages import Message, MessageKind, SnapshotRequest
 from etcdpy.peers.admission import Admission, DataChecks, Standing
+from etcdpy.peers.client import PeerClient
 from etcdpy.peers.dialer import HttpDialer
 from etcdpy.peers.logged_once import LoggedOnce
 from etcdpy.peers.peer import Peer
-from etcdpy.peers.protocol import Cause, Greeting, Identity, PeerLimits, Refusal, refuse
+from etcdpy.peers.protocol import Cause, Greeting, Identity, PeerLimits, RefusedError
 from etcdpy.peers.snapshot_sender import SnapshotSender
 from etcdpy.peers.stats import AppendStats, TransportCounters
 from etcdpy.peers.stream import Ending
@@ -47,14 +48,6 @@ class Receiver(Protocol):
 
     def report_snapshot(self, to: int, *, is_ok: bool) -> None:
         """Hear how `send_snapshot` ended."""
-
-
-def _ignore(member_id: int) -> None:
-    pass
-
-
-def _ignore_note(member_id: int, payload: bytes) -> None:
-    pass
 
 
 class PeerTransport:
@@ -86,19 +79,19 @@ class PeerTransport:
         self.appends = AppendStats()
         self.logged_once = LoggedOnce()  # of guests, and of who is refused
         # A peer can't be heard any more, and not because this member wanted it so.
-        self.on_peer_lost: Callable[[int], None] = _ignore
+        self.on_peer_lost: Callable[[int], None] = lambda _: None
         # A peer says that this member was removed from the cluster for good.
-        self.on_removed: Callable[[int], None] = _ignore
-        self.on_note: Callable[[int, bytes], None] = _ignore_note
+        self.on_removed: Callable[[int], None] = lambda _: None
+        self.on_note: Callable[[int, bytes], None] = lambda _sender, _note: None
         self._admission = Admission(checks)
         self.removed = removed
-        self._random = random_source
-        self._dialer = HttpDialer(lambda: self.identity, limits, tls)
+        self.random_source = random_source
+        self.dialer = HttpDialer(lambda: self.identity, PeerClient(tls, limits.dial_s))
         self._loop = asyncio.get_running_loop()
         self._peers: dict[int, Peer] = {}  # by member id, guests included
         self._stopping: set[asyncio.Task[None]] = set()  # of peers that were removed
         self._receiver: Receiver | None = None
-        self._snapshots = SnapshotSender(open_snapshot, self._dialer, limits, self._report_snapshot)
+        self._snapshots = SnapshotSender(open_snapshot, self.dialer, limits, self._report_snapshot)
         self._is_running = False
 
     # Life
@@ -118,7 +111,7 @@ class PeerTransport:
         peers = list(self._peers.values())
         await asyncio.gather(*(peer.stop() for peer in peers), *self._stopping)
         self._peers.clear()
-        await self._dialer.stop()
+        await self.dialer.client.close()
 
     # Who the peers are
 
@@ -183,16 +176,7 @@ class PeerTransport:
         return {member_id: shown[member_id].render() for member_id in sorted(shown)}
 
     def _add(self, member_id: int, urls: Sequence[str], *, is_guest: bool) -> Peer:
-        peer = Peer(
-            member_id,
-            urls,
-            dialer=self._dialer,
-            events=self,
-            limits=self.limits,
-            random_source=self._random,
-            logged_once=self.logged_once,
-            is_guest=is_guest,
-        )
+        peer = Peer(member_id, urls, self, is_guest=is_guest)
         self._peers[member_id] = peer
         if not is_guest:
             log.info("added peer %x", member_id)
@@ -230,7 +214,8 @@ class PeerTransport:
         It is sent now or not at all, and may be lost; tell whether it was sent.
         """
         peer = self._peers.get(member_id)
-        return peer is not None and peer.send_note(payload)
+        stream = None if peer is None else peer.outbox.stream
+        return stream is not None and stream.write_note(payload)
 
     def send_snapshot(self, request: SnapshotRequest) -> None:
         """Begin to stream the newest durable snapshot to `request.to`, and return at once."""
@@ -272,24 +257,20 @@ class PeerTransport:
 
     # What comes in; for `port`
 
-    def draw_seed(self) -> int:
-        """Return where the checksums of a new incoming stream begin."""
-        return self._random.randrange(2**32)
-
-    def admit(self, greeting: Greeting) -> Peer | Refusal:
-        """Return the peer that has dialled, or why it is not heard.
+    def admit(self, greeting: Greeting) -> Peer:
+        """Return the peer that has dialled.  Raises: RefusedError if it is not heard.
 
         A member that is not known here yet is let in as a guest: this one may lag behind the
         change that added it, and only it, as leader, may be able to tell.
         """
         if not self._is_running:
-            return refuse(Cause.STOPPED, "this member stops")
+            raise RefusedError(Cause.STOPPED, "this member stops")
         peer = self._peers.get(greeting.sender)
         if peer is not None:
             return peer
         guests = sum(peer.is_guest for peer in self._peers.values())
         if not greeting.peer_urls or guests >= self.limits.guests_max:
-            return refuse(Cause.UNKNOWN, f"member {greeting.sender:x} is not known here")
+            raise RefusedError(Cause.UNKNOWN, f"member {greeting.sender:x} is not known here")
         return self._add(greeting.sender, greeting.peer_urls, is_guest=True)
 
     def served(self, peer: Peer) -> None:
@@ -321,7 +302,7 @@ class PeerTransport:
         now = time.monotonic()
         for message in messages:
             if message.kind is MessageKind.APPEND:
-                self.appends.received(now, size_bytes // len(messages))
+                self.appends.received.add(now, size_bytes // len(messages))
             elif message.kind is MessageKind.APPEND_RESPONSE and not message.is_rejected:
                 peer.latency.answered(message.index, now)
             receiver.step(message)

@@ -14,8 +14,8 @@ from etcdpy.consensus.messages import (
     SnapshotMeta,
 )
 from etcdpy.peers.admission import INDEX_AHEAD_MAX, TERM_AHEAD_MAX, Admission
-from etcdpy.peers.peer import DialError, Peer
-from etcdpy.peers.protocol import Cause
+from etcdpy.peers.peer import Peer
+from etcdpy.peers.protocol import Cause, RefusedError
 from etcdpy.peers.stream import OutgoingStream
 from tests.http.peering import CHECKS, Node, Place, append, heartbeat, run, stop_all, until
 
@@ -159,13 +159,13 @@ def test_what_is_not_admitted_ends_the_stream_and_the_next_is_heard() -> None:
 def test_a_guest_is_not_believed_that_this_member_was_removed(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    async def refuse(peer: Peer, url: str) -> OutgoingStream:
-        raise DialError(Cause.REMOVED, "removed member 1")
+    async def refuse(to: int, url: str, peer: Peer) -> OutgoingStream:
+        raise RefusedError(Cause.REMOVED, "removed member 1")
 
     async def test() -> None:
         one, two = Node(1), Node(2)
         two.knows(one)
-        monkeypatch.setattr(one.transport._dialer, "open_stream", refuse)
+        monkeypatch.setattr(one.transport.dialer, "open_stream", refuse)
         try:
             await one.start()
             await two.start()

@@ -6,14 +6,14 @@ from etcdpy.base.errors import PeerError
 from etcdpy.peers.protocol import (
     LEVEL,
     PROTOCOL,
+    STATUSES,
     STREAM_SEED,
     Cause,
     Greeting,
     Identity,
-    Refusal,
     RefusedError,
-    check_acceptor,
     hear,
+    hear_acceptor,
 )
 from tests.http.peering import CLUSTER_ID, Node, greeting, run, stop_all, until
 
@@ -32,17 +32,20 @@ def test_who_says_no_level_knows_the_first(said: dict[str, str], level: int) -> 
 
 
 def test_a_release_that_does_not_know_the_level_in_force_is_refused() -> None:
-    assert hear(greeting(2, 1, X_Etcdpy_Level="2"), ME, ()) != Refusal(426, Cause.VERSION, TOO_OLD)
-    assert hear(greeting(2, 1, X_Etcdpy_Level=""), ME, ()) == Refusal(426, Cause.VERSION, TOO_OLD)
+    assert hear(greeting(2, 1, X_Etcdpy_Level="2"), ME, ()).level == 2
+    with pytest.raises(RefusedError) as refused:
+        hear(greeting(2, 1, X_Etcdpy_Level=""), ME, ())
+    cause = refused.value.cause
+    assert (STATUSES[cause], cause, str(refused.value)) == (426, Cause.VERSION, TOO_OLD)
 
 
 def test_one_that_accepts_and_is_too_old_is_left() -> None:
     headers = {PROTOCOL: "2", STREAM_SEED: "7"}
     with pytest.raises(RefusedError, match=TOO_OLD) as refused:
-        check_acceptor(headers, ME)
+        hear_acceptor(headers, ME, 2)
     assert isinstance(refused.value, PeerError)
     assert refused.value.cause is Cause.VERSION
-    assert check_acceptor(headers | {LEVEL: "2"}, ME).level == 2
+    assert hear_acceptor(headers | {LEVEL: "2"}, ME, 2)[0].level == 2
 
 
 def level_of(node: Node, other: Node) -> int:

@@ -94,16 +94,16 @@ def test_a_peer_that_comes_back_is_connected_again_at_once() -> None:
 def test_even_our_own_bug_does_not_end_the_dialling(caplog: pytest.LogCaptureFixture) -> None:
     async def test() -> None:
         async with cluster(1, 2, is_joined=False) as (one, two):
-            dialer = one.transport._dialer
+            dialer = one.transport.dialer
             open_stream = dialer.open_stream
             attempts = 0
 
-            async def fail_once(peer: Any, url: str) -> Any:
+            async def fail_once(to: int, url: str, peer: Any) -> Any:
                 nonlocal attempts
                 attempts += 1
                 if attempts == 1:
                     raise RuntimeError("a bug")
-                return await open_stream(peer, url)
+                return await open_stream(to, url, peer)
 
             with pytest.MonkeyPatch.context() as patch:
                 patch.setattr(dialer, "open_stream", fail_once)
@@ -228,7 +228,7 @@ def test_delays_are_between_half_and_all_of_the_backoff() -> None:
 
         one = Node(1, faster(backoff_min_s=0.1, backoff_max_s=0.2))
         async with raw_server(refuse) as url:
-            one.transport._random = Draws([0, 0])
+            one.transport.random_source = Draws([0, 0])
             one.transport.add_peer(2, [url])
             await one.start()
             await until(lambda: len(times) >= 3, "dialled")

@@ -18,7 +18,7 @@ import pytest
 from etcdpy.consensus.codec import encode_messages
 from etcdpy.consensus.messages import Message, MessageKind
 from etcdpy.peers.peer import Peer
-from etcdpy.peers.protocol import Cause, Refusal
+from etcdpy.peers.protocol import Cause
 from tests.http.peering import (
     SNAPSHOT,
     Node,
@@ -44,6 +44,12 @@ class Answer(NamedTuple):
     @property
     def message(self) -> str:
         return str(json.loads(self.body)["message"])
+
+
+class Refusal(NamedTuple):
+    status: int
+    cause: Cause
+    message: str
 
 
 class Dialled:

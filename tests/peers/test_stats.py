@@ -44,9 +44,9 @@ def test_a_rate_ends_when_nothing_comes() -> None:
 def test_appends_show_rates_only_while_there_are_any() -> None:
     stats = AppendStats()
     assert stats.render(0.0) == {"recvAppendRequestCnt": 0, "sendAppendRequestCnt": 0}
-    stats.sent(1.0, 100)
-    stats.sent(1.5, 100)
-    stats.received(1.0, 10)
+    stats.sent.add(1.0, 100)
+    stats.sent.add(1.5, 100)
+    stats.received.add(1.0, 10)
     assert list(stats.render(1.6)) == [
         "recvAppendRequestCnt",
         "sendAppendRequestCnt",

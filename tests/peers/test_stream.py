@@ -7,15 +7,15 @@ from typing import Any
 
 import pytest
 
+from etcdpy.base.metrics import ROUND_TRIP_BUCKETS, Histogram
 from etcdpy.consensus.codec import encode_messages
 from etcdpy.consensus.messages import Message, MessageKind
 from etcdpy.peers.frames import FrameEncoder, FrameKind
-from etcdpy.peers.protocol import Cause
+from etcdpy.peers.protocol import Cause, Greeting
 from etcdpy.peers.stream import Ending, IncomingStream, OutgoingStream, PeerStream
 from tests.harness.virtual_time import run_virtual
 from tests.http.peering import (
     DEADLINE_S,
-    LIMITS,
     SNAPSHOT,
     Node,
     append,
@@ -132,10 +132,16 @@ class Backlog(asyncio.Transport):
         asyncio.get_running_loop().call_soon(self._protocol.connection_lost, None)
 
 
+PING_S, SILENCE_S, TURNS = 0.05, 0.4, 100
+GREETING = Greeting(2, 1, "3.4.23", (), level=1, protocol=2)
+
+
 class Owner:
     """Whose stream it is."""
 
-    def __init__(self) -> None:
+    def __init__(self, silence_s: float = SILENCE_S) -> None:
+        self.limits = faster(ping_s=PING_S, silence_s=silence_s)
+        self.round_trips = Histogram.of_durations(ROUND_TRIP_BUCKETS)
         self.endings: list[Ending] = []
         self.messages: list[Message] = []
         self.notes: list[bytes] = []
@@ -154,18 +160,14 @@ class Owner:
         self.endings.append(ending)
 
 
-PING_S, SILENCE_S, TURNS = 0.05, 0.4, 100
-SETTINGS = LIMITS.of_stream(2, 1)._replace(ping_s=PING_S, silence_s=SILENCE_S)
-
-
 def outgoing(connection: asyncio.Transport, owner: Owner) -> PeerStream:
     """Return the end that has dialled."""
-    return OutgoingStream(connection, 1, SETTINGS, owner, is_two_way=True)
+    return OutgoingStream(connection, 1, GREETING, owner)
 
 
 def incoming(connection: asyncio.Transport, owner: Owner) -> PeerStream:
     """Return the end that was dialled."""
-    return IncomingStream(connection, 1, SETTINGS, owner, is_two_way=True)
+    return IncomingStream(connection, 1, GREETING, owner)
 
 
 @pytest.mark.parametrize("make", [outgoing, incoming])
@@ -229,8 +231,7 @@ def test_a_pong_tells_how_far_the_peers_clock_is_off(
     async def main() -> None:
         monkeypatch.setattr("etcdpy.peers.stream.time.monotonic", asyncio.get_running_loop().time)
         monkeypatch.setattr("etcdpy.peers.stream.time.time_ns", lambda: 100 * 10**9)
-        settings = SETTINGS._replace(silence_s=5.0)
-        stream = OutgoingStream(Backlog(), 1, settings, Owner(), is_two_way=True)
+        stream = OutgoingStream(Backlog(), 1, GREETING, Owner(silence_s=5.0))
         await asyncio.sleep(trip_s)
         pong = b"1 time?" + told
         stream.data_received(FrameEncoder(1 ^ 0xFFFFFFFF).encode(FrameKind.PONG, pong) + pong)

@@ -5,8 +5,8 @@ import asyncio
 import pytest
 
 from etcdpy.consensus.messages import Message, MessageKind, SnapshotRequest
-from etcdpy.peers.peer import DialError, Peer
-from etcdpy.peers.protocol import Cause
+from etcdpy.peers.peer import Peer
+from etcdpy.peers.protocol import Cause, RefusedError
 from etcdpy.peers.stream import OutgoingStream
 from tests.http.peering import (
     DEADLINE_S,
@@ -120,8 +120,8 @@ def test_a_stopped_peer_is_missed_at_once_and_told_of() -> None:
 
 
 def test_active_means_both_ways_and_since_when(monkeypatch: pytest.MonkeyPatch) -> None:
-    async def fail(peer: Peer, url: str) -> OutgoingStream:
-        raise DialError(Cause.UNREACHABLE, "not any more")
+    async def fail(to: int, url: str, peer: Peer) -> OutgoingStream:
+        raise RefusedError(Cause.UNREACHABLE, "not any more")
 
     async def test() -> None:
         async with cluster(1, 2) as (one, two):
@@ -136,7 +136,7 @@ def test_active_means_both_ways_and_since_when(monkeypatch: pytest.MonkeyPatch) 
             assert peer.incoming is not None
             assert other.incoming is not None
             for node in (one, two):
-                monkeypatch.setattr(node.transport._dialer, "open_stream", fail)
+                monkeypatch.setattr(node.transport.dialer, "open_stream", fail)
             peer.incoming.abort()
             await until(lambda: other.counters.dials_failed, "the other has lost its stream")
             assert one.has(two)
