@@ -17,32 +17,19 @@ log = logging.getLogger("etcdpy.etcdmain")
 def notify_systemd() -> None:
     """Say that clients are served; what goes wrong is said, and is no reason to stop."""
     path = os.environ.get("NOTIFY_SOCKET", "")
-    if not path:
-        return
-    address = "\0" + path[1:] if path.startswith("@") else path  # an abstract one
-    try:
+    if path:
+        address = "\0" + path[1:] if path.startswith("@") else path  # an abstract one
         _send(address, socket.MSG_DONTWAIT)
-    except BlockingIOError:
-        # Whoever reads there is behind; it has to hear of it, but clients do not wait for that.
-        threading.Thread(target=_send_late, args=(address,), name="notify", daemon=True).start()
-    except OSError as error:
-        _say_failure(error)
 
 
 def _send(address: str, flags: int = 0) -> None:
-    """Raises: OSError."""
-    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM | socket.SOCK_CLOEXEC) as sender:
-        sender.connect(address)
-        sender.sendall(b"READY=1", flags)
-
-
-def _send_late(address: str) -> None:
     try:
-        _send(address)
+        with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM | socket.SOCK_CLOEXEC) as sender:
+            sender.connect(address)
+            sender.sendall(b"READY=1", flags)
+    except BlockingIOError:
+        # Whoever reads there is behind; it has to hear of it, but clients do not wait for that.
+        threading.Thread(target=_send, args=(address,), name="notify", daemon=True).start()
     except OSError as error:
-        _say_failure(error)
-
-
-def _say_failure(error: OSError) -> None:
-    event = "failed to notify systemd for readiness"
-    log.error("%s: %s", event, error, extra=logs.fields(event, error=str(error)))
+        event = "failed to notify systemd for readiness"
+        log.error("%s: %s", event, error, extra=logs.fields(event, error=str(error)))

@@ -7,10 +7,11 @@ a name or opens a socket.
 Source: spec/v2/config.md section 4, spec/v2/members.md section 3.1.
 """
 
+import re
 import string
 from collections.abc import Iterable
 from typing import NamedTuple
-from urllib.parse import quote
+from urllib.parse import quote, unquote_to_bytes
 
 from etcdpy.base.addresses import is_ip, split_host_port
 from etcdpy.base.gotext import go_quote
@@ -18,13 +19,13 @@ from etcdpy.base.gotext import go_quote
 SCHEMES = ("http", "https", "unix", "unixs")
 TLS_SCHEMES = ("https", "unixs")
 
-_LETTERS = frozenset(string.ascii_letters)
-_SCHEME_TAIL = frozenset(string.ascii_letters + string.digits + "+-.")
+_SCHEME = re.compile(r"([A-Za-z][A-Za-z0-9+.-]*):(.*)")
 _USERINFO = frozenset(string.ascii_letters + string.digits + "-._:~!$&'()*+,;=%@")
 #: What may stand unescaped in a host: Go is lenient here, for the sake of old programs.
 _HOST = frozenset(string.ascii_letters + string.digits + "-_.~!$&'()*+,;=:[]<>\"")
 _FRAGMENT = frozenset(string.ascii_letters + string.digits + "-_.~$&+,/:;=?@!()*'[]%")
-_HEX = frozenset(string.hexdigits)
+_BAD_ESCAPE = re.compile(r"%(?![0-9A-Fa-f]{2}).{0,2}", re.DOTALL)
+_ESCAPE_OR_CHARACTER = re.compile(r"%.{0,2}|.", re.DOTALL)
 #: To Go the separators of ASCII (0x1c to 0x1f) are no spaces, as they are to `str.strip`; the last
 #: space is U+3000.
 _SPACES = "".join(c for c in map(chr, range(0x3001)) if c.isspace() and not "\x1c" <= c <= "\x1f")
@@ -133,7 +134,10 @@ def _split_body(text: str) -> tuple[Url, str]:
     """Split what stands before the fragment.  Raises: ValueError with Go's reason."""
     if any(char < " " or char == "\x7f" for char in text):
         raise ValueError("net/url: invalid control character in URL")
-    scheme, rest = _split_scheme(text)
+    if text.startswith(":"):
+        raise ValueError("missing protocol scheme")
+    found = _SCHEME.fullmatch(text)
+    scheme, rest = (found[1].lower(), found[2]) if found else ("", text)
     rest, has_query, query_text = rest.partition("?")
     query = query_text if has_query else None
     userinfo, host = None, ""
@@ -141,24 +145,12 @@ def _split_body(text: str) -> tuple[Url, str]:
         if not scheme and ":" in rest.partition("/")[0]:
             raise ValueError("first path segment in URL cannot contain colon")
         # With a scheme this is Go's "opaque" form: it has no host, so it is refused later.
-        path = "" if scheme else rest
-        return Url(scheme, userinfo, host, query, ""), _unescape(path)
-    if rest.startswith("//") and (scheme or not rest.startswith("///")):
+        rest = "" if scheme else rest
+    elif rest.startswith("//") and (scheme or not rest.startswith("///")):
         authority, slash, tail = rest[2:].partition("/")
         userinfo, host = _split_authority(authority)
         rest = slash + tail
     return Url(scheme, userinfo, host, query, ""), _unescape(rest)
-
-
-def _split_scheme(text: str) -> tuple[str, str]:
-    for at, char in enumerate(text):
-        if char == ":":
-            if at == 0:
-                raise ValueError("missing protocol scheme")
-            return text[:at].lower(), text[at + 1 :]
-        if char not in _SCHEME_TAIL or (at == 0 and char not in _LETTERS):
-            break
-    return "", text
 
 
 def _split_authority(text: str) -> tuple[str | None, str]:
@@ -194,48 +186,26 @@ def _parse_host(text: str) -> str:
 
 def _check_port(text: str) -> None:
     """Refuse what follows a host and is neither nothing nor a colon with digits."""
-    digits = text[1:]
-    if text and (text[0] != ":" or not (digits == "" or (digits.isascii() and digits.isdigit()))):
+    if not re.fullmatch("(:[0-9]*)?", text):
         raise ValueError(f"invalid port {go_quote(text)} after host")
 
 
 def _unescape(text: str) -> str:
     """Decode %XX anywhere.  Raises: ValueError for a `%` without two digits."""
-    return _decode(text, is_host=False, is_zone=False)
+    if bad := _BAD_ESCAPE.search(text):
+        raise ValueError(f"invalid URL escape {go_quote(bad[0])}")
+    data = unquote_to_bytes(text.encode("utf-8", "surrogateescape"))
+    return data.decode("utf-8", "surrogateescape")
 
 
 def _unescape_host(text: str, *, is_zone: bool = False) -> str:
     """Decode a host: only non-ASCII bytes and, before a zone, `%25` may be escaped in it."""
-    return _decode(text, is_host=True, is_zone=is_zone)
-
-
-def _decode(text: str, *, is_host: bool, is_zone: bool) -> str:
-    out = bytearray()
-    at = 0
-    while at < len(text):
-        char = text[at]
-        if char == "%":
-            out.append(_decode_escape(text[at : at + 3], is_host=is_host, is_zone=is_zone))
-            at += 3
-            continue
-        if is_host and char < "\x80" and char not in _HOST:
-            raise ValueError(f"invalid character {go_quote(char)} in host name")
-        out += char.encode("utf-8", "surrogateescape")
-        at += 1
-    return out.decode("utf-8", "surrogateescape")
-
-
-def _decode_escape(escape: str, *, is_host: bool, is_zone: bool) -> int:
-    """Return the byte of one `%XX`.  Raises: ValueError where it may not stand."""
-    refusal = ValueError(f"invalid URL escape {go_quote(escape)}")
-    if len(escape) < 3 or not set(escape[1:]) <= _HEX:
-        raise refusal
-    code = int(escape[1:], 16)
-    if not is_host or escape == "%25":
-        return code
-    if is_zone:
-        if code != 0x20 and not (code < 0x80 and chr(code) in _HOST):
-            raise refusal
-    elif code < 0x80:
-        raise refusal
-    return code
+    for piece in _ESCAPE_OR_CHARACTER.findall(text):
+        if piece[0] == "%":
+            char = _unescape(piece)
+            is_allowed = (char in _HOST or char == " ") if is_zone else not char.isascii()
+            if not is_allowed and char != "%":
+                raise ValueError(f"invalid URL escape {go_quote(piece)}")
+        elif piece.isascii() and piece not in _HOST:
+            raise ValueError(f"invalid character {go_quote(piece)} in host name")
+    return _unescape(text)

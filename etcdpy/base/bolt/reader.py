@@ -4,23 +4,10 @@ import mmap
 import struct
 from collections.abc import Iterator
 from pathlib import Path
-from types import TracebackType
 from typing import Final, Self
 
-from etcdpy.base.bolt.pages import (
-    BRANCH,
-    BRANCH_ITEM,
-    BUCKET,
-    CHECKSUM,
-    ITEM_BYTES,
-    LEAF,
-    LEAF_ITEM,
-    MAGIC,
-    META_BODY,
-    PAGE,
-    VERSION,
-    checksum_of,
-)
+from etcdpy.base.bolt import pages
+from etcdpy.base.bolt.pages import BRANCH, BUCKET, ITEM_BYTES, LEAF, PAGE
 
 #: Sizes of a page that there are: the second meta page lies behind the first one.
 _PAGE_SIZES: Final = tuple(1 << power for power in range(9, 17))
@@ -43,29 +30,19 @@ class BoltFile:
         meta = max(metas, key=lambda meta: meta[8])
         self._page_bytes, root = meta[2], meta[4]
         self.size_bytes = self._page_bytes * meta[7]  # what its pages need: a file may be longer
-        self._buckets = {
+        self.buckets = {  # in the order of their names
             name: self._data[start:end] for name, start, end in self._walk(root * self._page_bytes)
         }
 
     def __enter__(self) -> Self:
         return self
 
-    def __exit__(
-        self,
-        kind: type[BaseException] | None,
-        error: BaseException | None,
-        trace: TracebackType | None,
-    ) -> None:
+    def __exit__(self, *_: object) -> None:
         self._data.close()
-
-    @property
-    def buckets(self) -> list[bytes]:
-        """The names of all buckets, in order."""
-        return list(self._buckets)
 
     def items(self, bucket: bytes) -> Iterator[tuple[bytes, bytes]]:
         """Yield the entries of a bucket by key, none if there is no such bucket."""
-        value = self._buckets.get(bucket)
+        value = self.buckets.get(bucket)
         if value is None:
             return
         if len(value) < BUCKET.size:
@@ -80,13 +57,13 @@ class BoltFile:
 
     def _meta(self, at: int) -> tuple[int, ...] | None:
         """Return what a meta page says, None if there is none."""
-        begin, end = at + PAGE.size, at + PAGE.size + META_BODY.size
+        begin, end = at + PAGE.size, at + PAGE.size + pages.META_BODY.size
         body = self._data[begin:end]
-        if len(self._data) < end + CHECKSUM.size:
+        if len(self._data) < end + pages.CHECKSUM.size:
             return None
-        meta: tuple[int, ...] = META_BODY.unpack(body)
-        (checksum,) = CHECKSUM.unpack_from(self._data, end)
-        is_one = meta[:2] == (MAGIC, VERSION) and checksum == checksum_of(body)
+        meta: tuple[int, ...] = pages.META_BODY.unpack(body)
+        (checksum,) = pages.CHECKSUM.unpack_from(self._data, end)
+        is_one = meta[:2] == (pages.MAGIC, pages.VERSION) and checksum == pages.checksum_of(body)
         return meta if is_one and at in (0, meta[2]) else None
 
     def _walk(self, at: int, depth: int = 0) -> Iterator[tuple[bytes, int, int]]:
@@ -98,7 +75,7 @@ class BoltFile:
             yield from _leaf(self._data, at)
         elif flags == BRANCH:
             for number in range(count):
-                _, _, child = self._unpack(BRANCH_ITEM, at + PAGE.size + ITEM_BYTES * number)
+                _, _, child = self._unpack(pages.BRANCH_ITEM, at + PAGE.size + ITEM_BYTES * number)
                 yield from self._walk(child * self._page_bytes, depth + 1)
         else:
             raise ValueError(f"the page at {at} is of no tree")
@@ -118,7 +95,7 @@ def _leaf(data: bytes | mmap.mmap, at: int) -> Iterator[tuple[bytes, int, int]]:
     if first + ITEM_BYTES * count > len(data):
         raise ValueError(f"the page at {at} is cut off")
     for item in range(first, first + ITEM_BYTES * count, ITEM_BYTES):
-        _, position, key_size, value_size = LEAF_ITEM.unpack_from(data, item)
+        _, position, key_size, value_size = pages.LEAF_ITEM.unpack_from(data, item)
         start = item + position + key_size
         if start + value_size > len(data):
             raise ValueError(f"an entry of the page at {at} is cut off")

@@ -9,21 +9,8 @@ Source: spec/v3/snapshot-file.md section 1.
 from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
 from typing import Final, NamedTuple
 
-from etcdpy.base.bolt.pages import (
-    BRANCH,
-    BRANCH_ITEM,
-    BUCKET,
-    CHECKSUM,
-    ITEM_BYTES,
-    LEAF,
-    LEAF_ITEM,
-    MAGIC,
-    META,
-    META_BODY,
-    PAGE,
-    VERSION,
-    checksum_of,
-)
+from etcdpy.base.bolt import pages
+from etcdpy.base.bolt.pages import BRANCH, BUCKET, ITEM_BYTES, LEAF, PAGE
 
 Item = tuple[bytes, bytes]
 #: A bucket's entries, ascending by key, part by part; None where there is nothing for so long.
@@ -60,18 +47,17 @@ class Layout(NamedTuple):
 def measure(buckets: Buckets) -> Generator[None, None, Layout]:
     """Return how a file with these buckets lies; yields where others can have their turn."""
     writer = _Writer(has_bytes=False)
-    for _ in (pages := writer.write(buckets)):
+    for _ in writer.write(buckets):
         yield
-    pages.close()
     return Layout(writer.root, writer.next_page)
 
 
 def pages_of(buckets: Buckets, layout: Layout) -> Iterator[bytes]:
     """Yield the bytes of the file, in order; some pieces may be empty, where others can go on."""
     for transaction in (0, 1):
-        body = META_BODY.pack(
-            MAGIC,
-            VERSION,
+        body = pages.META_BODY.pack(
+            pages.MAGIC,
+            pages.VERSION,
             PAGE_BYTES,
             0,
             layout.root,
@@ -80,7 +66,8 @@ def pages_of(buckets: Buckets, layout: Layout) -> Iterator[bytes]:
             layout.page_count,
             transaction,
         )
-        page = PAGE.pack(transaction, META, 0, 0) + body + CHECKSUM.pack(checksum_of(body))
+        checksum = pages.CHECKSUM.pack(pages.checksum_of(body))
+        page = PAGE.pack(transaction, pages.META, 0, 0) + body + checksum
         yield page.ljust(PAGE_BYTES, b"\0")
     yield from _Writer(has_bytes=True).write(buckets)
 
@@ -102,7 +89,7 @@ class _Writer:
             roots.append(_Node(_IS_BUCKET, name, BUCKET.pack(page, 0)))
         self.root = yield from self._tree([roots])
 
-    def _tree(self, parts: Iterable[Sequence[_Node] | None]) -> Generator[bytes, None, int]:
+    def _tree(self, parts: Iterable[Sequence[_Node]]) -> Generator[bytes, None, int]:
         """Write a bucket's pages; return the number of its root."""
         nodes = yield from self._level(LEAF, parts)
         while len(nodes) > 1:
@@ -110,7 +97,7 @@ class _Writer:
         return nodes[0].info
 
     def _level(
-        self, flags: int, parts: Iterable[Sequence[_Node] | None]
+        self, flags: int, parts: Iterable[Sequence[_Node]]
     ) -> Generator[bytes, None, list[_Node]]:
         """Write the pages of one level; return what the level above has to say of them.
 
@@ -121,7 +108,7 @@ class _Writer:
         page: list[_Node] = []
         size = PAGE.size
         for part in parts:
-            for node in part or ():
+            for node in part:
                 need = ITEM_BYTES + len(node.key) + len(node.value)
                 if size + need > PAGE_BYTES and len(page) > (2 if flags == BRANCH else 0):
                     if former:
@@ -149,9 +136,9 @@ class _Writer:
         position = ITEM_BYTES * len(nodes)  # from where the item itself lies
         for info, key, value in nodes:
             if flags == LEAF:
-                heads.append(LEAF_ITEM.pack(info, position, len(key), len(value)))
+                heads.append(pages.LEAF_ITEM.pack(info, position, len(key), len(value)))
             else:
-                heads.append(BRANCH_ITEM.pack(position, len(key), info))
+                heads.append(pages.BRANCH_ITEM.pack(position, len(key), info))
             body += [key, value]
             position += len(key) + len(value) - ITEM_BYTES
         return b"".join(heads + body).ljust(count * PAGE_BYTES, b"\0")
