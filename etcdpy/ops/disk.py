@@ -8,7 +8,6 @@ Source: spec/v2/observability.md section 4 (`etcd_disk_wal_…`, `etcd_snap_fsyn
 import logging
 import os
 import time
-from enum import Enum
 
 from etcdpy.base.durations import format_duration
 from etcdpy.base.logs import fields
@@ -25,17 +24,8 @@ log = logging.getLogger("etcdpy.store.wal")
 SLOW_SYNC_NS = 1_000_000_000
 
 
-class _Part(Enum):
-    """What a file belongs to."""
-
-    WAL = "wal"
-    SNAPSHOT = "snapshot"
-
-
 class DiskFigures:
     """What the files of a member have cost so far."""
-
-    __slots__ = ("snapshot_syncs", "wal_syncs", "wal_writes", "wal_written_bytes")
 
     def __init__(self) -> None:
         self.wal_syncs = Histogram.of_durations(DISK_BUCKETS)
@@ -49,7 +39,7 @@ class MeasuredFiles(OsFiles):
 
     def __init__(self) -> None:
         self.figures = DiskFigures()
-        self._parts: dict[int, _Part] = {}  # by handle
+        self._syncs: dict[int, Histogram] = {}  # where those of a file count, by handle
 
     def create(self, path: str) -> int:
         return self._known(super().create(path), path)
@@ -58,13 +48,13 @@ class MeasuredFiles(OsFiles):
         return self._known(super().open(path), path)
 
     def close(self, handle: int) -> None:
-        self._parts.pop(handle, None)  # before the number can be another file's
+        self._syncs.pop(handle, None)  # before the number can be another file's
         super().close(handle)
 
     def write(self, handle: int, offset: int, data: bytes) -> None:
         began_ns = time.perf_counter_ns()
         super().write(handle, offset, data)
-        if self._parts.get(handle) is _Part.WAL:
+        if self._syncs.get(handle) is self.figures.wal_syncs:
             self.figures.wal_writes.observe(time.perf_counter_ns() - began_ns)
             self.figures.wal_written_bytes += len(data)
 
@@ -79,21 +69,19 @@ class MeasuredFiles(OsFiles):
 
     def synced(self, handle: int, took_ns: int) -> None:
         """Note how long it took to make a file durable."""
-        part = self._parts.get(handle)
-        if part is _Part.WAL:
-            self.figures.wal_syncs.observe(took_ns)
-            if took_ns > SLOW_SYNC_NS:
-                _say_slow(took_ns)
-        elif part is _Part.SNAPSHOT:
-            self.figures.snapshot_syncs.observe(took_ns)
+        syncs = self._syncs.get(handle)
+        if syncs is not None:
+            syncs.observe(took_ns)
+        if took_ns > SLOW_SYNC_NS and syncs is self.figures.wal_syncs:
+            _say_slow(took_ns)
 
     def _known(self, handle: int, path: str) -> int:
         name = os.path.basename(path)
         # While one is made or received it has another suffix too.
         if SEGMENT_SUFFIX in name:
-            self._parts[handle] = _Part.WAL
+            self._syncs[handle] = self.figures.wal_syncs
         elif SNAPSHOT_SUFFIX in name or RECEIVED_SUFFIX in name:
-            self._parts[handle] = _Part.SNAPSHOT
+            self._syncs[handle] = self.figures.snapshot_syncs
         return handle
 
 

@@ -31,21 +31,17 @@ class LoopWatch:
         self.lags = Histogram.of_durations(PAUSE_BUCKETS)
         self.stalls_count = 0
         self._interval_s = 0.0
-        self._on_look: Callable[[], None] | None = None
-        self._due_ns = 0
         self._timer: asyncio.TimerHandle | None = None
 
     def start(self, interval_s: float, on_look: Callable[[], None]) -> None:
         """Begin to look, on the running loop; `on_look` is called each time."""
         self._interval_s = interval_s
-        self._on_look = on_look
-        self._plan()
+        self._plan(on_look)
 
     def stop(self) -> None:
         """End it."""
         if self._timer is not None:
             self._timer.cancel()
-            self._timer = None
 
     def note_lag(self, lag_ns: int) -> None:
         """Count how late the loop was; the timer's part."""
@@ -59,16 +55,16 @@ class LoopWatch:
                 format_duration(limit_ns),
             )
 
-    def _plan(self) -> None:
+    def _plan(self, on_look: Callable[[], None]) -> None:
         # Not the loop's own clock: uvloop's counts in ms and stands still within a turn.
-        self._due_ns = time.monotonic_ns() + int(self._interval_s * _NS_PER_S)
-        self._timer = asyncio.get_running_loop().call_later(self._interval_s, self._look)
+        due_ns = time.monotonic_ns() + int(self._interval_s * _NS_PER_S)
+        loop = asyncio.get_running_loop()
+        self._timer = loop.call_later(self._interval_s, self._look, due_ns, on_look)
 
-    def _look(self) -> None:
-        self.note_lag(time.monotonic_ns() - self._due_ns)
-        assert self._on_look is not None
-        self._on_look()
-        self._plan()
+    def _look(self, due_ns: int, on_look: Callable[[], None]) -> None:
+        self.note_lag(time.monotonic_ns() - due_ns)
+        on_look()
+        self._plan(on_look)
 
 
 class CollectorWatch:

@@ -28,24 +28,10 @@ from etcdpy.v3.comparing import sum_up
 log = logging.getLogger("etcdpy.etcdserver.api.etcdhttp")
 server_log = logging.getLogger("etcdpy.run.member")
 
-#: The value of `--metrics` that shows all.
-EXTENSIVE = "extensive"
-
 #: Every metric of a member.  Dashboards and alerts name these.
 METRICS = (*ETCD, *V3, *KEYS, *OWN)
 
 _NS_PER_S = 1_000_000_000
-_ROLES: Mapping[Role, str] = {
-    Role.FOLLOWER: "StateFollower",
-    Role.PRE_CANDIDATE: "StatePreCandidate",
-    Role.CANDIDATE: "StateCandidate",
-    Role.LEADER: "StateLeader",
-}
-_PROGRESS: Mapping[ProgressState, str] = {
-    ProgressState.PROBE: "StateProbe",
-    ProgressState.REPLICATE: "StateReplicate",
-    ProgressState.SNAPSHOT: "StateSnapshot",
-}
 
 
 class Telemetry:
@@ -54,13 +40,12 @@ class Telemetry:
     Made and used on one loop; `start`, then `stop`, once each.
     """
 
-    def __init__(self, parts: Parts, *, heartbeat_s: float, metrics: str = "basic") -> None:
-        """`metrics` is the setting of that name; its other values mean the same as `basic`."""
+    def __init__(self, parts: Parts, *, heartbeat_s: float, is_extensive: bool) -> None:
         self.health = Health(parts)
         self.traffic = parts.traffic
         self._parts = parts
         self._heartbeat_s = heartbeat_s
-        self._is_extensive = metrics == EXTENSIVE
+        self._is_extensive = is_extensive
         self._late_beats_said = 0
 
     def start(self, **servers: Server) -> None:
@@ -140,15 +125,20 @@ def _raft_status(parts: Parts) -> dict[str, Any]:
         "vote": f"{status.vote:x}",
         "commit": status.commit,
         "lead": f"{status.leader_id:x}",
-        "raftState": _ROLES[status.role],
+        "raftState": _state_name(status.role),
         "applied": status.applied,
         "progress": {
             f"{member_id:x}": {
                 "match": known.match,
                 "next": known.next,
-                "state": _PROGRESS[known.state],
+                "state": _state_name(known.state),
             }
             for member_id, known in sorted(progress.items())
         },
         "leadtransferee": f"{status.transfer_to:x}",
     }
+
+
+def _state_name(state: Role | ProgressState) -> str:
+    """Return what etcd calls it: `StatePreCandidate`."""
+    return "State" + state.name.title().replace("_", "")

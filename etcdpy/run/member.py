@@ -175,7 +175,7 @@ class Member:
             limits=config.limits(),
         )
         heartbeat_s = config.heartbeat_interval_ms / 1000
-        return Telemetry(parts, heartbeat_s=heartbeat_s, metrics=config.metrics)
+        return Telemetry(parts, heartbeat_s=heartbeat_s, is_extensive=config.metrics == "extensive")
 
     def _make_version_monitor(self) -> VersionMonitor:
         status = self.replica.driver.status

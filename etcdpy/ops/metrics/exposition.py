@@ -33,7 +33,6 @@ class Distribution(NamedTuple):
     total: float
 
 
-#: A `Histogram` is of nanoseconds, and shown in seconds.
 Value = float | Histogram | Distribution
 #: By the value of the label, or those of all labels.
 Values = Mapping[str, Value] | Mapping[tuple[str, str], Value] | Mapping[tuple[str, ...], Value]
@@ -59,6 +58,7 @@ class Metric(Generic[S_contra]):
     labels: tuple[str, ...] = ()  # in the order of the text
     buckets: Buckets | None = None  # of a histogram
     is_extensive: bool = False  # shown with `--metrics extensive` only
+    unit: int = _NS_PER_S  # what a `Histogram` has counted where 1 is shown
 
 
 def counter(
@@ -76,10 +76,15 @@ def gauge(
 
 
 def histogram(
-    name: str, help: str, read: Read[S_contra], buckets: Buckets, *labels: str
+    name: str,
+    help: str,
+    read: Read[S_contra],
+    buckets: Buckets,
+    *labels: str,
+    unit: int = _NS_PER_S,
 ) -> Metric[S_contra]:
-    """Return the row of what falls into `buckets`."""
-    return Metric(name, Kind.HISTOGRAM, help, read, labels, buckets)
+    """Return the row of what falls into `buckets`; by default nanoseconds, shown in seconds."""
+    return Metric(name, Kind.HISTOGRAM, help, read, labels, buckets, unit=unit)
 
 
 def limit_reached(read: Callable[[S_contra], Values]) -> Metric[S_contra]:
@@ -115,17 +120,14 @@ def _lines_of(metric: Metric[S_contra], found: Value | Values | None) -> Iterato
     for key, value in values.items():
         texts = (key,) if isinstance(key, str) else key
         labels = list(zip(metric.labels, texts, strict=True))
-        if isinstance(value, Histogram):
-            seconds = Distribution(value.counts, value.total / _NS_PER_S)
-            yield from _lines_of_buckets(metric, labels, seconds)
-        elif isinstance(value, Distribution):
+        if isinstance(value, Histogram | Distribution):
             yield from _lines_of_buckets(metric, labels, value)
         else:
             yield f"{metric.name}{_render_labels(labels)} {render_number(value)}"
 
 
 def _lines_of_buckets(
-    metric: Metric[S_contra], labels: list[tuple[str, str]], found: Distribution
+    metric: Metric[S_contra], labels: list[tuple[str, str]], found: Histogram | Distribution
 ) -> Iterator[str]:
     assert metric.buckets is not None
     bounds = [*map(_render_bound, metric.buckets.bounds()), "+Inf"]
@@ -133,7 +135,8 @@ def _lines_of_buckets(
     for bound, count in zip(bounds, found.counts, strict=True):
         below += count
         yield f"{metric.name}_bucket{_render_labels([*labels, ('le', bound)])} {below}"
-    yield f"{metric.name}_sum{_render_labels(labels)} {render_number(found.total)}"
+    total = found.total / metric.unit if isinstance(found, Histogram) else found.total
+    yield f"{metric.name}_sum{_render_labels(labels)} {render_number(total)}"
     yield f"{metric.name}_count{_render_labels(labels)} {below}"
 
 

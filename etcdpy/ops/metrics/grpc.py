@@ -60,13 +60,14 @@ def grpc_metrics(find: Callable[[S], GrpcServer | None]) -> tuple[Metric[S], ...
             for code, count in {0: figures.finished, **figures.failed}.items()
         }
 
-    def bytes_of(read: Callable[[GrpcServer], int]) -> Callable[[S], int]:
-        def count(source: S) -> int:
-            server = find(source)
-            return 0 if server is None else read(server)
-
-        return count
-
+    durations = histogram(
+        "grpc_server_handling_seconds",
+        "Histogram of response latency (seconds) of gRPC that had been application-level handled"
+        " by the server.",
+        of_each(lambda figures: figures.durations),
+        CALL_BUCKETS,
+        *_METHOD,
+    )
     return (
         counter(
             "grpc_server_started_total",
@@ -96,27 +97,15 @@ def grpc_metrics(find: Callable[[S], GrpcServer | None]) -> tuple[Metric[S], ...
         counter(
             "etcd_network_client_grpc_received_bytes_total",
             "The total number of bytes received from grpc clients.",
-            bytes_of(lambda server: server.received_bytes),
+            lambda source: server.received_bytes if (server := find(source)) else 0,
         ),
         counter(
             "etcd_network_client_grpc_sent_bytes_total",
             "The total number of bytes sent to grpc clients.",
-            bytes_of(lambda server: server.sent_bytes),
+            lambda source: server.sent_bytes if (server := find(source)) else 0,
         ),
-        _durations(of_each(lambda figures: figures.durations)),
+        replace(durations, is_extensive=True),
     )
-
-
-def _durations(read: Callable[[S], Values]) -> Metric[S]:
-    row = histogram(
-        "grpc_server_handling_seconds",
-        "Histogram of response latency (seconds) of gRPC that had been application-level handled"
-        " by the server.",
-        read,
-        CALL_BUCKETS,
-        *_METHOD,
-    )
-    return replace(row, is_extensive=True)
 
 
 def methods_of(server: GrpcServer | None) -> Iterator[tuple[tuple[str, ...], CallFigures]]:

@@ -5,9 +5,7 @@ says of each metric what that is, and which ones there are not.
 Source: the `/metrics` of etcd 3.5.16.
 """
 
-from collections.abc import Callable
-
-from etcdpy.base.metrics import DISK_BUCKETS, Buckets, Histogram
+from etcdpy.base.metrics import DISK_BUCKETS
 from etcdpy.mvcc.figures import (
     BACKUP_BUCKETS,
     COMPACTION_BUCKETS_MS,
@@ -15,25 +13,11 @@ from etcdpy.mvcc.figures import (
     HASH_BUCKETS,
     PAUSE_BUCKETS_MS,
     TTL_BUCKETS,
-    Figures,
 )
-from etcdpy.ops.metrics.exposition import Distribution, Metric, counter, gauge, histogram
+from etcdpy.ops.metrics.exposition import Metric, counter, gauge, histogram
 from etcdpy.ops.metrics.parts import Parts
 
 _NS_PER_MS = 1_000_000
-
-
-def _in_units(
-    name: str, help: str, read: Callable[[Figures], Histogram], buckets: Buckets, unit: int
-) -> Metric[Parts]:
-    """Return the row of a histogram that is not shown in seconds; `unit` is what 1 is there."""
-
-    def show(member: Parts) -> Distribution:
-        found = read(member.keys.figures)
-        return Distribution(found.counts, found.total / unit)
-
-    return histogram(name, help, show, buckets)
-
 
 KEYS: tuple[Metric[Parts], ...] = (
     gauge(
@@ -86,12 +70,12 @@ KEYS: tuple[Metric[Parts], ...] = (
         "The total number of expired leases.",
         lambda m: m.keys.figures.expired_count,
     ),
-    _in_units(
+    histogram(
         "etcd_debugging_lease_ttl_total",
         "Bucketed histogram of lease TTLs.",
-        lambda f: f.ttls,
+        lambda m: m.keys.figures.ttls,
         TTL_BUCKETS,
-        1,
+        unit=1,
     ),
     counter(
         "etcd_debugging_mvcc_db_compaction_keys_total",
@@ -103,19 +87,19 @@ KEYS: tuple[Metric[Parts], ...] = (
         "The unix time of the last db compaction. Resets to 0 on start.",
         lambda m: m.keys.figures.compacted_s,
     ),
-    _in_units(
+    histogram(
         "etcd_debugging_mvcc_db_compaction_pause_duration_milliseconds",
         "Bucketed histogram of db compaction pause duration.",
-        lambda f: f.pauses,
+        lambda m: m.keys.figures.pauses,
         PAUSE_BUCKETS_MS,
-        _NS_PER_MS,
+        unit=_NS_PER_MS,
     ),
-    _in_units(
+    histogram(
         "etcd_debugging_mvcc_db_compaction_total_duration_milliseconds",
         "Bucketed histogram of db compaction total duration.",
-        lambda f: f.compactions,
+        lambda m: m.keys.figures.compactions,
         COMPACTION_BUCKETS_MS,
-        _NS_PER_MS,
+        unit=_NS_PER_MS,
     ),
     histogram(
         "etcd_mvcc_hash_duration_seconds",
