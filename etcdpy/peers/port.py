@@ -120,10 +120,10 @@ class PeerPort:
         if not self._said_of_snapshots.has(sender):  # else it tries what was refused again
             log.info("receiving database snapshot from %s", sender)
         try:
-            received = await incoming.receive(
+            message = await incoming.receive(
                 peer.member_id, transport.identity.member_id, partial(transport.check, peer)
             )
-            transport.deliver(peer, [received.message], received.size_bytes)
+            transport.deliver(peer, [message], incoming.size_bytes)
         except BodyError as error:
             broken = PeerError(f"the snapshot's request breaks off: {error.cause.decode()}")
             return self._refuse_snapshot(peer, broken)
@@ -136,11 +136,8 @@ class PeerPort:
             self._is_receiving = False
         peer.counters.snapshots_received += 1
         self._said_of_snapshots.forget(sender)
-        log.info(
-            "received and saved database snapshot [index: %d, from: %s]",
-            received.message.snapshot.index if received.message.snapshot else 0,
-            sender,
-        )
+        index = message.snapshot.index if message.snapshot else 0
+        log.info("received and saved database snapshot [index: %d, from: %s]", index, sender)
         return Response(204, self._headers())
 
     def _refuse_snapshot(self, peer: Peer, error: PeerError) -> Response:

@@ -6,23 +6,16 @@ begun anew when Raft asks again; nothing is resumed, for by then there may be a 
 
 import asyncio
 import logging
-from collections.abc import Callable
+from collections.abc import AsyncIterator, Callable, Generator
 
-from etcdpy.consensus.messages import SnapshotMeta, SnapshotRequest
+from etcdpy.consensus.messages import SnapshotRequest
 from etcdpy.peers.dialer import HttpDialer
 from etcdpy.peers.peer import Peer
 from etcdpy.peers.protocol import Cause, PeerLimits, RefusedError
-from etcdpy.peers.snapshot_stream import (
-    Outgoing,
-    Pace,
-    Threaded,
-)
+from etcdpy.peers.snapshot_stream import Pace, Threaded, pack
 from etcdpy.store.snapshot_reader import SnapshotReader
 
 log = logging.getLogger("etcdpy.peers")
-
-# How often a transfer is looked at for progress.
-_LOOK_S = 0.5
 
 
 class SnapshotSender:
@@ -41,33 +34,26 @@ class SnapshotSender:
         self._limits = limits
         self._report = report
         self._room = asyncio.Semaphore(limits.snapshots_max)
-        self._tasks: dict[int, asyncio.Task[None]] = {}  # by member id
-        self._ending: set[asyncio.Task[None]] = set()
+        self._tasks: dict[asyncio.Task[None], int] = {}  # to whom, until it has ended
 
     def begin(self, request: SnapshotRequest, peer: Peer) -> None:
         """Begin a transfer; one to the same member that still runs is of no more use, and ends."""
         self.cancel(peer.member_id)
         task = asyncio.get_running_loop().create_task(self._run(request, peer))
-        self._tasks[peer.member_id] = task
-        task.add_done_callback(lambda done: self._forget(peer.member_id, done))
+        self._tasks[task] = peer.member_id
+        task.add_done_callback(self._tasks.pop)
 
     def cancel(self, member_id: int) -> None:
         """End the transfer to a member, without a report."""
-        task = self._tasks.pop(member_id, None)
-        if task is not None:
-            self._ending.add(task)
-            task.cancel()
+        for task, to in self._tasks.items():
+            if to == member_id:
+                task.cancel()
 
     async def stop(self) -> None:
         """End all transfers."""
-        for member_id in list(self._tasks):
-            self.cancel(member_id)
-        await asyncio.gather(*self._ending, return_exceptions=True)
-
-    def _forget(self, member_id: int, task: asyncio.Task[None]) -> None:
-        self._ending.discard(task)
-        if self._tasks.get(member_id) is task:
-            del self._tasks[member_id]
+        for task in self._tasks:
+            task.cancel()
+        await asyncio.gather(*self._tasks, return_exceptions=True)
 
     async def _run(self, request: SnapshotRequest, peer: Peer) -> None:
         is_ok = False
@@ -89,50 +75,64 @@ class SnapshotSender:
         """Send one snapshot.  Raises: RefusedError; whatever the file's reader raises."""
         meta = request.message.snapshot
         assert meta is not None
-        reader = await self._open(meta)
-        outgoing = Outgoing(reader, request.message, Pace(self._limits.snapshot_bytes_s))
-        log.info("start to send database snapshot [index: %d, to %x]", meta.index, peer.member_id)
-        post = asyncio.ensure_future(
-            self._dialer.post_snapshot(peer.member_id, peer.current_url, outgoing.body())
-        )
+        to = peer.member_id
+        outgoing = _Outgoing(pack(self._open_snapshot, request.message), self._limits)
         try:
-            while not post.done():
-                await asyncio.wait({post}, timeout=_LOOK_S)
-                self._check_progress(outgoing)
-            await post
-        except RefusedError:
-            if outgoing.error is not None:
-                raise outgoing.error from None
-            raise
+            head = await outgoing.read()  # which opens the file
+            log.info("start to send database snapshot [index: %d, to %x]", meta.index, to)
+            async with asyncio.timeout(outgoing.bound_s) as patience:
+                await self._dialer.post_snapshot(
+                    to, peer.current_url, outgoing.body(head, patience)
+                )
+        except TimeoutError:
+            raise RefusedError(Cause.SILENT, f"no progress for {outgoing.bound_s:g} s") from None
+        except RefusedError as error:
+            raise outgoing.error or error from None
         finally:
-            post.cancel()
-            await asyncio.gather(post, return_exceptions=True)
             await outgoing.close()
         peer.counters.sent_bytes += outgoing.size_bytes
-        log.info("database snapshot [index: %d, to: %x] sent out", meta.index, peer.member_id)
+        log.info("database snapshot [index: %d, to: %x] sent out", meta.index, to)
 
-    async def _open(self, meta: SnapshotMeta) -> SnapshotReader:
-        threaded = Threaded()
-        opened: list[SnapshotReader] = []
 
-        def open_newest() -> None:
-            reader = self._open_snapshot()
-            if reader is not None:
-                opened.append(reader)
+class _Outgoing:
+    """The blocks of one snapshot, from a thread to the body of a request."""
 
+    def __init__(self, blocks: Generator[bytes, None, None], limits: PeerLimits) -> None:
+        self._blocks = blocks
+        self._limits = limits
+        self._threaded = Threaded()
+        self.size_bytes = 0  # sent so far
+        self.bound_s = limits.snapshot_stall_s  # for what is waited for now
+        # Why the body broke off; what aiohttp raises then is about its own connection.
+        self.error: Exception | None = None
+
+    async def read(self) -> bytes:
+        """Return the next block, nothing after the last.  Raises: as `pack`."""
         try:
-            await threaded.run(open_newest)
-            if not opened or (opened[0].meta[0], opened[0].meta[1]) != (meta.index, meta.term):
-                raise RefusedError(Cause.STOPPED, "there is a newer snapshot by now")
-        except BaseException:
-            await threaded.settle()
-            for reader in opened:
-                reader.close()
+            return await self._threaded.run(lambda: next(self._blocks, b""))
+        except Exception as error:
+            self.error = error
             raise
-        return opened[0]
 
-    def _check_progress(self, outgoing: Outgoing) -> None:
-        limits = self._limits
-        bound_s = limits.snapshot_finish_s if outgoing.is_sent else limits.snapshot_stall_s
-        if asyncio.get_running_loop().time() - outgoing.progressed_s > bound_s:
-            raise RefusedError(Cause.SILENT, f"no progress for {bound_s:g} s")
+    async def body(self, block: bytes, patience: asyncio.Timeout) -> AsyncIterator[bytes]:
+        """Yield `block` and all that follow; each renews the `patience` of who waits."""
+        pace = Pace(self._limits.snapshot_bytes_s)
+        while block:
+            delay_s = pace.delay_s(len(block), asyncio.get_running_loop().time())
+            self._renew(patience, delay_s)
+            await asyncio.sleep(delay_s)
+            yield block
+            self.size_bytes += len(block)
+            self._renew(patience)
+            block = await self.read()
+        self.bound_s = self._limits.snapshot_finish_s
+        self._renew(patience)
+
+    def _renew(self, patience: asyncio.Timeout, delay_s: float = 0.0) -> None:
+        if not patience.expired():  # the body is read by a task of aiohttp's, which ends later
+            patience.reschedule(asyncio.get_running_loop().time() + delay_s + self.bound_s)
+
+    async def close(self) -> None:
+        """Close the file when nobody reads in it."""
+        await self._threaded.settle()
+        self._blocks.close()

@@ -11,19 +11,20 @@ in threads, and never by two at a time.
 """
 
 import asyncio
-from collections.abc import AsyncIterator, Callable, Iterator, Sequence
+from collections.abc import Callable, Generator, Sequence
+from contextlib import closing, suppress
 from enum import IntEnum
 from typing import Any, NamedTuple, Protocol, TypeVar
 
 import msgpack
 
-from etcdpy.base.blocks import HEAD_BYTES, Chain, read_head
+from etcdpy.base.blocks import HEAD_BYTES, Chain, Head, read_head
 from etcdpy.base.errors import NoRoomError, PeerError
 from etcdpy.consensus.codec import ENTRY_BYTES_MAX, decode_messages, encode_messages
 from etcdpy.consensus.messages import Message, MessageKind, SnapshotMeta
 from etcdpy.http.body import Body
 from etcdpy.peers.protocol import Cause, RefusedError
-from etcdpy.store.snapshot_file import FIRST_LEVEL, FIRST_VERSION, PackedRows
+from etcdpy.store.snapshot_file import FIRST_LEVEL, FIRST_VERSION
 from etcdpy.store.snapshot_reader import SnapshotReader
 
 T = TypeVar("T")
@@ -41,7 +42,7 @@ class BlockKind(IntEnum):
 
 
 # One row may be as large as an entry's data, and holds a path beside it.
-_BYTES_MAX = {
+_BYTES_MAX: dict[int, int] = {
     BlockKind.HEAD: 64 * 1024,
     BlockKind.ROWS: ENTRY_BYTES_MAX + (1 << 20),
     BlockKind.FOOT: 64,
@@ -78,17 +79,8 @@ class SnapshotSink(Protocol):
         """
 
 
-class Received(NamedTuple):
-    """What a whole transfer has brought."""
-
-    message: Message
-    size_bytes: int
-
-
 class Pace:
     """A limit of bytes a second, with no more saved up than one tenth of a second's."""
-
-    __slots__ = ("_bytes_s", "_due_s")
 
     def __init__(self, bytes_s: int) -> None:
         assert bytes_s > 0
@@ -125,73 +117,46 @@ class Threaded:
     async def settle(self) -> None:
         """Wait for the call going on, whatever becomes of it and of who waits here."""
         while self._job is not None:
-            try:
+            with suppress(asyncio.CancelledError):
                 await asyncio.wait([self._job])
-            except asyncio.CancelledError:
-                continue
 
 
-class Outgoing:
-    """One snapshot to be sent."""
+class _Totals(NamedTuple):
+    """What a foot counts."""
 
-    def __init__(self, reader: SnapshotReader, message: Message, pace: Pace) -> None:
-        assert message.kind is MessageKind.SNAPSHOT
-        self._reader = reader
-        self._message = message
-        self._pace = pace
-        self._threaded = Threaded()
-        self._chain = Chain()
-        self.size_bytes = 0  # sent so far
-        self.is_sent = False  # all of it
-        self.progressed_s = asyncio.get_running_loop().time()
-        # Why the body broke off; what aiohttp raises then is about its own connection.
-        self.error: Exception | None = None
+    rows: int = 0
+    blocks: int = 0
+    size_bytes: int = 0
 
-    async def body(self) -> AsyncIterator[bytes]:
-        """Yield the body in parts.  Raises: whatever reading the file raises."""
-        try:
-            async for part in self._parts():
-                yield part
-                self.size_bytes += len(part)
-                self.progressed_s = asyncio.get_running_loop().time()
-        except Exception as error:
-            self.error = error
-            raise
-        self.is_sent = True
+    def plus(self, row_count: int, data: bytes) -> "_Totals":
+        return _Totals(self.rows + row_count, self.blocks + 1, self.size_bytes + len(data))
 
-    async def _parts(self) -> AsyncIterator[bytes]:
-        loop = asyncio.get_running_loop()
-        blocks = self._reader.blocks()
-        totals = [0, 0, 0]
-        version = self._reader.version
-        is_first = version == FIRST_VERSION
-        head = encode_messages([self._message])
-        yield self._chain.frame(BlockKind.HEAD, _FIRST_COUNT if is_first else version, head)
-        while True:
-            part = await self._threaded.run(lambda: self._next(blocks, totals))
-            if part is None:
-                break
-            delay_s = self._pace.delay_s(len(part), loop.time())
-            self.progressed_s = loop.time() + delay_s
-            await asyncio.sleep(delay_s)
-            yield part
-        foot = totals if is_first else [self._reader.level, *totals]
-        yield self._chain.frame(BlockKind.FOOT, 0, msgpack.packb(foot))
+    def foot(self, version: int, level: int) -> bytes:
+        return bytes(msgpack.packb([*self] if version == FIRST_VERSION else [level, *self]))
 
-    async def close(self) -> None:
-        """Close the file when nobody reads in it."""
-        await self._threaded.settle()
-        self._reader.close()
 
-    def _next(self, blocks: Iterator[PackedRows], totals: list[int]) -> bytes | None:
-        """Read the next block and pack it; in a thread."""
-        block = next(blocks, None)
-        if block is None:
-            return None
-        totals[0] += block.row_count
-        totals[1] += 1
-        totals[2] += len(block.data)
-        return self._chain.frame(BlockKind.ROWS, block.row_count, block.data, block.machine)
+def pack(
+    open_snapshot: Callable[[], SnapshotReader | None], message: Message
+) -> Generator[bytes, None, None]:
+    """Yield the blocks of the snapshot that `message` is for.  Blocking; to be closed.
+
+    Raises: RefusedError if that is not the newest; whatever reading the file raises.
+    """
+    assert message.snapshot is not None
+    outdated = RefusedError(Cause.STOPPED, "there is a newer snapshot by now")
+    reader = open_snapshot()
+    if reader is None:
+        raise outdated
+    with closing(reader):
+        if reader.meta[:2] != (message.snapshot.index, message.snapshot.term):
+            raise outdated
+        chain, totals = Chain(), _Totals()
+        count = _FIRST_COUNT if reader.version == FIRST_VERSION else reader.version
+        yield chain.frame(BlockKind.HEAD, count, encode_messages([message]))
+        for rows in reader.blocks():
+            totals = totals.plus(rows.row_count, rows.data)
+            yield chain.frame(BlockKind.ROWS, rows.row_count, rows.data, rows.machine)
+        yield chain.frame(BlockKind.FOOT, 0, totals.foot(reader.version, reader.level))
 
 
 class Incoming:
@@ -204,12 +169,11 @@ class Incoming:
         self._threaded = Threaded()
         self._file: SnapshotFile | None = None
         self._chain = Chain()
-        self._totals = [0, 0, 0]
         self.size_bytes = 0
 
     async def receive(
         self, sender: int, to: int, check: Callable[[Sequence[Message]], None]
-    ) -> Received:
+    ) -> Message:
         """Return the message that the snapshot came for, when all of it is durable.
 
         `check` is given that message before anything else is looked at.
@@ -218,32 +182,33 @@ class Incoming:
             whatever `check` raises.  Nothing of it is left then.
         """
         try:
-            head = await self._block(frozenset({BlockKind.HEAD}))
-            message = _message_of(head, sender, to)
+            head, data = await self._block(BlockKind.HEAD)
+            message = _message_of(data, sender, to)
             check([message])
-            return await self._receive(message, head.item_count or FIRST_VERSION)
+            await self._receive(message, head.item_count or FIRST_VERSION)
+            return message
         finally:
             await self._threaded.settle()
             file, self._file = self._file, None
             if file is not None:
                 await self._threaded.run(file.abort)
 
-    async def _receive(self, message: Message, version: int) -> Received:
+    async def _receive(self, message: Message, version: int) -> None:
         meta = message.snapshot
         assert meta is not None
         file = await self._threaded.run(lambda: self._begin(meta, version))
+        totals = _Totals()
         while True:
-            block = await self._block(frozenset({BlockKind.ROWS, BlockKind.FOOT}))
-            if block.kind is BlockKind.FOOT:
+            head, data = await self._block(BlockKind.ROWS, BlockKind.FOOT)
+            if head.kind == BlockKind.FOOT:
                 break
-            await self._store(file, block)
-        level = FIRST_LEVEL if version == FIRST_VERSION else _level_in(block.data)
-        foot = self._totals if version == FIRST_VERSION else [level, *self._totals]
-        if block.data != msgpack.packb(foot):
+            await self._store(file, head, data)
+            totals = totals.plus(head.item_count, data)
+        level = FIRST_LEVEL if version == FIRST_VERSION else _level_in(data)
+        if data != totals.foot(version, level):
             raise PeerError("the snapshot's foot does not count what came")
         await self._end()
         await self._threaded.run(lambda: self._finish(level))
-        return Received(message, self.size_bytes)
 
     def _begin(self, meta: SnapshotMeta, version: int) -> SnapshotFile:
         # Noted in the thread: a caller that is cancelled meanwhile must find what is to be undone.
@@ -259,32 +224,26 @@ class Incoming:
             self._file = file  # to be given up
             raise
 
-    async def _store(self, file: SnapshotFile, block: "_Block") -> None:
+    async def _store(self, file: SnapshotFile, head: Head, data: bytes) -> None:
         try:
-            await self._threaded.run(
-                lambda: file.write_packed(block.machine, block.item_count, block.data)
-            )
+            await self._threaded.run(lambda: file.write_packed(head.machine, head.item_count, data))
         except ValueError as error:
             raise PeerError(f"malformed snapshot: {error}") from error
         except NoRoomError as error:
             raise RefusedError(Cause.NO_ROOM, str(error)) from error
-        self._totals[0] += block.item_count
-        self._totals[1] += 1
-        self._totals[2] += len(block.data)
 
-    async def _block(self, kinds: frozenset[BlockKind]) -> "_Block":
-        head = await self._read(HEAD_BYTES)
-        number, machine, count, length = read_head(head)
-        if number not in kinds:
-            raise PeerError(f"a block of kind {number} is out of place in a snapshot")
-        kind = BlockKind(number)
-        if length > _BYTES_MAX[kind]:
-            raise PeerError(f"a block of {length} bytes, more than {_BYTES_MAX[kind]}")
-        data = await self._read(length)
-        if not self._chain.is_next(head, data):
+    async def _block(self, *kinds: BlockKind) -> tuple[Head, bytes]:
+        packed = await self._read(HEAD_BYTES)
+        head = read_head(packed)
+        if head.kind not in kinds:
+            raise PeerError(f"a block of kind {head.kind} is out of place in a snapshot")
+        if head.length > _BYTES_MAX[head.kind]:
+            raise PeerError(f"a block of {head.length} bytes, more than {_BYTES_MAX[head.kind]}")
+        data = await self._read(head.length)
+        if not self._chain.is_next(packed, data):
             raise PeerError("damaged snapshot: checksum mismatch")
-        self.size_bytes += HEAD_BYTES + length
-        return _Block(kind, machine, count, data)
+        self.size_bytes += HEAD_BYTES + head.length
+        return head, data
 
     async def _read(self, count: int) -> bytes:
         try:
@@ -307,16 +266,9 @@ class Incoming:
         raise PeerError("something follows the snapshot's foot")
 
 
-class _Block(NamedTuple):
-    kind: BlockKind
-    machine: int
-    item_count: int
-    data: bytes
-
-
-def _message_of(block: _Block, sender: int, to: int) -> Message:
+def _message_of(head: bytes, sender: int, to: int) -> Message:
     """Return the message of a head.  Raises: PeerError unless it is one for this snapshot."""
-    messages = decode_messages(block.data)
+    messages = decode_messages(head)
     if len(messages) != 1 or messages[0].kind is not MessageKind.SNAPSHOT:
         raise PeerError("a snapshot that does not begin with its message")
     if messages[0].sender != sender or messages[0].to != to:

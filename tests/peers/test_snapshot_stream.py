@@ -279,6 +279,24 @@ def test_a_receiver_that_takes_nothing_is_given_up() -> None:
     run(test)
 
 
+def test_a_receiver_has_another_bound_after_the_last_byte(caplog: pytest.LogCaptureFixture) -> None:
+    async def take_all(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        await reader.read()
+
+    async def test() -> None:
+        one = Node(1, faster(snapshot_stall_s=60, snapshot_finish_s=0.05))
+        async with raw_server(take_all) as url:
+            one.transport.add_peer(2, [url])
+            await one.start()
+            one.transport.send_snapshot(REQUEST)
+            await until(lambda: one.driver.reports == [(2, False)], "given up")
+            assert one.disk.open_readers == 0
+            await one.stop()
+
+    run(test)
+    assert logged(caplog, "(no progress for 0.05 s)") == 1
+
+
 # What is no snapshot
 
 
