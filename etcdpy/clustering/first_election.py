@@ -25,54 +25,30 @@ LOOKS_MAX = 100
 TICKS_LEFT = 2
 
 
-class FirstElection:
-    """Hurries the first election of one member; `start`, then `stop`, once each."""
-
-    def __init__(
-        self,
-        driver: Driver,
-        member_id: int,
-        cluster: Cluster,
-        is_active: Callable[[int], bool],
-        election_ticks: int,
-    ) -> None:
-        """`is_active` tells whether a peer is connected."""
-        self._driver = driver
-        self._member_id = member_id
-        self._cluster = cluster
-        self._is_active = is_active
-        self._election_ticks = election_ticks
-        self._looks_count = 0
-        self._loop = asyncio.get_running_loop()
-        self._timer: asyncio.TimerHandle | None = None
-
-    def start(self) -> None:
-        """Begin to look who is connected."""
-        self._timer = self._loop.call_later(LOOK_INTERVAL_S, self._look)
-
-    def stop(self) -> None:
-        """Look no more."""
-        if self._timer is not None:
-            self._timer.cancel()
-
-    def _look(self) -> None:
-        self._timer = None
-        self._looks_count += 1
-        voters = self._cluster.voter_ids
-        if self._driver.status.leader_id or len(voters) <= 1:
+async def hurry_first_election(
+    driver: Driver,
+    member_id: int,
+    cluster: Cluster,
+    is_active: Callable[[int], bool],
+    election_ticks: int,
+) -> None:
+    """Let the ticks pass when a majority is connected, as `is_active` tells of each peer."""
+    for _ in range(LOOKS_MAX):
+        await asyncio.sleep(LOOK_INTERVAL_S)
+        voters = cluster.voter_ids
+        if driver.status.leader_id or len(voters) <= 1:
             return  # who is alone campaigns at once
-        others = [voter for voter in voters if voter != self._member_id]
-        active_count = sum(map(self._is_active, others))
-        if active_count + (self._member_id in voters) >= majority(len(voters)):
-            ticks = self._election_ticks - TICKS_LEFT
+        others = [voter for voter in voters if voter != member_id]
+        active_count = sum(map(is_active, others))
+        if active_count + (member_id in voters) >= majority(len(voters)):
+            ticks = election_ticks - TICKS_LEFT
             log.info(
                 "%x initialized peer connection; fast-forwarding %d ticks (election ticks %d)"
                 " with %d active peer(s)",
-                self._member_id,
+                member_id,
                 ticks,
-                self._election_ticks,
+                election_ticks,
                 active_count,
             )
-            self._driver.advance(ticks)
-        elif self._looks_count < LOOKS_MAX:
-            self.start()
+            driver.advance(ticks)
+            return

@@ -11,7 +11,7 @@ import logging
 import secrets
 import time
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 
 from etcdpy.base.errors import EtcdError, ReconfigurationError
 from etcdpy.clustering.identity import derive_member_id
@@ -39,28 +39,20 @@ NOT_ENOUGH_STARTED = "etcdserver: re-configuration failed due to not enough star
 UNHEALTHY = "etcdserver: unhealthy cluster"
 
 
-@dataclass(frozen=True, slots=True)
-class Surroundings:
-    """What a change needs of the member that it is asked of."""
+@dataclass
+class Reconfiguration:
+    """The changes of members that were asked of this member, and their results."""
 
-    propose: Callable[[ConfChange], None]  # raises EtcdError when too much waits
+    tree: Tree
+    member_id: int
+    submit: Callable[[ConfChange], None]  # to Raft; raises EtcdError when too much waits
     # For how long a peer has been connected without a break, None if it is not.
     active_for_s: Callable[[int], float | None]
     explain_timeout: Callable[[float], bytes]  # of a request that began at this loop time
     timeout_s: float
     is_strict: bool
-
-
-class Reconfiguration:
-    """The changes of members that were asked of this member, and their results."""
-
-    def __init__(self, tree: Tree, member_id: int, surroundings: Surroundings) -> None:
-        self._tree = tree
-        self._member_id = member_id
-        self._surroundings = surroundings
-        self._loop = asyncio.get_running_loop()
-        # By token: changes that are proposed and not applied.
-        self._waiting: dict[bytes, asyncio.Future[MemberRefusal | None]] = {}
+    # By token: changes that are proposed and not applied.
+    _waiting: dict[bytes, asyncio.Future[MemberRefusal | None]] = field(default_factory=dict)
 
     async def add(self, peer_urls: Sequence[str], *, is_learner: bool = False) -> Member:
         """Add a member that will be reached at `peer_urls`, and return it.
@@ -71,7 +63,7 @@ class Reconfiguration:
         member = Member(member_id, tuple(sorted(peer_urls)), is_learner=is_learner)
         if is_learner:
             self._check_learner(member)
-        if self._surroundings.is_strict:
+        if self.is_strict:
             self._check_addition(member)
         await self._propose(change_to_add(member, secrets.token_bytes(_TOKEN_BYTES)))
         return member
@@ -83,7 +75,7 @@ class Reconfiguration:
 
     def find_learner(self, member_id: int) -> Member:
         """Return a member that has no vote.  Raises: ReconfigurationError for any other."""
-        for member in members.list_members(self._tree):
+        for member in members.list_members(self.tree):
             if member.id == member_id and member.is_learner:
                 return member
             if member.id == member_id:
@@ -96,13 +88,13 @@ class Reconfiguration:
         Raises: ReconfigurationError.
         """
         member = replace(self.find_learner(member_id), is_learner=False)
-        if self._surroundings.is_strict:
+        if self.is_strict:
             self._check_promotion(member)
         await self._propose(change_to_add(member, secrets.token_bytes(_TOKEN_BYTES)))
 
     async def remove(self, member_id: int) -> None:
         """Remove a member for good.  Raises: ReconfigurationError."""
-        if self._surroundings.is_strict:
+        if self.is_strict:
             self._check_removal(member_id)
         await self._propose(change_to_remove(member_id, secrets.token_bytes(_TOKEN_BYTES)))
 
@@ -116,13 +108,13 @@ class Reconfiguration:
         if change.member_id == 0:  # nobody's id, which the log does not take
             raise ReconfigurationError(MemberRefusal.ID_NOT_FOUND.value, 0)
         token = token_of(change)
-        result = self._waiting[token] = self._loop.create_future()
-        began_s = self._loop.time()
+        result = self._waiting[token] = asyncio.get_running_loop().create_future()
+        began_s = asyncio.get_running_loop().time()
         try:
-            self._surroundings.propose(change)
-            refusal = await asyncio.wait_for(result, self._surroundings.timeout_s)
+            self.submit(change)
+            refusal = await asyncio.wait_for(result, self.timeout_s)
         except TimeoutError:
-            cause = self._surroundings.explain_timeout(began_s).decode()
+            cause = self.explain_timeout(began_s).decode()
             raise ReconfigurationError(cause, change.member_id) from None
         except EtcdError as error:
             raise ReconfigurationError(error.cause.decode(), change.member_id) from None
@@ -133,7 +125,7 @@ class Reconfiguration:
 
     def _check_learner(self, member: Member) -> None:
         """Refuse a second learner; one whose URLs are in use is refused when that is applied."""
-        known = members.list_members(self._tree)
+        known = members.list_members(self.tree)
         used = {url for one in known for url in one.peer_urls}
         if any(one.is_learner for one in known) and used.isdisjoint(member.peer_urls):
             raise ReconfigurationError(TOO_MANY_LEARNERS, member.id)
@@ -142,7 +134,7 @@ class Reconfiguration:
 
     def _check_addition(self, member: Member) -> None:
         """Refuse a member without whom the others would be a quorum no more if one failed."""
-        voters = [m for m in members.list_members(self._tree) if not m.is_learner]
+        voters = [m for m in members.list_members(self.tree) if not m.is_learner]
         started = sum(bool(m.name) for m in voters)
         # One that is alone may always be joined: that is how lost data is brought back.
         is_second = started == 1 and len(voters) == 1
@@ -155,7 +147,7 @@ class Reconfiguration:
 
     def _check_promotion(self, member: Member) -> None:
         """Refuse a vote for whom the others would be a quorum no more if one failed."""
-        voters = [m for m in members.list_members(self._tree) if not m.is_learner]
+        voters = [m for m in members.list_members(self.tree) if not m.is_learner]
         started = 1 + sum(bool(m.name) for m in voters)
         if started < majority(len(voters) + 1):
             log.warning("not enough started members, rejecting promote member %x", member.id)
@@ -163,7 +155,7 @@ class Reconfiguration:
 
     def _check_removal(self, member_id: int) -> None:
         """Refuse to remove whom the others need for a quorum; a learner is in none."""
-        known = members.list_members(self._tree)
+        known = members.list_members(self.tree)
         if any(m.is_learner for m in known if m.id == member_id):
             return
         voters = [m for m in known if not m.is_learner]
@@ -171,16 +163,16 @@ class Reconfiguration:
         if sum(bool(m.name) for m in others) < majority(len(others)):
             log.warning("not enough started members, rejecting remove member %x", member_id)
             raise ReconfigurationError(NOT_ENOUGH_STARTED, member_id)
-        is_down = self._surroundings.active_for_s(member_id) is None
-        if is_down and member_id != self._member_id:
+        is_down = self.active_for_s(member_id) is None
+        if is_down and member_id != self.member_id:
             return  # the quorum does not rest on it
         if self._count_healthy(voters) - 1 < majority(len(voters) - 1):
             log.warning("reconfigure breaks active quorum, rejecting remove member %x", member_id)
             raise ReconfigurationError(UNHEALTHY, member_id)
 
     def _count_healthy(self, voters: Sequence[Member]) -> int:
-        return sum(m.id == self._member_id or self._is_healthy(m.id) for m in voters)
+        return sum(m.id == self.member_id or self._is_healthy(m.id) for m in voters)
 
     def _is_healthy(self, member_id: int) -> bool:
-        active_s = self._surroundings.active_for_s(member_id)
+        active_s = self.active_for_s(member_id)
         return active_s is not None and active_s > HEALTHY_AFTER_S

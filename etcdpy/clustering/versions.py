@@ -8,6 +8,7 @@ Source: spec/v2/cluster.md sections 3 and 6.
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import dataclass
 
 from etcdpy import ETCD_VERSION
 from etcdpy.base.errors import EtcdError, FatalError
@@ -34,26 +35,19 @@ def lowest(releases: Sequence[str]) -> str | None:
     return f"{min(found).major}.{min(found).minor}.0"
 
 
+@dataclass
 class VersionMonitor:
     """Watches over the cluster version as long as the member lives."""
 
-    def __init__(
-        self,
-        *,
-        current: Callable[[], str | None],
-        is_leader: Callable[[], bool],
-        releases: Callable[[], Sequence[str]],
-        agree: Callable[[str], Awaitable[object]],
-        on_fatal: Callable[[FatalError], None],
-    ) -> None:
-        """`releases` are those of all members, empty where unknown; `agree` proposes a version."""
-        self._current = current
-        self._is_leader = is_leader
-        self._releases = releases
-        self._agree = agree
-        self._on_fatal = on_fatal
-        self._said = current()
-        self._task: asyncio.Task[None] | None = None
+    current: Callable[[], str | None]
+    is_leader: Callable[[], bool]
+    releases: Callable[[], Sequence[str]]  # of all members, empty where unknown
+    agree: Callable[[str], Awaitable[object]]  # proposes a version
+    on_fatal: Callable[[FatalError], None]
+    _task: asyncio.Task[None] | None = None
+
+    def __post_init__(self) -> None:
+        self._said = self.current()
 
     def start(self) -> None:
         """Begin to watch."""
@@ -77,9 +71,9 @@ class VersionMonitor:
     async def _decide(self) -> None:
         """Wait until there is a version; as leader, set it."""
         waited_s = 0.0
-        while self._current() is None:
-            decided = lowest(self._releases()) if self._is_leader() else None
-            if decided is None and self._is_leader() and waited_s > DECISION_WAIT_S:
+        while self.current() is None:
+            decided = lowest(self.releases()) if self.is_leader() else None
+            if decided is None and self.is_leader() and waited_s > DECISION_WAIT_S:
                 decided = MIN_CLUSTER_VERSION
             if decided is not None:
                 log.info("setting up the initial cluster version to %s", without_patch(decided))
@@ -90,46 +84,36 @@ class VersionMonitor:
 
     async def _raise_if_all_can(self) -> None:
         """As leader, raise the version when every member is newer."""
-        version = self._current()
-        decided = lowest(self._releases()) if self._is_leader() else None
+        version = self.current()
+        decided = lowest(self.releases()) if self.is_leader() else None
         if version is None or decided is None or not _is_newer(decided, version):
             return
-        log.info(
-            "updating the cluster version from %s to %s",
-            without_patch(version),
-            without_patch(decided),
-        )
+        log.info("updating the cluster version %s", _from_to(version, decided))
         await self._propose(decided)
 
     async def _propose(self, version: str) -> None:
         try:
-            await self._agree(version)
+            await self.agree(version)
         except EtcdError as error:
             log.error("error updating cluster version (%s)", error.cause.decode())
             await asyncio.sleep(DECISION_INTERVAL_S)
 
     def _say_change(self) -> None:
-        version = self._current()
+        version = self.current()
         if version is None or version == self._said:
             return
         if self._said is None:
-            membership_log.log(
-                NOTICE, "set the initial cluster version to %s", without_patch(version)
-            )
+            words = f"set the initial cluster version to {without_patch(version)}"
         else:
-            membership_log.log(
-                NOTICE,
-                "updated the cluster version from %s to %s",
-                without_patch(self._said),
-                without_patch(version),
-            )
+            words = f"updated the cluster version {_from_to(self._said, version)}"
+        membership_log.log(NOTICE, "%s", words)
         self._said = version
         self._enable(version)
 
     def _enable(self, version: str) -> None:
         """Say what the members can do by now, unless this one is older than all of them."""
         if _is_newer(version, ETCD_VERSION):
-            self._on_fatal(
+            self.on_fatal(
                 FatalError(
                     f"cluster cannot be downgraded (current version: {ETCD_VERSION} is lower"
                     f" than determined cluster version: {without_patch(version)})."
@@ -137,6 +121,10 @@ class VersionMonitor:
             )
             return
         api_log.info("enabled capabilities for version %s", without_patch(version))
+
+
+def _from_to(old: str, new: str) -> str:
+    return f"from {without_patch(old)} to {without_patch(new)}"
 
 
 def _is_newer(version: str, other: str) -> bool:

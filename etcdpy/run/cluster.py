@@ -11,10 +11,10 @@ import secrets
 
 from etcdpy.clustering.clocks import ClockWatch, WallClock
 from etcdpy.clustering.failover import EarlyElection
-from etcdpy.clustering.first_election import FirstElection
+from etcdpy.clustering.first_election import hurry_first_election
 from etcdpy.clustering.handover import hand_over
 from etcdpy.clustering.members import Cluster
-from etcdpy.clustering.reconfiguration import Reconfiguration, Surroundings
+from etcdpy.clustering.reconfiguration import Reconfiguration
 from etcdpy.clustering.timeout_causes import TimeoutCauses
 from etcdpy.consensus.messages import ConfChange, Role, SoftState
 from etcdpy.replica.raising import Raising
@@ -50,13 +50,11 @@ class OwnCluster:
         self.reconfiguration = Reconfiguration(
             start.tree,
             start.member_id,
-            Surroundings(
-                propose=driver.propose_conf_change,
-                active_for_s=transport.active_for_s,
-                explain_timeout=self._causes.explain,
-                timeout_s=config.request_timeout_s,
-                is_strict=config.strict_reconfig_check,
-            ),
+            submit=driver.propose_conf_change,
+            active_for_s=transport.active_for_s,
+            explain_timeout=self._causes.explain,
+            timeout_s=config.request_timeout_s,
+            is_strict=config.strict_reconfig_check,
         )
         self._early_election = EarlyElection(
             driver,
@@ -64,9 +62,7 @@ class OwnCluster:
             config.heartbeat_interval_ms / 1000,
             random.Random(secrets.randbits(64)),
         )
-        self._first_election = FirstElection(
-            driver, start.member_id, self.members, transport.is_active, config.election_ticks
-        )
+        self._hurrying: asyncio.Task[None] | None = None  # the first election
         transport.on_peer_lost = self._early_election.peer_lost
         transport.on_removed = lambda _: self.members.leave(is_told=True)
         # Once started, it has the newest commands that all members know be in force.
@@ -79,7 +75,10 @@ class OwnCluster:
         followers = Followers(self._apply_change, self.members.follow, self._soft_state_changed)
         self._replica.start(followers)
         if self._config.initial_election_tick_advance:
-            self._first_election.start()
+            driver, is_active = self._replica.driver, self._replica.transport.is_active
+            ticks = self._config.election_ticks
+            hurrying = hurry_first_election(driver, self._member_id, self.members, is_active, ticks)
+            self._hurrying = self._loop.create_task(hurrying)
 
     async def hand_over(self) -> None:
         """Have another member lead, if this one does; clients are served meanwhile."""
@@ -95,7 +94,8 @@ class OwnCluster:
         """Take no part in elections any more, and ask for nothing."""
         self.raising.stop()
         self._early_election.stop()
-        self._first_election.stop()
+        if self._hurrying is not None:
+            self._hurrying.cancel()
         self.members.stop()
 
     def withdraw(self) -> None:

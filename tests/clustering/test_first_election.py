@@ -10,7 +10,7 @@ from etcdpy.clustering.first_election import (
     LOOK_INTERVAL_S,
     LOOKS_MAX,
     TICKS_LEFT,
-    FirstElection,
+    hurry_first_election,
 )
 from etcdpy.clustering.members import Cluster
 from etcdpy.consensus.driver import Driver
@@ -38,12 +38,11 @@ class FakeCluster:
     voter_ids: list[int]
 
 
-def hurry(driver: FakeDriver, voters: list[int], active: set[int]) -> FirstElection:
-    election = FirstElection(
+def hurry(driver: FakeDriver, voters: list[int], active: set[int]) -> asyncio.Task[None]:
+    election = hurry_first_election(
         cast(Driver, driver), 1, cast(Cluster, FakeCluster(voters)), active.__contains__, TICKS
     )
-    election.start()
-    return election
+    return asyncio.create_task(election)
 
 
 @pytest.mark.parametrize(
@@ -95,7 +94,9 @@ def test_nothing_is_hurried_once_there_is_a_leader_or_the_member_stops() -> None
     async def test() -> None:
         led, stopped = FakeDriver(FakeStatus(leader_id=2)), FakeDriver()
         hurry(led, [1, 2, 3], {2, 3})
-        hurry(stopped, [1, 2, 3], {2, 3}).stop()
+        hurrying = hurry(stopped, [1, 2, 3], {2, 3})
+        await asyncio.sleep(0)
+        hurrying.cancel()
         await asyncio.sleep(10)
         assert led.advances == stopped.advances == []
 

@@ -14,7 +14,6 @@ from etcdpy.clustering.reconfiguration import (
     HEALTHY_AFTER_S,
     TOO_MANY_LEARNERS,
     Reconfiguration,
-    Surroundings,
 )
 from etcdpy.consensus.messages import ConfChange, ConfChangeKind
 from etcdpy.tree import command, members
@@ -63,13 +62,11 @@ class Rig:
         self.reconfiguration = Reconfiguration(
             self.tree,
             ME,
-            Surroundings(
-                propose=self._propose,
-                active_for_s=connected.get,
-                explain_timeout=lambda began_s: b"began at %d" % began_s,
-                timeout_s=TIMEOUT_S,
-                is_strict=is_strict,
-            ),
+            submit=self._propose,
+            active_for_s=connected.get,
+            explain_timeout=lambda began_s: b"began at %d" % began_s,
+            timeout_s=TIMEOUT_S,
+            is_strict=is_strict,
         )
 
     def _propose(self, change: ConfChange) -> None:
