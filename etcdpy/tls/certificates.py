@@ -35,14 +35,10 @@ class CertificateNames:
 
 def names_of(fields: Mapping[str, Any]) -> CertificateNames:
     """Return the names in what `ssl` tells of a certificate; of several common names the last."""
-    common = ""
-    for relative in fields.get("subject", ()):
-        for key, value in relative:
-            if key == "commonName":
-                common = value
+    subject = dict(pair for relative in fields.get("subject", ()) for pair in relative)
     alternatives = fields.get("subjectAltName", ())
     return CertificateNames(
-        common,
+        subject.get("commonName", ""),
         tuple(_plain_ip(value) for kind, value in alternatives if kind == "IP Address"),
         tuple(value for kind, value in alternatives if kind == "DNS"),
         int(fields.get("serialNumber", "0"), 16),

@@ -9,7 +9,7 @@ Source: spec/v2/tls.md sections 1 to 4.
 
 import logging
 import ssl
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 
 from etcdpy.base.gotext import go_strings
 from etcdpy.tls.ciphers import bound_versions, to_openssl
@@ -32,18 +32,27 @@ HTTP1 = "http/1.1"
 HTTP2 = "h2"
 
 
-class _Contexts:
+class _Tls:
     """A context of files, with the last one that could be used."""
 
-    def __init__(self, paths: Sequence[str], make: Callable[[], ssl.SSLContext]) -> None:
+    def __init__(self, settings: TlsSettings, make: Callable[[], ssl.SSLContext]) -> None:
+        self.settings = settings
+        paths = (settings.cert_file, settings.key_file, settings.trusted_ca_file)
         self._files = FromFiles(paths, make)
-        self._last = self._files.get()
+        self._last: ssl.SSLContext | None = None
         self._complaint = ""  # said last
 
-    def get(self) -> ssl.SSLContext:
+    def check(self) -> None:
+        """Read the files now.  Raises: TlsError, with etcd's text."""
+        self._last = self._files.get()
+
+    def context(self) -> ssl.SSLContext:
+        """Return the context for a handshake of now.  Raises: TlsError if there never was one."""
         try:
             self._last = self._files.get()
         except TlsError as error:
+            if self._last is None:
+                raise
             if str(error) != self._complaint:
                 self._complaint = str(error)
                 log.warning("%s (the former certificates stay in use)", error)
@@ -52,54 +61,26 @@ class _Contexts:
         return self._last
 
 
-class ServerTls:
+class ServerTls(_Tls):
     """TLS of listeners: a context for each handshake, then the check of who came."""
 
     def __init__(self, settings: TlsSettings, *, has_http2: bool = False) -> None:
         """Raises: TlsError for files that can't be used, with etcd's text."""
-        _check_pair(settings)
-        self.settings = settings
-        files = (settings.cert_file, settings.key_file, settings.trusted_ca_file)
         # Who offers both is no client of gRPC's.
         protocols = [HTTP1, HTTP2] if has_http2 else [HTTP1]
-        self._contexts = _Contexts(files, lambda: _server_context(settings, protocols))
+        super().__init__(settings, lambda: _server_context(settings, protocols))
+        self.check()
         #: Returns a client's common names, where these are users.  Raises: NotAdmittedError.
         self.admit = Verification(settings).admit
 
-    def context(self) -> ssl.SSLContext:
-        """Return the context for a handshake that begins now."""
-        return self._contexts.get()
 
-
-class ClientTls:
-    """TLS of outgoing connections to peers.
-
-    Nothing is read before the first dial that needs it; `check` reads at once.
-    """
+class ClientTls(_Tls):
+    """TLS of outgoing connections; nothing is read before `check`, or a dial that needs it."""
 
     def __init__(self, settings: TlsSettings = NO_SETTINGS) -> None:
-        self._settings = settings
-        self._contexts: _Contexts | None = None
-
-    @property
-    def server_name(self) -> str | None:
-        """The name for which a peer must be certified, None for that of its URL."""
-        return self._settings.server_name or None
-
-    def check(self) -> None:
-        """Read the files now.  Raises: TlsError, with etcd's text."""
-        settings = self._settings
-        if not settings.is_empty:
-            _check_pair(settings)
-        files = (settings.cert_file, settings.key_file, settings.trusted_ca_file)
-        self._contexts = _Contexts(files, lambda: _client_context(settings))
-
-    def context(self) -> ssl.SSLContext:
-        """Return the context for a dial that begins now.  Raises: TlsError at the first one."""
-        if self._contexts is None:
-            self.check()
-        assert self._contexts is not None
-        return self._contexts.get()
+        super().__init__(settings, lambda: _client_context(settings))
+        #: The name for which a peer must be certified, None for that of its URL.
+        self.server_name = settings.server_name or None
 
 
 def _check_pair(settings: TlsSettings) -> None:
@@ -119,6 +100,7 @@ def _check_pair(settings: TlsSettings) -> None:
 
 def _server_context(settings: TlsSettings, protocols: list[str]) -> ssl.SSLContext:
     """Raises: TlsError."""
+    _check_pair(settings)
     context = AlertingContext(ssl.PROTOCOL_TLS_SERVER)
     _set_up(context, settings)
     context.set_alpn_protocols(protocols)
@@ -133,6 +115,8 @@ def _server_context(settings: TlsSettings, protocols: list[str]) -> ssl.SSLConte
 
 def _client_context(settings: TlsSettings) -> ssl.SSLContext:
     """Raises: TlsError."""
+    if not settings.is_empty:
+        _check_pair(settings)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     _set_up(context, settings)
     context.hostname_checks_common_name = False

@@ -14,14 +14,14 @@ _T = TypeVar("_T")
 
 
 class FromFiles(Generic[_T]):
-    """A value made of files, and made again when one of them is another than it was."""
+    """A value made of files when it is first needed, and again when one of them has changed."""
+
+    _value: _T
 
     def __init__(self, paths: Sequence[str], make: Callable[[], _T]) -> None:
-        """Make it now.  Raises: whatever `make` raises."""
         self._paths = tuple(path for path in paths if path)
         self._make = make
-        self._stamp = self._look()
-        self._value = make()
+        self._stamp: object = None
 
     def get(self) -> _T:
         """Return the value; raises what `make` raises, and then again until the files change."""

@@ -11,6 +11,7 @@ import logging
 import socket
 import ssl
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from typing import Any
 
 from etcdpy.base.gotext import go_quote, go_strings
@@ -68,7 +69,8 @@ class Verification:
 
     def __init__(self, settings: TlsSettings) -> None:
         self._settings = settings
-        self._revoked: FromFiles[frozenset[int]] | None = None
+        path = settings.crl_file
+        self._revoked = FromFiles([path], lambda: parse_revoked(read(path)))
         self._sessions = Sessions()
 
     async def admit(self, session: ssl.SSLObject, source: str) -> tuple[str, ...]:
@@ -106,10 +108,7 @@ class Verification:
 
     def _find_revoked(self, leaf: Mapping[str, Any], session: ssl.SSLObject) -> str:
         """Return why one of the presented certificates does not count, or that nobody can know."""
-        path = self._settings.crl_file
         try:
-            if self._revoked is None:
-                self._revoked = FromFiles([path], lambda: parse_revoked(read(path)))
             revoked = self._revoked.get()
         except ValueError as error:
             return str(error)
@@ -161,25 +160,15 @@ async def _find_source_mismatch(names: CertificateNames, source: str) -> str:
 async def _is_one_of(source: str, hosts: Sequence[str]) -> bool:
     """Tell whether an address resolves to one of the host names, or one of them to it."""
     loop = asyncio.get_running_loop()
-    try:
+    with suppress(TimeoutError):
         async with asyncio.timeout(LOOKUP_S):
-            try:
+            with suppress(OSError):
                 name, _ = await loop.getnameinfo((source, 0), socket.NI_NAMEREQD)
-            except OSError:
-                name = ""
-            if name and is_peer_name(hosts, name):
-                return True
-            for host in hosts:
-                if not host.startswith("*.") and source in await _addresses(host):
+                if name and is_peer_name(hosts, name):
                     return True
-    except TimeoutError:
-        pass
+            for host in (host for host in hosts if not host.startswith("*.")):
+                with suppress(OSError, UnicodeError):
+                    found = await loop.getaddrinfo(host, None, type=socket.SOCK_STREAM)
+                    if any(address[4][0] == source for address in found):
+                        return True
     return False
-
-
-async def _addresses(host: str) -> list[str]:
-    try:
-        found = await asyncio.get_running_loop().getaddrinfo(host, None, type=socket.SOCK_STREAM)
-    except (OSError, UnicodeError):
-        return []
-    return [str(address[4][0]) for address in found]
