@@ -11,6 +11,7 @@ Source: spec/v2/cluster.md sections 4.2 and 10; RFC 2782.
 import asyncio
 import ipaddress
 import socket
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any
 
@@ -39,6 +40,16 @@ class Record:
     port: int
     priority: int = 0
     weight: int = 0
+
+    @property
+    def address(self) -> str:
+        """Target and port, as the log shows them."""
+        return f"{self.target}:{self.port}"
+
+    @property
+    def host(self) -> str:
+        """The host to dial; the last dot of a full name is not part of it."""
+        return self.target.removesuffix(".")
 
 
 def service_of(base: str, name: str, *, is_tls: bool) -> str:
@@ -74,7 +85,8 @@ async def find_addresses(host: str) -> list[str]:
 
     Raises: NameLookupError.
     """
-    if _is_address(host):
+    with suppress(ValueError):
+        ipaddress.ip_address(host)
         return [host]
     if not host:
         raise _refusal(host, _system_resolver(), _NO_SUCH_HOST)
@@ -93,14 +105,6 @@ async def find_addresses(host: str) -> list[str]:
         raise _refusal(host, _system_resolver(), _NO_SUCH_HOST) from error
     addresses = dict.fromkeys(str(address[4][0]) for address in found)
     return sorted(addresses, key=lambda address: ":" in address)
-
-
-def _is_address(host: str) -> bool:
-    try:
-        ipaddress.ip_address(host)
-    except ValueError:
-        return False
-    return True
 
 
 def _system_resolver() -> "asyncresolver.Resolver":

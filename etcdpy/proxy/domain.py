@@ -73,7 +73,7 @@ async def _find_urls(domain: str, service_name: str) -> dict[str, Record]:
         scheme = "https" if is_tls else "http"
         try:
             for record in await srv.find_records(service, domain):
-                found[f"{scheme}://{record.target}:{record.port}"] = record
+                found[f"{scheme}://{record.address}"] = record
         except NameLookupError as error:
             refusals.append(str(error))
     if len(refusals) == 2:
@@ -87,19 +87,17 @@ async def _find_doubt(url: str, record: Record, tls: ClientTls) -> str:
     if not url.startswith("https://"):
         return f"{go_quote(url)} is insecure"
     loop = asyncio.get_running_loop()
-    host = record.target.removesuffix(".")
     try:
         async with asyncio.timeout(PROOF_S):
             transport, _ = await loop.create_connection(
                 asyncio.Protocol,
-                host,
+                record.host,
                 record.port,
                 ssl=tls.context(),
                 server_hostname=tls.server_name,
             )
     except OSError as error:
-        address = f"{record.target}:{record.port}"
-        words = describe_dial(address, error) if error.errno else describe_refusal(error)
+        words = describe_dial(record.address, error) if error.errno else describe_refusal(error)
         return f"{go_quote(url)} failed to dial ({words})"
     transport.abort()
     return ""

@@ -8,6 +8,7 @@ Source: spec/v2/cluster.md section 10; RFC 2782.
 
 import random
 from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
 
 from etcdpy.base.srv import Record
 
@@ -15,24 +16,12 @@ from etcdpy.base.srv import Record
 UNWEIGHTED_SHARE = 100
 
 
+@dataclass(eq=False, slots=True)
 class Endpoint:
     """Where a member listens.  It is inactive from a vain dial until it was reached again."""
 
-    __slots__ = ("is_active", "record")
-
-    def __init__(self, record: Record) -> None:
-        self.record = record
-        self.is_active = True
-
-    @property
-    def address(self) -> str:
-        """Host and port, as the log shows them."""
-        return f"{self.record.target}:{self.record.port}"
-
-    @property
-    def host(self) -> str:
-        """The host to dial; the last dot of a full name is not part of it."""
-        return self.record.target.removesuffix(".")
+    record: Record
+    is_active: bool = True
 
 
 class Endpoints:
@@ -56,9 +45,7 @@ class Endpoints:
         group = [endpoint for endpoint in active if endpoint.record.priority == priority]
         weighted = [endpoint for endpoint in group if endpoint.record.weight]
         unweighted = [endpoint for endpoint in group if not endpoint.record.weight]
-        if not weighted:
-            return self._next_in_turn(unweighted)
-        if unweighted and self._chance.randrange(UNWEIGHTED_SHARE) == 0:
+        if not weighted or (unweighted and self._chance.randrange(UNWEIGHTED_SHARE) == 0):
             return self._next_in_turn(unweighted)
         weights = [endpoint.record.weight for endpoint in weighted]
         return self._chance.choices(weighted, weights)[0]

@@ -91,7 +91,7 @@ async def _refuse_loop(record: Record, listen: HostPort, own: Sequence[str], sho
     for address in addresses:
         if address in own:
             raise StartError(
-                f"SRV or endpoint ({record.target}:{record.port}->{address}:{record.port})"
+                f"SRV or endpoint ({record.address}->{address}:{record.port})"
                 f" should not resolve to the gateway listen addr ({shown})"
             )
 

@@ -12,6 +12,7 @@ from collections.abc import Callable
 
 from etcdpy.base import logs
 from etcdpy.base.dialing import describe_dial
+from etcdpy.base.srv import Record
 from etcdpy.http.acceptor import Acceptor, Listener
 from etcdpy.proxy.gateway.endpoints import Endpoint, Endpoints
 from etcdpy.proxy.gateway.pairs import Pair
@@ -42,7 +43,7 @@ class Gateway:
             None,
         )
         self._acceptor.start()
-        addresses = [endpoint.address for endpoint in self._endpoints.all]
+        addresses = [endpoint.record.address for endpoint in self._endpoints.all]
         log.info("ready to proxy client requests", extra=logs.fields(endpoints=addresses))
         try:
             await self._look_after_inactive()
@@ -69,20 +70,15 @@ class Gateway:
         """Give a client its member, or close it."""
         while (endpoint := self._endpoints.pick()) is not None:
             try:
-                await _dial(endpoint, lambda: pair.member)
+                await _dial(endpoint.record, lambda: pair.member)
             except OSError as error:
-                self._deactivate(endpoint, error)
+                if endpoint.is_active:  # of several that wait for it, one says so
+                    endpoint.is_active = False
+                    self._warn("deactivated endpoint", endpoint, error)
             else:
                 self._pairs[pair] = None
                 return
         pair.abort()
-
-    def _deactivate(self, endpoint: Endpoint, error: OSError) -> None:
-        """Leave an endpoint out; of several that wait for it, one says so."""
-        if not endpoint.is_active:
-            return
-        endpoint.is_active = False
-        self._warn("deactivated endpoint", endpoint, error)
 
     async def _look_after_inactive(self) -> None:
         while True:
@@ -91,27 +87,27 @@ class Gateway:
 
     async def _try_again(self, endpoint: Endpoint) -> None:
         try:
-            transport = await _dial(endpoint, asyncio.Protocol)
+            transport = await _dial(endpoint.record, asyncio.Protocol)
         except OSError as error:
             text = "failed to activate endpoint (stay inactive for another interval)"
             self._warn(text, endpoint, error)
             return
         transport.close()
         endpoint.is_active = True
-        log.info("activated", extra=logs.fields(address=endpoint.address))
+        log.info("activated", extra=logs.fields(address=endpoint.record.address))
 
     def _warn(self, text: str, endpoint: Endpoint, error: OSError) -> None:
         fields = logs.fields(
-            address=endpoint.address,
+            address=endpoint.record.address,
             interval=self._retry_delay_s,
-            error=describe_dial(endpoint.address, error),
+            error=describe_dial(endpoint.record.address, error),
         )
         log.warning("%s", text, extra=fields)
 
 
-async def _dial(endpoint: Endpoint, protocol: Callable[[], asyncio.Protocol]) -> asyncio.Transport:
+async def _dial(record: Record, protocol: Callable[[], asyncio.Protocol]) -> asyncio.Transport:
     """Raises: OSError, also when it takes too long."""
     loop = asyncio.get_running_loop()
     async with asyncio.timeout(DIAL_S):
-        transport, _ = await loop.create_connection(protocol, endpoint.host, endpoint.record.port)
+        transport, _ = await loop.create_connection(protocol, record.host, record.port)
     return transport
