@@ -105,7 +105,9 @@ async def join_cluster(url: str, proxy: str, member_id: int, own: str) -> str:
     Raises: DiscoveryError.
     """
     async with _open_meeting(url, proxy, member_id) as meeting:
-        return await meeting.join(own)
+        await meeting.check_room()
+        await meeting.register(own)
+        return _initial_cluster(await meeting.wait_for_all(await meeting.check_room()))
 
 
 async def find_cluster(url: str, proxy: str) -> str:
@@ -114,7 +116,10 @@ async def find_cluster(url: str, proxy: str) -> str:
     Raises: DiscoveryError.
     """
     async with _open_meeting(url, proxy, 0) as meeting:
-        return await meeting.find()
+        attendance = await meeting.look()
+        if not attendance.is_full:
+            attendance = await meeting.wait_for_all(attendance)
+        return _initial_cluster(attendance)
 
 
 @asynccontextmanager
@@ -138,7 +143,7 @@ class _Attendance(NamedTuple):
 
 
 class _Meeting:
-    """One way through the protocol, with its count of vain tries."""
+    """The steps of the protocol, and a count of vain tries."""
 
     def __init__(self, registry: Registry, base: "yarl.URL", token: str, own_key: str) -> None:
         self._registry = registry
@@ -147,33 +152,19 @@ class _Meeting:
         self._own_key = own_key
         self._retries_count = 0
 
-    async def join(self, own: str) -> str:
-        """Raises: DiscoveryError, RegistryError."""
-        await self._check_room()
-        await self._register(own)
-        return _initial_cluster(await self._wait_for_all(await self._check_room()))
-
-    async def find(self) -> str:
-        """Raises: DiscoveryError, RegistryError."""
-        attendance = await self._look()
-        if not attendance.is_full:
-            attendance = await self._wait_for_all(attendance)
-        return _initial_cluster(attendance)
-
-    async def _check_room(self) -> _Attendance:
-        attendance = await self._look()
+    async def check_room(self) -> _Attendance:
+        attendance = await self.look()
         if attendance.is_full:
             raise DiscoveryError(Failure.FULL)
         return attendance
 
-    async def _look(self) -> _Attendance:
+    async def look(self) -> _Attendance:
         """Return who is there; asks until the server answers."""
         while True:
             try:
                 return await self._look_once()
             except UnavailableError as error:
-                log.error("error #0: %s", error)
-                await self._back_off("cluster status check")
+                await self._back_off("cluster status check", error)
 
     async def _look_once(self) -> _Attendance:
         try:
@@ -192,7 +183,7 @@ class _Meeting:
         is_full = len(first) == size and all(n.name != self._own_key for n in first)
         return _Attendance(first, size, directory.index, is_full=is_full)
 
-    async def _register(self, own: str) -> None:
+    async def register(self, own: str) -> None:
         path = self._path(self._own_key)
         try:
             created = await self._registry.create(path, own)
@@ -208,7 +199,7 @@ class _Meeting:
                 f"client: etcd cluster is unavailable or misconfigured; error #0: {error}\n"
             ) from error
 
-    async def _wait_for_all(self, attendance: _Attendance) -> _Attendance:
+    async def wait_for_all(self, attendance: _Attendance) -> _Attendance:
         """Return the attendance when nobody is missing."""
         while True:
             self._say_who_is_there(attendance)
@@ -216,13 +207,12 @@ class _Meeting:
                 await self._wait_for_missing(attendance)
                 return attendance
             except UnavailableError as error:
-                log.error("error #0: %s", error)
-                await self._back_off("waiting for other nodes")
+                await self._back_off("waiting for other nodes", error)
             except RefusedError as error:
                 # So much else has been written there that the server has forgotten: look again.
                 if error.code != EVENT_INDEX_CLEARED:
                     raise
-            attendance = await self._check_room()
+            attendance = await self.check_room()
 
     async def _wait_for_missing(self, attendance: _Attendance) -> None:
         """Add to the attendance who comes until it is whole.  Raises: RegistryError."""
@@ -262,7 +252,8 @@ class _Meeting:
         extra = logs.fields(event, **{"discovery_url": self._url, **values})
         log.log(NOTICE, "%s", text, extra=extra)
 
-    async def _back_off(self, step: str) -> None:
+    async def _back_off(self, step: str, error: UnavailableError) -> None:
+        log.error("error #0: %s", error)
         self._retries_count += 1
         wait_s = 1 << min(self._retries_count, BACKOFF_POWER_MAX)
         log.info(

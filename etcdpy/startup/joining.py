@@ -9,7 +9,7 @@ Source: spec/v2/cluster.md section 2, spec/v2/members.md section 6.
 import asyncio
 import json
 import logging
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -20,12 +20,7 @@ from etcdpy.base.urls import parse_urls
 from etcdpy.base.versions import MIN_CLUSTER_VERSION, parse_release
 from etcdpy.clustering.membership import show_member
 from etcdpy.peers.client import PeerClient
-from etcdpy.peers.protocol import (
-    CLUSTER_ID,
-    PEER_URLS_COUNT_MAX,
-    PROTOCOL,
-    find_id,
-)
+from etcdpy.peers.protocol import CLUSTER_ID, PEER_URLS_COUNT_MAX, PROTOCOL, find_id
 from etcdpy.startup.resolving import find_difference, resolve_deadline
 from etcdpy.tls.contexts import ClientTls
 from etcdpy.tree.members import Member
@@ -185,17 +180,8 @@ def _judge(member: Member, version: str | None) -> bool | None:
 # Asking
 
 
-@dataclass(frozen=True, slots=True)
-class _Answer:
-    """The JSON of a 200, with what the headers say of who gave it."""
-
-    content: Any
-    cluster_id: int | None
-    is_etcdpy: bool
-
-
-async def _get(client: PeerClient, url: str, timeout_s: float) -> _Answer:
-    """Raises: OSError, TimeoutError, aiohttp.ClientError or ValueError where it is no JSON."""
+async def _get(client: PeerClient, url: str, timeout_s: float) -> tuple[Any, Mapping[str, str]]:
+    """Return JSON and headers of a 200.  Raises: OSError, aiohttp.ClientError; ValueError."""
     async with asyncio.timeout(timeout_s), await client.ask("GET", url) as response:
         if response.status != 200:
             raise ValueError(f"it answers {response.status}")
@@ -204,11 +190,7 @@ async def _get(client: PeerClient, url: str, timeout_s: float) -> _Answer:
             body += chunk
             if len(body) > ANSWER_BYTES_MAX:
                 raise ValueError(f"it answers more than {ANSWER_BYTES_MAX} bytes")
-        return _Answer(
-            json.loads(bytes(body)),
-            find_id(response.headers.get(CLUSTER_ID, "")),
-            PROTOCOL in response.headers,
-        )
+        return json.loads(body), response.headers
 
 
 async def _ask_cluster(client: PeerClient, url: str, timeout_s: float) -> RunningCluster:
@@ -217,20 +199,18 @@ async def _ask_cluster(client: PeerClient, url: str, timeout_s: float) -> Runnin
     Raises: _UnusableError.
     """
     try:
-        answer = await _get(client, f"{url}/members", timeout_s)
+        content, headers = await _get(client, f"{url}/members", timeout_s)
+        members = _members_of(content)
     except (OSError, aiohttp.ClientError) as error:
         raise _UnusableError(
             f"could not get cluster response from {url}: {_words(error, timeout_s)}"
         ) from error
-    except (ValueError, RecursionError) as error:
+    except (ValueError, TypeError, KeyError, RecursionError) as error:
         raise _UnusableError(f"could not unmarshal cluster response: {error}") from error
-    try:
-        members = _members_of(answer.content)
-    except (ValueError, TypeError, KeyError) as error:
-        raise _UnusableError(f"could not unmarshal cluster response: {error}") from error
-    if answer.cluster_id is None:
+    cluster_id = find_id(headers.get(CLUSTER_ID, ""))
+    if cluster_id is None:
         raise _UnusableError("could not parse the cluster ID from cluster res")
-    return RunningCluster(answer.cluster_id, members, answer.is_etcdpy, url)
+    return RunningCluster(cluster_id, members, PROTOCOL in headers, url)
 
 
 def _members_of(content: Any) -> tuple[Member, ...]:
@@ -274,8 +254,8 @@ async def _ask_version(client: PeerClient, member: Member) -> str | None:
     reason = ""
     for url in member.peer_urls:
         try:
-            answer = await _get(client, f"{url}/version", JOIN_TIMEOUT_S)
-            return str(answer.content["etcdcluster"])[:64]
+            content, _ = await _get(client, f"{url}/version", JOIN_TIMEOUT_S)
+            return str(content["etcdcluster"])[:64]
         except (OSError, aiohttp.ClientError) as error:
             reason = _words(error, JOIN_TIMEOUT_S)
             log.warning("failed to reach the peerURL(%s) of member %x (%s)", url, member.id, reason)

@@ -9,11 +9,11 @@ Source: spec/v2/cluster.md section 4.1.
 import asyncio
 import json
 import socket
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from http import HTTPStatus
-from typing import Any
+from typing import Any, TypeVar
 
 from etcdpy.base import srv
 from etcdpy.base.addresses import join_host_port
@@ -29,9 +29,11 @@ REDIRECTS_MAX = 10
 #: A registry of a cluster has a line for each of its members: this bounds a stranger.
 ANSWER_BYTES_MAX = 4 << 20
 
-
+_PHRASES = {status.value: status.phrase for status in HTTPStatus}
 _SUCCESSES = (200, 201)
 _NO_LEADER = (500, 503)
+
+_T = TypeVar("_T", str, int)
 
 
 class RegistryError(Exception):
@@ -77,111 +79,77 @@ class Node:
         return self.key.rstrip("/").rpartition("/")[2]
 
 
+@dataclass
 class Registry:
     """The keys of one server, whose paths are those of the URL."""
 
-    def __init__(
-        self, session: "aiohttp.ClientSession", base: "yarl.URL", proxy: "yarl.URL | None"
-    ) -> None:
-        """`base` is the server; `proxy` that through which it is asked."""
-        self._session = session
-        self._base = base
-        self._shown = str(base).removesuffix("/")
-        self._proxy = proxy
+    session: "aiohttp.ClientSession"
+    base: "yarl.URL"  # the server
+    proxy: "yarl.URL | None"  # through which it is asked
 
     async def get(self, path: str) -> Node:
         """Return a node.  Raises: RegistryError."""
-        query = {"quorum": "false", "recursive": "false", "sorted": "false"}
-        return await self._ask("GET", path, query)
+        return await self._ask(path, "quorum=false&recursive=false&sorted=false")
 
     async def create(self, path: str, value: str) -> Node:
         """Create a key, which must not be there.  Raises: RegistryError; it is not tried again."""
-        return await self._ask("PUT", path, {"prevExist": "false"}, {"value": value})
+        return await self._ask(path, "prevExist=false", value)
 
     async def wait(self, path: str, index: int, *, is_recursive: bool) -> Node:
         """Return what happens at a path from `index` on; there is no bound in time.
 
         Raises: RegistryError.
         """
-        query = {
-            "recursive": str(is_recursive).lower(),
-            "wait": "true",
-            "waitIndex": str(index),
-        }
+        query = f"recursive={str(is_recursive).lower()}&wait=true&waitIndex={index}"
         while True:
-            node = _read(await self._send("GET", path, query, None, None))
+            node = await self._send(path, query, None)
             if node is not None:  # else the server has ended the wait
                 return node
 
-    async def _ask(
-        self,
-        method: str,
-        path: str,
-        query: Mapping[str, str],
-        form: Mapping[str, str] | None = None,
-    ) -> Node:
-        node = _read(await self._send(method, path, query, form, ANSWER_S))
+    async def _ask(self, path: str, query: str, value: str | None = None) -> Node:
+        try:
+            async with asyncio.timeout(ANSWER_S):
+                node = await self._send(path, query, value)
+        except TimeoutError as error:
+            raise RegistryError("context deadline exceeded") from error
         if node is None:
             raise RegistryError("client: response body is empty")
         return node
 
-    async def _send(
-        self,
-        method: str,
-        path: str,
-        query: Mapping[str, str],
-        form: Mapping[str, str] | None,
-        within_s: float | None,
-    ) -> "_Answer":
-        """Ask, following redirects.  Raises: RegistryError."""
-        target = self._base.with_path(path).update_query(query)
-        try:
-            async with asyncio.timeout(within_s):
-                for _ in range(REDIRECTS_MAX + 1):
-                    answer = await self._send_once(method, target, form)
-                    if answer.status // 100 != 3:
-                        break
-                    target = _redirected(answer.headers.get("Location", ""))
-                else:
-                    raise UnavailableError("client: too many redirects")
-        except TimeoutError as error:
-            raise RegistryError("context deadline exceeded") from error
-        if answer.status in _NO_LEADER:
-            raise UnavailableError(f"client: etcd member {self._shown} has no leader")
-        if answer.status >= 500:
-            phrase = HTTPStatus(answer.status).phrase if answer.status in _STATUSES else ""
-            raise UnavailableError(
-                f"client: etcd member {self._shown} returns server error [{phrase}]"
-            )
-        return answer
+    async def _send(self, path: str, query: str, value: str | None) -> Node | None:
+        """Get, or put a `value`, following redirects.  Raises: RegistryError."""
+        target = self.base.with_path(path).update_query(query)
+        member = f"client: etcd member {str(self.base).removesuffix('/')}"
+        for _ in range(REDIRECTS_MAX + 1):
+            response, body = await self._send_once(target, value)
+            if response.status in _NO_LEADER:
+                raise UnavailableError(f"{member} has no leader")
+            if response.status >= 500:
+                phrase = _PHRASES.get(response.status, "")
+                raise UnavailableError(f"{member} returns server error [{phrase}]")
+            if response.status // 100 != 3:
+                return _read(response, body)
+            target = _redirected(response.headers.get("Location", ""))
+        raise UnavailableError("client: too many redirects")
 
     async def _send_once(
-        self, method: str, target: "yarl.URL", form: Mapping[str, str] | None
-    ) -> "_Answer":
+        self, target: "yarl.URL", value: str | None
+    ) -> tuple["aiohttp.ClientResponse", bytes]:
+        method, form = ("GET", None) if value is None else ("PUT", {"value": value})
         try:
-            async with self._session.request(
-                method, target, data=form, proxy=self._proxy, allow_redirects=False
+            async with self.session.request(
+                method, target, data=form, proxy=self.proxy, allow_redirects=False
             ) as response:
                 body = bytearray()
                 async for chunk in response.content.iter_any():
                     body += chunk
                     if len(body) > ANSWER_BYTES_MAX:
                         raise RegistryError(f"it answers more than {ANSWER_BYTES_MAX} bytes")
-                return _Answer(response.status, response.headers, bytes(body))
+                return response, bytes(body)
         except aiohttp.ServerDisconnectedError as error:
             raise UnavailableError("EOF") from error
         except (aiohttp.ClientError, OSError, ValueError) as error:
-            raise UnavailableError(await _words(error, self._proxy or target)) from error
-
-
-@dataclass(frozen=True, slots=True)
-class _Answer:
-    status: int
-    headers: Mapping[str, str]
-    body: bytes
-
-
-_STATUSES = frozenset(int(status) for status in HTTPStatus)
+            raise UnavailableError(await _words(error, self.proxy or target)) from error
 
 
 @asynccontextmanager
@@ -191,15 +159,15 @@ async def open_registry(base: "yarl.URL", proxy: "yarl.URL | None") -> AsyncIter
         yield Registry(session, base, proxy)
 
 
-def _read(answer: _Answer) -> Node | None:
+def _read(response: "aiohttp.ClientResponse", body: bytes) -> Node | None:
     """Return the node of an answer, None if it is empty.  Raises: RegistryError."""
-    if answer.status in _SUCCESSES and not answer.body:
+    if response.status in _SUCCESSES and not body:
         return None
     try:
-        content = json.loads(answer.body)
-        if answer.status not in _SUCCESSES:
+        content = json.loads(body)
+        if response.status not in _SUCCESSES:
             raise _refusal_of(content)
-        index = int(answer.headers.get("X-Etcd-Index") or 0)
+        index = int(response.headers.get("X-Etcd-Index") or 0)
         return _node_of(content["node"], index)
     except (ValueError, TypeError, KeyError, RecursionError) as error:
         raise InvalidAnswerError from error
@@ -218,40 +186,30 @@ def _redirected(location: str) -> "yarl.URL":
 
 
 def _refusal_of(content: Any) -> RefusedError:
-    """Raises: TypeError or ValueError for what is no object."""
-    if not isinstance(content, dict):
-        raise TypeError("no object")
     return RefusedError(
-        _number(content.get("errorCode", 0)),
-        _text(content.get("message", "")),
-        _text(content.get("cause", "")),
-        _number(content.get("index", 0)),
+        _field(content, "errorCode", 0),
+        _field(content, "message", ""),
+        _field(content, "cause", ""),
+        _field(content, "index", 0),
     )
 
 
 def _node_of(fields: Any, index: int = 0) -> Node:
-    """Raises: TypeError or ValueError for what is no node."""
-    if not isinstance(fields, dict):
-        raise TypeError("no node")
     return Node(
-        _text(fields.get("key", "")),
-        _text(fields.get("value", "")),
-        _number(fields.get("createdIndex", 0)),
-        _number(fields.get("modifiedIndex", 0)),
+        _field(fields, "key", ""),
+        _field(fields, "value", ""),
+        _field(fields, "createdIndex", 0),
+        _field(fields, "modifiedIndex", 0),
         tuple(map(_node_of, fields.get("nodes") or ())),
         index,
     )
 
 
-def _text(value: object) -> str:
-    if not isinstance(value, str):
-        raise TypeError("no text")
-    return value
-
-
-def _number(value: object) -> int:
-    if type(value) is not int or value < 0:
-        raise TypeError("no number")
+def _field(fields: Any, name: str, absent: _T) -> _T:
+    """Return a text or a number of an object, as `absent` is one.  Raises: TypeError."""
+    value = fields.get(name, absent) if isinstance(fields, dict) else None
+    if type(value) is not type(absent) or (isinstance(value, int) and value < 0):
+        raise TypeError(name)
     return value
 
 

@@ -38,12 +38,9 @@ class FileShelf:
         if offset not in self._fetching:
             self._fetching.add(offset)
             loop = asyncio.get_running_loop()
-            fetching = loop.run_in_executor(None, self._fetch, offset, size)
+            fetching = loop.run_in_executor(None, self._file.read, offset, max(size, FETCH_BYTES))
             fetching.add_done_callback(partial(self._end, offset))
         raise NotAtHandError
-
-    def _fetch(self, offset: int, size: int) -> None:
-        self._file.read(offset, max(size, FETCH_BYTES))
 
     def _end(self, offset: int, fetching: "asyncio.Future[None]") -> None:
         """Have it read again; if the disk refused, that says so."""
