@@ -27,7 +27,7 @@ from etcdpy.settings.flags.ignored import (
 )
 from etcdpy.settings.kinds import BOOLEAN, DURATION, LISTS_IN_TEXT, TEXT, TEXTS, Kind, Setting
 from etcdpy.settings.sources import BareRefusalError
-from etcdpy.settings.yaml_encoding import WRONG_TYPE, FileProblem, decode
+from etcdpy.settings.yaml_encoding import NO_YAML, WRONG_TYPE, FileProblem, decode
 from etcdpy.settings.yaml_nodes import FLOAT, json_type, line_of, parse, tag_of
 
 #: Maps in the file: what stands in them are settings of their own.
@@ -118,16 +118,24 @@ def _values_of(root: yaml.MappingNode, path: str) -> dict[str, object]:
 def _entries(root: yaml.MappingNode) -> Iterator[tuple[str, yaml.Node]]:
     """Yield each key as it is written, `map.key` in a map, with its value.  Raises: FileProblem."""
     for key, node in root.value:
-        name = _plain(key)
+        name = _read_key(key)
         if name.lower() not in MAPS or tag_of(node) == "null":
             yield name, node
         elif isinstance(node, yaml.MappingNode):
-            yield from ((f"{name}.{_plain(inner)}", value) for inner, value in node.value)
+            yield from ((f"{name}.{_read_key(inner)}", value) for inner, value in node.value)
         else:
             cause = f"{name} has settings of its own: they stand below it, indented"
             struct = "transport.SocketOpts" if name == "socket-options" else "embed.securityConfig"
             etcds = _cannot_unmarshal(json_type(node), f"configYAML.{name}", struct)
             raise FileProblem(line_of(node), cause, etcds)
+
+
+def _read_key(node: yaml.Node) -> str:
+    """Raises: FileProblem."""
+    if not isinstance(node, yaml.ScalarNode):
+        cause = "a key is no text, as where a template's {{ }} was not filled in"
+        raise FileProblem(line_of(node), cause, NO_YAML + "invalid map key")
+    return _plain(node)
 
 
 def _is_left_out(row: Setting[object], node: yaml.Node) -> bool:
@@ -232,9 +240,7 @@ def _refuse_type(setting: Setting[object], node: yaml.Node) -> FileProblem:
     if found == "number" and setting.kind.yaml_type not in ("bool", "string", "[]string"):
         found = f"number {node.value}"
     struct = "securityConfig" if "." in setting.key else "configYAML"
-    shown = (
-        go_quote(str(node.value)) if isinstance(node, yaml.ScalarNode) else f"a {_SHAPES[found]}"
-    )
+    shown = _SHAPES.get(type(node)) or go_quote(node.value)
     return FileProblem(
         line_of(node),
         f"{setting.key} has to be {_WANTED.get(setting.kind.yaml_type, 'a text')}, not {shown}",
@@ -246,7 +252,7 @@ def _cannot_unmarshal(found: str, field: str, wanted: str) -> str:
     return f"{WRONG_TYPE}{found} into Go struct field {field} of type {wanted}"
 
 
-_SHAPES = {"array": "list", "object": "map"}
+_SHAPES: dict[type, str] = {yaml.SequenceNode: "a list", yaml.MappingNode: "a map"}
 _WANTED = {
     "[]string": "a list",
     "bool": "true or false",

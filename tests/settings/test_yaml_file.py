@@ -251,6 +251,15 @@ def test_a_refusal_names_file_line_and_cause_with_etcds_words_behind(
     assert refusal(tmp_path, text) == f"etcd.yml, line {line}: {cause} ({etcds})"
 
 
+@pytest.mark.parametrize("text", ["{{ settings }}", "socket-options: {{ options }}", "[a]: b"])
+def test_a_key_that_is_no_text_is_refused(tmp_path: Path, text: str) -> None:
+    assert refusal(tmp_path, text).startswith("etcd.yml, line 1: a key is no text")
+
+
+def test_a_list_is_one_whatever_its_tag_says(tmp_path: Path) -> None:
+    assert "name has to be a text, not a list" in refusal(tmp_path, "name: !!str [a]")
+
+
 def test_half_a_file_of_utf_16_is_refused(tmp_path: Path) -> None:
     cause = "it begins as UTF-16 and does not go on so"
     words = f"etcd.yml: {cause} ({YAML}incomplete UTF-16 character)"
