@@ -145,8 +145,11 @@ def _split(word: str) -> tuple[str, str, str]:
 
 
 def parse_list(text: str) -> tuple[str, ...]:
-    """Read a line of comma-separated values."""
-    return tuple(next(csv.reader([text]), ())) if text else ()
+    """Read a line of comma-separated values.  Raises: ValueError."""
+    try:
+        return tuple(next(csv.reader([text])))
+    except csv.Error:
+        raise ValueError("must be one line, with commas between the values") from None
 
 
 def parse_seconds(text: str) -> float:

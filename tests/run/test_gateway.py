@@ -61,6 +61,14 @@ def test_a_delay_cannot_be_negative(
     assert not started
 
 
+def test_a_list_of_several_lines_is_refused(
+    started: list[Settings], capsys: pytest.CaptureFixture[str]
+) -> None:
+    assert cli.main(["gateway", "start", "--endpoints=a:1\nb:2"]) == 1
+    assert capsys.readouterr().err.endswith("must be one line, with commas between the values")
+    assert not started
+
+
 def test_a_refusal_is_no_traceback(capsys: pytest.CaptureFixture[str]) -> None:
     assert cli.main(["gateway", "start", "--endpoints=127.0.0.1:0"]) == 1
     assert capsys.readouterr().out == 'error parsing endpoint "127.0.0.1:0"'
