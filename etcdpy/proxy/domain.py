@@ -6,6 +6,7 @@ Source: spec/v2/cluster.md section 10.
 
 import asyncio
 import logging
+import ssl
 from typing import Any
 
 from etcdpy.base import logs, srv
@@ -97,7 +98,8 @@ async def _find_doubt(url: str, record: Record, tls: ClientTls) -> str:
                 server_hostname=tls.server_name,
             )
     except OSError as error:
-        words = describe_dial(record.address, error) if error.errno else describe_refusal(error)
+        is_systems = error.errno and not isinstance(error, ssl.SSLError)  # it has other numbers
+        words = describe_dial(record.address, error) if is_systems else describe_refusal(error)
         return f"{go_quote(url)} failed to dial ({words})"
     transport.abort()
     return ""

@@ -21,6 +21,7 @@ from etcdpy.base.dialing import describe_dial
 from etcdpy.base.libraries import aiohttp, yarl
 from etcdpy.base.srv import NameLookupError
 from etcdpy.peers.client import open_session
+from etcdpy.tls.verification import describe_refusal
 
 #: How long a question may take that is not a wait, and how long connecting; etcd's numbers.
 ANSWER_S = 5.0
@@ -219,6 +220,8 @@ async def _words(error: Exception, target: "yarl.URL") -> str:
     prefix = "proxyconnect tcp: " if is_of_proxy else ""
     if isinstance(error, aiohttp.ServerTimeoutError):
         return f"{prefix}dial tcp {target.host}:{target.port}: i/o timeout"
+    if isinstance(error, aiohttp.ClientSSLError):  # its errno is OpenSSL's, not the system's
+        return describe_refusal(error.os_error)
     if isinstance(error, aiohttp.ClientConnectorError):
         cause = error.os_error
         if isinstance(cause, socket.gaierror):

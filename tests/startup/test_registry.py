@@ -4,9 +4,11 @@ Source: spec/v2/cluster.md section 4.1.
 """
 
 import asyncio
+import ssl
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
+from pathlib import Path
 
 import pytest
 from aiohttp import web
@@ -21,6 +23,7 @@ from etcdpy.startup.registry import (
     UnavailableError,
     open_registry,
 )
+from tests.harness.certificates import Authority
 
 DEADLINE_S = 20.0
 NODE = b'{"node":{"key":"/a","value":"v","createdIndex":2,"modifiedIndex":3}}'
@@ -178,3 +181,19 @@ def test_who_is_not_there_is_worth_another_try() -> None:
     with pytest.raises(UnavailableError) as refused:
         asyncio.run(run())
     assert str(refused.value) == "dial tcp 127.0.0.1:1: connect: connection refused"
+
+
+def test_a_certificate_that_is_not_trusted_is_said_to_be_the_cause(tmp_path: Path) -> None:
+    pair = Authority(tmp_path).issue("registry")
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(pair.cert, pair.key)
+
+    async def run() -> None:
+        loop = asyncio.get_running_loop()
+        one = await loop.create_server(asyncio.Protocol, "127.0.0.1", 0, ssl=context)
+        url = URL(f"https://127.0.0.1:{one.sockets[0].getsockname()[1]}")
+        async with one, open_registry(url, None) as client:
+            await client.get("/x")
+
+    with pytest.raises(UnavailableError, match="x509: certificate signed by unknown authority"):
+        asyncio.run(run())
