@@ -10,7 +10,7 @@ Source: spec/v2/cluster.md section 7.
 """
 
 import logging
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 
 from etcdpy.base.errors import ConfigError
 from etcdpy.clustering.membership import change_to_add, change_to_remove
@@ -43,9 +43,9 @@ def force_new_cluster(storage: Storage, tree: Tree, member_id: int) -> None:
     Raises: ConfigError if this member was removed for good; FatalError if the disk refused.
     """
     hard_state, meta = storage.initial_state()
-    low, high = storage.first_index(), storage.last_index() + 1
-    entries = storage.entries(low, high, _ALL_BYTES) if low < high else []
-    known = [entry for entry in entries if entry.index <= hard_state.commit]
+    committed = _entries(storage, storage.first_index(), hard_state.commit + 1)
+    known = [entry for entry in committed if entry.kind == EntryKind.CONF_CHANGE]
+    tail = list(_entries(storage, hard_state.commit + 1, storage.last_index() + 1))
     if member_id in removed_ids(tree) or any(_is_removal_of(member_id, e) for e in known):
         raise ConfigError(
             f"member {member_id:x} was removed from its cluster, and its id is never used again:"
@@ -53,20 +53,28 @@ def force_new_cluster(storage: Storage, tree: Tree, member_id: int) -> None:
         )
     # A tail is replaced only by entries of a later term.
     term = hard_state.term + 1
-    added = _without_removal_of(member_id, entries[len(known) :], term)
-    kept = [*known, *entries[len(known) : len(entries) - len(added)], *added]
+    added = _without_removal_of(member_id, tail, term)
+    kept = [*known, *tail[: len(tail) - len(added)], *added]
     changes = _changes_to_one(_members_after(meta.conf, kept), member_id)
     added += [
         Entry(term, index, EntryKind.CONF_CHANGE, encode_conf_change(change))
         for index, change in enumerate(changes, storage.last_index() + 1)
     ]
     commit = storage.last_index() + len(changes)
-    if len(known) < len(entries):
-        log.info("keeping %d WAL entries that may be uncommitted", len(entries) - len(known))
+    if tail:
+        log.info("keeping %d WAL entries that may be uncommitted", len(tail))
     if added or commit > hard_state.commit:
         forced = HardState(term, 0, commit)
         storage.write(forced, added)
         storage.stabilise(forced, added)
+
+
+def _entries(storage: Storage, low: int, high: int) -> Iterator[Entry]:
+    """Yield all of [low, high): what is on disk alone comes a part at a time."""
+    while low < high:
+        part = storage.entries(low, high, _ALL_BYTES)
+        yield from part
+        low += len(part)
 
 
 def _without_removal_of(member_id: int, tail: list[Entry], term: int) -> list[Entry]:

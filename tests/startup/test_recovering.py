@@ -23,11 +23,12 @@ from etcdpy.consensus.messages import (
 from etcdpy.startup.recovering import UNKNOWN_PEER_URL, force_new_cluster
 from etcdpy.store.datadir import DataDir
 from etcdpy.store.files import OsFiles
-from etcdpy.store.storage import Storage
+from etcdpy.store.storage import Limits, Storage
 from etcdpy.tree.machine import NUMBER as TREE
 from etcdpy.tree.members import Member, list_members
 from etcdpy.tree.tree import Tree
 from tests.simulation.disk import save_snapshot
+from tests.store import helpers
 from tests.tree.rows import rows
 
 ME, SECOND, THIRD = 1, 2, 3
@@ -174,6 +175,16 @@ def test_members_that_only_the_snapshot_knows_are_removed(data_dir: DataDir) -> 
         change_to_remove(SECOND),
         change_to_remove(THIRD),
     ]
+
+
+def test_members_are_found_in_all_of_a_log_that_memory_does_not_hold(data_dir: DataDir) -> None:
+    fourth = change_to_add(Member(4, ("http://127.0.0.1:4",)))
+    storage = new_log(data_dir, log_of(*FOUNDERS), 3)
+    write(storage, HardState(2, 0, 4), log_of(*FOUNDERS, fourth, term=2)[3:])
+    storage.close()
+    storage = Storage.recover(data_dir, Limits(memory_bytes=0)).storage
+    force_new_cluster(storage, Tree(), ME)
+    assert [member.id for member in members_after(helpers.log_of(storage))] == [ME]
 
 
 def test_a_member_that_its_log_does_not_know_is_added_first(data_dir: DataDir) -> None:
