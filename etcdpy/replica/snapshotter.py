@@ -176,9 +176,12 @@ class Snapshotter:
     async def _find_place(self) -> SnapshotMeta | None:
         """Return where the machines stand, which holds until the caller lets others run.
 
-        None while a received snapshot is being put in their place.
+        None while a received snapshot is being put in their place, or if they were stopped amid an
+        entry.
         """
-        while self._driver.is_amid_entry:  # noqa: ASYNC110 - the driver tells nobody
+        while self._driver.is_amid_entry:  # the driver tells nobody
+            if not self._is_on:
+                return None
             await asyncio.sleep(REST_S)
         return self._driver.applied_meta()
 

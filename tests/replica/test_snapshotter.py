@@ -166,6 +166,19 @@ def test_none_ends_amid_an_entry() -> None:
     run_virtual(test)
 
 
+def test_a_stop_does_not_wait_for_an_entry_that_nobody_goes_on_with() -> None:
+    async def test() -> None:
+        rig = Rig()
+        rig.driver.is_amid_entry = True  # for good: the driver is stopped first
+        rig.snapshotter.note_applied(10)
+        await asyncio.sleep(1.5 * REST_S)
+        async with asyncio.timeout(10 * REST_S):
+            await rig.snapshotter.stop()
+        assert (rig.storage.snapshot_meta(), rig.fatal) == (SnapshotMeta(), [])
+
+    run_virtual(test)
+
+
 def test_others_have_the_loop_to_themselves_between_two_slices(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
