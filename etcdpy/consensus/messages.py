@@ -27,23 +27,31 @@ class Entry(NamedTuple):
     data: bytes
 
 
-EntryFields = tuple[int, int, int, bytes]  # term, index, kind, data
+EntryTuple = tuple[int, int, int, bytes]  # term, index, kind, data
+
+# What an entry takes in memory beside its data: a tuple of four, two integers, the bytes' head.
+ENTRY_MEMORY_BYTES = 160
 
 # What is done to each entry of a batch is done in loops of C: `Entry(...)` and a comprehension are
 # frames of Python, and take three times as long (`tests.consensus.measure`).
-_make_entry: Callable[[EntryFields], Entry] = partial(tuple.__new__, Entry)
+_make_entry: Callable[[EntryTuple], Entry] = partial(tuple.__new__, Entry)
 _kind_of = itemgetter(2)
 _data_of = itemgetter(3)
 
 
-def make_entries(rows: Iterable[EntryFields]) -> list[Entry]:
+def make_entries(rows: Iterable[EntryTuple]) -> list[Entry]:
     """Return the entries that have these fields, which are known to be right."""
     return list(map(_make_entry, rows))
 
 
-def size_of(entries: Iterable[Entry]) -> int:
+def size_of(entries: Iterable[EntryTuple]) -> int:
     """Return how many bytes of data the entries hold."""
     return sum(map(len, map(_data_of, entries)))
+
+
+def memory_of(entries: Sequence[EntryTuple]) -> int:
+    """Return about how many bytes of memory the entries take."""
+    return size_of(entries) + ENTRY_MEMORY_BYTES * len(entries)
 
 
 def has_change(entries: Iterable[Entry]) -> bool:

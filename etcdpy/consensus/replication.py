@@ -11,6 +11,7 @@ from itertools import count, repeat
 from etcdpy.base.errors import FatalError
 from etcdpy.consensus import reads, retention
 from etcdpy.consensus.messages import (
+    ENTRY_MEMORY_BYTES,
     HINT_COMMIT_ONLY,
     EntriesRequest,
     Entry,
@@ -35,7 +36,7 @@ def append_own(state: State, kind: int, datas: Sequence[bytes]) -> None:
     log.append(make_entries(zip(repeat(state.term), indexes, repeat(kind), datas)))
     size_bytes = sum(map(len, datas))
     state.uncommitted_bytes += size_bytes
-    state.appended_bytes += size_bytes + retention.ENTRY_MEMORY_BYTES * len(datas)
+    state.appended_bytes += size_bytes + ENTRY_MEMORY_BYTES * len(datas)
     state.is_append_due = True
 
 

@@ -17,8 +17,6 @@ from etcdpy.consensus.state import State
 #: A claim ends when its member was not heard of for so many checks of the quorum in a row, each an
 #: election timeout: time to start again with what it was sent, not to be repaired.
 SILENT_CHECKS_MAX = 10
-#: What an entry takes beside its data, at most.
-ENTRY_MEMORY_BYTES = 160
 
 
 def claim(state: State, progress: Progress, index: int) -> None:

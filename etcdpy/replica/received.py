@@ -105,7 +105,7 @@ class ReceivedSnapshots:
             self._prepared = self._read(meta, reader)
             self._prepare_data(reader.level)
 
-        writer = self._storage.begin_received(meta if version == FIRST_VERSION else None)
+        writer = self._storage.snapshots.begin_received(meta if version == FIRST_VERSION else None)
         return ReceivedFile(writer, meta, prepare)
 
     def note_applied(self, applied: int) -> None:
@@ -123,7 +123,7 @@ class ReceivedSnapshots:
         if prepared is not None and prepared.meta == meta:
             self._written = prepared
         else:  # another one has begun to arrive meanwhile
-            with self._storage.open_received(meta) as reader:
+            with self._storage.snapshots.open(meta, is_received=True) as reader:
                 self._written = self._read(meta, reader)
         self._storage.install(meta, hard_state)
 

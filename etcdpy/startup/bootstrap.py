@@ -40,7 +40,8 @@ from etcdpy.startup.resolving import find_difference, resolve_deadline
 from etcdpy.startup.shelf import new_shelf
 from etcdpy.store.datadir import DataDir
 from etcdpy.store.findings import Finding
-from etcdpy.store.storage import Limits, Storage
+from etcdpy.store.storage import Storage
+from etcdpy.store.wal import Limits
 from etcdpy.tls.contexts import ClientTls
 from etcdpy.tree import machine as tree_machine
 from etcdpy.tree.members import Member

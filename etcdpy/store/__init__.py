@@ -12,8 +12,7 @@ Its one main object is `storage.Storage`, the Storage that consensus asks for.  
    `begin_received`, blocks, `finish`; `install` in the log's thread; `installed` on the loop.
 
 Every operation on a disk goes through `files.Files`, so that tests can lose, tear, delay and fail
-it.  Values come and go as plain tuples: (term, index, kind, data) is an entry, (term, vote,
-commit) a hard state, (index, term, configuration) a snapshot's place.
+it.  The values are those of `consensus.messages`; what is read back from frames is plain tuples.
 
 It must never know what an entry means, nor import the packages that do.
 """

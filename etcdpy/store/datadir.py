@@ -24,18 +24,17 @@ Source: spec/v2/cluster.md sections 1 and 5 for what etcd does; the names are ou
 
 import json
 from contextlib import suppress
+from os.path import join, normpath
 from typing import NamedTuple
 
 from etcdpy.base.errors import ConfigError, FatalError
 from etcdpy.store.etcd_files import PROXY_FILE, find_log_file, find_member_file, is_proxys
 from etcdpy.store.files import (
     Files,
-    join,
-    normal,
+    attempt,
     parent,
     read_whole,
     reason,
-    refused,
     write_whole,
 )
 from etcdpy.store.record import decode_segment_head
@@ -108,8 +107,8 @@ class DataDir:
             DataDirInUseError if another process has it; FatalError if it is damaged or of a
             later version.
         """
-        path = normal(path)
-        wal_path = normal(wal_path) if wal_path else join(path, WAL_NAME)
+        path = normpath(path)
+        wal_path = normpath(wal_path) if wal_path else join(path, WAL_NAME)
         names = _list_data_dir(files, path)
         _refuse_etcd(files, path, names)
         lock = _lock(files, path, LOCK_NAME)
@@ -120,7 +119,9 @@ class DataDir:
             _check_log(data_dir, found)
             if not data_dir.is_fresh:
                 data_dir._lock_log()
-                _make_again(files, data_dir.snapshots_path)
+                # A folder that was empty may have been left out of a copy.
+                with attempt("make", data_dir.snapshots_path):
+                    make_dirs(files, data_dir.snapshots_path)
         except BaseException:
             files.close(lock)
             raise
@@ -142,11 +143,11 @@ class DataDir:
         Raises: ConfigError if somebody else has put a log there meanwhile; DataDirInUseError if
             another process has the log; FatalError if the disk refused.
         """
-        try:
+        with attempt("create a store in", self.path):
             # Also where they exist: who made them may have been killed before they were durable.
             make_dirs(self.files, self.path)
             make_dirs(self.files, self.snapshots_path)
-            self._make_log_dir()
+            _make_given(self.files, self.wal_path, "log")
             self._lock_log()
             _check_log(self, self._found)
             for name in self.files.list_names(self.wal_path):
@@ -154,15 +155,11 @@ class DataDir:
                     self.files.unlink(join(self.wal_path, name))
             self.files.fsync_dir(self.wal_path)
             self._write_format(_CREATING, self.format_version)
-        except OSError as error:
-            raise refused("create a store in", self.path, error) from error
 
     def finish_creation(self) -> None:
         """Say that the log exists.  Raises: FatalError if the disk refused."""
-        try:
+        with attempt("create a store in", self.path):
             self._write_format(_READY, self.format_version)
-        except OSError as error:
-            raise refused("create a store in", self.path, error) from error
         self.is_fresh = False
 
     def raise_format(self, version: int) -> None:
@@ -173,25 +170,14 @@ class DataDir:
         assert version <= FORMAT_VERSION
         if version <= self.format_version:
             return
-        try:
+        with attempt("write", join(self.path, FORMAT_NAME)):
             self._write_format(_READY, version)
-        except OSError as error:
-            raise refused("write", join(self.path, FORMAT_NAME), error) from error
         self.format_version = version
 
     def close(self) -> None:
         """Unlock the directory and the log."""
         for lock in reversed(self._locks):
             self.files.close(lock)
-
-    def _make_log_dir(self) -> None:
-        """Raises: ConfigError with the path as it was given: it may be any."""
-        try:
-            make_dirs(self.files, self.wal_path)
-        except OSError as error:
-            raise ConfigError(
-                f"cannot access log directory: mkdir {self.wal_path}: {reason(error)}"
-            ) from error
 
     def _lock_log(self) -> None:
         """Raises: as `_lock`."""
@@ -221,40 +207,32 @@ def make_dirs(files: Files, path: str) -> None:
         files.fsync_dir(parent(path))
 
 
-def _make_again(files: Files, path: str) -> None:
-    """Make a folder that may have been left out of a copy, since it was empty.
-
-    Raises: FatalError if the disk refused.
-    """
-    try:
-        make_dirs(files, path)
-    except OSError as error:
-        raise refused("make", path, error) from error
-
-
 def _list_data_dir(files: Files, path: str) -> list[str]:
     """Return the names in the data directory, which exists afterwards."""
     try:
         return files.list_names(path)
     except FileNotFoundError:
-        pass
+        _make_given(files, path, "data")
+        return []
     except OSError as error:
         raise ConfigError(f"error listing data dir: {path}") from error
+
+
+def _make_given(files: Files, path: str, kind: str) -> None:
+    """Make a directory that the operator has named: it may be any.  Raises: ConfigError."""
     try:
         make_dirs(files, path)
     except OSError as error:
-        raise ConfigError(f"cannot access data directory: mkdir {path}: {reason(error)}") from error
+        raise ConfigError(
+            f"cannot access {kind} directory: mkdir {path}: {reason(error)}"
+        ) from error
+
+
+def _names_ending(files: Files, path: str, suffix: str) -> list[str]:
+    """Return such names in a directory, none if it is missing or is no directory."""
+    with attempt("read", path), suppress(FileNotFoundError, NotADirectoryError):
+        return [name for name in files.list_names(path) if name.endswith(suffix)]
     return []
-
-
-def _list_if_there(files: Files, path: str) -> list[str]:
-    """Return the names in a directory, none if it is missing or is no directory."""
-    try:
-        return files.list_names(path)
-    except (FileNotFoundError, NotADirectoryError):
-        return []
-    except OSError as error:
-        raise refused("read", path, error) from error
 
 
 def _refuse_etcd(files: Files, path: str, names: list[str]) -> None:
@@ -294,32 +272,25 @@ def _read_format(files: Files, path: str) -> _Format:
     """
     format_path = join(path, FORMAT_NAME)
     data = read_whole(files, format_path)
-    try:
+    with attempt("make durable", format_path):
         files.fsync_dir(path)
-    except OSError as error:
-        raise refused("make durable", format_path, error) from error
-    try:
+    with suppress(ValueError, TypeError, KeyError):
         content = json.loads(data)
         version = content["version"]
-        if version in range(_FIRST_VERSION, FORMAT_VERSION + 1):
-            found = _Format(content["state"], bytes.fromhex(content["id"]), version)
-            if found.state in (_CREATING, _READY):
-                return found
-    except (ValueError, TypeError, KeyError) as error:
-        raise FatalError(f"{format_path}: damaged: {data[:100]!r}") from error
-    if version not in range(_FIRST_VERSION, FORMAT_VERSION + 1):
-        raise FatalError(
-            f"{format_path}: unknown format version {version!r}: "
-            f"this program reads versions {_FIRST_VERSION} to {FORMAT_VERSION}"
-        )
+        if version not in range(_FIRST_VERSION, FORMAT_VERSION + 1):
+            raise FatalError(
+                f"{format_path}: unknown format version {version!r}: "
+                f"this program reads versions {_FIRST_VERSION} to {FORMAT_VERSION}"
+            )
+        if content["state"] in (_CREATING, _READY):
+            return _Format(content["state"], bytes.fromhex(content["id"]), version)
     raise FatalError(f"{format_path}: damaged: {data[:100]!r}")
 
 
 def _check_log(data_dir: DataDir, found: _Format | None) -> None:
     """Raise ConfigError or FatalError unless the log is where a store in this state has it."""
     files, wal_path = data_dir.files, data_dir.wal_path
-    names = _list_if_there(files, wal_path)
-    segments = [name for name in names if name.endswith(SEGMENT_SUFFIX)]
+    segments = _names_ending(files, wal_path, SEGMENT_SUFFIX)
     if found is not None and found.state == _READY:
         if not segments:
             raise FatalError(
@@ -330,11 +301,7 @@ def _check_log(data_dir: DataDir, found: _Format | None) -> None:
     if etcds := find_log_file(files, wal_path):
         raise ConfigError(f"{wal_path} holds the write-ahead log of an etcd ({etcds})")
     if found is None:
-        snapshots = [
-            name
-            for name in _list_if_there(files, data_dir.snapshots_path)
-            if name.endswith(SNAPSHOT_SUFFIX)
-        ]
+        snapshots = _names_ending(files, data_dir.snapshots_path, SNAPSHOT_SUFFIX)
         if segments or snapshots:
             raise ConfigError(
                 f"data directory {data_dir.path} has no {FORMAT_NAME} file, but there are "

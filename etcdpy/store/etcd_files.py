@@ -8,8 +8,9 @@ Source: spec/v2/cluster.md sections 5 and 9.
 """
 
 import re
+from os.path import join
 
-from etcdpy.store.files import Files, join, refused
+from etcdpy.store.files import Files, refused
 
 _LOG_FILE = re.compile(r"[0-9a-f]{16}-[0-9a-f]{16}\.wal")
 _SNAPSHOT_FILE = re.compile(r"[0-9a-f]{16}-[0-9a-f]{16}\.snap|db")

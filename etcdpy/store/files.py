@@ -1,6 +1,6 @@
 """The few things that the store asks of an operating system, and their real implementation.
 
-Nothing else in the package touches `os`, so that a test that hands in other `Files` can lose
+Nothing else in the package touches a disk, so that a test that hands in other `Files` can lose
 unsynced pages, tear writes, fill the disk and fail any call.  Keep the list short: each operation
 here is one whose failure somebody has to have thought about.
 """
@@ -8,7 +8,8 @@ here is one whose failure somebody has to have thought about.
 import errno
 import fcntl
 import os
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from typing import Protocol
 
 from etcdpy.base.errors import FatalError
@@ -105,15 +106,12 @@ class OsFiles:
 
     def read(self, handle: int, offset: int, length: int) -> bytes:
         data = os.pread(handle, length, offset)
-        if len(data) == length:
-            return data
-        parts = []
-        while data:
-            parts.append(data)
-            offset += len(data)
-            length -= len(data)
-            data = os.pread(handle, length, offset)
-        return b"".join(parts)
+        while len(data) < length:
+            more = os.pread(handle, length - len(data), offset + len(data))
+            if not more:
+                break
+            data += more
+        return data
 
     def read_cached(self, handle: int, offset: int, length: int) -> bytes | None:
         data = bytearray(length)
@@ -129,15 +127,11 @@ class OsFiles:
 
     def write(self, handle: int, offset: int, data: bytes) -> None:
         written = os.pwrite(handle, data, offset)
-        if written == len(data):
-            return
-        rest = memoryview(data)
-        while written < len(rest):
-            rest = rest[written:]
-            offset += written
-            written = os.pwrite(handle, rest, offset)
-            if written == 0:
+        while written < len(data):
+            more = os.pwrite(handle, memoryview(data)[written:], offset + written)
+            if more == 0:
                 raise OSError(errno.EIO, os.strerror(errno.EIO), "write made no progress")
+            written += more
 
     def size(self, handle: int) -> int:
         return os.fstat(handle).st_size
@@ -213,19 +207,30 @@ def reason(error: OSError) -> str:
     return os.strerror(error.errno).lower()
 
 
-def read_whole(files: Files, path: str) -> bytes:
-    """Return all bytes of a file.
-
-    Raises: FatalError naming the file, if it cannot be read.
-    """
+@contextmanager
+def attempt(action: str, path: str) -> Iterator[None]:
+    """Raise FatalError if the system refuses anything in the block, which is to `action` `path`."""
     try:
+        yield
+    except OSError as error:
+        raise refused(action, path, error) from error
+
+
+@contextmanager
+def opened(files: Files, path: str, action: str = "read") -> Iterator[int]:
+    """Have a file's handle for the block, which is an `attempt`."""
+    with attempt(action, path):
         handle = files.open(path)
         try:
-            return files.read(handle, 0, files.size(handle))
+            yield handle
         finally:
             files.close(handle)
-    except OSError as error:
-        raise refused("read", path, error) from error
+
+
+def read_whole(files: Files, path: str) -> bytes:
+    """Return all bytes of a file.  Raises: FatalError naming it, if it cannot be read."""
+    with opened(files, path) as handle:
+        return files.read(handle, 0, files.size(handle))
 
 
 def write_whole(files: Files, path: str, data: bytes) -> None:
@@ -246,16 +251,6 @@ def write_whole(files: Files, path: str, data: bytes) -> None:
     files.fsync_dir(parent(path))
 
 
-def join(directory: str, name: str) -> str:
-    """Return the path of `name` in `directory`."""
-    return os.path.join(directory, name)
-
-
 def parent(path: str) -> str:
-    """Return the directory that holds `path`."""
+    """Return the directory that holds `path`, which has no trailing slash."""
     return os.path.dirname(path) or "."
-
-
-def normal(path: str) -> str:
-    """Return `path` in its shortest form: no trailing slash, so that `parent` is what it says."""
-    return os.path.normpath(path)

@@ -24,6 +24,7 @@ from zlib import crc32
 import msgpack
 
 from etcdpy.base.errors import FatalError
+from etcdpy.consensus.messages import EntryTuple
 
 FORMAT_VERSION = 1
 SEGMENT_MAGIC = b"etcdpyWL"
@@ -32,17 +33,12 @@ SALT_BYTES = 8
 BATCH = 1  # entries and, or, a hard state
 INSTALL = 2  # a snapshot from another member replaced the log
 
-_SEGMENT = struct.Struct("<8sIII")
+HEAD = struct.Struct("<8sIII")  # a snapshot file begins in the same way
 _FRAME = struct.Struct("<8sIIQ")
 _CRC = struct.Struct("<I")
 FRAME_HEAD_BYTES = _FRAME.size + _CRC.size
 
-EntryTuple = tuple[int, int, int, bytes]  # term, index, kind, data
 HardStateTuple = tuple[int, int, int]  # term, vote, commit
-
-
-# What an entry takes in memory beside its data: a tuple of four, two integers, the bytes' head.
-ENTRY_MEMORY_BYTES = 160
 
 # Everything that unpacking arbitrary bytes, or taking apart what came out, can raise.
 BAD_SHAPE = (ValueError, TypeError, msgpack.UnpackException)
@@ -83,11 +79,16 @@ class Frame(NamedTuple):
     crc: int
 
 
+def head_crc(version: int, body: bytes) -> int:
+    """Return the checksum in a file's HEAD."""
+    return crc32(body, crc32(struct.pack("<II", version, len(body))))
+
+
 def encode_segment_head(head: SegmentHead) -> bytes:
     """Return the first bytes of a segment."""
     body: bytes = msgpack.packb(head)
-    crc = crc32(body, crc32(struct.pack("<II", FORMAT_VERSION, len(body))))
-    return _SEGMENT.pack(SEGMENT_MAGIC, FORMAT_VERSION, len(body), crc) + body
+    crc = head_crc(FORMAT_VERSION, body)
+    return HEAD.pack(SEGMENT_MAGIC, FORMAT_VERSION, len(body), crc) + body
 
 
 def decode_segment_head(data: bytes, path: str) -> tuple[SegmentHead, Link]:
@@ -96,22 +97,23 @@ def decode_segment_head(data: bytes, path: str) -> tuple[SegmentHead, Link]:
     Raises: FatalError naming the file: a head is made durable before the segment gets its name,
         so one that is damaged is never a tear.
     """
-    if len(data) < _SEGMENT.size or not data.startswith(SEGMENT_MAGIC):
+    if len(data) < HEAD.size or not data.startswith(SEGMENT_MAGIC):
         raise FatalError(f"{path}: not a write-ahead log segment: its head is damaged at offset 0")
-    _, version, length, crc = _SEGMENT.unpack_from(data)
+    _, version, length, crc = HEAD.unpack_from(data)
     if version != FORMAT_VERSION:
         raise FatalError(
             f"{path}: unknown format version {version} at offset {len(SEGMENT_MAGIC)}: "
             f"this program reads version {FORMAT_VERSION}"
         )
-    end = _SEGMENT.size + length
-    body = data[_SEGMENT.size : end]
-    if len(body) != length or crc != crc32(body, crc32(struct.pack("<II", version, length))):
+    end = HEAD.size + length
+    body = data[HEAD.size : end]
+    if len(body) != length or crc != head_crc(version, body):
         raise FatalError(f"{path}: the segment's head is damaged at offset 0")
     try:
-        return _segment_head(msgpack.unpackb(body, use_list=False)), Link(0, end, crc)
+        head = _segment_head(msgpack.unpackb(body, use_list=False))
     except BAD_SHAPE as error:
         raise FatalError(f"{path}: the segment's head at offset 0 makes no sense") from error
+    return head, Link(head.sequence, end, crc)
 
 
 def _segment_head(values: Any) -> SegmentHead:
@@ -120,8 +122,7 @@ def _segment_head(values: Any) -> SegmentHead:
     for text in (salt, store_id, metadata):
         if not isinstance(text, bytes):
             raise TypeError("bytes expected")
-    check_ints(sequence, index, term)
-    check_ints(*previous)
+    check_ints(sequence, index, term, *previous)
     state = as_hard_state(hard_state)
     if state[2] > index:
         raise ValueError("commit past the log's end")

@@ -9,62 +9,56 @@ together.
 from dataclasses import dataclass
 
 from etcdpy.base.errors import FatalError
-from etcdpy.store.files import Files
+from etcdpy.consensus.messages import SnapshotMeta
 from etcdpy.store.replay import Replay, replay
 from etcdpy.store.segments import Segment
-from etcdpy.store.snapshot_file import FIRST_LEVEL, Damage, MetaTuple
+from etcdpy.store.snapshot_file import FIRST_LEVEL, Damage
+from etcdpy.store.snapshot_reader import SnapshotReader
 from etcdpy.store.snapshots import Found, Skipped, Snapshots
-
-EMPTY_META: MetaTuple = (0, 0, ((), ()))  # the state before the first entry; has no file
 
 
 @dataclass(frozen=True, slots=True)
 class Choice:
     """What to go on from."""
 
-    meta: MetaTuple
+    meta: SnapshotMeta
     level: int  # of the cluster at that place
     found: Found | None  # None: from the empty snapshot
     log: Replay
-    skipped: list[Skipped]
+    skipped: Skipped
 
 
 def choose(
-    files: Files,
-    snapshots: Snapshots,
-    candidates: list[Found],
-    segments: list[Segment],
-    *,
-    memory_bytes: int,
+    snapshots: Snapshots, candidates: list[Found], segments: list[Segment], memory_bytes: int
 ) -> Choice:
     """Return the newest of `candidates` (newest first) that is whole and joins the log.
 
     Raises: FatalError naming files if none does, or if one shows that a part of the log is lost.
     """
-    skipped: list[Skipped] = []
+    skipped: Skipped = {}
     for found in candidates:
         try:
             meta, level = _check(snapshots, found)
         except Damage as damage:
-            skipped.append(Skipped(found, str(damage)))
+            skipped[found] = str(damage)
             continue
-        log = replay(files, segments, found.index, memory_bytes)
+        log = replay(snapshots.files, segments, found.index, memory_bytes)
         if log.joins(found.index, found.term):
             return Choice(meta, level, found, log, skipped)
-        skipped.append(Skipped(found, _problem(found, log, segments)))
-    log = replay(files, segments, 0, memory_bytes)
+        skipped[found] = _problem(found, log, segments)
+    log = replay(snapshots.files, segments, 0, memory_bytes)
     if log.joins(0, 0):
-        return Choice(EMPTY_META, FIRST_LEVEL, None, log, skipped)
-    reasons = "; ".join(f"{found.path}: {problem}" for found, problem in skipped)
+        return Choice(SnapshotMeta(), FIRST_LEVEL, None, log, skipped)
+    reasons = "; ".join(f"{found.path}: {problem}" for found, problem in skipped.items())
     raise FatalError(
-        f"{segments[0].path}: the log begins after entry {log.base_index}, "
+        f"{segments[0].path}: the log begins after entry {log.spans.compacted_index}, "
         f"and no snapshot joins it: {reasons or 'there is none'}"
     )
 
 
-def _check(snapshots: Snapshots, found: Found) -> tuple[MetaTuple, int]:
+def _check(snapshots: Snapshots, found: Found) -> tuple[SnapshotMeta, int]:
     """Return where a snapshot stands, once it was read whole.  Raises: Damage, FatalError."""
-    with snapshots.open(found.path) as reader:
+    with SnapshotReader(snapshots.files, found.path, snapshots.store_id) as reader:
         if reader.meta[:2] != (found.index, found.term):
             raise Damage("its name does not say where it stands")
         reader.verify()
@@ -78,8 +72,8 @@ def _problem(found: Found, log: Replay, segments: list[Segment]) -> str:
     """
     if found.is_received:
         return "it had not yet replaced the log when the process ended"
-    if found.index < log.base_index:
-        return f"the log begins later, after entry {log.base_index}"
+    if found.index < log.spans.compacted_index:
+        return f"the log begins later, after entry {log.spans.compacted_index}"
     if found.index > log.end.index:
         raise FatalError(
             f"{segments[-1].path}: the log ends at entry {log.end.index}, before snapshot "

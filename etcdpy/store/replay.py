@@ -9,18 +9,15 @@ from collections import deque
 from collections.abc import Sequence
 from dataclasses import dataclass
 from itertools import chain
-from operator import itemgetter
 from typing import NamedTuple
 
 from etcdpy.base.errors import FatalError
-from etcdpy.consensus.messages import Entry, make_entries
+from etcdpy.consensus.messages import Entry, EntryTuple, make_entries, memory_of
 from etcdpy.store.files import Files, read_whole
 from etcdpy.store.record import (
     BAD_SHAPE,
     BATCH,
-    ENTRY_MEMORY_BYTES,
     INSTALL,
-    EntryTuple,
     Frame,
     HardStateTuple,
     SegmentHead,
@@ -29,8 +26,6 @@ from etcdpy.store.record import (
 )
 from etcdpy.store.segments import Place, Segment, frames
 from etcdpy.store.spans import Spans
-
-_data_of = itemgetter(3)
 
 UNKNOWN_TERM = -1  # of an entry in a segment that is not read or gone; equal to no term
 
@@ -80,28 +75,21 @@ class LogEnd:
         if hard_state is not None:
             self.hard_state = (hard_state[0], hard_state[1], hard_state[2])
 
-    def install(self, hard_state: HardStateTuple, index: int, term: int) -> None:
-        """Take in a snapshot that is now all of the log."""
-        self.index, self.term = index, term
-        self.hard_state = hard_state
-
 
 class Replay:
     """The log as replayed, without what a snapshot at `floor` makes superfluous.
 
-    Invariants: `entries` are contiguous and end at `end.index`; the first one is
-    `max(base_index + 1, floor)`, or a later one where they would take more than `memory_bytes`;
-    all that are left out for that are committed.  `spans` has all after the base.  They are kept by
-    the frame, so that what is left out costs little.
+    Invariants: `spans` has all entries after the base, which is its `compacted_index`.  `entries`
+    are those of them from `floor` to `end.index`, or from a later one where they would take more
+    than `memory_bytes`; all that are left out for that are committed.  They are kept by the frame,
+    so that what is left out costs little.
     """
 
     def __init__(self, head: SegmentHead, floor: int, memory_bytes: int) -> None:
         self.floor = floor
-        self.base_index = head.last_index
-        self.base_term = head.last_term
         self.end = LogEnd(head.last_index, head.last_term, head.hard_state)
         self._parts: deque[_Part] = deque()
-        self.spans = Spans(self.base_index, self.base_term)
+        self.spans = Spans(head.last_index, head.last_term)
         self._memory_bytes_max = memory_bytes
         self._memory_bytes = 0  # of all parts
 
@@ -112,9 +100,8 @@ class Replay:
 
     def joins(self, index: int, term: int) -> bool:
         """Return whether a snapshot at `floor` of this index and term is a point of this log."""
-        if index == self.base_index:
-            return term == self.base_term
-        return self.base_index < index <= self.end.index and self.spans.term(index) == term
+        spans = self.spans
+        return spans.compacted_index <= index <= self.end.index and spans.term(index) == term
 
     def read(self, data: bytes, frame: Frame, place: Place) -> None:
         """Take in one frame, which is at `place`.
@@ -133,11 +120,10 @@ class Replay:
             self._drop()
         elif frame.kind == INSTALL:
             hard_state, index, term = decode_install(data, frame)
-            self.base_index, self.base_term = index, term
             self._parts.clear()
             self._memory_bytes = 0
             self.spans.restart(index, term)
-            self.end.install(hard_state, index, term)
+            self.end = LogEnd(index, term, hard_state)
         else:
             raise ValueError(f"unknown kind of frame {frame.kind}")
 
@@ -149,9 +135,8 @@ class Replay:
         for index, entry in enumerate(entries, first):
             if entry[1] != index:
                 raise ValueError(f"entry {entry[1]} where entry {index} is due")
-        if first <= self.base_index:
-            self.base_index, self.base_term = first - 1, UNKNOWN_TERM
-            self.spans.restart(self.base_index, self.base_term)
+        if first <= self.spans.compacted_index:
+            self.spans.restart(first - 1, UNKNOWN_TERM)
         while self._parts and self._parts[-1].first >= first:
             self._memory_bytes -= self._parts.pop().size_bytes
         if self._parts:
@@ -164,7 +149,7 @@ class Replay:
             self._add(lowest, entries[lowest - first :])
 
     def _add(self, first: int, entries: Sequence[EntryTuple]) -> None:
-        size_bytes = sum(map(len, map(_data_of, entries))) + ENTRY_MEMORY_BYTES * len(entries)
+        size_bytes = memory_of(entries)
         self._parts.append(_Part(first, entries, size_bytes))
         self._memory_bytes += size_bytes
 
@@ -205,11 +190,7 @@ def replay(
     log = Replay(segments[start].head, floor, memory_bytes)
     for segment in segments[start:]:
         head = segment.head
-        if (log.end.index, log.end.term, log.end.hard_state) != (
-            head.last_index,
-            head.last_term,
-            head.hard_state,
-        ):
+        if log.end != LogEnd(head.last_index, head.last_term, head.hard_state):
             raise FatalError(f"{segment.path}: its head does not continue the log at offset 0")
         data = read_whole(files, segment.path)
         for frame in frames(data, head.salt, segment.head_end):

@@ -7,9 +7,10 @@ import errno
 import threading
 import weakref
 from contextlib import suppress
+from os.path import join
 
 from etcdpy.store.datadir import SCRATCH_NAME
-from etcdpy.store.files import Files, join
+from etcdpy.store.files import Files
 
 #: What such a file leaves of the disk, which the log needs more.
 ROOM_BYTES_MIN = 64 << 20

@@ -9,15 +9,14 @@ have a torn head, and what a crash leaves of a creation is a file whose name end
 
 import re
 from collections.abc import Iterator
+from os.path import join
 from typing import NamedTuple
 
 from etcdpy.base.errors import FatalError
-from etcdpy.store.files import Files, join, read_whole, refused
-from etcdpy.store.findings import Finding, StrangeFile, TailCut
+from etcdpy.store.files import Files, attempt, read_whole
+from etcdpy.store.findings import TailCut
 from etcdpy.store.record import (
-    SALT_BYTES,
     Frame,
-    HardStateTuple,
     Link,
     SegmentHead,
     decode_segment_head,
@@ -26,8 +25,6 @@ from etcdpy.store.record import (
     find_later_head,
 )
 
-#: A segment that has reached this is followed by a new one, as in etcd.
-SEGMENT_BYTES = 64_000_000
 SEGMENT_SUFFIX = ".segment"
 ASIDE_SUFFIX = SEGMENT_SUFFIX + ".tmp"
 _NAME = re.compile(r"([0-9a-f]{16})-([0-9a-f]{16})" + re.escape(SEGMENT_SUFFIX))
@@ -65,7 +62,7 @@ class Scan(NamedTuple):
     segments: list[Segment]
     tail: Tail
     leftovers: list[str]  # paths of unfinished creations
-    findings: list[Finding]
+    strangers: list[str]  # paths of all else
 
 
 class OpenSegment(NamedTuple):
@@ -91,31 +88,7 @@ def create_segment(files: Files, directory: str, head: SegmentHead) -> OpenSegme
     files.rename(aside, path)
     files.fsync_dir(directory)
     _, link = decode_segment_head(data, path)
-    link = link._replace(sequence=head.sequence)
     return OpenSegment(Segment(path, head, link.end), handle, link, len(data))
-
-
-def first_head(files: Files, store_id: bytes, metadata: bytes) -> SegmentHead:
-    """Return the head of the first segment of a new log."""
-    salt = files.random_bytes(SALT_BYTES)
-    return SegmentHead(1, salt, store_id, metadata, Link(0, 0, 0), 0, 0, (0, 0, 0))
-
-
-def next_head(
-    files: Files, head: SegmentHead, link: Link, last: tuple[int, int], hard_state: HardStateTuple
-) -> SegmentHead:
-    """Return the head of the segment that follows the one that began with `head` and ended at
-    `link`; `last` is the last entry's index and term.
-    """
-    salt = files.random_bytes(SALT_BYTES)
-    return head._replace(
-        sequence=head.sequence + 1,
-        salt=salt,
-        previous=link,
-        last_index=last[0],
-        last_term=last[1],
-        hard_state=hard_state,
-    )
 
 
 def scan(files: Files, directory: str, store_id: bytes) -> Scan:
@@ -124,7 +97,18 @@ def scan(files: Files, directory: str, store_id: bytes) -> Scan:
     Raises: FatalError naming file and offset for anything but a torn end of the last segment:
         a damaged head or frame, a segment missing, of another store, or cut short.
     """
-    found, leftovers, findings = _list_segments(files, directory)
+    with attempt("read", directory):
+        names = files.list_names(directory)
+    found: list[tuple[int, str]] = []  # sequence and path
+    leftovers, strangers = [], []
+    for name in names:
+        path = join(directory, name)
+        if match := _NAME.fullmatch(name):
+            found.append((int(match[1], 16), path))
+        elif name.endswith(ASIDE_SUFFIX):
+            leftovers.append(path)
+        else:
+            strangers.append(path)
     segments: list[Segment] = []
     tail: Tail | None = None
     for position, (sequence, path) in enumerate(found):
@@ -137,44 +121,20 @@ def scan(files: Files, directory: str, store_id: bytes) -> Scan:
         if tail is not None:
             _check_link(segments[-1], tail.link, path, head)
         segments.append(Segment(path, head, link.end))
-        tail = _read_tail(path, data, head.salt, link._replace(sequence=sequence))
+        tail = _read_tail(path, data, head.salt, link)
         if tail.cut is not None and position + 1 < len(found):
             raise _damaged(path, tail.cut.offset, f"{found[position + 1][1]} follows it")
         del data  # before the next is read
     if tail is None:
         raise FatalError(f"no write-ahead log segment in {directory}")
-    return Scan(segments, tail, leftovers, findings)
+    return Scan(segments, tail, leftovers, strangers)
 
 
-def frames(data: bytes, salt: bytes, offset: int) -> Iterator[Frame]:
-    """Yield the good frames from `offset` on, up to the first that is not."""
-    frame = find_frame(data, offset, salt)
-    while frame is not None:
+def frames(data: bytes, salt: bytes, offset: int, begins_at: int = 0) -> Iterator[Frame]:
+    """Yield the good frames from `offset` on, up to the first that is not; see `find_frame`."""
+    while (frame := find_frame(data, offset, salt, begins_at)) is not None:
         yield frame
-        frame = find_frame(data, frame.end, salt)
-
-
-def _list_segments(
-    files: Files, directory: str
-) -> tuple[list[tuple[int, str]], list[str], list[Finding]]:
-    """Return sequence and path of each segment in order, leftovers, and findings of strangers."""
-    try:
-        names = files.list_names(directory)
-    except OSError as error:
-        raise refused("read", directory, error) from error
-    found: list[tuple[int, str]] = []
-    leftovers: list[str] = []
-    findings: list[Finding] = []
-    for name in names:
-        path = join(directory, name)
-        match = _NAME.fullmatch(name)
-        if match:
-            found.append((int(match[1], 16), path))
-        elif name.endswith(ASIDE_SUFFIX):
-            leftovers.append(path)
-        else:
-            findings.append(StrangeFile(path))
-    return found, leftovers, findings
+        offset = frame.end
 
 
 def _check_link(before: Segment, link: Link, path: str, head: SegmentHead) -> None:

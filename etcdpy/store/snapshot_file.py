@@ -16,11 +16,11 @@ at its end.  By version 1 all rows are v2's tree's, taken before the file was be
                                                             rows, blocks, bytes in rows]
 """
 
-import struct
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 import msgpack
 
+from etcdpy.base.machine import Row
 from etcdpy.store.record import BAD_SHAPE
 
 FIRST_VERSION = 1
@@ -35,13 +35,8 @@ FIRST_LEVEL = 1
 # A block is what is packed before it is written, and read at a time.  One row may exceed it.
 BLOCK_BYTES = 256 * 1024
 
-HEAD = struct.Struct("<8sIII")
 ROWS_KIND = 1
 FOOT_KIND = 2
-
-ConfTuple = tuple[tuple[int, ...], ...]  # voters, learners
-MetaTuple = tuple[int, int, ConfTuple]  # index, term, configuration
-Row = tuple[Any, ...]
 
 
 class PackedRows(NamedTuple):

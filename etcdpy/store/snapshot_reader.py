@@ -4,17 +4,17 @@ Each row that is handed out has been checked.  By version 2 the foot is looked u
 to block, since it says where the snapshot stands; only who has read all before it may believe it.
 """
 
-import struct
 from collections.abc import Iterator
 from typing import Any
-from zlib import crc32
 
 import msgpack
 
 from etcdpy.base.blocks import HEAD_BYTES, Chain, read_head
 from etcdpy.base.errors import ContentError, FatalError
+from etcdpy.base.machine import Row
+from etcdpy.consensus.messages import ConfState, SnapshotMeta
 from etcdpy.store.files import Files, reason
-from etcdpy.store.record import BAD_SHAPE, check_ints
+from etcdpy.store.record import BAD_SHAPE, HEAD, check_ints, head_crc
 from etcdpy.store.snapshot_file import (
     FIRST_LEVEL,
     FIRST_MACHINE,
@@ -22,12 +22,9 @@ from etcdpy.store.snapshot_file import (
     FOOT_KIND,
     FORMAT_VERSION,
     FORMAT_VERSIONS,
-    HEAD,
     SNAPSHOT_MAGIC,
     Damage,
-    MetaTuple,
     PackedRows,
-    Row,
     unpack_rows,
 )
 
@@ -142,7 +139,7 @@ class SnapshotReader:
                 f"{len(SNAPSHOT_MAGIC)}: this program reads version {FORMAT_VERSION}"
             )
         body = self._read(HEAD.size, length)
-        if self._crc != crc32(body, crc32(struct.pack("<II", self.version, length))):
+        if self._crc != head_crc(self.version, body):
             raise Damage("damaged head at offset 0")
         self._body_at = HEAD.size + length
         try:
@@ -168,11 +165,11 @@ class SnapshotReader:
             raise Damage(f"its foot at offset {offset} makes no sense") from error
 
 
-def _checked(place: tuple[Any, ...], offset: int) -> tuple[MetaTuple, int]:
+def _checked(place: tuple[Any, ...], offset: int) -> tuple[SnapshotMeta, int]:
     """Return meta and level from what a file says at `offset`.  Raises: Damage."""
     try:
         index, term, conf, level = place
         check_ints(index, term, level, *(member_id for members in conf for member_id in members))
+        return SnapshotMeta(index, term, ConfState(*conf)), level
     except BAD_SHAPE as error:
         raise Damage(f"where it stands in the log makes no sense at offset {offset}") from error
-    return (index, term, conf), level

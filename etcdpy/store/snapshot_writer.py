@@ -5,26 +5,24 @@ choice: the first one, which knows only v2's tree, while members may still go ba
 reads no other.
 """
 
-import struct
 from collections.abc import Callable
 from contextlib import suppress
-from zlib import crc32
 
 import msgpack
 
 from etcdpy.base.blocks import Chain
 from etcdpy.base.errors import FatalError
-from etcdpy.store.files import Files, parent, refused
+from etcdpy.consensus.messages import SnapshotMeta
+from etcdpy.store.files import Files, attempt, parent
+from etcdpy.store.record import HEAD, head_crc
 from etcdpy.store.snapshot_file import (
     FIRST_LEVEL,
     FIRST_VERSION,
     FOOT_KIND,
     FORMAT_VERSION,
-    HEAD,
     ROWS_KIND,
     SNAPSHOT_MAGIC,
     Damage,
-    MetaTuple,
     PackedRows,
     check_rows,
 )
@@ -44,8 +42,8 @@ class SnapshotWriter:
         files: Files,
         aside: str,
         store_id: bytes,
-        path_of: Callable[[MetaTuple], str],
-        first_meta: MetaTuple | None = None,
+        path_of: Callable[[SnapshotMeta], str],
+        first_meta: SnapshotMeta | None = None,
     ) -> None:
         """Begin the file `aside`; of the first version if `first_meta` is where it stands.
 
@@ -59,27 +57,18 @@ class SnapshotWriter:
         self._first_meta = first_meta
         self._unsynced_bytes = 0
         self._totals = [0, 0, 0]  # rows, blocks, bytes in rows
-        self._offset = 0
-        try:
+        self.written_bytes = 0
+        with attempt("create", self._aside):
             with suppress(FileNotFoundError):
                 files.unlink(self._aside)
             self._handle = files.create(self._aside)
             self._is_open = True
-        except OSError as error:
-            raise refused("create", self._aside, error) from error
         self._put_head()
-
-    @property
-    def written_bytes(self) -> int:
-        """How large the file is so far."""
-        return self._offset
 
     def free_bytes(self) -> int:
         """Return how much more the disk takes.  Raises: FatalError if it does not say."""
-        try:
+        with attempt("look for room beside", self._aside):
             return self._files.room_bytes(parent(self._aside))
-        except OSError as error:
-            raise refused("look for room beside", self._aside, error) from error
 
     def write_packed(self, rows: PackedRows) -> None:
         """Add rows that are packed already.
@@ -87,11 +76,15 @@ class SnapshotWriter:
         Raises: FatalError if the disk refused; ValueError if these are not that many whole rows.
         """
         check_rows(rows)
-        self._put_block(rows)
+        machine = 0 if self._first_meta is not None else rows.machine
+        self._put(self._chain.frame(ROWS_KIND, rows.row_count, rows.data, machine))
+        self._totals[0] += rows.row_count
+        self._totals[1] += 1
+        self._totals[2] += len(rows.data)
 
     def finish(
         self,
-        meta: MetaTuple,
+        meta: SnapshotMeta,
         level: int = FIRST_LEVEL,
         read: Callable[[SnapshotReader], None] = SnapshotReader.verify,
     ) -> None:
@@ -103,64 +96,49 @@ class SnapshotWriter:
         Raises: FatalError if the disk refused or gives back something else.
         """
         self._put(self._chain.frame(FOOT_KIND, 0, self._foot(meta, level)))
-        try:
+        with attempt("make durable", self._aside):
             self._files.fdatasync(self._handle)
             self._files.close(self._handle)
             self._is_open = False
-        except OSError as error:
-            raise refused("make durable", self._aside, error) from error
         try:
             with SnapshotReader(self._files, self._aside, self._store_id) as reader:
                 read(reader)
         except Damage as error:
             raise FatalError(f"{self._aside}: written, but read back wrong: {error}") from error
         path = self._path_of(meta)
-        try:
+        with attempt("make durable", path):
             self._files.rename(self._aside, path)
             self._files.fsync_dir(parent(path))
-        except OSError as error:
-            raise refused("make durable", path, error) from error
 
     def abort(self) -> None:
         """Give up before the file has its name, and remove what was written.
 
         Raises: FatalError if the disk refused.
         """
-        try:
+        with attempt("remove", self._aside):
             if self._is_open:
                 self._files.close(self._handle)
             self._files.unlink(self._aside)
-        except OSError as error:
-            raise refused("remove", self._aside, error) from error
 
     def _put_head(self) -> None:
         version = FORMAT_VERSION if self._first_meta is None else FIRST_VERSION
         body = msgpack.packb((self._store_id, *(self._first_meta or ())))
-        crc = crc32(body, crc32(struct.pack("<II", version, len(body))))
+        crc = head_crc(version, body)
         self._chain = Chain(crc)
         self._put(HEAD.pack(SNAPSHOT_MAGIC, version, len(body), crc) + body)
 
-    def _foot(self, meta: MetaTuple, level: int) -> bytes:
+    def _foot(self, meta: SnapshotMeta, level: int) -> bytes:
         """Return the body of the foot."""
         if self._first_meta is None:
             return bytes(msgpack.packb((*meta, level, *self._totals)))
         assert (meta, level) == (self._first_meta, FIRST_LEVEL)
         return bytes(msgpack.packb(self._totals))
 
-    def _put_block(self, rows: PackedRows) -> None:
-        machine = 0 if self._first_meta is not None else rows.machine
-        self._put(self._chain.frame(ROWS_KIND, rows.row_count, rows.data, machine))
-        self._totals[0] += rows.row_count
-        self._totals[1] += 1
-        self._totals[2] += len(rows.data)
-
     def _put(self, data: bytes) -> None:
-        try:
-            self._files.write(self._handle, self._offset, data)
+        with attempt(f"write at offset {self.written_bytes} of", self._aside):
+            self._files.write(self._handle, self.written_bytes, data)
             self._unsynced_bytes += len(data)
             if self._unsynced_bytes >= UNSYNCED_BYTES_MAX:
                 self._files.fdatasync(self._handle)
                 self._unsynced_bytes = 0
-        except OSError as error:
-            raise refused(f"write at offset {self._offset} of", self._aside, error) from error
-        self._offset += len(data)
+        self.written_bytes += len(data)

@@ -12,11 +12,15 @@ A file that is not whole is renamed `….broken` at start and never counted.
 import re
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
+from functools import partial
+from os.path import join
 from typing import NamedTuple
 
-from etcdpy.store.files import Files, join, refused
-from etcdpy.store.findings import Finding, SnapshotSkipped, StrangeFile
-from etcdpy.store.snapshot_file import MetaTuple
+from etcdpy.base.errors import FatalError
+from etcdpy.consensus.messages import SnapshotMeta
+from etcdpy.store.files import Files, attempt, opened
+from etcdpy.store.findings import Finding, SnapshotSkipped
+from etcdpy.store.snapshot_file import Damage
 from etcdpy.store.snapshot_reader import SnapshotReader
 from etcdpy.store.snapshot_writer import SnapshotWriter
 
@@ -44,98 +48,86 @@ class Listing(NamedTuple):
 
     snapshots: list[Found]  # newest first
     leftovers: list[str]  # paths of unfinished files
-    findings: list[Finding]
+    strangers: list[str]  # paths of what is not ours
 
 
-class Skipped(NamedTuple):
-    """A snapshot that recovery could not use."""
-
-    found: Found
-    problem: str
+#: Snapshots that recovery could not use, and why.
+Skipped = dict[Found, str]
 
 
+@dataclass(frozen=True, slots=True)
 class Snapshots:
     """The snapshot files of one store.  Methods block and keep nothing in memory, so that they
     may run in several threads; a file that is complete is never changed.
     """
 
-    def __init__(self, files: Files, directory: str, store_id: bytes) -> None:
-        self._files = files
-        self._directory = directory
-        self._store_id = store_id
+    files: Files
+    directory: str
+    store_id: bytes
 
     def begin(
-        self, path_of: Callable[[MetaTuple], str], first_meta: MetaTuple | None
+        self, path_of: Callable[[SnapshotMeta], str], first_meta: SnapshotMeta | None
     ) -> SnapshotWriter:
         """Begin a snapshot that this member takes.  Raises: FatalError if the disk refused."""
-        aside = join(self._directory, TAKEN_NAME)
-        return SnapshotWriter(self._files, aside, self._store_id, path_of, first_meta)
+        aside = join(self.directory, TAKEN_NAME)
+        return SnapshotWriter(self.files, aside, self.store_id, path_of, first_meta)
 
-    def begin_received(self, first_meta: MetaTuple | None) -> SnapshotWriter:
-        """Begin a snapshot that another member sends.  Raises: FatalError if the disk refused."""
-        aside = join(self._directory, RECEIVED_NAME)
-        path_of = self.received_path_of
-        return SnapshotWriter(self._files, aside, self._store_id, path_of, first_meta)
+    def begin_received(self, first_meta: SnapshotMeta | None = None) -> SnapshotWriter:
+        """Begin a snapshot that another member sends; until `Storage.install` a restart forgets it.
 
-    def open(self, path: str) -> SnapshotReader:
-        """Open a snapshot.  Raises: Damage or FatalError as SnapshotReader."""
-        return SnapshotReader(self._files, path, self._store_id)
+        Raises: FatalError if the disk refused.
+        """
+        aside = join(self.directory, RECEIVED_NAME)
+        path_of = partial(self.path_of, is_received=True)
+        return SnapshotWriter(self.files, aside, self.store_id, path_of, first_meta)
 
-    def received_path_of(self, meta: MetaTuple) -> str:
-        """Return the path of a received snapshot until it is adopted."""
-        return self._path(meta[0], meta[1], RECEIVED_SUFFIX)
-
-    def path_of(self, meta: MetaTuple) -> str:
-        """Return the path of the snapshot at that place in the log."""
-        return self._path(meta[0], meta[1], SUFFIX)
-
-    def size_bytes(self, meta: MetaTuple) -> int:
-        """Return how large a snapshot's file is.  Raises: FatalError if it can't be opened."""
-        path = self.path_of(meta)
+    def open(self, meta: SnapshotMeta, *, is_received: bool = False) -> SnapshotReader:
+        """Open a snapshot that was whole.  Raises: FatalError if it cannot be used any more."""
+        path = self.path_of(meta, is_received=is_received)
         try:
-            handle = self._files.open(path)
-            try:
-                return self._files.size(handle)
-            finally:
-                self._files.close(handle)
-        except OSError as error:
-            raise refused("open", path, error) from error
+            return SnapshotReader(self.files, path, self.store_id)
+        except Damage as error:
+            raise FatalError(f"snapshot {path}: {error}") from error
 
-    def adopt(self, meta: MetaTuple) -> None:
+    def path_of(self, meta: SnapshotMeta, *, is_received: bool = False) -> str:
+        """Return the path of the snapshot at that place; one `is_received` until it is adopted."""
+        suffix = RECEIVED_SUFFIX if is_received else SUFFIX
+        return join(self.directory, f"{meta.term:016x}-{meta.index:016x}{suffix}")
+
+    def size_bytes(self, meta: SnapshotMeta) -> int:
+        """Return how large a snapshot's file is.  Raises: FatalError if it can't be opened."""
+        with opened(self.files, self.path_of(meta), "open") as handle:
+            return self.files.size(handle)
+
+    def adopt(self, meta: SnapshotMeta) -> None:
         """Give a received snapshot its name, once the log says that it replaced the log.
 
         Raises: FatalError if the disk refused.
         """
         path = self.path_of(meta)
-        try:
-            self._files.rename(self.received_path_of(meta), path)
-            self._files.fsync_dir(self._directory)
-        except OSError as error:
-            raise refused("make durable", path, error) from error
+        with attempt("make durable", path):
+            self.files.rename(self.path_of(meta, is_received=True), path)
+            self.files.fsync_dir(self.directory)
 
     def listing(self) -> Listing:
         """Return what is there.  Raises: FatalError if the directory cannot be read."""
-        try:
-            names = self._files.list_names(self._directory)
-        except OSError as error:
-            raise refused("read", self._directory, error) from error
-        snapshots: list[Found] = []
-        leftovers: list[str] = []
-        findings: list[Finding] = []
+        with attempt("read", self.directory):
+            names = self.files.list_names(self.directory)
+        found = Listing([], [], [])
         for name in names:
-            path = join(self._directory, name)
+            path = join(self.directory, name)
             match = _NAME.fullmatch(name)
             if name in (TAKEN_NAME, RECEIVED_NAME) or (match and match[4]):
-                leftovers.append(path)
+                found.leftovers.append(path)
             elif match:
-                is_received = match[3] == RECEIVED_SUFFIX
-                snapshots.append(Found(int(match[2], 16), int(match[1], 16), path, is_received))
+                term, index = int(match[1], 16), int(match[2], 16)
+                found.snapshots.append(Found(index, term, path, match[3] == RECEIVED_SUFFIX))
             elif not name.endswith(BROKEN_SUFFIX):
-                findings.append(StrangeFile(path))
-        snapshots.sort(reverse=True)
-        return Listing(snapshots, leftovers, findings)
+                found.strangers.append(path)
+        found.snapshots.sort(reverse=True)
+        return found
 
-    def settle(self, leftovers: Sequence[str], skipped: Sequence[Skipped]) -> list[Finding]:
+    def settle(self, leftovers: Sequence[str], skipped: Skipped) -> list[Finding]:
         """Clear away what recovery found to be of no use, and make all names durable.
 
         A received snapshot that was skipped goes.  One of this member's own is kept under another
@@ -145,21 +137,19 @@ class Snapshots:
         Raises: FatalError if the disk refused.
         """
         findings: list[Finding] = []
-        try:
+        with attempt("clean up", self.directory):
             for path in leftovers:
-                self._files.unlink(path)
-            for found, problem in skipped:
+                self.files.unlink(path)
+            for found, problem in skipped.items():
                 path = found.path
                 if found.is_received:
-                    self._files.unlink(path)
+                    self.files.unlink(path)
                     path = ""
                 else:
                     path += BROKEN_SUFFIX
-                    self._files.rename(found.path, path)
+                    self.files.rename(found.path, path)
                 findings.append(SnapshotSkipped(found.path, path, problem))
-            self._files.fsync_dir(self._directory)
-        except OSError as error:
-            raise refused("clean up", self._directory, error) from error
+            self.files.fsync_dir(self.directory)
         return findings
 
     def retain(self, index: int, snapshots_max: int) -> list[str]:
@@ -173,11 +163,6 @@ class Snapshots:
         known = [found for found in self.listing().snapshots if found.index <= index]
         removed = [found.path for found in known[snapshots_max:]]
         for path in removed:
-            try:
-                self._files.unlink(path)
-            except OSError as error:
-                raise refused("remove", path, error) from error
+            with attempt("remove", path):
+                self.files.unlink(path)
         return removed
-
-    def _path(self, index: int, term: int, suffix: str) -> str:
-        return join(self._directory, f"{term:016x}-{index:016x}{suffix}")

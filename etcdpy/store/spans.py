@@ -8,15 +8,13 @@ begins with each segment, with another term, where entries are replaced, and aft
 from bisect import bisect_right
 from collections.abc import Sequence
 from operator import attrgetter
-from sys import maxsize
 from typing import NamedTuple
 
 from etcdpy.base.errors import FatalError
-from etcdpy.consensus.messages import Entry, make_entries
-from etcdpy.store.files import Files, refused
-from etcdpy.store.record import BAD_SHAPE, BATCH, EntryTuple, decode_batch, find_frame
-from etcdpy.store.segments import Place
-from etcdpy.store.view import fitting
+from etcdpy.consensus.messages import Entry, EntryTuple, make_entries
+from etcdpy.store.files import Files, opened
+from etcdpy.store.record import BAD_SHAPE, BATCH, decode_batch
+from etcdpy.store.segments import Place, frames
 
 SPAN_BYTES = 1 << 20  # about one append to a member that is behind
 
@@ -122,51 +120,22 @@ class Spans:
         return bisect_right(self._spans, index, key=_index_of) - 1
 
 
-class SpanReader:
-    """Reads spans, in any thread."""
-
-    def __init__(self, files: Files) -> None:
-        self.failure: FatalError | None = None  # the last one, for who can do something about it
-        self._files = files
-
-    def read(self, stretch: Stretch, bytes_max: int = maxsize) -> list[Entry]:
-        """Return the entries of a stretch, at least one, then as many as fit `bytes_max`.
-
-        Raises: FatalError if they can't be read.
-        """
-        try:
-            found = self._read(stretch)
-        except FatalError as error:
-            self.failure = error
-            raise
-        return fitting(found, 0, len(found), bytes_max)
-
-    def _read(self, stretch: Stretch) -> list[Entry]:
-        low, high, (path, salt, offset, end) = stretch
-        data = self._bytes(path, offset, end)
-        found: list[Entry] = []
-        frame = find_frame(data, 0, salt, offset)
-        while frame is not None:
-            if frame.kind == BATCH:
-                try:
-                    _, entries = decode_batch(data, frame)
-                except BAD_SHAPE as error:
-                    raise FatalError(f"{path}: no entries at {offset + frame.offset}") from error
-                if entries and entries[-1][1] >= low:
-                    start = low + len(found) - entries[0][1]
-                    wanted = entries[max(start, 0) : max(high - entries[0][1], 0)]
-                    found += make_entries(wanted)
-            frame = find_frame(data, frame.end, salt, offset)
-        if [entry[1] for entry in found] != list(range(low, high)):
-            raise FatalError(f"{path}: entries {low} to {high - 1} are not at offset {offset}")
-        return found
-
-    def _bytes(self, path: str, offset: int, end: int) -> bytes:
-        try:
-            handle = self._files.open(path)
+def read_stretch(files: Files, stretch: Stretch) -> list[Entry]:
+    """Return the entries of a stretch, in any thread.  Raises: FatalError if they can't be read."""
+    low, high, (path, salt, offset, end) = stretch
+    with opened(files, path) as handle:
+        data = files.read(handle, offset, end - offset)
+    found: list[Entry] = []
+    for frame in frames(data, salt, 0, offset):
+        if frame.kind == BATCH:
             try:
-                return self._files.read(handle, offset, end - offset)
-            finally:
-                self._files.close(handle)
-        except OSError as error:
-            raise refused("read", path, error) from error
+                _, entries = decode_batch(data, frame)
+            except BAD_SHAPE as error:
+                raise FatalError(f"{path}: no entries at {offset + frame.offset}") from error
+            if entries and entries[-1][1] >= low:
+                start = low + len(found) - entries[0][1]
+                wanted = entries[max(start, 0) : max(high - entries[0][1], 0)]
+                found += make_entries(wanted)
+    if [entry[1] for entry in found] != list(range(low, high)):
+        raise FatalError(f"{path}: entries {low} to {high - 1} are not at offset {offset}")
+    return found

@@ -10,36 +10,25 @@ older ones where they are on disk: what `reader` returns reads them, in any thre
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import partial
+from sys import maxsize
 
 from etcdpy.base.errors import FatalError
+from etcdpy.base.machine import Row
 from etcdpy.consensus.interfaces import Flusher
-from etcdpy.consensus.messages import ConfState, Entry, HardState, SnapshotMeta
+from etcdpy.consensus.messages import Entry, HardState, SnapshotMeta
 from etcdpy.store.datadir import DataDir
-from etcdpy.store.findings import Finding
+from etcdpy.store.findings import Finding, StrangeFile
 from etcdpy.store.recovery import Choice, choose
-from etcdpy.store.segments import SEGMENT_BYTES, scan
-from etcdpy.store.snapshot_file import Damage, MetaTuple, Row
+from etcdpy.store.replay import Replay
+from etcdpy.store.segments import scan
 from etcdpy.store.snapshot_reader import SnapshotReader
 from etcdpy.store.snapshot_writer import SnapshotWriter
 from etcdpy.store.snapshots import Snapshots
-from etcdpy.store.spans import SpanReader, Spans
+from etcdpy.store.spans import Stretch, read_stretch
 from etcdpy.store.view import LogView, fitting
-from etcdpy.store.wal import AHEAD_BYTES, Wal
+from etcdpy.store.wal import Limits, Wal
 
-_NO_ENTRY = Entry(0, 0, 0, b"")
-
-
-@dataclass(frozen=True, slots=True)
-class Limits:
-    """How large segments get, and how much is kept."""
-
-    segment_bytes: int = SEGMENT_BYTES
-    ahead_bytes: int = AHEAD_BYTES  # of zeros for frames to come, see `Wal`
-    wals_max: int = 5  # --max-wals, 0 keeps all
-    snapshots_max: int = 5  # --max-snapshots, 0 keeps all
-    # Of entries that are applied as many stay in memory as fit: twice what may be on its way to a
-    # member, so that one in step is never sent what has to be read.
-    memory_bytes: int = 32 << 20
+_LIMITS = Limits()
 
 
 @dataclass(frozen=True)
@@ -60,35 +49,30 @@ class Storage:
     """The log, the hard state and the snapshots of one member; see `interfaces.Storage`."""
 
     def __init__(
-        self,
-        wal: Wal,
-        snapshots: Snapshots,
-        view: LogView,
-        spans: Spans,
-        span_reader: SpanReader,
-        *,
-        hard_state: HardState,
-        snapshot_meta: SnapshotMeta,
-        limits: Limits,
+        self, wal: Wal, snapshots: Snapshots, meta: SnapshotMeta, log: Replay, limits: Limits
     ) -> None:
-        """Use `create` or `recover`."""
+        """Go on from the snapshot at `meta` and the `log` after it.  Use `create` or `recover`."""
+        entries, spans = log.entries, log.spans
+        if entries and entries[0].index == meta.index:
+            del entries[0]
+        if meta.index > spans.compacted_index:
+            spans.compact(meta.index)
+        last_on_disk = log.end.index - len(entries)
+        term, vote, commit = log.end.hard_state
+        self.snapshots = snapshots
+        self._files = snapshots.files
         self._wal = wal
-        self._snapshots = snapshots
-        self._view = view
+        self._view = LogView(last_on_disk, spans.term(last_on_disk), entries)
         self._spans = spans
-        self._span_reader = span_reader
         self._recalled: list[Entry] = []  # what was read last of that which a restart applies
-        self._hard_state = hard_state
-        self._snapshot_meta = snapshot_meta
+        self._read_failure: FatalError | None = None  # the last one, of any thread
+        # A snapshot holds only what was committed, even where no frame said so any more.
+        self._hard_state = HardState(term, vote, max(commit, meta.index))
+        self._snapshot_meta = meta
         self._limits = limits
 
     @classmethod
-    def create(
-        cls,
-        data_dir: DataDir,
-        metadata: bytes,
-        limits: Limits = Limits(),
-    ) -> "Storage":
+    def create(cls, data_dir: DataDir, metadata: bytes, limits: Limits = _LIMITS) -> "Storage":
         """Begin an empty store in a fresh data directory; durable on return.
 
         `metadata` is the caller's (who this member is) and comes back from `recover`.
@@ -99,28 +83,14 @@ class Storage:
             raise FatalError(f"{data_dir.path} holds a store already")
         files = data_dir.files
         data_dir.begin_creation()
-        wal = Wal.create(
-            files,
-            data_dir.wal_path,
-            data_dir.store_id,
-            metadata,
-            segment_bytes=limits.segment_bytes,
-            ahead_bytes=limits.ahead_bytes,
-        )
+        wal = Wal.create(files, data_dir.wal_path, data_dir.store_id, metadata, limits)
         data_dir.finish_creation()
-        return cls(
-            wal,
-            Snapshots(files, data_dir.snapshots_path, data_dir.store_id),
-            LogView(0, 0, [], _NO_ENTRY),
-            Spans(0, 0),
-            SpanReader(files),
-            hard_state=HardState(),
-            snapshot_meta=SnapshotMeta(),
-            limits=limits,
-        )
+        snapshots = Snapshots(files, data_dir.snapshots_path, data_dir.store_id)
+        empty = Replay(wal.segments[0].head, 0, limits.memory_bytes)
+        return cls(wal, snapshots, SnapshotMeta(), empty, limits)
 
     @classmethod
-    def recover(cls, data_dir: DataDir, limits: Limits = Limits()) -> Recovered:
+    def recover(cls, data_dir: DataDir, limits: Limits = _LIMITS) -> Recovered:
         """Read back what is in the data directory and make it durable.
 
         Raises: FatalError, in one line that names file and offset, if something that had been
@@ -130,71 +100,20 @@ class Storage:
         snapshots = Snapshots(files, data_dir.snapshots_path, data_dir.store_id)
         listing = snapshots.listing()
         scanned = scan(files, data_dir.wal_path, data_dir.store_id)
-        choice = choose(
-            files,
-            snapshots,
-            listing.snapshots,
-            scanned.segments,
-            memory_bytes=limits.memory_bytes,
-        )
-        findings = [
-            note for note in (*listing.findings, *scanned.findings) if not data_dir.owns(note.path)
-        ]
+        choice = choose(snapshots, listing.snapshots, scanned.segments, limits.memory_bytes)
+        others = listing.strangers + scanned.strangers
+        findings: list[Finding] = [StrangeFile(path) for path in others if not data_dir.owns(path)]
         if scanned.tail.cut:
             findings.append(scanned.tail.cut)
-        end = choice.log.end
         # First: a frame that was read may not be durable yet, and what follows relies on it.
-        wal = Wal.resume(
-            files,
-            data_dir.wal_path,
-            scanned,
-            end,
-            segment_bytes=limits.segment_bytes,
-            ahead_bytes=limits.ahead_bytes,
-        )
+        wal = Wal.resume(files, data_dir.wal_path, scanned, choice.log.end, limits)
         findings += snapshots.settle(listing.leftovers, choice.skipped)
         if choice.found is not None and choice.found.is_received:
             snapshots.adopt(choice.meta)
-        reader = SpanReader(files)
-        storage = cls._resumed(wal, snapshots, choice, limits=limits, span_reader=reader)
+        storage = cls(wal, snapshots, choice.meta, choice.log, limits)
         rows = _rows(snapshots, choice)
         metadata = scanned.segments[-1].head.metadata
         return Recovered(storage, metadata, rows, choice.level, tuple(findings))
-
-    @classmethod
-    def _resumed(
-        cls,
-        wal: Wal,
-        snapshots: Snapshots,
-        choice: Choice,
-        *,
-        limits: Limits,
-        span_reader: SpanReader,
-    ) -> "Storage":
-        index, term, conf = choice.meta
-        entries, spans = choice.log.entries, choice.log.spans
-        if entries and entries[0][1] == index:
-            del entries[0]
-        if index > spans.compacted_index:
-            spans.compact(index)
-        last_on_disk = choice.log.end.index - len(entries)
-        hard_term, vote, commit = choice.log.end.hard_state
-        # A snapshot holds only what was committed, even where no frame said so any more.
-        return cls(
-            wal,
-            snapshots,
-            LogView(last_on_disk, spans.term(last_on_disk), entries, _NO_ENTRY),
-            spans,
-            span_reader,
-            hard_state=HardState(hard_term, vote, max(commit, index)),
-            snapshot_meta=SnapshotMeta(index, term, ConfState(*conf)),
-            limits=limits,
-        )
-
-    @property
-    def segment_count(self) -> int:
-        """How many segments the log has on disk."""
-        return self._wal.segment_count
 
     def initial_state(self) -> tuple[HardState, SnapshotMeta]:
         """Return the hard state and the snapshot that the log follows, as recovered or now."""
@@ -220,50 +139,44 @@ class Storage:
             return self._view.entries(low, high, bytes_max)
         recalled = self._recalled
         if not recalled or not recalled[0][1] <= low <= recalled[-1][1]:
-            recalled = self._recalled = self._span_reader.read(self._spans.stretch(low, first))
+            recalled = self._recalled = self._read(self._spans.stretch(low, first), maxsize)
         start = low - recalled[0][1]
         return fitting(recalled, start, min(start + high - low, len(recalled)), bytes_max)
 
     def reader(self, low: int, high: int, bytes_max: int) -> Callable[[], list[Entry]]:
         assert high <= self._view.compacted_index + 1
-        return partial(self._span_reader.read, self._spans.stretch(low, high), bytes_max)
+        return partial(self._read, self._spans.stretch(low, high), bytes_max)
+
+    def _read(self, stretch: Stretch, bytes_max: int) -> list[Entry]:
+        try:
+            found = read_stretch(self._files, stretch)
+        except FatalError as error:
+            self._read_failure = error
+            raise
+        return fitting(found, 0, len(found), bytes_max)
 
     def take_read_failure(self) -> FatalError | None:
         """Return, once, why entries could not be read; a snapshot stands for them too."""
-        failure, self._span_reader.failure = self._span_reader.failure, None
+        failure, self._read_failure = self._read_failure, None
         return failure
 
     def snapshot_meta(self) -> SnapshotMeta:
         return self._snapshot_meta
 
     def write(self, hard_state: HardState | None, entries: Sequence[Entry]) -> None:
-        """Write one frame and fsync it.  Blocking, in the log's thread.
-
-        Raises: FatalError if the disk refused, now or before, or if Raft would never do that
-            (see Wal.append); the member must stop.
-        """
         if entries or hard_state is not None:
             self._wal.append(hard_state, entries)
 
     def flusher(self) -> Flusher | None:
-        return self._wal.flusher()
+        return self._files.flusher()
 
     def begin_write(self, hard_state: HardState | None, entries: Sequence[Entry]) -> int | None:
-        """Write one frame; return the handle to be made durable before `end_write`.
-
-        Not blocking, while the disk keeps up.  None, and nothing written, if it takes `write`.
-        Raises: FatalError as `write`.
-        """
         return self._wal.begin(hard_state, entries)
 
     def end_write(self, error: OSError | None) -> None:
         self._wal.end_begun(error)
 
     def stabilise(self, hard_state: HardState | None, entries: Sequence[Entry]) -> None:
-        """Make what `write` has made durable visible to readers.
-
-        Raises: FatalError if the entries do not continue the view.
-        """
         if entries:
             self._view.extend(entries)
             self._spans.note(entries, self._wal.last_place)
@@ -276,7 +189,7 @@ class Storage:
     @property
     def log_bytes(self) -> int:
         """About how large the log is after the newest snapshot."""
-        return self._spans.bytes_after(self._snapshot_meta[0])
+        return self._spans.bytes_after(self._snapshot_meta.index)
 
     def tail(self, index: int, count_max: int) -> int:
         """Return the index after which at most so many entries, all in memory, reach `index`.
@@ -286,14 +199,11 @@ class Storage:
         return min(index, max(self._view.compacted_index, index - count_max))
 
     def compact(self, index: int) -> None:
-        """Forget entries up to and including `index` from the view.
-
-        Raises: FatalError if no durable snapshot stands for them.
-        """
-        if index > self._snapshot_meta[0]:
+        """Raises: FatalError if no durable snapshot stands for what is to be forgotten."""
+        if index > self._snapshot_meta.index:
             raise FatalError(
                 f"will not compact the log to {index}: "
-                f"the newest snapshot is at {self._snapshot_meta[0]}"
+                f"the newest snapshot is at {self._snapshot_meta.index}"
             )
         if index > self._spans.compacted_index:
             self._spans.compact(index)
@@ -305,14 +215,14 @@ class Storage:
         With `first_meta`, which is told then too, it is one that the first release reads.
         Raises: FatalError if the disk refused; at its end also if that entry is not durable here.
         """
-        return self._snapshots.begin(self._path_of_own, first_meta)
+        return self.snapshots.begin(self._path_of_own, first_meta)
 
-    def _path_of_own(self, meta: MetaTuple) -> str:
-        if meta[0] > self._wal.end.index:
+    def _path_of_own(self, meta: SnapshotMeta) -> str:
+        if meta.index > self._wal.end.index:
             raise FatalError(
-                f"will not take a snapshot at {meta[0]}: the log ends at {self._wal.end.index}"
+                f"will not take a snapshot at {meta.index}: the log ends at {self._wal.end.index}"
             )
-        return self._snapshots.path_of(meta)
+        return self.snapshots.path_of(meta)
 
     def snapshot_saved(self, meta: SnapshotMeta) -> None:
         """Take note, on the loop, of a snapshot whose `finish` has returned.
@@ -320,7 +230,7 @@ class Storage:
         Raises: FatalError if it is not a point of the log in the view.
         """
         index, term, _ = meta
-        if index <= self._snapshot_meta[0]:
+        if index <= self._snapshot_meta.index:
             return
         if self._view.last_index < index or self.term(index) != term:
             raise FatalError(f"the snapshot at entry {index} of term {term} is not of this log")
@@ -331,32 +241,16 @@ class Storage:
 
         Raises: FatalError if it is not there any more.
         """
-        return self._snapshots.size_bytes(self._snapshot_meta) if self._snapshot_meta[0] else 0
+        return self.snapshots.size_bytes(self._snapshot_meta) if self._snapshot_meta.index else 0
 
     def open_snapshot(self) -> SnapshotReader | None:
         """Open the newest durable snapshot to send it, None for the empty one.  Blocking.
 
         Raises: FatalError if its file cannot be used any more.
         """
-        if self._snapshot_meta[0] == 0:
+        if self._snapshot_meta.index == 0:
             return None
-        return _open(self._snapshots, self._snapshots.path_of(self._snapshot_meta))
-
-    def begin_received(self, first_meta: SnapshotMeta | None = None) -> SnapshotWriter:
-        """Begin to store a snapshot that another member sends.  Blocking.
-
-        `first_meta` is where it stands, if it is one that the first release reads.  After `finish`
-        comes `install`; until then a restart forgets it.
-        Raises: FatalError if the disk refused.
-        """
-        return self._snapshots.begin_received(first_meta)
-
-    def open_received(self, meta: SnapshotMeta) -> SnapshotReader:
-        """Open a received snapshot that is finished and not installed yet.  Blocking.
-
-        Raises: FatalError if its file cannot be used.
-        """
-        return _open(self._snapshots, self._snapshots.received_path_of(meta))
+        return self.snapshots.open(self._snapshot_meta)
 
     def install(self, meta: SnapshotMeta, hard_state: HardState) -> None:
         """Let the log begin anew after a received snapshot that is finished.  Blocking, in the
@@ -365,13 +259,13 @@ class Storage:
         Raises: FatalError if the disk refused, or if entries up to there are committed here.
         """
         term, vote, commit = hard_state
-        self._wal.install((term, vote, commit), meta[0], meta[1])
-        self._snapshots.adopt(meta)
+        self._wal.install((term, vote, commit), meta.index, meta.term)
+        self.snapshots.adopt(meta)
 
     def installed(self, meta: SnapshotMeta, hard_state: HardState) -> None:
         """Make what `install` has made durable visible to readers."""
-        self._view.restart(meta[0], meta[1])
-        self._spans.restart(meta[0], meta[1])
+        self._view = LogView(meta.index, meta.term, [])
+        self._spans.restart(meta.index, meta.term)
         self._snapshot_meta = meta
         self._hard_state = hard_state
 
@@ -381,8 +275,8 @@ class Storage:
 
         Raises: FatalError if the disk refused.
         """
-        index = self._snapshot_meta[0]
-        removed = self._snapshots.retain(index, self._limits.snapshots_max)
+        index = self._snapshot_meta.index
+        removed = self.snapshots.retain(index, self._limits.snapshots_max)
         # What is kept behind the snapshot may be on disk alone.
         index = min(index, self._spans.compacted_index)
         return removed + self._wal.purge(index, self._limits.wals_max)
@@ -396,12 +290,5 @@ def _rows(snapshots: Snapshots, choice: Choice) -> Iterator[tuple[int, list[Row]
     """Yield the rows of the snapshot that was chosen; none for the empty one."""
     if choice.found is None:
         return
-    with _open(snapshots, snapshots.path_of(choice.meta)) as reader:
+    with snapshots.open(choice.meta) as reader:
         yield from reader.rows()
-
-
-def _open(snapshots: Snapshots, path: str) -> SnapshotReader:
-    try:
-        return snapshots.open(path)
-    except Damage as error:
-        raise FatalError(f"snapshot {path}: {error}") from error

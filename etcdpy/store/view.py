@@ -8,8 +8,7 @@ freeing a hundred thousand entries in one go would hold up the loop.
 from collections.abc import Sequence
 
 from etcdpy.base.errors import FatalError
-from etcdpy.consensus.messages import Entry, size_of
-from etcdpy.store.record import ENTRY_MEMORY_BYTES
+from etcdpy.consensus.messages import ENTRY_MEMORY_BYTES, Entry, memory_of, size_of
 
 # What an entry costs on the wire beside its data: term, index and kind in msgpack, and lengths.
 ENTRY_OVERHEAD_BYTES = 24
@@ -19,25 +18,25 @@ RELEASE_COUNT = 1024
 # Up to so many entries are added up in a loop of C, and nearly always fit; of more than that (a
 # peer far behind) only as many are looked at as fit.
 PLAIN_COUNT_MAX = 1024
+PLACEHOLDER = Entry(0, 0, 0, b"")
 
 
 class LogView:
     """Contiguous entries after `compacted_index`, by index.
 
     Invariant: `_entries[i]` has index `_offset + 1 + i`; those up to `compacted_index` are dead,
-    and of these the first `_released` have been replaced by a placeholder.  `size_bytes` is about
+    and of these the first `_released` have been replaced by PLACEHOLDER.  `size_bytes` is about
     the memory that all others take.
     """
 
-    def __init__(self, index: int, term: int, entries: list[Entry], placeholder: Entry) -> None:
+    def __init__(self, index: int, term: int, entries: list[Entry]) -> None:
         """Start after the entry at `index`; `entries` follow it and are owned from here on."""
         self.compacted_index = index
         self._compacted_term = term
-        self._placeholder = placeholder
         self._entries = entries
         self._offset = index
         self._released = 0
-        self.size_bytes = _memory_bytes(entries)
+        self.size_bytes = memory_of(entries)
 
     @property
     def last_index(self) -> int:
@@ -67,7 +66,7 @@ class LogView:
         start, end = low - self._offset - 1, high - self._offset - 1
         if end - start <= PLAIN_COUNT_MAX:
             found = self._entries[start:end]
-            if _wire_bytes(found) <= bytes_max:
+            if size_of(found) + ENTRY_OVERHEAD_BYTES * len(found) <= bytes_max:
                 return found
         return fitting(self._entries, start, end, bytes_max)
 
@@ -85,10 +84,10 @@ class LogView:
             )
         if first <= self.last_index:
             start = first - self._offset - 1
-            self.size_bytes -= _memory_bytes(self._entries[start:])
+            self.size_bytes -= memory_of(self._entries[start:])
             del self._entries[start:]
         self._entries.extend(entries)
-        self.size_bytes += _memory_bytes(entries)
+        self.size_bytes += memory_of(entries)
 
     def compact(self, index: int) -> None:
         """Forget entries up to and including `index`; nothing if they are forgotten already.
@@ -117,22 +116,13 @@ class LogView:
             position += 1
         self.compact(self._offset + position)
 
-    def restart(self, index: int, term: int) -> None:
-        """Forget all; the next entry is the one after `index`."""
-        self.compacted_index = index
-        self._compacted_term = term
-        self._entries = []
-        self._offset = index
-        self._released = 0
-        self.size_bytes = 0
-
     def _release(self, count: int) -> None:
         """Give back the memory of so many dead entries, and of their places once they are most."""
         dead = self.compacted_index - self._offset
         if self._released < dead:
             low, high = self._released, min(dead, self._released + count)
-            self.size_bytes -= _memory_bytes(self._entries[low:high])
-            self._entries[low:high] = [self._placeholder] * (high - low)
+            self.size_bytes -= memory_of(self._entries[low:high])
+            self._entries[low:high] = [PLACEHOLDER] * (high - low)
             self._released = high
         if self._released == dead and dead * 2 > len(self._entries):
             del self._entries[:dead]
@@ -148,11 +138,3 @@ def fitting(entries: list[Entry], start: int, end: int, bytes_max: int) -> list[
         if size > bytes_max and position > start:
             return entries[start:position]
     return entries[start:end]
-
-
-def _memory_bytes(entries: Sequence[Entry]) -> int:
-    return size_of(entries) + ENTRY_MEMORY_BYTES * len(entries)
-
-
-def _wire_bytes(entries: Sequence[Entry]) -> int:
-    return size_of(entries) + ENTRY_OVERHEAD_BYTES * len(entries)

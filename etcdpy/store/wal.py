@@ -25,34 +25,39 @@ is not promised beyond that, as in etcd, so that disk use stays what the operato
 """
 
 from collections.abc import Sequence
+from dataclasses import dataclass
 
 import msgpack
 
 from etcdpy.base.errors import FatalError
-from etcdpy.consensus.interfaces import Flusher
-from etcdpy.store.files import Files, reason, refused
+from etcdpy.consensus.messages import EntryTuple
+from etcdpy.store.files import Files, attempt, parent, reason
 from etcdpy.store.record import (
     BATCH,
     INSTALL,
-    EntryTuple,
+    SALT_BYTES,
     HardStateTuple,
     Link,
+    SegmentHead,
     encode_frame,
 )
 from etcdpy.store.replay import LogEnd
-from etcdpy.store.segments import (
-    OpenSegment,
-    Place,
-    Scan,
-    Segment,
-    create_segment,
-    first_head,
-    next_head,
-)
-
-AHEAD_BYTES = 256 * 1024  # zeros written behind a frame that does not fit before the file's end
+from etcdpy.store.segments import OpenSegment, Place, Scan, Segment, create_segment
 
 _CLOSED = "the write-ahead log is closed"
+
+
+@dataclass(frozen=True, slots=True)
+class Limits:
+    """How large segments get, and how much is kept."""
+
+    segment_bytes: int = 64_000_000  # one that has reached this is followed by another, as in etcd
+    ahead_bytes: int = 256 * 1024  # zeros behind a frame that does not fit before the file's end
+    wals_max: int = 5  # --max-wals, 0 keeps all
+    snapshots_max: int = 5  # --max-snapshots, 0 keeps all
+    # Of entries that are applied as many stay in memory as fit: twice what may be on its way to a
+    # member, so that one in step is never sent what has to be read.
+    memory_bytes: int = 32 << 20
 
 
 class Wal:
@@ -62,22 +67,13 @@ class Wal:
     """
 
     def __init__(
-        self,
-        files: Files,
-        directory: str,
-        segments: Sequence[Segment],
-        current: OpenSegment,
-        *,
-        end: LogEnd,
-        segment_bytes: int,
-        ahead_bytes: int,
+        self, files: Files, older: list[Segment], current: OpenSegment, end: LogEnd, limits: Limits
     ) -> None:
         self.end = end
+        self.segments = older  # ascending, the last one is `_current`
         self._files = files
-        self._directory = directory
-        self._segments = list(segments)  # ascending, the last one is `current`
-        self._segment_bytes = segment_bytes
-        self._ahead_bytes = ahead_bytes
+        self._directory = parent(current.segment.path)
+        self._limits = limits
         self._packer = msgpack.Packer()
         self._failure = ""
         self._frame_bytes = 0  # of the last one
@@ -86,42 +82,17 @@ class Wal:
 
     @classmethod
     def create(
-        cls,
-        files: Files,
-        directory: str,
-        store_id: bytes,
-        metadata: bytes,
-        *,
-        segment_bytes: int,
-        ahead_bytes: int = AHEAD_BYTES,
+        cls, files: Files, directory: str, store_id: bytes, metadata: bytes, limits: Limits
     ) -> "Wal":
         """Begin a new log in an empty directory.  Raises: FatalError if the disk refused."""
-        try:
-            current = create_segment(files, directory, first_head(files, store_id, metadata))
-        except OSError as error:
-            raise refused("create a write-ahead log in", directory, error) from error
-        end = LogEnd(0, 0, (0, 0, 0))
-        return cls(
-            files,
-            directory,
-            [current.segment],
-            current,
-            end=end,
-            segment_bytes=segment_bytes,
-            ahead_bytes=ahead_bytes,
-        )
+        with attempt("create a write-ahead log in", directory):
+            salt = files.random_bytes(SALT_BYTES)
+            head = SegmentHead(1, salt, store_id, metadata, Link(0, 0, 0), 0, 0, (0, 0, 0))
+            current = create_segment(files, directory, head)
+        return cls(files, [], current, LogEnd(0, 0, (0, 0, 0)), limits)
 
     @classmethod
-    def resume(
-        cls,
-        files: Files,
-        directory: str,
-        scan: Scan,
-        end: LogEnd,
-        *,
-        segment_bytes: int,
-        ahead_bytes: int = AHEAD_BYTES,
-    ) -> "Wal":
+    def resume(cls, files: Files, directory: str, scan: Scan, end: LogEnd, limits: Limits) -> "Wal":
         """Go on with a log that was read back: cut its torn end, and make the rest durable.
 
         What was read may be only in the system's memory: the process may have been killed before
@@ -130,7 +101,7 @@ class Wal:
         Raises: FatalError if the disk refused.
         """
         segment, tail = scan.segments[-1], scan.tail
-        try:
+        with attempt("make durable", segment.path):
             for path in scan.leftovers:
                 files.unlink(path)
             files.fsync_dir(directory)
@@ -139,33 +110,15 @@ class Wal:
             if tail.cut:
                 files.truncate(handle, tail.link.end)
             files.fdatasync(handle)
-        except OSError as error:
-            raise refused("make durable", segment.path, error) from error
         size = tail.link.end if tail.cut else tail.size
-        return cls(
-            files,
-            directory,
-            scan.segments,
-            OpenSegment(segment, handle, tail.link, size),
-            end=end,
-            segment_bytes=segment_bytes,
-            ahead_bytes=ahead_bytes,
-        )
-
-    @property
-    def segment_count(self) -> int:
-        """How many segments there are."""
-        return len(self._segments)
+        current = OpenSegment(segment, handle, tail.link, size)
+        return cls(files, scan.segments[:-1], current, end, limits)
 
     @property
     def last_place(self) -> Place:
         """Where the last frame is."""
         end = self._link.end
         return Place(self._current.path, self._current.head.salt, end - self._frame_bytes, end)
-
-    def flusher(self) -> Flusher | None:
-        """Return what can make the log's file durable beside this process, if there is such."""
-        return self._files.flusher()
 
     def append(self, hard_state: HardStateTuple | None, entries: Sequence[EntryTuple]) -> None:
         """Write one frame and make it durable.  Entries may replace a tail that is not committed.
@@ -185,7 +138,7 @@ class Wal:
         Raises: FatalError as `append`.
         """
         self._check(hard_state, entries)
-        if self._link.end >= self._segment_bytes:
+        if self._link.end >= self._limits.segment_bytes:
             return None
         self._put(BATCH, self._packer.pack((hard_state, entries)))
         self._begun = hard_state, entries
@@ -212,7 +165,7 @@ class Wal:
                 f"{violation or f'entry {self.end.hard_state[2]} is committed'}"
             )
         self._write(INSTALL, self._packer.pack((hard_state, index, term)))
-        self.end.install(hard_state, index, term)
+        self.end = LogEnd(index, term, hard_state)
 
     def purge(self, snapshot_index: int, segments_max: int) -> list[str]:
         """Remove the oldest segments beyond `segments_max` (0 keeps all) that a snapshot at
@@ -223,16 +176,16 @@ class Wal:
         """
         self._refuse_after_failure()
         removed: list[str] = []
-        while 0 < segments_max < len(self._segments):
-            if self._segments[1].head.last_index > snapshot_index:
+        while 0 < segments_max < len(self.segments):
+            if self.segments[1].head.last_index > snapshot_index:
                 break
-            path = self._segments[0].path
+            path = self.segments[0].path
             try:
                 self._files.unlink(path)
                 self._files.fsync_dir(self._directory)
             except OSError as error:
                 raise self._failed("remove", path, error) from error
-            del self._segments[0]
+            del self.segments[0]
             removed.append(path)
         return removed
 
@@ -243,6 +196,7 @@ class Wal:
             self._files.close(self._handle)
 
     def _use(self, current: OpenSegment) -> None:
+        self.segments.append(current.segment)
         self._current = current.segment
         self._handle = current.handle
         self._link = current.link
@@ -257,7 +211,7 @@ class Wal:
             raise FatalError(f"will not write to the log in {self._directory}: {violation}")
 
     def _write(self, kind: int, body: bytes) -> None:
-        if self._link.end >= self._segment_bytes:
+        if self._link.end >= self._limits.segment_bytes:
             self._cut()
         self._put(kind, body)
         try:
@@ -273,7 +227,7 @@ class Wal:
         self._frame_bytes = len(frame)
         end = offset + len(frame)
         if end > self._size:
-            frame += bytes(min(self._ahead_bytes, max(0, self._segment_bytes - end)))
+            frame += bytes(min(self._limits.ahead_bytes, max(0, self._limits.segment_bytes - end)))
             self._size = offset + len(frame)
         try:
             self._files.write(self._handle, offset, frame)
@@ -282,16 +236,19 @@ class Wal:
 
     def _cut(self) -> None:
         """Go on in a new segment."""
-        end = self.end
-        head = next_head(
-            self._files, self._current.head, self._link, (end.index, end.term), end.hard_state
+        head = self._current.head._replace(
+            sequence=self._link.sequence + 1,
+            salt=self._files.random_bytes(SALT_BYTES),
+            previous=self._link,
+            last_index=self.end.index,
+            last_term=self.end.term,
+            hard_state=self.end.hard_state,
         )
         try:
             current = create_segment(self._files, self._directory, head)
             self._files.close(self._handle)
         except OSError as error:
             raise self._failed("create a segment in", self._directory, error) from error
-        self._segments.append(current.segment)
         self._use(current)
 
     def _refuse_after_failure(self) -> None:

@@ -2,10 +2,17 @@
 
 from dataclasses import dataclass
 
-from etcdpy.consensus.messages import ConfChange, ConfChangeKind, Message, MessageKind, SnapshotMeta
+from etcdpy.consensus.messages import (
+    ENTRY_MEMORY_BYTES,
+    ConfChange,
+    ConfChangeKind,
+    Message,
+    MessageKind,
+    SnapshotMeta,
+)
 from etcdpy.consensus.progress import ProgressState
 from etcdpy.consensus.pump import Batch, SnapshotReport
-from etcdpy.consensus.retention import ENTRY_MEMORY_BYTES, SILENT_CHECKS_MAX
+from etcdpy.consensus.retention import SILENT_CHECKS_MAX
 from etcdpy.consensus.state import RaftConfig
 from tests.consensus.harness import Cluster, Member
 

@@ -11,7 +11,8 @@ from etcdpy.consensus.messages import ConfState, Entry, HardState, SnapshotMeta
 from etcdpy.replica.received import ROOM_BYTES_MIN, Installed, ReceivedSnapshots
 from etcdpy.replica.restoring import restore
 from etcdpy.startup.bootstrap import RESTORERS
-from etcdpy.store.storage import Limits, Recovered
+from etcdpy.store.storage import Recovered
+from etcdpy.store.wal import Limits
 from etcdpy.tree.machine import NUMBER as TREE
 from etcdpy.tree.tree import Tree
 from tests.store.helpers import Storage, open_store, simulated
@@ -227,7 +228,7 @@ def test_one_of_the_first_release_is_kept_as_such() -> None:
     rig.received.stabilise(HARD_STATE, META)
     assert (rig.installed[0].level, rig.installed[0].meta) == (1, META)
     assert rig.installed[0].states[TREE].digest() == leaders_tree().digest()
-    with rig.storage._snapshots.open(f"/data/snapshots/{rig.names()[0]}") as reader:
+    with rig.storage.snapshots.open(META) as reader:
         assert reader.version == 1
 
 

@@ -12,7 +12,7 @@ from etcdpy.consensus.driver import Driver
 from etcdpy.consensus.messages import ConfState, HardState, SnapshotMeta
 from etcdpy.replica.restoring import restore
 from etcdpy.replica.snapshotter import REST_S, Counts, Snapshotter
-from etcdpy.store.storage import Limits
+from etcdpy.store.wal import Limits
 from etcdpy.tree.machine import NUMBER as TREE
 from etcdpy.tree.machine import TreeMachine
 from etcdpy.tree.replacement import replace_state

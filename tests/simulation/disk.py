@@ -21,7 +21,8 @@ from etcdpy.replica.restoring import Restorers, restore
 from etcdpy.store.datadir import DataDir
 from etcdpy.store.files import Files
 from etcdpy.store.snapshot_file import PackedRows
-from etcdpy.store.storage import Limits, Storage
+from etcdpy.store.storage import Storage
+from etcdpy.store.wal import Limits
 from etcdpy.tree import machine as tree
 from etcdpy.tree.snapshot_restore import Restorer
 from etcdpy.tree.tree import Tree
@@ -103,7 +104,7 @@ def read_snapshot(storage: Storage, meta: SnapshotMeta) -> Sent | None:
 
 def receive_snapshot(storage: Storage, meta: SnapshotMeta, sent: Sent) -> None:
     """Store a snapshot that the leader streamed.  Raises: FatalError if the disk refused."""
-    writer = storage.begin_received(meta if sent.level == V2 else None)
+    writer = storage.snapshots.begin_received(meta if sent.level == V2 else None)
     for block in sent.blocks:
         writer.write_packed(block)
     writer.finish(meta, sent.level)

@@ -54,7 +54,7 @@ from etcdpy.replica.level import LATEST, V3, Level
 from etcdpy.replica.raising import find_raise
 from etcdpy.replica.restoring import restore
 from etcdpy.store.files import Files
-from etcdpy.store.storage import Limits
+from etcdpy.store.wal import Limits
 from etcdpy.tree import members
 from etcdpy.tree.command import Command, CommandKind, encode
 from etcdpy.tree.machine import NUMBER as TREE
@@ -534,7 +534,7 @@ class SimulatedMember:
         if isinstance(action, Persist):
             self.storage.write(*action)
             return
-        with self.storage.open_received(action.meta) as reader:
+        with self.storage.snapshots.open(action.meta, is_received=True) as reader:
             self.data_dir.raise_format(reader.level)
         self.storage.install(action.meta, action.hard_state)
 

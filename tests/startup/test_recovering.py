@@ -23,7 +23,8 @@ from etcdpy.consensus.messages import (
 from etcdpy.startup.recovering import UNKNOWN_PEER_URL, force_new_cluster
 from etcdpy.store.datadir import DataDir
 from etcdpy.store.files import OsFiles
-from etcdpy.store.storage import Limits, Storage
+from etcdpy.store.storage import Storage
+from etcdpy.store.wal import Limits
 from etcdpy.tree.machine import NUMBER as TREE
 from etcdpy.tree.members import Member, list_members
 from etcdpy.tree.tree import Tree

@@ -9,13 +9,15 @@ from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
 from etcdpy.base.errors import FatalError
+from etcdpy.base.machine import Row
 from etcdpy.consensus.messages import ConfState, Entry, HardState, SnapshotMeta
 from etcdpy.store.datadir import DataDir
 from etcdpy.store.files import Files
 from etcdpy.store.findings import Finding
-from etcdpy.store.snapshot_file import FIRST_LEVEL, FIRST_MACHINE, Packer, Row
+from etcdpy.store.snapshot_file import FIRST_LEVEL, FIRST_MACHINE, Packer
 from etcdpy.store.snapshot_writer import SnapshotWriter
-from etcdpy.store.storage import Limits, Recovered, Storage
+from etcdpy.store.storage import Recovered, Storage
+from etcdpy.store.wal import Limits
 from tests.store.simulated_files import SimulatedFiles
 
 DATA = "/data"
@@ -68,7 +70,7 @@ def save_snapshot(storage: Storage, meta: SnapshotMeta, entries: Iterable[Entry]
 def receive_snapshot(storage: Storage, meta: SnapshotMeta, entries: Iterable[Entry]) -> None:
     """Do the same with one that another member has sent, but for its installation."""
     first_meta = meta if meta.index % 2 else None
-    _fill(storage.begin_received(first_meta), meta, entries)
+    _fill(storage.snapshots.begin_received(first_meta), meta, entries)
 
 
 def write_rows(writer: SnapshotWriter, machine: int, rows: Iterable[Row]) -> None:

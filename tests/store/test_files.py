@@ -9,16 +9,17 @@ from pathlib import Path
 import pytest
 
 from etcdpy.base.errors import FatalError
+from etcdpy.store.datadir import DataDir
 from etcdpy.store.files import (
     OsFiles,
     UnsyncedFiles,
-    normal,
     parent,
     read_whole,
     reason,
     refused,
     write_whole,
 )
+from tests.store.helpers import simulated
 
 HOLD = """
 import sys
@@ -166,7 +167,7 @@ def test_reasons_are_the_systems_in_lower_case() -> None:
 
 
 def test_paths_lose_what_hides_their_parent() -> None:
-    assert normal("data/") == "data"
+    assert DataDir.open(simulated(), "/data/").path == "/data"
     assert parent("data") == "."
     assert parent("/data/wal") == "/data"
 

@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, rule
 
 from etcdpy.base.errors import FatalError
-from etcdpy.store.storage import Limits
+from etcdpy.store.wal import Limits
 from tests.store.helpers import Member, simulated
 from tests.store.simulated_files import SimulatedCrash
 

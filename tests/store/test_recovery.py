@@ -8,7 +8,7 @@ from etcdpy.consensus.messages import HardState, SnapshotMeta
 from etcdpy.store.findings import SnapshotSkipped
 from etcdpy.store.record import BATCH, decode_segment_head, encode_frame, encode_segment_head
 from etcdpy.store.snapshots import RECEIVED_NAME, TAKEN_NAME
-from etcdpy.store.storage import Limits
+from etcdpy.store.wal import Limits
 from tests.store.helpers import (
     CONF,
     DATA,
@@ -181,9 +181,9 @@ def test_a_log_cut_to_a_snapshot_with_its_commit_only_proven_reads_on() -> None:
     member.stop()
     member.state = member.next_state = member.state._replace(hard_state=HardState(1, 1, 2))
     member.start()
-    assert member.storage.segment_count == 1
+    assert len(member.storage._wal.segments) == 1
     member.append([entry(3)])
-    assert member.storage.segment_count == 2
+    assert len(member.storage._wal.segments) == 2
     member.stop()
     member.start()
     assert member.storage.last_index() == 3

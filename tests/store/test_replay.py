@@ -7,10 +7,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from etcdpy.consensus.messages import EntryTuple
 from etcdpy.store.record import (
     BATCH,
     INSTALL,
-    EntryTuple,
     HardStateTuple,
     Link,
     SegmentHead,

@@ -14,18 +14,18 @@ from hypothesis import strategies as st
 
 from etcdpy.base.blocks import Chain
 from etcdpy.base.errors import ContentError, FatalError
+from etcdpy.base.machine import Row
+from etcdpy.consensus.messages import ConfState, SnapshotMeta
 from etcdpy.store import snapshot_file, snapshot_writer
+from etcdpy.store.record import HEAD
 from etcdpy.store.snapshot_file import (
     FIRST_LEVEL,
     FIRST_MACHINE,
     FOOT_KIND,
-    HEAD,
     ROWS_KIND,
     SNAPSHOT_MAGIC,
     Damage,
-    MetaTuple,
     PackedRows,
-    Row,
 )
 from etcdpy.store.snapshot_reader import SnapshotReader
 from etcdpy.store.snapshot_writer import SnapshotWriter
@@ -35,7 +35,7 @@ from tests.store.simulated_files import SimulatedFiles
 PATH = "/snapshot"
 ASIDE = "/snapshot.tmp"
 STORE_ID = b"store"
-META: MetaTuple = (7, 3, ((1, 2), (3,)))
+META = SnapshotMeta(7, 3, ConfState((1, 2), (3,)))
 LEVEL = 4
 TREE, OTHER = FIRST_MACHINE, 2
 FIRST_FORMAT = (
@@ -45,9 +45,9 @@ FIRST_FORMAT = (
 
 
 @pytest.fixture(params=[None, META], ids=["format 2", "format 1"])
-def first_meta(request: pytest.FixtureRequest) -> MetaTuple | None:
+def first_meta(request: pytest.FixtureRequest) -> SnapshotMeta | None:
     """Return what makes a writer write the first format, or the one of today."""
-    return cast("MetaTuple | None", request.param)
+    return cast("SnapshotMeta | None", request.param)
 
 
 @pytest.fixture
@@ -61,12 +61,12 @@ def rows_of(count: int) -> list[Row]:
 
 
 def begun(
-    files: SimulatedFiles, first_meta: MetaTuple | None = None, store_id: bytes = STORE_ID
+    files: SimulatedFiles, first_meta: SnapshotMeta | None = None, store_id: bytes = STORE_ID
 ) -> SnapshotWriter:
     return SnapshotWriter(files, ASIDE, store_id, lambda meta: PATH, first_meta)
 
 
-def written(rows: list[Row], first_meta: MetaTuple | None = None) -> SimulatedFiles:
+def written(rows: list[Row], first_meta: SnapshotMeta | None = None) -> SimulatedFiles:
     files = simulated()
     writer = begun(files, first_meta)
     write_rows(writer, TREE, rows)
@@ -74,7 +74,7 @@ def written(rows: list[Row], first_meta: MetaTuple | None = None) -> SimulatedFi
     return files
 
 
-def level_of(first_meta: MetaTuple | None) -> int:
+def level_of(first_meta: SnapshotMeta | None) -> int:
     return LEVEL if first_meta is None else FIRST_LEVEL
 
 
@@ -94,7 +94,7 @@ def rows_in(reader: SnapshotReader) -> list[Row]:
 
 @pytest.mark.usefixtures("small_blocks")
 @pytest.mark.parametrize("count", [0, 1, 2, 3, 50])
-def test_rows_come_back(count: int, first_meta: MetaTuple | None) -> None:
+def test_rows_come_back(count: int, first_meta: SnapshotMeta | None) -> None:
     assert read(written(rows_of(count), first_meta)) == rows_of(count)
 
 
@@ -147,7 +147,7 @@ def test_a_file_that_is_written_in_slices_has_no_name_before_it_is_whole() -> No
 
 
 @pytest.mark.usefixtures("small_blocks")
-def test_packed_blocks_make_the_same_rows_at_a_receiver(first_meta: MetaTuple | None) -> None:
+def test_packed_blocks_make_the_same_rows_at_a_receiver(first_meta: SnapshotMeta | None) -> None:
     files = written(rows_of(20), first_meta)
     other = simulated(1)
     writer = begun(other, first_meta, b"other")
@@ -186,7 +186,7 @@ def test_what_is_not_whole_rows_is_not_taken(count: int, data: bytes, reason: st
 
 
 @pytest.mark.usefixtures("small_blocks")
-def test_every_flipped_byte_is_found(first_meta: MetaTuple | None) -> None:
+def test_every_flipped_byte_is_found(first_meta: SnapshotMeta | None) -> None:
     files = written(rows_of(6), first_meta)
     data = files.peek(PATH)
     for position in range(len(data)):
@@ -199,7 +199,7 @@ def test_every_flipped_byte_is_found(first_meta: MetaTuple | None) -> None:
 
 
 @pytest.mark.usefixtures("small_blocks")
-def test_every_prefix_and_every_byte_too_many_is_found(first_meta: MetaTuple | None) -> None:
+def test_every_prefix_and_every_byte_too_many_is_found(first_meta: SnapshotMeta | None) -> None:
     files = written(rows_of(6), first_meta)
     data = files.peek(PATH)
     for end in range(len(data)):

@@ -5,8 +5,7 @@ import errno
 import pytest
 
 from etcdpy.base.errors import FatalError
-from etcdpy.consensus.messages import Entry, HardState, SnapshotMeta
-from etcdpy.store.record import EntryTuple
+from etcdpy.consensus.messages import Entry, EntryTuple, HardState, SnapshotMeta
 from etcdpy.store.segments import Place
 from etcdpy.store.spans import Spans
 from tests.store.helpers import CONF, Member, log_of, save_snapshot, script, simulated

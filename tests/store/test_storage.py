@@ -15,7 +15,8 @@ from etcdpy.consensus.messages import ConfState, Entry, HardState, SnapshotMeta
 from etcdpy.store.datadir import DataDir
 from etcdpy.store.files import OsFiles
 from etcdpy.store.snapshot_file import FIRST_MACHINE
-from etcdpy.store.storage import Limits, Storage
+from etcdpy.store.storage import Storage
+from etcdpy.store.wal import Limits
 from tests.store.helpers import (
     CONF,
     METADATA,
@@ -168,7 +169,7 @@ def test_a_received_snapshot_can_be_read_before_it_is_installed(member: Member) 
     member.extend(3)
     meta = SnapshotMeta(9, 2, CONF)
     receive_snapshot(member.storage, meta, [entry(9)])
-    with member.storage.open_received(meta) as reader:
+    with member.storage.snapshots.open(meta, is_received=True) as reader:
         assert reader.meta == meta
         assert entries_in(reader.rows()) == [entry(9)]
     assert member.storage.snapshot_meta() == SnapshotMeta()
@@ -179,9 +180,9 @@ def test_a_received_snapshot_can_be_read_before_it_is_installed(member: Member) 
 
 def test_a_received_snapshot_cannot_be_read_before_it_is_whole(member: Member) -> None:
     meta = SnapshotMeta(9, 2, CONF)
-    write_rows(member.storage.begin_received(), FIRST_MACHINE, [entry(9)])
+    write_rows(member.storage.snapshots.begin_received(), FIRST_MACHINE, [entry(9)])
     with pytest.raises(FatalError, match=r"snapshot /data/.*\.received: cannot open it"):
-        member.storage.open_received(meta)
+        member.storage.snapshots.open(meta, is_received=True)
 
 
 def test_a_snapshot_that_was_not_received_cannot_be_installed(member: Member) -> None:
@@ -200,7 +201,7 @@ def test_retention_removes_the_oldest_and_keeps_what_recovery_needs() -> None:
         removed += member.storage.purge()
     names = member.files.names("/data/snapshots")
     assert [int(name[17:33], 16) for name in names] == [28, 34]
-    assert len(member.files.names("/data/wal")) == member.storage.segment_count == 2
+    assert len(member.files.names("/data/wal")) == len(member.storage._wal.segments) == 2
     assert len([path for path in removed if "/snapshots/" in path]) == 4
     member.stop()
     member.start()
@@ -326,7 +327,7 @@ def test_what_a_killed_process_acknowledged_is_there(tmp_path: Path) -> None:
     found = state_of(recovered)
     assert len(found.entries) in (acknowledged, acknowledged + 1)
     assert list(found.entries) == [entry(index + 1) for index in range(len(found.entries))]
-    assert storage.segment_count > 2
+    assert len(storage._wal.segments) > 2
     assert recovered.metadata == METADATA
     storage.close()
     data_dir.close()

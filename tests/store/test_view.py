@@ -8,10 +8,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from etcdpy.base.errors import FatalError
-from etcdpy.store.record import ENTRY_MEMORY_BYTES, EntryTuple
-from etcdpy.store.view import ENTRY_OVERHEAD_BYTES, RELEASE_COUNT, LogView
-
-PLACEHOLDER: EntryTuple = (0, 0, 0, b"")
+from etcdpy.consensus.messages import ENTRY_MEMORY_BYTES, EntryTuple
+from etcdpy.store.view import ENTRY_OVERHEAD_BYTES, PLACEHOLDER, RELEASE_COUNT, LogView
 
 
 def entries(first: int, last: int, term: int = 1) -> list[EntryTuple]:
@@ -19,7 +17,7 @@ def entries(first: int, last: int, term: int = 1) -> list[EntryTuple]:
 
 
 def view(index: int = 0, last: int = 0) -> LogView:
-    return LogView(index, 1, entries(index + 1, last), PLACEHOLDER)
+    return LogView(index, 1, entries(index + 1, last))
 
 
 def test_entries_are_bounded_by_bytes_but_never_none() -> None:
@@ -79,8 +77,7 @@ def test_the_memory_that_waits_shrinks_however_large_the_batches_are(batch: int)
 
 
 def test_the_log_begins_anew_after_an_installed_snapshot() -> None:
-    log = view(0, 5)
-    log.restart(20, 3)
+    log = LogView(20, 3, [])
     assert (log.compacted_index, log.last_index, log.term(20)) == (20, 20, 3)
     log.extend(entries(21, 22))
     assert log.entries(21, 23, 10**9) == entries(21, 22)
@@ -105,7 +102,7 @@ def test_the_view_is_a_list_whose_head_is_forgotten(steps: list[tuple[str, int]]
             compacted = index
         elif operation == "restart":
             compacted, kept = last + number, [(term, last + number, 0, b"")]
-            log.restart(compacted, term)
+            log = LogView(compacted, term, [])
         else:
             first = last + 1 if operation == "extend" else max(compacted + 1, last - number)
             added = entries(first, first + number % 700, term)
@@ -134,7 +131,7 @@ def test_what_takes_memory_is_counted_whatever_becomes_of_it() -> None:
         elif action == 1:
             log.compact(source.randint(log.compacted_index, last))
         elif source.random() < 0.1:
-            log.restart(last + 5, 1)
+            log = LogView(last + 5, 1, [])
         assert log.size_bytes == memory_bytes(log._entries[log._released :])
 
 

@@ -10,7 +10,7 @@ from etcdpy.consensus.messages import HardState
 from etcdpy.store.record import BATCH, encode_frame
 from etcdpy.store.replay import LogEnd
 from etcdpy.store.segments import scan
-from etcdpy.store.wal import Wal
+from etcdpy.store.wal import Limits, Wal
 from tests.store.helpers import entry, simulated
 from tests.store.simulated_files import SimulatedFiles
 
@@ -22,7 +22,7 @@ def new_log(segment_bytes: int = 250, ahead_bytes: int = 0) -> tuple[SimulatedFi
     files = simulated()
     files.mkdir(WAL)
     return files, Wal.create(
-        files, WAL, STORE_ID, b"meta", segment_bytes=segment_bytes, ahead_bytes=ahead_bytes
+        files, WAL, STORE_ID, b"meta", Limits(segment_bytes=segment_bytes, ahead_bytes=ahead_bytes)
     )
 
 
@@ -53,12 +53,12 @@ def test_frames_are_written_over_zeros_and_the_file_grows_seldom() -> None:
     files, wal = new_log(1000, ahead_bytes=300)
     path = f"{WAL}/{files.names(WAL)[0]}"
     sizes = []
-    while wal.segment_count == 1:
+    while len(wal.segments) == 1:
         fill(wal, 1)
         data = files.peek(path)
         sizes.append(len(data))
         end = scan(files, WAL, STORE_ID).tail.link.end
-        if wal.segment_count == 1:
+        if len(wal.segments) == 1:
             assert not any(data[end:])
             assert end <= len(data) <= max(end, 1000)
     assert len(set(sizes)) == 4
@@ -74,7 +74,11 @@ def test_a_log_goes_on_over_the_zeros_that_it_left() -> None:
         size = len(files.peek(path))
         wal.close()
         wal = Wal.resume(
-            files, WAL, scan(files, WAL, STORE_ID), wal.end, segment_bytes=1000, ahead_bytes=300
+            files,
+            WAL,
+            scan(files, WAL, STORE_ID),
+            wal.end,
+            Limits(segment_bytes=1000, ahead_bytes=300),
         )
         fill(wal, 1)
         assert len(files.peek(path)) == size
@@ -116,10 +120,10 @@ def test_a_frame_that_needs_a_new_segment_is_not_begun() -> None:
     before = files.operation_count
     while wal.begin(None, [entry(wal.end.index + 1, 1, 60)]) is not None:
         wal.end_begun(None)
-    assert wal.segment_count == 2
+    assert len(wal.segments) == 2
     assert files.operation_count == before + 1
     fill(wal, 1)
-    assert wal.segment_count == 3
+    assert len(wal.segments) == 3
 
 
 def test_what_raft_never_does_is_not_begun_either() -> None:
@@ -131,7 +135,7 @@ def test_what_raft_never_does_is_not_begun_either() -> None:
 def test_segments_are_cut_past_their_limit_and_named_by_their_first_entry() -> None:
     files, wal = new_log()
     fill(wal, 7)
-    assert wal.segment_count == len(files.names(WAL)) == 4
+    assert len(wal.segments) == len(files.names(WAL)) == 4
     heads = [segment.head for segment in scan(files, WAL, STORE_ID).segments]
     assert [head.last_index for head in heads] == [0, 2, 4, 6]
     assert files.names(WAL)[1] == "0000000000000002-0000000000000003.segment"
@@ -178,7 +182,7 @@ def test_a_refused_cut_ends_the_log_and_loses_nothing(operation: str) -> None:
 def test_a_refused_creation_names_the_directory() -> None:
     files = simulated()
     with pytest.raises(FatalError, match=r"cannot create a write-ahead log in /wal: no such file"):
-        Wal.create(files, WAL, STORE_ID, b"", segment_bytes=100)
+        Wal.create(files, WAL, STORE_ID, b"", Limits(segment_bytes=100))
 
 
 @pytest.mark.parametrize("operation", ["unlink", "fsync_dir"])
@@ -203,7 +207,7 @@ def test_purge_keeps_what_the_snapshot_needs_and_as_many_as_asked(
     removed = wal.purge(snapshot_index, segments_max)
     assert removed == [f"{WAL}/{name}" for name in names[: 4 - left]]
     assert files.names(WAL) == names[4 - left :]
-    assert wal.segment_count == left
+    assert len(wal.segments) == left
 
 
 @pytest.mark.parametrize(
@@ -260,7 +264,7 @@ def test_a_refused_resume_names_the_segment() -> None:
     found = scan(files, WAL, STORE_ID)
     refuse(files, "fdatasync")
     with pytest.raises(FatalError, match=r"cannot make durable /wal/.*: input/output error"):
-        Wal.resume(files, WAL, found, LogEnd(1, 1, (1, 1, 0)), segment_bytes=300)
+        Wal.resume(files, WAL, found, LogEnd(1, 1, (1, 1, 0)), Limits(segment_bytes=300))
 
 
 def test_a_whole_frame_that_makes_no_sense_is_not_taken_for_a_tear() -> None:

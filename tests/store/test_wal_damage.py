@@ -12,7 +12,7 @@ from etcdpy.consensus.messages import HardState
 from etcdpy.store.findings import TailCut
 from etcdpy.store.record import FRAME_HEAD_BYTES, decode_segment_head
 from etcdpy.store.segments import frames
-from etcdpy.store.storage import Limits
+from etcdpy.store.wal import Limits
 from tests.store.helpers import (
     DATA,
     SMALL,

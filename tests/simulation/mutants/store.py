@@ -5,9 +5,9 @@ from contextlib import suppress
 from typing import Any
 
 from etcdpy.base.machine import Row
-from etcdpy.consensus.messages import ConfState, SnapshotMeta
+from etcdpy.consensus.messages import ConfState, EntryTuple, SnapshotMeta
 from etcdpy.store import segments, wal
-from etcdpy.store.record import EntryTuple, HardStateTuple
+from etcdpy.store.record import HardStateTuple
 from etcdpy.store.segments import Tail
 from etcdpy.store.snapshot_writer import SnapshotWriter
 from etcdpy.store.storage import Storage
@@ -96,13 +96,12 @@ def vote_forgotten(patches: Patches) -> None:
 
 @mutant("hard state lost at the cut of a segment")
 def hard_state_lost_at_cut(patches: Patches) -> None:
-    before = segments.next_head
+    before = segments.create_segment
 
-    def next_head(*arguments: Any) -> Any:
-        head = before(*arguments)
-        return head._replace(hard_state=(head.hard_state[0], 0, 0))
+    def create_segment(files: Any, directory: str, head: Any) -> Any:
+        return before(files, directory, head._replace(hard_state=(head.hard_state[0], 0, 0)))
 
-    patches.replace(wal, "next_head", next_head)
+    patches.replace(wal, "create_segment", create_segment)
 
 
 @mutant("hard state left out of the frame when there are entries")
@@ -205,7 +204,7 @@ def conf_not_in_file(patches: Patches) -> None:
 def received_not_marked(patches: Patches) -> None:
     def install(self: Storage, meta: Any, hard_state: Any) -> None:
         del hard_state
-        self._snapshots.adopt(meta)
+        self.snapshots.adopt(meta)
 
     patches.replace(Storage, "install", install)
 
