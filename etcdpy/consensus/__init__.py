@@ -27,27 +27,14 @@ The loop
 One round, from all that has arrived to the next:
 
     actions = pump.begin(batch)        # step, tick, propose; then one Ready, ordered
-    ... do each action in order ...    # SoftStateChanged SendNow SendSnapshot Apply ReleaseReads
-                                       # Install Persist
+    ... do each action in order ...
     actions = pump.persisted()         # only if there was something to persist
-    ... do each action in order ...    # SendAfterPersist Apply ReleaseReads
+    ... do each action in order ...
 
-The duties of whoever runs it, in order:
-
-1. SendNow and SendSnapshot may leave at once: appends, heartbeats, forwarded proposals, questions
-   about reads, timeout-now.  An append may reach a follower's disk before the leader's own.
-2. Apply: hand the entries to the application, in order, each once, then tell `pump.applied` the
-   last index and which configuration changes the application refuses.
-3. Install: put the received snapshot in the place of log and application state, durably.
-4. Persist: write hard state and entries as one frame, fsync, then make them visible in the
-   storage's view.  If it fails nothing more may be done: the member ends.
-5. `pump.persisted`.  From here on the leader counts its own log as far as it is durable, and a
-   candidate its own vote.
-6. SendAfterPersist: vote and pre-vote requests and every response.  Sorted by the message's type,
-   never by the role: a batch may begin as candidate and end as leader.
-7. ReleaseReads: their index is applied; they may be answered.
-
-A crash is to drop core and pump and to start again on what the storage recovers.
+The head of `pump` has their order, and each action says what is owed for it.  Appends, heartbeats,
+forwarded proposals, questions about reads and timeout-now leave at once: an append may reach a
+follower's disk before the leader's own.  Requests for votes and every response wait for the fsync.
+If that fails nothing more may be done: the member ends.
 
 Membership changes take effect when they are applied, one at a time; `membership` says which
 guards that needs.  An id that was removed never comes back: the application refuses that.

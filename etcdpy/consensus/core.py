@@ -4,18 +4,18 @@ This is the protocol's table of contents: which message is for whom in which rol
 another term means, and what is handed out.  The duties are in files of their own.  No clock, no
 randomness but the seeded source given, no I/O, no asynchrony: the same calls give the same results.
 
-One round, as the pump does it: any number of `step`, `tick`, `propose`, ...; `ready` once; what
-it hands out to disk; `persisted`; `take_committed`; apply it; `applied_to`.
+One round, as the pump does it: `take`; `ready`; what it hands out to disk; `persisted`;
+`take_committed`; apply it; `applied_to`.
 """
 
 from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import NamedTuple
 
 from etcdpy.consensus import election, membership, proposals, reads, replication, retention
-from etcdpy.consensus.codec import encode_conf_change
+from etcdpy.consensus.codec import decode_conf_change, encode_conf_change
+from etcdpy.consensus.inbox import Batch
 from etcdpy.consensus.interfaces import RandomSource, Storage
 from etcdpy.consensus.messages import (
-    ConfChange,
     EntriesRequest,
     Entry,
     HardState,
@@ -45,8 +45,7 @@ class Ready(NamedTuple):
     snapshot: SnapshotMeta | None  # to be installed, in place of the whole log
     messages: Sequence[Message]
     messages_after_persist: Sequence[Message]
-    snapshot_requests: Sequence[SnapshotRequest]
-    entries_requests: Sequence[EntriesRequest]  # each is owed an `entries_read`
+    requests: Sequence[SnapshotRequest | EntriesRequest]  # a later Batch must tell how each ended
     # False when at most the commit index moved, and over no change of the configuration: it is
     # known again after a restart.
     must_persist: bool
@@ -113,10 +112,9 @@ def _answer_old_term(state: State, message: Message) -> None:
     if message.kind in (MessageKind.APPEND, MessageKind.HEARTBEAT):
         # A leader that was cut off while we campaigned: without an answer it would go on, and
         # with pre-votes and check quorum neither side could get the other's agreement.
-        kind = MessageKind.APPEND_RESPONSE
-        state.post(Message(kind, message.sender, state.id, state.term))
+        state.post(MessageKind.APPEND_RESPONSE, message.sender)
     elif message.kind is MessageKind.PRE_VOTE:
-        election.refuse_vote(state, MessageKind.PRE_VOTE_RESPONSE, message.sender)
+        election.answer_vote(state, message, is_granted=False)
 
 
 class Raft:
@@ -131,6 +129,37 @@ class Raft:
 
     # ---- what comes in
 
+    def take(self, batch: Batch) -> None:
+        """Take all that has arrived; what is over the bounds of RaftConfig is dropped and counted.
+
+        Raises: FatalError as `step`.
+        """
+        state = self.state
+        # Messages before ticks: after a pause the leader's heartbeats are all here, and must be
+        # heard before the clock says that there were none.
+        for message in batch.messages:
+            self.step(message)
+        for member_id in batch.unreachable:
+            replication.report_unreachable(state, member_id)
+        for to, is_ok in batch.snapshot_reports:
+            replication.report_snapshot(state, to, is_ok=is_ok)
+        for to, low, entries in batch.entries_read:
+            replication.on_entries_read(state, to, low, entries)
+        for _ in range(batch.tick_count):
+            proposals.tick(state)
+            reads.tick(state)
+            election.tick(state)
+        if batch.proposals:
+            proposals.propose(state, batch.proposals)
+        for change in batch.changes:
+            proposals.propose_change(state, encode_conf_change(change))
+        for token in batch.reads:
+            reads.request_own(state, token)
+        if batch.transfer_to:
+            election.transfer_leadership(state, batch.transfer_to)
+        if batch.must_campaign:
+            election.campaign(state)
+
     def step(self, message: Message) -> None:
         """Take one message of another member.
 
@@ -144,7 +173,7 @@ class Raft:
             membership.on_removed(state, message)
             return
         if message.sender in state.removed:
-            state.post(Message(MessageKind.REMOVED, message.sender, state.id, state.term))
+            state.post(MessageKind.REMOVED, message.sender)
             return
         if message.term != state.term and not self._reconcile_term(message):
             return
@@ -173,47 +202,6 @@ class Raft:
         state.become_follower(message.term, message.sender if kind in _FROM_LEADER else 0)
         return True
 
-    def tick(self) -> None:
-        """Let one tick of the clock pass."""
-        proposals.tick(self.state)
-        reads.tick(self.state)
-        election.tick(self.state)
-
-    def propose(self, datas: Sequence[bytes]) -> None:
-        """Have each of `datas` appended, here or by the leader; hold it while there is none.
-
-        What is over the bounds of RaftConfig is dropped and counted.
-        """
-        proposals.propose(self.state, datas)
-
-    def propose_change(self, change: ConfChange) -> None:
-        """Have a configuration change appended, after those proposed before."""
-        proposals.propose_change(self.state, encode_conf_change(change))
-
-    def read_index(self, token: int) -> None:
-        """Ask for an index at which a read is current; a ReadState with `token` will tell it."""
-        reads.request_own(self.state, token)
-
-    def transfer_leadership(self, to: int) -> None:
-        """Have voter `to` lead instead of whoever does."""
-        election.transfer_leadership(self.state, to)
-
-    def campaign(self) -> None:
-        """Campaign without waiting for the election timeout."""
-        election.campaign(self.state)
-
-    def report_unreachable(self, member_id: int) -> None:
-        """Tell that messages to a member may have been lost."""
-        replication.report_unreachable(self.state, member_id)
-
-    def report_snapshot(self, member_id: int, *, is_ok: bool) -> None:
-        """Tell how the sending of a snapshot to a member ended; owed for each request."""
-        replication.report_snapshot(self.state, member_id, is_ok=is_ok)
-
-    def entries_read(self, member_id: int, low: int, entries: Sequence[Entry]) -> None:
-        """Hand in what was read for a member from `low` on, nothing if it could not be read."""
-        replication.on_entries_read(self.state, member_id, low, entries)
-
     def compact(self, index: int) -> int:
         """Forget entries up to and including `index`, or fewer where a member is to get the rest.
 
@@ -232,8 +220,7 @@ class Raft:
         """Whether `ready` or `take_committed` would hand out anything."""
         state = self.state
         return (
-            bool(state.messages or state.messages_after_persist or state.snapshot_requests)
-            or bool(state.entries_requests)
+            bool(state.messages or state.messages_after_persist or state.requests)
             or state.is_append_due
             or self._must_persist()
             or state.log.has_committed
@@ -266,14 +253,12 @@ class Raft:
             snapshot=log.pending_snapshot,
             messages=state.messages,
             messages_after_persist=state.messages_after_persist,
-            snapshot_requests=state.snapshot_requests,
-            entries_requests=state.entries_requests,
+            requests=state.requests,
             must_persist=must_persist,
         )
         state.messages = []
         state.messages_after_persist = []
-        state.snapshot_requests = []
-        state.entries_requests = []
+        state.requests = []
         return ready
 
     def _must_persist(self) -> bool:
@@ -306,23 +291,21 @@ class Raft:
 
     # ---- what has been done with it
 
-    def hard_state_persisted(self, hard_state: HardState) -> None:
-        """Note that `hard_state` is on disk; a candidate's vote for itself counts from here."""
+    def persisted(self, ready: Ready) -> None:
+        """Note that all of `ready` is on disk: from here on this member's log and vote count."""
         state = self.state
-        state.persisted_hard_state = hard_state
-        if (hard_state.term, hard_state.vote) == (state.term, state.id):
-            election.own_vote_persisted(state)
-
-    def snapshot_installed(self, meta: SnapshotMeta) -> None:
-        """Note that the snapshot at `meta` is on disk and is what has been applied."""
-        self.state.log.snapshot_installed(meta)
-
-    def persisted(self, index: int, term: int) -> None:
-        """Note that the log up to the entry (`index`, `term`) is on disk."""
-        state = self.state
-        state.log.persisted(index, term)
-        if state.is_leader:
-            replication.own_persisted(state)
+        if ready.snapshot is not None:
+            state.log.snapshot_installed(ready.snapshot)
+        if ready.entries:
+            last = ready.entries[-1]
+            state.log.persisted(last.index, last.term)
+            if state.is_leader:
+                replication.own_persisted(state)
+        hard_state = ready.hard_state
+        if hard_state is not None:
+            state.persisted_hard_state = hard_state
+            if (hard_state.term, hard_state.vote) == (state.term, state.id):
+                election.own_vote_persisted(state)
 
     def take_committed(self) -> list[Entry]:
         """Hand out, once and in order, the next slice of committed and durable entries.
@@ -345,7 +328,7 @@ class Raft:
         while changes and changes[0].index <= index:
             applied = changes.popleft()
             if applied.index not in refused:
-                membership.apply_change(state, applied.change)
+                membership.apply_change(state, decode_conf_change(applied.data))
 
     def take_read_states(self) -> list[ReadState]:
         """Hand out, once, the reads whose index is known."""

@@ -22,31 +22,27 @@ from etcdpy.base.errors import (
 )
 from etcdpy.base.spare_time import SpareTime
 from etcdpy.consensus.core import Raft
-from etcdpy.consensus.inbox import BATCH_PROPOSALS_MAX, Inbox
-from etcdpy.consensus.interfaces import (
-    Applier,
-    RandomSource,
-    SnapshotInstaller,
-    Storage,
-    Transport,
-)
+from etcdpy.consensus.inbox import BATCH_PROPOSALS_MAX, EntriesRead, Inbox, SnapshotReport
+from etcdpy.consensus.interfaces import Applier, RandomSource, SnapshotInstaller, Storage, Transport
 from etcdpy.consensus.membership import HELD_CHANGES_MAX
-from etcdpy.consensus.messages import ConfChange, Message, Role, SnapshotMeta, SoftState
+from etcdpy.consensus.messages import (
+    ConfChange,
+    EntriesRequest,
+    Message,
+    Role,
+    SnapshotMeta,
+    SnapshotRequest,
+    SoftState,
+)
 from etcdpy.consensus.pump import (
     Action,
     Apply,
-    Batch,
-    EntriesRead,
     Install,
     Persist,
     Pump,
-    ReadEntries,
     ReleaseReads,
     SendAfterPersist,
     SendNow,
-    SendSnapshot,
-    SnapshotReport,
-    SoftStateChanged,
 )
 from etcdpy.consensus.recall import Recall
 from etcdpy.consensus.state import RaftConfig
@@ -136,7 +132,6 @@ class Driver:
         self._is_over = True
         if self._timer is not None:
             self._timer.cancel()
-            self._timer = None
         if self._writer is not None:
             await self._writer.stop()
             self._writer = None
@@ -302,17 +297,14 @@ class Driver:
         self._guard(self._begin)
 
     def _begin(self) -> None:
-        self._actions = self._pump.begin(self._take_batch())
-        self._position = 0
-        self._execute()
-
-    def _take_batch(self) -> Batch:
         batch = self._inbox.take(self._reads.ask())
         count = len(batch.proposals)
         if count:
             self.batch_sizes[(count - 1).bit_length()] += 1
             self.batched_count += count
-        return batch
+        self._actions = self._pump.begin(batch)
+        self._position = 0
+        self._execute()
 
     def _execute(self) -> None:
         """Do the actions in order, up to one that has to be waited for."""
@@ -355,12 +347,12 @@ class Driver:
             self._is_sending = True
         elif isinstance(action, ReleaseReads):
             self._reads.release(action.tokens, self._core.state.log.applied)
-        elif isinstance(action, SendSnapshot):
-            self._transport.send_snapshot(action.request)
-        elif isinstance(action, ReadEntries):
-            self._recall.begin(action.request)
-        elif isinstance(action, SoftStateChanged) and self._on_soft_state is not None:
-            self._on_soft_state(action.soft_state)
+        elif isinstance(action, SnapshotRequest):
+            self._transport.send_snapshot(action)
+        elif isinstance(action, EntriesRequest):
+            self._recall.begin(action)
+        elif isinstance(action, SoftState) and self._on_soft_state is not None:
+            self._on_soft_state(action)
 
     def _write(self, action: Persist | Install) -> bool:
         """Write, or have it written; return whether to go on with what follows.
@@ -439,7 +431,6 @@ class Driver:
         self._is_over = self._has_failed = True
         if self._timer is not None:
             self._timer.cancel()
-            self._timer = None
         self._reads.fail(self._refusal())
         if isinstance(error, FatalError):
             self._on_fatal(error)

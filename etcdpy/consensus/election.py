@@ -106,9 +106,7 @@ def _request_votes(state: State, kind: MessageKind, term: int, hint: int) -> Non
     log = state.log
     for voter in state.voters:
         if voter != state.id:
-            state.post(
-                Message(kind, voter, state.id, term, log.last_index, log.last_term, hint=hint)
-            )
+            state.post(kind, voter, log.last_index, log.last_term, term=term, hint=hint)
 
 
 def own_vote_persisted(state: State) -> None:
@@ -133,30 +131,20 @@ def on_vote_request(state: State, message: Message) -> None:
     if is_granted and not is_pre_vote:
         state.election_elapsed = 0
         state.vote = message.sender
-    kind = MessageKind.PRE_VOTE_RESPONSE if is_pre_vote else MessageKind.VOTE_RESPONSE
-    # A pre-vote is granted for the term asked about, and refused in our own.
-    term = message.term if is_granted else state.term
-    _answer_vote(state, kind, message.sender, term, is_rejected=not is_granted)
+    answer_vote(state, message, is_granted=is_granted)
 
 
-def refuse_vote(state: State, kind: MessageKind, to: int) -> None:
-    """Refuse a vote or a pre-vote."""
-    _answer_vote(state, kind, to, state.term, is_rejected=True)
-
-
-def _answer_vote(state: State, kind: MessageKind, to: int, term: int, *, is_rejected: bool) -> None:
+def answer_vote(state: State, request: Message, *, is_granted: bool) -> None:
     """Answer for or against, and say what is committed: see `learn_commit`."""
-    commit = state.log.commit
+    is_pre_vote = request.kind is MessageKind.PRE_VOTE
     state.post(
-        Message(
-            kind,
-            to,
-            state.id,
-            term,
-            log_term=state.log.term(commit),
-            commit=commit,
-            is_rejected=is_rejected,
-        )
+        MessageKind.PRE_VOTE_RESPONSE if is_pre_vote else MessageKind.VOTE_RESPONSE,
+        request.sender,
+        # A pre-vote is granted for the term asked about, and refused in our own.
+        term=request.term if is_granted else state.term,
+        log_term=state.log.term(state.log.commit),
+        commit=state.log.commit,
+        is_rejected=not is_granted,
     )
 
 
@@ -215,9 +203,7 @@ def transfer_leadership(state: State, to: int) -> None:
     """As leader, hand leadership to voter `to`; as follower, ask the leader to."""
     if not state.is_leader:
         if state.leader_id:
-            state.post(
-                Message(MessageKind.TRANSFER, state.leader_id, state.id, state.term, index=to)
-            )
+            state.post(MessageKind.TRANSFER, state.leader_id, index=to)
         return
     if to == state.id or to not in state.voters:
         return
@@ -225,7 +211,7 @@ def transfer_leadership(state: State, to: int) -> None:
     state.transfer_elapsed = 0
     progress = state.progress[to]
     if progress.match == state.log.last_index:
-        state.post(Message(MessageKind.TIMEOUT_NOW, to, state.id, state.term))
+        state.post(MessageKind.TIMEOUT_NOW, to)
     else:
         state.is_append_due = True
 
@@ -237,5 +223,4 @@ def on_transfer(state: State, message: Message) -> None:
 
 def on_timeout_now(state: State, message: Message) -> None:
     """Campaign at once: the leader wants to be succeeded."""
-    del message
     campaign(state, is_transfer=True)

@@ -5,12 +5,42 @@ whole.
 """
 
 from collections.abc import Sequence
+from typing import NamedTuple
 
-from etcdpy.consensus.messages import ConfChange, Message
-from etcdpy.consensus.pump import Batch, EntriesRead, SnapshotReport
+from etcdpy.consensus.messages import ConfChange, Entry, Message
 
 # One frame's proposals: as many as are applied in one slice, so that applying keeps up.
 BATCH_PROPOSALS_MAX = 1_024
+
+
+class SnapshotReport(NamedTuple):
+    """How the sending of a snapshot to `to` ended."""
+
+    to: int
+    is_ok: bool
+
+
+class EntriesRead(NamedTuple):
+    """What was read for `to` from `low` on, nothing if it could not be read."""
+
+    to: int
+    low: int
+    entries: Sequence[Entry]
+
+
+class Batch(NamedTuple):
+    """All that has arrived since the last batch."""
+
+    messages: Sequence[Message] = ()
+    tick_count: int = 0
+    proposals: Sequence[bytes] = ()
+    changes: Sequence[ConfChange] = ()
+    reads: Sequence[int] = ()  # tokens; a ReadState will tell at which index each is current
+    transfer_to: int = 0  # 0: no transfer is asked for
+    unreachable: Sequence[int] = ()  # members to which messages may have been lost
+    snapshot_reports: Sequence[SnapshotReport] = ()
+    must_campaign: bool = False
+    entries_read: Sequence[EntriesRead] = ()
 
 
 class Inbox:

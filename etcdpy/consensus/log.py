@@ -11,19 +11,10 @@ known, they themselves have to be read.
 """
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 
 from etcdpy.base.errors import FatalError
 from etcdpy.consensus.interfaces import Storage
 from etcdpy.consensus.messages import Entry, HardState, SnapshotMeta, size_of
-
-
-@dataclass(frozen=True, slots=True)
-class LogPosition:
-    """A place in a log; term 0 where the place is compacted and its term not known any more."""
-
-    index: int
-    term: int
 
 
 class RaftLog:
@@ -35,12 +26,12 @@ class RaftLog:
     """
 
     __slots__ = (
-        "_storage",
         "applied",
         "applying",
         "commit",
         "offset",
         "pending_snapshot",
+        "storage",
         "unstable",
     )
 
@@ -57,7 +48,7 @@ class RaftLog:
                 f"log from {storage.first_index()} to {last_index} does not fit snapshot "
                 f"{meta.index} and commit {commit}: entries were lost"
             )
-        self._storage = storage
+        self.storage = storage
         self.unstable: list[Entry] = []
         self.offset = last_index + 1
         self.commit = commit
@@ -70,14 +61,14 @@ class RaftLog:
         """The first index that can be read."""
         if self.pending_snapshot is not None:
             return self.pending_snapshot.index + 1
-        return self._storage.first_index()
+        return self.storage.first_index()
 
     @property
     def first_in_memory(self) -> int:
         """The first index whose entry is in memory; those before it are on disk alone."""
         if self.pending_snapshot is not None:
             return self.pending_snapshot.index + 1
-        return self._storage.first_in_memory()
+        return self.storage.first_in_memory()
 
     @property
     def last_index(self) -> int:
@@ -108,7 +99,7 @@ class RaftLog:
             if index != pending.index:
                 raise LookupError(f"index {index} is compacted by snapshot {pending.index}")
             return pending.term
-        return self._storage.term(index)
+        return self.storage.term(index)
 
     def find_term(self, index: int) -> int | None:
         """Return the term at `index`, None if it is compacted or not there yet."""
@@ -127,7 +118,7 @@ class RaftLog:
         offset = self.offset
         if low >= offset:
             return _fitting(self.unstable[low - offset : high - offset], bytes_max)
-        stable = self._storage.entries(low, min(high, offset), bytes_max)
+        stable = self.storage.entries(low, min(high, offset), bytes_max)
         if high <= offset or len(stable) < offset - low:
             return stable
         return _fitting(stable + self.unstable[: high - offset], bytes_max)
@@ -139,16 +130,17 @@ class RaftLog:
         """
         return (term, index) >= (self.last_term, self.last_index)
 
-    def find_conflict_by_term(self, index: int, term: int) -> LogPosition:
-        """Return the last place at or before `index` whose term is not after `term`.
+    def find_conflict_by_term(self, index: int, term: int) -> tuple[int, int]:
+        """Return index and term of the last place up to `index` whose term is not after `term`.
 
-        Neither log can agree with the other behind it, so a whole term is skipped at once.
+        Neither log can agree with the other behind it, so a whole term is skipped at once.  The
+        term is 0 where the place is compacted.
         """
         index = min(index, self.last_index)
         while True:
             found = self.find_term(index)
             if found is None or found <= term:
-                return LogPosition(index, found or 0)
+                return index, found or 0
             index -= 1
 
     def append(self, entries: Sequence[Entry]) -> None:
@@ -224,7 +216,7 @@ class RaftLog:
             return []
         low = self.applying + 1
         high = min(self.commit + 1, self.offset, low + count_max)
-        entries = self._storage.entries(low, high, bytes_max)
+        entries = self.storage.entries(low, high, bytes_max)
         self.applying = entries[-1].index
         return entries
 
@@ -237,7 +229,7 @@ class RaftLog:
         """Note that everything up to `index` has been applied."""
         assert self.applied <= index <= self.applying
         self.applied = index
-        self._storage.applied_to(index)
+        self.storage.applied_to(index)
 
     def restore(self, meta: SnapshotMeta) -> None:
         """Replace the whole log by the snapshot at `meta`, which is still to be installed."""
@@ -254,22 +246,18 @@ class RaftLog:
         self.applying = meta.index
         self.applied = meta.index
 
-    def snapshot_meta(self) -> SnapshotMeta:
-        """Return the place of the newest durable snapshot, the empty one if there is none."""
-        return self._storage.snapshot_meta()
-
     def compact(self, index: int) -> None:
         """Forget entries up to and including `index`.
 
         Raises: FatalError if they are not in a durable snapshot: they would be lost.
         """
-        durable = self._storage.snapshot_meta().index
+        durable = self.storage.snapshot_meta().index
         if index > durable or index > self.applied:
             raise FatalError(
                 f"compaction to {index} is past the snapshot {durable} or applied {self.applied}"
             )
-        if index >= self._storage.first_index():
-            self._storage.compact(index)
+        if index >= self.storage.first_index():
+            self.storage.compact(index)
 
 
 def _fitting(entries: list[Entry], bytes_max: int) -> list[Entry]:

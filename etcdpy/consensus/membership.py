@@ -32,7 +32,7 @@ from etcdpy.consensus.messages import (
     MessageKind,
     has_change,
 )
-from etcdpy.consensus.state import AppliedChange, State
+from etcdpy.consensus.state import State
 
 # Changes that wait for the one before them.  An operator makes one at a time; more than this
 # at once is a mistake, and each of them times out at its proposer.
@@ -103,8 +103,7 @@ def hold_back(state: State, entries: list[Entry]) -> list[Entry]:
                 state.commit_due = entry.index
                 state.log.give_back(entry.index)
                 return entries[:position]
-            change = decode_conf_change(entry.data)
-            state.applying_changes.append(AppliedChange(entry.index, change))
+            state.applying_changes.append(entry)
     return entries
 
 
@@ -120,7 +119,7 @@ def apply_change(state: State, change: ConfChange) -> None:
         state.removed.add(change.member_id)
         state.shared_index = state.log.last_index
         _tell_removed(state, change.member_id)
-    elif change.member_id in state.removed:
+    else:
         state.removed.discard(change.member_id)
     if state.is_leader:
         _settle_leader(state)
@@ -156,7 +155,7 @@ def _tell_removed(state: State, member_id: int) -> None:
     if member_id == state.id:
         state.is_removed = True
     elif state.is_leader:
-        state.post(Message(MessageKind.REMOVED, member_id, state.id, state.term))
+        state.post(MessageKind.REMOVED, member_id)
 
 
 def _settle_leader(state: State) -> None:
@@ -172,5 +171,4 @@ def _settle_leader(state: State) -> None:
 
 def on_removed(state: State, message: Message) -> None:
     """Believe a member of the same cluster that this one was removed: ids do not come back."""
-    del message
     state.is_removed = True

@@ -12,6 +12,7 @@ PROBE with the transport's report and to REPLICATE with an acknowledgement that 
 """
 
 from collections import deque
+from dataclasses import dataclass
 from enum import IntEnum
 from typing import NamedTuple
 
@@ -78,21 +79,20 @@ class Inflights:
         self.size_bytes = 0
 
 
+@dataclass(slots=True)
 class Claim:
     """What the log keeps for a member that a snapshot brings up to date; `retention` has the rules.
 
     All but `silent_checks` is of the moment when it began.
     """
 
-    __slots__ = ("appended_bytes", "index", "last_index", "silent_checks")
-
-    def __init__(self, index: int, last_index: int, appended_bytes: int) -> None:
-        self.index = index  # of the snapshot: what follows it is kept
-        self.last_index = last_index  # of the log
-        self.appended_bytes = appended_bytes  # State's count
-        self.silent_checks = 0  # of the quorum, in a row, between which the member was not heard of
+    index: int  # of the snapshot: what follows it is kept
+    last_index: int  # of the log
+    appended_bytes: int  # State's count
+    silent_checks: int = 0  # of the quorum, in a row, between which the member was not heard of
 
 
+@dataclass(slots=True)
 class Progress:
     """One member as its leader sees it.
 
@@ -100,30 +100,16 @@ class Progress:
     acknowledged is on its disk.
     """
 
-    __slots__ = (
-        "claim",
-        "commit_sent",
-        "inflights",
-        "is_probe_sent",
-        "is_recent_active",
-        "match",
-        "next",
-        "pending_snapshot",
-        "reading",
-        "state",
-    )
-
-    def __init__(self, next_index: int, inflights: Inflights) -> None:
-        self.match = 0  # the highest index known to be on the member's disk, 0 for none
-        self.next = next_index  # the first index that the next append carries
-        self.state = ProgressState.PROBE
-        self.pending_snapshot = 0  # the index of the snapshot on its way, 0 for none
-        self.claim: Claim | None = None  # from a snapshot on until the member has caught up
-        self.is_recent_active = False  # heard of since the last check of the quorum
-        self.is_probe_sent = False  # in PROBE: an append is on its way, wait
-        self.reading = 0  # the index from which on entries are being read for it, 0 for none
-        self.commit_sent = 0  # the highest commit index that the member was told
-        self.inflights = inflights
+    next: int  # the first index that the next append carries
+    inflights: Inflights
+    match: int = 0  # the highest index known to be on the member's disk, 0 for none
+    state: ProgressState = ProgressState.PROBE
+    pending_snapshot: int = 0  # the index of the snapshot on its way, 0 for none
+    claim: Claim | None = None  # from a snapshot on until the member has caught up
+    is_recent_active: bool = False  # heard of since the last check of the quorum
+    is_probe_sent: bool = False  # in PROBE: an append is on its way, wait
+    reading: int = 0  # the index from which on entries are being read for it, 0 for none
+    commit_sent: int = 0  # the highest commit index that the member was told
 
     @property
     def is_paused(self) -> bool:

@@ -100,14 +100,10 @@ def _forward(state: State, kind: EntryKind, queue: deque[Held]) -> None:
     while queue:
         datas = _take(state, queue, state.config.append_bytes_max)
         state.post(
-            Message(
-                MessageKind.PROPOSE,
-                state.leader_id,
-                state.id,
-                state.term,
-                entries=[Entry(0, 0, kind, data) for data in datas],
-                context=state.draw_context(),
-            )
+            MessageKind.PROPOSE,
+            state.leader_id,
+            entries=[Entry(0, 0, kind, data) for data in datas],
+            context=state.draw_context(),
         )
 
 

@@ -2,7 +2,7 @@
 
 The order of doing is half of Raft's safety, and here it is data:
 
-    begin      SoftStateChanged, SendNow, SendSnapshot, ReadEntries, Persist, Apply, ReleaseReads
+    begin      SoftState, SendNow, SnapshotRequest and EntriesRequest, Persist, Apply, ReleaseReads
     persisted  SendAfterPersist, Apply, ReleaseReads
     applied    ReleaseReads
 
@@ -24,8 +24,8 @@ from collections.abc import Collection, Sequence
 from typing import NamedTuple
 
 from etcdpy.consensus.core import Raft, Ready
+from etcdpy.consensus.inbox import Batch
 from etcdpy.consensus.messages import (
-    ConfChange,
     EntriesRequest,
     Entry,
     HardState,
@@ -37,58 +37,10 @@ from etcdpy.consensus.messages import (
 )
 
 
-class SnapshotReport(NamedTuple):
-    """How the sending of a snapshot to `to` ended."""
-
-    to: int
-    is_ok: bool
-
-
-class EntriesRead(NamedTuple):
-    """What was read for `to` from `low` on, nothing if it could not be read."""
-
-    to: int
-    low: int
-    entries: Sequence[Entry]
-
-
-class Batch(NamedTuple):
-    """All that has arrived since the last batch."""
-
-    messages: Sequence[Message] = ()
-    tick_count: int = 0
-    proposals: Sequence[bytes] = ()
-    changes: Sequence[ConfChange] = ()
-    reads: Sequence[int] = ()  # tokens
-    transfer_to: int = 0  # 0: no transfer is asked for
-    unreachable: Sequence[int] = ()  # members to which messages may have been lost
-    snapshot_reports: Sequence[SnapshotReport] = ()
-    must_campaign: bool = False
-    entries_read: Sequence[EntriesRead] = ()
-
-
-class SoftStateChanged(NamedTuple):
-    """Tell the application of another leader or role."""
-
-    soft_state: SoftState
-
-
 class SendNow(NamedTuple):
     """Send; nothing of it depends on what is about to be persisted."""
 
     messages: Sequence[Message]
-
-
-class SendSnapshot(NamedTuple):
-    """Begin to stream a snapshot; report how it ended."""
-
-    request: SnapshotRequest
-
-
-class ReadEntries(NamedTuple):
-    """Begin to read entries from the disk; hand in what comes of it, whatever it is."""
-
-    request: EntriesRequest
 
 
 class Apply(NamedTuple):
@@ -124,10 +76,10 @@ class SendAfterPersist(NamedTuple):
 
 
 Action = (
-    SoftStateChanged
+    SoftState  # tell the application of another leader or role
     | SendNow
-    | SendSnapshot
-    | ReadEntries
+    | SnapshotRequest  # begin to stream it; report how it ended
+    | EntriesRequest  # begin to read them; hand in what comes of it, whatever it is
     | Apply
     | ReleaseReads
     | Install
@@ -171,16 +123,15 @@ class Pump:
         Raises: FatalError where a promise of Raft has been broken.
         """
         assert self._persisting is None
-        self._step(batch)
+        self.core.take(batch)
         ready = self.core.ready()
         actions: list[Action] = []
         if ready.soft_state is not None:
-            actions.append(SoftStateChanged(ready.soft_state))
+            actions.append(ready.soft_state)
         if ready.messages:
             actions.append(SendNow(ready.messages))
-        if ready.snapshot_requests or ready.entries_requests:
-            actions.extend(map(SendSnapshot, ready.snapshot_requests))
-            actions.extend(map(ReadEntries, ready.entries_requests))
+        if ready.requests:
+            actions.extend(ready.requests)
         if not ready.must_persist:
             self._finish(ready, actions)
             return actions
@@ -197,14 +148,7 @@ class Pump:
         ready = self._persisting
         assert ready is not None
         self._persisting = None
-        core = self.core
-        if ready.snapshot is not None:
-            core.snapshot_installed(ready.snapshot)
-        if ready.entries:
-            last = ready.entries[-1]
-            core.persisted(last.index, last.term)
-        if ready.hard_state is not None:
-            core.hard_state_persisted(ready.hard_state)
+        self.core.persisted(ready)
         actions: list[Action] = []
         self._finish(ready, actions, must_apply=must_apply and not self._applying)
         return actions
@@ -224,31 +168,6 @@ class Pump:
         actions: list[Action] = []
         self._release_reads(actions)
         return actions
-
-    def _step(self, batch: Batch) -> None:
-        core = self.core
-        # Messages before ticks: after a pause the leader's heartbeats are all here, and must be
-        # heard before the clock says that there were none.
-        for message in batch.messages:
-            core.step(message)
-        for member_id in batch.unreachable:
-            core.report_unreachable(member_id)
-        for to, is_ok in batch.snapshot_reports:
-            core.report_snapshot(to, is_ok=is_ok)
-        for read in batch.entries_read:
-            core.entries_read(*read)
-        for _ in range(batch.tick_count):
-            core.tick()
-        if batch.proposals:
-            core.propose(batch.proposals)
-        for change in batch.changes:
-            core.propose_change(change)
-        for token in batch.reads:
-            core.read_index(token)
-        if batch.transfer_to:
-            core.transfer_leadership(batch.transfer_to)
-        if batch.must_campaign:
-            core.campaign()
 
     def _persist(self, ready: Ready, actions: list[Action]) -> None:
         """Put in what is to be made durable, and what has to be applied around it."""

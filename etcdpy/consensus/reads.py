@@ -87,9 +87,7 @@ def flush(state: State) -> bool:
 def _forward(state: State, waiting: list[ReadRequest]) -> None:
     state.read_retry_elapsed = 0
     for _, context in waiting:
-        state.post(
-            Message(MessageKind.READ_INDEX, state.leader_id, state.id, state.term, context=context)
-        )
+        state.post(MessageKind.READ_INDEX, state.leader_id, context=context)
 
 
 def acknowledge(state: State, sender: int, context: int) -> None:
@@ -117,16 +115,7 @@ def _release(state: State, requests: list[ReadRequest], index: int) -> None:
         if sender == state.id:
             _answer_own(state, context, index)
         else:
-            state.post(
-                Message(
-                    MessageKind.READ_INDEX_RESPONSE,
-                    sender,
-                    state.id,
-                    state.term,
-                    index,
-                    context=context,
-                )
-            )
+            state.post(MessageKind.READ_INDEX_RESPONSE, sender, index, context=context)
 
 
 def _answer_own(state: State, context: int, index: int) -> None:

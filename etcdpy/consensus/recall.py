@@ -9,9 +9,9 @@ from collections.abc import Callable
 from functools import partial
 
 from etcdpy.base.errors import FatalError
+from etcdpy.consensus.inbox import EntriesRead
 from etcdpy.consensus.interfaces import Storage
 from etcdpy.consensus.messages import EntriesRequest, Entry
-from etcdpy.consensus.pump import EntriesRead
 
 
 class Recall:

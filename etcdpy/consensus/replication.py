@@ -66,16 +66,7 @@ def _tell_commit(state: State, to: int, progress: Progress) -> None:
         return
     progress.commit_sent = log.commit
     state.post(
-        Message(
-            MessageKind.APPEND,
-            to,
-            state.id,
-            state.term,
-            log.last_index,
-            log.last_term,
-            log.commit,
-            hint=HINT_COMMIT_ONLY,
-        )
+        MessageKind.APPEND, to, log.last_index, log.last_term, log.commit, hint=HINT_COMMIT_ONLY
     )
 
 
@@ -107,21 +98,10 @@ def _send_append(state: State, to: int, progress: Progress, entries: Sequence[En
         if progress.next < log.first_in_memory:
             progress.reading = progress.next
             request = EntriesRequest(to, progress.next, log.first_in_memory)
-            state.entries_requests.append(request)
+            state.requests.append(request)
             return False
         entries = log.entries(progress.next, log.last_index + 1, state.config.append_bytes_max)
-    state.post(
-        Message(
-            MessageKind.APPEND,
-            to,
-            state.id,
-            state.term,
-            previous,
-            previous_term,
-            log.commit,
-            entries,
-        )
-    )
+    state.post(MessageKind.APPEND, to, previous, previous_term, log.commit, entries=entries)
     progress.commit_sent = log.commit
     progress.sent(previous + len(entries), len(entries), size_of(entries))
     return True
@@ -152,13 +132,13 @@ def _send_snapshot(state: State, to: int, progress: Progress) -> None:
     """Ask for the newest snapshot to be sent, unless the member can't be there to take it."""
     if not progress.is_recent_active:
         return
-    meta = state.log.snapshot_meta()
+    meta = state.log.storage.snapshot_meta()
     if meta.index < state.log.first_index - 1:
         raise FatalError(f"log begins at {state.log.first_index}, snapshot is at {meta.index}")
     progress.become_snapshot(meta.index)
     retention.claim(state, progress, meta.index)
     message = Message(MessageKind.SNAPSHOT, to, state.id, state.term, snapshot=meta)
-    state.snapshot_requests.append(SnapshotRequest(to, message))
+    state.requests.append(SnapshotRequest(to, message))
 
 
 def on_append_response(state: State, message: Message) -> None:
@@ -177,14 +157,14 @@ def on_append_response(state: State, message: Message) -> None:
     if progress.commit_sent < state.log.commit:
         state.is_append_due = True
     if message.sender == state.transfer_to and progress.match == state.log.last_index:
-        state.post(Message(MessageKind.TIMEOUT_NOW, message.sender, state.id, state.term))
+        state.post(MessageKind.TIMEOUT_NOW, message.sender)
 
 
 def _step_back(state: State, message: Message, progress: Progress) -> None:
     """Probe where the two logs may agree, skipping a term at a time on either side."""
     candidate = message.hint
     if message.log_term > 0:
-        candidate = state.log.find_conflict_by_term(message.hint, message.log_term).index
+        candidate, _ = state.log.find_conflict_by_term(message.hint, message.log_term)
     if progress.maybe_decrease(message.index, candidate):
         if progress.state is ProgressState.REPLICATE:
             progress.become_probe()
@@ -236,16 +216,7 @@ def send_heartbeats(state: State) -> None:
         if member_id != state.id:
             # No more than the member is known to hold: it can't check the rest.
             commit = min(progress.match, state.log.commit)
-            state.post(
-                Message(
-                    MessageKind.HEARTBEAT,
-                    member_id,
-                    state.id,
-                    state.term,
-                    commit=commit,
-                    context=context,
-                )
-            )
+            state.post(MessageKind.HEARTBEAT, member_id, commit=commit, context=context)
 
 
 def on_heartbeat_response(state: State, message: Message) -> None:
@@ -330,18 +301,14 @@ def on_append(state: State, message: Message) -> None:
         if message.hint != HINT_COMMIT_ONLY:
             _respond(state, message, last)
         return
-    hint = log.find_conflict_by_term(message.index, message.log_term)
+    hint, hint_term = log.find_conflict_by_term(message.index, message.log_term)
     state.post(
-        Message(
-            MessageKind.APPEND_RESPONSE,
-            message.sender,
-            state.id,
-            state.term,
-            message.index,
-            log_term=hint.term,
-            is_rejected=True,
-            hint=hint.index,
-        )
+        MessageKind.APPEND_RESPONSE,
+        message.sender,
+        message.index,
+        log_term=hint_term,
+        is_rejected=True,
+        hint=hint,
     )
 
 
@@ -353,15 +320,7 @@ def on_heartbeat(state: State, message: Message) -> None:
         state.counters.strangers_refused += 1
         return  # of a member it would mean that what it was told is lost
     state.log.commit_to(message.commit)
-    state.post(
-        Message(
-            MessageKind.HEARTBEAT_RESPONSE,
-            message.sender,
-            state.id,
-            state.term,
-            context=message.context,
-        )
-    )
+    state.post(MessageKind.HEARTBEAT_RESPONSE, message.sender, context=message.context)
 
 
 def on_snapshot(state: State, message: Message) -> None:
@@ -393,4 +352,4 @@ def _maybe_restore(state: State, meta: SnapshotMeta) -> None:
 
 
 def _respond(state: State, message: Message, index: int) -> None:
-    state.post(Message(MessageKind.APPEND_RESPONSE, message.sender, state.id, state.term, index))
+    state.post(MessageKind.APPEND_RESPONSE, message.sender, index)

@@ -6,7 +6,7 @@ leaves, and what is forgotten when the term or the role changes.
 """
 
 from collections import OrderedDict, deque
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
@@ -15,11 +15,12 @@ from etcdpy.consensus.interfaces import RandomSource, Storage
 from etcdpy.consensus.log import RaftLog
 from etcdpy.consensus.messages import (
     KINDS_AFTER_PERSIST,
-    ConfChange,
     ConfState,
     EntriesRequest,
+    Entry,
     HardState,
     Message,
+    MessageKind,
     ReadState,
     Role,
     SnapshotMeta,
@@ -85,14 +86,6 @@ class ReadRound:
     acknowledged: set[int]  # members that answered, this one included
 
 
-@dataclass(frozen=True, slots=True)
-class AppliedChange:
-    """A configuration change that was handed out to be applied."""
-
-    index: int
-    change: ConfChange
-
-
 @dataclass(slots=True)
 class Counters:
     """What happened, in plain integers, for whoever asks."""
@@ -138,7 +131,7 @@ class State:
         self.is_removed = self.id in self.removed
         self.shared_index = 0  # members that are gone may have applied entries up to here
         # Handed out with committed entries, not yet reported as applied; ascending by index.
-        self.applying_changes: deque[AppliedChange] = deque()
+        self.applying_changes: deque[Entry] = deque()
         # Of the committed entries up to `changes_scanned_to`, the last change's index, 0 if none.
         self.last_change_index = 0
         self.changes_scanned_to = 0
@@ -189,8 +182,7 @@ class State:
         self.read_retry_elapsed = 0  # ticks since own reads were last sent
         self.messages: list[Message] = []
         self.messages_after_persist: list[Message] = []
-        self.snapshot_requests: list[SnapshotRequest] = []
-        self.entries_requests: list[EntriesRequest] = []
+        self.requests: list[SnapshotRequest | EntriesRequest] = []
         self.read_states: list[ReadState] = []
 
     @property
@@ -248,10 +240,27 @@ class State:
             own.match = self.log.durable
             own.state = ProgressState.REPLICATE
 
-    def post(self, message: Message) -> None:
-        """Send `message`: put it into the list that its type belongs to."""
-        assert message.to != self.id
-        if message.kind in KINDS_AFTER_PERSIST:
+    def post(
+        self,
+        kind: MessageKind,
+        to: int,
+        index: int = 0,
+        log_term: int = 0,
+        commit: int = 0,
+        *,
+        entries: Sequence[Entry] = (),
+        is_rejected: bool = False,
+        hint: int = 0,
+        context: int = 0,
+        term: int = 0,
+    ) -> None:
+        """Send a Message, of the current term unless one is given; its kind says when it leaves."""
+        assert to != self.id
+        term = term or self.term
+        message = Message(
+            kind, to, self.id, term, index, log_term, commit, entries, is_rejected, hint, context
+        )
+        if kind in KINDS_AFTER_PERSIST:
             self.messages_after_persist.append(message)
         else:
             self.messages.append(message)

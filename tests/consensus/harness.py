@@ -10,6 +10,7 @@ from dataclasses import replace
 from functools import partial
 
 from etcdpy.consensus.core import Raft
+from etcdpy.consensus.inbox import Batch, SnapshotReport
 from etcdpy.consensus.interfaces import Flusher
 from etcdpy.consensus.membership import bootstrap_entries, bootstrap_hard_state
 from etcdpy.consensus.messages import (
@@ -28,17 +29,12 @@ from etcdpy.consensus.messages import (
 from etcdpy.consensus.pump import (
     Action,
     Apply,
-    Batch,
     Install,
     Persist,
     Pump,
-    ReadEntries,
     ReleaseReads,
     SendAfterPersist,
     SendNow,
-    SendSnapshot,
-    SnapshotReport,
-    SoftStateChanged,
 )
 from etcdpy.consensus.state import RaftConfig, State
 
@@ -253,15 +249,15 @@ class Member:
             self.applied = []
         elif isinstance(action, ReleaseReads):
             self.released += action.tokens
-        elif isinstance(action, SendSnapshot):
-            self.snapshots.append(action.request)
-        elif isinstance(action, ReadEntries):
-            _, low, high = action.request
+        elif isinstance(action, SnapshotRequest):
+            self.snapshots.append(action)
+        elif isinstance(action, EntriesRequest):
+            _, low, high = action
             job = self.storage.reader(low, high, self.config.append_bytes_max)
-            self.reading.append((action.request, job))
+            self.reading.append((action, job))
         else:
-            assert isinstance(action, SoftStateChanged)
-            self.soft_states.append(action.soft_state)
+            assert isinstance(action, SoftState)
+            self.soft_states.append(action)
         return ()
 
     def _apply(self, entries: Sequence[Entry]) -> Sequence[Action]:
@@ -355,7 +351,7 @@ class Cluster:
 
     def elect(self, member_id: int) -> None:
         member = self.members[member_id]
-        member.core.campaign()
+        member.core.take(Batch(must_campaign=True))
         member.run()
         self.settle()
         assert member.state.is_leader

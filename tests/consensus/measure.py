@@ -22,6 +22,7 @@ from etcdpy.base.errors import FatalError
 from etcdpy.consensus.codec import decode_messages, encode_messages
 from etcdpy.consensus.core import Raft
 from etcdpy.consensus.driver import Driver
+from etcdpy.consensus.inbox import Batch
 from etcdpy.consensus.interfaces import Applied
 from etcdpy.consensus.membership import bootstrap_entries, bootstrap_hard_state
 from etcdpy.consensus.messages import (
@@ -31,15 +32,7 @@ from etcdpy.consensus.messages import (
     Message,
     SnapshotRequest,
 )
-from etcdpy.consensus.pump import (
-    Action,
-    Apply,
-    Batch,
-    Persist,
-    Pump,
-    SendAfterPersist,
-    SendNow,
-)
+from etcdpy.consensus.pump import Action, Apply, Persist, Pump, SendAfterPersist, SendNow
 from etcdpy.consensus.state import RaftConfig
 from etcdpy.peers.frames import FrameDecoder, FrameEncoder, FrameKind
 from etcdpy.store.datadir import DataDir
@@ -206,7 +199,7 @@ def both_sides(directory: Path) -> None:
     leader = sides[1]
     for side in sides.values():
         side.hear(())
-    leader.pump.core.campaign()
+    leader.pump.core.take(Batch(must_campaign=True))
     leader.hear(())
     settle(sides)
     assert leader.pump.core.state.is_leader

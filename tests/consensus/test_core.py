@@ -7,6 +7,7 @@ import pytest
 from etcdpy.base.errors import FatalError
 from etcdpy.consensus import proposals, replication
 from etcdpy.consensus.core import HANDLERS, Raft
+from etcdpy.consensus.inbox import Batch
 from etcdpy.consensus.messages import (
     KINDS_AFTER_PERSIST,
     ConfChange,
@@ -19,7 +20,7 @@ from etcdpy.consensus.messages import (
     Role,
     SnapshotMeta,
 )
-from etcdpy.consensus.pump import Batch, Pump
+from etcdpy.consensus.pump import Pump
 from etcdpy.consensus.state import RaftConfig
 from tests.consensus.harness import Cluster, Member, MemoryStorage, with_log
 
@@ -89,7 +90,7 @@ def test_a_pending_snapshot_is_no_time_to_campaign() -> None:
     pump = Pump(core)
     meta = SnapshotMeta(9, 3, ConfState((1, 2, 3), ()))
     pump.begin(Batch(messages=[Message(MessageKind.SNAPSHOT, 1, 2, 3, snapshot=meta)]))
-    core.campaign()
+    core.take(Batch(must_campaign=True))
     assert core.state.role is Role.FOLLOWER
 
 
@@ -98,7 +99,7 @@ def test_reads_are_bounded() -> None:
     member.run(Batch(reads=[1, 2, 3]))
     assert member.state.counters.reads_dropped == 1
     cluster = Cluster.of(3, RaftConfig(1, reads_count_max=2))
-    cluster[1].core.campaign()
+    cluster[1].core.take(Batch(must_campaign=True))
     cluster[1].run()
     cluster.settle()
     asked = [Message(MessageKind.READ_INDEX, 1, 2, 2, context=n) for n in (5, 6, 7)]
@@ -164,7 +165,7 @@ def test_a_learned_commit_must_be_of_the_very_entry() -> None:
 
 def test_a_candidate_that_learns_a_commit_without_a_change_goes_on() -> None:
     member = Member(RaftConfig(1), with_log([2, 2], (1, 2, 3, 4, 5)))
-    member.core.campaign()
+    member.core.take(Batch(must_campaign=True))
     member.run()
     member.step(Message(MessageKind.PRE_VOTE_RESPONSE, 1, 3, 2, 0, 2, 3, is_rejected=True))
     assert (member.state.log.commit, member.state.role) == (3, Role.PRE_CANDIDATE)

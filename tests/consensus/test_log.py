@@ -5,7 +5,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from etcdpy.base.errors import FatalError
-from etcdpy.consensus.log import LogPosition, RaftLog
+from etcdpy.consensus.log import RaftLog
 from etcdpy.consensus.messages import ConfState, Entry, HardState, SnapshotMeta
 from tests.consensus.harness import MemoryStorage, with_log
 
@@ -184,7 +184,7 @@ def test_find_conflict_by_term_against_a_list(ours: list[int], index: int, term:
     log, _ = log_of(*ours)
     known = dict(enumerate([1, *ours], 1))
     fitting = [at for at in known if at <= index and known[at] <= term]
-    expected = LogPosition(max(fitting), known[max(fitting)]) if fitting else LogPosition(0, 0)
+    expected = (max(fitting), known[max(fitting)]) if fitting else (0, 0)
     assert log.find_conflict_by_term(index, term) == expected
 
 

@@ -5,6 +5,7 @@ from itertools import pairwise
 
 import pytest
 
+from etcdpy.consensus.inbox import Batch
 from etcdpy.consensus.messages import (
     ConfChange,
     ConfChangeKind,
@@ -15,28 +16,26 @@ from etcdpy.consensus.messages import (
     MessageKind,
     Role,
     SnapshotMeta,
+    SnapshotRequest,
     SoftState,
 )
 from etcdpy.consensus.pump import (
     Action,
     Apply,
-    Batch,
     Install,
     Persist,
     Pump,
     ReleaseReads,
     SendAfterPersist,
     SendNow,
-    SendSnapshot,
-    SoftStateChanged,
 )
 from etcdpy.consensus.state import RaftConfig
 from tests.consensus.harness import Cluster, Member, with_log
 
-BEGIN_ORDER = [SoftStateChanged, SendNow, SendSnapshot, Persist, Apply, ReleaseReads]
-INSTALL_ORDER = [SoftStateChanged, SendNow, SendSnapshot, Apply, ReleaseReads, Install, Persist]
+BEGIN_ORDER = [SoftState, SendNow, SnapshotRequest, Persist, Apply, ReleaseReads]
+INSTALL_ORDER = [SoftState, SendNow, SnapshotRequest, Apply, ReleaseReads, Install, Persist]
 PERSISTED_ORDER = [SendAfterPersist, Apply, ReleaseReads]
-DIRECT_ORDER = [SoftStateChanged, SendNow, SendSnapshot, SendAfterPersist, Apply, ReleaseReads]
+DIRECT_ORDER = [SoftState, SendNow, SnapshotRequest, SendAfterPersist, Apply, ReleaseReads]
 
 
 def in_order(actions: list[Action], order: list[type]) -> bool:
@@ -133,7 +132,7 @@ def test_a_snapshot_is_installed_with_its_own_commit_before_the_entries_after_it
         )
     )
     assert actions == [
-        SoftStateChanged(SoftState(2, Role.FOLLOWER)),
+        SoftState(2, Role.FOLLOWER),
         Install(HardState(4, 0, 5), meta),
         Persist(HardState(4, 0, 6), [Entry(4, 6, 0, b"x")]),
     ]

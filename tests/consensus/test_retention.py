@@ -2,6 +2,7 @@
 
 from dataclasses import dataclass
 
+from etcdpy.consensus.inbox import Batch, SnapshotReport
 from etcdpy.consensus.messages import (
     ENTRY_MEMORY_BYTES,
     ConfChange,
@@ -11,7 +12,6 @@ from etcdpy.consensus.messages import (
     SnapshotMeta,
 )
 from etcdpy.consensus.progress import ProgressState
-from etcdpy.consensus.pump import Batch, SnapshotReport
 from etcdpy.consensus.retention import SILENT_CHECKS_MAX
 from etcdpy.consensus.state import RaftConfig
 from tests.consensus.harness import Cluster, Member

@@ -1,7 +1,7 @@
 """Status: what a member's core shows to others is what it holds."""
 
+from etcdpy.consensus.inbox import Batch
 from etcdpy.consensus.messages import Role
-from etcdpy.consensus.pump import Batch
 from etcdpy.consensus.status import Status
 from tests.consensus.harness import Cluster
 

@@ -9,8 +9,8 @@ import random
 import pytest
 
 from etcdpy.consensus.codec import encode_messages
+from etcdpy.consensus.inbox import Batch
 from etcdpy.consensus.messages import ConfState, Entry, HardState, Message, MessageKind
-from etcdpy.consensus.pump import Batch
 from tests.consensus.harness import Cluster, Member
 from tests.harness.strangers import Stranger
 

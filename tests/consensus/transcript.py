@@ -29,32 +29,29 @@ from dataclasses import dataclass
 
 from etcdpy.base.errors import FatalError
 from etcdpy.consensus.codec import decode_conf_change, decode_messages, encode_messages
+from etcdpy.consensus.inbox import Batch, EntriesRead, SnapshotReport
 from etcdpy.consensus.messages import (
     ConfChange,
     ConfChangeKind,
     ConfState,
+    EntriesRequest,
     Entry,
     EntryKind,
     HardState,
     Message,
     MessageKind,
     SnapshotMeta,
+    SnapshotRequest,
     SoftState,
 )
 from etcdpy.consensus.pump import (
     Action,
     Apply,
-    Batch,
-    EntriesRead,
     Install,
     Persist,
-    ReadEntries,
     ReleaseReads,
     SendAfterPersist,
     SendNow,
-    SendSnapshot,
-    SnapshotReport,
-    SoftStateChanged,
 )
 from etcdpy.consensus.state import RaftConfig
 from tests.consensus.harness import Member, MemoryStorage, bootstrapped, with_log
@@ -389,16 +386,16 @@ def _changes(words: list[str]) -> list[ConfChange]:
 
 
 def _describe(action: Action) -> Iterator[str]:
-    if isinstance(action, SoftStateChanged):
-        yield _soft_state(action.soft_state)
+    if isinstance(action, SoftState):
+        yield _soft_state(action)
     elif isinstance(action, SendNow):
         yield from (f"now   {_message(message)}" for message in action.messages)
     elif isinstance(action, SendAfterPersist):
         yield from (f"after {_message(message)}" for message in action.messages)
-    elif isinstance(action, SendSnapshot):
-        yield f"stream {_message(action.request.message)}"
-    elif isinstance(action, ReadEntries):
-        to, low, high = action.request
+    elif isinstance(action, SnapshotRequest):
+        yield f"stream {_message(action.message)}"
+    elif isinstance(action, EntriesRequest):
+        to, low, high = action
         yield f"read {low}..{high - 1} for {to}"
     elif isinstance(action, Apply):
         yield f"apply {' '.join(map(_entry, action.entries))}"

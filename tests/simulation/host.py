@@ -4,8 +4,7 @@ from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Generic, Protocol, TypeVar
 
 from etcdpy.base.errors import EtcdError, FatalError
-from etcdpy.consensus.messages import Entry, Message, SnapshotRequest
-from etcdpy.consensus.pump import SoftStateChanged
+from etcdpy.consensus.messages import Entry, Message, SnapshotRequest, SoftState
 from etcdpy.tree.event import Event
 from tests.simulation.plan import Profile
 from tests.simulation.scheduler import Scheduler
@@ -59,7 +58,7 @@ class Host(Protocol):
     def stepped(self, member: "SimulatedMember") -> None:
         """Look at the member: its core has just been stepped."""
 
-    def soft_state_changed(self, member: "SimulatedMember", action: SoftStateChanged) -> None:
+    def soft_state_changed(self, member: "SimulatedMember", soft_state: SoftState) -> None:
         """Note another role or leader."""
 
     def writing(self, member: "SimulatedMember", delay: int) -> None:

@@ -17,6 +17,7 @@ from etcdpy.base.errors import EtcdError, FatalError
 from etcdpy.base.machine import Capture, Row
 from etcdpy.clustering.membership import apply_change
 from etcdpy.consensus.core import Raft
+from etcdpy.consensus.inbox import Batch, EntriesRead, SnapshotReport
 from etcdpy.consensus.messages import (
     ConfChange,
     EntriesRequest,
@@ -24,22 +25,18 @@ from etcdpy.consensus.messages import (
     Message,
     Role,
     SnapshotMeta,
+    SnapshotRequest,
+    SoftState,
 )
 from etcdpy.consensus.pump import (
     Action,
     Apply,
-    Batch,
-    EntriesRead,
     Install,
     Persist,
     Pump,
-    ReadEntries,
     ReleaseReads,
     SendAfterPersist,
     SendNow,
-    SendSnapshot,
-    SnapshotReport,
-    SoftStateChanged,
 )
 from etcdpy.consensus.state import RaftConfig
 from etcdpy.consensus.status import Status
@@ -457,11 +454,11 @@ class SimulatedMember:
         elif isinstance(action, ReleaseReads):
             for token in action.tokens:
                 self._reads.pop(token)(self.applied)
-        elif isinstance(action, SendSnapshot):
-            self._host.send_snapshot(self, action.request)
-        elif isinstance(action, ReadEntries):
-            self._recall(action.request)
-        elif isinstance(action, SoftStateChanged):
+        elif isinstance(action, SnapshotRequest):
+            self._host.send_snapshot(self, action)
+        elif isinstance(action, EntriesRequest):
+            self._recall(action)
+        elif isinstance(action, SoftState):
             self._host.soft_state_changed(self, action)
 
     def _recall(self, request: EntriesRequest) -> None:

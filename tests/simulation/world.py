@@ -17,8 +17,8 @@ from etcdpy.consensus.messages import (
     Message,
     MessageKind,
     SnapshotRequest,
+    SoftState,
 )
-from etcdpy.consensus.pump import SoftStateChanged
 from etcdpy.replica.level import LATEST
 from etcdpy.tree.members import Member, list_members
 from tests.simulation.agreement import Agreement
@@ -355,9 +355,8 @@ class World:
         """See Host."""
         self.watch.stepped(member)
 
-    def soft_state_changed(self, member: SimulatedMember, action: SoftStateChanged) -> None:
+    def soft_state_changed(self, member: SimulatedMember, soft_state: SoftState) -> None:
         """See Host."""
-        soft_state = action.soft_state
         self.note(f"soft {member.id} {soft_state.role} {soft_state.leader_id}")
         if member.is_leader:
             self.count("elections won")

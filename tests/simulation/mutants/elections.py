@@ -17,7 +17,7 @@ from etcdpy.consensus.messages import (
     Role,
     SnapshotMeta,
 )
-from etcdpy.consensus.state import AppliedChange, State
+from etcdpy.consensus.state import State
 from tests.simulation.mutants.harness import Patches, mutant
 
 
@@ -131,8 +131,7 @@ def change_in_effect_undurable(patches: Patches) -> None:
     def hold_back(state: State, entries: list[Entry]) -> list[Entry]:
         for entry in entries:
             if entry.kind == EntryKind.CONF_CHANGE:
-                change = decode_conf_change(entry.data)
-                state.applying_changes.append(AppliedChange(entry.index, change))
+                state.applying_changes.append(entry)
         return entries
 
     patches.replace(membership, "hold_back", hold_back)
@@ -178,7 +177,7 @@ def transfer_to_lagging(patches: Patches) -> None:
 
     def transfer_leadership(state: State, to: int) -> None:
         if state.is_leader and to != state.id and to in state.voters:
-            state.post(Message(MessageKind.TIMEOUT_NOW, to, state.id, state.term))
+            state.post(MessageKind.TIMEOUT_NOW, to)
 
     patches.replace_handler(HANDLERS, on_vote_request, before)
     patches.replace(election, "transfer_leadership", transfer_leadership)
