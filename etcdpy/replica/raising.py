@@ -8,10 +8,11 @@ that were added and have not started.
 import asyncio
 import logging
 from collections.abc import Callable, Collection
-from typing import Any, Protocol
+from typing import Any
 
 from etcdpy.base.errors import EtcdError
 from etcdpy.consensus.messages import Role
+from etcdpy.consensus.status import Status
 from etcdpy.replica import level as levels
 from etcdpy.replica.level import Level, Raise, encode
 from etcdpy.replica.proposer import Proposer
@@ -22,19 +23,7 @@ log = logging.getLogger("etcdpy.etcdserver")
 LOOK_INTERVAL_S = 0.5
 
 
-class Standing(Protocol):
-    """Where this member is; consensus' Status, by shape."""
-
-    @property
-    def role(self) -> Role:
-        """What this member does."""
-
-    @property
-    def term(self) -> int:
-        """The current term."""
-
-
-def find_raise(level: Level, at: Standing, known: Collection[int]) -> Raise | None:
+def find_raise(level: Level, at: Status, known: Collection[int]) -> Raise | None:
     """Return what this member should propose now, None if nothing.
 
     `known` has the level that each member knows, 0 for one that is not connected.
@@ -48,7 +37,7 @@ class Raising:
     """Raises the level of a cluster as soon as it can be; on one loop."""
 
     def __init__(
-        self, level: Level, at: Standing, known: Callable[[], Collection[int]], proposer: Proposer
+        self, level: Level, at: Status, known: Callable[[], Collection[int]], proposer: Proposer
     ) -> None:
         """`known` as in `find_raise`."""
         self._level = level

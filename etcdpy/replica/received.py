@@ -10,6 +10,7 @@ Source: docs/architecture.md.
 
 import logging
 from collections.abc import Callable
+from dataclasses import dataclass
 from typing import Any, NamedTuple
 
 from etcdpy.base.errors import ContentError, NoRoomError, PeerError
@@ -34,15 +35,13 @@ class Installed(NamedTuple):
     states: dict[int, Any]  # by machine
 
 
+@dataclass(frozen=True, slots=True)
 class ReceivedFile:
     """The file of one snapshot, as the peer port fills it."""
 
-    def __init__(
-        self, writer: SnapshotWriter, meta: SnapshotMeta, read: Callable[[SnapshotReader], None]
-    ) -> None:
-        self._writer = writer
-        self._meta = meta
-        self._read = read
+    writer: SnapshotWriter
+    meta: SnapshotMeta
+    read: Callable[[SnapshotReader], None]
 
     def write_packed(self, machine: int, row_count: int, data: bytes) -> None:
         """Add rows.
@@ -50,13 +49,13 @@ class ReceivedFile:
         Raises: ValueError if these are not that many; NoRoomError if there is no room for them;
             FatalError.
         """
-        free_bytes = self._writer.free_bytes()
+        free_bytes = self.writer.free_bytes()
         if free_bytes - len(data) < ROOM_BYTES_MIN:
-            received_bytes = self._writer.written_bytes
+            received_bytes = self.writer.written_bytes
             raise NoRoomError(
                 f"no room for a snapshot: {free_bytes} bytes are left, {received_bytes} have come"
             )
-        self._writer.write_packed(PackedRows(machine, row_count, data))
+        self.writer.write_packed(PackedRows(machine, row_count, data))
 
     def finish(self, level: int) -> None:
         """Make it durable and read it.
@@ -64,13 +63,13 @@ class ReceivedFile:
         Raises: PeerError if no state is made of its rows; FatalError if the disk refused.
         """
         try:
-            self._writer.finish(self._meta, level, self._read)
+            self.writer.finish(self.meta, level, self.read)
         except ContentError as error:
             raise PeerError(str(error)) from error
 
     def abort(self) -> None:
         """Give it up.  Raises: FatalError if the disk refused."""
-        self._writer.abort()
+        self.writer.abort()
 
 
 class ReceivedSnapshots:

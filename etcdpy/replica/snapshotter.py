@@ -18,8 +18,8 @@ from etcdpy.base.machine import Capture, Machine
 from etcdpy.base.metrics import DISK_BUCKETS, Histogram
 from etcdpy.consensus.driver import Driver
 from etcdpy.consensus.messages import SnapshotMeta
-from etcdpy.replica.spool import FileSpool, FirstSpool, Spool
-from etcdpy.store.snapshot_file import FIRST_LEVEL, PackedRows, Packer
+from etcdpy.replica.spool import Spool
+from etcdpy.store.snapshot_file import PackedRows, Packer
 from etcdpy.store.storage import Storage
 
 log = logging.getLogger("etcdpy.etcdserver")
@@ -148,8 +148,7 @@ class Snapshotter:
     async def _write(self, began_ns: int) -> SnapshotMeta | None:
         """Return where the snapshot stands that is on the disk now, None if it was given up."""
         level = self._level()
-        is_first = level == FIRST_LEVEL
-        spool: Spool = FirstSpool(self._storage) if is_first else FileSpool(self._storage)
+        spool = Spool(self._storage, level)
         captures: dict[int, Capture] = {}
         try:
             for machine in self._machines:
@@ -170,7 +169,7 @@ class Snapshotter:
         finally:
             for capture in captures.values():
                 capture.close()
-        await spool.finish(last_blocks, meta, level)
+        await spool.finish(last_blocks, meta)
         return meta
 
     async def _find_place(self) -> SnapshotMeta | None:

@@ -66,9 +66,13 @@ def restorers_of(data_dir: DataDir) -> Restorers:
 class NewCluster:
     """The cluster to found: the same value on each of its members but for `local_id`."""
 
-    cluster_id: int
     local_id: int
     founders: tuple[Member, ...]  # ascending by id, with names
+
+    @property
+    def cluster_id(self) -> int:
+        """What the founders' ids make it."""
+        return derive_cluster_id(founder.id for founder in self.founders)
 
 
 def derive_members(initial_cluster: Mapping[str, Sequence[str]], token: str) -> tuple[Member, ...]:
@@ -93,12 +97,8 @@ async def plan_new_cluster(
     _check_own_name(name, initial_cluster)
     await _check_own_urls(name, initial_cluster[name], advertised_peer_urls)
     _check_distinct_urls(initial_cluster)
-    founders = derive_members(initial_cluster, token)
-    return NewCluster(
-        cluster_id=derive_cluster_id(founder.id for founder in founders),
-        local_id=derive_member_id(initial_cluster[name], token),
-        founders=founders,
-    )
+    local_id = derive_member_id(initial_cluster[name], token)
+    return NewCluster(local_id, derive_members(initial_cluster, token))
 
 
 def _check_own_name(name: str, initial_cluster: Mapping[str, Sequence[str]]) -> None:
@@ -182,20 +182,17 @@ async def start_up(config: Config, data_dir: DataDir, tls: ClientTls | None = No
         raise ConfigError(f"member {plan.local_id:x} has already been bootstrapped")
     if config.discovery:
         plan = await _meet(config, plan)
-    identity = Identity(plan.local_id, plan.cluster_id)
-    storage = Storage.create(data_dir, identity.encode(), limits)
-    write_founders(storage, plan)
-    return _fresh(plan.local_id, plan.cluster_id, data_dir, storage)
+    start = _create(Identity(plan.local_id, plan.cluster_id), data_dir, limits)
+    write_founders(start.storage, plan)
+    return start
 
 
-def _fresh(
-    member_id: int,
-    cluster_id: int,
-    data_dir: DataDir,
-    storage: Storage,
-    remotes: tuple[Member, ...] = (),
+def _create(
+    who: "Identity", data_dir: DataDir, limits: Limits, remotes: tuple[Member, ...] = ()
 ) -> StartUp:
-    """Return what a member starts with that knows nothing yet."""
+    """Create the store of a member that knows nothing yet, and return what it starts with."""
+    storage = Storage.create(data_dir, who.encode(), limits)
+    member_id, cluster_id, _ = who
     return StartUp(
         member_id, cluster_id, data_dir, storage, Tree(), {}, V2, is_new=True, remotes=remotes
     )
@@ -244,9 +241,7 @@ def _plan_of_met(config: Config, alone: NewCluster, met: str) -> NewCluster:
     """Raises: ConfigError if two of those that met have one URL."""
     initial_cluster = parse_initial_cluster(met)
     _check_distinct_urls(initial_cluster, "discovery")
-    founders = derive_members(initial_cluster, _token(config))
-    cluster_id = derive_cluster_id(founder.id for founder in founders)
-    return NewCluster(cluster_id, alone.local_id, founders)
+    return NewCluster(alone.local_id, derive_members(initial_cluster, _token(config)))
 
 
 def _peer_urls_but_of(name: str, listed: Iterable[Member]) -> list[str]:
@@ -284,9 +279,7 @@ async def _join(
             f"member {member_id:x} has already been bootstrapped;"
             " if its data is lost, remove it from the cluster and add it again"
         )
-    identity = Identity(member_id, running.id, is_joiner=True)
-    storage = Storage.create(data_dir, identity.encode(), limits)
-    return _fresh(member_id, running.id, data_dir, storage, remotes)
+    return _create(Identity(member_id, running.id, is_joiner=True), data_dir, limits, remotes)
 
 
 async def _restart(config: Config, data_dir: DataDir, limits: Limits) -> StartUp:
