@@ -298,7 +298,8 @@ import sys
 from etcdpy.consensus.messages import Entry, HardState
 from etcdpy.store.datadir import DataDir
 from etcdpy.store.files import OsFiles
-from etcdpy.store.storage import Limits, Storage
+from etcdpy.store.storage import Storage
+from etcdpy.store.wal import Limits
 from tests.store.helpers import METADATA, entry
 data_dir = DataDir.open(OsFiles(), sys.argv[1])
 storage = Storage.create(data_dir, METADATA, Limits(segment_bytes=3000))
