@@ -73,12 +73,8 @@ def parse_each(data: bytes) -> list[Value]:
 
 def kind_of(value: Value) -> str:
     """Return Go's word for the kind of a value."""
-    if isinstance(value, bool):
-        return "bool"
-    if isinstance(value, list):
-        return "array"
-    kinds = {str: "string", Number: "number", Object: "object", type(None): "null"}
-    return kinds[type(value)]
+    kinds = {bool: "bool", list: "array", str: "string", Number: "number", Object: "object"}
+    return "null" if value is None else kinds[type(value)]
 
 
 def decode(data: bytes) -> str:
@@ -111,13 +107,14 @@ class _Reader:
                 continue
             while open_:
                 container = open_[-1]
-                _values_of(container).append(value)
+                values = container.values if isinstance(container, Object) else container
+                values.append(value)
                 if not self._is_closed(container, is_new=False):
                     break
                 value = open_.pop()
             else:
-                if is_all:
-                    self._check_end()
+                if is_all and self.has_more:
+                    raise self._fault(self._at, "after top-level value")
                 return value
 
     def _read_value(self, depth: int) -> Value:
@@ -214,15 +211,9 @@ class _Reader:
         self._at += len(word)
         return value
 
-    def _check_end(self) -> None:
-        self._at = self._skip(_SPACE, self._at)
-        if self._at < len(self._data):
-            raise self._fault(self._at, "after top-level value")
-
     def _next(self) -> bytes:
         """Go past spaces and return the byte there.  Raises: JsonError at the end."""
-        self._at = self._skip(_SPACE, self._at)
-        if self._at == len(self._data):
+        if not self.has_more:
             raise JsonError("unexpected end of JSON input")
         return self._data[self._at : self._at + 1]
 
@@ -237,7 +228,3 @@ class _Reader:
         char = chr(self._data[at]) if at < len(self._data) else " "
         shown = {"'": "\\'", '"': '"'}.get(char) or go_quote(char)[1:-1]
         return JsonError(f"invalid character '{shown}' {where}")
-
-
-def _values_of(container: list[Value] | Object) -> list[Value]:
-    return container.values if isinstance(container, Object) else container

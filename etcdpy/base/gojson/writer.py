@@ -19,17 +19,13 @@ _SPECIAL_BYTES = bytes(range(0x20)) + b'"\\<>&' + bytes(range(0x80, 0x100))
 _MARK_SPECIAL = bytes.maketrans(_SPECIAL_BYTES, b"?" * len(_SPECIAL_BYTES))
 
 
-def _escapes() -> dict[int, str]:
-    """Return the translation of every code point that is not written as it is."""
-    table = {code: f"\\u{code:04x}" for code in (*range(0x20), *b"<>&", 0x2028, 0x2029)}
-    table |= {0x08: "\\b", 0x0C: "\\f", 0x0A: "\\n", 0x0D: "\\r", 0x09: "\\t"}
-    table |= {0x22: '\\"', 0x5C: "\\\\"}
+# Every code point that is not written as it is.
+_ESCAPES = {
+    **{code: f"\\u{code:04x}" for code in (*range(0x20), *b"<>&", 0x2028, 0x2029)},
+    **{code: "\\" + letter for code, letter in zip(b'\b\f\n\r\t"\\', 'bfnrt"\\', strict=True)},
     # What `surrogateescape` makes of an invalid byte; one replacement for each, as Go does it.
-    table |= {0xDC00 + byte: "\\ufffd" for byte in range(0x80, 0x100)}
-    return table
-
-
-_ESCAPES = _escapes()
+    **{0xDC00 + byte: "\\ufffd" for byte in range(0x80, 0x100)},
+}
 
 
 def is_plain(text: bytes) -> bool:
@@ -59,33 +55,13 @@ def _float(value: float) -> str:
     """Return a float as Go prints it: shortest digits, exponent below 1e-6 and from 1e21 on."""
     if not math.isfinite(value):
         raise ValueError(f"no JSON for {value}")
-    size = abs(value)
-    if size == 0:
-        return "-0" if math.copysign(1, value) < 0 else "0"
-    digits = repr(value)
-    if 1e-6 <= size < 1e21:
-        return _plain(digits)
-    mantissa, _, exponent = (digits if "e" in digits else f"{value:e}").partition("e")
-    mantissa = mantissa.removesuffix(".0")
-    return f"{mantissa}e{int(exponent):+03d}"
-
-
-def _plain(digits: str) -> str:
-    """Return what `repr` made of a float without an exponent and without a trailing `.0`."""
-    if "e" in digits:
-        mantissa, _, exponent = digits.partition("e")
-        whole, _, fraction = mantissa.partition(".")
-        sign = "-" if whole.startswith("-") else ""
-        whole = whole.lstrip("-")
-        shift = int(exponent)
-        if shift > 0:
-            fraction = fraction.ljust(shift, "0")
-            whole, fraction = whole + fraction[:shift], fraction[shift:]
-        else:
-            padded = whole.rjust(1 - shift, "0")
-            whole, fraction = padded[:shift], padded[shift:] + fraction
-        digits = f"{sign}{whole}.{fraction or '0'}"
-    return digits.removesuffix(".0")
+    mantissa, _, exponent = repr(abs(value)).partition("e")
+    if not exponent or not 1e-6 <= abs(value) < 1e21:
+        return repr(value).removesuffix(".0")
+    # Python has an exponent sooner: below 1e-4, and from 1e16 on, where no fraction is left.
+    digits, power = mantissa.replace(".", ""), int(exponent)
+    plain = digits.ljust(power + 1, "0") if power > 0 else "0." + "0" * (-power - 1) + digits
+    return "-" + plain if value < 0 else plain
 
 
 def dumps(value: Any) -> bytes:
