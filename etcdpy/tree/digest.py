@@ -17,7 +17,7 @@ def digest_of(root: Node, index: int) -> bytes:
     """Return the hash of the tree under `root` at `index`."""
     pack = msgpack.Packer().pack
     state = hashlib.blake2b(pack(index), digest_size=DIGEST_BYTES)
-    for depth, name, node in walk(root, is_sorted=True):
+    for depth, name, node in walk(root, sorted):
         value = node.value if node.children is None else None
         row = (depth, name, value, node.modified_index, node.created_index, node.expiration_ns)
         state.update(pack(row))

@@ -21,10 +21,6 @@ class Expiry:
     def __len__(self) -> int:
         return len(self._order)
 
-    def add(self, expiration_ns: int, path: bytes) -> None:
-        """Note that the node at `path` expires; it must not be noted yet."""
-        self._order.add((expiration_ns, path))
-
     def remove(self, expiration_ns: int, path: bytes) -> None:
         """Forget the node at `path`, which was noted with this expiration."""
         self._order.remove((expiration_ns, path))
@@ -34,7 +30,7 @@ class Expiry:
         if former_ns is not None:
             self.remove(former_ns, path)
         if expiration_ns is not None:
-            self.add(expiration_ns, path)
+            self._order.add((expiration_ns, path))
 
     def remove_below(self, prefix: bytes) -> None:
         """Forget all nodes whose path begins with `prefix`: one pass over everything."""

@@ -93,7 +93,8 @@ class FrozenListing:
     def _names(self, children: _Children, above: bytes) -> Iterator[bytes]:
         """Yield the names of what is, or was, in a directory, and an empty one to pause at."""
         names = list(children)
-        names.extend({name: None for name in self._noted_names(above) if name not in children})
+        noted = [name for layer in self._layers() for name in layer.directories.get(above, ())]
+        names.extend({name: None for name in noted if name not in children})
         if not self._is_sorted or len(names) < 2:
             yield from names
             return
@@ -102,10 +103,6 @@ class FrozenListing:
             runs.append(sorted(names[start : start + _RUN_MAX]))
             yield b""
         yield from merge(*runs)
-
-    def _noted_names(self, above: bytes) -> Iterator[bytes]:
-        for layer in self._layers():
-            yield from layer.directories.get(above, ())
 
     def _look(
         self, node: Node | None, above: bytes, name: bytes
@@ -129,7 +126,7 @@ class FrozenListing:
         """Return what was at a place, None if nothing of this listing's time is noted."""
         found: OldValue | None = None
         for layer in self._layers():
-            old = layer.find(above, name)
+            old = layer.directories.get(above, {}).get(name)
             if old is None:
                 continue
             if found is None:

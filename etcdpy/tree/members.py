@@ -10,12 +10,14 @@ Source: spec/v2/cluster.md section 3, spec/v2/members.md sections 1 to 3.
 
 import json
 import re
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from enum import Enum
 from typing import Any
 
 from etcdpy.base.errors import ContentError, EtcdError
-from etcdpy.tree.command import Command, CommandKind
+from etcdpy.tree.command import Command, CommandKind, apply
+from etcdpy.tree.node import Node
 from etcdpy.tree.paths import MEMBERS_PART
 from etcdpy.tree.tree import Tree
 
@@ -55,11 +57,8 @@ class MemberRefusal(Enum):
 
 def list_members(tree: Tree) -> list[Member]:
     """Return all members, ascending by id; uncounted."""
-    directory = tree.find_node(MEMBERS)
-    if directory is None or directory.children is None:
-        return []
     members = []
-    for name, node in directory.children.items():
+    for name, node in _children_at(tree, MEMBERS).items():
         rows = node.children or {}
         # A member that announces itself after it was removed leaves attributes alone.
         if RAFT_ATTRIBUTES in rows:
@@ -70,10 +69,12 @@ def list_members(tree: Tree) -> list[Member]:
 
 def removed_ids(tree: Tree) -> set[int]:
     """Return the ids of all members that were ever removed; they are never used again."""
-    directory = tree.find_node(REMOVED_MEMBERS)
-    if directory is None or directory.children is None:
-        return set()
-    return {int(name, 16) for name in directory.children}
+    return {int(name, 16) for name in _children_at(tree, REMOVED_MEMBERS)}
+
+
+def _children_at(tree: Tree, path: bytes) -> dict[bytes, Node]:
+    node = tree.find_node(path)
+    return {} if node is None else node.children or {}
 
 
 def cluster_version(tree: Tree) -> str | None:
@@ -178,102 +179,76 @@ def check_rows(tree: Tree) -> None:
 
 def add_member(tree: Tree, member: Member, now_ns: int) -> MemberRefusal | None:
     """Add `member` without its attributes, unless its id or a peer URL of it is in use."""
-    members = _read_members(tree)
-    refusal = _find_refusal_of_new(tree, members, member)
-    if refusal is None:
-        path = _path_of(member.id) + b"/" + RAFT_ATTRIBUTES
-        tree.create(path, value=_raft_attributes_of(member), now_ns=now_ns)
-    return refusal
+    found = _find(tree, member.id)
+    if found is not MemberRefusal.ID_NOT_FOUND:
+        return MemberRefusal.ID_EXISTS if isinstance(found, Member) else found
+    if _shares_a_url(tree, member):
+        return MemberRefusal.PEER_URL_EXISTS
+    _write(tree, CommandKind.CREATE, member, now_ns)
+    return None
 
 
 def update_member_urls(
     tree: Tree, member_id: int, peer_urls: tuple[str, ...], now_ns: int
 ) -> MemberRefusal | None:
     """Give a member other peer URLs, unless one of them is another member's."""
-    members = _read_members(tree)
-    refusal = _find_refusal_of_known(tree, members, member_id)
-    if refusal is None and _is_any_url_in_use(members, peer_urls, member_id):
-        refusal = MemberRefusal.PEER_URL_EXISTS
-    if refusal is None:
-        changed = replace(members[member_id], peer_urls=peer_urls)
-        _update_raft_attributes(tree, changed, now_ns)
-    return refusal
+    found = _find(tree, member_id)
+    if not isinstance(found, Member):
+        return found
+    changed = replace(found, peer_urls=peer_urls)
+    if _shares_a_url(tree, changed):
+        return MemberRefusal.PEER_URL_EXISTS
+    _write(tree, CommandKind.UPDATE, changed, now_ns)
+    return None
 
 
 def promote_member(tree: Tree, member_id: int, now_ns: int) -> MemberRefusal | None:
     """Make a learner a voting member."""
-    members = _read_members(tree)
-    refusal = _find_refusal_of_known(tree, members, member_id)
-    if refusal is None and not members[member_id].is_learner:
-        refusal = MemberRefusal.NOT_A_LEARNER
-    if refusal is None:
-        _update_raft_attributes(tree, replace(members[member_id], is_learner=False), now_ns)
-    return refusal
+    found = _find(tree, member_id)
+    if not isinstance(found, Member):
+        return found
+    if not found.is_learner:
+        return MemberRefusal.NOT_A_LEARNER
+    _write(tree, CommandKind.UPDATE, replace(found, is_learner=False), now_ns)
+    return None
 
 
 def remove_member(tree: Tree, member_id: int, now_ns: int) -> MemberRefusal | None:
     """Remove a member and remember its id for ever: two index steps."""
-    members = _read_members(tree)
-    refusal = _find_refusal_of_known(tree, members, member_id)
-    if refusal is None:
-        tree.delete(_path_of(member_id), is_dir=True, is_recursive=True, now_ns=now_ns)
-        tree.create(REMOVED_MEMBERS + b"/%x" % member_id, now_ns=now_ns)
-    return refusal
+    found = _find(tree, member_id)
+    if not isinstance(found, Member):
+        return found
+    apply(tree, Command(CommandKind.DELETE, now_ns, _path_of(member_id), is_recursive=True))
+    apply(tree, Command(CommandKind.CREATE, now_ns, REMOVED_MEMBERS + b"/%x" % member_id))
+    return None
 
 
-def _read_members(tree: Tree) -> dict[int, Member]:
-    """Return the members by id, read as etcd reads them before a change: counted as gets.
+def _find(tree: Tree, member_id: int) -> Member | MemberRefusal:
+    """Return a member or why there is none, read as etcd reads before a change: counted as gets.
 
     The removed ids are read only if there are members, so a new cluster's first member is
     preceded by one failed get.
     """
-    for path in (MEMBERS, REMOVED_MEMBERS):
-        try:
+    with suppress(EtcdError):
+        for path in (MEMBERS, REMOVED_MEMBERS):
             tree.get(path, is_recursive=True, is_sorted=True, now_ns=0)
-        except EtcdError:
-            break
-    return {member.id: member for member in list_members(tree)}
-
-
-def _find_refusal_of_new(
-    tree: Tree, members: dict[int, Member], member: Member
-) -> MemberRefusal | None:
-    if member.id in removed_ids(tree):
-        return MemberRefusal.ID_REMOVED
-    if member.id in members:
-        return MemberRefusal.ID_EXISTS
-    if _is_any_url_in_use(members, member.peer_urls, member.id):
-        return MemberRefusal.PEER_URL_EXISTS
-    return None
-
-
-def _find_refusal_of_known(
-    tree: Tree, members: dict[int, Member], member_id: int
-) -> MemberRefusal | None:
+    members = {member.id: member for member in list_members(tree)}
     if member_id in removed_ids(tree):
         return MemberRefusal.ID_REMOVED
-    return None if member_id in members else MemberRefusal.ID_NOT_FOUND
+    return members.get(member_id, MemberRefusal.ID_NOT_FOUND)
 
 
-def _is_any_url_in_use(
-    members: dict[int, Member], peer_urls: tuple[str, ...], except_id: int
-) -> bool:
-    used = {
-        url for member in members.values() if member.id != except_id for url in member.peer_urls
-    }
-    return not used.isdisjoint(peer_urls)
+def _shares_a_url(tree: Tree, member: Member) -> bool:
+    others = [other for other in list_members(tree) if other.id != member.id]
+    return any(url in member.peer_urls for other in others for url in other.peer_urls)
 
 
-def _update_raft_attributes(tree: Tree, member: Member, now_ns: int) -> None:
-    path = _path_of(member.id) + b"/" + RAFT_ATTRIBUTES
-    tree.update(path, value=_raft_attributes_of(member), now_ns=now_ns)
-
-
-def _raft_attributes_of(member: Member) -> bytes:
+def _write(tree: Tree, kind: CommandKind, member: Member, now_ns: int) -> None:
     fields: dict[str, Any] = {"peerURLs": sorted(member.peer_urls)}
     if member.is_learner:
         fields["isLearner"] = True
-    return _to_json(fields)
+    path = _path_of(member.id) + b"/" + RAFT_ATTRIBUTES
+    apply(tree, Command(kind, now_ns, path, _to_json(fields)))
 
 
 def _path_of(member_id: int) -> bytes:

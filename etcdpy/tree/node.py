@@ -5,7 +5,8 @@ with no pointers upwards there are no cycles, so that reference counting alone f
 million of them exist at once; a slot costs 8 bytes each.
 """
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterable, Iterator
+from operator import itemgetter
 
 from etcdpy.base.errors import KEY_NOT_FOUND, NOT_A_DIRECTORY, EtcdError
 from etcdpy.tree.event import NodeView, new_view
@@ -88,18 +89,17 @@ def listing(
 
     Iterative: each view is made with its still empty list, which is filled when its turn comes.
     """
-    top, todo = _with_room(node, path, now_ns, is_sorted)
-    work = [todo] if todo is not None else []
+    work: list[_Todo] = []
+    top = _with_room(node, path, now_ns, work)
     while work:
         visible, nodes, prefix = work.pop()
+        if is_sorted:
+            visible.sort(key=itemgetter(0))
         for name, child in visible:
             if is_recursive and child.children:
-                shown, todo = _with_room(child, prefix + name, now_ns, is_sorted)
-                if todo is not None:
-                    work.append(todo)
+                nodes.append(_with_room(child, prefix + name, now_ns, work))
             else:
-                shown = view(child, prefix + name, now_ns)
-            nodes.append(shown)
+                nodes.append(view(child, prefix + name, now_ns))
     return top
 
 
@@ -123,49 +123,45 @@ def refuse_large(directory: Node, nodes_max: int, *, is_recursive: bool) -> None
 _Todo = tuple[list[tuple[bytes, Node]], list[NodeView], bytes]
 
 
-def _with_room(
-    node: Node, path: bytes, now_ns: int, is_sorted: bool
-) -> tuple[NodeView, _Todo | None]:
+def _with_room(node: Node, path: bytes, now_ns: int, work: list[_Todo]) -> NodeView:
     visible = [item for item in (node.children or {}).items() if item[0][:1] != b"_"]
     if not visible:
-        return view(node, path, now_ns), None
-    if is_sorted:
-        visible.sort(key=_name_of_item)
+        return view(node, path, now_ns)
     nodes: list[NodeView] = []
-    return view(node, path, now_ns, nodes), (visible, nodes, path if path == b"/" else path + b"/")
+    work.append((visible, nodes, below(path)))
+    return view(node, path, now_ns, nodes)
 
 
-def _name_of_item(item: tuple[bytes, Node]) -> bytes:
-    return item[0]
-
-
-def walk(top: Node, *, is_sorted: bool = False) -> Iterator[tuple[int, bytes, Node]]:
+def walk(
+    top: Node, order: Callable[[Iterable[bytes]], Iterable[bytes]]
+) -> Iterator[tuple[int, bytes, Node]]:
     """Yield depth, name and node of all below `top`, parents first; its children have depth 1.
 
-    Lazy, so that it can be driven in slices; the subtree must not change meanwhile.
+    `order` gets the names in a directory when that is entered.  If it copies them (`list`,
+    `sorted`: 8 bytes each), nodes may come and go meanwhile.
     """
-    open_directories = [_children_of(top, is_sorted)]
-    while open_directories:
-        depth = len(open_directories)
-        for name, node in open_directories[-1]:
+    opened = [(top.children or {}, iter(order(top.children or {})))]
+    while opened:
+        children, names = opened[-1]
+        depth = len(opened)
+        for name in names:
+            node = children.get(name)
+            if node is None:
+                continue
+            inside = node.children  # what it is when it is told of is what counts
             yield depth, name, node
-            if node.children:
-                open_directories.append(_children_of(node, is_sorted))
+            if inside:
+                opened.append((inside, iter(order(inside))))
                 break
         else:
-            open_directories.pop()
-
-
-def _children_of(node: Node, is_sorted: bool) -> Iterator[tuple[bytes, Node]]:
-    items = (node.children or {}).items()
-    return iter(sorted(items, key=_name_of_item) if is_sorted else items)
+            opened.pop()
 
 
 def walk_paths(top: Node, path: bytes) -> Iterator[tuple[bytes, Node]]:
     """Yield full path and node of all below `top`, which is at `path`; parents first."""
     prefix = below(path)
     names: list[bytes] = []
-    for depth, name, node in walk(top):
+    for depth, name, node in walk(top, iter):
         del names[depth - 1 :]
         names.append(name)
         yield prefix + b"/".join(names), node

@@ -54,19 +54,12 @@ class Layer:
             values[name] = OldValue(known.view, removed)
         return known is None
 
-    def find(self, above: bytes, name: bytes) -> OldValue | None:
-        """Return what is noted of a place."""
-        values = self.directories.get(above)
-        return None if values is None else values.get(name)
-
 
 class OldValues:
     """The old values for the open listings of one tree.
 
     `is_wanted` is the writer's sign that there are any.
     """
-
-    __slots__ = ("_newest", "_noted_bytes", "_open", "is_wanted")
 
     def __init__(self) -> None:
         self.is_wanted = False

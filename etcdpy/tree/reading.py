@@ -1,10 +1,9 @@
 """The plainest reads: one file, of which nothing has to be computed.
 
-They are what most requests are, and are written out for speed (tests/http/measure.py): no event, no
-view, no list of names.
+They are what most requests are, and go without an event and a view (tests/http/measure.py).
 """
 
-from etcdpy.tree.node import Node
+from etcdpy.tree.node import Node, find_below
 from etcdpy.tree.tree import Tree
 
 
@@ -13,16 +12,8 @@ def find_value(tree: Tree, path: bytes) -> Node | None:
 
     It is not to be kept or changed.
     """
-    node = tree.root
-    for name in path[1:].split(b"/"):
-        children = node.children
-        if children is None:
-            return None
-        child = children.get(name)
-        if child is None:
-            return None
-        node = child
-    if node.children is not None or node.expiration_ns is not None:
+    node = find_below(tree.root, path[1:].split(b"/"))
+    if node is None or node.children is not None or node.expiration_ns is not None:
         return None
     tree.stats.gets_success += 1
     return node

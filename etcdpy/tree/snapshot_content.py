@@ -19,11 +19,10 @@ change was seen as it is.  So rows and changes together are exactly the tree at 
 """
 
 from collections.abc import Iterator
-from enum import IntEnum
 
 from etcdpy.base.machine import Row
 from etcdpy.tree.event import REMOVALS, Event, NodeView
-from etcdpy.tree.node import Node
+from etcdpy.tree.node import walk
 from etcdpy.tree.tree import Tree
 
 FORMAT_VERSION = 2
@@ -34,19 +33,13 @@ CHANGES_LEFT_MAX = 200
 CHANGES_AT_ONCE_MAX = 1_000
 
 
-class RowKind(IntEnum):
-    """A row's first field."""
-
-    HEADER = 0  # kind, format version, index, counters
-    NODE = 1  # kind, depth, name, value (None: directory), modified, created, expiration
-    EVENT = 2  # kind, action, node, prev_node, index, is_refresh
-    END = 3  # kind, counts of nodes, changes and events
-    REMOVED = 4  # kind, path: nothing is there, or below, any more
-    PLACED = 5  # kind, path, value (None: directory), modified, created, expiration
-
-
-# Plain ints: what msgpack gives back, and what is compared a million times.
-HEADER, NODE, EVENT, END, REMOVED, PLACED = map(int, RowKind)
+# A row's first field.  Plain ints: what msgpack gives back, and what is compared a million times.
+HEADER = 0  # kind, format version, index, counters
+NODE = 1  # kind, depth, name, value (None: directory), modified, created, expiration
+EVENT = 2  # kind, action, node, prev_node, index, is_refresh
+END = 3  # kind, counts of nodes, changes and events
+REMOVED = 4  # kind, path: nothing is there, or below, any more
+PLACED = 5  # kind, path, value (None: directory), modified, created, expiration
 
 
 class Capture:
@@ -57,7 +50,7 @@ class Capture:
         self._tree = tree
         self._journal: list[Event] = []
         tree.journal = self._journal
-        self._nodes = _walk(tree.root)
+        self._nodes = walk(tree.root, list)
         self._node_count = 0
         self._change_count = 0
 
@@ -117,28 +110,6 @@ class Capture:
             self._change_count += 1
             modified, created = node.modified_index, node.created_index
             yield (PLACED, path, value, modified, created, node.expiration_ns)
-
-
-def _walk(top: Node) -> Iterator[tuple[int, bytes, Node]]:
-    """Yield depth, name and node of all below `top`, parents first, while they come and go.
-
-    Each directory's names are noted when it is entered, 8 bytes each.
-    """
-    opened = [(top.children or {}, iter(list(top.children or {})))]
-    while opened:
-        children, names = opened[-1]
-        depth = len(opened)
-        for name in names:
-            node = children.get(name)
-            if node is None:
-                continue
-            below = node.children  # what it is when it is told of is what counts
-            yield depth, name, node
-            if below:
-                opened.append((below, iter(list(below))))
-                break
-        else:
-            opened.pop()
 
 
 def _with_ancestors(paths: set[bytes]) -> set[bytes]:

@@ -86,7 +86,8 @@ class Restorer:
         if self._phase != END:
             raise self._damage("the end row is missing")
         if self._change_count:
-            self._forget_changed_expirations()
+            noted = dict.fromkeys(self._expirations)
+            self._expirations = [(at, path) for at, path in noted if self._still_expires(at, path)]
         self._usage.sweep(self._node_count + self._change_count)
         self._tree.expiry = Expiry(self._expirations)
         self._tree.history = History(self._events)
@@ -115,22 +116,15 @@ class Restorer:
         _, depth, name, value, modified, created, expiration_ns = row
         if type(name) is not bytes or not name or b"/" in name:
             raise ValueError(f"a node's name is {name!r}")
-        if not type(depth) is type(modified) is type(created) is int:
-            _check_ints(depth, modified, created)
+        if type(depth) is not int:
+            _check_ints(depth)
         if not 1 <= depth <= len(self._path):
             raise ValueError(f"a node of depth {depth} has no parent")
         siblings = self._path[depth - 1].children
         assert siblings is not None
         if name in siblings:
             raise ValueError(f"the name {name!r} comes twice")
-        if value is not None and type(value) is not bytes:
-            raise ValueError(f"a node's value is of type {type(value).__name__}")
-        if expiration_ns is not None:
-            _check_ints(expiration_ns)
-        node = Node(value or b"", {} if value is None else None, created, expiration_ns)
-        if modified != created:  # else the two share one int object
-            node.modified_index = modified
-        siblings[name] = node
+        node = siblings[name] = _node_of(value, modified, created, expiration_ns)
         self._node_count += 1
         if depth == 1:
             self._is_counted = name == KEYS_NAME
@@ -159,57 +153,40 @@ class Restorer:
         *above, name = path[1:].split(b"/")
         parent = find_below(self._tree.root, above)
         self._change_count += 1
-        if row[0] == REMOVED:
-            if parent is not None and parent.children is not None:
-                self._remove(parent.children, name, above)
-            return
         if parent is None or parent.children is None:
-            raise ValueError(f"the node at {path!r} has no parent")
-        former = parent.children.get(name)
-        if row[2] is not None and former is not None and former.children is not None:
-            self._remove(parent.children, name, above)  # that it was is told only later
-        if above[:1] == [KEYS_NAME]:
-            self._count_placed(parent.children.get(name), name, row)
-        self._place(parent.children, name, row)
+            if row[0] == PLACED:
+                raise ValueError(f"the node at {path!r} has no parent")
+            return
+        node = None
+        if row[0] == PLACED:
+            _, _, value, modified, created, expiration_ns = row
+            node = _node_of(value, modified, created, expiration_ns)
+            if expiration_ns is not None:
+                self._expirations.append((expiration_ns, path))
+        self._put(parent.children, name, node, is_counted=above[:1] == [KEYS_NAME])
 
-    def _remove(self, siblings: dict[bytes, Node], name: bytes, above: list[bytes]) -> None:
-        node = siblings.pop(name, None)
-        if node is not None and above[:1] == [KEYS_NAME]:
-            self._usage.remove(name, node, self._tree.index)
-
-    def _count_placed(self, former: Node | None, name: bytes, row: Sequence[Any]) -> None:
-        if former is None:
-            self._usage.add([name])
-        else:
-            self._usage.size_bytes -= len(former.value)
-        self._usage.size_bytes += len(row[2] or b"")
-
-    def _place(self, siblings: dict[bytes, Node], name: bytes, row: Sequence[Any]) -> None:
-        _, path, value, modified, created, expiration_ns = row
-        _check_ints(modified, created)
-        if expiration_ns is not None:
-            _check_ints(expiration_ns)
-        if value is not None and type(value) is not bytes:
-            raise ValueError(f"a node's value is of type {type(value).__name__}")
+    def _put(
+        self, siblings: dict[bytes, Node], name: bytes, node: Node | None, *, is_counted: bool
+    ) -> None:
+        """Put a node, or none, in the place of what has that name."""
         former = siblings.get(name)
-        children: dict[bytes, Node] | None = None
-        if value is None:  # what lies in a directory that stays is not said again
-            children = {} if former is None or former.children is None else former.children
-        node = Node(value or b"", children, created, expiration_ns)
-        node.modified_index = modified
-        siblings[name] = node
-        if expiration_ns is not None:
-            self._expirations.append((expiration_ns, path))
+        if former is not None:
+            if node is not None and node.children is not None and former.children is not None:
+                # What lies in a directory that stays is not said again.
+                node.children, former.children = former.children, None
+            elif node is None or former.children is not None:  # its removal may be told only later
+                del siblings[name]
+            if is_counted:
+                self._usage.remove(name, former, self._tree.index)
+        if node is not None:
+            siblings[name] = node
+            if is_counted:
+                self._usage.add([name])
+                self._usage.size_bytes += len(node.value)
 
-    def _forget_changed_expirations(self) -> None:
-        """Keep the expirations that nodes still have."""
-        root = self._tree.root
-        kept: dict[tuple[int, bytes], None] = {}
-        for expiration_ns, path in self._expirations:
-            node = find_below(root, path[1:].split(b"/"))
-            if node is not None and node.expiration_ns == expiration_ns:
-                kept[expiration_ns, path] = None
-        self._expirations = list(kept)
+    def _still_expires(self, expiration_ns: int, path: bytes) -> bool:
+        node = find_below(self._tree.root, path[1:].split(b"/"))
+        return node is not None and node.expiration_ns == expiration_ns
 
     def _add_event(self, row: Sequence[Any]) -> None:
         _, action, node, prev_node, index, is_refresh = row
@@ -236,6 +213,19 @@ def _check_ints(*values: object) -> None:
     for value in values:
         if type(value) is not int:
             raise ValueError(f"{value!r} is not a number")
+
+
+def _node_of(value: Any, modified: Any, created: Any, expiration_ns: Any) -> Node:
+    if not type(modified) is type(created) is int:
+        _check_ints(modified, created)
+    if value is not None and type(value) is not bytes:
+        raise ValueError(f"a node's value is of type {type(value).__name__}")
+    if expiration_ns is not None:
+        _check_ints(expiration_ns)
+    node = Node(value or b"", {} if value is None else None, created, expiration_ns)
+    if modified != created:  # else the two share one int object
+        node.modified_index = modified
+    return node
 
 
 def _unflat(fields: Sequence[Any]) -> NodeView:

@@ -5,31 +5,11 @@ they do in etcd: spec/v2/keys.md section 20 lists them; the operations in `tree`
 """
 
 from dataclasses import dataclass, fields
-from operator import attrgetter
-
-# The API's names, in the order of the fields below.
-STAT_NAMES = (
-    "getsSuccess",
-    "getsFail",
-    "setsSuccess",
-    "setsFail",
-    "deleteSuccess",
-    "deleteFail",
-    "updateSuccess",
-    "updateFail",
-    "createSuccess",
-    "createFail",
-    "compareAndSwapSuccess",
-    "compareAndSwapFail",
-    "compareAndDeleteSuccess",
-    "compareAndDeleteFail",
-    "expireCount",
-)
 
 
 @dataclass(slots=True)
 class Stats:
-    """The counters; they only grow."""
+    """The counters; they only grow.  Names and order are the API's, and a snapshot's."""
 
     gets_success: int = 0
     gets_fail: int = 0
@@ -49,8 +29,7 @@ class Stats:
 
     def counts(self) -> tuple[int, ...]:
         """Return the counters in the order of `STAT_NAMES`."""
-        counts: tuple[int, ...] = _all_fields(self)
-        return counts
+        return tuple(getattr(self, name) for name in _FIELDS)
 
     def as_json(self, watcher_count: int) -> dict[str, int]:
         """Return the object of `/v2/stats/store`, names in the API's order."""
@@ -59,4 +38,6 @@ class Stats:
         return named
 
 
-_all_fields = attrgetter(*(field.name for field in fields(Stats)))
+_FIELDS = [field.name for field in fields(Stats)]
+#: As the API spells them: `getsSuccess`.
+STAT_NAMES = [name[0] + name.title().replace("_", "")[1:] for name in _FIELDS]

@@ -47,7 +47,7 @@ from etcdpy.tree.node import (
     view,
 )
 from etcdpy.tree.old_values import OldValues
-from etcdpy.tree.paths import KEYS_PART, MEMBERS_PART, ROOT, below, join
+from etcdpy.tree.paths import KEYS_PART, MEMBERS_PART, ROOT, below
 from etcdpy.tree.removal import forget_below
 from etcdpy.tree.stats import Stats
 from etcdpy.tree.usage import KEYS_NAME, Usage
@@ -167,7 +167,7 @@ class Tree:
         Raises: EtcdError 107, 104, 105.
         """
         if is_unique:
-            path = join(path, b"%020d" % (self.index + 1))
+            path = below(path) + b"%020d" % (self.index + 1)
         if path in READ_ONLY:
             self.stats.create_fail += 1
             raise EtcdError(ROOT_READ_ONLY, ROOT, self.index)

@@ -23,7 +23,6 @@ class Watcher:
     """
 
     __slots__ = (
-        "_is_in_ready",
         "_pending",
         "is_overflowed",
         "is_recursive",
@@ -47,7 +46,6 @@ class Watcher:
         self.is_overflowed = False
         self.owner: Any = None
         self._pending: list[Event] | None = None  # None while empty: most watchers only wait
-        self._is_in_ready = False
 
     def take(self) -> list[Event]:
         """Return the events that are pending, oldest first, and forget them."""
@@ -78,7 +76,7 @@ class WatchHub:
     def __init__(self) -> None:
         self._by_path: dict[bytes, dict[Watcher, None]] = {}  # no empty ones; in order of arrival
         self.count = 0
-        self.ready: list[Watcher] = []
+        self.ready: dict[Watcher, None] = {}
 
     @property
     def path_count(self) -> int:
@@ -103,11 +101,8 @@ class WatchHub:
 
     def take_ready(self) -> list[Watcher]:
         """Return the watchers that were told something since the last call."""
-        ready = self.ready
-        self.ready = []
-        for watcher in ready:
-            watcher._is_in_ready = False
-        return ready
+        ready, self.ready = self.ready, {}
+        return list(ready)
 
     def paths_below(self, prefix: bytes) -> list[bytes]:
         """Return the watched paths that begin with `prefix`."""
@@ -151,9 +146,7 @@ class WatchHub:
                 watcher.is_overflowed = True
                 ended.append(watcher)
                 continue
-            if not watcher._is_in_ready:
-                watcher._is_in_ready = True
-                ready.append(watcher)
+            ready[watcher] = None
             if not watcher.is_stream:
                 ended.append(watcher)
         if ended:

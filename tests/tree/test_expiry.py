@@ -5,7 +5,7 @@ from etcdpy.tree.expiry import Expiry
 
 def test_the_earliest_is_due_first_and_the_path_decides_a_tie() -> None:
     expiry = Expiry([(5, b"/b"), (5, b"/a/x"), (7, b"/0")])
-    expiry.add(5, b"/a")
+    expiry.move(b"/a", None, 5)
     order = []
     while (path := expiry.find_due(7)) is not None:
         order.append(path)

@@ -54,7 +54,7 @@ def sample() -> Node:
 
 
 def test_walk_gives_parents_first_and_sorts_each_level() -> None:
-    seen = [(depth, name) for depth, name, _ in walk(sample(), is_sorted=True)]
+    seen = [(depth, name) for depth, name, _ in walk(sample(), sorted)]
     assert seen == [(1, b"a"), (2, b"_h"), (2, b"x"), (2, b"y"), (1, b"b"), (1, b"e")]
 
 

@@ -21,14 +21,11 @@ from etcdpy.tree import paths
         (b"/\xff/\x00", b"/\xff/\x00"),
     ],
 )
-def test_clean_drops_empty_and_dot_components(given: bytes, cleaned: bytes) -> None:
-    assert paths.clean(given) == cleaned
+def test_a_clean_path_has_no_empty_or_dot_components(given: bytes, cleaned: bytes) -> None:
     assert paths.is_clean(given) == (given == cleaned)
     assert paths.is_clean(cleaned)
 
 
 def test_pieces_of_a_path() -> None:
-    assert paths.join(b"/", b"a") == b"/a"
-    assert paths.join(b"/a", b"b") == b"/a/b"
     assert paths.below(b"/") == b"/"
     assert paths.below(b"/a") == b"/a/"

@@ -13,9 +13,14 @@ from etcdpy.tree.replacement import replace_state
 from etcdpy.tree.snapshot_content import (
     CHANGES_AT_ONCE_MAX,
     CHANGES_LEFT_MAX,
+    END,
+    EVENT,
     FORMAT_VERSION,
+    HEADER,
+    NODE,
+    PLACED,
+    REMOVED,
     Capture,
-    RowKind,
 )
 from etcdpy.tree.snapshot_restore import Restorer
 from etcdpy.tree.tree import Tree
@@ -101,7 +106,7 @@ def test_a_tree_at_rest_has_no_changes_and_keeps_no_journal_after() -> None:
     tree = Tree()
     tree.set(b"/1/a/b", value=b"v", now_ns=NOW_NS)
     kinds = {row[0] for row in rows(tree)}
-    assert kinds == {RowKind.HEADER, RowKind.NODE, RowKind.EVENT, RowKind.END}
+    assert kinds == {HEADER, NODE, EVENT, END}
     assert tree.journal is None
 
 
@@ -121,14 +126,14 @@ def test_little_is_left_for_the_end_however_much_has_changed() -> None:
     _, capture, moving = capture_with_journal(50 * CHANGES_LEFT_MAX)
     for _ in moving:
         pass
-    left = [row for row in capture.last_rows() if row[0] == RowKind.PLACED]
+    left = [row for row in capture.last_rows() if row[0] == PLACED]
     capture.close()
     assert len(left) <= CHANGES_LEFT_MAX + 1  # and the directory above them
 
 
 def test_a_long_journal_is_told_a_little_at_a_time() -> None:
     tree, capture, moving = capture_with_journal(5 * CHANGES_AT_ONCE_MAX)
-    while next(moving)[0] == RowKind.NODE:
+    while next(moving)[0] == NODE:
         pass
     assert tree.journal is not None
     assert len(tree.journal) == 4 * CHANGES_AT_ONCE_MAX
@@ -172,12 +177,12 @@ def test_a_capture_is_void_once_another_state_was_put_into_the_tree() -> None:
 
 
 BAD_CHANGES = [
-    ((RowKind.REMOVED, "text"), "the path of a change is"),
-    ((RowKind.REMOVED, b"1/a"), "the path of a change is"),
-    ((RowKind.PLACED, b"/9/a", b"", 1, 1, None), "has no parent"),
-    ((RowKind.PLACED, b"/1", "text", 1, 1, None), "value is of type str"),
-    ((RowKind.PLACED, b"/1/a", b"", "x", 1, None), "is not a number"),
-    ((RowKind.PLACED, b"/1/a", b"", 1, 1, "x"), "is not a number"),
+    ((REMOVED, "text"), "the path of a change is"),
+    ((REMOVED, b"1/a"), "the path of a change is"),
+    ((PLACED, b"/9/a", b"", 1, 1, None), "has no parent"),
+    ((PLACED, b"/1", "text", 1, 1, None), "value is of type str"),
+    ((PLACED, b"/1/a", b"", "x", 1, None), "is not a number"),
+    ((PLACED, b"/1/a", b"", 1, 1, "x"), "is not a number"),
 ]
 
 
