@@ -15,6 +15,7 @@ import errno
 import ipaddress
 import socket
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import cast
 
@@ -154,7 +155,7 @@ class Acceptor:
                 self._timer = self._loop.call_later(STARVED_S, self._try_again)
                 return
             self._open_count += 1
-            task = self._loop.create_task(self._connect(accepted, listener, Source.of(address)))
+            task = self._loop.create_task(self._connect(accepted, listener, address))
             self._arriving[task] = accepted
             task.add_done_callback(self._arriving.pop)
 
@@ -162,23 +163,33 @@ class Acceptor:
         self._timer = None
         self._listen()
 
-    async def _connect(self, accepted: socket.socket, listener: Listener, source: "Source") -> None:
+    async def _connect(self, accepted: socket.socket, listener: Listener, address: object) -> None:
         """Give an accepted socket its transport and its protocol."""
         accepted.setblocking(False)
         _keep_alive(accepted)
         is_protocol_told = False
         try:
-            if not listener.is_tls:
-                is_protocol_told = await self._connect_plain(accepted)
+            if listener.is_tls and await self._speaks_tls(accepted, listener):
+                is_protocol_told = await self._connect_tls(accepted, host_of(address))
             else:
-                is_protocol_told = await self._connect_maybe_tls(accepted, listener, source)
+                is_protocol_told = await self._connect_plain(accepted)
         except (OSError, NoTlsError, NotAdmittedError) as error:
             accepted.close()
             if listener.is_tls:
-                log_refusal(str(source), error)
+                log_refusal(show_source(address), error)
         finally:
             if not is_protocol_told:  # else it tells us when the connection ends
                 self.connection_closed()
+
+    async def _speaks_tls(self, accepted: socket.socket, listener: Listener) -> bool:
+        """Tell it by a client's first byte.  Raises: OSError, NoTlsError."""
+        async with asyncio.timeout(HANDSHAKE_S):
+            first = await self._peek(accepted)
+        if not first:
+            raise NoTlsError("EOF")
+        if first != _HANDSHAKE_RECORD and not listener.is_plain:
+            raise NoTlsError("tls: first record does not look like a TLS handshake")
+        return first == _HANDSHAKE_RECORD
 
     async def _connect_plain(self, accepted: socket.socket) -> bool:
         """Connect a client; return that its protocol knows of it.  Raises: OSError."""
@@ -192,22 +203,9 @@ class Acceptor:
             self._connecting.discard(task)
         return True
 
-    async def _connect_maybe_tls(
-        self, accepted: socket.socket, listener: Listener, source: "Source"
-    ) -> bool:
-        """Connect a client of a socket with TLS; return whether its protocol knows of it.
-
-        Raises: OSError, NoTlsError, NotAdmittedError.
-        """
+    async def _connect_tls(self, accepted: socket.socket, host: str) -> bool:
+        """Connect a client; return if its protocol knows.  Raises: OSError, NotAdmittedError."""
         assert self._tls is not None
-        async with asyncio.timeout(HANDSHAKE_S):
-            first = await self._peek(accepted)
-        if first != _HANDSHAKE_RECORD:
-            if not listener.is_plain or not first:
-                raise NoTlsError(
-                    "tls: first record does not look like a TLS handshake" if first else "EOF"
-                )
-            return await self._connect_plain(accepted)
         gate = _Gate()
         send_alerts_by(accepted)
         transport, _ = await self._loop.connect_accepted_socket(
@@ -215,7 +213,7 @@ class Acceptor:
         )
         session = transport.get_extra_info("ssl_object")
         try:
-            names = await self._tls.admit(session, source.host)
+            names = await self._tls.admit(session, host)
         except BaseException:
             say_goodbye(session)
             transport.abort()
@@ -232,21 +230,13 @@ class Acceptor:
 
     async def _peek(self, accepted: socket.socket) -> bytes:
         """Return the first byte that a client sends, which stays unread; nothing at its end."""
-        arrived: asyncio.Future[None] = self._loop.create_future()
-
-        def note() -> None:
-            if not arrived.done():
-                arrived.set_result(None)
-
         while True:
-            try:
+            with suppress(BlockingIOError):
                 return accepted.recv(1, socket.MSG_PEEK)
-            except (BlockingIOError, InterruptedError):
-                pass
-            arrived = self._loop.create_future()
-            self._loop.add_reader(accepted, note)
+            arrived = asyncio.Event()
+            self._loop.add_reader(accepted, arrived.set)
             try:
-                await arrived
+                await arrived.wait()
             finally:
                 self._loop.remove_reader(accepted)
 
@@ -273,23 +263,9 @@ def _keep_alive(accepted: socket.socket) -> None:
         accepted.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, KEEPALIVE_S)
 
 
-@dataclass(frozen=True, slots=True)
-class Source:
-    """Where a connection comes from; both are empty for a unix socket."""
-
-    host: str = ""
-    port: int = 0
-
-    @staticmethod
-    def of(address: object) -> "Source":
-        """Return it from what `accept` tells."""
-        return Source(host_of(address), int(address[1])) if isinstance(address, tuple) else Source()
-
-    def __str__(self) -> str:
-        """Return it as etcd's log shows it."""
-        if not self.host:
-            return "@"
-        return join_host_port(self.host, self.port)
+def show_source(address: object) -> str:
+    """Return where a connection comes from, as etcd's log shows it."""
+    return join_host_port(host_of(address), address[1]) if isinstance(address, tuple) else "@"
 
 
 class _Gate(asyncio.Protocol):

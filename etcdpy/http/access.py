@@ -35,8 +35,6 @@ This requirement has been added to help prevent "DNS Rebinding" attacks (CVE-201
 class Access:
     """The two lists of a member; either lets everybody in where it holds `*`."""
 
-    __slots__ = ("_headers", "_hosts")
-
     def __init__(self, origins: Iterable[str] = (ANY,), hosts: Iterable[str] = (ANY,)) -> None:
         """`origins` are URLs without a path, `hosts` names without a port, as they are typed."""
         listed, names = frozenset(origins), frozenset(hosts)
@@ -49,13 +47,9 @@ class Access:
         """Return the lines with which a page of `origin` may read the answer."""
         return wire.CORS if self._headers is None else self._headers.get(origin, b"")
 
-    def knows(self, host: str) -> bool:
-        """Tell whether we may be called by `Host`."""
-        return self._hosts is None or _name_of(host) in self._hosts
-
     def find_refusal(self, host: str) -> Response | None:
         """Return the answer to a request for another `Host` than we may be called by."""
-        if self.knows(host):
+        if self._hosts is None or _name_of(host) in self._hosts:
             return None
         quoted = go_quote(_name_of(host))
         log.warning("rejecting HTTP request from %s to prevent DNS rebinding attacks", quoted)

@@ -22,17 +22,6 @@ MISSES_MAX = 10
 class BusyWait:
     """Keeps the loop awake for a moment.  `arrivals` is counted up by whoever hears of bytes."""
 
-    __slots__ = (
-        "_arrivals_before",
-        "_began_s",
-        "_clock",
-        "_loop",
-        "_misses",
-        "_skipped",
-        "_spare_time",
-        "arrivals",
-    )
-
     def __init__(
         self,
         loop: asyncio.AbstractEventLoop,

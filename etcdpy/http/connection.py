@@ -9,19 +9,20 @@ Source: spec/v2/keys.md section 19, spec/v2/watch.md section 5; RFC 9112.
 """
 
 import asyncio
-from collections.abc import Callable
-from typing import cast
+from typing import TYPE_CHECKING, cast
 
 from etcdpy.http import wire
 from etcdpy.http.acceptor import Arrival, host_of
 from etcdpy.http.body import Body
 from etcdpy.http.exchange import Exchange
 from etcdpy.http.heads import Head, HeadReader
-from etcdpy.http.limit_tracking import Limit, Limits, Reached
-from etcdpy.http.outgoing import Outgoing
+from etcdpy.http.limit_tracking import Limit
 from etcdpy.http.receiver import BodyPart, Receiver, Refusal
 from etcdpy.http.sending import StallWatch
 from etcdpy.http.wire import Framing, Response
+
+if TYPE_CHECKING:
+    from etcdpy.http.server import Server
 
 #: How long a client may go on sending after the last bytes that it gets, so that they are not lost
 #: to a reset; Go's number.
@@ -31,52 +32,6 @@ LINGER_S = 0.5
 _AHEAD_BYTES_MAX = 64 * 1024
 #: A body so short that came with its head is no `Body`, which has to be waited for.
 _SHORT_BYTES_MAX = 64 * 1024
-
-
-class Service:
-    """What all connections of a server have in common."""
-
-    __slots__ = (
-        "cors",
-        "date",
-        "exchanges_count",
-        "is_ready",
-        "limits",
-        "loop",
-        "on_lost",
-        "on_made",
-        "outgoing",
-        "reached",
-        "serve",
-    )
-
-    def __init__(
-        self,
-        serve: Callable[[Exchange], None],
-        on_made: Callable[["Connection"], None],
-        on_lost: Callable[["Connection"], None],
-        *,
-        limits: Limits,
-        reached: Reached,
-        outgoing: Outgoing,
-        cors: bytes = b"",
-        is_ready: bool = True,
-    ) -> None:
-        """`serve` answers an exchange, now or later, and raises nothing.
-
-        Before it `is_ready` no request is looked at.
-        """
-        self.serve = serve
-        self.on_made = on_made
-        self.on_lost = on_lost
-        self.limits = limits
-        self.reached = reached
-        self.outgoing = outgoing
-        self.cors = cors
-        self.is_ready = is_ready
-        self.loop = asyncio.get_running_loop()
-        self.date = wire.DateLine()
-        self.exchanges_count = 0  # that are not ended
 
 
 class Connection(asyncio.Protocol):
@@ -94,13 +49,13 @@ class Connection(asyncio.Protocol):
         "arrival",
         "is_half_closed",
         "is_writing_paused",
-        "service",
+        "server",
         "transport",
     )
 
-    def __init__(self, service: Service, arrival: Arrival, heads: HeadReader) -> None:
-        self.service = service
-        self._receiver = Receiver(heads, service.limits.head_bytes_max)
+    def __init__(self, server: "Server", arrival: Arrival, heads: HeadReader) -> None:
+        self.server = server
+        self._receiver = Receiver(heads, server.limits.head_bytes_max)
         self.transport: asyncio.Transport | None = None
         self.arrival = arrival
         self._exchange: Exchange | None = None
@@ -133,7 +88,7 @@ class Connection(asyncio.Protocol):
     def write(self, data: bytes) -> None:
         """Send bytes, if the client is still there."""
         if self.transport is not None:
-            self.service.outgoing.settle(self.transport)
+            self.server.outgoing.settle(self.transport)
             self.transport.write(data)
 
     def answer_soon(self, exchange: Exchange, data: bytes) -> None:
@@ -143,20 +98,20 @@ class Connection(asyncio.Protocol):
         """
         if not exchange.is_done and self.transport is not None:
             exchange.is_done = True
-            self.service.outgoing.add(self.transport, data)
+            self.server.outgoing.add(self.transport, data)
             self.exchange_done(exchange, True)
 
     def exchange_done(self, exchange: Exchange, is_kept: bool) -> None:
         """Go on to the next request, or close."""
         self._exchange = None
-        self.service.exchanges_count -= 1
+        self.server.serving_count -= 1
         body = exchange.body
         if not is_kept or self._is_leaving or (body is not None and body.fault):
             self._close(is_more_due=body is not None and not body.is_over)
         elif not self._is_in_turn and (
             self._is_held or self.is_half_closed or not self._receiver.is_idle
         ):
-            self.service.loop.call_soon(self.read_on)
+            self.server.loop.call_soon(self.read_on)
 
     def refuse(self, words: bytes) -> None:
         """Say the last words, maybe none, to a client that sends what is no request."""
@@ -171,9 +126,9 @@ class Connection(asyncio.Protocol):
         transport, self.transport = self.transport, None
         self._leave_exchange()
         if transport is not None:
-            self.service.outgoing.settle(transport)
+            self.server.outgoing.settle(transport)
             if transport.get_write_buffer_size():
-                self._timer = self.service.loop.call_later(LINGER_S, transport.abort)
+                self._timer = self.server.loop.call_later(LINGER_S, transport.abort)
             transport.close()
 
     def cut_when_answered(self) -> None:
@@ -187,7 +142,7 @@ class Connection(asyncio.Protocol):
         exchange, self._exchange = self._exchange, None
         if exchange is None:
             return
-        self.service.exchanges_count -= 1
+        self.server.serving_count -= 1
         exchange.is_done = True
         if exchange.body is not None:
             exchange.body.give_up(self._receiver.truncation)
@@ -200,11 +155,11 @@ class Connection(asyncio.Protocol):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """Take the connection."""
         self.transport = cast(asyncio.Transport, transport)
-        self.service.on_made(self)
+        self.server.connection_made(self)
 
     def data_received(self, data: bytes) -> None:
         """Take what has arrived."""
-        self.service.outgoing.busy_wait.arrivals += 1
+        self.server.outgoing.busy_wait.arrivals += 1
         if not self._is_closing:
             self._receiver.feed(data)
             self.read_on()
@@ -218,7 +173,7 @@ class Connection(asyncio.Protocol):
         if self.transport is None or self.transport.is_closing():
             return False
         # With TLS the transport closes both sides, whatever is said here.
-        self.service.outgoing.settle(self.transport)
+        self.server.outgoing.settle(self.transport)
         return not self.arrival.is_tls
 
     def connection_lost(self, exc: BaseException | None) -> None:
@@ -229,15 +184,15 @@ class Connection(asyncio.Protocol):
         if self._stall_watch is not None:
             self._stall_watch.end()
         self._leave_exchange()
-        self.service.on_lost(self)
+        self.server.connection_lost(self)
 
     def pause_writing(self) -> None:
         """Hear that the client does not read."""
         self.is_writing_paused = True
-        service = self.service
+        server = self.server
         if self._stall_watch is None and self.transport is not None:
             self._stall_watch = StallWatch(
-                service.loop, self.transport, service.limits, service.reached
+                server.loop, self.transport, server.limits, server.reached
             )
         if self._stall_watch is not None:
             self._stall_watch.begin()
@@ -263,7 +218,7 @@ class Connection(asyncio.Protocol):
         if self._is_in_turn:
             return
         receiver = self._receiver
-        if self.service.is_ready:
+        if self.server.is_ready:
             self._is_in_turn = True
             self._take_events(receiver)
             self._is_in_turn = False
@@ -301,7 +256,7 @@ class Connection(asyncio.Protocol):
         """Have a request answered, with as much of its body as is here."""
         if self._timer is not None:
             self._stop_timer()  # this head is whole; the next one has its own time
-        service, fields = self.service, head.fields
+        server, fields = self.server, head.fields
         framing = wire.PLAIN
         if head.method == "HEAD" or head.is_http10 or not fields.is_kept:
             framing = Framing(head.method == "HEAD", head.is_http10, fields.is_kept)
@@ -313,12 +268,12 @@ class Connection(asyncio.Protocol):
             if data is None:
                 body = self._begin_body(head)
         self._exchange = exchange = Exchange(self, head, framing, data or b"", body)
-        service.exchanges_count += 1
+        server.serving_count += 1
         if fields.has_expectation and not _is_known(fields.headers.get("Expect", "")):
             close = b"Connection: close\r\n" if head.is_http10 else b""
             exchange.respond(Response(417, close, b"", True, True))
         else:
-            service.serve(exchange)
+            server.serve(exchange)
 
     def _begin_body(self, head: Head) -> Body:
         """Return a body with as much of it as is here."""
@@ -340,7 +295,7 @@ class Connection(asyncio.Protocol):
 
     def _take_refusal(self, refusal: Refusal) -> None:
         if refusal.is_too_long:
-            self.service.reached[Limit.HEAD_BYTES] += 1
+            self.server.reached[Limit.HEAD_BYTES] += 1
         self.refuse(refusal.data)
 
     def _end_input(self) -> None:
@@ -376,7 +331,7 @@ class Connection(asyncio.Protocol):
 
         It has none while what has come of it has to wait here, nor has a body that nobody wants.
         """
-        limits = self.service.limits
+        limits = self.server.limits
         if self._exchange is None:
             is_due = self._receiver.has_begun_head and not self.is_writing_paused
             if not is_due:
@@ -391,11 +346,11 @@ class Connection(asyncio.Protocol):
 
     def _give_time(self, time_s: float | None, limit: Limit) -> None:
         if time_s is not None:
-            self._timer = self.service.loop.call_later(time_s, self._drop_slow, limit)
+            self._timer = self.server.loop.call_later(time_s, self._drop_slow, limit)
 
     def _drop_slow(self, limit: Limit) -> None:
         """Cut a client that has begun a request and does not go on."""
-        self.service.reached[limit] += 1
+        self.server.reached[limit] += 1
         self.cut()
 
     def _stop_timer(self) -> None:
@@ -413,7 +368,7 @@ class Connection(asyncio.Protocol):
         transport = self.transport
         if transport is None or transport.is_closing():
             return
-        self.service.outgoing.settle(transport)
+        self.server.outgoing.settle(transport)
         if transport.get_write_buffer_size():
             # Whoever does not read it is watched, and `resume_writing` says that all has left.
             transport.set_write_buffer_limits(high=0)
@@ -432,7 +387,7 @@ class Connection(asyncio.Protocol):
         transport = self.transport
         if transport is not None and not transport.is_closing() and not self.is_writing_paused:
             self._stop_timer()
-            self._timer = self.service.loop.call_later(LINGER_S, transport.abort)
+            self._timer = self.server.loop.call_later(LINGER_S, transport.abort)
 
 
 def _is_known(expectation: str) -> bool:

@@ -76,7 +76,7 @@ class Exchange:
         self.framing = framing
         self.data = data
         self.body = body
-        self.cors = connection.service.cors  # what tells a browser who may read the answer
+        self.cors = connection.server.cors  # what tells a browser who may read the answer
         self.holder: Holder | None = None
         self.is_begun = False  # some of an answer without a known end was sent
         self.is_done = False
@@ -85,7 +85,7 @@ class Exchange:
     @property
     def date(self) -> bytes:
         """The Date line of now."""
-        return self.connection.service.date()
+        return self.connection.server.date()
 
     @property
     def caller(self) -> Caller:
@@ -147,11 +147,11 @@ class Exchange:
 
         Raises: as `read_body`; BodyError with `too_large` for a longer one.
         """
-        service = self.connection.service
-        bytes_max = min(bytes_max, service.limits.body_bytes_max)
+        server = self.connection.server
+        bytes_max = min(bytes_max, server.limits.body_bytes_max)
         body = await self.read_body(bytes_max)
         if len(body) > bytes_max:
-            service.reached[Limit.BODY_BYTES] += 1
+            server.reached[Limit.BODY_BYTES] += 1
             raise BodyError(too_large)
         return body
 

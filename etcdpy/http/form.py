@@ -16,10 +16,11 @@ _BAD_ESCAPE = re.compile(rb"%(?![0-9A-Fa-f]{2})")
 # Long texts are decoded in pieces, which is faster, and leaves other threads their turns.
 _PIECE_BYTES = 8192
 _PIECES = re.compile(rb"(?s).{1,%d}(?:(?<=%%)..|(?<=%%.).)?" % _PIECE_BYTES)  # no escape is cut
-_NOT_TOKEN = bytes(range(0x21)) + b'()<>@,;:\\"/[]?=' + bytes(range(0x7F, 0x100))
-_TOKEN = bytes(set(range(0x100)) - set(_NOT_TOKEN))
-_QUOTED_IN_VALUE = frozenset(b'()<>@,;:\\"/[]?=')
-_SPACE = b" \t\n\v\f\r"
+_TOKEN = rb"[!#$%&'*+\-.^_`{|}~0-9A-Za-z]"
+_TYPE = re.compile(rb"(?s)(%b*)(/?)(%b*)(.*)" % (_TOKEN, _TOKEN))
+# A backslash counts before a quote and before itself; elsewhere it changes no end of a string.
+_QUOTED = rb'"(?:\\["\\]|[^"\r\n])*+"'
+_PARAMETER = re.compile(rb";\s*(%b+)\s*=\s*(%b+|%b)\s*" % (_TOKEN, _TOKEN, _QUOTED))
 
 
 class FormError(ValueError):
@@ -30,16 +31,12 @@ class FormError(ValueError):
         self.cause = cause
 
 
-class EscapeError(FormError):
-    """A percent sign without two hexadecimal digits after it."""
-
-
 def unescape(text: bytes) -> bytes:
-    """Decode percent escapes, once; `+` stays.  Raises: EscapeError."""
+    """Decode percent escapes, once; `+` stays.  Raises: FormError."""
     bad = _BAD_ESCAPE.search(text)
     if bad is not None:
         escape = go_quote_bytes(text[bad.start() : bad.start() + 3])
-        raise EscapeError(b"invalid URL escape %b" % escape)
+        raise FormError(b"invalid URL escape %b" % escape)
     if len(text) <= _PIECE_BYTES:
         return unquote_to_bytes(text)
     return b"".join(map(unquote_to_bytes, _PIECES.findall(text)))
@@ -74,7 +71,7 @@ def _parse_escaped(text: bytes, values: dict[bytes, bytes]) -> FormError | None:
         try:
             name = unescape(raw_name.replace(b"+", b" "))
             value = unescape(raw_value.replace(b"+", b" "))
-        except EscapeError as bad_escape:
+        except FormError as bad_escape:
             error = error or bad_escape
             continue
         values.setdefault(name, value)
@@ -89,29 +86,20 @@ def media_type(header: bytes) -> bytes:
     if header == FORM_TYPE or not header:
         return header
     base, mark, rest = header.partition(b";")
-    kind = base.lower().strip(_SPACE)
+    kind = base.lower().strip()
     _check_type(kind)
     _check_parameters(mark + rest)
     return kind
 
 
-def _token(text: bytes) -> tuple[bytes, bytes]:
-    """Split a leading token off."""
-    rest = text.lstrip(_TOKEN)
-    return text[: len(text) - len(rest)], rest
-
-
 def _check_type(kind: bytes) -> None:
     """Raise FormError unless `kind` is `token` or `token/token`."""
-    first, rest = _token(kind)
+    first, slash, second, rest = _TYPE.findall(kind)[0]
     if not first:
         raise FormError(b"mime: no media type")
-    if not rest:
-        return
-    if rest[:1] != b"/":
+    if rest and not slash:
         raise FormError(b"mime: expected slash after first token")
-    second, rest = _token(rest[1:])
-    if not second:
+    if slash and not second:
         raise FormError(b"mime: expected token after slash")
     if rest:
         raise FormError(b"mime: unexpected content after media subtype")
@@ -120,46 +108,11 @@ def _check_type(kind: bytes) -> None:
 def _check_parameters(text: bytes) -> None:
     """Raise FormError unless `text` is a list of `; name=value` and perhaps a last `;`."""
     seen: dict[bytes, bytes] = {}
-    text = text.lstrip(_SPACE)
-    while text:
-        name, rest = _parameter(text)
-        if not name:
-            if text.strip(_SPACE) == b";":
-                return
-            raise FormError(b"mime: invalid media parameter")
-        value = text[: len(text) - len(rest)].partition(b"=")[2].lstrip(_SPACE).strip(b'"')
-        if seen.setdefault(name, value) != value:
+    position = 0
+    while found := _PARAMETER.match(text, position):
+        value = found[2].strip(b'"')
+        if seen.setdefault(found[1].lower(), value) != value:
             raise FormError(b"mime: duplicate parameter name")
-        text = rest.lstrip(_SPACE)
-
-
-def _parameter(text: bytes) -> tuple[bytes, bytes]:
-    """Take one `; name=value` off; the name is empty where there is none."""
-    if text[:1] != b";":
-        return b"", text
-    name, rest = _token(text[1:].lstrip(_SPACE))
-    rest = rest.lstrip(_SPACE)
-    if not name or rest[:1] != b"=":
-        return b"", text
-    value = rest[1:].lstrip(_SPACE)
-    rest = _after_value(value)
-    if rest == value:
-        return b"", text
-    return name.lower(), rest
-
-
-def _after_value(text: bytes) -> bytes:
-    """Return what follows a token or quoted string; `text` itself when there is neither."""
-    if text[:1] != b'"':
-        return _token(text)[1]
-    position = 1
-    while position < len(text):
-        byte = text[position]
-        if byte == ord('"'):
-            return text[position + 1 :]
-        if byte in b"\r\n":
-            return text
-        follows = text[position + 1 : position + 2]
-        is_escape = byte == ord("\\") and follows and follows[0] in _QUOTED_IN_VALUE
-        position += 2 if is_escape else 1
-    return text
+        position = found.end()
+    if text[position:].strip() not in (b"", b";"):
+        raise FormError(b"mime: invalid media parameter")

@@ -8,6 +8,7 @@ Source: spec/v2/keys.md sections 1 and 19, spec/v2/errors.md section 4; RFC 9112
 """
 
 import re
+from collections import defaultdict
 from collections.abc import Iterator
 from typing import NamedTuple
 
@@ -41,8 +42,8 @@ _BAD_TRAILERS = frozenset((b"transfer-encoding", b"trailer", b"content-length"))
 _BLANK = b" \t"
 # What is never remembered.
 _SECRET = b"authorization"
-_SECRET_NAME = _SECRET + b":"
-_PLAIN_SECRET = re.compile(rb"(?m)^[Aa]uthorization: ([!-~]+(?: [!-~]+)*)\r\n(?![ \t])")
+# A line that can be taken out, and leaves the rest of its block as it is.
+_SECRET_LINE = re.compile(rb"(?m)^(?i:authorization): *([!-~]+(?: [!-~]+)*) *\r?\n(?![ \t])")
 _PLAIN_SECRET_PART = b"uthorization: "
 
 _BAD_REQUEST = wire.refusal(400)
@@ -53,7 +54,7 @@ _BAD_VERSION = wire.refusal(505, ": unsupported protocol version")
 
 
 class Fields:
-    """A block of header lines; with a `refusal` nothing else counts.
+    """What a block of header lines says.
 
     `authorization` is the first header of that name, which may be missing in `headers`;
     `content_type` is the first one as it came; `has_expectation` says that there is an `Expect`.
@@ -67,7 +68,6 @@ class Fields:
         "has_expectation",
         "headers",
         "is_kept",
-        "refusal",
     )
 
     def __init__(
@@ -76,15 +76,13 @@ class Fields:
         body_size: int,
         *,
         is_kept: bool,
-        refusal: bytes = b"",
-        authorization: bytes = b"",
-        content_type: bytes = b"",
-        has_expectation: bool = False,
+        authorization: bytes,
+        content_type: bytes,
+        has_expectation: bool,
     ) -> None:
         self.headers = headers
         self.body_size = body_size
         self.is_kept = is_kept
-        self.refusal = refusal
         self.authorization = authorization
         self.content_type = content_type
         self.has_expectation = has_expectation
@@ -95,7 +93,6 @@ class Fields:
             self.headers,
             self.body_size,
             is_kept=self.is_kept,
-            refusal=self.refusal,
             authorization=value,
             content_type=self.content_type,
             has_expectation=self.has_expectation,
@@ -162,19 +159,25 @@ def split_fields(block: bytes) -> Iterator[tuple[bytes, bytes]]:
         yield name, value.lstrip(_BLANK)
 
 
-def read_fields(block: bytes, *, is_http10: bool, needs_host: bool) -> Fields:
-    """Return what a block of header lines says; it ends with the empty line."""
+def read_fields(block: bytes, *, is_http10: bool, needs_host: bool) -> Fields | bytes:
+    """Return what a block of header lines says, or its refusal; it ends with the empty line."""
     try:
         fields = list(split_fields(block))
     except FieldError:
-        return _refused(_BAD_REQUEST)
+        return _BAD_REQUEST
     values: dict[bytes, list[bytes]] = {}
     for name, value in fields:
         values.setdefault(name.lower(), []).append(value)
-    size, refusal = _body_size(values, is_http10=is_http10)
-    refusal = refusal or _refuse_names(fields, values.get(b"host", []), needs_host=needs_host)
-    if refusal:
-        return _refused(refusal)
+    hosts = values.get(b"host", [])
+    size = _BAD_REQUEST if len(hosts) > 1 else _body_size(values, is_http10=is_http10)
+    if isinstance(size, bytes):
+        return size
+    if needs_host and not hosts:
+        return _NO_HOST
+    if hosts and not _HOST.fullmatch(hosts[0]):
+        return _BAD_HOST
+    if any(b" " in name for name in values):
+        return _BAD_NAME
     headers = CIMultiDict((_text(name), _text(value)) for name, value in fields)
     connection = values.get(b"connection", [])
     if is_http10:  # and then "close" beside it has no meaning to Go
@@ -191,10 +194,6 @@ def read_fields(block: bytes, *, is_http10: bool, needs_host: bool) -> Fields:
     )
 
 
-def _refused(refusal: bytes) -> Fields:
-    return Fields(CIMultiDictProxy(CIMultiDict()), 0, is_kept=False, refusal=refusal)
-
-
 def _text(value: bytes) -> str:
     return value.decode("utf-8", "surrogateescape")
 
@@ -204,45 +203,30 @@ def _options(values: list[bytes]) -> set[bytes]:
     return {option.strip(_BLANK).lower() for value in values for option in value.split(b",")}
 
 
-def _body_size(values: dict[bytes, list[bytes]], *, is_http10: bool) -> tuple[int, bytes]:
-    """Return the body's size, and the refusal of headers that leave it in doubt.
+def _body_size(values: dict[bytes, list[bytes]], *, is_http10: bool) -> int | bytes:
+    """Return the body's size, or the refusal of headers that leave it in doubt.
 
     HTTP/1.0 has no transfer encodings.  A length beside chunks is refused as RFC 9112 allows;
     Go drops it.
     """
-    if len(values.get(b"host", [])) > 1:
-        return 0, _BAD_REQUEST
     encodings = [] if is_http10 else values.get(b"transfer-encoding", [])
     lengths = {value.strip() for value in values.get(b"content-length", [])}
     if not encodings:
         return _read_length(lengths)
     if len(encodings) > 1 or encodings[0].lower() != b"chunked":
-        return 0, wire.UNSUPPORTED_ENCODING
+        return wire.UNSUPPORTED_ENCODING
     if lengths or not _BAD_TRAILERS.isdisjoint(_options(values.get(b"trailer", []))):
-        return 0, _BAD_REQUEST
-    return CHUNKED, b""
+        return _BAD_REQUEST
+    return CHUNKED
 
 
-def _read_length(lengths: set[bytes]) -> tuple[int, bytes]:
+def _read_length(lengths: set[bytes]) -> int | bytes:
     """Return the one length that is given, 0 for none, or the refusal of several and of others."""
-    if len(lengths) > 1:
-        return 0, _BAD_REQUEST
     digits = lengths.pop() if lengths else b""
-    if not _LENGTH.fullmatch(digits):
-        return 0, _BAD_REQUEST
+    if lengths or not _LENGTH.fullmatch(digits):
+        return _BAD_REQUEST
     size = int(digits.lstrip(b"0") or b"0")
-    return (size, b"") if size <= _LENGTH_MAX else (0, _BAD_REQUEST)
-
-
-def _refuse_names(
-    fields: list[tuple[bytes, bytes]], hosts: list[bytes], *, needs_host: bool
-) -> bytes:
-    """Return the refusal that a host or a name deserves, empty for none."""
-    if needs_host and not hosts:
-        return _NO_HOST
-    if hosts and not _HOST.fullmatch(hosts[0]):
-        return _BAD_HOST
-    return _BAD_NAME if any(b" " in name for name, _ in fields) else b""
+    return size if size <= _LENGTH_MAX else _BAD_REQUEST
 
 
 class _Line(NamedTuple):
@@ -276,28 +260,22 @@ class HeadReader:
     connection to this port itself, before Go does.
     """
 
-    __slots__ = ("_blocks", "_is_muxed", "_usual")
-
     def __init__(self, *, is_muxed: bool) -> None:
         self._is_muxed = is_muxed
         # By whether it is of HTTP/1.0 and needs a host: block to its meaning.
-        self._blocks: dict[tuple[bool, bool], dict[bytes, Fields]] = {
-            (False, True): {},
-            (False, False): {},
-            (True, False): {},
-        }
+        self._blocks: defaultdict[tuple[bool, bool], dict[bytes, Fields]] = defaultdict(dict)
         self._usual = self._blocks[False, True]
 
     def read(self, head: bytes, *, is_first: bool) -> Head | bytes:
         """Return what a whole head says, or the bytes that end the connection, maybe none."""
         first, _, block = head.partition(b"\n")
         # The requests of nearly all clients, at a third of the cost (tests/http/measure.py).
-        fields = self._usual.get(block) or self._find_guarded(block)
-        if fields is not None and not fields.refusal:
+        usual = self._usual.get(block) or self._find_guarded(block)
+        if usual is not None:
             words = first.split(b" ")
             method = _METHODS.get(words[0])
             if len(words) == 3 and words[2] == b"HTTP/1.1\r" and method is not None:
-                return Head(method, words[1], False, fields)
+                return Head(method, words[1], False, usual)
         line = _read_line(first.removesuffix(b"\r"), is_muxed=is_first and self._is_muxed)
         if isinstance(line, bytes):
             return line
@@ -306,8 +284,8 @@ class HeadReader:
         if line.version[0] != 1:
             return _refuse_target(line) or _BAD_VERSION
         fields = self._read_fields(block, is_http10=is_http10, needs_host=needs_host)
-        if fields.refusal:
-            return _refuse_target(line) or fields.refusal
+        if isinstance(fields, bytes):
+            return _refuse_target(line) or fields
         return Head(line.method, line.target, is_http10, fields)
 
     def refuse_line(self, line: bytes, *, is_first: bool) -> bytes | None:
@@ -321,54 +299,28 @@ class HeadReader:
         Usual is a block whose rest is remembered: at a sixth of what `_read_fields` takes.
         """
         start = block.find(_PLAIN_SECRET_PART) - 1
-        line = _PLAIN_SECRET.match(block, start) if start >= 0 else None
+        line = _SECRET_LINE.match(block, start) if start >= 0 else None
         if line is None:
             return None
         fields = self._usual.get(block[:start] + block[line.end() :])
-        if fields is None or fields.refusal:
-            return None
-        return fields.with_authorization(line[1])
+        return None if fields is None else fields.with_authorization(line[1])
 
-    def _read_fields(self, block: bytes, *, is_http10: bool, needs_host: bool) -> Fields:
+    def _read_fields(self, block: bytes, *, is_http10: bool, needs_host: bool) -> Fields | bytes:
         """Return what a block says, remembering it without the password that it may hold."""
         blocks = self._blocks[is_http10, needs_host]
-        fields = blocks.get(block)
-        if fields is not None:
-            return fields
-        lowered = block.lower()
-        if _SECRET in lowered:
-            line = _find_secret(block, lowered)
-            if line is None:
-                return read_fields(block, is_http10=is_http10, needs_host=needs_host)
-            rest = block[: line.start] + block[line.end :]
+        if block in blocks:
+            return blocks[block]
+        secrets_count = block.lower().count(_SECRET)
+        if secrets_count == 1 and (line := _SECRET_LINE.search(block)):
+            rest = block[: line.start()] + block[line.end() :]
             fields = self._read_fields(rest, is_http10=is_http10, needs_host=needs_host)
-            return fields if fields.refusal else fields.with_authorization(line.value)
+            return fields if isinstance(fields, bytes) else fields.with_authorization(line[1])
         fields = read_fields(block, is_http10=is_http10, needs_host=needs_host)
-        if len(block) <= _BLOCK_BYTES_MAX:
+        if isinstance(fields, Fields) and not secrets_count and len(block) <= _BLOCK_BYTES_MAX:
             if len(blocks) >= _BLOCKS_MAX:
                 blocks.clear()
             blocks[block] = fields
         return fields
-
-
-class _SecretLine(NamedTuple):
-    """The one Authorization line of a block, from its first byte to behind its last."""
-
-    start: int
-    end: int
-    value: bytes
-
-
-def _find_secret(block: bytes, lowered: bytes) -> _SecretLine | None:
-    """Return the line that can be taken out and leaves the rest of its block as it is."""
-    start = lowered.find(b"\n" + _SECRET_NAME) + 1
-    end = block.find(b"\n", start) + 1
-    if not lowered.startswith(_SECRET_NAME, start) or lowered.count(_SECRET) > 1 or not end:
-        return None
-    value = block[start + len(_SECRET_NAME) : end - 1].removesuffix(b"\r")
-    if _CONTROL.search(value) or block.startswith((b" ", b"\t"), end):
-        return None
-    return _SecretLine(start, end, value.strip(_BLANK))
 
 
 def _refuse_target(line: _Line) -> bytes:

@@ -13,10 +13,10 @@ import socket
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
-from etcdpy.base.addresses import PORT_MAX, split_host_port
+from etcdpy.base.addresses import PORT_MAX, join_host_port, split_host_port
 from etcdpy.base.errors import ConfigError
 from etcdpy.base.urls import TLS_SCHEMES, parse_listen_url
-from etcdpy.http.acceptor import Listener, Source
+from etcdpy.http.acceptor import Listener
 
 #: Connections that the kernel holds for us; the value Go's runtime asks for on a stock Linux.
 BACKLOG = 4096
@@ -61,8 +61,9 @@ def open_listeners(
 def close_listeners(listeners: Iterable[Listener]) -> None:
     """Stop listening, and remove the files of unix sockets."""
     for listener in listeners:
-        path = _unix_path(listener.socket)
-        listener.socket.close()
+        sock = listener.socket
+        path = sock.getsockname() if sock.family == socket.AF_UNIX and sock.fileno() >= 0 else ""
+        sock.close()
         if path:
             with contextlib.suppress(OSError):
                 os.unlink(path)
@@ -90,14 +91,7 @@ def _turn_away(listener: socket.socket) -> None:
 def listening_address(listener: Listener) -> str:
     """Return where a listener really listens, as the log shows it."""
     name = listener.socket.getsockname()
-    return name if isinstance(name, str) else str(Source(name[0], name[1]))
-
-
-def _unix_path(sock: socket.socket) -> str:
-    """Return the file of a unix socket that is open, else nothing."""
-    if sock.fileno() < 0 or sock.family != socket.AF_UNIX:
-        return ""
-    return str(sock.getsockname())
+    return name if isinstance(name, str) else join_host_port(name[0], name[1])
 
 
 @contextlib.contextmanager
@@ -132,7 +126,7 @@ def listen_tcp(address: str, *, is_port_reused: bool = False) -> socket.socket:
     if port > PORT_MAX:
         raise ConfigError(f"listen tcp: address {port_text}: invalid port")
     family, bind_host = _resolve(host)
-    with _binding(family, f"tcp {Source(bind_host, port)}") as listener:
+    with _binding(family, f"tcp {join_host_port(bind_host, port)}") as listener:
         listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         if is_port_reused:
             listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 1)

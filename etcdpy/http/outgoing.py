@@ -17,8 +17,6 @@ HELD_BYTES_MAX = 16 * 1024
 class Outgoing:
     """The answers of one server that have not been written yet, by the transport they are for."""
 
-    __slots__ = ("_data", "_loop", "busy_wait")
-
     def __init__(self, loop: asyncio.AbstractEventLoop, spare_time: SpareTime) -> None:
         self._loop = loop
         self.busy_wait = BusyWait(loop, spare_time)

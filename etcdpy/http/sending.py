@@ -34,7 +34,8 @@ class StallWatch:
     def begin(self) -> None:
         """Hear that the transport is full."""
         if self._timer is None and self._stalled_s is not None:
-            self._wait(self._stalled_s)
+            self._left_bytes = self._transport.get_write_buffer_size()
+            self._timer = self._loop.call_later(self._stalled_s, self._look)
 
     def end(self) -> None:
         """Hear that it is not any more, or is lost."""
@@ -42,14 +43,10 @@ class StallWatch:
             self._timer.cancel()
             self._timer = None
 
-    def _wait(self, stalled_s: float) -> None:
-        self._left_bytes = self._transport.get_write_buffer_size()
-        self._timer = self._loop.call_later(stalled_s, self._look, stalled_s)
-
-    def _look(self, stalled_s: float) -> None:
-        if self._transport.get_write_buffer_size() < self._left_bytes:
-            self._wait(stalled_s)
-            return
+    def _look(self) -> None:
         self._timer = None
-        self._reached[Limit.SEND_TIMEOUT] += 1
-        self._transport.abort()
+        if self._transport.get_write_buffer_size() < self._left_bytes:
+            self.begin()
+        else:
+            self._reached[Limit.SEND_TIMEOUT] += 1
+            self._transport.abort()

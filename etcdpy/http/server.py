@@ -12,7 +12,7 @@ from typing import Any, cast
 
 from etcdpy.base.spare_time import SpareTime
 from etcdpy.http.acceptor import Acceptor, Arrival, Listener
-from etcdpy.http.connection import Connection, Service
+from etcdpy.http.connection import Connection
 from etcdpy.http.exchange import Exchange
 from etcdpy.http.front import Front
 from etcdpy.http.heads import HeadReader
@@ -20,6 +20,7 @@ from etcdpy.http.http2.connection import Connection as Http2Connection
 from etcdpy.http.http2.server import Grpc, GrpcServer
 from etcdpy.http.limit_tracking import Limits, Reached
 from etcdpy.http.outgoing import Outgoing
+from etcdpy.http.wire import DateLine
 from etcdpy.tls.contexts import ServerTls
 
 #: Without a caller's bound: as many as a process can have descriptors on a stock Linux.
@@ -54,28 +55,22 @@ class Server:
         Without `grpc` HTTP/2 is not understood.  `is_muxed`: without TLS the first line tells gRPC
         and HTTP/1 apart, as on etcd's port for clients.
         """
-        loop = asyncio.get_running_loop()
-        outgoing = Outgoing(loop, spare_time or SpareTime())
+        self.loop = asyncio.get_running_loop()
+        self.outgoing = Outgoing(self.loop, spare_time or SpareTime())
+        self.date = DateLine()
+        self.cors = cors
         self.limits = limits
         self.reached = reached
         self._connections_max = connections_max
         self._connections: set[Connection | Http2Connection | Front] = set()
-        self._service = Service(
-            self.serve,
-            self.connection_made,
-            self.connection_lost,
-            limits=limits,
-            reached=reached,
-            outgoing=outgoing,
-            cors=cors,
-            is_ready=False,
-        )
+        self.is_ready = False
+        self.serving_count = 0  # exchanges that are not ended, watches too
         self._heads = {
             is_tls: HeadReader(is_muxed=is_muxed and not is_tls) for is_tls in (False, True)
         }
         self.grpc: GrpcServer | None = None
         if grpc is not None:
-            self.grpc = GrpcServer(self, grpc, loop, outgoing.busy_wait)
+            self.grpc = GrpcServer(self, grpc, self.loop, self.outgoing.busy_wait)
         self._early: dict[Front, bytes] = {}  # speak HTTP/2, and came before `set_ready`
         self._tasks: set[asyncio.Task[None]] = set()  # of exchanges that take their time
         self._acceptor: Acceptor | None = None
@@ -100,7 +95,7 @@ class Server:
 
     def set_ready(self) -> None:
         """Begin to answer."""
-        self._service.is_ready = True
+        self.is_ready = True
         for connection in list(self._connections):
             if isinstance(connection, Connection):
                 connection.read_on()
@@ -135,11 +130,11 @@ class Server:
         serving = {
             c for c in self._connections if c.arrival.is_tls or isinstance(c, Http2Connection)
         }
-        for connection in list(serving):
+        for connection in serving:
             connection.cut_when_answered()
-        deadline_s = asyncio.get_running_loop().time() + drain_s
+        deadline_s = self.loop.time() + drain_s
         while any(c.is_answering and c.is_open for c in serving):
-            if asyncio.get_running_loop().time() >= deadline_s:
+            if self.loop.time() >= deadline_s:
                 return
             await asyncio.sleep(_DRAIN_INTERVAL_S)
 
@@ -162,11 +157,6 @@ class Server:
         """How often no more connections were accepted, because as many were open as may be."""
         return 0 if self._acceptor is None else self._acceptor.full_count
 
-    @property
-    def serving_count(self) -> int:
-        """How many requests are being served, watches too."""
-        return self._service.exchanges_count
-
     # What connections call
 
     def hand_over(self, connection: Front, data: bytes, *, is_http2: bool) -> None:
@@ -174,7 +164,7 @@ class Server:
         transport = connection.transport
         if transport is None or transport.is_closing():
             return
-        if is_http2 and not self._service.is_ready:
+        if is_http2 and not self.is_ready:
             transport.pause_reading()
             self._early[connection] = data
             return
@@ -204,17 +194,17 @@ class Server:
     def _make_connection(self, arrival: Arrival) -> Connection | Front:
         """Return the protocol of a connection that was just accepted."""
         if self.grpc is not None and arrival.is_tls == arrival.is_http2:
-            return Front(self, asyncio.get_running_loop(), arrival)
+            return Front(self, self.loop, arrival)
         return self._make_http1(arrival)
 
     def _make_http1(self, arrival: Arrival) -> Connection:
-        return Connection(self._service, arrival, self._heads[arrival.is_tls])
+        return Connection(self, arrival, self._heads[arrival.is_tls])
 
     # Requests that take their time
 
     def spawn(self, exchange: Exchange, serving: Coroutine[Any, Any, None]) -> None:
         """Run in a task what ends an exchange in its own time."""
-        self.keep(exchange, asyncio.get_running_loop().create_task(serving))
+        self.keep(exchange, self.loop.create_task(serving))
 
     def keep(self, exchange: Exchange, task: "asyncio.Task[None]") -> None:
         """End an exchange with its task, whatever becomes of that."""

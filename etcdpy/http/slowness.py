@@ -14,8 +14,6 @@ SAID_AGAIN_S: Final = 1.0
 class SlowLog:
     """What is said of one kind of requests, at most once a second."""
 
-    __slots__ = ("_said_s", "_unsaid_count", "limit_ns")
-
     def __init__(self, limit_ns: int) -> None:
         """A request that takes longer than `limit_ns` is worth a line."""
         self.limit_ns = limit_ns

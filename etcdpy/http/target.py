@@ -9,7 +9,7 @@ import re
 from typing import NamedTuple
 from urllib.parse import quote_from_bytes
 
-from etcdpy.http.form import EscapeError, unescape
+from etcdpy.http.form import FormError, unescape
 
 _BAD_BYTE = re.compile(rb"[\x00-\x20\x7f]")
 _SCHEME = re.compile(rb"[A-Za-z][A-Za-z0-9+.-]*:")
@@ -18,7 +18,8 @@ _USER = re.compile(rb"(?:[A-Za-z0-9\-._:~!$&'()*+,;=@]|%[0-9A-Fa-f]{2})*")
 _HOST = re.compile(
     rb"(?:[A-Za-z0-9\-._~!$&'()*+,;=:\[\]<>\"\x80-\xff]|%25|%[89A-Fa-f][0-9A-Fa-f])*"
 )
-_PORT = re.compile(rb"(?::[0-9]*)?")
+# Nothing but a port follows the last bracket of a host that begins with one, else its last colon.
+_PORT = re.compile(rb"\[.*\](?::[0-9]*)?|(?!\[)(?:[^:]*|.*:[0-9]*)")
 _PATH_SAFE = "-_.~$&+,/:;=@"
 _HTML_ESCAPES = str.maketrans({"&": "&amp;", "<": "&lt;", ">": "&gt;", '"': "&#34;", "'": "&#39;"})
 
@@ -49,7 +50,7 @@ def split(raw: bytes, method: str = "GET") -> Target:
     if b"%" in path:
         try:
             path = unescape(path)
-        except EscapeError as error:
+        except FormError as error:
             raise TargetError(str(error)) from error
     return Target(path, query)
 
@@ -79,22 +80,10 @@ def _path_of_url(text: bytes) -> bytes:
     if not rest.startswith(b"//"):
         return rest if rest[:1] == b"/" else b""
     authority, slash, path = rest[2:].partition(b"/")
-    _check_authority(authority)
-    return slash + path
-
-
-def _check_authority(text: bytes) -> None:
-    """Raise TargetError unless `text` is a host, perhaps with a user before and a port after."""
-    user, _, host = text.rpartition(b"@")
-    mark = b"]" if host[:1] == b"[" else b":"
-    place = host.rfind(mark)
-    if mark == b"]":
-        if place < 0:
-            raise TargetError("an open bracket in the host of a URL")
-        place += 1
-    port = host[place:] if place >= 0 else b""
-    if not (_USER.fullmatch(user) and _HOST.fullmatch(host) and _PORT.fullmatch(port)):
+    user, _, host = authority.rpartition(b"@")
+    if not (_USER.fullmatch(user) and _HOST.fullmatch(host) and _PORT.fullmatch(host)):
         raise TargetError("no host in the URL")
+    return slash + path
 
 
 def clean(path: bytes) -> bytes:
@@ -112,18 +101,11 @@ def clean(path: bytes) -> bytes:
     return cleaned + b"/" if path.endswith(b"/") and kept else cleaned
 
 
-class Redirect(NamedTuple):
-    """Where an unclean path points, for the header and for the page."""
-
-    location: bytes
-    page: bytes
-
-
-def redirect_to(path: bytes, raw_query: bytes) -> Redirect:
-    """Return the redirect to a cleaned path, which keeps the query as it came."""
+def redirect_to(path: bytes, raw_query: bytes) -> tuple[bytes, bytes]:
+    """Return location and page of the redirect to a cleaned path; the query stays as it came."""
     url = quote_from_bytes(path, _PATH_SAFE).encode()
     if raw_query:
         url += b"?" + raw_query
     location = b"".join(b"%c" % byte if byte < 0x80 else b"%%%02x" % byte for byte in url)
     text = url.decode("latin-1").translate(_HTML_ESCAPES)
-    return Redirect(location, b'<a href="%b">Moved Permanently</a>.\n\n' % text.encode("latin-1"))
+    return location, b'<a href="%b">Moved Permanently</a>.\n\n' % text.encode("latin-1")

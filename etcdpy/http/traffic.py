@@ -25,16 +25,6 @@ class Traffic:
     `reached` by the limit that was reached.
     """
 
-    __slots__ = (
-        "_slow",
-        "durations",
-        "failed",
-        "reached",
-        "received",
-        "recursive_reads_count",
-        "watches_count",
-    )
-
     def __init__(self) -> None:
         self.received = dict.fromkeys(METHODS, 0)
         self.failed: Counter[tuple[int, str]] = Counter()

@@ -6,6 +6,7 @@ Source: spec/v2/keys.md sections 16 and 17.
 
 import time
 from collections.abc import Callable
+from email.utils import formatdate
 from http import HTTPStatus
 from typing import NamedTuple
 
@@ -184,8 +185,6 @@ def method_not_allowed(allowed: bytes) -> Response:
 class DateLine:
     """The Date header, made anew once a second."""
 
-    __slots__ = ("_clock", "_line", "_second")
-
     def __init__(self, clock: Callable[[], float] = time.time) -> None:
         self._clock = clock
         self._second = -1
@@ -200,13 +199,6 @@ class DateLine:
         return self._line
 
 
-_DAYS = ("Mon", "Tue", "Wed", "Thu", "Fri", "Sat", "Sun")
-_MONTHS = ("Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec")
-
-
 def http_date(second: int) -> bytes:
     """Return a Date line; not by strftime, whose names follow the process's locale."""
-    now = time.gmtime(second)
-    day, month = _DAYS[now.tm_wday], _MONTHS[now.tm_mon - 1]
-    clock = f"{now.tm_hour:02}:{now.tm_min:02}:{now.tm_sec:02}"
-    return f"Date: {day}, {now.tm_mday:02} {month} {now.tm_year} {clock} GMT\r\n".encode()
+    return f"Date: {formatdate(second, usegmt=True)}\r\n".encode()

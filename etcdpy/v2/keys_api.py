@@ -283,7 +283,7 @@ class KeysApi:
         is_short = len(body) <= UNCHUNKED_BYTES_MAX
         if is_short and exchange.framing is PLAIN and exchange.body is None:
             connection = exchange.connection
-            date = connection.service.date()
+            date = connection.server.date()
             data = renderer.encode_plain(status, index, raft, body, date=date, cors=exchange.cors)
             connection.answer_soon(exchange, data)
         else:

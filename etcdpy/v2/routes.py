@@ -107,11 +107,11 @@ def answer_asterisk(method: str) -> Response:
 
 def redirect(method: str, path: bytes, raw_query: bytes) -> Response:
     """Return the 301 to the clean path; only GET has a page, HEAD its type, others nothing."""
-    redirect = target.redirect_to(path, raw_query)
-    location = b"Location: %b\r\n" % redirect.location
+    url, page = target.redirect_to(path, raw_query)
+    location = b"Location: %b\r\n" % url
     if method not in ("GET", "HEAD"):
         return Response(301, location)
     headers = b"Content-Type: text/html; charset=utf-8\r\n" + location
     if method == "HEAD":
         return Response(301, headers, is_length_hidden=True)
-    return Response(301, headers, redirect.page)
+    return Response(301, headers, page)

@@ -12,7 +12,7 @@ from typing import Any, Protocol
 
 from etcdpy.base.spare_time import SpareTime
 from etcdpy.http import wire
-from etcdpy.http.acceptor import Source
+from etcdpy.http.acceptor import show_source
 from etcdpy.http.access import Access
 from etcdpy.http.exchange import Exchange
 from etcdpy.http.http2.server import Grpc
@@ -88,7 +88,9 @@ class HttpServer(Server):
         """Answer a request; one for a plain key does not go through the table of routes."""
         head = exchange.head
         if log.isEnabledFor(logging.DEBUG) and self._routes.has_cors:
-            log.debug("[%s] %s remote:%s", head.method, _shown(head.target), _source_of(exchange))
+            transport = exchange.connection.transport
+            source = show_source(transport.get_extra_info("peername") if transport else None)
+            log.debug("[%s] %s remote:%s", head.method, _shown(head.target), source)
         try:
             api = self._keys_api
             plain = _PLAIN_KEY(head.target)
@@ -149,8 +151,3 @@ class HttpServer(Server):
 
 def _shown(text: bytes) -> str:
     return text.decode("utf-8", "surrogateescape")
-
-
-def _source_of(exchange: Exchange) -> Source:
-    transport = exchange.connection.transport
-    return Source.of(None if transport is None else transport.get_extra_info("peername"))

@@ -5,15 +5,14 @@ from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import TypeVar
 
-from etcdpy.base.spare_time import SpareTime
 from etcdpy.http.acceptor import PLAIN, Arrival
 from etcdpy.http.body import Body
-from etcdpy.http.connection import Connection, Service
+from etcdpy.http.connection import Connection
 from etcdpy.http.exchange import Exchange
 from etcdpy.http.heads import Head, HeadReader, read_fields
 from etcdpy.http.limit_tracking import DEFAULT_LIMITS, Reached
-from etcdpy.http.outgoing import Outgoing
 from etcdpy.http.receiver import BodyPart
+from etcdpy.http.server import Server
 from etcdpy.http.wire import Framing, Request, Response
 from etcdpy.v2.backend import Backend
 from etcdpy.v2.routes import Handler
@@ -33,14 +32,9 @@ def hand(
     body = Body(len(request.body), lambda: None)
     body.take_part(BodyPart(request.body, is_last=True, fault=request.body_error))
 
-    def ignore(_: object) -> None: ...
-
     async def run() -> T:
-        outgoing = Outgoing(asyncio.get_running_loop(), SpareTime())
-        service = Service(
-            ignore, ignore, ignore, limits=DEFAULT_LIMITS, reached=Reached(), outgoing=outgoing
-        )
-        connection = Connection(service, arrival, HeadReader(is_muxed=False))
+        server = Server(limits=DEFAULT_LIMITS, reached=Reached(), connections_max=1)
+        connection = Connection(server, arrival, HeadReader(is_muxed=False))
         head = Head(request.method, request.path, False, fields)
         exchange = Exchange(connection, head, Framing(), body=body)
         exchange.query = request.raw_query

@@ -4,14 +4,14 @@ import asyncio
 
 import pytest
 
-from etcdpy.base.spare_time import SpareTime
 from etcdpy.http.acceptor import PLAIN
-from etcdpy.http.connection import Connection, Service
+from etcdpy.http.connection import Connection
 from etcdpy.http.heads import HeadReader
 from etcdpy.http.limit_tracking import Limit, Limits, Reached
-from etcdpy.http.outgoing import Outgoing
-from etcdpy.http.wire import Response
+from etcdpy.run.tables import CLIENT_ROUTES
+from etcdpy.v2.server import HttpServer
 from tests.harness.virtual_time import run_virtual
+from tests.http.backend import TreeBackend
 
 OPTIONS = b"OPTIONS /a HTTP/1.1\r\nHost: x\r\n\r\n"
 LAST = b"OPTIONS /a HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n"
@@ -56,17 +56,14 @@ class NotingTransport(asyncio.Transport):
         self.protocol.connection_lost(None)
 
 
-def connect(reached: Reached) -> NotingTransport:
-    service = Service(
-        lambda exchange: exchange.respond(Response(200)),
-        lambda _: None,
-        lambda _: None,
-        limits=Limits(head_s=60.0, send_s=600.0),
-        reached=reached,
-        outgoing=Outgoing(asyncio.get_running_loop(), SpareTime()),
-    )
+async def connect(reached: Reached) -> NotingTransport:
+    backend = TreeBackend()
+    backend.monitor.traffic.reached = reached
+    server = HttpServer(backend, CLIENT_ROUTES, cors=b"", limits=Limits(head_s=60.0, send_s=600.0))
+    await server.start([])
+    server.set_ready()
     transport = NotingTransport()
-    transport.protocol = Connection(service, PLAIN, HeadReader(is_muxed=False))
+    transport.protocol = Connection(server, PLAIN, HeadReader(is_muxed=False))
     transport.protocol.connection_made(transport)
     return transport
 
@@ -74,7 +71,7 @@ def connect(reached: Reached) -> NotingTransport:
 def test_each_head_has_its_whole_time() -> None:
     async def main() -> None:
         reached = Reached()
-        transport = connect(reached)
+        transport = await connect(reached)
         transport.protocol.data_received(OPTIONS[:9])
         for _ in range(3):
             await asyncio.sleep(59)
@@ -93,7 +90,7 @@ def test_each_head_has_its_whole_time() -> None:
 def test_a_head_that_is_not_read_on_has_its_time_when_it_is() -> None:
     async def main() -> None:
         reached = Reached()
-        transport = connect(reached)
+        transport = await connect(reached)
         transport.protocol.data_received(OPTIONS[:9])
         transport.protocol.pause_writing()
         await asyncio.sleep(50)
@@ -113,7 +110,7 @@ def test_a_head_that_is_not_read_on_has_its_time_when_it_is() -> None:
 
 def test_a_client_lingers_from_when_the_last_byte_has_left() -> None:
     async def main() -> None:
-        transport = connect(Reached())
+        transport = await connect(Reached())
         transport.left_bytes = 9
         transport.protocol.data_received(LARGE)
         assert transport.is_eof_written
@@ -133,7 +130,7 @@ def test_a_client_lingers_from_when_the_last_byte_has_left() -> None:
 def test_who_does_not_read_its_last_answer_is_cut_off(last: bytes) -> None:
     async def main() -> None:
         reached = Reached()
-        transport = connect(reached)
+        transport = await connect(reached)
         transport.left_bytes = 9
         transport.protocol.data_received(last)
         await asyncio.sleep(601)

@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 
 from etcdpy.base.gotext import go_quote_bytes
 from etcdpy.http import form
-from etcdpy.http.form import EscapeError, FormError
+from etcdpy.http.form import FormError
 
 
 @pytest.mark.parametrize(
@@ -90,7 +90,7 @@ def test_a_long_text_is_decoded_as_its_parts(pieces: list[bytes]) -> None:
 
 def test_unescape_leaves_plus_and_refuses_what_is_no_escape() -> None:
     assert form.unescape(b"a+%2f%00b") == b"a+/\x00b"
-    with pytest.raises(EscapeError):
+    with pytest.raises(FormError, match="invalid URL escape"):
         form.unescape(b"%2")
 
 

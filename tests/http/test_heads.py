@@ -141,7 +141,7 @@ def test_the_first_check_that_fails_words_the_refusal(lines: bytes, refusal: byt
 )
 def test_the_size_of_a_body_is_known(lines: bytes, size: int) -> None:
     fields = read_fields(lines + b"\r\n", is_http10=False, needs_host=False)
-    assert (fields.body_size, fields.refusal) == (size, b"")
+    assert fields.body_size == size
 
 
 @pytest.mark.parametrize(
@@ -158,7 +158,7 @@ def test_the_size_of_a_body_is_known(lines: bytes, size: int) -> None:
     ],
 )
 def test_a_body_of_doubtful_size_is_refused(lines: bytes) -> None:
-    assert read_fields(lines + b"\r\n", is_http10=False, needs_host=False).refusal == BAD
+    assert read_fields(lines + b"\r\n", is_http10=False, needs_host=False) == BAD
 
 
 @pytest.mark.parametrize(
@@ -174,9 +174,9 @@ def test_a_body_of_doubtful_size_is_refused(lines: bytes) -> None:
 )
 def test_only_chunked_is_an_encoding_and_none_for_1_0(lines: bytes) -> None:
     refused = read_fields(lines + b"\r\n", is_http10=False, needs_host=False)
-    assert refused.refusal == wire.UNSUPPORTED_ENCODING
+    assert refused == wire.UNSUPPORTED_ENCODING
     ignored = read_fields(b"Content-Length: 3\r\n\r\n", is_http10=True, needs_host=False)
-    assert (ignored.refusal, ignored.body_size) == (b"", 3)
+    assert ignored.body_size == 3
 
 
 @pytest.mark.parametrize(
@@ -254,7 +254,6 @@ def said(fields: Fields) -> tuple[object, ...]:
         list(fields.headers.items()),
         fields.body_size,
         fields.is_kept,
-        fields.refusal,
         fields.authorization,
         fields.content_type,
         fields.has_expectation,
@@ -275,13 +274,16 @@ def test_a_password_is_read_as_ever_and_never_remembered(
         if found is None:
             found = reader._read_fields(block, is_http10=False, needs_host=True)
         expected = read_fields(block, is_http10=False, needs_host=True)
+        remembered = [said(fields) for fields in reader._usual.values()]
+        assert "c2VjcmV0" not in repr((list(reader._usual), remembered))
+        if isinstance(expected, bytes):
+            assert found == expected
+            continue
         assert said(found)[1:] == said(expected)[1:]
         password = expected.headers.get("Authorization", "")
         assert found.authorization == password.encode("utf-8", "surrogateescape")
         for name in ("Host", "A"):
             assert found.headers.getall(name, []) == expected.headers.getall(name, [])
-        remembered = [said(fields) for fields in reader._usual.values() if fields.headers]
-        assert "c2VjcmV0" not in repr((list(reader._usual), remembered))
 
 
 @pytest.mark.parametrize("name", [b"Authorization", b"authorization"])
@@ -294,7 +296,7 @@ def test_a_usual_block_with_a_password_is_found_by_its_rest(name: bytes) -> None
         assert found.fields.authorization == password
     guarded = reader._find_guarded(b"Host: x\r\n%b: Basic third\r\n\r\n" % name)
     assert guarded is not None
-    assert said(guarded)[4] == b"Basic third"
+    assert guarded.authorization == b"Basic third"
 
 
 @given(st.binary(), st.booleans())

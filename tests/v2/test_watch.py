@@ -31,7 +31,7 @@ class Client:
         self.data = b""
         self.ends: list[bool] = []
         self.is_writing_paused = self.is_half_closed = False
-        self.service = self
+        self.server = self
         self.cors = b""
         self.unwatched: list[Watcher] = []
         fields = read_fields(b"\r\n", is_http10=False, needs_host=False)
