@@ -8,12 +8,12 @@ Source: RFC 9112.
 from typing import NamedTuple
 
 from etcdpy.http.chunks import ChunkReader
-from etcdpy.http.heads import FieldError, find_end, split_fields
+from etcdpy.http.heads import CHUNKED, FieldError, find_end, split_fields
+from etcdpy.http.receiver import BodyPart
 
 #: A longer head is no answer of a member.
 HEAD_BYTES_MAX = 1 << 20
 
-_CHUNKED = -1
 _UNTIL_CLOSED = -2
 _WITHOUT_BODY = frozenset((204, 304))
 _LENGTH_DIGITS_MAX = 19
@@ -34,13 +34,6 @@ class AnswerHead(NamedTuple):
         return next((value for found, value in self.fields if found.lower() == name), None)
 
 
-class AnswerPart(NamedTuple):
-    """Some of the body; the last part may be empty."""
-
-    data: bytes
-    is_last: bool
-
-
 class BadAnswerError(Exception):
     """What comes is no answer; the connection is of no use any more."""
 
@@ -56,7 +49,7 @@ class AnswerReader:
         self._is_head_read = False
         self.is_done = False
         self._data = b""
-        self._left = 0  # bytes of the body that have not come, or one of the marks above
+        self._left = 0  # bytes of the body that have not come, or CHUNKED, or _UNTIL_CLOSED
         self._chunks: ChunkReader | None = None
 
     def feed(self, data: bytes) -> None:
@@ -65,16 +58,16 @@ class AnswerReader:
 
     def end(self) -> bool:
         """Hear that nothing more comes; tell whether the answer is complete with that."""
-        if self._is_head_read and self._left == _UNTIL_CLOSED and self._chunks is None:
+        if self._left == _UNTIL_CLOSED:
             self.is_done = True
         return self.is_done
 
-    def next_event(self) -> AnswerHead | AnswerPart | None:
+    def next_event(self) -> AnswerHead | BodyPart | None:
         """Return what comes next, None when that needs more bytes.  Raises: BadAnswerError."""
-        if self.is_done:
-            if self._data:
-                raise BadAnswerError("bytes after the end of an answer")
+        if not self._data:
             return None
+        if self.is_done:
+            raise BadAnswerError("bytes after the end of an answer")
         if not self._is_head_read:
             return self._next_head()
         if self._chunks is not None:
@@ -106,7 +99,7 @@ class AnswerReader:
         self._left = _body_size(fields)
         if self._is_for_head or status in _WITHOUT_BODY:
             self._left = 0
-        if self._left == _CHUNKED:
+        if self._left == CHUNKED:
             self._chunks = ChunkReader()
         elif self._left == 0:
             self.is_done = True
@@ -115,27 +108,23 @@ class AnswerReader:
         is_kept = not is_http10 and not is_closing and self._left != _UNTIL_CLOSED
         return AnswerHead(status, fields, is_kept)
 
-    def _next_chunks(self, chunks: ChunkReader) -> AnswerPart | None:
-        if not self._data:
-            return None
+    def _next_chunks(self, chunks: ChunkReader) -> BodyPart | None:
         parts, self._data = chunks.feed(self._data)
         if chunks.fault:
             raise BadAnswerError(chunks.fault.decode("latin-1"))
         self.is_done = chunks.is_done
         if not parts and not self.is_done:
             return None
-        return AnswerPart(b"".join(parts), self.is_done)
+        return BodyPart(b"".join(parts), self.is_done)
 
-    def _next_bytes(self) -> AnswerPart | None:
-        if not self._data:
-            return None
+    def _next_bytes(self) -> BodyPart:
         if self._left == _UNTIL_CLOSED:
             part, self._data = self._data, b""
-            return AnswerPart(part, is_last=False)
+            return BodyPart(part, is_last=False)
         part, self._data = self._data[: self._left], self._data[self._left :]
         self._left -= len(part)
         self.is_done = not self._left
-        return AnswerPart(part, self.is_done)
+        return BodyPart(part, self.is_done)
 
 
 def _read_status_line(line: bytes) -> tuple[int, bool]:
@@ -162,7 +151,7 @@ def _body_size(fields: tuple[tuple[bytes, bytes], ...]) -> int:
     if encodings:
         if encodings != [b"chunked"]:
             raise BadAnswerError(f"unsupported transfer encoding {encodings!r}")
-        return _CHUNKED
+        return CHUNKED
     if not lengths:
         return _UNTIL_CLOSED
     digits = lengths.pop()

@@ -10,16 +10,17 @@ from collections.abc import Callable
 from typing import NamedTuple
 from urllib.parse import quote_from_bytes
 
+from etcdpy.http.exchange import Exchange
 from etcdpy.proxy.v2.answers import AnswerHead
-from etcdpy.proxy.v2.client_watch import INDEX
 from etcdpy.proxy.v2.failover import Endpoint, Members
-from etcdpy.proxy.v2.headers import Outgoing
+from etcdpy.proxy.v2.headers import Outgoing, answer_head
 from etcdpy.proxy.v2.upstream import UpstreamConnection, UpstreamError
 
 #: A longer event is no event of a member; so much is held of one that is not whole.
 EVENT_BYTES_MAX = 64 << 20
 #: So much of a refusal is read.
 _REFUSAL_BYTES_MAX = 64 * 1024
+_INDEX = b"x-etcd-index"
 
 
 class Question(NamedTuple):
@@ -47,103 +48,108 @@ class Question(NamedTuple):
         return Outgoing(f"GET {target} HTTP/1.1\r\n".encode(), host, lines)
 
 
-class Opened(NamedTuple):
-    """What a member says to a watch; without `refusal` the body is still to come."""
+class RefusedError(Exception):
+    """A member's answer is none to a watch; `answer` has the length of `body`."""
 
-    answer: AnswerHead
-    connection: UpstreamConnection
-    refusal: bytes | None
+    def __init__(self, answer: AnswerHead, body: bytes) -> None:
+        fields = [(n, v) for n, v in answer.fields if n.lower() != b"content-length"]
+        self.answer = answer._replace(fields=(*fields, (b"Content-Length", b"%d" % len(body))))
+        self.body = body
 
-    @property
-    def start_index(self) -> int:
-        """The member's index when the watch began."""
-        value = self.answer.find(INDEX) or b""
-        return int(value) if value.isdigit() else 0
+
+class Admission:
+    """A member's head of a watch: that these credentials may watch, and the member's index then."""
+
+    def __init__(self, answer: AnswerHead, connection: UpstreamConnection, at_s: float) -> None:
+        index = answer.find(_INDEX) or b""
+        self.index = int(index) if index.isdigit() else 0
+        self.connection = connection
+        self.at_s = at_s
+        self._answer = answer
+        self._heads: dict[tuple[int, bool, bytes], bytes] = {}
+
+    def head_for(self, exchange: Exchange, index: int) -> bytes:
+        """Return the head of an answer that shows `index`; the same ones are made once."""
+        key = (index, exchange.framing.is_keep_alive, exchange.cors)
+        head = self._heads.get(key)
+        if head is None:
+            shown = tuple(
+                (name, b"%d" % index if name.lower() == _INDEX else value)
+                for name, value in self._answer.fields
+            )
+            answer = self._answer._replace(fields=shown)
+            head = answer_head(answer, exchange.framing, exchange.date, exchange.cors)
+            self._heads = {key: head}
+        return head
 
     async def read_events(self, on_event: Callable[[int, bytes], None]) -> None:
         """Call `on_event` with the index and the line of each event; then close the connection."""
-        events = _Events(on_event)
-        try:
-            self.connection.deliver_to(events)
-            await events.over
-        finally:
-            self.connection.close()
+        await _Body(EVENT_BYTES_MAX, on_event).read(self.connection)
 
 
-async def open_watch(members: Members, request: Outgoing) -> Opened:
+async def open_watch(members: Members, request: Outgoing) -> Admission:
     """Return what the first member says that answers at all; the connection is the caller's.
 
-    Raises: NoAnswerError.
+    Raises: NoAnswerError, RefusedError.
     """
 
-    async def ask(endpoint: Endpoint) -> Opened:
+    async def ask(endpoint: Endpoint) -> Admission:
         members.figures.shared_opened_count += 1
         connection = await members.upstream.connect(endpoint.url, is_fresh=True)
         try:
             connection.begin(is_for_head=False)
             await connection.send(request.head(endpoint.host, 0))
             answer = await connection.head()
-            refusal = None if answer.status == 200 else await _read_refusal(connection)
         except BaseException:
             connection.close()
             raise
-        return Opened(answer, connection, refusal)
+        if answer.status == 200:
+            return Admission(answer, connection, members.now_s())
+        body = _Body(_REFUSAL_BYTES_MAX)
+        if not await body.read(connection):
+            raise UpstreamError("the answer broke off", is_sent=True)
+        raise RefusedError(answer, body.held)
 
     return await members.ask_by_turns(ask)
 
 
-async def _read_refusal(connection: UpstreamConnection) -> bytes:
-    """Return the body of an answer, which is short.  Raises: UpstreamError."""
-    body = _Whole()
-    connection.deliver_to(body)
-    is_whole = await body.over
-    connection.close()
-    if not is_whole:
-        raise UpstreamError("the answer broke off", is_sent=True)
-    return bytes(body.data)
+class _Body:
+    """Holds up to `bytes_max` of a body; with `on_event` its lines are told instead, as events."""
 
-
-class _Whole:
-    """Gathers a short body."""
-
-    def __init__(self) -> None:
-        self.data = bytearray()
-        self.over: asyncio.Future[bool] = asyncio.get_running_loop().create_future()
-
-    def take(self, data: bytes) -> None:
-        self.data += data
-        if len(self.data) > _REFUSAL_BYTES_MAX:
-            self.end(False)
-
-    def end(self, is_whole: bool) -> None:
-        if not self.over.done():
-            self.over.set_result(is_whole)
-
-
-class _Events:
-    """Splits a body into events; `over` is done when it has ended, or holds what is no event."""
-
-    def __init__(self, on_event: Callable[[int, bytes], None]) -> None:
+    def __init__(
+        self, bytes_max: int, on_event: Callable[[int, bytes], None] | None = None
+    ) -> None:
+        self.held = b""
+        self._bytes_max = bytes_max
         self._on_event = on_event
-        self._rest = b""
-        self.over: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        self._over: asyncio.Future[bool] = asyncio.get_running_loop().create_future()
+
+    async def read(self, connection: UpstreamConnection) -> bool:
+        """Take it, and close the connection; False if it breaks off, is too long, or no event."""
+        try:
+            connection.deliver_to(self)
+            return await self._over
+        finally:
+            connection.close()
 
     def take(self, data: bytes) -> None:
-        if self.over.done():
+        if self._over.done():
             return
-        *lines, self._rest = (self._rest + data).split(b"\n") if self._rest else data.split(b"\n")
-        for line in lines:
-            index = _index_of(line)
-            if not index:
-                self.end(False)
-                return
-            self._on_event(index, line + b"\n")
-        if len(self._rest) > EVENT_BYTES_MAX:
+        self.held += data
+        if self._on_event is not None:
+            *lines, self.held = self.held.split(b"\n")
+            for line in lines:
+                index = _index_of(line)
+                if not index:
+                    self.end(False)
+                    return
+                self._on_event(index, line + b"\n")
+        if len(self.held) > self._bytes_max:
             self.end(False)
 
     def end(self, is_whole: bool) -> None:
-        if not self.over.done():
-            self.over.set_result(None)
+        if not self._over.done():
+            self._over.set_result(is_whole)
 
 
 def _index_of(line: bytes) -> int:

@@ -6,54 +6,32 @@ Source: spec/v2/watch.md sections 1 and 5.
 """
 
 from collections.abc import Callable, Sequence
+from dataclasses import dataclass
 
 from etcdpy.http import wire
 from etcdpy.http.exchange import Exchange
 from etcdpy.proxy.v2 import headers
-from etcdpy.proxy.v2.answers import AnswerHead
+from etcdpy.proxy.v2.asking import Admission, RefusedError
+from etcdpy.proxy.v2.failover import NoAnswerError
 from etcdpy.proxy.v2.sharing import SharedWatch, Told
 
 
+@dataclass(eq=False, slots=True)
 class ClientWatch:
     """A watch from `position` on, 0 for from now on; the holder of its client's request."""
 
-    __slots__ = (
-        "_exchange",
-        "_on_leave",
-        "_relay",
-        "home",
-        "is_gone",
-        "is_paused",
-        "is_stream",
-        "position",
-    )
-
-    def __init__(
-        self,
-        exchange: Exchange,
-        position: int,
-        on_leave: Callable[["ClientWatch"], None],
-        relay: Callable[[Exchange], None],
-        *,
-        is_stream: bool,
-    ) -> None:
-        """`on_leave` is called when the client has left before its answer had ended.
-
-        `relay` carries a request to a member.
-        """
-        self._exchange = exchange
-        self._on_leave = on_leave
-        self._relay = relay
-        self.position = position
-        self.is_stream = is_stream
-        self.is_paused = False
-        self.is_gone = False  # there is nobody to be told any more
-        self.home: SharedWatch | None = None
-        exchange.holder = self
+    _exchange: Exchange
+    position: int
+    _on_leave: Callable[["ClientWatch"], None]  # the client has left before its answer had ended
+    _relay: Callable[[Exchange], None]  # carries a request to a member
+    is_stream: bool
+    is_paused: bool = False
+    is_gone: bool = False  # there is nobody to be told any more
+    home: SharedWatch | None = None
 
     # What it is told
 
-    def begin(self, admission: "Admission", index: int) -> None:
+    def begin(self, admission: Admission, index: int) -> None:
         """Send the head of the answer, which shows `index`."""
         self._exchange.write(admission.head_for(self._exchange, index))
 
@@ -71,20 +49,16 @@ class ClientWatch:
         self.is_gone = True
         self._exchange.cut()
 
-    def refuse(self, answer: AnswerHead, body: bytes) -> None:
-        """Send a member's answer that is none to a watch."""
+    def refuse(self, error: NoAnswerError | RefusedError) -> None:
+        """Send why there is no watch, in the proxy's own words or in a member's."""
         self.is_gone = True
         exchange, framing = self._exchange, self._exchange.framing
-        sized = [(n, v) for n, v in answer.fields if n.lower() != b"content-length"]
-        sized.append((b"Content-Length", b"%d" % len(body)))
-        whole = answer._replace(fields=tuple(sized))
-        exchange.write(headers.answer_head(whole, framing, exchange.date, exchange.cors) + body)
+        if isinstance(error, NoAnswerError):
+            exchange.respond(error.response)
+            return
+        head = headers.answer_head(error.answer, framing, exchange.date, exchange.cors)
+        exchange.write(head + error.body)
         exchange.finish(is_kept=framing.is_keep_alive)
-
-    def answer(self, response: wire.Response) -> None:
-        """Send an answer of the proxy's own."""
-        self.is_gone = True
-        self._exchange.respond(response)
 
     def go_alone(self) -> None:
         """Share nothing: have a member answer the request."""
@@ -120,30 +94,3 @@ class ClientWatch:
         self.is_paused = False
         if self.home is not None:
             self.home.resume(self)
-
-
-class Admission:
-    """A member's head of a watch: that these credentials may watch, and the member's index then."""
-
-    def __init__(self, answer: AnswerHead, index: int, at_s: float) -> None:
-        self.index = index
-        self.at_s = at_s
-        self._answer = answer
-        self._heads: dict[tuple[int, bool, bytes], bytes] = {}
-
-    def head_for(self, exchange: Exchange, index: int) -> bytes:
-        """Return the head of an answer that shows `index`; the same ones are made once."""
-        key = (index, exchange.framing.is_keep_alive, exchange.cors)
-        head = self._heads.get(key)
-        if head is None:
-            shown = tuple(
-                (name, b"%d" % index if name.lower() == INDEX else value)
-                for name, value in self._answer.fields
-            )
-            answer = self._answer._replace(fields=shown)
-            head = headers.answer_head(answer, exchange.framing, exchange.date, exchange.cors)
-            self._heads = {key: head}
-        return head
-
-
-INDEX = b"x-etcd-index"

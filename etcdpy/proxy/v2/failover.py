@@ -43,16 +43,10 @@ class NoAnswerError(Exception):
 class Endpoint:
     """A member's client URL, and until when it is left alone."""
 
-    __slots__ = ("failed_until_s", "host", "url")
-
     def __init__(self, url: str) -> None:
         self.url = url
         self.host = url.partition("://")[2].partition("/")[0].encode("utf-8", "surrogateescape")
-        self.failed_until_s: float | None = None
-
-    def is_available(self, now_s: float) -> bool:
-        """Tell whether requests may be sent there."""
-        return self.failed_until_s is None or now_s >= self.failed_until_s
+        self.failed_until_s = float("-inf")
 
 
 class Director:
@@ -71,11 +65,11 @@ class Director:
 
     def available(self, now_s: float) -> list[Endpoint]:
         """Return whom to try, in this order."""
-        return [endpoint for endpoint in self._endpoints if endpoint.is_available(now_s)]
+        return [endpoint for endpoint in self._endpoints if now_s >= endpoint.failed_until_s]
 
     def fail(self, endpoint: Endpoint, now_s: float) -> bool:
         """Leave an endpoint alone for a while; False if it was left alone already."""
-        if not endpoint.is_available(now_s):
+        if now_s < endpoint.failed_until_s:
             return False
         endpoint.failed_until_s = now_s + self._failure_wait_s
         return True

@@ -12,8 +12,8 @@ import logging
 from collections.abc import Callable, Coroutine
 from typing import Any
 
-from etcdpy.proxy.v2.asking import Opened, Question, open_watch
-from etcdpy.proxy.v2.client_watch import Admission, ClientWatch
+from etcdpy.proxy.v2.asking import Admission, Question, RefusedError, open_watch
+from etcdpy.proxy.v2.client_watch import ClientWatch
 from etcdpy.proxy.v2.failover import NO_ENDPOINTS, Members, NoAnswerError
 from etcdpy.proxy.v2.sharing import SharedWatch
 
@@ -125,30 +125,24 @@ class Group:
         request = self._question.outgoing(is_stream=is_first)
         try:
             opened = await open_watch(self._members, request)
-        except NoAnswerError as error:
+        except (NoAnswerError, RefusedError) as error:
             self._answer(batch, error)
             return
-        if opened.refusal is not None:
-            for watch in batch:
-                if not watch.is_gone:
-                    watch.refuse(opened.answer, opened.refusal)
-            return
-        admission = Admission(opened.answer, opened.start_index, self._members.now_s())
-        self._admission = admission
+        self._admission = opened
         if is_first:
-            self._newest = SharedWatch(opened.start_index)
+            self._newest = SharedWatch(opened.index)
             self._start(self._follow(opened))
         else:
             opened.connection.close()
         self._asked = []
         for watch in batch:
             if not watch.is_gone:
-                self._place(watch, admission)
+                self._place(watch, opened)
 
-    def _answer(self, batch: list[ClientWatch], error: NoAnswerError) -> None:
+    def _answer(self, batch: list[ClientWatch], error: NoAnswerError | RefusedError) -> None:
         for watch in batch:
             if not watch.is_gone:
-                watch.answer(error.response)
+                watch.refuse(error)
 
     def _place(self, watch: ClientWatch, admission: Admission) -> None:
         """Give an admitted watch its place in a history."""
@@ -173,7 +167,7 @@ class Group:
 
     # The stream
 
-    async def _follow(self, opened: Opened | None) -> None:
+    async def _follow(self, opened: Admission | None) -> None:
         """Take what the stream tells; open another one whenever it ends, as long as one can be."""
         while opened is not None:
             await opened.read_events(self._told)
@@ -187,20 +181,18 @@ class Group:
         figures.shared_told_count += self._newest.add(index, body)
         self.look_for_end()
 
-    async def _open_again(self) -> Opened | None:
+    async def _open_again(self) -> Admission | None:
         """Return a stream that goes on where the last one ended, None if there is none."""
         if not self.watchers_count:
             return None
         try:
             opened = await open_watch(self._members, self._question.outgoing(is_stream=True))
-        except NoAnswerError:
-            return None
-        if opened.refusal is not None:
+        except (NoAnswerError, RefusedError):
             return None
         former = self._newest
         assert former is not None
-        if opened.start_index >= former.next:
-            self._newest = SharedWatch(opened.start_index)
+        if opened.index >= former.next:
+            self._newest = SharedWatch(opened.index)
             self._fill(former)
         return opened
 
@@ -229,14 +221,10 @@ class Group:
         try:
             request = self._question.outgoing(wait_index=older.next)
             opened = await open_watch(self._members, request)
-        except NoAnswerError as error:
+        except (NoAnswerError, RefusedError) as error:
             self._answer(fill.take_waiting(), error)
             return False
-        if opened.refusal is not None:
-            for watch in fill.take_waiting():
-                watch.refuse(opened.answer, opened.refusal)
-            return False
-        fill.open(Admission(opened.answer, opened.start_index, self._members.now_s()))
+        fill.open(opened)
         found: list[tuple[int, bytes]] = []
         await opened.read_events(lambda index, body: found.append((index, body)))
         newest = self._newest
@@ -291,14 +279,15 @@ class _Fill:
         if self._admission is None:
             self._waiting.append(watch)
         else:
-            self._begin(watch, self._admission)
+            watch.begin(self._admission, self._admission.index)
+            self.history.join(watch)
         return True
 
     def open(self, admission: Admission) -> None:
         """Begin the answers of those who have waited."""
         self._admission = admission
         for watch in self.take_waiting():
-            self._begin(watch, admission)
+            self.take(watch)
 
     def take_waiting(self) -> list[ClientWatch]:
         """Return those whose answers have not begun, who are the caller's from now on."""
@@ -311,7 +300,3 @@ class _Fill:
             self._waiting.remove(watch)
         if not self.watchers_count and self.task is not None:
             self.task.cancel()
-
-    def _begin(self, watch: ClientWatch, admission: Admission) -> None:
-        watch.begin(admission, admission.index)
-        self.history.join(watch)

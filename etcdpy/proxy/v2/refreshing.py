@@ -10,7 +10,7 @@ import logging
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 
-from etcdpy.base.gotext import go_quote
+from etcdpy.base.gotext import go_strings
 from etcdpy.base.logs import NOTICE
 from etcdpy.proxy.v2.failover import Members
 from etcdpy.proxy.v2.stored_cluster import StoredCluster
@@ -66,8 +66,7 @@ class Refresher:
         self._members.upstream.forget_idle(set(found.client_urls))
         if found.client_urls and not self._is_found:
             self._is_found = True
-            urls = " ".join(go_quote(e.url) for e in self._members.available())
-            log.info("endpoints found [%s]", urls)
+            log.info("endpoints found %s", go_strings(e.url for e in self._members.available()))
 
     async def _keep(self, peer_urls: tuple[str, ...]) -> None:
         """Go by these peer URLs from now on, if the disk can keep them."""

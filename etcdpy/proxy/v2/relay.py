@@ -144,12 +144,10 @@ class Relay:
         self._is_all_sent = is_whole
         if body is not None and not is_whole:
             self._is_body_sent = True
-            await self._send_rest(connection, body, is_chunked=size == CHUNKED)
+            await self._send_rest(connection, body)
         return await connection.head()
 
-    async def _send_rest(
-        self, connection: UpstreamConnection, body: Body, *, is_chunked: bool
-    ) -> None:
+    async def _send_rest(self, connection: UpstreamConnection, body: Body) -> None:
         """Send what comes of a large body, as it comes; a member may answer before its end.
 
         Raises: UpstreamError, BodyError.
@@ -160,9 +158,9 @@ class Relay:
             if body.fault:
                 raise BodyError(body.fault)
             if data:
-                await connection.send(wire.chunk(data) if is_chunked else data)
+                await connection.send(wire.chunk(data) if body.is_chunked else data)
             if is_over:
-                if is_chunked:
+                if body.is_chunked:
                     await connection.send(wire.LAST_CHUNK)
                 self._is_all_sent = True
                 return

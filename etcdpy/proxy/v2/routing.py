@@ -7,6 +7,7 @@ Source: spec/v2/cluster.md section 9; the real proxy.
 
 import json
 from collections.abc import Callable, Iterable
+from dataclasses import dataclass
 
 from etcdpy.http import target, wire
 from etcdpy.http.access import Access
@@ -22,26 +23,14 @@ _NOT_IMPLEMENTED = Response(501, is_bare=True)
 _OPTIONS = Response(200)
 
 
+@dataclass(frozen=True, slots=True)
 class Routing:
     """The proxy's own answers."""
 
-    def __init__(
-        self,
-        access: Access,
-        *,
-        is_readonly: bool,
-        render_metrics: Callable[[], bytes],
-        endpoints: Callable[[], Iterable[str]],
-    ) -> None:
-        """`endpoints` gives the URLs of the members that are asked now."""
-        self._access = access
-        self._is_readonly = is_readonly
-        self._render_metrics = render_metrics
-        self._endpoints = endpoints
-
-    def cors_for(self, head: Head) -> bytes:
-        """Return what a browser is told with the answer to a request."""
-        return self._access.cors_for(head.fields.headers.get("Origin", ""))
+    access: Access
+    is_readonly: bool
+    render_metrics: Callable[[], bytes]
+    endpoints: Callable[[], Iterable[str]]  # the URLs of the members that are asked now
 
     def answer(self, head: Head) -> Response | None:
         """Return the answer to a request, None where a member has to give it.
@@ -54,8 +43,9 @@ class Routing:
         if not path.startswith(b"/"):
             return wire.NOT_FOUND._replace(is_bare=True)
         if path == METRICS:
-            return self._answer_metrics(head)
-        if self._is_readonly and head.method != "GET":
+            accepted = head.fields.headers.get("Accept-Encoding", "")
+            return show_metrics(self.render_metrics(), accepted)._replace(is_bare=True)
+        if self.is_readonly and head.method != "GET":
             return _NOT_IMPLEMENTED._replace(is_length_hidden=head.method == "HEAD")
         return self._answer_path(head, path, raw_query)
 
@@ -67,14 +57,10 @@ class Routing:
             return redirect(head.method, cleaned, raw_query)
         return self._answer_config(head) if path == CONFIG else None
 
-    def _answer_metrics(self, head: Head) -> Response:
-        accepted = head.fields.headers.get("Accept-Encoding", "")
-        return show_metrics(self._render_metrics(), accepted)._replace(is_bare=True)
-
     def _answer_config(self, head: Head) -> Response:
         if head.method != "GET":
             return wire.method_not_allowed(b"GET")
-        shown = json.dumps({"endpoints": list(self._endpoints())}, separators=(",", ":"))
+        shown = json.dumps({"endpoints": list(self.endpoints())}, separators=(",", ":"))
         return Response(200, wire.TEXT_TYPE, shown.encode() + b"\n")
 
 

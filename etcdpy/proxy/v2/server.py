@@ -54,7 +54,7 @@ class ProxyServer(Server):
         except TargetError:
             exchange.refuse(400)
             return
-        exchange.cors = self._routing.cors_for(exchange.head)
+        exchange.cors = self._routing.access.cors_for(exchange.header("Origin"))
         if answer is not None:
             exchange.respond(answer)
             return

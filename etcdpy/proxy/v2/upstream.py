@@ -16,7 +16,8 @@ from urllib.parse import urlsplit
 
 from etcdpy.base.urls import TLS_SCHEMES
 from etcdpy.http.acceptor import KEEPALIVE_S
-from etcdpy.proxy.v2.answers import AnswerHead, AnswerPart, AnswerReader, BadAnswerError
+from etcdpy.http.receiver import BodyPart
+from etcdpy.proxy.v2.answers import AnswerHead, AnswerReader, BadAnswerError
 from etcdpy.tls.contexts import ClientTls
 
 #: Connections that wait for a request, at one member; etcd's number.
@@ -180,9 +181,6 @@ class UpstreamConnection(asyncio.Protocol):
             self._finish(is_whole=False, reason=str(error))
             self.close()
 
-    def eof_received(self) -> None:
-        """Close our side too."""
-
     def connection_lost(self, exc: BaseException | None) -> None:
         """Tell whoever waits."""
         self._transport = None
@@ -210,7 +208,7 @@ class UpstreamConnection(asyncio.Protocol):
         if is_last:
             self._finish(is_whole=True)
 
-    def _take_part(self, part: AnswerPart) -> None:
+    def _take_part(self, part: BodyPart) -> None:
         if part.data and self._sink is not None:
             self._sink.take(part.data)
         elif part.data:

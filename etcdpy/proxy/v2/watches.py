@@ -54,9 +54,9 @@ class Watches:
             group = Group(question, self._members, lambda: self._groups.pop(question, None))
             self._groups[question] = group
         self._members.figures.shared_joined_count += 1
-        group.arrive(
-            ClientWatch(exchange, plan.since, group.left, self._relay, is_stream=plan.is_stream)
-        )
+        watch = ClientWatch(exchange, plan.since, group.left, self._relay, plan.is_stream)
+        exchange.holder = watch
+        group.arrive(watch)
         return True
 
     def stop(self) -> None:

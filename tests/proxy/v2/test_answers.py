@@ -2,10 +2,10 @@
 
 import pytest
 
+from etcdpy.http.receiver import BodyPart
 from etcdpy.proxy.v2.answers import (
     HEAD_BYTES_MAX,
     AnswerHead,
-    AnswerPart,
     AnswerReader,
     BadAnswerError,
 )
@@ -25,7 +25,7 @@ def read(*pieces: bytes, is_for_head: bool = False) -> tuple[AnswerHead, bytes, 
                 assert head is None
                 head = event
             else:
-                assert isinstance(event, AnswerPart)
+                assert isinstance(event, BodyPart)
                 assert not is_last
                 body += event.data
                 is_last = event.is_last
@@ -68,7 +68,7 @@ def test_a_body_without_a_length_ends_with_the_connection() -> None:
     head, part = reader.next_event(), reader.next_event()
     assert isinstance(head, AnswerHead)
     assert not head.is_kept
-    assert part == AnswerPart(b"hello", is_last=False)
+    assert part == BodyPart(b"hello", is_last=False)
     assert reader.end()
 
 
