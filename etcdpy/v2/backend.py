@@ -6,9 +6,7 @@ from typing import Any, NamedTuple, Protocol
 from etcdpy.http.traffic import Traffic
 from etcdpy.replica.apply import Outcome
 from etcdpy.tree.command import Command
-from etcdpy.tree.frozen_listing import FrozenListing
 from etcdpy.tree.members import Member
-from etcdpy.tree.node import Node
 from etcdpy.tree.watch import Watcher
 from etcdpy.v2.auth.access import Authority
 from etcdpy.v2.auth.store import Storage
@@ -62,11 +60,11 @@ class Monitor(Protocol):
 
 
 class Backend(Storage, Protocol):
-    """The member, as the handlers see it."""
+    """The member, as the handlers of all its listeners see it."""
 
-    @property
-    def cluster_id(self) -> int:
-        """The cluster's id, fixed for its life."""
+    cluster_id: int
+    authority: Authority
+    monitor: Monitor
 
     @property
     def cluster_version(self) -> str | None:
@@ -81,29 +79,11 @@ class Backend(Storage, Protocol):
         Raises: EtcdError 121 when too much waits already, 120 when the quota is exceeded.
         """
 
-    def find_value(self, path: bytes) -> Node | None:
-        """Return the permanent file at `path`, counted as a read; None for anything else."""
-
-    @property
-    def store_index(self) -> int:
-        """The store index."""
-
-    def frozen_listing(self, path: bytes, *, is_recursive: bool, is_sorted: bool) -> FrozenListing:
-        """Begin to read a directory for which `get` has just raised LargeListingError."""
-
     def watch(self, path: bytes, *, is_recursive: bool, is_stream: bool, since: int) -> Watcher:
         """Register a watch.  Raises: EtcdError 401, 121 when there are as many as may be."""
 
     def unwatch(self, watcher: Watcher) -> None:
         """Forget a watch; harmless when it has ended already."""
-
-    @property
-    def authority(self) -> Authority:
-        """Who may do what: one for all listeners of the member."""
-
-    @property
-    def monitor(self) -> Monitor:
-        """What an operator sees of the member: one for all listeners."""
 
     def members(self) -> list[Member]:
         """Return all members, ascending by id."""

@@ -21,6 +21,7 @@ from etcdpy.tree.paths import KEYS_PART
 from etcdpy.v2 import keys
 from etcdpy.v2.auth.access import REFUSAL
 from etcdpy.v2.backend import Backend
+from etcdpy.v2.member_requests import RequestError
 
 log = logging.getLogger("etcdpy.discovery")
 
@@ -34,12 +35,9 @@ DEFAULT_SIZE = 3
 SIZE_MAX = 256
 
 _NUMBER = re.compile(rb"[+-]?[0-9]+")
+_ATOI = b"strconv.Atoi: parsing %b: %b"
 _DIGITS_MAX = 20
 _INT64_MAX = 2**63 - 1
-
-
-class _SizeError(ValueError):
-    """No size of a cluster; the text is for the client."""
 
 
 async def make_token(backend: Backend, exchange: Exchange) -> Response:
@@ -49,8 +47,8 @@ async def make_token(backend: Backend, exchange: Exchange) -> Response:
         return wire.text(400, b"missing required Host header\n")
     try:
         size = _read_size(exchange.query)
-    except _SizeError as refusal:
-        return wire.text(400, b"%b\n" % str(refusal).encode("utf-8", "replace"))
+    except RequestError as refusal:
+        return wire.text(refusal.status, refusal.words + b"\n")
     key = REGISTRY + secrets.token_hex(TOKEN_BYTES).encode()
     try:
         await _create(backend, exchange, key, size)
@@ -65,24 +63,20 @@ async def make_token(backend: Backend, exchange: Exchange) -> Response:
 
 
 def _read_size(raw_query: bytes) -> int:
-    """Return the wanted number of members.  Raises: _SizeError."""
+    """Return the wanted number of members.  Raises: RequestError."""
     values: dict[bytes, bytes] = {}
     form.parse(raw_query, values)  # what cannot be read of it is not there, as in Go
     text = values.get(b"size", b"")
     if not text:
         return DEFAULT_SIZE
     if not _NUMBER.fullmatch(text):
-        raise _SizeError(f"strconv.Atoi: parsing {_quoted(text)}: invalid syntax")
+        raise RequestError(400, _ATOI % (go_quote_bytes(text), b"invalid syntax"))
     size = int(text) if len(text) <= _DIGITS_MAX else _INT64_MAX + 1
     if not -_INT64_MAX - 1 <= size <= _INT64_MAX:
-        raise _SizeError(f"strconv.Atoi: parsing {_quoted(text)}: value out of range")
+        raise RequestError(400, _ATOI % (go_quote_bytes(text), b"value out of range"))
     if not 1 <= size <= SIZE_MAX:
-        raise _SizeError(f"size {size}: a cluster has from 1 to {SIZE_MAX} members")
+        raise RequestError(400, b"size %d: a cluster has from 1 to %d members" % (size, SIZE_MAX))
     return size
-
-
-def _quoted(text: bytes) -> str:
-    return go_quote_bytes(text).decode("utf-8", "replace")
 
 
 async def _create(backend: Backend, exchange: Exchange, key: bytes, size: int) -> None:

@@ -69,30 +69,23 @@ def render_node(node: NodeView) -> bytes:
             return _PLAIN_FILE % (name, value, modified_index, created_index)
         return _FILE % (quote(name), quote(value), modified_index, created_index)
     if not node.nodes:
-        before, after = _head_of(node), _tail_of(node)
-        return b"{%b%b%b}" % (before, b"," if before and after else b"", after)
+        return b"{%b%b}" % (_head_of(node), _tail_of(node))
     parts = [b'{%b,"nodes":[' % _head_of(node)]
     open_nodes = [(iter(node.nodes), node)]
-    is_first = True
     while open_nodes:
         children, parent = open_nodes[-1]
-        child = next(children, None)
-        if child is None:
-            open_nodes.pop()
-            tail = _tail_of(parent)
-            parts.append(b"],%b}" % tail if tail else b"]}")
-            is_first = False
-            continue
-        if not is_first:
-            parts.append(b",")
-        if child.nodes:
-            parts.append(b'{%b,"nodes":[' % _head_of(child))
-            open_nodes.append((iter(child.nodes), child))
-            is_first = True
-        else:
+        for child in children:
+            if child.nodes:
+                parts.append(b'{%b,"nodes":[' % _head_of(child))
+                open_nodes.append((iter(child.nodes), child))
+                break
             parts.append(render_node(child))
-            is_first = False
-    return b"".join(parts)
+            parts.append(b",")
+        else:
+            open_nodes.pop()
+            parts[-1] = b"]%b}" % _tail_of(parent)  # in the place of the last comma
+            parts.append(b",")
+    return b"".join(parts[:-1])
 
 
 def _is_permanent_file(node: NodeView) -> bool:
@@ -133,8 +126,7 @@ def render_rows(rows: Iterable[Row]) -> Iterator[bytes]:
                 yield b""
                 continue
             end = b"" if before is _BEFORE_FIRST else b"]"
-            tail = _tail_of(opened.pop())
-            yield b"%b,%b}" % (end, tail) if tail else b"%b}" % end
+            yield b"%b%b}" % (end, _tail_of(opened.pop()))
         elif is_open:
             yield b"%b{%b" % (before, _head_of(shown))
             opened.append(shown)
@@ -167,11 +159,6 @@ def _head_of(node: NodeView) -> bytes:
 
 def _tail_of(node: NodeView) -> bytes:
     """Return the fields behind `nodes`; empty for the root only, whose indexes are 0."""
-    if node.modified_index and node.created_index:
-        return b'"modifiedIndex":%d,"createdIndex":%d' % (node.modified_index, node.created_index)
-    fields = []
-    if node.modified_index:
-        fields.append(b'"modifiedIndex":%d' % node.modified_index)
-    if node.created_index:
-        fields.append(b'"createdIndex":%d' % node.created_index)
-    return b",".join(fields)
+    if not node.modified_index:
+        return b""
+    return b',"modifiedIndex":%d,"createdIndex":%d' % (node.modified_index, node.created_index)

@@ -113,11 +113,6 @@ def find_plain_put(path: bytes, body: bytes, now_ns: int) -> Write | None:
     return _new_write((_new_command((_SET, now_ns, inside, value, *_NOTHING_ELSE)), False, False))
 
 
-def key_of(path: bytes) -> bytes:
-    """Return the key of a request's path, by which it is decided who may: not put right."""
-    return path[_PREFIX_SIZE:]
-
-
 def _command(method: str, path: bytes, asked: Params, now_ns: int) -> Command:
     """Return the change that a PUT, POST or DELETE stands for."""
     if method == "DELETE":
@@ -191,8 +186,6 @@ def has_form(request: Request) -> bool:
 
 class KeysRenderer:
     """Turns outcomes into responses of one cluster, whose id is in every one of them."""
-
-    __slots__ = ("_date", "_headers", "_raft", "_starts", "_tail")
 
     def __init__(self, cluster_id: int) -> None:
         self._headers = JSON_TYPE + b"X-Etcd-Cluster-Id: %x\r\n" % cluster_id

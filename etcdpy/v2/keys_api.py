@@ -22,8 +22,10 @@ from etcdpy.http.traffic import QUORUM_GET
 from etcdpy.http.wire import PLAIN, UNCHUNKED_BYTES_MAX, Request, Response
 from etcdpy.settings.flags.limits import BODY_BYTES_MAX
 from etcdpy.tree.event import Event
+from etcdpy.tree.frozen_listing import FrozenListing
 from etcdpy.tree.node import LargeListingError
 from etcdpy.tree.paths import KEYS_PART
+from etcdpy.tree.reading import find_value
 from etcdpy.v2 import keys
 from etcdpy.v2.auth.access import PendingCheck
 from etcdpy.v2.backend import Backend
@@ -43,17 +45,6 @@ _UNWRITTEN = "an answer could not be written"
 class KeysApi:
     """Takes each exchange through three steps: what is asked for, doing it, the answer."""
 
-    __slots__ = (
-        "_authority",
-        "_backend",
-        "_listings",
-        "_render_event",
-        "_renderer",
-        "_short_bytes_max",
-        "_spawn",
-        "_traffic",
-    )
-
     def __init__(
         self,
         backend: Backend,
@@ -63,6 +54,7 @@ class KeysApi:
         """`spawn` runs what takes its time in a task, for an exchange that it is to end."""
         self._short_bytes_max = min(body_bytes_max, _SHORT_FORM_BYTES_MAX)
         self._backend = backend
+        self._tree = backend.tree
         self._authority = backend.authority
         self._traffic = backend.monitor.traffic
         self._renderer = KeysRenderer(backend.cluster_id)
@@ -80,7 +72,9 @@ class KeysApi:
         head, path, query = exchange.head, exchange.path, exchange.query
         method = head.method
         if is_plain and not query and method == "GET":
-            self._serve_value(exchange, path[_PREFIX_SIZE:])
+            # Asked once for each request: clients see it in `/v2/stats/store`, as with etcd.
+            if not self._authority.store.is_enabled() or self._may_now(None, exchange):
+                self._read_value(exchange, path[_PREFIX_SIZE:])
             return
         content_type = form = b""
         if method in keys.METHODS_WITH_FORM:
@@ -95,28 +89,11 @@ class KeysApi:
             if plan is None:
                 request = Request(method, path, query, content_type, form)
                 plan = keys.parse(request, self._backend.now_ns())
-            if self._authority.store.is_enabled():
-                self._run_if_allowed(plan, exchange)
-                return
         except EtcdError as error:
             self._refuse(error, exchange)
             return
-        self._run(plan, exchange)
-
-    def _serve_value(self, exchange: Exchange, key: bytes) -> None:
-        """Answer the commonest request: a GET without parameters."""
-        pending = None
-        # Asked once for each request: clients see it in `/v2/stats/store`, as with etcd.
-        if self._authority.store.is_enabled():
-            try:
-                pending = self._judge(exchange, is_write=False, is_recursive=False)
-            except EtcdError as error:
-                self._refuse(error, exchange)
-                return
-        if pending is None:
-            self._read_value(exchange, key)
-        else:
-            self._spawn(exchange, self._run_checked(Read(KEYS_PART + key), pending, exchange))
+        if not self._authority.store.is_enabled() or self._may_now(plan, exchange):
+            self._run(plan, exchange)
 
     def _wait_for_form(self, exchange: Exchange) -> None:
         """Have a request served when its body is here, without a task for a short one."""
@@ -156,34 +133,34 @@ class KeysApi:
                 plan = keys.parse(request, now_ns)
             else:
                 plan = await asyncio.to_thread(keys.parse, request, now_ns)
-            if self._authority.store.is_enabled():
-                self._run_if_allowed(plan, exchange)
-                return
         except EtcdError as error:
             self._refuse(error, exchange)
             return
-        self._run(plan, exchange)
-
-    def _judge(
-        self, exchange: Exchange, *, is_write: bool, is_recursive: bool
-    ) -> PendingCheck | None:
-        """Let pass who may, or return what has to be checked first.  Raises: EtcdError 110."""
-        caller, key = exchange.caller, keys.key_of(exchange.path)
-        return self._authority.judge_key(caller, key, is_write=is_write, is_recursive=is_recursive)
-
-    def _run_if_allowed(self, plan: Plan, exchange: Exchange) -> None:
-        """Do what is planned if the caller may.  Raises: EtcdError 110."""
-        is_write = isinstance(plan, Write)
-        pending = self._judge(exchange, is_write=is_write, is_recursive=plan.is_recursive)
-        if pending is None:
+        if not self._authority.store.is_enabled() or self._may_now(plan, exchange):
             self._run(plan, exchange)
-        else:
+
+    def _may_now(self, plan: Plan | None, exchange: Exchange) -> bool:
+        """Tell whether the caller may; if not, it is refused, or served after a password's check.
+
+        A GET without parameters, the commonest request, needs no plan for that.
+        """
+        key = exchange.path[_PREFIX_SIZE:]  # as it was asked for: not put right
+        is_write = isinstance(plan, Write)
+        is_recursive = plan is not None and plan.is_recursive
+        try:
+            pending = self._authority.judge_key(exchange.caller, key, is_write, is_recursive)
+        except EtcdError as error:
+            self._refuse(error, exchange)
+            return False
+        if pending is not None:
+            plan = Read(KEYS_PART + key) if plan is None else plan
             self._spawn(exchange, self._run_checked(plan, pending, exchange))
+        return pending is None
 
     async def _run_checked(self, plan: Plan, pending: PendingCheck, exchange: Exchange) -> None:
         """Do what is planned once the caller's password has been checked."""
         try:
-            await self._authority.settle(pending)
+            await pending()
         except EtcdError as error:
             self._refuse(error, exchange)
         else:
@@ -215,27 +192,29 @@ class KeysApi:
 
     def _read_value(self, exchange: Exchange, key: bytes) -> None:
         """Answer a GET without parameters, of whoever may."""
-        backend, traffic = self._backend, self._traffic
+        traffic = self._traffic
         traffic.received["GET"] += 1
-        found = backend.find_value(KEYS_PART + key)
+        found = find_value(self._tree, KEYS_PART + key)
         if found is None:
             self._read(Read(KEYS_PART + key), exchange, "GET")
             return
         body = render_value(key, found.value, found.modified_index, found.created_index)
         traffic.succeeded("GET", exchange.path, exchange.took_ns())
-        self._answer(200, backend.store_index, body, exchange)
+        self._answer(200, self._tree.index, body, exchange)
 
     def _read(self, plan: Read, exchange: Exchange, method: str) -> None:
         """Answer a read from the tree as it is now."""
         backend = self._backend
-        if plan.is_recursive:
+        path, is_recursive, is_sorted, _ = plan
+        if is_recursive:
             self._traffic.recursive_reads_count += 1
         try:
-            event = backend.get(plan.path, is_recursive=plan.is_recursive, is_sorted=plan.is_sorted)
+            event = backend.get(path, is_recursive=is_recursive, is_sorted=is_sorted)
         except LargeListingError:
             # Taken at once: in the task's first turn the directory may be gone.
-            listing = backend.frozen_listing(
-                plan.path, is_recursive=plan.is_recursive, is_sorted=plan.is_sorted
+            now_ns = backend.now_ns()
+            listing = FrozenListing(
+                self._tree, path, is_recursive=is_recursive, is_sorted=is_sorted, now_ns=now_ns
             )
             self._spawn(exchange, self._listings.serve(listing, exchange, method))
         except EtcdError as error:

@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from etcdpy.base.gojson import reader as gojson_reader
 from etcdpy.base.gojson.fields import StringList, fields_of
-from etcdpy.base.gojson.reader import JsonError, Value
+from etcdpy.base.gojson.reader import JsonError
 from etcdpy.base.urls import UrlError, parse_urls
 from etcdpy.http.body import BodyError
 from etcdpy.http.exchange import Exchange
@@ -27,7 +27,6 @@ _HEX = re.compile(rb"[0-9A-Fa-f]+")
 # What Go calls the thing that the body is decoded into.
 _TARGET = 'Go value of type struct { PeerURLs []string "json:\\"peerURLs\\"" }'
 _FIELD = "Go struct field .peerURLs of type "
-_FIELD_NAME = "peerurls"
 
 
 class RequestError(Exception):
@@ -83,19 +82,14 @@ def _media_type(content_type: bytes) -> bytes:
 
 
 def _parse_peer_urls(body: bytes) -> tuple[str, ...]:
+    listed = StringList(_FIELD)
     try:
-        texts = _read_list(gojson_reader.parse(body))
+        for name, field in fields_of(gojson_reader.parse(body), _TARGET):
+            if name == "peerurls":
+                listed.assign(field)
+        texts = listed.value()
         if not texts:
             raise RequestError(400, b"no valid URLs given")
         return parse_urls(texts)
     except (JsonError, UrlError) as error:
         raise RequestError(400, str(error).encode()) from error
-
-
-def _read_list(value: Value) -> tuple[str, ...]:
-    """Return the peer URLs of a body that is JSON.  Raises: JsonError for other kinds of values."""
-    texts = StringList(_FIELD)
-    for name, field in fields_of(value, _TARGET):
-        if name == _FIELD_NAME:
-            texts.assign(field)
-    return texts.value() or ()

@@ -4,7 +4,7 @@ Source: spec/v2/members.md sections 2, 3, 3.2 and 6.
 """
 
 import logging
-from typing import Any, NamedTuple
+from typing import Any
 
 from etcdpy.base.errors import ReconfigurationError
 from etcdpy.base.gojson import writer as gojson
@@ -22,25 +22,19 @@ ALLOWED = b"GET,POST,DELETE,PUT"
 _log = logging.getLogger("etcdpy.etcdserver.api.v2http")
 
 
-class _Refused(NamedTuple):
-    """How a refusal by the cluster is answered; the words may name the member's id."""
-
-    status: int
-    words: str
-
-
-_INTERNAL = _Refused(500, "Internal Server Error")
-_NO_SUCH_MEMBER = _Refused(404, "No such member: {:x}")
-_URL_EXISTS = _Refused(409, MemberRefusal.PEER_URL_EXISTS.value)
+# How a refusal by the cluster is answered: the status, and words that may name the member's id.
+_INTERNAL = (500, "Internal Server Error")
+_NO_SUCH_MEMBER = (404, "No such member: {:x}")
+_URL_EXISTS = (409, MemberRefusal.PEER_URL_EXISTS.value)
 
 # By method and cause; every other cause is for the log, and 500 for the client.
-_REFUSED: dict[tuple[str, str], _Refused] = {
+_REFUSED: dict[tuple[str, str], tuple[int, str]] = {
     ("POST", MemberRefusal.PEER_URL_EXISTS.value): _URL_EXISTS,
-    ("POST", MemberRefusal.ID_EXISTS.value): _Refused(409, MemberRefusal.ID_EXISTS.value),
+    ("POST", MemberRefusal.ID_EXISTS.value): (409, MemberRefusal.ID_EXISTS.value),
     ("PUT", MemberRefusal.PEER_URL_EXISTS.value): _URL_EXISTS,
     ("PUT", MemberRefusal.ID_NOT_FOUND.value): _NO_SUCH_MEMBER,
     ("DELETE", MemberRefusal.ID_NOT_FOUND.value): _NO_SUCH_MEMBER,
-    ("DELETE", MemberRefusal.ID_REMOVED.value): _Refused(410, "Member permanently removed: {:x}"),
+    ("DELETE", MemberRefusal.ID_REMOVED.value): (410, "Member permanently removed: {:x}"),
 }
 _GERUNDS = {"POST": "adding", "PUT": "updating", "DELETE": "removing"}
 
@@ -91,12 +85,11 @@ async def _change(backend: Backend, method: str, change: Change, headers: bytes)
 def _respond_refused(method: str, refusal: ReconfigurationError, headers: bytes) -> Response:
     """Return the answer to a change that the cluster refuses or cannot make now."""
     cause, member_id = refusal.cause, refusal.member_id
-    answer = _REFUSED.get((method, cause), _INTERNAL)
-    if answer is _INTERNAL:
+    status, words = _REFUSED.get((method, cause), _INTERNAL)
+    if status == 500:
         _log.error("error %s member %x (%s)", _GERUNDS[method], member_id, cause)
         failures.note(cause)
-    words = answer.words.format(member_id)
-    return wire.message(answer.status, gojson.quote(words.encode()), headers)
+    return wire.message(status, gojson.quote(words.format(member_id).encode()), headers)
 
 
 def _shown(member: Member) -> dict[str, Any]:

@@ -21,11 +21,9 @@ from etcdpy.replica.proposer import Proposer
 from etcdpy.tree import members
 from etcdpy.tree.command import Command, encode
 from etcdpy.tree.event import Event
-from etcdpy.tree.frozen_listing import FrozenListing
 from etcdpy.tree.machine import NUMBER
 from etcdpy.tree.members import Member
-from etcdpy.tree.node import NODES_AT_ONCE_MAX, Node
-from etcdpy.tree.reading import find_file, find_value
+from etcdpy.tree.node import NODES_AT_ONCE_MAX
 from etcdpy.tree.tree import Tree
 from etcdpy.tree.watch import Watcher
 from etcdpy.v2.auth.access import Authority
@@ -62,21 +60,20 @@ class OwnMember:
         self.add_member = parts.reconfiguration.add
         self.update_member = parts.reconfiguration.update
         self.remove_member = parts.reconfiguration.remove
+        self.unwatch = parts.tree.unwatch
         self._loop = asyncio.get_running_loop()
-        self._tree = parts.tree
+        self.tree = parts.tree
         self._raft = parts.raft
         self._raft_status = RaftStatus(0, 0, 0)
         self._propose = parts.proposer.propose
         self._quota = parts.quota
-        self._cluster = parts.cluster
-        self._transport = parts.transport
-        self._stats = parts.stats
+        self._parts = parts
         self._watchers_max = parts.watchers_max
         self.authority = Authority(self)
 
     @property
     def cluster_version(self) -> str | None:
-        return members.cluster_version(self._tree)
+        return members.cluster_version(self.tree)
 
     def raft_status(self) -> RaftStatus:
         place = self._raft.place()
@@ -97,50 +94,31 @@ class OwnMember:
         """Have all members know a cluster version.  Raises: EtcdError."""
         await self.propose(members.set_cluster_version(version, self.now_ns()))
 
-    def find_value(self, path: bytes) -> Node | None:
-        return find_value(self._tree, path)
-
-    @property
-    def store_index(self) -> int:
-        return self._tree.index
-
     def get(self, path: bytes, *, is_recursive: bool, is_sorted: bool) -> Event:
         now_ns, at_once = self.now_ns(), NODES_AT_ONCE_MAX
-        return self._tree.get(
+        return self.tree.get(
             path, is_recursive=is_recursive, is_sorted=is_sorted, now_ns=now_ns, nodes_max=at_once
         )
 
-    def frozen_listing(self, path: bytes, *, is_recursive: bool, is_sorted: bool) -> FrozenListing:
-        tree, now_ns = self._tree, self.now_ns()
-        return FrozenListing(
-            tree, path, is_recursive=is_recursive, is_sorted=is_sorted, now_ns=now_ns
-        )
-
     def watch(self, path: bytes, *, is_recursive: bool, is_stream: bool, since: int) -> Watcher:
-        if self._watchers_max and self._tree.hub.count >= self._watchers_max:
+        if self._watchers_max and self.tree.hub.count >= self._watchers_max:
             self.monitor.traffic.reached[Limit.WATCHERS] += 1
             raise EtcdError(TOO_MANY_REQUESTS, b"etcdserver: too many watchers")
-        return self._tree.watch(path, is_recursive=is_recursive, is_stream=is_stream, since=since)
-
-    def unwatch(self, watcher: Watcher) -> None:
-        self._tree.unwatch(watcher)
-
-    def find_file(self, path: bytes) -> Node | None:
-        return find_file(self._tree, path)
+        return self.tree.watch(path, is_recursive=is_recursive, is_stream=is_stream, since=since)
 
     def members(self) -> list[Member]:
-        return self._cluster.members
+        return self._parts.cluster.members
 
     def leader(self) -> Member | None:
         return next((m for m in self.members() if m.id == self._raft.leader_id), None)
 
     def store_stats(self) -> Mapping[str, int]:
-        return self._tree.stats.as_json(self._tree.hub.count)
+        return self.tree.stats.as_json(self.tree.hub.count)
 
     def self_stats(self) -> Mapping[str, Any]:
-        return self._stats.render_self(self.now_ns(), self._transport.render_appends())
+        return self._parts.stats.render_self(self.now_ns(), self._parts.transport.render_appends())
 
     def leader_stats(self) -> Mapping[str, Any] | None:
         if self._raft.role is not Role.LEADER:
             return None
-        return self._stats.render_leader(self._transport.render_followers())
+        return self._parts.stats.render_leader(self._parts.transport.render_followers())

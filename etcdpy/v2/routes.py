@@ -51,8 +51,6 @@ class Routes:
     `has_cors` says that browsers may ask: OPTIONS is then answered on every path.
     """
 
-    __slots__ = ("_exact", "_methods", "_subtrees", "has_cors", "has_keys")
-
     def __init__(
         self,
         exact: Mapping[bytes, Route],

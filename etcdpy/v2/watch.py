@@ -16,8 +16,6 @@ from etcdpy.v2.events import render_event
 class EventRenderer:
     """Renders an event once, however many watchers are told of it one after the other."""
 
-    __slots__ = ("_body", "_event")
-
     def __init__(self) -> None:
         self._event: Event | None = None
         self._body = b""

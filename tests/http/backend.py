@@ -20,10 +20,8 @@ from etcdpy.tree import command as tree_command
 from etcdpy.tree import members as tree_members
 from etcdpy.tree.command import Command, CommandKind
 from etcdpy.tree.event import Event
-from etcdpy.tree.frozen_listing import FrozenListing
 from etcdpy.tree.members import Member, MemberRefusal, publish, set_cluster_version
-from etcdpy.tree.node import NODES_AT_ONCE_MAX, Node
-from etcdpy.tree.reading import find_file, find_value
+from etcdpy.tree.node import NODES_AT_ONCE_MAX
 from etcdpy.tree.tree import Tree
 from etcdpy.tree.watch import Watcher
 from etcdpy.v2.auth.access import Authority
@@ -151,13 +149,6 @@ class TreeBackend:
             tree_command.apply(self.tree, sync)
             self._tell_watchers()
 
-    def find_value(self, path: bytes) -> Node | None:
-        return find_value(self.tree, path)
-
-    @property
-    def store_index(self) -> int:
-        return self.tree.index
-
     def get(self, path: bytes, *, is_recursive: bool, is_sorted: bool) -> Event:
         return self.tree.get(
             path,
@@ -165,11 +156,6 @@ class TreeBackend:
             is_sorted=is_sorted,
             now_ns=self.now_ns(),
             nodes_max=NODES_AT_ONCE_MAX,
-        )
-
-    def frozen_listing(self, path: bytes, *, is_recursive: bool, is_sorted: bool) -> FrozenListing:
-        return FrozenListing(
-            self.tree, path, is_recursive=is_recursive, is_sorted=is_sorted, now_ns=self.now_ns()
         )
 
     def linearized(self) -> "asyncio.Future[int]":
@@ -182,9 +168,6 @@ class TreeBackend:
 
     def unwatch(self, watcher: Watcher) -> None:
         self.tree.unwatch(watcher)
-
-    def find_file(self, path: bytes) -> Node | None:
-        return find_file(self.tree, path)
 
     def members(self) -> list[Member]:
         return tree_members.list_members(self.tree)

@@ -9,6 +9,7 @@ from etcdpy.http.acceptor import Arrival
 from etcdpy.http.wire import Caller, Request, Response
 from etcdpy.run.tables import CLIENT_ROUTES, CLIENT_ROUTES_WITH_DISCOVERY
 from etcdpy.tree.command import Command
+from etcdpy.tree.reading import find_file
 from etcdpy.v2.discovery_service import SIZE_MAX, TTL_S, make_token
 from tests.http.backend import TreeBackend
 from tests.http.faces import hand
@@ -23,7 +24,7 @@ def ask(backend: TreeBackend, query: bytes = b"", host: bytes = b"Host: h:1\r\n"
 
 def size_at(backend: TreeBackend, url: bytes) -> bytes:
     key = b"/1" + url.removeprefix(b"https://h:1/v2/keys")
-    node = backend.find_file(key + b"/_config/size")
+    node = find_file(backend.tree, key + b"/_config/size")
     assert node is not None
     return node.value
 

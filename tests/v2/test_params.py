@@ -17,6 +17,12 @@ def parse(query: bytes = b"", body: bytes | None = None, method: str = "PUT") ->
     return params.parse(Request(method, b"/v2/keys/a", query, FORM_TYPE, body))
 
 
+def given_in(asked: Params) -> dict[str, object]:
+    """Return what is not as by default."""
+    found = {name: getattr(asked, name) for name in dir(asked) if not name.startswith("_")}
+    return {name: value for name, value in found.items() if value != getattr(Params(), name)}
+
+
 def refusal(query: bytes, body: bytes | None = None, method: str = "PUT") -> tuple[int, bytes]:
     with pytest.raises(EtcdError) as caught:
         parse(query, body, method)
@@ -148,7 +154,7 @@ def test_the_body_comes_first_and_later_values_are_not_looked_at() -> None:
 def test_the_body_is_read_by_its_type_only() -> None:
     for kind in (b"", b"text/plain", b"application/json", b"multipart/form-data; boundary=B"):
         request = Request("PUT", b"/v2/keys/a", b"", kind, b"value=x&ttl=%zz", b"unexpected EOF")
-        assert params.parse(request) == Params()
+        assert given_in(params.parse(request)) == {}
 
 
 def test_a_bad_type_comes_before_a_bad_body_and_that_before_a_bad_query() -> None:
@@ -164,7 +170,7 @@ def test_a_bad_type_comes_before_a_bad_body_and_that_before_a_bad_query() -> Non
 
 
 def test_defaults() -> None:
-    assert parse() == Params()
-    assert parse(b"unknown=1&TTL=5&PrevExist=x&Value=y") == Params()
-    assert parse(b"", b"value=a%00b") == Params(b"a\x00b")
+    assert given_in(parse()) == {}
+    assert given_in(parse(b"unknown=1&TTL=5&PrevExist=x&Value=y")) == {}
+    assert given_in(parse(b"", b"value=a%00b")) == {"value": b"a\x00b"}
     assert parse(b"prevIndex=0").prev_index == 0

@@ -14,6 +14,8 @@ import binascii
 import logging
 import re
 from collections import OrderedDict
+from collections.abc import Awaitable, Callable
+from functools import partial
 from typing import NamedTuple
 
 from etcdpy.base.errors import UNAUTHORIZED, EtcdError
@@ -96,14 +98,8 @@ class Claim(NamedTuple):
     user: StoredUser | None
 
 
-class PendingCheck(NamedTuple):
-    """What somebody wants to do to a key who has a password that must be checked first."""
-
-    claim: Claim
-    caller: Caller
-    key: bytes
-    is_write: bool
-    is_recursive: bool
+#: Checks a password, and then what its user wants to do.  Raises: as `Authority.check_key`.
+PendingCheck = Callable[[], Awaitable[None]]
 
 
 class Authority:
@@ -122,31 +118,26 @@ class Authority:
 
         A watch is a read.  Raises: EtcdError 110 for others, 300 when too many wait for a check.
         """
-        pending = self.judge_key(caller, key, is_write=is_write, is_recursive=is_recursive)
+        pending = self.judge_key(caller, key, is_write, is_recursive)
         if pending is not None:
-            await self.settle(pending)
+            await pending()
 
     def judge_key(
-        self, caller: Caller, key: bytes, *, is_write: bool, is_recursive: bool
+        self, caller: Caller, key: bytes, is_write: bool, is_recursive: bool
     ) -> PendingCheck | None:
         """Do what `check_key` does without waiting; what has to be waited for is returned.
 
         Raises: EtcdError 110.
         """
-        user: User | None = None
-        if not caller.authorization:
-            user = self._find_certified(caller.certificate_names)
-        else:
-            found = self._recall(caller.authorization)
-            if isinstance(found, Claim):
-                return PendingCheck(found, caller, key, is_write, is_recursive)
-            user = found
-        self._judge(user, caller, key, is_write=is_write, is_recursive=is_recursive)
+        found = self._identify(caller)
+        if isinstance(found, Claim):
+            return partial(self._settle, found, caller, key, is_write, is_recursive)
+        self._judge(found, caller, key, is_write=is_write, is_recursive=is_recursive)
         return None
 
-    async def settle(self, pending: PendingCheck) -> None:
-        """Do what `check_key` does once the password has been checked.  Raises: as that."""
-        claim, caller, key, is_write, is_recursive = pending
+    async def _settle(
+        self, claim: Claim, caller: Caller, key: bytes, is_write: bool, is_recursive: bool
+    ) -> None:
         user = await self._check(claim, caller.authorization)
         self._judge(user, caller, key, is_write=is_write, is_recursive=is_recursive)
 
@@ -157,7 +148,7 @@ class Authority:
         if user is not None:
             roles = user.roles or ()
         elif caller.authorization:
-            raise _refused()
+            raise EtcdError(UNAUTHORIZED, REFUSAL)
         else:  # for whom etcd does not look whether it is recursive
             roles, is_recursive = (GUEST,), False
         for role in roles:
@@ -168,7 +159,7 @@ class Authority:
                 return
         what = "unauthenticated user on resource" if user is None else f"user {user.name} on key"
         _log.warning("auth: invalid access for %s %s.", what, _shown(key))
-        raise _refused()
+        raise EtcdError(UNAUTHORIZED, REFUSAL)
 
     async def refuse(self, caller: Caller, path: bytes) -> Response | None:
         """Return the refusal of what only root may do, None for root and while auth is off."""
@@ -184,7 +175,8 @@ class Authority:
         """Tell whether a caller has the root role, or auth is off; `path` is for the log."""
         if not self.store.is_enabled():
             return True
-        user = await self._identify(caller)
+        found = self._identify(caller)
+        user = await self._check(found, caller.authorization) if isinstance(found, Claim) else found
         if user is not None and not user.is_root:
             words = "auth: user %s does not have the root role for resource %s."
             _log.warning(words, user.name, _shown(path))
@@ -192,19 +184,11 @@ class Authority:
             _log.warning("auth: malformed basic auth encoding")
         return user is not None and user.is_root
 
-    async def _identify(self, caller: Caller) -> User | None:
-        """Return the user who asks, None for nobody that is known."""
+    def _identify(self, caller: Caller) -> User | Claim | None:
+        """Return the user who asks, or what has to be checked to know it; None for nobody."""
         header = caller.authorization
         if not header:
             return self._find_certified(caller.certificate_names)
-        found = self._recall(header)
-        return await self._check(found, header) if isinstance(found, Claim) else found
-
-    def _recall(self, header: bytes) -> User | Claim | None:
-        """Return the user whose credentials are remembered to be right, or whose are to be checked.
-
-        None for credentials that cannot be read.
-        """
         known = self.remembered.find(header)
         found = None
         if known is not None:
@@ -242,10 +226,6 @@ class Authority:
                 _log.debug("auth: authenticated user %s by cert common name.", name)
                 return found.user
         return None
-
-
-def _refused() -> EtcdError:
-    return EtcdError(UNAUTHORIZED, REFUSAL)
 
 
 def _shown(path: bytes) -> str:

@@ -173,14 +173,9 @@ class AuthChanges:
         """Make the directories and the switch, once in this process's life, as etcd does."""
         if self._has_directories:
             return
-        for path, value in ((PART, None), (USERS, None), (ROLES, None), (SWITCH, b"false")):
-            command = Command(
-                CommandKind.CREATE,
-                self._storage.now_ns(),
-                path,
-                value or b"",
-                is_dir=value is None,
-            )
+        for path, value in ((PART, b""), (USERS, b""), (ROLES, b""), (SWITCH, b"false")):
+            now_ns = self._storage.now_ns()
+            command = Command(CommandKind.CREATE, now_ns, path, value, is_dir=not value)
             try:
                 await self._storage.propose(command)
             except EtcdError as error:

@@ -24,40 +24,26 @@ def read_user(data: bytes) -> User:
             strings[name] = string_of(field, strings[name])
         elif name in lists:
             lists[name].assign(field)
-    return User(
-        strings["user"],
-        strings["password"],
-        lists["roles"].value(),
-        lists["grant"].value(),
-        lists["revoke"].value(),
-    )
+    names = {name: each.value() for name, each in lists.items()}
+    return User(strings["user"], strings["password"], **names)
 
 
 def read_role(data: bytes) -> Role:
     """Return the role in front of `data`; what follows is not looked at.  Raises: JsonError."""
     role = ""
-    permissions = _Permissions()
-    changes: dict[str, _Permissions | None] = {"grant": None, "revoke": None}
+    parts: dict[str, _Permissions] = {}
     for name, field in fields_of(gojson_reader.parse_first(data)):
         if name == "role":
             role = string_of(field, role)
-        elif name == "permissions":
-            permissions.assign(field)
-        elif name in changes:
-            changes[name] = _assigned(changes[name], field)
-    grant, revoke = changes["grant"], changes["revoke"]
-    return Role(
-        role,
-        permissions.value(),
-        None if grant is None else grant.value(),
-        None if revoke is None else revoke.value(),
-    )
+        elif name in ("grant", "revoke") and field is None:  # need not be there: null takes away
+            parts.pop(name, None)
+        elif name in ("permissions", "grant", "revoke"):
+            parts.setdefault(name, _Permissions()).assign(field)
+    return Role(role, **{name: part.value() for name, part in parts.items()})
 
 
 class _Permissions:
     """Two lists in the making."""
-
-    __slots__ = ("_lists",)
 
     def __init__(self) -> None:
         self._lists = {"read": StringList(), "write": StringList()}
@@ -74,15 +60,6 @@ class _Permissions:
     def value(self) -> Permissions:
         """Return the permissions."""
         return Permissions(*(each.value() for each in self._lists.values()))
-
-
-def _assigned(before: _Permissions | None, field: Value) -> _Permissions | None:
-    """Return what a field makes of permissions that need not be there: null takes them away."""
-    if field is None:
-        return None
-    permissions = before or _Permissions()
-    permissions.assign(field)
-    return permissions
 
 
 def render_user(user: User) -> bytes:

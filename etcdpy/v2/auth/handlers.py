@@ -16,6 +16,7 @@ from etcdpy.http.exchange import BODY_TOO_LARGE, Exchange
 from etcdpy.http.wire import JSON_TYPE, Response
 from etcdpy.v2 import failures
 from etcdpy.v2.auth import documents as auth_json
+from etcdpy.v2.auth.access import Authority
 from etcdpy.v2.auth.changes import AuthChanges
 from etcdpy.v2.auth.rules import AuthError, Role, User
 from etcdpy.v2.auth.store import AuthStore
@@ -35,56 +36,31 @@ BODY_BYTES_MAX = 64 * 1024
 
 _Named = TypeVar("_Named", User, Role)
 
-_BAD_PATH = wire.message(400, b'"Invalid path"')
-_ITEM_METHODS = frozenset(ITEM_ALLOWED.decode().split(","))
-
-
-async def _refuse_named(backend: Backend, exchange: Exchange) -> Response | None:
-    """Refuse what needs no body to be refused: of the lists, and of a user or role by its name."""
-    pieces = _pieces(exchange.path)
-    if len(pieces) > 1:
-        return _BAD_PATH
-    if exchange.head.method not in (_ITEM_METHODS if pieces else (LIST_ALLOWED.decode(),)):
-        return wire.method_not_allowed(ITEM_ALLOWED if pieces else LIST_ALLOWED)
-    return await backend.authority.refuse(exchange.caller, exchange.path)
-
-
-def _pieces(path: bytes) -> list[str]:
-    """Return what follows the kind in the path: nothing, a name, or too much."""
-    return [piece.decode("utf-8", "surrogateescape") for piece in path.rstrip(b"/").split(b"/")[4:]]
-
-
-# Handlers
+#: Does what is asked of the user or role of a name; without one, of their list.
+_Work = Callable[[Authority, Exchange, str], Awaitable[Response]]
 
 
 async def serve_users(backend: Backend, exchange: Exchange) -> Response:
     """Answer for the list of users and for each."""
-    if refusal := await _refuse_named(backend, exchange):
-        return refusal
-    store, changes = backend.authority.store, backend.authority.changes
-    pieces = _pieces(exchange.path)
-    if not pieces:
-        return await _answer(backend, _list_users(store, exchange))
-    if exchange.head.method == "GET":
-        return await _answer(backend, _get_user(store, exchange, pieces[0]))
-    if exchange.head.method == "PUT":
-        return await _answer(backend, _put_user(changes, exchange, pieces[0]))
-    return await _answer(backend, _done(changes.delete_user(pieces[0])))
+    return await _serve_named(backend, exchange, _users)
 
 
 async def serve_roles(backend: Backend, exchange: Exchange) -> Response:
     """Answer for the list of roles and for each."""
-    if refusal := await _refuse_named(backend, exchange):
+    return await _serve_named(backend, exchange, _roles)
+
+
+async def _serve_named(backend: Backend, exchange: Exchange, work: _Work) -> Response:
+    pieces = exchange.path.rstrip(b"/").split(b"/")[4:]  # nothing, a name, or too much
+    if len(pieces) > 1:
+        return wire.message(400, b'"Invalid path"')
+    allowed = ITEM_ALLOWED if pieces else LIST_ALLOWED
+    if exchange.head.method not in allowed.decode().split(","):
+        return wire.method_not_allowed(allowed)
+    if refusal := await backend.authority.refuse(exchange.caller, exchange.path):
         return refusal
-    store, changes = backend.authority.store, backend.authority.changes
-    pieces = _pieces(exchange.path)
-    if not pieces:
-        return await _answer(backend, _list_roles(store, exchange))
-    if exchange.head.method == "GET":
-        return await _answer(backend, _get_role(store, pieces[0]))
-    if exchange.head.method == "PUT":
-        return await _answer(backend, _put_role(changes, exchange, pieces[0]))
-    return await _answer(backend, _done(changes.delete_role(pieces[0])))
+    name = b"".join(pieces).decode("utf-8", "surrogateescape")
+    return await _answer(backend, work(backend.authority, exchange, name))
 
 
 async def serve_switch(backend: Backend, exchange: Exchange) -> Response:
@@ -92,12 +68,15 @@ async def serve_switch(backend: Backend, exchange: Exchange) -> Response:
     is_look = exchange.head.method == "GET"
     if not is_look and (refusal := await backend.authority.refuse(exchange.caller, exchange.path)):
         return refusal
-    store, changes = backend.authority.store, backend.authority.changes
-    is_enabled = store.is_enabled()
-    if is_look:
-        return await _answer(backend, _show(gojson.dumps({"enabled": is_enabled})))
-    change = changes.enable() if exchange.head.method == "PUT" else changes.disable()
-    return await _answer(backend, _done(change))
+    return await _answer(backend, _switch(backend.authority, exchange.head.method))
+
+
+async def _switch(authority: Authority, method: str) -> Response:
+    is_enabled = authority.store.is_enabled()  # counts as a read, whatever the method
+    if method == "GET":
+        return _show(gojson.dumps({"enabled": is_enabled}))
+    await (authority.changes.enable() if method == "PUT" else authority.changes.disable())
+    return Response(200)
 
 
 async def _answer(backend: Backend, work: Awaitable[Response]) -> Response:
@@ -121,13 +100,8 @@ def _refused(status: int, words: str, headers: bytes) -> Response:
     return wire.message(status, gojson.quote(words.encode("utf-8", "surrogateescape")), headers)
 
 
-async def _show(body: bytes, status: int = 200) -> Response:
+def _show(body: bytes, status: int = 200) -> Response:
     return Response(status, body=body + b"\n")
-
-
-async def _done(change: Awaitable[None]) -> Response:
-    await change
-    return Response(200)
 
 
 def _check_query(exchange: Exchange) -> None:
@@ -141,24 +115,28 @@ def _check_query(exchange: Exchange) -> None:
 # Users
 
 
-async def _list_users(store: AuthStore, exchange: Exchange) -> Response:
-    names = store.user_names()
-    _check_query(exchange)
-    users = [store.get_user(name) for name in names]
-    return await _show(auth_json.render_users((user, _roles_of(store, user)) for user in users))
+async def _users(authority: Authority, exchange: Exchange, name: str) -> Response:
+    store = authority.store
+    if not name:
+        names = store.user_names()
+        _check_query(exchange)
+        users = [store.get_user(name) for name in names]
+        return _show(auth_json.render_users((user, _roles_of(store, user)) for user in users))
+    if exchange.head.method == "GET":
+        user = store.get_user(name)
+        _check_query(exchange)
+        roles = [store.get_role(role) for role in user.roles or ()]
+        return _show(auth_json.render_user_with_roles(user, roles))
+    if exchange.head.method == "PUT":
+        return await _put_user(authority.changes, exchange, name)
+    await authority.changes.delete_user(name)
+    return Response(200)
 
 
 def _roles_of(store: AuthStore, user: User) -> list[Role]:
     """Return the roles of a user that exist."""
     found = [store.find_role(name) for name in user.roles or ()]
     return [role for role in found if role is not None]
-
-
-async def _get_user(store: AuthStore, exchange: Exchange, name: str) -> Response:
-    user = store.get_user(name)
-    _check_query(exchange)
-    roles = [store.get_role(role) for role in user.roles or ()]
-    return await _show(auth_json.render_user_with_roles(user, roles))
 
 
 async def _put_user(changes: AuthChanges, exchange: Exchange, name: str) -> Response:
@@ -174,20 +152,24 @@ async def _put_user(changes: AuthChanges, exchange: Exchange, name: str) -> Resp
     else:
         user, is_created = await changes.create_or_update_user(asked)
     shown = auth_json.render_user(User(user.name, roles=user.roles))
-    return await _show(shown, 201 if is_created else 200)
+    return _show(shown, 201 if is_created else 200)
 
 
 # Roles
 
 
-async def _list_roles(store: AuthStore, exchange: Exchange) -> Response:
-    names = store.role_names()
-    _check_query(exchange)
-    return await _show(auth_json.render_roles(store.get_role(name) for name in names))
-
-
-async def _get_role(store: AuthStore, name: str) -> Response:
-    return await _show(auth_json.render_role(store.get_role(name)))
+async def _roles(authority: Authority, exchange: Exchange, name: str) -> Response:
+    store = authority.store
+    if not name:
+        names = store.role_names()
+        _check_query(exchange)
+        return _show(auth_json.render_roles(store.get_role(name) for name in names))
+    if exchange.head.method == "GET":
+        return _show(auth_json.render_role(store.get_role(name)))
+    if exchange.head.method == "PUT":
+        return await _put_role(authority.changes, exchange, name)
+    await authority.changes.delete_role(name)
+    return Response(200)
 
 
 async def _put_role(changes: AuthChanges, exchange: Exchange, name: str) -> Response:
@@ -195,10 +177,10 @@ async def _put_role(changes: AuthChanges, exchange: Exchange, name: str) -> Resp
     asked = await _read_named(auth_json.read_role, exchange, b"Role", name)
     if not asked.is_update:
         await changes.create_role(asked)
-        return await _show(auth_json.render_role(asked), 201)
+        return _show(auth_json.render_role(asked), 201)
     if not asked.permissions.is_empty:
         raise RequestError(400, b"Role JSON contains both permissions and grant/revoke")
-    return await _show(auth_json.render_role(await changes.update_role(asked)))
+    return _show(auth_json.render_role(await changes.update_role(asked)))
 
 
 async def _read_named(

@@ -88,7 +88,7 @@ def with_root_role(user: User) -> User:
     return User(user.name, user.password, (*(user.roles or ()), ROOT), user.grant, user.revoke)
 
 
-# Changes
+# Changes.  Names are sorted by their code points, which is the order of their bytes.
 
 
 def merge_user(old: User, asked: User, hashed: str) -> User:
@@ -107,7 +107,7 @@ def merge_user(old: User, asked: User, hashed: str) -> User:
         if role not in roles:
             raise AuthError(409, f"Revoking ungranted role {role} for user {asked.name}")
         roles.remove(role)
-    new = User(old.name, hashed or old.password, _sorted(roles))
+    new = User(old.name, hashed or old.password, tuple(sorted(roles)))
     if new == old:
         words = "User not updated. Use grant/revoke/password to update the user."
         raise AuthError(400, words)
@@ -127,8 +127,8 @@ def merge_role(old: Role, asked: Role) -> Role:
         )
     if asked.revoke is not None:
         permissions = Permissions(
-            _sorted(set(permissions.read or ()).difference(asked.revoke.read or ())),
-            _sorted(set(permissions.write or ()).difference(asked.revoke.write or ())),
+            tuple(sorted(set(permissions.read or ()).difference(asked.revoke.read or ()))),
+            tuple(sorted(set(permissions.write or ()).difference(asked.revoke.write or ()))),
         )
     new = Role(old.name, permissions)
     if new == old:
@@ -142,12 +142,7 @@ def _granted(held: Names, asked: Names, verb: str) -> Names:
         if pattern in patterns:
             raise AuthError(409, f"Granting duplicate {verb} permission {pattern}")
         patterns.add(pattern)
-    return _sorted(patterns)
-
-
-def _sorted(names: set[str]) -> tuple[str, ...]:
-    """Return names in the order of their bytes, which is that of their code points."""
-    return tuple(sorted(names))
+    return tuple(sorted(patterns))
 
 
 # Refusals that need no more than what is asked for

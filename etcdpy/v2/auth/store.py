@@ -13,6 +13,8 @@ from etcdpy.base.errors import KEY_NOT_FOUND, EtcdError
 from etcdpy.tree.command import Command
 from etcdpy.tree.event import Event
 from etcdpy.tree.node import Node
+from etcdpy.tree.reading import find_file
+from etcdpy.tree.tree import Tree
 from etcdpy.v2.auth import documents as auth_json
 from etcdpy.v2.auth import rules as auth_rules
 from etcdpy.v2.auth.rules import AuthError, Rights, Role, User
@@ -31,6 +33,8 @@ _NAME_KEPT_MAX = 256
 class Storage(Protocol):
     """The replicated tree: the part of `backend.Backend` that auth needs."""
 
+    tree: Tree  # to be read only: changes are proposed
+
     def now_ns(self) -> int:
         """Return the wall clock, Unix nanoseconds."""
 
@@ -46,9 +50,6 @@ class Storage(Protocol):
         It has EtcdError 300 when that can't be known in time.
         Raises: EtcdError 121 when too much waits already.
         """
-
-    def find_file(self, path: bytes) -> Node | None:
-        """Return the file at `path` of the local tree, None if there is none; counted as a read."""
 
     def get(self, path: bytes, *, is_recursive: bool, is_sorted: bool) -> Event:
         """Read the local tree.
@@ -74,6 +75,7 @@ class AuthStore:
 
     def __init__(self, storage: Storage) -> None:
         self._storage = storage
+        self._tree = storage.tree
         self._read_user = lru_cache(_READ_MAX)(_read_user)
         self._read_role = lru_cache(_READ_MAX)(auth_json.read_role)
         self._read_rights = lru_cache(_READ_MAX)(_read_rights)
@@ -81,7 +83,7 @@ class AuthStore:
 
     def is_enabled(self) -> bool:
         """Tell whether auth is on."""
-        switch = self._storage.find_file(SWITCH)
+        switch = find_file(self._tree, SWITCH)
         return switch is not None and switch.value == b"true"
 
     def find_user(self, name: str) -> StoredUser | None:
@@ -138,17 +140,17 @@ class AuthStore:
 
     def _find(self, directory: bytes, name: str) -> Node | None:
         path = (self._path_of if len(name) <= _NAME_KEPT_MAX else path_of)(directory, name)
-        return None if path is None else self._storage.find_file(path)
+        return None if path is None else find_file(self._tree, path)
 
     def _names(self, directory: bytes) -> list[str]:
         try:
-            event = self._storage.get(directory, is_recursive=False, is_sorted=True)
+            nodes = self._storage.get(directory, is_recursive=False, is_sorted=True).node.nodes
         except EtcdError as error:
             if error.code != KEY_NOT_FOUND:
                 raise
             return []
         prefix_size = len(directory) + 1
-        return [_decode(node.key[prefix_size:]) for node in event.node.nodes or ()]
+        return [node.key[prefix_size:].decode("utf-8", "surrogateescape") for node in nodes or ()]
 
 
 def path_of(directory: bytes, name: str) -> bytes | None:
@@ -160,10 +162,6 @@ def path_of(directory: bytes, name: str) -> bytes | None:
 
 def _encode(name: str) -> bytes:
     return name.encode("utf-8", "surrogateescape")
-
-
-def _decode(name: bytes) -> str:
-    return name.decode("utf-8", "surrogateescape")
 
 
 def _read_user(value: bytes) -> User:

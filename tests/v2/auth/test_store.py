@@ -15,6 +15,7 @@ from etcdpy.credentials import passwords as auth_passwords
 from etcdpy.credentials.passwords import Passwords
 from etcdpy.tree.command import Command
 from etcdpy.tree.event import Event
+from etcdpy.tree.reading import find_file
 from etcdpy.v2.auth.changes import AuthChanges
 from etcdpy.v2.auth.rules import AuthError, Permissions, Role, User
 from etcdpy.v2.auth.store import AuthStore
@@ -86,7 +87,7 @@ def test_the_first_change_founds_the_directories_once(
         assert backend.tree.index == 3 + 6
 
     asyncio.run(use())
-    switch = backend.find_file(b"/2/enabled")
+    switch = find_file(backend.tree, b"/2/enabled")
     assert switch is not None
     assert switch.value == b"false"
 
