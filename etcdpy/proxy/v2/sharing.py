@@ -113,7 +113,11 @@ class SharedWatch:
             self.low = older.low
         watchers, older._watchers = older._watchers, {}
         for watcher in watchers:
-            self.join(watcher)
+            if self.covers(watcher.position):
+                self.join(watcher)
+            else:  # it did not read, and what it was to be told next is forgotten
+                watcher.home = None
+                watcher.cut()
         self._trim()
 
     def cut(self) -> int:

@@ -119,6 +119,18 @@ def test_an_older_history_goes_on_in_the_newer_one() -> None:
     assert latest.told == [3, 5, 8, 11]
 
 
+def test_who_has_fallen_out_of_an_older_history_is_cut_and_the_others_go_on() -> None:
+    older, newer = fed(0), fed(9, 11)
+    slow, other = Client(1), Client(1)
+    slow.is_paused = True
+    older.join(slow)
+    older.join(other)
+    older.add(3, body(3, sharing.HISTORY_BYTES_MAX))
+    newer.absorb(older)
+    assert (slow.is_cut, slow.told) == (True, [])
+    assert (other.is_cut, other.told) == (False, [3, 11])
+
+
 def test_an_older_history_that_overlaps_brings_only_what_is_missing() -> None:
     older, newer = fed(0, 3, 5, 11), fed(4, 5, 11)
     client = Client(4)
