@@ -6,6 +6,7 @@ from typing import Any, NamedTuple, Protocol
 from etcdpy.http.traffic import Traffic
 from etcdpy.replica.apply import Outcome
 from etcdpy.tree.command import Command
+from etcdpy.tree.event import Event
 from etcdpy.tree.members import Member
 from etcdpy.tree.watch import Watcher
 from etcdpy.v2.auth.access import Authority
@@ -78,6 +79,9 @@ class Backend(Storage, Protocol):
 
         Raises: EtcdError 121 when too much waits already, 120 when the quota is exceeded.
         """
+
+    def get(self, path: bytes, *, is_recursive: bool, is_sorted: bool) -> Event:
+        """Read the tree.  Raises: EtcdError; LargeListingError for what has to be frozen."""
 
     def watch(self, path: bytes, *, is_recursive: bool, is_stream: bool, since: int) -> Watcher:
         """Register a watch.  Raises: EtcdError 401, 121 when there are as many as may be."""

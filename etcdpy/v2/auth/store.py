@@ -51,12 +51,6 @@ class Storage(Protocol):
         Raises: EtcdError 121 when too much waits already.
         """
 
-    def get(self, path: bytes, *, is_recursive: bool, is_sorted: bool) -> Event:
-        """Read the local tree.
-
-        Raises: EtcdError; LargeListingError for a directory that has to be frozen.
-        """
-
 
 class StoredUser(NamedTuple):
     """One version of a user: whatever is changed of it, another has another index."""
@@ -74,7 +68,6 @@ class AuthStore:
     """
 
     def __init__(self, storage: Storage) -> None:
-        self._storage = storage
         self._tree = storage.tree
         self._read_user = lru_cache(_READ_MAX)(_read_user)
         self._read_role = lru_cache(_READ_MAX)(auth_json.read_role)
@@ -144,13 +137,13 @@ class AuthStore:
 
     def _names(self, directory: bytes) -> list[str]:
         try:
-            nodes = self._storage.get(directory, is_recursive=False, is_sorted=True).node.nodes
+            event = self._tree.get(directory, is_recursive=False, is_sorted=True, now_ns=0)
         except EtcdError as error:
             if error.code != KEY_NOT_FOUND:
                 raise
             return []
-        prefix_size = len(directory) + 1
-        return [node.key[prefix_size:].decode("utf-8", "surrogateescape") for node in nodes or ()]
+        names = [node.key[len(directory) + 1 :] for node in event.node.nodes or ()]
+        return [name.decode("utf-8", "surrogateescape") for name in names]
 
 
 def path_of(directory: bytes, name: str) -> bytes | None:

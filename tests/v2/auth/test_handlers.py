@@ -11,6 +11,7 @@ from collections.abc import Iterator
 import pytest
 
 from etcdpy.base.errors import RAFT_INTERNAL, EtcdError
+from etcdpy.tree.node import NODES_AT_ONCE_MAX
 from etcdpy.v2.auth.handlers import BODY_BYTES_MAX
 from tests.http.backend import TreeBackend
 from tests.http.rawsocket import Reply, connect, exchange, read_all, request
@@ -152,3 +153,16 @@ def test_a_watch_that_is_open_stays_open_when_its_user_goes(server: ServerThread
         wrote = exchange(server.port, request(b"PUT", b"/v2/keys/a", other + form, b"value=1"))
         assert wrote.status == 201
         assert b'"action":"set"' in read_all(watch)
+
+
+@pytest.mark.parametrize(("kind", "built_in_count"), [(b"user", 0), (b"role", 1)])
+def test_more_are_listed_than_keys_are_at_once(
+    server: ServerThread, kind: bytes, built_in_count: int
+) -> None:
+    count = NODES_AT_ONCE_MAX + 1
+    for number in range(count):
+        stored = b'{"%b":"%d"}' % (kind, number)
+        server.backend.tree.set(b"/2/%bs/%d" % (kind, number), value=stored, now_ns=0)
+    reply = ask(server, b"GET", b"/%bs" % kind)
+    assert reply.status == 200
+    assert reply.data.count(b'{"%b":' % kind) == count + built_in_count
