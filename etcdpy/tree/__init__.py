@@ -3,7 +3,7 @@
 The main object is `tree.Tree`: a hierarchy of files and directories with etcd's v2 semantics, a
 store index that counts changes, the last 1000 events, and the watchers.  The order of calls:
 
-    event = command.apply(tree, command)   # or EtcdError: both are results of the command
+    event = apply(tree, command)           # or EtcdError: both are results of the command
     for watcher in tree.hub.take_ready():  # those whom this command told something
         ...                                # watcher.owner takes watcher.take() to its client
 

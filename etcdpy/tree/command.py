@@ -1,19 +1,16 @@
-"""Commands: the changes that the log replicates, their msgpack form, and how each runs on a tree.
+"""Commands: the changes that the log replicates, and their msgpack form.
 
 A command is complete: it carries its proposer's clock (`now_ns`) and absolute expirations, so that
-every member that applies it arrives at the same tree.  A new kind is a new row of `APPLY` and a
-new number; numbers are never reused, because they stand in logs on disk.
+every member that applies it arrives at the same tree.  A new kind is a new row of `tree.APPLY` and
+a new number; numbers are never reused, because they stand in logs on disk.
 """
 
-from collections.abc import Callable
 from enum import IntEnum
 from typing import Final, NamedTuple
 
 import msgpack
 
-from etcdpy.tree.event import Event
 from etcdpy.tree.paths import is_clean
-from etcdpy.tree.tree import Tree
 
 
 class CommandKind(IntEnum):
@@ -75,7 +72,7 @@ def decode(data: bytes) -> Command:
     if type(pieces) is not tuple or tuple(map(type, pieces)) not in _SHAPES:
         raise ValueError("not a command: not an array of its fields")
     command = Command(*pieces)
-    if command.kind not in APPLY:
+    if command.kind not in _KINDS:
         raise ValueError(f"not a command of this version: kind {command.kind}")
     if not is_clean(command.path):
         raise ValueError(f"not a command: {command.path!r} is not a clean path")
@@ -90,90 +87,4 @@ _SHAPES = frozenset(
     for count in range(2, len(Command._fields) + 1)
 )
 
-Outcome = Event | list[Event]
-Handler = Callable[[Tree, Command], Outcome]
-
-
-def apply(tree: Tree, command: Command) -> Outcome:
-    """Do `command` on `tree`: its event, of SYNC the list of expire events.
-
-    Raises: EtcdError, which is a result of the command as well.
-    """
-    return APPLY[command.kind](tree, command)
-
-
-def _set(tree: Tree, command: Command) -> Event:
-    return tree.set(
-        command.path,
-        value=command.value,
-        is_dir=command.is_dir,
-        expiration_ns=command.expiration_ns,
-        is_refresh=command.is_refresh,
-        now_ns=command.now_ns,
-    )
-
-
-def _create(tree: Tree, command: Command) -> Event:
-    return tree.create(
-        command.path,
-        value=command.value,
-        is_dir=command.is_dir,
-        is_unique=command.is_unique,
-        expiration_ns=command.expiration_ns,
-        now_ns=command.now_ns,
-    )
-
-
-def _update(tree: Tree, command: Command) -> Event:
-    return tree.update(
-        command.path,
-        value=command.value,
-        expiration_ns=command.expiration_ns,
-        is_refresh=command.is_refresh,
-        now_ns=command.now_ns,
-    )
-
-
-def _compare_and_swap(tree: Tree, command: Command) -> Event:
-    return tree.compare_and_swap(
-        command.path,
-        value=command.value,
-        prev_value=command.prev_value,
-        prev_index=command.prev_index,
-        expiration_ns=command.expiration_ns,
-        is_refresh=command.is_refresh,
-        now_ns=command.now_ns,
-    )
-
-
-def _delete(tree: Tree, command: Command) -> Event:
-    return tree.delete(
-        command.path,
-        is_dir=command.is_dir,
-        is_recursive=command.is_recursive,
-        now_ns=command.now_ns,
-    )
-
-
-def _compare_and_delete(tree: Tree, command: Command) -> Event:
-    return tree.compare_and_delete(
-        command.path,
-        prev_value=command.prev_value,
-        prev_index=command.prev_index,
-        now_ns=command.now_ns,
-    )
-
-
-def _sync(tree: Tree, command: Command) -> list[Event]:
-    return tree.expire(command.now_ns, command.limit)
-
-
-APPLY: dict[int, Handler] = {
-    CommandKind.SET: _set,
-    CommandKind.CREATE: _create,
-    CommandKind.UPDATE: _update,
-    CommandKind.COMPARE_AND_SWAP: _compare_and_swap,
-    CommandKind.DELETE: _delete,
-    CommandKind.COMPARE_AND_DELETE: _compare_and_delete,
-    CommandKind.SYNC: _sync,
-}
+_KINDS = frozenset(map(int, CommandKind))

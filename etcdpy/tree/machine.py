@@ -7,11 +7,11 @@ goes through the two functions that are given here.
 from collections.abc import Callable
 
 from etcdpy.tree import members
-from etcdpy.tree.command import APPLY, Command, CommandKind, Outcome, decode
+from etcdpy.tree.command import Command, CommandKind, decode
 from etcdpy.tree.replacement import replace_state, tell
 from etcdpy.tree.snapshot_content import Capture
 from etcdpy.tree.snapshot_restore import Restorer
-from etcdpy.tree.tree import Tree
+from etcdpy.tree.tree import APPLY, Outcome, Tree
 
 #: Of the machine; it stands in logs on disk.
 NUMBER = 1

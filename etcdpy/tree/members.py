@@ -16,10 +16,10 @@ from enum import Enum
 from typing import Any
 
 from etcdpy.base.errors import ContentError, EtcdError
-from etcdpy.tree.command import Command, CommandKind, apply
+from etcdpy.tree.command import Command, CommandKind
 from etcdpy.tree.node import Node
 from etcdpy.tree.paths import MEMBERS_PART
-from etcdpy.tree.tree import Tree
+from etcdpy.tree.tree import Tree, apply
 
 MEMBERS = b"/0/members"
 REMOVED_MEMBERS = b"/0/removed_members"

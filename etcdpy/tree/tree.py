@@ -8,6 +8,8 @@ error's cause is one too.  `now_ns` is the command's clock and serves only to co
 The hot operations are written out rather than shared: tests/tree/measure.py has their cost.
 """
 
+from collections.abc import Callable
+
 from etcdpy.base.errors import (
     COMPARE_FAILED,
     DIRECTORY_NOT_EMPTY,
@@ -16,6 +18,7 @@ from etcdpy.base.errors import (
     ROOT_READ_ONLY,
     EtcdError,
 )
+from etcdpy.tree.command import Command, CommandKind
 from etcdpy.tree.digest import digest_of
 from etcdpy.tree.event import (
     COMPARE_AND_DELETE,
@@ -115,20 +118,12 @@ class Tree:
 
     # Writing
 
-    def set(
-        self,
-        path: bytes,
-        *,
-        value: bytes = b"",
-        is_dir: bool = False,
-        expiration_ns: int | None = None,
-        is_refresh: bool = False,
-        now_ns: int,
-    ) -> Event:
+    def set(self, command: Command) -> Event:
         """Make a file or directory at `path`, in the place of the file that may be there.
 
         Raises: EtcdError 104, 100 (refresh of nothing), 107, 102.
         """
+        path, value, is_refresh = command.path, command.value, command.is_refresh
         node, depth, names = descend(self.root, path)
         prev: NodeView | None = None
         if depth == len(names):
@@ -136,7 +131,7 @@ class Tree:
                 self.stats.sets_fail += 1
                 code, cause = (ROOT_READ_ONLY, ROOT) if path in READ_ONLY else (NOT_A_FILE, path)
                 raise EtcdError(code, cause, self.index)
-            prev = view(node, path, now_ns)
+            prev = view(node, path, command.now_ns)
             if is_refresh:
                 value = node.value
         elif is_refresh or node.children is None:
@@ -146,27 +141,17 @@ class Tree:
         index = self.index = self.index + 1
         if prev is None:
             node = self._graft(node, names, depth)
-        shown = self._write_new(
-            node, path, value, is_dir=is_dir, expiration_ns=expiration_ns, now_ns=now_ns
-        )
+        shown = self._write_new(node, path, value, command)
         return self._publish(new_event((SET, shown, prev, index, is_refresh)))
 
-    def create(
-        self,
-        path: bytes,
-        *,
-        value: bytes = b"",
-        is_dir: bool = False,
-        is_unique: bool = False,
-        expiration_ns: int | None = None,
-        now_ns: int,
-    ) -> Event:
+    def create(self, command: Command) -> Event:
         """Make a file or directory where there is nothing.
 
         With `is_unique` it is a child of `path`, named by the new index.
         Raises: EtcdError 107, 104, 105.
         """
-        if is_unique:
+        path = command.path
+        if command.is_unique:
             path = below(path) + b"%020d" % (self.index + 1)
         if path in READ_ONLY:
             self.stats.create_fail += 1
@@ -182,25 +167,16 @@ class Tree:
         self.stats.create_success += 1
         index = self.index = self.index + 1
         node = self._graft(node, names, depth)
-        shown = self._write_new(
-            node, path, value, is_dir=is_dir, expiration_ns=expiration_ns, now_ns=now_ns
-        )
+        shown = self._write_new(node, path, command.value, command)
         return self._publish(new_event((CREATE, shown, None, index, False)))
 
-    def update(
-        self,
-        path: bytes,
-        *,
-        value: bytes = b"",
-        expiration_ns: int | None = None,
-        is_refresh: bool = False,
-        now_ns: int,
-    ) -> Event:
+    def update(self, command: Command) -> Event:
         """Replace a file's value and TTL, or a directory's TTL.
 
         A directory keeps its modified index; only the event shows the new one.
         Raises: EtcdError 107, 104, 100, 102 (a directory takes no value).
         """
+        path = command.path
         if path in READ_ONLY:
             self.stats.update_success += 1
             raise EtcdError(ROOT_READ_ONLY, ROOT, self.index)
@@ -209,28 +185,16 @@ class Tree:
             self.stats.update_fail += 1
             raise unreachable(node, depth, names, self.index)
         self.stats.update_success += 1
-        if node.children is not None and value:
+        if node.children is not None and command.value:
             raise EtcdError(NOT_A_FILE, path, self.index)
-        new_value = None if is_refresh else value
-        return self._rewrite(
-            UPDATE, node, path, new_value, expiration_ns=expiration_ns, now_ns=now_ns
-        )
+        return self._rewrite(UPDATE, node, command)
 
-    def compare_and_swap(
-        self,
-        path: bytes,
-        *,
-        value: bytes = b"",
-        prev_value: bytes | None = None,
-        prev_index: int = 0,
-        expiration_ns: int | None = None,
-        is_refresh: bool = False,
-        now_ns: int,
-    ) -> Event:
+    def compare_and_swap(self, command: Command) -> Event:
         """Replace a file's value and TTL if it is as expected.
 
         Raises: EtcdError 107, 104, 100, 102, 101.
         """
+        path = command.path
         if path in READ_ONLY:
             self.stats.compare_and_swap_success += 1
             raise EtcdError(ROOT_READ_ONLY, ROOT, self.index)
@@ -240,22 +204,20 @@ class Tree:
             refusal = unreachable(node, depth, names, self.index)
         elif node.children is not None:
             refusal = EtcdError(NOT_A_FILE, path, self.index)
-        elif difference := find_difference(node, prev_value, prev_index):
+        elif difference := find_difference(node, command.prev_value, command.prev_index):
             refusal = EtcdError(COMPARE_FAILED, difference, self.index)
         if refusal is not None:
             self.stats.compare_and_swap_fail += 1
             raise refusal
         self.stats.compare_and_swap_success += 1
-        new_value = None if is_refresh else value
-        return self._rewrite(
-            COMPARE_AND_SWAP, node, path, new_value, expiration_ns=expiration_ns, now_ns=now_ns
-        )
+        return self._rewrite(COMPARE_AND_SWAP, node, command)
 
-    def delete(self, path: bytes, *, is_dir: bool, is_recursive: bool, now_ns: int) -> Event:
+    def delete(self, command: Command) -> Event:
         """Remove a file, an empty directory (`is_dir`) or a whole subtree (`is_recursive`).
 
         Raises: EtcdError 107, 104, 100, 102, 108.
         """
+        path = command.path
         if path in READ_ONLY:
             self.stats.delete_success += 1
             raise EtcdError(ROOT_READ_ONLY, ROOT, self.index)
@@ -263,8 +225,8 @@ class Tree:
         refusal: EtcdError | None = None
         if depth != len(names):
             refusal = unreachable(node, depth, names, self.index)
-        elif node.children is not None and not is_recursive:
-            if not is_dir:
+        elif node.children is not None and not command.is_recursive:
+            if not command.is_dir:
                 refusal = EtcdError(NOT_A_FILE, path, self.index)
             elif node.children:
                 refusal = EtcdError(DIRECTORY_NOT_EMPTY, path, self.index)
@@ -272,15 +234,14 @@ class Tree:
             self.stats.delete_fail += 1
             raise refusal
         self.stats.delete_success += 1
-        return self._remove(DELETE, node, path, names, now_ns)
+        return self._remove(DELETE, node, path, names, command.now_ns)
 
-    def compare_and_delete(
-        self, path: bytes, *, prev_value: bytes | None = None, prev_index: int = 0, now_ns: int
-    ) -> Event:
+    def compare_and_delete(self, command: Command) -> Event:
         """Remove a file if it is as expected.
 
         Raises: EtcdError 104, 100, 102 (also for the root), 101.
         """
+        path = command.path
         node, depth, names = descend(self.root, path)
         if depth != len(names):
             self.stats.compare_and_delete_fail += 1
@@ -288,9 +249,9 @@ class Tree:
         self.stats.compare_and_delete_success += 1
         if node.children is not None:
             raise EtcdError(NOT_A_FILE, path, self.index)
-        if difference := find_difference(node, prev_value, prev_index):
+        if difference := find_difference(node, command.prev_value, command.prev_index):
             raise EtcdError(COMPARE_FAILED, difference, self.index)
-        return self._remove(COMPARE_AND_DELETE, node, path, names, now_ns)
+        return self._remove(COMPARE_AND_DELETE, node, path, names, command.now_ns)
 
     # Expiry
 
@@ -353,21 +314,12 @@ class Tree:
             self.usage.add(names[depth:])
         return graft(node, names[depth:], self.index)
 
-    def _write_new(
-        self,
-        node: Node,
-        path: bytes,
-        value: bytes,
-        *,
-        is_dir: bool,
-        expiration_ns: int | None,
-        now_ns: int,
-    ) -> NodeView:
+    def _write_new(self, node: Node, path: bytes, value: bytes, command: Command) -> NodeView:
         """Make `node` a new file or directory of the current index and return its view.
 
         A replaced file keeps its Node: nothing outside the tree holds one.
         """
-        index = self.index
+        index, is_dir, expiration_ns = self.index, command.is_dir, command.expiration_ns
         if expiration_ns is not None and expiration_ns < EXPIRATION_NS_MIN:
             expiration_ns = None
         if expiration_ns is not None or node.expiration_ns is not None:
@@ -382,37 +334,29 @@ class Tree:
         if grown and path.startswith(_KEYS_PREFIX):
             self.usage.size_bytes += grown
         node.value = value
-        ttl = 0 if expiration_ns is None else ttl_s(expiration_ns, now_ns)
+        ttl = 0 if expiration_ns is None else ttl_s(expiration_ns, command.now_ns)
         return new_view((path, shown_value, is_dir, expiration_ns, ttl, None, index, index))
 
-    def _rewrite(
-        self,
-        action: str,
-        node: Node,
-        path: bytes,
-        value: bytes | None,
-        *,
-        expiration_ns: int | None,
-        now_ns: int,
-    ) -> Event:
+    def _rewrite(self, action: str, node: Node, command: Command) -> Event:
         """Replace value and TTL of a node that stays; of a directory, the TTL only.
 
-        No value is a refresh: the old one stays.  An expiration is taken literally here, however
+        At a refresh the old value stays.  An expiration is taken literally here, however
         long ago; 0 is etcd's form of none.
         """
+        path, value, now_ns = command.path, command.value, command.now_ns
         prev = view(node, path, now_ns)
         index = self.index = self.index + 1
         if node.children is None:
             node.modified_index = index
-            if value is not None:
+            if not command.is_refresh:
                 grown = len(value) - len(node.value)
                 if grown and path.startswith(_KEYS_PREFIX):
                     self.usage.size_bytes += grown
                 node.value = value
-        self.expiry.move(path, node.expiration_ns, expiration_ns or None)
-        node.expiration_ns = expiration_ns or None
+        self.expiry.move(path, node.expiration_ns, command.expiration_ns or None)
+        node.expiration_ns = command.expiration_ns or None
         shown = view(node, path, now_ns)._replace(modified_index=index)
-        return self._publish(new_event((action, shown, prev, index, value is None)))
+        return self._publish(new_event((action, shown, prev, index, command.is_refresh)))
 
     def _remove(
         self, action: str, node: Node, path: bytes, names: list[bytes], now_ns: int
@@ -443,3 +387,24 @@ class Tree:
         if self.hub.count and not event.is_refresh:
             self.hub.notify(event)
         return event
+
+
+Outcome = Event | list[Event]
+
+APPLY: dict[int, Callable[[Tree, Command], Outcome]] = {
+    CommandKind.SET: Tree.set,
+    CommandKind.CREATE: Tree.create,
+    CommandKind.UPDATE: Tree.update,
+    CommandKind.COMPARE_AND_SWAP: Tree.compare_and_swap,
+    CommandKind.DELETE: Tree.delete,
+    CommandKind.COMPARE_AND_DELETE: Tree.compare_and_delete,
+    CommandKind.SYNC: lambda tree, command: tree.expire(command.now_ns, command.limit),
+}
+
+
+def apply(tree: Tree, command: Command) -> Outcome:
+    """Do `command` on `tree`: its event, of SYNC the list of expire events.
+
+    Raises: EtcdError, which is a result of the command as well.
+    """
+    return APPLY[command.kind](tree, command)

@@ -10,6 +10,7 @@ from etcdpy.tree.tree import Tree
 from tests.cluster.recovered import find_faults
 from tests.simulation.disk import save_snapshot
 from tests.startup.test_start_up import Start
+from tests.tree import writes
 from tests.tree.rows import rows
 
 NAMES = ("m1", "m2", "m3")
@@ -28,7 +29,7 @@ def directories(tmp_path: Path) -> dict[str, Path]:
 
 def save_another_state(directory: Path) -> None:
     tree = Tree()
-    tree.set(b"/1/a", value=b"v", now_ns=0)
+    writes.set_(tree, b"/1/a", value=b"v", now_ns=0)
     with Start(directory.parent) as start:
         meta = SnapshotMeta(LAST, 1, ConfState((start.member_id,), ()))
         save_snapshot(start.storage, meta, ((TREE, row) for row in rows(tree)))

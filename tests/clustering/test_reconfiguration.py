@@ -16,9 +16,9 @@ from etcdpy.clustering.reconfiguration import (
     Reconfiguration,
 )
 from etcdpy.consensus.messages import ConfChange, ConfChangeKind
-from etcdpy.tree import command, members
+from etcdpy.tree import members
 from etcdpy.tree.members import Member, MemberRefusal
-from etcdpy.tree.tree import Tree
+from etcdpy.tree.tree import Tree, apply
 from tests.harness.virtual_time import run_virtual
 
 TIMEOUT_S = 7.0
@@ -58,7 +58,7 @@ class Rig:
             assert apply_change(self.tree, change_to_add(member), CLUSTER_ID) is None
             if member_id not in unstarted:
                 name = members.publish(member_id, f"m{member_id}", [], now_ns=0)
-                command.apply(self.tree, name)
+                apply(self.tree, name)
         self.reconfiguration = Reconfiguration(
             self.tree,
             ME,

@@ -16,13 +16,12 @@ from etcdpy.base.logs import find_level
 from etcdpy.clustering.identity import derive_member_id
 from etcdpy.http.traffic import Traffic
 from etcdpy.replica.apply import Outcome
-from etcdpy.tree import command as tree_command
 from etcdpy.tree import members as tree_members
 from etcdpy.tree.command import Command, CommandKind
 from etcdpy.tree.event import Event
 from etcdpy.tree.members import Member, MemberRefusal, publish, set_cluster_version
 from etcdpy.tree.node import NODES_AT_ONCE_MAX
-from etcdpy.tree.tree import Tree
+from etcdpy.tree.tree import Tree, apply
 from etcdpy.tree.watch import Watcher
 from etcdpy.v2.auth.access import Authority
 from etcdpy.v2.backend import RaftStatus
@@ -90,8 +89,8 @@ class TreeBackend:
         self._started_ns = time.time_ns()
         now_ns = self._started_ns
         tree_members.add_member(self.tree, Member(MEMBER_ID, (PEER_URL,)), now_ns)
-        tree_command.apply(self.tree, publish(MEMBER_ID, "default", (CLIENT_URL,), now_ns))
-        tree_command.apply(self.tree, set_cluster_version(CLUSTER_VERSION, now_ns))
+        apply(self.tree, publish(MEMBER_ID, "default", (CLIENT_URL,), now_ns))
+        apply(self.tree, set_cluster_version(CLUSTER_VERSION, now_ns))
         assert self.tree.index == 3
 
     @property
@@ -111,7 +110,7 @@ class TreeBackend:
     def submit(self, command: Command, outcome: Outcome) -> None:
         self.commit += 1
         try:
-            event = tree_command.apply(self.tree, command)
+            event = apply(self.tree, command)
         except EtcdError as refusal:
             outcome.set_exception(refusal)
         else:
@@ -146,7 +145,7 @@ class TreeBackend:
         if self.tree.has_expiring:
             self.commit += 1
             sync = Command(CommandKind.SYNC, self.now_ns(), limit=1000)
-            tree_command.apply(self.tree, sync)
+            apply(self.tree, sync)
             self._tell_watchers()
 
     def get(self, path: bytes, *, is_recursive: bool, is_sorted: bool) -> Event:

@@ -18,6 +18,7 @@ from etcdpy.run.tables import CLIENT_ROUTES
 from etcdpy.v2 import keys
 from tests.http.alone import Transport, connect
 from tests.http.backend import TreeBackend
+from tests.tree import writes
 
 VALUE = b"x" * 256
 FORM = b"value=" + VALUE
@@ -51,7 +52,7 @@ def parts() -> None:
     backend = TreeBackend()
     plan = keys.parse(put, 1)
     assert isinstance(plan, keys.Write)
-    event = backend.tree.set(plan.command.path, value=VALUE, now_ns=1)
+    event = writes.set_(backend.tree, plan.command.path, value=VALUE, now_ns=1)
     renderer = keys.KeysRenderer(backend.cluster_id)
     status = backend.raft_status()
     body = keys.body_of(event, False)
@@ -71,7 +72,7 @@ def guard(backend: TreeBackend, headers: bytes) -> None:
         (b"/2/enabled", b"true"),
         (b"/2/users/root", b'{"user":"root","password":"","roles":["root"]}'),
     ):
-        backend.tree.set(path, value=value, now_ns=1)
+        writes.set_(backend.tree, path, value=value, now_ns=1)
     user = backend.authority.store.find_user("root")
     assert user is not None
     backend.authority.remembered.add(headers, user)

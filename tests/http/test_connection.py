@@ -22,6 +22,7 @@ from tests.http.alone import connect as connect_alone
 from tests.http.backend import TreeBackend
 from tests.http.rawsocket import FORM_HEAD, connect, exchange, put, read_all, read_response, request
 from tests.http.server import ServerThread
+from tests.tree import writes
 
 BAD = b"GET /version HTTP/1.1\r\nHost: x\r\nHost: y\r\n\r\n"
 CHUNKED = b"Transfer-Encoding: chunked\r\n"
@@ -261,7 +262,7 @@ def test_a_body_that_breaks_under_a_large_listing_ends_the_connection_with_it() 
     async def main() -> None:
         backend, transport = TreeBackend(), Transport(full_bytes=1)
         for number in range(NODES_AT_ONCE_MAX + 1):
-            backend.tree.set(b"/1/d/%d" % number, value=b"v", now_ns=0)
+            writes.set_(backend.tree, b"/1/d/%d" % number, value=b"v", now_ns=0)
         server, connection = await connect_alone(backend, transport)
         listing = request(b"GET", b"/v2/keys/d", CHUNKED, is_last=False)
         connection.data_received(listing + b"5\r\nhello\r\n")

@@ -17,6 +17,7 @@ from etcdpy.tree.machine import NUMBER as TREE
 from etcdpy.tree.tree import Tree
 from tests.store.helpers import Storage, open_store, simulated
 from tests.store.simulated_files import SimulatedFiles
+from tests.tree import writes
 from tests.tree.rows import first_rows, rows
 
 META = SnapshotMeta(40, 3, ConfState((1, 2), ()))
@@ -32,7 +33,7 @@ def _nothing_stays_frozen() -> Iterator[None]:
 def leaders_tree() -> Tree:
     tree = Tree()
     for number in range(40):
-        tree.set(b"/1/k%d" % (number % 7), value=b"v%d" % number, now_ns=0)
+        writes.set_(tree, b"/1/k%d" % (number % 7), value=b"v%d" % number, now_ns=0)
     return tree
 
 
@@ -177,7 +178,7 @@ URLS = b'{"peerURLs":["http://127.0.0.1:1"]}'
 def test_a_tree_of_no_cluster_is_refused(path: bytes, value: bytes, reason: str) -> None:
     rig = Rig()
     tree = leaders_tree()
-    tree.set(path, value=value, now_ns=0)
+    writes.set_(tree, path, value=value, now_ns=0)
     with pytest.raises(PeerError, match=reason):
         rig.receive(tree)
 

@@ -23,6 +23,7 @@ from tests.replica import ledger
 from tests.replica.ledger import Ledger, Written
 from tests.simulation.disk import RESTORERS
 from tests.store.helpers import Storage, entry, open_store, simulated
+from tests.tree import writes
 
 SNAPSHOT_COUNT = 5
 TAIL_COUNT = 5000
@@ -59,7 +60,7 @@ class Rig:
         self.storage.stabilise(HardState(1, 1, 10), entries)
         self.tree = Tree()
         for number in range(10):
-            self.tree.set(b"/1/k%d" % number, value=b"v", now_ns=0)
+            writes.set_(self.tree, b"/1/k%d" % number, value=b"v", now_ns=0)
         self.ledger = Ledger(Random(1), (Written(9, 1, 2, b"note"),), since=2)
         self.driver = FakeDriver()
         self.driver.places = lambda: SnapshotMeta(10, 1, CONF)
@@ -288,7 +289,7 @@ def test_one_is_given_up_between_two_slices_when_the_member_stops(
     async def test() -> None:
         rig = Rig()
         for number in range(20):
-            rig.tree.set(b"/1/more/%d" % number, value=b"v", now_ns=0)
+            writes.set_(rig.tree, b"/1/more/%d" % number, value=b"v", now_ns=0)
         rig.snapshotter.note_applied(10)
         began_s = asyncio.get_running_loop().time()
         await asyncio.sleep(2.5 * REST_S)
@@ -314,7 +315,7 @@ def test_one_is_given_up_when_the_tree_became_another() -> None:
 
         later = Tree()
         for _ in range(20):
-            later.set(b"/1/other", value=b"v", now_ns=0)
+            writes.set_(later, b"/1/other", value=b"v", now_ns=0)
         rig.driver.places = place
         assert await rig.take() == SnapshotMeta()
         assert count == 2

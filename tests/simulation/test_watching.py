@@ -6,6 +6,7 @@ from etcdpy.tree.event import Event
 from etcdpy.tree.tree import Tree
 from tests.simulation.violation import Violation
 from tests.simulation.watching import Session
+from tests.tree import writes
 
 
 def _session(path: bytes = b"/1/a", *, is_stream: bool = False) -> Session:
@@ -18,7 +19,7 @@ def _wake(tree: Tree) -> None:
 
 
 def _set(tree: Tree, path: bytes) -> Event:
-    event = tree.set(path, value=b"x", now_ns=0)
+    event = writes.set_(tree, path, value=b"x", now_ns=0)
     _wake(tree)
     return event
 
@@ -74,6 +75,6 @@ def test_a_stream_may_be_told_of_a_removal_twice() -> None:
     session = _session(is_stream=True)
     session.connect(tree)
     truth = [_set(tree, b"/1/a")]
-    truth.append(tree.delete(b"/1/a", is_dir=False, is_recursive=False, now_ns=0))
+    truth.append(writes.delete(tree, b"/1/a", is_dir=False, is_recursive=False, now_ns=0))
     _wake(tree)
     session.check(truth, 2)

@@ -26,6 +26,7 @@ from etcdpy.tree.members import Member
 from etcdpy.tree.tree import Tree
 from tests.harness.fake_peer import CLUSTER_ID, FakePeer, row
 from tests.simulation.disk import save_snapshot
+from tests.tree import writes
 from tests.tree.rows import rows
 
 
@@ -109,7 +110,7 @@ def test_a_start_cut_short_is_not_taken_over_by_other_settings(
 
 def test_a_restart_loads_the_snapshot(tmp_path: Path) -> None:
     tree = Tree()
-    tree.set(b"/1/a", value=b"v", now_ns=0)
+    writes.set_(tree, b"/1/a", value=b"v", now_ns=0)
     with Start(tmp_path) as start:
         meta = SnapshotMeta(1, 1, ConfState((start.member_id,), ()))
         save_snapshot(start.storage, meta, ((TREE, row) for row in rows(tree)))

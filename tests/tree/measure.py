@@ -11,9 +11,10 @@ import timeit
 from collections.abc import Callable
 from typing import TypeVar
 
-from etcdpy.tree.command import Command, CommandKind, apply, decode, encode
+from etcdpy.tree.command import Command, CommandKind, decode, encode
 from etcdpy.tree.event import NodeView, new_view
-from etcdpy.tree.tree import Tree
+from etcdpy.tree.tree import Tree, apply
+from tests.tree import writes
 from tests.tree.rows import restore, rows
 
 NOW_NS = 1_790_000_000 * 10**9
@@ -45,16 +46,18 @@ def operations() -> None:
     view = (key, VALUE, False, None, 0, None, 1, 1)
     microseconds("NodeView(*fields)", lambda: NodeView(*view))
     microseconds("new_view(fields)", lambda: new_view(view))
-    microseconds("set, existing key", lambda: tree.set(key, value=VALUE, now_ns=NOW_NS))
+    microseconds("set, existing key", lambda: writes.set_(tree, key, value=VALUE, now_ns=NOW_NS))
     microseconds("get", lambda: tree.get(key, is_recursive=False, is_sorted=False, now_ns=NOW_NS))
     microseconds(
         "set with ttl, existing key",
-        lambda: tree.set(ttl, value=VALUE, expiration_ns=NOW_NS + tree.index, now_ns=NOW_NS),
+        lambda: writes.set_(
+            tree, ttl, value=VALUE, expiration_ns=NOW_NS + tree.index, now_ns=NOW_NS
+        ),
     )
 
     def create_and_delete() -> None:
-        tree.create(new, value=VALUE, now_ns=NOW_NS)
-        tree.delete(new, is_dir=False, is_recursive=False, now_ns=NOW_NS)
+        writes.create(tree, new, value=VALUE, now_ns=NOW_NS)
+        writes.delete(tree, new, is_dir=False, is_recursive=False, now_ns=NOW_NS)
 
     microseconds("create and delete", create_and_delete)
     command = Command(CommandKind.SET, NOW_NS, key, VALUE)
@@ -64,7 +67,7 @@ def operations() -> None:
     microseconds("decode", lambda: decode(data))
     tree.watch(b"/1/else", is_recursive=True, is_stream=True, since=0)
     microseconds(
-        "set, someone watches elsewhere", lambda: tree.set(key, value=VALUE, now_ns=NOW_NS)
+        "set, someone watches elsewhere", lambda: writes.set_(tree, key, value=VALUE, now_ns=NOW_NS)
     )
 
 
@@ -72,7 +75,7 @@ def watchers() -> None:
     tree = Tree()
     for _ in range(10_000):
         tree.watch(b"/1/a", is_recursive=False, is_stream=False, since=0)
-    seconds("set that tells 10,000 watchers", lambda: tree.set(b"/1/a", now_ns=NOW_NS))
+    seconds("set that tells 10,000 watchers", lambda: writes.set_(tree, b"/1/a", now_ns=NOW_NS))
 
 
 def expiries() -> None:
@@ -81,7 +84,7 @@ def expiries() -> None:
     def fill() -> None:
         for number in range(100_000):
             path = b"/1/%d/%d" % (number % 100, number)
-            tree.set(path, expiration_ns=NOW_NS + number % 977, now_ns=NOW_NS)
+            writes.set_(tree, path, expiration_ns=NOW_NS + number % 977, now_ns=NOW_NS)
 
     seconds("100,000 sets with ttl", fill)
     seconds("100,000 expiries", lambda: tree.expire(NOW_NS + 1000, 100_000))
@@ -93,8 +96,11 @@ def million() -> None:
 
     def fill() -> None:
         for number in range(KEYS_MAX):
-            tree.set(
-                b"/1/dir%d/key%d" % (number % 1000, number), value=b"%0100d" % number, now_ns=0
+            writes.set_(
+                tree,
+                b"/1/dir%d/key%d" % (number % 1000, number),
+                value=b"%0100d" % number,
+                now_ns=0,
             )
 
     seconds("1,000,000 sets of 100-byte values", fill)
@@ -106,7 +112,7 @@ def million() -> None:
     seconds(
         "recursive delete of everything",
         lambda: [
-            tree.delete(b"/1/dir%d" % number, is_dir=True, is_recursive=True, now_ns=0)
+            writes.delete(tree, b"/1/dir%d" % number, is_dir=True, is_recursive=True, now_ns=0)
             for number in range(1000)
         ],
     )

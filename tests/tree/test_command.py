@@ -8,9 +8,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from etcdpy.base.errors import KEY_NOT_FOUND, EtcdError
-from etcdpy.tree.command import APPLY, Command, CommandKind, apply, decode, encode
+from etcdpy.tree.command import Command, CommandKind, decode, encode
 from etcdpy.tree.event import Event
-from etcdpy.tree.tree import Tree
+from etcdpy.tree.tree import APPLY, Tree, apply
 
 INT64 = st.integers(-(2**63), 2**63 - 1)
 UINT64 = st.integers(0, 2**64 - 1)

@@ -11,6 +11,7 @@ from etcdpy.tree.frozen_listing import END, PAUSE, FrozenListing
 from etcdpy.tree.node import LargeListingError
 from etcdpy.tree.tree import Tree
 from tests.harness.together import together
+from tests.tree import writes
 from tests.tree.test_snapshot_content import NOW_NS, change
 
 SEEDS = 200 * int(os.environ.get("ETCDPY_SOAK_EXAMPLES", "1"))
@@ -105,8 +106,8 @@ def test_listings_show_one_index_while_the_tree_goes_on(seed: int) -> None:
 def test_many_names_are_sorted_in_runs() -> None:
     tree = Tree()
     for number in random.Random(1).sample(range(10_000), 5_000):
-        tree.set(b"/1/d/%d" % number, value=b"v", now_ns=0)
-    tree.set(b"/1/d/_hidden", value=b"v", now_ns=0)
+        writes.set_(tree, b"/1/d/%d" % number, value=b"v", now_ns=0)
+    writes.set_(tree, b"/1/d/_hidden", value=b"v", now_ns=0)
     listing = FrozenListing(tree, b"/1/d", is_recursive=False, is_sorted=True, now_ns=0)
     rows = list(listing.rows())
     keys = [shown.key for shown, _ in rows if shown is not None]
@@ -123,14 +124,14 @@ def test_the_oldest_listing_is_given_up_when_too_much_has_changed(
     )
     tree = Tree()
     for number in range(20):
-        tree.set(b"/1/k%d" % number, value=b"old", now_ns=0)
+        writes.set_(tree, b"/1/k%d" % number, value=b"old", now_ns=0)
     first = FrozenListing(tree, b"/1", is_recursive=False, is_sorted=False, now_ns=0)
     for number in range(5):
-        tree.set(b"/1/k%d" % number, value=b"new", now_ns=0)
+        writes.set_(tree, b"/1/k%d" % number, value=b"new", now_ns=0)
     second = FrozenListing(tree, b"/1", is_recursive=False, is_sorted=False, now_ns=0)
     for _ in range(3):  # only the first change of a key is noted
         for number in range(5, 11):
-            tree.set(b"/1/k%d" % number, value=b"new", now_ns=0)
+            writes.set_(tree, b"/1/k%d" % number, value=b"new", now_ns=0)
     assert (first.is_void, second.is_void) == (True, False)
     values = [shown.value for shown, _ in second.rows() if shown is not None and shown.value]
     assert values.count(b"new") == 5
@@ -143,16 +144,16 @@ def test_large_values_and_wide_directories_are_noted_at_their_size(
 ) -> None:
     monkeypatch.setattr(old_values, "OLD_BYTES_MAX", 100_000)
     tree = Tree()
-    tree.set(b"/1/large", value=b"v" * 100_000, now_ns=0)
+    writes.set_(tree, b"/1/large", value=b"v" * 100_000, now_ns=0)
     first = FrozenListing(tree, b"/1", is_recursive=True, is_sorted=False, now_ns=0)
-    tree.set(b"/1/large", value=b"small", now_ns=0)
+    writes.set_(tree, b"/1/large", value=b"small", now_ns=0)
     assert first.is_void
     second = FrozenListing(tree, b"/1", is_recursive=True, is_sorted=False, now_ns=0)
     for number in range(100_000 // old_values.OLD_VALUE_BYTES):
-        tree.set(b"/1/d/%d" % number, value=b"v", now_ns=0)
+        writes.set_(tree, b"/1/d/%d" % number, value=b"v", now_ns=0)
     assert not second.is_void
-    tree.delete(b"/1/d", is_dir=True, is_recursive=True, now_ns=0)
-    tree.set(b"/1/large", value=b"last", now_ns=0)
+    writes.delete(tree, b"/1/d", is_dir=True, is_recursive=True, now_ns=0)
+    writes.set_(tree, b"/1/large", value=b"last", now_ns=0)
     assert second.is_void
 
 
@@ -162,7 +163,7 @@ def test_a_listing_that_is_too_large_is_refused_and_not_counted(
 ) -> None:
     tree = Tree()
     for path in (b"/1/a/x", b"/1/a/y", b"/1/b"):
-        tree.set(path, value=b"v", now_ns=0)
+        writes.set_(tree, path, value=b"v", now_ns=0)
 
     def get(nodes: int) -> None:
         tree.get(b"/1", is_recursive=is_recursive, is_sorted=False, now_ns=0, nodes_max=nodes)

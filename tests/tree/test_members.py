@@ -4,9 +4,10 @@ import pytest
 
 from etcdpy.base.errors import FatalError
 from etcdpy.tree import members
-from etcdpy.tree.command import Command, CommandKind, apply
+from etcdpy.tree.command import Command, CommandKind
 from etcdpy.tree.members import Member, MemberRefusal
-from etcdpy.tree.tree import Tree
+from etcdpy.tree.tree import Tree, apply
+from tests.tree import writes
 
 ID_1, ID_2 = 0x9E737FEBB6B99EEE, 0x5302E706B84D961
 URLS = ("http://127.0.0.1:2380",)
@@ -28,7 +29,7 @@ def test_a_fresh_single_member_has_etcds_index_and_counters() -> None:
     assert tree.index == 3
     counted = {name: count for name, count in tree.stats.as_json(0).items() if count}
     assert counted == {"getsFail": 1, "setsSuccess": 2, "createSuccess": 1}
-    assert tree.set(b"/1/message", now_ns=0).index == 4
+    assert writes.set_(tree, b"/1/message", now_ns=0).index == 4
 
 
 def test_changes_of_members_count_as_etcd_counts_them() -> None:
@@ -51,7 +52,7 @@ def test_changes_of_members_count_as_etcd_counts_them() -> None:
 @pytest.mark.parametrize(("size", "first_write"), [(1, 4), (3, 8), (5, 12)])
 def test_bootstrap_takes_two_steps_per_member_and_one(size: int, first_write: int) -> None:
     tree = new_cluster(*range(1, size + 1))
-    assert tree.set(b"/1/a", now_ns=0).index == first_write
+    assert writes.set_(tree, b"/1/a", now_ns=0).index == first_write
 
 
 def test_a_restart_adds_one() -> None:
@@ -160,7 +161,7 @@ def test_a_learner_is_promoted_once() -> None:
 
 def test_damaged_rows_are_fatal() -> None:
     tree = new_cluster(ID_1)
-    tree.set(b"/0/members/7/raftAttributes", value=b"{", now_ns=0)
+    writes.set_(tree, b"/0/members/7/raftAttributes", value=b"{", now_ns=0)
     with pytest.raises(FatalError, match="rows of member 7 are damaged"):
         members.list_members(tree)
 

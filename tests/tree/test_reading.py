@@ -5,6 +5,7 @@ import pytest
 from etcdpy.base.errors import EtcdError
 from etcdpy.tree.reading import find_file, find_value
 from etcdpy.tree.tree import Tree
+from tests.tree import writes
 
 NOW_NS = 1_790_000_000 * 10**9
 
@@ -12,9 +13,9 @@ NOW_NS = 1_790_000_000 * 10**9
 @pytest.fixture
 def tree() -> Tree:
     tree = Tree()
-    tree.set(b"/1/a/file", value=b"v", now_ns=NOW_NS)
-    tree.set(b"/1/a/_hidden", value=b"h", now_ns=NOW_NS)
-    tree.set(b"/1/brief", value=b"b", expiration_ns=NOW_NS + 10**10, now_ns=NOW_NS)
+    writes.set_(tree, b"/1/a/file", value=b"v", now_ns=NOW_NS)
+    writes.set_(tree, b"/1/a/_hidden", value=b"h", now_ns=NOW_NS)
+    writes.set_(tree, b"/1/brief", value=b"b", expiration_ns=NOW_NS + 10**10, now_ns=NOW_NS)
     return tree
 
 

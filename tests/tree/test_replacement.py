@@ -13,11 +13,11 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from etcdpy.base.errors import EtcdError
-from etcdpy.tree.command import Command, CommandKind, apply
+from etcdpy.tree.command import Command, CommandKind
 from etcdpy.tree.event import Event
 from etcdpy.tree.history import EVENTS_MAX, History
 from etcdpy.tree.replacement import replace_state, tell
-from etcdpy.tree.tree import Tree
+from etcdpy.tree.tree import Tree, apply
 from etcdpy.tree.watch import PENDING_MAX, Watcher
 
 NOW_NS = 1_790_000_000 * 10**9

@@ -25,6 +25,7 @@ from etcdpy.tree.snapshot_content import (
 from etcdpy.tree.snapshot_restore import Restorer
 from etcdpy.tree.tree import Tree
 from tests.harness.together import together
+from tests.tree import writes
 from tests.tree.rows import restore, rows
 
 NOW_NS = 1_790_000_000 * 10**9
@@ -44,17 +45,17 @@ def change(tree: Tree, source: random.Random) -> None:
     kind = source.randrange(9)
     try:
         if kind < 3:
-            tree.set(path, value=b"%d" % tree.index, expiration_ns=ttl, now_ns=NOW_NS)
+            writes.set_(tree, path, value=b"%d" % tree.index, expiration_ns=ttl, now_ns=NOW_NS)
         elif kind == 3:
-            tree.set(path, is_dir=True, expiration_ns=ttl, now_ns=NOW_NS)
+            writes.set_(tree, path, is_dir=True, expiration_ns=ttl, now_ns=NOW_NS)
         elif kind == 4:
-            tree.create(path, is_unique=True, value=b"q", expiration_ns=ttl, now_ns=NOW_NS)
+            writes.create(tree, path, is_unique=True, value=b"q", expiration_ns=ttl, now_ns=NOW_NS)
         elif kind == 5:
-            tree.update(path, is_refresh=True, expiration_ns=ttl, now_ns=NOW_NS)
+            writes.update(tree, path, is_refresh=True, expiration_ns=ttl, now_ns=NOW_NS)
         elif kind == 6:
             tree.expire(NOW_NS + source.randint(1, 50), 3)
         else:
-            tree.delete(path, is_dir=True, is_recursive=True, now_ns=NOW_NS)
+            writes.delete(tree, path, is_dir=True, is_recursive=True, now_ns=NOW_NS)
     except EtcdError:
         pass
 
@@ -104,7 +105,7 @@ def test_rows_and_changes_are_the_tree_at_the_end(seed: int) -> None:
 
 def test_a_tree_at_rest_has_no_changes_and_keeps_no_journal_after() -> None:
     tree = Tree()
-    tree.set(b"/1/a/b", value=b"v", now_ns=NOW_NS)
+    writes.set_(tree, b"/1/a/b", value=b"v", now_ns=NOW_NS)
     kinds = {row[0] for row in rows(tree)}
     assert kinds == {HEADER, NODE, EVENT, END}
     assert tree.journal is None
@@ -113,12 +114,12 @@ def test_a_tree_at_rest_has_no_changes_and_keeps_no_journal_after() -> None:
 def capture_with_journal(count: int) -> tuple[Tree, Capture, Iterator[Row]]:
     """Return a capture of which one row was taken, before `count` changes of the tree."""
     tree = Tree()
-    tree.set(b"/1/a", now_ns=NOW_NS)
+    writes.set_(tree, b"/1/a", now_ns=NOW_NS)
     capture = Capture(tree)
     moving = capture.moving_rows()
     next(moving)
     for number in range(count):
-        tree.set(b"/1/%d" % number, now_ns=NOW_NS)
+        writes.set_(tree, b"/1/%d" % number, now_ns=NOW_NS)
     return tree, capture, moving
 
 
@@ -144,7 +145,7 @@ def test_a_file_in_the_place_of_a_directory_takes_what_was_below_it() -> None:
     """The directory is removed after its turn in the journal, so that its removal comes later."""
     tree = Tree()
     for number in range(CHANGES_LEFT_MAX):
-        tree.set(b"/1/d/%d" % number, value=b"v", now_ns=NOW_NS)
+        writes.set_(tree, b"/1/d/%d" % number, value=b"v", now_ns=NOW_NS)
     capture = Capture(tree)
     taken = []
     moving = capture.moving_rows()
@@ -153,10 +154,10 @@ def test_a_file_in_the_place_of_a_directory_takes_what_was_below_it() -> None:
         if len(taken) == tree.usage.keys + 2:
             break
     for number in range(CHANGES_LEFT_MAX + 1):
-        tree.set(b"/1/d/%d" % number, value=b"w", now_ns=NOW_NS)
+        writes.set_(tree, b"/1/d/%d" % number, value=b"w", now_ns=NOW_NS)
     taken.append(next(moving))  # the journal has begun anew
-    tree.delete(b"/1/d", is_dir=True, is_recursive=True, now_ns=NOW_NS)
-    tree.set(b"/1/d", value=b"file", now_ns=NOW_NS)
+    writes.delete(tree, b"/1/d", is_dir=True, is_recursive=True, now_ns=NOW_NS)
+    writes.set_(tree, b"/1/d", value=b"file", now_ns=NOW_NS)
     taken.extend(moving)
     restored = restore([*taken, *capture.last_rows()])
     capture.close()
@@ -166,7 +167,7 @@ def test_a_file_in_the_place_of_a_directory_takes_what_was_below_it() -> None:
 
 def test_a_capture_is_void_once_another_state_was_put_into_the_tree() -> None:
     tree, other = Tree(), Tree()
-    other.set(b"/1/a", now_ns=NOW_NS)
+    writes.set_(other, b"/1/a", now_ns=NOW_NS)
     capture = Capture(tree)
     assert not capture.is_void
     replace_state(tree, other)
@@ -190,7 +191,7 @@ BAD_CHANGES = [
 def test_damaged_changes_are_fatal(row: tuple[object, ...], reason: str) -> None:
     restorer = Restorer()
     tree = Tree()
-    tree.set(b"/1/a", now_ns=NOW_NS)
+    writes.set_(tree, b"/1/a", now_ns=NOW_NS)
     restorer.feed((0, FORMAT_VERSION, tree.index, tree.stats.counts()))
     restorer.feed((1, 1, b"1", None, 0, 0, None))
     with pytest.raises(Exception, match=reason):

@@ -13,6 +13,7 @@ from etcdpy.base.machine import Row
 from etcdpy.tree.snapshot_content import EVENT, FORMAT_VERSION
 from etcdpy.tree.snapshot_restore import Restorer
 from etcdpy.tree.tree import Tree
+from tests.tree import writes
 from tests.tree.rows import first_rows, restore, rows
 
 NOW_NS = 1_790_000_000 * 10**9
@@ -24,14 +25,14 @@ Rows = list[list[Any]]
 def tree() -> Tree:
     """Hold some of everything: files, directories, TTLs, hidden keys, all kinds of events."""
     tree = Tree()
-    tree.set(b"/1/a/b/c", value=b"\x00\xff", now_ns=NOW_NS)
-    tree.set(b"/1/a/b/c", expiration_ns=NOW_NS + 9, now_ns=NOW_NS)
-    tree.set(b"/1/a/_d", is_dir=True, expiration_ns=NOW_NS + 5, now_ns=NOW_NS)
-    tree.create(b"/1/q", is_unique=True, expiration_ns=NOW_NS + 7, now_ns=NOW_NS)
-    tree.update(b"/1/a/b/c", value=b"v", expiration_ns=NOW_NS + 8, now_ns=NOW_NS)
-    tree.update(b"/1/a/b/c", is_refresh=True, expiration_ns=NOW_NS + 8, now_ns=NOW_NS)
-    tree.delete(b"/1/q", is_dir=True, is_recursive=True, now_ns=NOW_NS)
-    tree.set(b"/2/x", value=b"", now_ns=NOW_NS)
+    writes.set_(tree, b"/1/a/b/c", value=b"\x00\xff", now_ns=NOW_NS)
+    writes.set_(tree, b"/1/a/b/c", expiration_ns=NOW_NS + 9, now_ns=NOW_NS)
+    writes.set_(tree, b"/1/a/_d", is_dir=True, expiration_ns=NOW_NS + 5, now_ns=NOW_NS)
+    writes.create(tree, b"/1/q", is_unique=True, expiration_ns=NOW_NS + 7, now_ns=NOW_NS)
+    writes.update(tree, b"/1/a/b/c", value=b"v", expiration_ns=NOW_NS + 8, now_ns=NOW_NS)
+    writes.update(tree, b"/1/a/b/c", is_refresh=True, expiration_ns=NOW_NS + 8, now_ns=NOW_NS)
+    writes.delete(tree, b"/1/q", is_dir=True, is_recursive=True, now_ns=NOW_NS)
+    writes.set_(tree, b"/2/x", value=b"", now_ns=NOW_NS)
     tree.expire(NOW_NS + 5, 9)
     tree.get(b"/1", is_recursive=True, is_sorted=False, now_ns=NOW_NS)
     return tree
@@ -50,7 +51,7 @@ def test_a_restored_tree_is_equal_and_goes_on_equally(tree: Tree) -> None:
     assert restored.expiry.next_ns == tree.expiry.next_ns == NOW_NS + 8
     for each in (tree, restored):
         each.expire(NOW_NS + 9, 9)
-        each.set(b"/1/z", now_ns=NOW_NS)
+        writes.set_(each, b"/1/z", now_ns=NOW_NS)
     assert restored.digest() == tree.digest()
     assert list(restored.history) == list(tree.history)
 
@@ -211,5 +212,5 @@ def test_rows_of_anything_are_a_tree_or_refused(tree: Tree) -> None:
         except ContentError:
             continue
         with suppress(EtcdError):
-            restored.set(b"/1/new", value=b"v", now_ns=0)
+            writes.set_(restored, b"/1/new", value=b"v", now_ns=0)
         through_msgpack(rows(restored))

@@ -18,10 +18,10 @@ from hypothesis.stateful import (
 
 from etcdpy.base.errors import EtcdError
 from etcdpy.tree import removal, usage
-from etcdpy.tree.command import Command, CommandKind, apply, decode, encode
+from etcdpy.tree.command import Command, CommandKind, decode, encode
 from etcdpy.tree.event import NodeView
 from etcdpy.tree.stats import STAT_NAMES
-from etcdpy.tree.tree import Tree
+from etcdpy.tree.tree import Tree, apply
 from etcdpy.tree.watch import Watcher
 from tests.tree.model import Model, ModelWatcher, Record, parts, text
 from tests.tree.rows import restore, rows

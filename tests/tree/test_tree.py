@@ -8,6 +8,7 @@ import pytest
 from etcdpy.base.errors import EtcdError
 from etcdpy.tree.event import Event, NodeView
 from etcdpy.tree.tree import EXPIRATION_NS_MIN, Tree
+from tests.tree import writes
 
 S = 10**9
 NOW_NS = 1_790_000_000 * S
@@ -19,38 +20,38 @@ Write = Callable[[Tree, bytes], Event]
 def tree() -> Tree:
     """Hold the files /f (index 1) and /d/k (2), and the empty directory /e (3)."""
     tree = Tree()
-    tree.set(b"/1/f", value=b"one", now_ns=NOW_NS)
-    tree.set(b"/1/d/k", value=b"two", now_ns=NOW_NS)
-    tree.set(b"/1/e", is_dir=True, now_ns=NOW_NS)
+    writes.set_(tree, b"/1/f", value=b"one", now_ns=NOW_NS)
+    writes.set_(tree, b"/1/d/k", value=b"two", now_ns=NOW_NS)
+    writes.set_(tree, b"/1/e", is_dir=True, now_ns=NOW_NS)
     return tree
 
 
 def set_(tree: Tree, path: bytes, **fields: Any) -> Event:
-    return tree.set(path, now_ns=NOW_NS, **fields)
+    return writes.set_(tree, path, now_ns=NOW_NS, **fields)
 
 
 def create(tree: Tree, path: bytes, **fields: Any) -> Event:
-    return tree.create(path, now_ns=NOW_NS, **fields)
+    return writes.create(tree, path, now_ns=NOW_NS, **fields)
 
 
 def post(tree: Tree, path: bytes, **fields: Any) -> Event:
-    return tree.create(path, is_unique=True, now_ns=NOW_NS, **fields)
+    return writes.create(tree, path, is_unique=True, now_ns=NOW_NS, **fields)
 
 
 def update(tree: Tree, path: bytes, **fields: Any) -> Event:
-    return tree.update(path, now_ns=NOW_NS, **fields)
+    return writes.update(tree, path, now_ns=NOW_NS, **fields)
 
 
 def swap(tree: Tree, path: bytes, **fields: Any) -> Event:
-    return tree.compare_and_swap(path, now_ns=NOW_NS, **fields)
+    return writes.compare_and_swap(tree, path, now_ns=NOW_NS, **fields)
 
 
 def delete(tree: Tree, path: bytes, *, is_dir: bool = False, is_recursive: bool = False) -> Event:
-    return tree.delete(path, is_dir=is_dir, is_recursive=is_recursive, now_ns=NOW_NS)
+    return writes.delete(tree, path, is_dir=is_dir, is_recursive=is_recursive, now_ns=NOW_NS)
 
 
 def compare_and_delete(tree: Tree, path: bytes, **fields: Any) -> Event:
-    return tree.compare_and_delete(path, now_ns=NOW_NS, **fields)
+    return writes.compare_and_delete(tree, path, now_ns=NOW_NS, **fields)
 
 
 def get(tree: Tree, path: bytes, *, is_recursive: bool = False, now_ns: int = NOW_NS) -> Event:

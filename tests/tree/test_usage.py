@@ -6,12 +6,13 @@ from etcdpy.tree import usage
 from etcdpy.tree.frozen_listing import FrozenListing
 from etcdpy.tree.replacement import replace_state
 from etcdpy.tree.tree import Tree
+from tests.tree import writes
 
 BIG = 1_000
 
 
 def put(tree: Tree, path: bytes, value: bytes = b"") -> None:
-    tree.set(path, value=value, now_ns=0)
+    writes.set_(tree, path, value=value, now_ns=0)
 
 
 def used(tree: Tree) -> tuple[int, int]:
@@ -19,7 +20,7 @@ def used(tree: Tree) -> tuple[int, int]:
 
 
 def delete(tree: Tree, path: bytes) -> None:
-    tree.delete(path, is_dir=True, is_recursive=True, now_ns=0)
+    writes.delete(tree, path, is_dir=True, is_recursive=True, now_ns=0)
 
 
 def test_names_count_once_each_and_directories_are_keys() -> None:

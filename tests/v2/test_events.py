@@ -16,6 +16,7 @@ from etcdpy.v2.events import (
     render_node,
     render_rows,
 )
+from tests.tree import writes
 
 EXPIRATION_NS = 1_795_223_807_443_294_856
 
@@ -156,11 +157,11 @@ def test_every_code_is_rendered(code: int) -> None:
 def test_a_listing_reads_like_the_listing_made_at_once() -> None:
     tree = Tree()
     expiration_ns = 1_900_000_000 * 10**9
-    tree.set(b"/1/z", value=b"<v>", expiration_ns=expiration_ns, now_ns=0)
-    tree.set(b"/1/d/e/f", value=b"1", now_ns=0)
-    tree.set(b"/1/d/_hidden", value=b"1", now_ns=0)
-    tree.set(b"/1/only/_hidden", value=b"1", now_ns=0)
-    tree.set(b"/1/empty", is_dir=True, expiration_ns=expiration_ns, now_ns=0)
+    writes.set_(tree, b"/1/z", value=b"<v>", expiration_ns=expiration_ns, now_ns=0)
+    writes.set_(tree, b"/1/d/e/f", value=b"1", now_ns=0)
+    writes.set_(tree, b"/1/d/_hidden", value=b"1", now_ns=0)
+    writes.set_(tree, b"/1/only/_hidden", value=b"1", now_ns=0)
+    writes.set_(tree, b"/1/empty", is_dir=True, expiration_ns=expiration_ns, now_ns=0)
     for path in (b"/1", b"/1/d", b"/1/only", b"/1/empty"):
         for is_recursive in (False, True):
             event = tree.get(path, is_recursive=is_recursive, is_sorted=False, now_ns=0)

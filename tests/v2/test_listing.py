@@ -16,6 +16,7 @@ from tests.harness.loop_thread import DEADLINE_S
 from tests.harness.process import wait_until
 from tests.http.rawsocket import connect, exchange, read_all, request
 from tests.http.server import ServerThread
+from tests.tree import writes
 
 DIRECTORIES = 30
 FILES = 1_000
@@ -35,7 +36,7 @@ def fill(server: ServerThread) -> None:
     for directory in range(DIRECTORIES):
         for number in range(FILES):
             path = b"/1/d%03d/%d" % (directory, number)
-            server.backend.tree.set(path, value=b"before" * 5, now_ns=0)
+            writes.set_(server.backend.tree, path, value=b"before" * 5, now_ns=0)
 
 
 def expected(server: ServerThread) -> bytes:
@@ -187,13 +188,13 @@ def test_a_directory_that_goes_at_once_is_listed_as_it_was() -> None:
 
         def get_and_remove(path: bytes, **asked: bool) -> object:
             """Have the directory removed before the loop's next turn."""
-            remove = partial(tree.delete, b"/1/d", is_dir=True, is_recursive=True, now_ns=0)
+            remove = partial(writes.delete, tree, b"/1/d", is_dir=True, is_recursive=True, now_ns=0)
             asyncio.get_running_loop().call_soon(remove)
             return refuse(path, **asked)
 
         server.backend.get = get_and_remove  # type: ignore[method-assign,assignment]
         for number in range(NODES_AT_ONCE_MAX + 1):
-            tree.set(b"/1/d/%d" % number, value=b"", now_ns=0)
+            writes.set_(tree, b"/1/d/%d" % number, value=b"", now_ns=0)
         reply = exchange(server.port, request(target=b"/v2/keys/d"))
         assert server.errors == []
     shown = json.loads(unchunked(reply.data)[1])

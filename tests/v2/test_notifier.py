@@ -8,6 +8,7 @@ from etcdpy.tree.tree import Tree
 from etcdpy.tree.watch import PENDING_MAX, Watcher
 from etcdpy.v2 import notifier
 from etcdpy.v2.notifier import AT_ONCE_MAX, Notifier
+from tests.tree import writes
 
 MANY = AT_ONCE_MAX * 5
 
@@ -36,7 +37,7 @@ class Crowd:
             self.owners.append(watcher.owner)
 
     def write(self) -> int:
-        index = self.tree.set(b"/1/k", value=b"v", now_ns=0).index
+        index = writes.set_(self.tree, b"/1/k", value=b"v", now_ns=0).index
         self.notifier.tell()
         return index
 

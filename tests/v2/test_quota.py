@@ -7,9 +7,9 @@ import pytest
 
 from etcdpy.base.errors import QUOTA_EXCEEDED, EtcdError
 from etcdpy.http.limit_tracking import Limit
-from etcdpy.tree.command import Command, CommandKind, apply
+from etcdpy.tree.command import Command, CommandKind
 from etcdpy.tree.paths import KEYS_PART
-from etcdpy.tree.tree import Tree
+from etcdpy.tree.tree import Tree, apply
 from etcdpy.v2.quota import Quota
 
 SET, DELETE = CommandKind.SET, CommandKind.DELETE

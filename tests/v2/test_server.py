@@ -11,6 +11,7 @@ from etcdpy.run.tables import PEER_ROUTES
 from etcdpy.tree.command import Command
 from tests.http.rawsocket import connect, exchange, put, read_all, request
 from tests.http.server import ServerThread
+from tests.tree import writes
 
 
 @pytest.fixture
@@ -72,7 +73,9 @@ def test_stop_cuts_everything_within_milliseconds() -> None:
 
 def test_stop_does_not_wait_for_a_client_that_does_not_read() -> None:
     with ServerThread() as server:
-        server.call(lambda: server.backend.tree.set(b"/1/big", value=b"v" * 30_000_000, now_ns=0))
+        server.call(
+            lambda: writes.set_(server.backend.tree, b"/1/big", value=b"v" * 30_000_000, now_ns=0)
+        )
         with connect(server.port) as sock:
             sock.sendall(request(target=b"/v2/keys/big"))
             sock.recv(100)

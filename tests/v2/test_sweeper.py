@@ -6,6 +6,7 @@ from itertools import pairwise
 from etcdpy.tree.tree import Tree
 from etcdpy.v2.sweeper import SLICE_NODES, Sweeper
 from tests.harness.virtual_time import run_virtual
+from tests.tree import writes
 
 
 def test_a_large_removal_is_swept_in_slices() -> None:
@@ -13,9 +14,9 @@ def test_a_large_removal_is_swept_in_slices() -> None:
         tree = Tree()
         sweeper = Sweeper(tree)
         for number in range(3 * SLICE_NODES):
-            tree.set(b"/1/d/%d" % number, now_ns=0)
+            writes.set_(tree, b"/1/d/%d" % number, now_ns=0)
         sweeper.look()
-        tree.delete(b"/1/d", is_dir=True, is_recursive=True, now_ns=0)
+        writes.delete(tree, b"/1/d", is_dir=True, is_recursive=True, now_ns=0)
         left = [tree.usage.keys]
         sweeper.look()
         sweeper.look()
@@ -33,8 +34,8 @@ def test_a_sweeper_that_was_stopped_leaves_the_rest() -> None:
         tree = Tree()
         sweeper = Sweeper(tree)
         for number in range(1_000):
-            tree.set(b"/1/d/%d" % number, now_ns=0)
-        tree.delete(b"/1/d", is_dir=True, is_recursive=True, now_ns=0)
+            writes.set_(tree, b"/1/d/%d" % number, now_ns=0)
+        writes.delete(tree, b"/1/d", is_dir=True, is_recursive=True, now_ns=0)
         sweeper.look()
         sweeper.stop()
         await asyncio.sleep(1)

@@ -20,6 +20,7 @@ from etcdpy.v2.watch import EventRenderer, WatchFeed
 from tests.harness.process import wait_until
 from tests.http.rawsocket import connect, exchange, put, read_all, read_response, request
 from tests.http.server import ServerThread
+from tests.tree import writes
 
 
 class Client:
@@ -68,7 +69,7 @@ class Client:
 
 
 def set_key(tree: Tree, value: bytes = b"1", key: bytes = b"/1/k") -> Event:
-    event = tree.set(key, value=value, now_ns=0)
+    event = writes.set_(tree, key, value=value, now_ns=0)
     for watcher in tree.hub.take_ready():
         watcher.owner.wake()
     return event
@@ -329,7 +330,7 @@ def test_stopping_cuts_a_watch_without_its_last_chunk(server: ServerThread) -> N
 
 def test_an_outdated_index_is_an_ordinary_error(server: ServerThread) -> None:
     tree = server.backend.tree
-    server.call(lambda: [tree.set(b"/1/fill", value=b"", now_ns=0) for _ in range(1001)])
+    server.call(lambda: [writes.set_(tree, b"/1/fill", value=b"", now_ns=0) for _ in range(1001)])
     reply = exchange(server.port, request(target=b"/v2/keys/k?wait=true&waitIndex=1"))
     assert reply.status == 400
     assert json.loads(reply.body)["errorCode"] == 401

@@ -19,6 +19,7 @@ from etcdpy.v2.auth import access as auth_access
 from etcdpy.v2.auth.access import Credentials, read_basic
 from etcdpy.v2.auth.rules import Permissions, Role, User
 from tests.http.backend import TreeBackend
+from tests.tree import writes
 
 
 def basic(login: str) -> Caller:
@@ -193,7 +194,7 @@ def test_a_key_that_looks_like_a_user_makes_none(world: World) -> None:
     async def use() -> None:
         users = world.backend.tree.find_node(b"/2/users/root")
         assert users is not None
-        world.backend.tree.set(b"/1/attack", value=users.value, now_ns=1)
+        writes.set_(world.backend.tree, b"/1/attack", value=users.value, now_ns=1)
         for name in ("../../1/attack", "/1/attack", "..", "../1/attack"):
             assert not await world.may(basic(f"{name}:pw"), b"/bob/x")
             assert not await world.is_root(basic(f"{name}:pw"))

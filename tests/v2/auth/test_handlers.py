@@ -16,6 +16,7 @@ from etcdpy.v2.auth.handlers import BODY_BYTES_MAX
 from tests.http.backend import TreeBackend
 from tests.http.rawsocket import Reply, connect, exchange, read_all, request
 from tests.http.server import ServerThread
+from tests.tree import writes
 
 ROOT = b"Authorization: Basic %b\r\n" % b64encode(b"root:pw")
 ID_LINE = b"X-Etcd-Cluster-Id: "
@@ -162,7 +163,7 @@ def test_more_are_listed_than_keys_are_at_once(
     count = NODES_AT_ONCE_MAX + 1
     for number in range(count):
         stored = b'{"%b":"%d"}' % (kind, number)
-        server.backend.tree.set(b"/2/%bs/%d" % (kind, number), value=stored, now_ns=0)
+        writes.set_(server.backend.tree, b"/2/%bs/%d" % (kind, number), value=stored, now_ns=0)
     reply = ask(server, b"GET", b"/%bs" % kind)
     assert reply.status == 200
     assert reply.data.count(b'{"%b":' % kind) == count + built_in_count
