@@ -57,7 +57,7 @@ def _float(value: float) -> str:
         raise ValueError(f"no JSON for {value}")
     mantissa, _, exponent = repr(abs(value)).partition("e")
     if not exponent or not 1e-6 <= abs(value) < 1e21:
-        return repr(value).removesuffix(".0")
+        return repr(value).removesuffix(".0").replace("e-0", "e-")
     # Python has an exponent sooner: below 1e-4, and from 1e16 on, where no fraction is left.
     digits, power = mantissa.replace(".", ""), int(exponent)
     plain = digits.ljust(power + 1, "0") if power > 0 else "0." + "0" * (-power - 1) + digits
