@@ -162,8 +162,8 @@ def start_alone(launch: Launcher, kind: Kind, setting: Setting, *flags: str) -> 
 
 
 def is_timed(step: dict[str, Any]) -> bool:
-    """Tell whether a step only lets time pass."""
-    return "sleep" in step or ("recv" in step and step["answer"] == [])
+    """Tell whether a step lets time pass; at a deadline, client and server race to say so."""
+    return "sleep" in step or "timeout" in step or ("recv" in step and step["answer"] == [])
 
 
 def differences_side_by_side(
