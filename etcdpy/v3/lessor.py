@@ -92,7 +92,7 @@ class Lessor:
         self._full = TimeLeft(0, 0)  # the last answer to a renewal: most leases are equally long
         self._former: list[Lease] = []  # from before this term, not counted yet
         self._ends: dict[Lease, float] = {}
-        self._queue: list[tuple[float, int, Lease]] = []
+        self._queue: list[tuple[float, int, int, Lease]] = []
         self._waiting: dict[Lease, list[Answer]] = {}  # to be renewed, while it is being revoked
         self._kept: dict[Lease, float] = {}  # since when the log may have what is left of them
         self._timer: Timer | None = None
@@ -166,12 +166,12 @@ class Lessor:
                 return
             if proposed == PROPOSED_AT_ONCE:
                 break
-            _, index, lease = heappop(self._queue)
+            _, index, _, lease = heappop(self._queue)
             end_s = self._ends.get(lease)
             if end_s is None:
                 continue  # it is gone
             if end_s <= now_s:
-                heappush(self._queue, (now_s + AGAIN_S, index, lease))
+                heappush(self._queue, (now_s + AGAIN_S, index, lease.id, lease))
                 self._propose(LEASE_REVOKE, LeaseRevoke(lease.id, self._term, index))
                 proposed += 1
                 continue
@@ -231,7 +231,8 @@ class Lessor:
         end_s, checkpoint_s = self._ends[lease], self._backend.times.checkpoint_s
         is_long = checkpoint_s > 0 and end_s - now_s > checkpoint_s
         next_s = now_s + checkpoint_s if is_long else end_s
-        heappush(self._queue, (next_s, lease.granted_index, lease))
+        # Leases out of a backup all have one index: their ids set them apart.
+        heappush(self._queue, (next_s, lease.granted_index, lease.id, lease))
         return is_long
 
     def _propose(self, kind: int, request: Judgement) -> None:

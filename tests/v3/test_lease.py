@@ -7,6 +7,7 @@ import pytest
 
 from etcdpy.base.errors import EtcdError
 from etcdpy.mvcc.command import PUT, Command
+from etcdpy.mvcc.leases import Lease
 from etcdpy.mvcc.version import key_of
 from etcdpy.pb import rpc_pb2 as rpc
 from etcdpy.pb.readers import read_put
@@ -372,3 +373,16 @@ def test_a_message_that_is_none_ends_the_stream() -> None:
     stream.send(b"\x08\x85")
     text = "grpc: failed to unmarshal the received message: unexpected EOF"
     assert stream.status == (13, text)
+
+
+def test_equal_leases_out_of_a_backup_end() -> None:
+    """All of those count as granted by one entry."""
+    backend = SmallBackend()
+    for id_ in (1, 2, 3):
+        backend.keys.store.leases.add(Lease(id_, 5, 1))
+    backend.keys.tell_watchers()
+    caller = Renting(backend)
+    caller.pass_time(4.0)
+    assert caller.ids() == [1, 2, 3]
+    caller.pass_time(4.0)
+    assert not caller.ids()
