@@ -326,7 +326,8 @@ class _Login(Waiting):
     def _let_in(self, is_right: bool, since: int) -> None:
         """Give a token, or have the log say so first.  Raises: RefusedError, RpcError."""
         desk = self.desk
-        if not is_right:
+        user = desk.users.by_name.get(self._user)  # whose password may be another by now
+        if not is_right or user is None or user.since != since:
             raise RefusedError(LOGIN_FAILED)
         tokens = desk.backend.tokens
         if isinstance(tokens, SimpleTokens):

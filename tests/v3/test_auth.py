@@ -2,6 +2,8 @@
 
 import pytest
 
+from etcdpy.credentials.secrets import Waiter
+from etcdpy.credentials.signed_tokens import SignedTokens
 from etcdpy.http.acceptor import Arrival
 from etcdpy.pb import rpc_pb2 as rpc
 from tests.v3.backend import SmallBackend
@@ -123,3 +125,20 @@ def test_a_certificate_stands_for_the_user_that_it_names(
         assert caller.status(caller.open(method, request)) == (expected or (0, ""))
         # A token is not replaced by it.
         assert caller.refusal(method, request, ("token", "x.1")) == INVALID
+
+
+def test_no_token_is_signed_for_a_password_changed_while_it_is_checked(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    backend = SmallBackend()
+    backend.tokens = SignedTokens("HS256", b"k" * 32, b"", None)
+    caller = Caller(backend)
+    field = ("token", log_in(caller))
+    checked: list[Waiter] = []
+    monkeypatch.setattr(backend.secrets, "check", lambda _h, _p, waiter: checked.append(waiter))
+    stream = caller.open("Auth/Authenticate", rpc.AuthenticateRequest(**AUTH))
+    change = rpc.AuthUserChangePasswordRequest(name="root", password="new")
+    caller.call("Auth/UserChangePassword", change, rpc.AuthUserChangePasswordResponse, field)
+    checked[0].set_result(True)
+    caller.turn()
+    assert caller.status(stream)[0] == 3
