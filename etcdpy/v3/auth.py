@@ -5,6 +5,7 @@ acknowledged.  Passwords are hashed and checked off the loop, and leave this mod
 Source: spec/v3/auth.md sections 1 to 3.
 """
 
+from base64 import b64decode
 from collections.abc import Callable
 from typing import Any, Final
 
@@ -148,7 +149,13 @@ def _add_user(asked: Any) -> UserRequest:
 
 
 def _set_password(asked: Any) -> UserRequest:
-    return UserRequest(Action.SET_PASSWORD, asked.name.encode())
+    """Take a hash where no password comes.  Raises: RpcError for one that is no text in base64."""
+    encoded = "" if asked.password else "".join(asked.hashedPassword.splitlines())
+    try:
+        hashed = b64decode(encoded, validate=True).decode()
+    except ValueError:
+        raise RpcError(Code.UNKNOWN, _NO_PASSWORD) from None
+    return UserRequest(Action.SET_PASSWORD, asked.name.encode(), secret=hashed.encode())
 
 
 def _grant(asked: Any) -> UserRequest:

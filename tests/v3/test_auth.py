@@ -1,5 +1,7 @@
 """Auth's calls, where others have to have their turn before a client is known."""
 
+from base64 import b64encode
+
 import pytest
 
 from etcdpy.credentials.secrets import Waiter
@@ -142,3 +144,16 @@ def test_no_token_is_signed_for_a_password_changed_while_it_is_checked(
     checked[0].set_result(True)
     caller.turn()
     assert caller.status(stream)[0] == 3
+
+
+def test_a_new_password_may_come_hashed() -> None:
+    """As seen of etcd 3.5.16."""
+    caller, method = Caller(SmallBackend()), "Auth/UserChangePassword"
+    field = ("token", log_in(caller))
+    change = rpc.AuthUserChangePasswordRequest(name="root", hashedPassword="$no base64")
+    text = "auth: authentication failed, password was given for no password user"
+    assert caller.refusal(method, change, field) == (2, text)
+    change.hashedPassword = b64encode(b"hash of new").decode()
+    caller.call(method, change, rpc.AuthUserChangePasswordResponse, field)
+    login = rpc.AuthenticateRequest(name="root", password="new")
+    assert caller.call("Auth/Authenticate", login, rpc.AuthenticateResponse).token
