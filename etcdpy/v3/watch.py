@@ -4,11 +4,13 @@ Source: spec/v3/watch.md.
 """
 
 import random
+from collections.abc import Callable
 from typing import Final
 
 from etcdpy.base.errors import EtcdError
 from etcdpy.http.http2.calls import Call
 from etcdpy.http.http2.methods import Code, Method
+from etcdpy.mvcc.audience import Watcher
 from etcdpy.pb import rpc_pb2
 from etcdpy.pb.refusals import (
     INVALID_ARGUMENT,
@@ -131,8 +133,7 @@ class WatchStream:
         elif kind == "cancel_request":
             self._cancel(request.cancel_request.watch_id)
         elif kind == "progress_request":
-            revision = self._revision
-            self._teller.when_told(lambda: self._tell_progress(revision))
+            self._when_told(self._tell_progress)
 
     def go_on(self) -> None:
         """Have the watches that rest go on."""
@@ -210,6 +211,21 @@ class WatchStream:
 
     # Progress
 
+    def _when_told(self, tell: Callable[[int], None]) -> None:
+        """Call `tell` with a revision up to which each current watch has been told all."""
+        revision, current = self._revision, self._current()
+
+        def go_on() -> None:
+            if self._current() <= current:
+                tell(revision)
+            else:  # one has caught up meanwhile, and its history waits behind this
+                self._when_told(tell)
+
+        self._teller.when_told(go_on)
+
+    def _current(self) -> set[Watcher | None]:
+        return {each.watcher for each in self._subscriptions.values() if each.is_current}
+
     def _tell_progress(self, revision: int) -> None:
         """Say that all up to a revision was told, if that is so of each watch."""
         subscriptions = self._subscriptions.values()
@@ -222,8 +238,7 @@ class WatchStream:
 
     def _look(self) -> None:
         """Tell those of progress who want to hear of it, and have heard nothing else."""
-        revision = self._revision
-        self._teller.when_told(lambda: self._tell_each(revision))
+        self._when_told(self._tell_each)
         self._look_later()
 
     def _tell_each(self, revision: int) -> None:

@@ -1,7 +1,7 @@
 """Watch's calls, from frames to frames: what each client hears, and when it is too slow for it."""
 
 from collections import defaultdict
-from itertools import chain
+from itertools import chain, count
 from typing import Any
 
 import pytest
@@ -9,6 +9,7 @@ import pytest
 from etcdpy.mvcc.store import Store
 from etcdpy.pb import rpc_pb2 as rpc
 from etcdpy.v3 import telling
+from etcdpy.v3.watch import WatchStream
 from tests.v3.backend import SmallBackend
 from tests.v3.caller import Caller
 from tests.v3.stream import Stream
@@ -309,3 +310,24 @@ def test_what_belongs_to_a_stream_ends_with_it() -> None:
         stream.cancel()
     assert backend.keys.hub._in_step.is_idle
     assert not backend.keys.hub.is_behind
+
+
+@pytest.mark.parametrize("is_asked", [True, False])
+def test_progress_does_not_overtake_history_that_is_read_while_it_waits(is_asked: bool) -> None:
+    backend = SmallBackend()
+    caller = Caller(backend, count().__next__)  # each slice takes a whole turn
+    stream, others = Watching(caller), Watching(caller)
+    stream.create(b"b", progress_notify=True)
+    for _ in range(4 * telling.TOLD_AT_ONCE):
+        others.create()
+    stream.hear()
+    own = caller.server._sender.calls[stream.number.to_bytes(4, "big")].state
+    assert isinstance(own, WatchStream)
+    put(backend, b"a")
+    create = rpc.WatchCreateRequest(key=b"a", start_revision=2, progress_notify=True)
+    own.take(rpc.WatchRequest(create_request=create))
+    if is_asked:
+        own.take(rpc.WatchRequest(progress_request=rpc.WatchProgressRequest()))
+    else:
+        own._look()
+    assert stream.told() == [(1, []), (1, [2]), (-1 if is_asked else 0, [])]
