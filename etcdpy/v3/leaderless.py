@@ -28,6 +28,7 @@ class Guard:
     def add(self, call: Call, end: Callable[[], None]) -> None:
         """Call `end` when there is no leader, if the call's client wants to hear of that."""
         if call.head.has_leader:
+            self._looks = 0  # it was let in, so there is a leader
             self._streams[call] = end
             self._look_later()
 

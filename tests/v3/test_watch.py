@@ -331,3 +331,15 @@ def test_progress_does_not_overtake_history_that_is_read_while_it_waits(is_asked
     else:
         own._look()
     assert stream.told() == [(1, []), (1, [2]), (-1 if is_asked else 0, [])]
+
+
+def test_an_election_is_not_added_to_an_earlier_time_without_a_leader() -> None:
+    backend = SmallBackend()
+    caller = Caller(backend)
+    for leaderless_s, is_ended in ((3.5, True), (1.5, False)):
+        backend.raft.leader_id = 1
+        stream = Watching(caller, HAS_LEADER)
+        stream.create()
+        backend.raft.leader_id = 0
+        caller.pass_time(leaderless_s)
+        assert (stream.number in caller.ended) == is_ended
