@@ -117,6 +117,7 @@ async def _wait_for_first(caller: Caller, name: bytes, revision: int) -> tuple[H
     async for response in caller.watch(name + BEGIN, name + END, revision):
         for event in response.events:
             if event.type == kv_pb2.Event.PUT:
+                response.header.revision = event.kv.mod_revision  # later ones may have come along
                 return response.header, event.kv
     raise AssertionError("a watch ends with an error")
 
