@@ -66,7 +66,7 @@ def _holds(store: Store, compare: Compare, revision: int, slice_: Slice) -> Work
                 return False
         is_found = is_found or bool(page.versions)
         low = page.next_key
-        if slice_.spend(len(page.versions) + 1):
+        if slice_.spend(len(page.versions) + 1 if low is None else slice_.keys):
             yield
     return is_found or _is_met_by_none(compare)
 

@@ -108,7 +108,7 @@ def _older(
             if made < first:
                 found.append((made, store.place_of(key_of(version)), version))
         low = page.next_key
-        if slice_.spend(len(page.versions) + 1):
+        if slice_.spend(len(page.versions) + 1 if low is None else slice_.keys):
             yield
     return found if is_any else None
 

@@ -52,7 +52,7 @@ def read_range(
         page = yield from page_of(store, low, interval.high, revision, slice_.keys)
         selection.take(page.versions)
         low = page.next_key
-        if slice_.spend(len(page.versions) + 1):
+        if slice_.spend(len(page.versions) + 1 if low is None else slice_.keys):
             yield
     if selection.is_sorted:
         yield from selection.sort(slice_)

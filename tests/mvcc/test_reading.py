@@ -11,6 +11,7 @@ from etcdpy.pb.requests import (
     BY_VALUE,
     SORT_DESCEND,
     CompactionRequest,
+    DeleteRangeRequest,
     PutRequest,
     RangeRequest,
     TxnRequest,
@@ -110,3 +111,13 @@ def test_a_refusal_within_a_transaction_ends_it(session: Session) -> None:
     request.success += [later]
     with pytest.raises(RefusedError, match=FUTURE_REVISION.text):
         Reading(session.keys.store, request).step()
+
+
+def test_deleted_keys_are_passed_over_in_slices_too(session: Session) -> None:
+    store = session.keys.store
+    session.write(command.DELETE_RANGE, DeleteRangeRequest(b"\0", b"\0").encode())
+    request = RangeRequest(b"\0", b"\0")
+    request.revision = store.revision
+    session.write(command.PUT, PutRequest(b"later", b"").encode())
+    reading = Reading(store, request, COUNT // 2)
+    assert [reading.step(), reading.step()] == [False, False]
