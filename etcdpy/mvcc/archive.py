@@ -69,13 +69,11 @@ class Archive:
     # Reading
 
     def find(self, key: bytes, revision: int) -> bytes | None:
-        """Return the version of `key` at a revision that memory knows no version for.
+        """Return the version of a key that is here, at a revision that memory knows no version for.
 
         Raises: NotAtHandError.
         """
-        revisions = self._revisions.part(key).get(key)
-        if revisions is None:
-            return None
+        revisions = self._revisions.part(key)[key]
         place = bisect_right(revisions, 2 * revision + 1)
         if place == 0:
             base = self._bases.part(key).get(key)

@@ -46,7 +46,7 @@ class Archiver:
         limits: Limits,
         slice_: Slice,
     ) -> None:
-        """`new_shelf` is called for each archive: the one before it is not read any more."""
+        """`new_shelf` is called for each archive."""
         self.shelf: Shelf | None = None
         self._store = store
         self._sweeper = sweeper
@@ -73,14 +73,18 @@ class Archiver:
             return next(self._moving)
         except StopIteration:
             self._moving = None
+            self.shelf = None  # or its file would outlast its archive
             return None
 
     def _move(self) -> Moving:
         """Move the first revisions that are in memory."""
         store = self._store
         first = store.history.changes.first
-        archive = store.archive
-        if archive is None:
+        # An archive goes as a whole.  One that compactions have reached grows no more, or they
+        # might never reach its end: so there are two at most.
+        if store.archives and store.floor <= store.archives[-1].first:
+            archive = store.archives[-1]
+        else:
             archive = Archive(first, self._new_shelf())
         self.shelf = archive.shelf
         store.pin(first - 1)  # nothing is swept until this has ended
@@ -99,7 +103,8 @@ class Archiver:
             piece.end_revision()
         yield from piece.put_bases(self._slice)
         yield from piece.put_changes()
-        store.archive = archive
+        if archive not in store.archives:
+            store.archives.append(archive)
         yield from self._note(archive, first, piece.end)
         yield from self._forget(piece.end)
         store.unpin(first - 1)
@@ -107,7 +112,7 @@ class Archiver:
     def _give_up(self, archive: Archive, first: int) -> Moving:
         """Leave to the sweeper a piece that nobody will read; free an archive made for it."""
         self._store.unpin(first - 1)
-        while self._store.archive is None and archive.take_keys(PART_VERSIONS):
+        while archive not in self._store.archives and archive.take_keys(PART_VERSIONS):
             yield None
 
     def _note(self, archive: Archive, first: int, end: int) -> Moving:

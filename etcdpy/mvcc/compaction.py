@@ -42,8 +42,9 @@ class Sweeper:
         if self._goal:
             return False
         store = self._store
-        first = store.history.changes.first
-        return store.floor < first or (store.floor == first and store.archive is None)
+        if store.archives:
+            return store.floor < store.archives[0].end
+        return store.floor <= store.history.changes.first
 
     @property
     def is_amid(self) -> bool:
@@ -55,13 +56,13 @@ class Sweeper:
         store, log, asked = self._store, self._store.history.changes, changes_max
         while changes_max > 0 and not self.is_done:
             self._goal = self._goal or store.floor
-            if store.archive is not None:
-                changes_max -= self._empty(store.archive, changes_max)
+            if store.archives and store.archives[0].end <= self._goal:
+                changes_max -= self._empty(store.archives[0], changes_max)
                 continue
             if self._gone:
                 changes_max -= self._free(changes_max)
                 continue
-            if log.first == self._goal:
+            if log.first >= self._goal:
                 self._goal = 0
                 continue
             changes = log.at(log.first)
@@ -87,5 +88,5 @@ class Sweeper:
         for key in keys:
             self._store.forget_dead(key, archive.end)
         if not keys:
-            self._store.archive = None
+            self._store.archives.remove(archive)
         return len(keys)

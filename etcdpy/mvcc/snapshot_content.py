@@ -82,8 +82,7 @@ class Capture:
     @property
     def _is_rest_archived(self) -> bool:
         """Whether changes that are not told yet may have to be waited for."""
-        archive = self._store.archive
-        return archive is not None and self._next < archive.end
+        return any(self._next < archive.end for archive in self._store.archives)
 
     def close(self) -> None:
         """End it, whether all rows were taken or not."""

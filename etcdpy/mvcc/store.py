@@ -57,7 +57,7 @@ class Store:
         "_ended_lease",
         "_pins",
         "alarms",
-        "archive",
+        "archives",
         "compacted",
         "dead",
         "delete_count",
@@ -88,7 +88,7 @@ class Store:
         self.written_bytes = 0  # by all versions that there ever were
         self._begun_bytes = 0  # by `writes`: there may be too many to add up at once
         self.history = History(revision + 1)
-        self.archive: Archive | None = None  # the older part of the history
+        self.archives: list[Archive] = []  # the older part of the history: ascending, no gaps
         self.living = KeyIndex()
         self.dead = KeyIndex()  # deletions of the keys that do not live but did
         #: Places of living versions in their revisions, where these are gone from the history and
@@ -103,12 +103,12 @@ class Store:
     @property
     def first(self) -> int:
         """The first revision whose changes are known."""
-        return self.history.changes.first if self.archive is None else self.archive.first
+        return self.archives[0].first if self.archives else self.history.changes.first
 
     @property
     def size_bytes(self) -> int:
         """What all versions take that can be read; how much was swept is each member's own."""
-        in_file = 0 if self.archive is None else self.archive.size_bytes
+        in_file = sum(archive.size_bytes for archive in self.archives)
         return self.written_bytes - self.history.dropped_bytes + in_file
 
     def find(self, key: bytes, revision: int) -> bytes | None:
@@ -131,19 +131,24 @@ class Store:
         """Do `find` for a key whose newest version is later."""
         version = self.history.find(key, revision)
         if version is None:
-            return None if self.archive is None else self.archive.find(key, revision)
+            for archive in self.archives:
+                if revision < archive.end and key in archive:
+                    return archive.find(key, revision)
+            return None
         return None if is_deletion(version) else version
 
     def changes_at(self, revision: int) -> Sequence[bytes]:
         """Return what a revision from `first` on has changed.  Raises: NotAtHandError."""
-        if self.archive is not None and revision < self.archive.end:
-            return self.archive.at(revision)
+        for archive in self.archives:
+            if revision < archive.end:
+                return archive.at(revision)
         return self.history.changes.at(revision)
 
     def each_change(self, revision: int) -> Iterable[bytes]:
         """Return the same to be taken one by one: it may be a million.  Raises: NotAtHandError."""
-        if self.archive is not None and revision < self.archive.end:
-            return self.archive.each_at(revision)
+        for archive in self.archives:
+            if revision < archive.end:
+                return archive.each_at(revision)
         return self.history.changes.at(revision)
 
     def page(self, low: bytes, high: bytes | None, revision: int, keys_max: int) -> Page:
@@ -184,8 +189,11 @@ class Store:
 
     def place_of(self, key: bytes) -> int:
         """Return the place in its revision that a version from before `first` had."""
-        place = None if self.archive is None else self.archive.place_of_base(key)
-        return self.subs.part(key).get(key, 0) if place is None else place
+        for archive in self.archives:
+            place = archive.place_of_base(key)
+            if place is not None:
+                return place
+        return self.subs.part(key).get(key, 0)
 
     def pin(self, revision: int) -> None:
         """Keep what can be read at `revision` until `unpin`, whatever is compacted."""
@@ -240,7 +248,7 @@ class Store:
         if (
             deletion is not None
             and mod_revision(deletion) < floor
-            and (self.archive is None or key not in self.archive)
+            and not any(key in archive for archive in self.archives)
         ):
             self.dead.remove(key)
             self.history.dropped_bytes += len(deletion) + VERSION_BYTES

@@ -47,8 +47,8 @@ def values_at(session: Session, revision: int) -> dict[bytes, int]:
 
 def test_every_revision_can_be_read(session: Session) -> None:
     store = session.keys.store
-    assert store.archive is not None
-    assert store.archive.end > COUNT // 2
+    assert store.archives
+    assert store.archives[0].end > COUNT // 2
     first = store.revision - COUNT + 1
     for number in range(0, COUNT, 37):
         assert values_at(session, first + number) == {b"once": 1, b"often": number}
@@ -63,7 +63,7 @@ def test_a_compaction_beyond_the_archive_leaves_nothing_of_it(session: Session) 
     assert not session.keys.sweeper.is_done
     while not session.keys.sweeper.is_done:
         session.keys.sweeper.sweep(10)
-    assert store.archive is None
+    assert not store.archives
     assert store.history.size_bytes == 0
     assert list(map(key_of, store.living.page(b"", None, 9))) == [b"often", b"once"]
     session.write(command.PUT, PutRequest(b"gone", b"2").encode())
@@ -75,7 +75,7 @@ def test_a_compaction_within_the_archive_only_refuses_reads(session: Session) ->
     session.write(command.COMPACT, CompactionRequest(COUNT // 2).encode())
     session.keys.sweeper.sweep(10)
     assert session.keys.sweeper.is_done
-    assert store.archive is not None
+    assert store.archives
     assert len(values_at(session, COUNT // 2)) == 2
 
 
@@ -99,7 +99,7 @@ def test_what_is_compacted_on_its_way_goes_to_the_shelf_only_for_a_reader(is_rea
     session.write(command.COMPACT, CompactionRequest(store.revision).encode())
     while archivist.step():
         pass
-    assert (store.archive is not None) == is_read
+    assert bool(store.archives) == is_read
     assert session.keys.sweeper.is_done == is_read
 
 
@@ -142,9 +142,30 @@ def test_a_snapshot_is_read_with_no_more_in_memory(
     for row in rows:
         restorer.feed(row)
     store = restorer.finish()
-    assert store.archive is not None
+    assert store.archives
     assert store.history.size_bytes < SIZE_MAX_BYTES + RECENT_REVISIONS * 500
     digest = session.keys.digest()
     session.keys.replace(store)
     assert session.keys.digest() == digest
     test_every_revision_can_be_read(session)
+
+
+def test_compactions_that_never_reach_what_is_in_memory_free_space_all_the_same() -> None:
+    """As where more history is to stay than memory has room for."""
+    session, kept = Session(), 3 * RECENT_REVISIONS
+    store = session.keys.store
+    archivist = Archivist(session.keys, Random(1), Limits(SIZE_MAX_BYTES), 500)
+    for revision in range(2, 6 * kept):
+        session.write(
+            command.PUT, PutRequest(b"%d" % (revision % 2), b"%0300d" % revision).encode()
+        )
+        while archivist.step():
+            pass
+        if revision > kept and revision % 50 == 0:
+            first = revision - kept
+            session.write(command.COMPACT, CompactionRequest(first).encode())
+            session.keys.sweeper.sweep(COUNT)
+            for each in range(first, revision, 10):
+                assert values_at(session, each) == {b"0": each, b"1": each - 1}
+            assert store.size_bytes < 2 * kept * 400
+            assert store.first > revision - 2 * kept

@@ -212,6 +212,10 @@ def run(seed: int) -> None:
     twins = Twins(seed)
     for _ in range(STEPS):
         twins.step()
+    compare_all(twins)
+
+
+def compare_all(twins: Twins) -> None:
     twins.archive(1 << 30)
     twins.compare_events()
     twins.compare_past()
@@ -232,3 +236,21 @@ def test_the_machine_does_what_its_model_does(first: int) -> None:
         except Exception as error:
             error.add_note(f"seed {seed}")
             raise
+
+
+@pytest.mark.parametrize("seed", range(10 * SOAK_FACTOR))
+def test_it_does_so_while_compactions_follow_through_the_archives(seed: int) -> None:
+    twins = Twins(seed)
+    keys, random = twins.session.keys, twins.chance.random
+    twins.session.level, twins.model.keeps_history = 2, True
+    twins.archivist = Archivist(keys, random, Limits(0, recent_revisions()), 2)
+    for _ in range(2 * STEPS):
+        twins.step()
+        twins.write(command.PUT, twins.chance.put(), twins.model.put)
+        compaction = rpc_pb2.CompactionRequest(revision=max(1, keys.store.revision - 12))
+        twins.write(command.COMPACT, compaction, twins.model.compact)
+        keys.sweeper.sweep(random.randint(1, 9))
+        twins.archive(random.randint(1, 20))
+        twins.compare_past()
+        assert len(keys.store.archives) <= 2
+    compare_all(twins)

@@ -62,7 +62,7 @@ def test_old_versions_go_to_a_file_and_come_back(tmp_path: Path) -> None:
     async def work(archiver: KeysArchiver) -> None:
         write(keys, 1_000)
         await settled(archiver, keys)
-        assert keys.store.archive is not None
+        assert keys.store.archives
         assert b"%0200d" % 7 in (keys.store.find(b"key", 9) or b"")
 
     def new_shelf() -> Shelf:
@@ -105,7 +105,7 @@ def test_a_received_store_is_gone_on_with() -> None:
     async def work(archiver: KeysArchiver) -> None:
         keys.replace(other.store)
         await settled(archiver, keys)
-        assert keys.store.archive is not None
+        assert keys.store.archives
 
     assert run(keys, lambda: MemoryShelf(Random(1)), work) == []
 
