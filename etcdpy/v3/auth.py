@@ -7,11 +7,12 @@ Source: spec/v3/auth.md sections 1 to 3.
 
 from base64 import b64decode
 from collections.abc import Callable
+from functools import partial
 from typing import Any, Final
 
 from etcdpy.base.errors import EtcdError
 from etcdpy.credentials.signed_tokens import VerifyOnlyError
-from etcdpy.credentials.simple_tokens import Bearer, SimpleTokens, digest_of
+from etcdpy.credentials.simple_tokens import NOBODY, Bearer, SimpleTokens, digest_of
 from etcdpy.http.http2.calls import Call
 from etcdpy.http.http2.methods import Code, Method, RpcError
 from etcdpy.mvcc.administration import LoginResult
@@ -27,7 +28,7 @@ from etcdpy.pb.refusals import (
     USER_NOT_FOUND,
     RefusedError,
 )
-from etcdpy.v3.calls import Desk, Proposal, Unary, Waiting
+from etcdpy.v3.calls import Desk, Proposal, Unary
 from etcdpy.v3.failures import NOT_CAPABLE, failure_of
 from etcdpy.v3.messages import parse
 
@@ -96,27 +97,17 @@ class PasswordChange(Change):
             return
         if len(asked.password.encode()) > PASSWORD_BYTES_MAX:
             raise RpcError(Code.UNKNOWN, _TOO_LONG)
-        desk.backend.linearize(_Hashing(desk, call, request, asked.password))
+        desk.when_current(call, partial(self._hash, call, request, asked.password))
 
+    def _hash(self, call: Call, request: UserRequest, password: str) -> None:
+        """Have it hashed, which takes long: only for who may change it.  Raises: RefusedError."""
+        self._desk.check_root(call)
+        waiter = _Answered(call, partial(self._propose, call, request))
+        self._desk.backend.secrets.hash(password, waiter)
 
-class _Hashing(Waiting):
-    """A call whose password is to be hashed, which takes long: only for who may change it."""
-
-    __slots__ = ("_password", "_request")
-
-    def __init__(self, desk: Desk, call: Call, request: UserRequest, password: str) -> None:
-        super().__init__(desk, call)
-        self._request = request
-        self._password = password
-
-    def go_on(self) -> None:
-        """Have it hashed.  Raises: RefusedError."""
-        self.desk.check_root(self.call)
-        self.desk.backend.secrets.hash(self._password, _Answered(self.call, self._propose))
-
-    def _propose(self, hashed: str) -> None:
-        self._request.secret = hashed.encode()
-        self.desk.propose(self.call, Command(USERS, self._request))
+    def _propose(self, call: Call, request: UserRequest, hashed: str) -> None:
+        request.secret = hashed.encode()
+        self._desk.propose(call, Command(USERS, request))
 
 
 class _Answered:
@@ -221,27 +212,13 @@ class Question(Unary):
         """Answer a message of the method's kind."""
         asked, desk = parse(self._kind, message), self._desk
         _admit(desk, call)
-        desk.backend.linearize(_Asking(desk, call, lambda bearer: self._tell(asked, bearer)))
+        desk.when_current(call, partial(self._tell, call, asked))
 
-    def _tell(self, asked: Any, bearer: Bearer) -> bytes:
-        told: bytes = self._show(self._desk.users, asked, bearer).SerializeToString()
-        return told
-
-
-class _Asking(Waiting):
-    """A call that is to be told something about users."""
-
-    __slots__ = ("_tell",)
-
-    def __init__(self, desk: Desk, call: Call, tell: Callable[[Bearer], bytes]) -> None:
-        super().__init__(desk, call)
-        self._tell = tell
-
-    def go_on(self) -> None:
-        """Answer.  Raises: RefusedError."""
-        desk = self.desk
-        fields = self._tell(desk.identify(self.call) if desk.users.is_enabled else Bearer(b"", 0))
-        self.call.reply(desk.headers.at(desk.keys.store.revision) + fields)
+    def _tell(self, call: Call, asked: Any) -> None:
+        desk = self._desk
+        bearer = desk.identify(call) if desk.users.is_enabled else NOBODY
+        answer = self._show(desk.users, asked, bearer)
+        call.reply(desk.headers.at(desk.keys.store.revision) + answer.SerializeToString())
 
 
 def _show_status(users: Users, _asked: Any, bearer: Bearer) -> Any:
@@ -305,50 +282,40 @@ class Authenticate(Unary):
         """Answer an AuthenticateRequest."""
         request = parse(rpc_pb2.AuthenticateRequest, message)
         _admit(self._desk, call)
-        self._desk.backend.linearize(_Login(self._desk, call, request))
+        name = request.name.encode()
+        self._desk.when_current(call, partial(self._check, call, name, request.password))
 
-
-class _Login(Waiting):
-    """A call that gets a token if its password is right."""
-
-    __slots__ = ("_password", "_user")
-
-    def __init__(self, desk: Desk, call: Call, request: rpc_pb2.AuthenticateRequest) -> None:
-        super().__init__(desk, call)
-        self._user = request.name.encode()
-        self._password = request.password
-
-    def go_on(self) -> None:
+    def _check(self, call: Call, name: bytes, password: str) -> None:
         """Have the password checked.  Raises: RefusedError, RpcError."""
-        users = self.desk.users
+        users = self._desk.users
         if not users.is_enabled:
             raise RefusedError(AUTH_DISABLED)
-        user = users.by_name.get(self._user)
+        user = users.by_name.get(name)
         if user is not None and user.has_no_password:
             raise RpcError(Code.UNKNOWN, _NO_PASSWORD)
         hashed, since = (b"", 0) if user is None else (user.hashed, user.since)
-        checked = _Answered(self.call, lambda is_right: self._let_in(is_right, since))
-        self.desk.backend.secrets.check(hashed, self._password, checked)
+        checked = _Answered(call, partial(self._let_in, call, name, since))
+        self._desk.backend.secrets.check(hashed, password, checked)
 
-    def _let_in(self, is_right: bool, since: int) -> None:
+    def _let_in(self, call: Call, name: bytes, since: int, is_right: bool) -> None:
         """Give a token, or have the log say so first.  Raises: RefusedError, RpcError."""
-        desk = self.desk
-        user = desk.users.by_name.get(self._user)  # whose password may be another by now
+        desk = self._desk
+        user = desk.users.by_name.get(name)  # whose password may be another by now
         if not is_right or user is None or user.since != since:
             raise RefusedError(LOGIN_FAILED)
         tokens = desk.backend.tokens
         if isinstance(tokens, SimpleTokens):
             letters = tokens.draw()
             secret = digest_of(letters.encode())
-            request = UserRequest(Action.LOG_IN, self._user, secret=secret)
+            request = UserRequest(Action.LOG_IN, name, secret=secret)
             request.since = since
-            desk.backend.propose(Command(USERS, request), _Token(desk, self.call, letters))
+            desk.backend.propose(Command(USERS, request), _Token(desk, call, letters))
             return
         try:
-            token = tokens.sign(self._user, desk.users.revision)
+            token = tokens.sign(name, desk.users.revision)
         except VerifyOnlyError:
             raise RpcError(Code.UNKNOWN, _VERIFY_ONLY) from None
-        _give(desk, self.call, desk.keys.store.revision, token)
+        _give(desk, call, desk.keys.store.revision, token)
 
 
 def _give(desk: Desk, call: Call, revision: int, token: str) -> None:

@@ -5,6 +5,8 @@ whatever refuses a call raises, and here it becomes a status.
 Source: spec/v3/rpc.md sections 4 to 6: which check comes before which can be seen by clients.
 """
 
+from collections.abc import Callable
+from functools import partial
 from typing import Any, Final
 
 from etcdpy.base.errors import EtcdError
@@ -125,6 +127,13 @@ class Desk:
         backend.propose(Command(ALARM, alarm), _Full(self, call))
         return False
 
+    def when_current(self, call: Call, go_on: Callable[[], None]) -> None:
+        """Go on once all is applied that was acknowledged until now.  Raises: EtcdError.
+
+        What `go_on` raises is what the client is told.
+        """
+        self.backend.linearize(_Deferred(self, call, go_on))
+
     def propose(self, call: Call, command: Command) -> None:
         """Have a command applied, and answer with its result.  Raises: EtcdError."""
         self.propose_for(Proposal(self, call), command)
@@ -162,7 +171,7 @@ class Unary(Method):
                 if error.refusal is not INVALID_TOKEN or not self._desk.may_come(call):
                     raise
                 # Whoever has logged in elsewhere just now waits until that is known here.
-                self._desk.backend.linearize(_Again(self._desk, call, self, message))
+                self._desk.when_current(call, partial(self.answer, call, message))
         except EtcdError as error:
             raise failure_of(error) from None
         except MalformedError as error:
@@ -260,19 +269,17 @@ class Waiting:
         self.call.fail_by(failure_of(error))
 
 
-class _Again(Waiting):
-    """A call that is taken again once all is applied that was done before it."""
+class _Deferred(Waiting):
+    """A call that goes on with a function."""
 
-    __slots__ = ("_message", "_method")
+    __slots__ = ("_go_on",)
 
-    def __init__(self, desk: Desk, call: Call, method: Unary, message: bytes) -> None:
+    def __init__(self, desk: Desk, call: Call, go_on: Callable[[], None]) -> None:
         super().__init__(desk, call)
-        self._method = method
-        self._message = message
+        self._go_on = go_on
 
     def go_on(self) -> None:
-        """Answer."""
-        self._method.answer(self.call, self._message)
+        self._go_on()
 
 
 class Answering:

@@ -6,6 +6,7 @@ Source: spec/v3/cluster-maintenance.md section 1: its headers have no revision.
 
 import asyncio
 from collections.abc import Iterable
+from functools import partial
 from typing import Final
 
 from etcdpy.base.errors import EtcdError, ReconfigurationError
@@ -16,7 +17,7 @@ from etcdpy.http.http2.calls import Call
 from etcdpy.http.http2.methods import Code, Method, RpcError
 from etcdpy.pb import rpc_pb2
 from etcdpy.tree.members import Member, MemberRefusal
-from etcdpy.v3.calls import Desk, Unary, Waiting
+from etcdpy.v3.calls import Desk, Unary
 from etcdpy.v3.failures import failure_of
 from etcdpy.v3.lease_times import LeaseTimes
 from etcdpy.v3.lengthy import Lengthy
@@ -67,22 +68,14 @@ class MemberList(Unary):
         """Answer a MemberListRequest."""
         request = parse(rpc_pb2.MemberListRequest, message)
         self._desk.admit(call)
-        listing = _Listing(self._desk, call)
         if request.linearizable:
-            self._desk.backend.linearize(listing)
+            self._desk.when_current(call, partial(self._tell, call))
         else:
-            listing.go_on()
+            self._tell(call)
 
-
-class _Listing(Waiting):
-    """A call that is to be told the members."""
-
-    __slots__ = ()
-
-    def go_on(self) -> None:
-        """Answer."""
-        answer = rpc_pb2.MemberListResponse(members=_shown(self.desk.backend.members()))
-        self.call.reply(_header(self.desk) + answer.SerializeToString())
+    def _tell(self, call: Call) -> None:
+        answer = rpc_pb2.MemberListResponse(members=_shown(self._desk.backend.members()))
+        call.reply(_header(self._desk) + answer.SerializeToString())
 
 
 class _Change(Lengthy):

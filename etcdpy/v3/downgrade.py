@@ -6,12 +6,13 @@ Source: spec/v3/cluster-maintenance.md, "MoveLeader, Defragment, Downgrade".
 """
 
 import re
+from functools import partial
 from typing import Final
 
 from etcdpy.http.http2.calls import Call
 from etcdpy.http.http2.methods import Code, RpcError
 from etcdpy.pb import rpc_pb2
-from etcdpy.v3.calls import Desk, Unary, Waiting
+from etcdpy.v3.calls import Unary
 from etcdpy.v3.messages import parse
 
 _VERSION: Final = re.compile(r"([0-9]+)\.([0-9]+)(?:\.[0-9]+)?").fullmatch
@@ -34,28 +35,18 @@ class Downgrade(Unary):
             rpc_pb2.DowngradeRequest.ENABLE,
         ):
             raise RpcError(Code.UNKNOWN, "etcdserver: unknown method")
-        self._desk.backend.linearize(_Validation(self._desk, call, request))
+        self._desk.when_current(call, partial(self._validate, call, request))
 
-
-class _Validation(Waiting):
-    """A call that is to be told whether its version would do."""
-
-    __slots__ = ("_request",)
-
-    def __init__(self, desk: Desk, call: Call, request: rpc_pb2.DowngradeRequest) -> None:
-        super().__init__(desk, call)
-        self._request = request
-
-    def go_on(self) -> None:
-        """Answer.  Raises: RpcError."""
-        backend, target = self.desk.backend, _VERSION(self._request.version)
+    def _validate(self, call: Call, request: rpc_pb2.DowngradeRequest) -> None:
+        """Tell whether the version would do.  Raises: RpcError."""
+        backend, target = self._desk.backend, _VERSION(request.version)
         if target is None:
             raise RpcError(Code.INVALID_ARGUMENT, _BAD_FORMAT)
         major, minor, *_ = map(int, backend.cluster_version.split("."))
         if (int(target[1]), int(target[2])) != (major, minor - 1):
             raise RpcError(Code.INVALID_ARGUMENT, _BAD_TARGET)
-        if self._request.action == rpc_pb2.DowngradeRequest.ENABLE:
+        if request.action == rpc_pb2.DowngradeRequest.ENABLE:
             raise RpcError(Code.FAILED_PRECONDITION, _NOT_POSSIBLE)
-        header = self.desk.headers.at(backend.keys.store.revision)
+        header = self._desk.headers.at(backend.keys.store.revision)
         answer = rpc_pb2.DowngradeResponse(version=backend.cluster_version)
-        self.call.reply(header + answer.SerializeToString())
+        call.reply(header + answer.SerializeToString())

@@ -19,7 +19,7 @@ from etcdpy.pb.readers import read_keep_alive
 from etcdpy.pb.refusals import LEASE_TTL_TOO_LARGE, PERMISSION_DENIED, RefusedError
 from etcdpy.pb.wire import MalformedError, number_field, sized
 from etcdpy.v3.answers import Body
-from etcdpy.v3.calls import Answering, Desk, Proposal, Unary, Waiting
+from etcdpy.v3.calls import Answering, Desk, Proposal, Unary
 from etcdpy.v3.failures import NO_LEADER, failure_of, failure_to_read_on
 from etcdpy.v3.leaderless import Guard
 from etcdpy.v3.lease_times import LeaseTimes
@@ -235,12 +235,11 @@ class _Inquiry:
 
     def set_result(self, left: TimeLeft, /) -> None:
         """Answer, once this member has all the keys that the lease had then."""
-        listing = _Listing(self._desk, self._call, self._request, left)
         if not self._request.keys or left == NO_LEASE:
-            listing.go_on()
+            self._answer(left)
             return
         try:
-            self._desk.backend.linearize(listing)
+            self._desk.when_current(self._call, partial(self._answer, left))
         except EtcdError as error:
             self.set_exception(error)
 
@@ -248,34 +247,20 @@ class _Inquiry:
         """Say that nobody knows."""
         self._call.fail_by(failure_of(error))
 
+    def _answer(self, left: TimeLeft) -> None:
+        self._desk.turns.add(Answering(self._call, self._lay_out(left)))
 
-class _Listing(Waiting):
-    """A call that is to be told what a lease has."""
-
-    __slots__ = ("_left", "_request")
-
-    def __init__(
-        self, desk: Desk, call: Call, request: rpc_pb2.LeaseTimeToLiveRequest, left: TimeLeft
-    ) -> None:
-        super().__init__(desk, call)
-        self._request = request
-        self._left = left
-
-    def go_on(self) -> None:
-        """Answer."""
-        self.desk.turns.add(Answering(self.call, self._lay_out()))
-
-    def _lay_out(self) -> Work[Body]:
-        store, id_ = self.desk.keys.store, self._request.ID
+    def _lay_out(self, left: TimeLeft) -> Work[Body]:
+        store, id_ = self._desk.keys.store, self._request.ID
         body = Body()
-        body.add(self.desk.headers.at(store.revision) + _told(id_, self._left))
-        body.add(number_field(b"\x20", self._left.granted_s))
+        body.add(self._desk.headers.at(store.revision) + _told(id_, left))
+        body.add(number_field(b"\x20", left.granted_s))
         keys: list[bytes] = []
         rights = None
         if self._request.keys:
             keys = list(store.leases.keys_of(id_))
             if store.users.is_enabled:
-                rights = store.users.rights_of(*self.desk.identify(self.call))
+                rights = store.users.rights_of(*self._desk.identify(self._call))
         for begin in range(0, len(keys), SLICE_KEYS):
             if begin:
                 yield

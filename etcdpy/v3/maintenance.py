@@ -15,7 +15,7 @@ from etcdpy.mvcc.alarms import AlarmRequest, name_alarm
 from etcdpy.mvcc.command import ALARM, Command
 from etcdpy.mvcc.results import AlarmResult, Result
 from etcdpy.pb import rpc_pb2
-from etcdpy.v3.calls import Desk, Proposal, Unary, Waiting
+from etcdpy.v3.calls import Desk, Proposal, Unary
 from etcdpy.v3.downgrade import Downgrade
 from etcdpy.v3.failures import NO_LEADER, NOT_CAPABLE
 from etcdpy.v3.hashing import Hash, HashKV
@@ -77,13 +77,16 @@ class Alarm(Unary):
         if request.action == rpc_pb2.AlarmRequest.GET:
             if desk.users.is_enabled:
                 desk.identify(call)  # whoever it is
-            desk.backend.linearize(_Alarms(desk, call, request.alarm))
+            desk.when_current(call, partial(self._list, call, request.alarm))
             return
         if not desk.backend.has_alarms:
             raise RpcError(Code.UNAVAILABLE, NOT_CAPABLE)
         is_on = request.action == rpc_pb2.AlarmRequest.ACTIVATE
         change = AlarmRequest(request.memberID, request.alarm, is_on=is_on)
         desk.propose_for(_AlarmChange(desk, call, change), Command(ALARM, change))
+
+    def _list(self, call: Call, kind: int) -> None:
+        _tell_alarms(self._desk, call, self._desk.keys.store.alarms.find(kind))
 
 
 def _tell_alarms(desk: Desk, call: Call, alarms: Iterable[tuple[int, int]]) -> None:
@@ -94,21 +97,6 @@ def _tell_alarms(desk: Desk, call: Call, alarms: Iterable[tuple[int, int]]) -> N
     ]
     header = desk.headers.at(desk.keys.store.revision)
     call.reply(header + rpc_pb2.AlarmResponse(alarms=shown).SerializeToString())
-
-
-class _Alarms(Waiting):
-    """A call that is to be told the alarms of a kind, or all."""
-
-    __slots__ = ("_kind",)
-
-    def __init__(self, desk: Desk, call: Call, kind: int) -> None:
-        super().__init__(desk, call)
-        self._kind = kind
-
-    def go_on(self) -> None:
-        """Answer."""
-        alarms = self.desk.keys.store.alarms.find(self._kind)
-        _tell_alarms(self.desk, self.call, alarms)
 
 
 class _AlarmChange(Proposal):

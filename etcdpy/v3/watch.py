@@ -20,7 +20,7 @@ from etcdpy.pb.refusals import (
 )
 from etcdpy.pb.requests import RangeRequest
 from etcdpy.pb.wire import MalformedError, number_field, sized
-from etcdpy.v3.calls import Desk, Waiting
+from etcdpy.v3.calls import Desk
 from etcdpy.v3.failures import NO_LEADER, failure_of, failure_to_read_on
 from etcdpy.v3.leaderless import Guard
 from etcdpy.v3.loop import Loop, Timer
@@ -68,7 +68,7 @@ class Watch(Method):
             call.state = stream
             self._guard.add(call, lambda: self._lose_leader(call))
             if self._desk.users.is_enabled and self._desk.may_come(call):
-                stream.wait(_Held(self._desk, call))
+                stream.wait()
         try:
             _stream_of(call).take(parse(rpc_pb2.WatchRequest, message))
         except MalformedError as error:
@@ -97,16 +97,6 @@ class Watch(Method):
 def _stream_of(call: Call) -> "WatchStream":
     assert isinstance(call.state, WatchStream)
     return call.state
-
-
-class _Held(Waiting):
-    """A call whose token is of a login that this member may have to apply yet."""
-
-    __slots__ = ()
-
-    def go_on(self) -> None:
-        """Take what has come meanwhile."""
-        _stream_of(self.call).take_held()
 
 
 class WatchStream:
@@ -140,15 +130,15 @@ class WatchStream:
         for subscription in list(self._subscriptions.values()):
             subscription.go_on()
 
-    def wait(self, held: "_Held") -> None:
+    def wait(self) -> None:
         """Do nothing before all is applied that was done until now.  Raises: RpcError."""
         self._held = []
         try:
-            self._desk.backend.linearize(held)
+            self._desk.when_current(self._call, self._take_held)
         except EtcdError as error:
             raise failure_of(error) from None
 
-    def take_held(self) -> None:
+    def _take_held(self) -> None:
         """Do what had to wait."""
         held, self._held = self._held or [], None
         for request in held:
