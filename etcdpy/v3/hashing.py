@@ -5,6 +5,7 @@ Source: spec/v3/cluster-maintenance.md, "Hash, HashKV".
 """
 
 from collections.abc import Generator
+from functools import partial
 from time import perf_counter_ns
 from typing import Final
 
@@ -23,7 +24,7 @@ from etcdpy.v3.backup import buckets_of
 from etcdpy.v3.calls import Desk, Unary
 from etcdpy.v3.failures import failure_of
 from etcdpy.v3.messages import parse
-from etcdpy.v3.operators import check_operator
+from etcdpy.v3.operators import as_operator
 
 _BUCKET: Final = b"key"  # the name of etcd's table is hashed first
 _PLACES: Final = ((b"meta", b"consistent_index"), (b"meta", b"term"))
@@ -36,9 +37,9 @@ class HashKV(Unary):
         """Answer a HashKVRequest."""
         request, desk = parse(rpc_pb2.HashKVRequest, message), self._desk
         desk.admit(call)
-        check_operator(desk, call)
         durations = desk.keys.figures.history_hashes
-        desk.turns.add(_Hashing(call, _hash_keys(desk, call, request.revision), durations))
+        hashing = _Hashing(call, _hash_keys(desk, call, request.revision), durations)
+        as_operator(desk, call, partial(desk.turns.add, hashing))
 
 
 class Hash(Unary):
@@ -48,9 +49,9 @@ class Hash(Unary):
         """Answer a HashRequest."""
         parse(rpc_pb2.HashRequest, message)
         self._desk.admit(call)
-        check_operator(self._desk, call)
         durations = self._desk.keys.figures.hashes
-        self._desk.turns.add(_Hashing(call, _hash_all(self._desk, call), durations))
+        hashing = _Hashing(call, _hash_all(self._desk, call), durations)
+        as_operator(self._desk, call, partial(self._desk.turns.add, hashing))
 
 
 #: Does a slice of a checksum at a time, and answers in the end.

@@ -21,7 +21,7 @@ from etcdpy.v3.failures import NO_LEADER, NOT_CAPABLE
 from etcdpy.v3.hashing import Hash, HashKV
 from etcdpy.v3.loop import Loop
 from etcdpy.v3.messages import parse
-from etcdpy.v3.operators import check_operator
+from etcdpy.v3.operators import as_operator
 from etcdpy.v3.snapshot import Snapshot
 
 #: How often a defragmentation looks whether the readers of compacted revisions have ended.
@@ -129,7 +129,9 @@ class Defragment(Unary):
         """Answer a DefragmentRequest, once all that was compacted is gone."""
         parse(rpc_pb2.DefragmentRequest, message)
         self._desk.admit(call)
-        check_operator(self._desk, call)
+        as_operator(self._desk, call, partial(self._begin, call))
+
+    def _begin(self, call: Call) -> None:
         self._desk.keys.figures.defragmenting_count += 1
         self._wait(call, self._desk.keys.store.compacted, perf_counter_ns())
 

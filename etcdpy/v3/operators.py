@@ -3,7 +3,8 @@
 Source: spec/v3/auth.md section 4: these methods refuse in words and with a code of their own.
 """
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
+from functools import partial
 from typing import Final
 
 from etcdpy.http.http2.calls import Call
@@ -26,12 +27,21 @@ _WORDS: Final[Mapping[Refusal, str]] = {
 }
 
 
-def check_operator(desk: Desk, call: Call) -> None:
-    """Let only those pass who may do everything; others are told so in these methods' own words.
+def as_operator(desk: Desk, call: Call, go_on: Callable[[], None]) -> None:
+    """Go on for those who may do everything; others are told so in these methods' own words.
 
-    Raises: RpcError.
+    Whoever has logged in elsewhere just now waits until that is known here.
+    Raises: EtcdError, RpcError.
     """
+    if desk.users.is_enabled and desk.may_come(call):
+        desk.when_current(call, partial(_let_pass, desk, call, go_on))
+    else:
+        _let_pass(desk, call, go_on)
+
+
+def _let_pass(desk: Desk, call: Call, go_on: Callable[[], None]) -> None:
     try:
         desk.check_root(call)
     except RefusedError as error:
         raise RpcError(Code.UNKNOWN, _WORDS[error.refusal]) from None
+    go_on()

@@ -7,10 +7,12 @@ Source: spec/v3/cluster-maintenance.md, "Snapshot"; spec/v3/snapshot-file.md.
 
 import hashlib
 from collections.abc import Generator
+from functools import partial
 from time import perf_counter_ns
 from typing import Final
 
 from etcdpy.base.bolt.writer import measure, pages_of
+from etcdpy.base.errors import EtcdError
 from etcdpy.http.http2.calls import Call
 from etcdpy.http.http2.methods import Method
 from etcdpy.mvcc.store import Store
@@ -18,9 +20,9 @@ from etcdpy.pb import rpc_pb2
 from etcdpy.pb.wire import MalformedError
 from etcdpy.v3.backup import buckets_of
 from etcdpy.v3.calls import Desk
-from etcdpy.v3.failures import failure_to_read
+from etcdpy.v3.failures import failure_of, failure_to_read
 from etcdpy.v3.messages import parse
-from etcdpy.v3.operators import check_operator
+from etcdpy.v3.operators import as_operator
 
 #: As etcd cuts the file.
 MESSAGE_BYTES: Final = 32 * 1024
@@ -41,9 +43,11 @@ class Snapshot(Method):
         except MalformedError as error:
             raise failure_to_read(error) from None
         self._desk.admit(call, is_for_learners=True)
-        check_operator(self._desk, call)
         call.state = _Sending(self._desk, call)
-        self._desk.turns.add(call.state)
+        try:
+            as_operator(self._desk, call, partial(self._desk.turns.add, call.state))
+        except EtcdError as error:
+            raise failure_of(error) from None
 
     def resume(self, call: Call) -> None:
         """Go on: the client has taken all."""

@@ -157,3 +157,13 @@ def test_a_new_password_may_come_hashed() -> None:
     caller.call(method, change, rpc.AuthUserChangePasswordResponse, field)
     login = rpc.AuthenticateRequest(name="root", password="new")
     assert caller.call("Auth/Authenticate", login, rpc.AuthenticateResponse).token
+
+
+@pytest.mark.parametrize("method", ["Defragment", "Hash", "HashKV", "Snapshot"])
+def test_an_operators_login_elsewhere_is_waited_for(method: str) -> None:
+    member = Lagging()
+    known = member.caller.open(f"Maintenance/{method}", b"", member.field)
+    unknown = member.caller.open(f"Maintenance/{method}", b"", ("token", "x.999"))
+    member.catch_up()
+    assert member.caller.status(known) == (0, "")
+    assert member.caller.status(unknown) == (2, "auth: invalid auth token")
