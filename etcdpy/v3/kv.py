@@ -112,7 +112,10 @@ class Compact(Unary):
 
 
 class PhysicalCompaction(Proposal):
-    """A compaction whose client waits until the old versions are gone."""
+    """A compaction whose client waits until the old versions are gone.
+
+    Unlike a defragmentation it does not wait for a snapshot that still reads them: nor does etcd's.
+    """
 
     def finish(self, result: Result) -> None:
         """Answer then."""
