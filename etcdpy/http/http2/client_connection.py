@@ -294,13 +294,16 @@ class ClientConnection:
                     break
                 stream = data[at + 5 : begin]
                 call = self._calls.get(stream)
-                self._take(data[at + 3], data[at + 4], stream, data[begin:end])
+                if data[at + 3] == frames.GOAWAY:
+                    changed |= self._take_goaway(data[begin:end])
+                else:
+                    self._take(data[at + 3], data[at + 4], stream, data[begin:end])
                 if call is not None:
                     changed[stream] = call
                 at = end
         except ConnectionFault as fault:
             self._output.append(frames.goaway(NO_STREAM, fault.code, fault.text))
-            return self.lose(f"error reading from server: {fault.text}")
+            return [*changed.values(), *self.lose(f"error reading from server: {fault.text}")]
         self._unread = data[at:]
         return list(changed.values())
 
@@ -332,8 +335,6 @@ class ClientConnection:
             self._output.append(frames.frame(frames.PING, frames.ACK, NO_STREAM, payload))
         elif kind == frames.RST_STREAM and call is not None:
             self._take_reset(call, int.from_bytes(payload, "big"))
-        elif kind == frames.GOAWAY:
-            self._take_goaway(payload)
 
     def _take_data(self, call: ClientCall | None, flags: int, payload: bytes) -> None:
         self._received_bytes += len(payload)
@@ -401,13 +402,14 @@ class ClientConnection:
         text = f"stream terminated by RST_STREAM with error code: {code}"
         self._end(call, Status(_CODES_BY_RESET.get(code, Code.INTERNAL), text))
 
-    def _take_goaway(self, payload: bytes) -> None:
+    def _take_goaway(self, payload: bytes) -> dict[bytes, ClientCall]:
+        """End the calls that the server will not begin; return them."""
         self.is_leaving = True
-        last = payload[:4]
-        for stream, call in list(self._calls.items()):
-            if stream > last:
-                call.is_untouched = True
-                self._end(call, Status(Code.UNAVAILABLE, "the connection is draining"))
+        ended = {stream: call for stream, call in self._calls.items() if stream > payload[:4]}
+        for call in ended.values():
+            call.is_untouched = True
+            self._end(call, Status(Code.UNAVAILABLE, "the connection is draining"))
+        return ended
 
     def _end(self, call: ClientCall, status: Status) -> None:
         call.status = status

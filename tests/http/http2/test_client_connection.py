@@ -194,4 +194,18 @@ def test_random_bytes_of_a_server_end_calls_with_a_status() -> None:
         assert call.status is not None
 
 
+def test_calls_that_a_goaway_ends_have_news() -> None:
+    server = Server()
+    _, second = begin(server), begin(server)
+    server.h2.close_connection(last_stream_id=1)
+    assert server.client.receive(server.h2.data_to_send()) == [second]
+
+
+def test_a_call_that_has_ended_just_before_a_fault_has_news() -> None:
+    server = Server()
+    calls = [begin(server), begin(server)]
+    server.h2.send_headers(1, HEAD + OK, end_stream=True)
+    assert server.client.receive(server.h2.data_to_send() + b"no frame at all") == calls
+
+
 NO_STREAM, FIRST = frames.NO_STREAM, b"\0\0\0\1"
