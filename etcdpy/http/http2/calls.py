@@ -229,7 +229,7 @@ class Call:
             return
         data = pack(message, is_gzip=self.head.encoding == GZIP and size <= PACKED_BYTES_MAX)
         if self._take_room(len(data)):
-            self._put(frames.DATA, 0, data)
+            self.sender.put(frames.frame(frames.DATA, 0, self.stream, data))
         else:
             self._keep(data)
 
@@ -248,7 +248,7 @@ class Call:
         """Send the head of an answer."""
         if not self.is_begun and not self.is_over:
             self.is_begun = True
-            self._put(frames.HEADERS, frames.END_HEADERS, self._begin_block())
+            self.sender.put(frames.headers(0, self.stream, self._begin_block()))
 
     def finish(self) -> None:
         """End an answer well."""
@@ -327,16 +327,13 @@ class Call:
             block = sender.take_ok_block()
         else:
             block = sender.take_block(status_block(Code.OK, ""))
-        self._put(frames.HEADERS, frames.END_HEADERS | frames.END_STREAM, block)
+        sender.put(frames.headers(frames.END_STREAM, self.stream, block))
         sender.sent_count += 1
         if not self.is_input_over:  # the client need not send the rest
             sender.put(frames.reset(self.stream, frames.NO_ERROR))
         self.is_over = True
         sender.calls.pop(self.stream, None)
         self._forget()
-
-    def _put(self, kind: int, flags: int, payload: bytes) -> None:
-        self.sender.put(frames.frame(kind, flags, self.stream, payload))
 
     # Turns
 

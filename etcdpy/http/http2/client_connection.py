@@ -213,12 +213,7 @@ class ClientConnection:
         if timeout_s is not None:
             block += literal(b"grpc-timeout", _timeout(timeout_s))
         block += b"".join(literal(name, value) for name, value in fields)
-        kind, flags = frames.HEADERS, 0
-        while len(block) > FRAME_BYTES_MAX:
-            part, block = block[:FRAME_BYTES_MAX], block[FRAME_BYTES_MAX:]
-            self._output.append(frames.frame(kind, flags, stream, part))
-            kind = frames.CONTINUATION
-        self._output.append(frames.frame(kind, frames.END_HEADERS, stream, block))
+        self._output.append(frames.headers(0, stream, block))
         return call
 
     def send(self, call: ClientCall, message: bytes, *, is_last: bool = False) -> None:

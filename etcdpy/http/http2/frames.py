@@ -70,6 +70,15 @@ def frame(kind: int, flags: int, stream: bytes, payload: bytes) -> bytes:
     return b"".join([(len(payload) << 16 | kind << 8 | flags).to_bytes(5, "big"), stream, payload])
 
 
+def headers(flags: int, stream: bytes, block: bytes) -> bytes:
+    """Return a header block in as many frames as it needs; `flags` are the first one's."""
+    kind, before = HEADERS, b""
+    while len(block) > FRAME_BYTES_MAX:
+        before += frame(kind, flags, stream, block[:FRAME_BYTES_MAX])
+        kind, flags, block = CONTINUATION, 0, block[FRAME_BYTES_MAX:]
+    return before + frame(kind, flags | END_HEADERS, stream, block)
+
+
 def window_update(stream: bytes, size: int) -> bytes:
     """Return the frame that lets the other side send `size` bytes more."""
     return frame(WINDOW_UPDATE, 0, stream, size.to_bytes(4, "big"))

@@ -193,3 +193,8 @@ def test_a_server_that_is_silent_is_asked_and_then_left() -> None:
             await client.close()
 
     asyncio.run(run())
+
+
+def test_an_error_may_be_longer_than_a_frame(call: Call, url: str) -> None:
+    name = "a" * 40_000
+    assert call([url], f"/{name}/b", b"").status == Status(12, f"unknown service {name}")
