@@ -367,6 +367,8 @@ class ClientConnection:
             if not call.is_finished:  # else the server would wait for our end
                 self._output.append(frames.reset(call.stream, frames.NO_ERROR))
             self._end(call, _status_of(call.http_status, fields))
+        elif call.http_status > 200:  # what follows is a page for people
+            self.cancel(call, _status_of(call.http_status, fields))
 
     def _take_settings(self, flags: int, payload: bytes) -> None:
         if flags & frames.ACK:

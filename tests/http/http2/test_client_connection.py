@@ -208,4 +208,13 @@ def test_a_call_that_has_ended_just_before_a_fault_has_news() -> None:
     assert server.client.receive(server.h2.data_to_send() + b"no frame at all") == calls
 
 
+def test_a_balancers_page_is_not_read_as_a_message() -> None:
+    server = Server()
+    call = begin(server)
+    server.h2.send_headers(1, [(":status", "502"), ("content-type", "text/html")])
+    server.h2.send_data(1, b"<html>Bad Gateway</html>", end_stream=True)
+    server.turn()
+    assert call.status == Status(14, "unexpected HTTP status code received from server: 502")
+
+
 NO_STREAM, FIRST = frames.NO_STREAM, b"\0\0\0\1"
