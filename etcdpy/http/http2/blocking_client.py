@@ -139,7 +139,7 @@ class BlockingClient:
             context = context_for(endpoint, self._tls)
             if context is None:
                 return sock
-            secured = context.wrap_socket(sock, server_hostname=endpoint.host)
+            sock = secured = context.wrap_socket(sock, server_hostname=endpoint.host)
             check_protocol(secured.selected_alpn_protocol())
             return secured
         except BaseException:

@@ -75,7 +75,8 @@ class Rotation:
 def describe_failure(endpoint: Endpoint, error: OSError) -> str:
     """Return why an endpoint could not be reached, as grpc-go says it."""
     if isinstance(error, ssl.SSLError):
-        cause = f"authentication handshake failed: {error.reason or error}"
+        # Only what OpenSSL has raised has a reason.
+        cause = f"authentication handshake failed: {getattr(error, 'reason', None) or error}"
     else:
         reason = os.strerror(error.errno) if error.errno else str(error)
         if isinstance(error, TimeoutError):
@@ -100,4 +101,4 @@ def context_for(endpoint: Endpoint, tls: "ssl.SSLContext | None") -> "ssl.SSLCon
 def check_protocol(agreed: str | None) -> None:
     """Refuse a server with TLS that does not speak HTTP/2.  Raises: OSError."""
     if agreed != "h2":
-        raise ssl.SSLError("cannot check peer: missing selected ALPN property")
+        raise ssl.SSLError(0, "cannot check peer: missing selected ALPN property")

@@ -198,3 +198,14 @@ def test_a_server_that_is_silent_is_asked_and_then_left() -> None:
 def test_an_error_may_be_longer_than_a_frame(call: Call, url: str) -> None:
     name = "a" * 40_000
     assert call([url], f"/{name}/b", b"").status == Status(12, f"unknown service {name}")
+
+
+def test_a_server_with_tls_and_without_http2(call: Call, tmp_path: Path) -> None:
+    authority = Authority(tmp_path)
+    pair = authority.issue("server", "server", dns=("localhost",))
+    tls = ServerTls(TlsSettings(str(pair.cert), str(pair.key)), has_http2=False)
+    with ServerThread(tls=tls, is_plain=False) as server:
+        known = ssl.create_default_context(cafile=str(authority.path))
+        refused = call([f"https://localhost:{server.port}"], ECHO, b"x", tls=known).status
+    assert refused.code == 14
+    assert "handshake failed: cannot check peer: missing selected ALPN property" in refused.text
