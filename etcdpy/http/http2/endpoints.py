@@ -4,6 +4,7 @@ Source: spec/v3/rpc.md section 1.
 """
 
 import os
+import socket
 from collections.abc import Sequence
 from typing import NamedTuple
 
@@ -77,6 +78,8 @@ def describe_failure(endpoint: Endpoint, error: OSError) -> str:
     if isinstance(error, ssl.SSLError):
         # Only what OpenSSL has raised has a reason.
         cause = f"authentication handshake failed: {getattr(error, 'reason', None) or error}"
+    elif isinstance(error, socket.gaierror):
+        cause = f"Error while dialing: dial tcp: lookup {endpoint.host}: no such host"
     else:
         reason = os.strerror(error.errno) if error.errno else str(error)
         if isinstance(error, TimeoutError):
