@@ -1,7 +1,8 @@
 """Client: gRPC on an event loop, for programs that make many calls at once.
 
 All calls share one connection, made when it is needed, to the first of several endpoints that can
-be reached.  What a server or the network does is told by a status, never raised.
+be reached; there are more only if the server bounds the calls of one.  What a server or the network
+does is told by a status, never raised.
 """
 
 import asyncio
@@ -59,14 +60,15 @@ class Client:
         self._connect_s = connect_s
         self._size_max = size_max
         self._pings = pings
-        self._link: Link | None = None
+        self._links: list[Link] = []
         self._connecting = asyncio.Lock()
 
     async def close(self) -> None:
         """Leave the server; calls under way end with a status."""
-        link, self._link = self._link, None
-        if link is not None:
+        links, self._links = self._links, []
+        for link in links:
             link.close()
+        for link in links:
             await link.closed.wait()
 
     async def call(
@@ -97,26 +99,31 @@ class Client:
     ) -> "Stream":
         """Begin a call with any number of messages both ways; the server heeds `timeout_s`."""
         async with self._connecting:
-            failure = await self._connect()
-        if failure is not None or self._link is None:
-            return Stream(None, ClientCall.failed(failure or LATE))
-        return Stream(self._link, self._link.connection.begin(path, fields, timeout_s))
+            link = await self._connect()
+        if isinstance(link, Status):
+            return Stream(None, ClientCall.failed(link))
+        return Stream(link, link.connection.begin(path, fields, timeout_s))
 
-    async def _connect(self) -> Status | None:
-        """Have a connection; return why there is none."""
-        if self._link is not None and self._link.connection.can_begin:
-            return None
+    async def _connect(self) -> "Link | Status":
+        """Return a connection that takes a call, or why there is none."""
+        for link in self._links:
+            if link.connection.can_begin:
+                return link
+        for link in [one for one in self._links if not one.connection.has_calls]:
+            self._links.remove(link)
+            link.close()
         status = LATE
         for _ in range(self._rotation.count):
             endpoint = self._rotation.current
             try:
                 async with asyncio.timeout(self._connect_s):
-                    self._link = await self._dial(endpoint)
+                    link = await self._dial(endpoint)
             except OSError as error:
                 status = Status(Code.UNAVAILABLE, describe_failure(endpoint, error))
                 self._rotation.advance()
             else:
-                return None
+                self._links.append(link)
+                return link
         return status
 
     async def _dial(self, endpoint: Endpoint) -> "Link":

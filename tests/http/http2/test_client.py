@@ -12,9 +12,9 @@ import grpc
 import pytest
 
 from etcdpy.http.http2.blocking_client import BlockingClient
-from etcdpy.http.http2.client import Client, Pings
+from etcdpy.http.http2.client import Client, Pings, Stream
 from etcdpy.http.http2.client_connection import LATE, Answer, Status
-from etcdpy.http.http2.server import Grpc
+from etcdpy.http.http2.server import Grpc, GrpcLimits
 from etcdpy.tls.contexts import ServerTls
 from etcdpy.tls.settings import TlsSettings
 from tests.harness.certificates import Authority
@@ -209,3 +209,22 @@ def test_a_server_with_tls_and_without_http2(call: Call, tmp_path: Path) -> None
         refused = call([f"https://localhost:{server.port}"], ECHO, b"x", tls=known).status
     assert refused.code == 14
     assert "handshake failed: cannot check peer: missing selected ALPN property" in refused.text
+
+
+def test_connections_that_were_full_are_used_again_and_closed() -> None:
+    async def run(server: ServerThread) -> None:
+        client = Client([f"127.0.0.1:{server.port}"])
+        streams: list[Stream] = []
+        for _ in range(6):
+            if len(streams) == 2:
+                streams.pop(0).cancel()
+            streams.append(await client.open(CHAT))
+            streams[-1].send(b"a")
+            assert await streams[-1].receive() == b"a"
+        assert server.server is not None
+        assert server.server.connection_count == 2
+        await client.close()
+        assert all(stream.status for stream in streams)
+
+    with ServerThread(grpc=Grpc(Services().by_path(), GrpcLimits(streams_max=1))) as server:
+        asyncio.run(run(server))
