@@ -202,12 +202,13 @@ class Members:
         timeout_s: float | None,
     ) -> tuple[Answer, bool]:
         """Return what one member says, and whether the call can be made again."""
-        stream = await self._clients[endpoint].open(path, fields=fields, timeout_s=timeout_s)
-        if stream.status is not None:
-            return Answer(stream.status), True
-        stream.send(message, is_last=True)
+        client = self._clients[endpoint]
         try:
             async with asyncio.timeout(timeout_s):
+                stream = await client.open(path, fields=fields, timeout_s=timeout_s)
+                if stream.status is not None:
+                    return Answer(stream.status), True
+                stream.send(message, is_last=True)
                 answer = await stream.read_answer()
         except TimeoutError:
             self._doubt(endpoint)

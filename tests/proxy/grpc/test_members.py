@@ -14,6 +14,7 @@ from etcdpy.http.http2.server import Grpc
 from etcdpy.proxy.grpc import members as module
 from etcdpy.proxy.grpc.members import Members
 from tests.http.server import ServerThread
+from tests.proxy.grpc.proxied import until
 
 GET = "/etcdserverpb.KV/Range"
 PUT = "/etcdserverpb.KV/Put"
@@ -137,3 +138,20 @@ def test_endpoints_can_be_replaced(places: list[Place]) -> None:
         await members.close()
 
     asyncio.run(run())
+
+
+def test_a_member_is_left_whose_dial_takes_longer_than_callers_wait(
+    places: list[Place], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(module, "SILENCE_S", 0.1)
+
+    async def run(silent: str) -> None:
+        members = Members([silent, places[0].address])
+        with pytest.raises(TimeoutError):
+            await asyncio.wait_for(members.call(GET, b""), 0.05)
+        await until(lambda: members.endpoints[0] != silent)
+        assert (await members.call(GET, b"")).message == b"one"
+        await members.close()
+
+    with closing(socket.create_server(("127.0.0.1", 0))) as silent:  # no handshake ends there
+        asyncio.run(run(f"https://127.0.0.1:{silent.getsockname()[1]}"))
