@@ -62,6 +62,7 @@ class Client:
         self._pings = pings
         self._links: list[Link] = []
         self._connecting = asyncio.Lock()
+        self._failure = LATE  # of the last dials; another object each time
 
     async def close(self) -> None:
         """Leave the server; calls under way end with a status."""
@@ -98,9 +99,12 @@ class Client:
         self, path: str, *, fields: Sequence[Field] = (), timeout_s: float | None = None
     ) -> "Stream":
         """Begin a call with any number of messages both ways; the server heeds `timeout_s`."""
+        known = self._failure
         async with self._connecting:
-            link = await self._connect()
+            # A dial fails for all who wait: else the hundredth would wait for a hundred of them.
+            link = await self._connect() if self._failure is known else self._failure
         if isinstance(link, Status):
+            self._failure = link
             return Stream(None, ClientCall.failed(link))
         return Stream(link, link.connection.begin(path, fields, timeout_s))
 

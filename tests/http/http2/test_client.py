@@ -228,3 +228,21 @@ def test_connections_that_were_full_are_used_again_and_closed() -> None:
 
     with ServerThread(grpc=Grpc(Services().by_path(), GrpcLimits(streams_max=1))) as server:
         asyncio.run(run(server))
+
+
+def test_a_dial_that_fails_does_so_for_all_who_waited() -> None:
+    dials = []
+
+    def make_context() -> ssl.SSLContext:
+        dials.append(ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT))
+        return dials[-1]
+
+    async def run(port: int) -> None:
+        client = Client([f"127.0.0.1:{port}"], make_context, connect_s=0.02)
+        for dials_count in (1, 2):
+            answers = await asyncio.gather(*(client.call(ECHO, b"") for _ in range(5)))
+            assert all("i/o timeout" in answer.status.text for answer in answers)
+            assert len(dials) == dials_count
+
+    with closing(socket.create_server(("127.0.0.1", 0))) as silent:
+        asyncio.run(run(silent.getsockname()[1]))
