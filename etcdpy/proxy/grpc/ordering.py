@@ -40,12 +40,13 @@ class Ordered:
         timeout_s: float | None = None,
     ) -> Answer:
         """Make a unary call; a read is made again elsewhere if its answer is too old."""
+        shown = self._revision  # not what others are shown meanwhile: writes overtake a long read
         for _ in range(ROUNDS_MAX * len(self._members.endpoints)):
             answer = await self._members.call(path, message, fields=fields, timeout_s=timeout_s)
             if not answer.status.is_ok or not path.startswith(_KV):
                 return answer
             revision = revision_of(answer.message)
-            if revision >= self._revision or path != _RANGE:
+            if revision >= shown or path != _RANGE:
                 self._revision = max(revision, self._revision)
                 return answer
             self._members.leave_current()

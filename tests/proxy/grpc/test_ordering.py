@@ -59,3 +59,16 @@ def test_if_all_are_behind_the_read_fails() -> None:
 
     status = asyncio.run(run())
     assert (status.code, "no cluster members" in status.text) == (Code.UNAVAILABLE, True)
+
+
+def test_a_read_that_writes_overtake_is_not_behind() -> None:
+    class Busy(Uneven):
+        async def call(self, path: str, message: bytes, **_: Any) -> Answer:
+            answer = await super().call(path, message)
+            if path == GET:
+                self._revisions[0] += 1
+                await ordered.call("/etcdserverpb.KV/Put", b"")
+            return answer
+
+    ordered = Ordered(Busy(7))  # type: ignore[arg-type]
+    assert asyncio.run(ordered.call(GET, b"")).status.is_ok
