@@ -110,12 +110,17 @@ class SharedWatch:
     def __init__(self, owner: "SharedWatches", keys: Keys, position: int) -> None:
         self.keys = keys
         self.position = position  # all up to this revision was told, or is being told
-        self.is_telling = False
+        self.telling: News | None = None  # what only some of the watchers have heard
         self.watchers: dict[Watcher, None] = {}
         self._owner = owner
         self._stream: OpenCall | None = None
         self._asking: dict[Call, Callable[[], None]] = {}
         self._task = asyncio.get_running_loop().create_task(self._run())
+
+    @property
+    def told(self) -> int:
+        """The revision up to which each watcher has heard all."""
+        return self.position if self.telling is None else self.telling.first - 1
 
     def add(self, watcher: Watcher) -> None:
         """Have a watcher told of what comes."""
@@ -226,7 +231,7 @@ class SharedWatch:
 
     async def _tell(self, news: News) -> None:
         self._owner.events_count += len(news.events)
-        self.is_telling = True
+        self.telling = news
         try:
             for count, watcher in enumerate(list(self.watchers), 1):
                 if watcher.shared is not self:
@@ -239,7 +244,7 @@ class SharedWatch:
                 if count % TOLD_AT_ONCE_MAX == 0:
                     await asyncio.sleep(0)
         finally:
-            self.is_telling = False
+            self.telling = None
 
     def _tell_progress(self, news: News) -> None:
         if news.id < 0:
@@ -332,7 +337,7 @@ class SharedWatches:
         """Make one watch of those that have told the same."""
         group = self._by_keys.get(keys, [])
         for other in group[1:]:
-            if not other.is_telling and group[0].position <= other.position:
+            if other.telling is None and group[0].position <= other.position:
                 group[0].take_over(other)
 
     def forget(self, shared: SharedWatch) -> None:

@@ -201,7 +201,7 @@ class WatchStream:
         count, self._progress_count = self._progress_count, 0
         if found and not any(watcher.is_resting for watcher in self._watchers.values()):
             for _ in range(count):
-                self._answer(min(shared.position for shared in found))
+                self._answer(min(shared.told for shared in found))
 
     def _find_shared(self) -> set[SharedWatch]:
         return {one.shared for one in self._watchers.values() if one.shared is not None}

@@ -267,3 +267,29 @@ def test_only_those_who_want_a_leader_hear_that_there_is_nobody(
         assert await patient.events(1) == ["a=1"]
 
     run(test)
+
+
+def test_progress_does_not_pass_an_event_that_is_being_told(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(shared_watches, "TOLD_AT_ONCE_MAX", 1)
+
+    async def test() -> None:
+        proxied = Proxied()
+        crowd, last = Watching(proxied.client), Watching(proxied.client)
+        for _ in range(100):
+            await crowd.begin(b"a")
+        await last.begin(b"a")
+        proxied.member.is_gone = True  # so progress waits for the next watch, until that ends
+        await last.begin(b"b")
+        for each in (last, crowd):
+            each.send(progress_request=PROGRESS)
+        await crowd.hear()
+        revision = await proxied.put(b"a")
+        await crowd.events(1)
+        last.send(cancel_request=rpc_pb2.WatchCancelRequest(watch_id=1))
+        told = await last.hear()
+        assert (told.watch_id, told.header.revision) == (-1, revision - 1)
+        assert await last.events(1) == ["a="]
+
+    run(test)
