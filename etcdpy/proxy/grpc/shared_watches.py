@@ -326,7 +326,7 @@ class SharedWatches:
         """Have a watcher told of everything from its revision on."""
         group = self._by_keys.setdefault(watcher.keys, [])
         for shared in group:
-            if shared.position < watcher.since:
+            if 0 <= shared.position < watcher.since:  # from a negative one no history is told
                 shared.add(watcher)
                 return
         position = min(watcher.since - 1, self.revision)
@@ -337,7 +337,7 @@ class SharedWatches:
         """Make one watch of those that have told the same."""
         group = self._by_keys.get(keys, [])
         for other in group[1:]:
-            if other.telling is None and group[0].position <= other.position:
+            if other.telling is None and 0 <= group[0].position <= other.position:
                 group[0].take_over(other)
 
     def forget(self, shared: SharedWatch) -> None:

@@ -293,3 +293,17 @@ def test_progress_does_not_pass_an_event_that_is_being_told(
         assert await last.events(1) == ["a="]
 
     run(test)
+
+
+def test_a_watch_from_a_negative_revision_costs_nobody_the_history() -> None:
+    async def test() -> None:
+        proxied = Proxied()
+        revision = await proxied.put(b"a", b"1")
+        odd, past = Watching(proxied.client), Watching(proxied.client)
+        await odd.begin(b"a", start_revision=-1)
+        await past.begin(b"a", start_revision=revision)
+        await proxied.put(b"a", b"2")
+        assert await past.events(2) == ["a=1", "a=2"]
+        assert await odd.events(1) == ["a=2"]
+
+    run(test)
