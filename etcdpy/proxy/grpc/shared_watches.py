@@ -315,6 +315,10 @@ class SharedWatches:
         """Hear of a revision."""
         self._header.revision = max(self.revision, revision)
 
+    def forget_revision(self) -> None:
+        """Hear that the cluster has gone back to an older one, as by a backup."""
+        self._header.revision = 0
+
     def header_at(self, revision: int) -> bytes:
         """Return field 1 of an answer of the proxy's own."""
         header = rpc_pb2.ResponseHeader()

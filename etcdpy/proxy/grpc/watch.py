@@ -7,6 +7,7 @@ Source: spec/v3/watch.md.
 """
 
 import asyncio
+from contextlib import suppress
 from typing import Final
 
 from etcdpy.http.http2.calls import Call
@@ -23,6 +24,8 @@ from etcdpy.v3.watch import CODES, DUPLICATE, EMPTY_RANGE, NO_WATCH
 
 #: What one call may have asked for that is not done yet.
 REQUESTS_MAX: Final = 10_000
+#: How long a new watch waits to learn the revision of the cluster: it needs no leader.
+CONFIRM_S: Final = 1.0
 
 
 class Watch(Method):
@@ -75,7 +78,7 @@ class WatchStream:
         self._watchers: dict[int, Watcher] = {}
         self._next_id = 0
         self._progress_count = 0  # how often the client waits to be told of progress
-        self._requests = asyncio.Queue[tuple[rpc_pb2.WatchRequest, "asyncio.Task[bytes] | None"]]()
+        self._requests = asyncio.Queue[tuple[rpc_pb2.WatchRequest, "asyncio.Task[None] | None"]]()
         self._task = asyncio.get_running_loop().create_task(self._run())
 
     def take(self, request: rpc_pb2.WatchRequest) -> None:
@@ -84,17 +87,7 @@ class WatchStream:
             raise RpcError(Code.RESOURCE_EXHAUSTED, "too many requests for watches at once")
         judging = None
         if request.HasField("create_request"):
-            create = request.create_request
-            question = rpc_pb2.RangeRequest(
-                key=create.key or b"\0",
-                range_end=create.range_end,
-                serializable=True,
-                count_only=True,
-                limit=1,
-            )
-            judging = asyncio.get_running_loop().create_task(
-                self._asking.ask(self._call, question.SerializeToString())
-            )
+            judging = asyncio.get_running_loop().create_task(self._judge(request.create_request))
             judging.add_done_callback(_take_note)
         self._requests.put_nowait((request, judging))
 
@@ -130,18 +123,42 @@ class WatchStream:
             self._call.fail_by(error)
             self.close()
 
+    async def _judge(self, create: rpc_pb2.WatchCreateRequest) -> None:
+        """Ask whether the client may read the keys, and learn the revision.  Raises: RpcError."""
+        known = self._watches.revision
+        header = await self._ask(create, is_serializable=True)
+        if header.revision < known:  # the member is behind, or the cluster was restored
+            with suppress(RpcError, TimeoutError):
+                async with asyncio.timeout(CONFIRM_S):
+                    header = await self._ask(create, is_serializable=False)
+                if header.revision < known:
+                    self._watches.forget_revision()
+        self._watches.hear(header)
+
+    async def _ask(
+        self, create: rpc_pb2.WatchCreateRequest, *, is_serializable: bool
+    ) -> rpc_pb2.ResponseHeader:
+        question = rpc_pb2.RangeRequest(
+            key=create.key or b"\0",
+            range_end=create.range_end,
+            serializable=is_serializable,
+            count_only=True,
+            limit=1,
+        )
+        answer = await self._asking.ask(self._call, question.SerializeToString())
+        return rpc_pb2.RangeResponse.FromString(answer).header
+
     async def _create(
-        self, request: rpc_pb2.WatchCreateRequest, judging: "asyncio.Task[bytes]"
+        self, request: rpc_pb2.WatchCreateRequest, judging: "asyncio.Task[None]"
     ) -> None:
         """Raises: RpcError where no member could say whether the client may watch."""
         try:
-            answer = rpc_pb2.RangeResponse.FromString(await judging)
+            await judging
         except RpcError as error:
             if error.code not in CODES:
                 raise
             self._refuse(f"rpc error: code = {CODES[error.code]} desc = {error.text}")
             return
-        self._watches.hear(answer.header)
         watcher = Watcher(self._call, request.watch_id, request)
         if KeyInterval(*watcher.keys).is_empty:
             self._refuse(EMPTY_RANGE)
@@ -207,7 +224,7 @@ class WatchStream:
         return {one.shared for one in self._watchers.values() if one.shared is not None}
 
 
-def _take_note(judging: "asyncio.Task[bytes]") -> None:
+def _take_note(judging: "asyncio.Task[None]") -> None:
     """See a refusal that nobody waits for any more."""
     if not judging.cancelled():
         judging.exception()

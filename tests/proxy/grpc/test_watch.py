@@ -8,7 +8,7 @@ import asyncio
 import pytest
 
 from etcdpy.credentials.simple_tokens import SimpleTokens
-from etcdpy.http.http2.client_connection import STREAM_WINDOW, Status
+from etcdpy.http.http2.client_connection import STREAM_WINDOW, Answer, Status
 from etcdpy.http.http2.methods import Code
 from etcdpy.mvcc.machine import Keys
 from etcdpy.pb import rpc_pb2
@@ -305,5 +305,37 @@ def test_a_watch_from_a_negative_revision_costs_nobody_the_history() -> None:
         await proxied.put(b"a", b"2")
         assert await past.events(2) == ["a=1", "a=2"]
         assert await odd.events(1) == ["a=2"]
+
+    run(test)
+
+
+def test_a_new_watch_hears_a_cluster_that_was_restored_to_an_older_revision() -> None:
+    async def test() -> None:
+        proxied = Proxied()
+        proxied.shared.watches.note(1000)  # of the cluster as it was
+        watching = Watching(proxied.client)
+        assert (await watching.begin(b"a")).header.revision == 1
+        await proxied.put(b"a", b"1")
+        assert await watching.events(1) == ["a=1"]
+
+    run(test)
+
+
+@pytest.mark.parametrize("has_leader", [True, False])
+def test_a_member_that_is_behind_is_no_restored_cluster(
+    has_leader: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def test() -> None:
+        proxied = Proxied()
+        revision, ask = await proxied.put(b"a"), proxied.member.call
+
+        async def ask_behind(path: str, message: bytes, **_: object) -> Answer:
+            if rpc_pb2.RangeRequest.FromString(message).serializable:
+                old = rpc_pb2.RangeResponse(header=rpc_pb2.ResponseHeader(revision=1))
+                return Answer(Status(Code.OK), old.SerializeToString())
+            return await ask(path, message) if has_leader else Answer(Status(Code.UNAVAILABLE))
+
+        monkeypatch.setattr(proxied.member, "call", ask_behind)
+        assert (await Watching(proxied.client).begin(b"a")).header.revision == revision
 
     run(test)
