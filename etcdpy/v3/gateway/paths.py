@@ -21,6 +21,11 @@ class Target(NamedTuple):
     answer: type[Message]
     is_stream: bool = False
 
+    @property
+    def takes_many(self) -> bool:
+        """Whether a client may send any number of messages too."""
+        return self.request in (rpc_pb2.WatchRequest, rpc_pb2.LeaseKeepAliveRequest)
+
 
 def _etcd(service: str, method: str, messages: str = "", *, is_stream: bool = False) -> Target:
     """Return a method whose messages are called as it is, or as `messages` says."""

@@ -73,10 +73,12 @@ async def _listen(client: Client, stream: Stream, target: Target) -> Status | No
     """Pass on what is said; return why it can't be understood."""
     try:
         while (text := await client.receive()) is not None:
-            for message in await read_aside(target.request, text, is_stream=target.is_stream):
+            for message in await read_aside(target.request, text, is_stream=target.takes_many):
                 stream.send(message)
-            if not target.is_stream:
+            if not target.takes_many:
                 break
+        if text is None and target.is_stream and not target.takes_many:
+            stream.send(b"")  # no body is the empty message
     except (BadBodyError, BodyError) as error:
         stream.cancel()
         return Status(Code.INVALID_ARGUMENT, str(error))

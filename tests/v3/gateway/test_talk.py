@@ -1,12 +1,19 @@
-"""Where values end in a text that comes in parts."""
+"""Calls with several answers, and where values end in a text that comes in parts."""
 
+import asyncio
 import json
 import random
 from typing import Any
 
 import pytest
 
-from etcdpy.v3.gateway.talk import Splitter
+from etcdpy.http.http2.calls import Call
+from etcdpy.http.http2.client_connection import Status
+from etcdpy.http.http2.local import LocalPort
+from etcdpy.http.http2.methods import Method
+from etcdpy.http.http2.server import GrpcLimits
+from etcdpy.v3.gateway.paths import TARGETS
+from etcdpy.v3.gateway.talk import Splitter, talk
 
 WORDS = ["", "a", "}", "{", '"', "\\", '\\"}', "[{", "ä"]
 
@@ -31,3 +38,42 @@ def test_each_value_is_passed_on_as_soon_as_it_is_whole(seeds: range) -> None:
             assert splitter.feed(parts[-1] + b"\n{").strip() == text
             splitter.feed(b"}")
         assert not splitter.rest().strip()
+
+
+class Mute:
+    """A client whose body is empty."""
+
+    def __init__(self) -> None:
+        self.heard: list[bytes | Status] = []
+        self.send = self.refuse = self.end = self.heard.append
+
+    async def receive(self) -> None:
+        return None
+
+    async def ready(self) -> None:
+        pass
+
+
+def heard_of(name: str, answer: bytes) -> list[bytes | Status]:
+    """Return what such a client hears of a method that gives one answer to a message."""
+    target, client = TARGETS[name], Mute()
+
+    class Answering(Method):
+        is_stream = name == "lease/keepalive"
+
+        def take(self, call: Call, message: bytes) -> None:
+            call.reply(answer)
+
+    async def run() -> None:
+        port = LocalPort(
+            {target.path.encode(): Answering()}, GrpcLimits(), asyncio.get_running_loop()
+        )
+        await talk(client, port.connect().open(target.path), target)
+
+    asyncio.run(run())
+    return client.heard
+
+
+def test_no_body_is_the_empty_message_where_a_method_takes_one() -> None:
+    assert heard_of("maintenance/snapshot", b"") == [b'{"result":{}}\n', Status(0)]
+    assert heard_of("lease/keepalive", b"") == [Status(0)]
