@@ -3,7 +3,6 @@
 Source: spec/v3/gateway.md.
 """
 
-import asyncio
 from typing import Final
 
 from google.protobuf.message import Message
@@ -11,7 +10,6 @@ from google.protobuf.message import Message
 from etcdpy.http import wire
 from etcdpy.http.body import BodyError
 from etcdpy.http.exchange import Exchange
-from etcdpy.http.http2.client import Stream
 from etcdpy.http.http2.client_connection import Status
 from etcdpy.http.http2.fields import Field
 from etcdpy.http.http2.local import LocalClient, LocalPort
@@ -23,12 +21,11 @@ from etcdpy.v3.gateway.paths import find_target
 from etcdpy.v3.gateway.talk import HttpClient, talk
 from etcdpy.v3.gateway.texts import (
     HEADERS,
-    SHORT_BYTES,
     STATUS_BY_CODE,
     BadBodyError,
     read_aside,
+    write_aside,
     write_error,
-    write_message,
 )
 
 #: A message has a third less than its JSON, and a value of it needs no more than a few words.
@@ -93,7 +90,12 @@ class Gateway:
         stream = client.open(target.path, fields=_metadata_of(exchange))
         Pace(exchange, on_leave=stream.cancel)
         stream.send(message, is_last=True)
-        await _answer(exchange, stream, target.answer)
+        answer = await stream.read_answer()
+        if answer.status.is_ok:
+            body = await write_aside(target.answer, answer.message, is_stream=False)
+            exchange.respond(Response(200, HEADERS, body))
+        else:
+            _refuse(exchange, answer.status)
 
     async def _read(self, exchange: Exchange, kind: type[Message]) -> bytes | None:
         """Return the client's message, None when it is too long."""
@@ -101,19 +103,6 @@ class Gateway:
         if len(body) > self._body_bytes_max:
             return None
         return (await read_aside(kind, body, is_stream=False))[0]
-
-
-async def _answer(exchange: Exchange, stream: Stream, kind: type[Message]) -> None:
-    """Answer with the one message that comes."""
-    answer = await stream.read_answer()
-    if not answer.status.is_ok:
-        _refuse(exchange, answer.status)
-    elif len(answer.message) <= SHORT_BYTES:
-        body = write_message(kind.FromString(answer.message))
-        exchange.respond(Response(200, HEADERS, body))
-    else:
-        body = await asyncio.to_thread(lambda: write_message(kind.FromString(answer.message)))
-        exchange.respond(Response(200, HEADERS, body))
 
 
 async def _has_users(client: LocalClient) -> bool:

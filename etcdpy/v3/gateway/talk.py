@@ -23,10 +23,9 @@ from etcdpy.v3.gateway.texts import (
     STATUS_BY_CODE,
     BadBodyError,
     read_aside,
+    write_aside,
     write_broken_result,
     write_error,
-    write_message,
-    write_result,
 )
 
 #: What changes how deep a text is; a character behind a backslash does not.
@@ -57,8 +56,7 @@ async def talk(client: Client, stream: Stream, target: Target) -> None:
     listening = asyncio.create_task(_listen(client, stream, target))
     try:
         while (message := await stream.receive()) is not None:
-            answer = target.answer.FromString(message)
-            client.send(write_result(answer) if target.is_stream else write_message(answer))
+            client.send(await write_aside(target.answer, message, is_stream=target.is_stream))
             await client.ready()
         refusal = listening.result() if listening.done() else None
         if refusal is None:

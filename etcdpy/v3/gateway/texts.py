@@ -101,6 +101,14 @@ def _plain(value: Value) -> Any:
     return value
 
 
+async def write_aside(kind: type[Message], data: bytes, *, is_stream: bool) -> bytes:
+    """Return the JSON of an answer as gRPC has it; others are served while a long one is made."""
+    write = write_result if is_stream else write_message
+    if len(data) <= SHORT_BYTES:
+        return write(kind.FromString(data))
+    return await asyncio.to_thread(lambda: write(kind.FromString(data)))
+
+
 def write_message(message: Message) -> bytes:
     """Return the JSON of an answer."""
     return _write(MessageToDict(message, preserving_proto_field_name=True))

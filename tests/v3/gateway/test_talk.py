@@ -3,6 +3,7 @@
 import asyncio
 import json
 import random
+import threading
 from typing import Any
 
 import pytest
@@ -12,6 +13,8 @@ from etcdpy.http.http2.client_connection import Status
 from etcdpy.http.http2.local import LocalPort
 from etcdpy.http.http2.methods import Method
 from etcdpy.http.http2.server import GrpcLimits
+from etcdpy.pb import rpc_pb2
+from etcdpy.v3.gateway import texts
 from etcdpy.v3.gateway.paths import TARGETS
 from etcdpy.v3.gateway.talk import Splitter, talk
 
@@ -77,3 +80,13 @@ def heard_of(name: str, answer: bytes) -> list[bytes | Status]:
 def test_no_body_is_the_empty_message_where_a_method_takes_one() -> None:
     assert heard_of("maintenance/snapshot", b"") == [b'{"result":{}}\n', Status(0)]
     assert heard_of("lease/keepalive", b"") == [Status(0)]
+
+
+@pytest.mark.parametrize("size", [1, texts.SHORT_BYTES])
+def test_a_long_answer_is_written_beside_the_loop(
+    size: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(texts, "MessageToDict", lambda *_, **__: threading.get_ident())
+    answer = rpc_pb2.SnapshotResponse(blob=bytes(size)).SerializeToString()
+    line, _ = heard_of("maintenance/snapshot", answer)
+    assert (line == b'{"result":%d}\n' % threading.get_ident()) == (size == 1)
