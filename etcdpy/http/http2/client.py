@@ -9,7 +9,7 @@ import asyncio
 import ssl
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from typing import cast
+from typing import Final, cast
 
 from etcdpy.http.http2.client_connection import (
     LATE,
@@ -28,6 +28,9 @@ from etcdpy.http.http2.endpoints import (
 )
 from etcdpy.http.http2.fields import Field
 from etcdpy.http.http2.methods import Code
+
+#: How long a server that is left may take to read the rest: a silent one would take for ever.
+CLOSE_S: Final = 1.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,7 +73,9 @@ class Client:
         for link in links:
             link.close()
         for link in links:
+            cutting = asyncio.get_running_loop().call_later(CLOSE_S, link.cut)
             await link.closed.wait()
+            cutting.cancel()
 
     async def call(
         self,
@@ -212,6 +217,11 @@ class Link(asyncio.Protocol):
         if self._transport is not None:
             self._transport.close()
 
+    def cut(self) -> None:
+        """End the connection now, whatever has not left."""
+        if self._transport is not None:
+            self._transport.abort()
+
     def _look_after(self, time_s: float, look: Callable[[], None]) -> None:
         self._timer = asyncio.get_running_loop().call_later(time_s, look)
 
@@ -229,8 +239,8 @@ class Link(asyncio.Protocol):
     def _end_dead(self) -> None:
         if self._is_heard:
             self._ask_for_life()
-        elif self._transport is not None:
-            self._transport.abort()
+        else:
+            self.cut()
 
     def cancel(self, call: ClientCall) -> None:
         """Give a call up; who waits for it hears of that."""

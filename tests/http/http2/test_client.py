@@ -246,3 +246,18 @@ def test_a_dial_that_fails_does_so_for_all_who_waited() -> None:
 
     with closing(socket.create_server(("127.0.0.1", 0))) as silent:
         asyncio.run(run(silent.getsockname()[1]))
+
+
+def test_closing_does_not_wait_for_a_server_that_does_not_read(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr("etcdpy.http.http2.client.CLOSE_S", 0.02)
+
+    async def run(port: int) -> None:
+        client = Client([f"127.0.0.1:{port}"])
+        for _ in range(200):  # more than the system holds
+            await client.open(ECHO, fields=[(b"x", bytes(60_000))])
+        await asyncio.wait_for(client.close(), DEADLINE_S)
+
+    with closing(socket.create_server(("127.0.0.1", 0))) as silent:
+        asyncio.run(run(silent.getsockname()[1]))
