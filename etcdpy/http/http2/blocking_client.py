@@ -7,7 +7,6 @@ import select
 import socket
 import time
 from collections.abc import Sequence
-from types import TracebackType
 from typing import Final, Self, cast
 
 from etcdpy.base.later import ssl
@@ -49,24 +48,19 @@ class BlockingClient:
         self._size_max = size_max
         self._socket: socket.socket | None = None
         self._is_tls = False  # that socket
-        self._connection: ClientConnection | None = None
+        self.connection: ClientConnection | None = None
 
     def __enter__(self) -> Self:
         return self
 
-    def __exit__(
-        self,
-        kind: type[BaseException] | None,
-        error: BaseException | None,
-        trace: TracebackType | None,
-    ) -> None:
+    def __exit__(self, *_: object) -> None:
         self.close()
 
     def close(self) -> None:
         """Leave the server."""
         if self._socket is not None:
             self._socket.close()
-        self._socket = self._connection = None
+        self._socket = self.connection = None
 
     def call(
         self,
@@ -82,7 +76,7 @@ class BlockingClient:
             stream = self.open(path, fields=fields, timeout_s=_left(deadline_s))
             stream.send(message, is_last=True)
             answer = stream.read_answer()
-            if not stream.is_untouched or self._connection is None:
+            if not stream.is_untouched or self.connection is None:
                 break
             self.close()
             self._rotation.advance()
@@ -96,13 +90,13 @@ class BlockingClient:
         failure = self._connect(deadline_s)
         if failure is not None:
             return BlockingStream(self, ClientCall.failed(failure), deadline_s)
-        assert self._connection is not None
-        call = self._connection.begin(path, fields, _left(deadline_s))
+        assert self.connection is not None
+        call = self.connection.begin(path, fields, _left(deadline_s))
         return BlockingStream(self, call, deadline_s)
 
     def _connect(self, deadline_s: float | None) -> Status | None:
         """Have a connection; return why there is none."""
-        if self._connection is not None and self._connection.can_begin:
+        if self.connection is not None and self.connection.can_begin:
             return None
         self.close()
         status = LATE
@@ -117,7 +111,7 @@ class BlockingClient:
                 self._rotation.advance()
                 continue
             self._is_tls = endpoint.is_tls
-            self._connection = ClientConnection(
+            self.connection = ClientConnection(
                 endpoint.authority, is_tls=endpoint.is_tls, size_max=self._size_max
             )
             return None
@@ -151,7 +145,7 @@ class BlockingClient:
 
         It is for who has several streams, or hears of something else as well: `take` has the news.
         """
-        sock, connection = self._socket, self._connection
+        sock, connection = self._socket, self.connection
         if sock is None or connection is None:
             return select.select(others, (), (), timeout_s)[0]
         try:
@@ -172,7 +166,7 @@ class BlockingClient:
 
     def exchange(self, call: ClientCall, deadline_s: float | None) -> None:
         """Send what is to be sent, and take what comes next."""
-        sock, connection = self._socket, self._connection
+        sock, connection = self._socket, self.connection
         if sock is None or connection is None:
             call.status = Status(Code.CANCELLED, "grpc: the client connection is closing")
             return
@@ -194,11 +188,6 @@ class BlockingClient:
         if not data:
             connection.lose("error reading from server: EOF")
         connection.receive(data)
-
-    @property
-    def connection(self) -> ClientConnection | None:
-        """The connection that is in use."""
-        return self._connection
 
 
 class BlockingStream:

@@ -145,11 +145,6 @@ class ClientCall:
         return message
 
     @property
-    def has_message(self) -> bool:
-        """Whether a message can be taken."""
-        return bool(self._messages)
-
-    @property
     def needs_window(self) -> bool:
         """Whether the server should be allowed more: not while much of it lies here unread."""
         return self.received_bytes >= STREAM_WINDOW // 2 and self._untaken_bytes < STREAM_WINDOW

@@ -42,7 +42,6 @@ class FrameReader:
         "_block",
         "_heads",
         "_is_greeted",
-        "_is_tls",
         "_methods",
         "_patience",
         "_pings",

@@ -40,8 +40,8 @@ class Renewal:
 
     __slots__ = ("asked", "later")
 
-    def __init__(self, question: Question) -> None:
-        self.asked = [question]
+    def __init__(self, asked: list[Question]) -> None:
+        self.asked = asked
         self.later: list[Question] = []
 
 
@@ -63,7 +63,7 @@ class KeepAlives:
         if renewal is not None:
             renewal.later.append(question)
             return
-        self._renewals[lease] = Renewal(question)
+        self._renewals[lease] = Renewal([question])
         self._send(lease)
         if self._task is None or self._task.done():
             self._task = asyncio.get_running_loop().create_task(self._run())
@@ -121,13 +121,9 @@ class KeepAlives:
         if renewal is None:
             return
         if renewal.later:
-            renewal.asked, asked = renewal.later, renewal.asked
-            renewal.later = []
-            self._renewals[lease] = renewal
+            self._renewals[lease] = Renewal(renewal.later)
             self._send(lease)
-        else:
-            asked = renewal.asked
-        for question in asked:
+        for question in renewal.asked:
             question.answer = message
             question.stream.go_on()
 

@@ -4,6 +4,7 @@ What a write touches is forgotten when it has ended, however that was: it may ha
 """
 
 from collections.abc import Callable, Iterable
+from functools import partial
 
 from etcdpy.http.http2.calls import Call
 from etcdpy.http.http2.methods import Method
@@ -21,13 +22,14 @@ Note = Callable[[int], None]
 
 def kv_methods(cluster: Cluster, cache: AnswerCache, note: Note) -> dict[bytes, Method]:
     """Return the methods that read and write keys, by their paths."""
-    kinds: dict[str, type[_Kept]] = {
+    kinds: dict[str, Callable[[Cluster, str, AnswerCache, Note], Method]] = {
         "KV/Range": Range,
-        "KV/Put": Put,
-        "KV/DeleteRange": Delete,
-        "KV/Txn": Txn,
+        "KV/Put": partial(Change, read_put),
+        "KV/DeleteRange": partial(Change, read_delete_range),
+        "KV/Txn": partial(Change, read_txn),
         "KV/Compact": Compact,
-        "Lease/LeaseRevoke": Revoke,
+        # As if it removed all keys: which ones are the lease's is not known here.
+        "Lease/LeaseRevoke": partial(Change, lambda _: DeleteRangeRequest(b"\0", NO_END)),
     }
     paths = {f"/etcdserverpb.{name}": kind for name, kind in kinds.items()}
     return {path.encode(): kind(cluster, path, cache, note) for path, kind in paths.items()}
@@ -71,54 +73,29 @@ class Range(_Kept):
         call.reply(answer)
 
 
-class _Change(_Kept):
+class Change(_Kept):
     """A call after which the answers about some keys are old."""
+
+    def __init__(
+        self,
+        read: Callable[[bytes], Request],
+        cluster: Cluster,
+        path: str,
+        cache: AnswerCache,
+        note: Note,
+    ) -> None:
+        super().__init__(cluster, path, cache, note)
+        self._read = read
 
     async def run(self, call: Call, message: bytes) -> None:
         """Answer a call."""
-        touched = self.find_touched(message)
+        request = self._read(message)
         try:
             answer = await self.ask(call, message)
         finally:
-            for interval in touched:
+            for interval in _touched_by(request):
                 self._cache.invalidate(interval)
         call.reply(answer)
-
-    def find_touched(self, message: bytes) -> list[KeyInterval]:
-        """Return which keys a request may change.  Raises: MalformedError."""
-        raise NotImplementedError
-
-
-class Put(_Change):
-    """Sets a key."""
-
-    def find_touched(self, message: bytes) -> list[KeyInterval]:
-        """Return the key."""
-        return [KeyInterval(read_put(message).key)]
-
-
-class Delete(_Change):
-    """Removes keys."""
-
-    def find_touched(self, message: bytes) -> list[KeyInterval]:
-        """Return which ones."""
-        return [read_delete_range(message).interval]
-
-
-class Txn(_Change):
-    """Does several things at once."""
-
-    def find_touched(self, message: bytes) -> list[KeyInterval]:
-        """Return what either of its branches changes."""
-        return list(_touched_by(read_txn(message)))
-
-
-class Revoke(_Change):
-    """Ends a lease, and removes the keys that it has."""
-
-    def find_touched(self, message: bytes) -> list[KeyInterval]:
-        """Return all keys: which ones are the lease's is not known here."""
-        return [KeyInterval(b"\0", NO_END)]
 
 
 class Compact(_Kept):
@@ -133,6 +110,7 @@ class Compact(_Kept):
 
 
 def _touched_by(request: Request | None) -> Iterable[KeyInterval]:
+    """Yield which keys a request may change, by either branch."""
     if isinstance(request, TxnRequest):
         for operation in request.success + request.failure:
             yield from _touched_by(operation)

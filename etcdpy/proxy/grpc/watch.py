@@ -13,13 +13,12 @@ from typing import Final
 from etcdpy.http.http2.calls import Call
 from etcdpy.http.http2.methods import Code, Method, RpcError
 from etcdpy.pb import rpc_pb2
-from etcdpy.pb.interval import KeyInterval
 from etcdpy.pb.wire import MalformedError, number_field, sized
 from etcdpy.proxy.grpc.passing import Passing
 from etcdpy.proxy.grpc.shared_watches import SharedWatch, SharedWatches, Watcher
 from etcdpy.v3.failures import failure_to_read_on
 from etcdpy.v3.messages import parse
-from etcdpy.v3.subscriptions import CANCELED, CREATED
+from etcdpy.v3.subscriptions import CANCELED, CREATED, interval_of
 from etcdpy.v3.watch import CODES, DUPLICATE, EMPTY_RANGE, NO_WATCH
 
 #: What one call may have asked for that is not done yet.
@@ -159,8 +158,7 @@ class WatchStream:
                 raise
             self._refuse(f"rpc error: code = {CODES[error.code]} desc = {error.text}")
             return
-        watcher = Watcher(self._call, request.watch_id, request)
-        if KeyInterval(*watcher.keys).is_empty:
+        if interval_of(request).is_empty:
             self._refuse(EMPTY_RANGE)
             return
         if request.watch_id in self._watchers and request.watch_id != 0:
@@ -168,7 +166,7 @@ class WatchStream:
             return
         revision = self._watches.revision
         id_ = request.watch_id or self._take_id()
-        watcher.id_field = number_field(b"\x10", id_)
+        watcher = Watcher(self._call, id_, request)
         watcher.since = watcher.since or revision + 1
         self._watchers[id_] = watcher
         watcher.send(self._watches.header_at(revision), CREATED)

@@ -19,14 +19,7 @@ from etcdpy.http.wire import Response
 from etcdpy.v3.gateway import websocket
 from etcdpy.v3.gateway.paths import find_target
 from etcdpy.v3.gateway.talk import HttpClient, talk
-from etcdpy.v3.gateway.texts import (
-    HEADERS,
-    STATUS_BY_CODE,
-    BadBodyError,
-    read_aside,
-    write_aside,
-    write_error,
-)
+from etcdpy.v3.gateway.texts import HEADERS, BadBodyError, failure, read_aside, write_aside
 
 #: A message has a third less than its JSON, and a value of it needs no more than a few words.
 _BODY_BYTES_PER_MESSAGE: Final = 2
@@ -63,11 +56,11 @@ class Gateway:
     async def _serve(self, exchange: Exchange, client: LocalClient) -> None:
         target = find_target(exchange.path)
         if target is None:
-            _refuse(exchange, _NOT_FOUND)
+            exchange.respond(failure(_NOT_FOUND))
             return
         has_socket = websocket.is_wanted(exchange)
         if exchange.head.method != "POST" and not has_socket:
-            _refuse(exchange, _BAD_METHOD)
+            exchange.respond(failure(_BAD_METHOD))
             return
         if exchange.connection.arrival.certificate_names and await _has_users(client):
             exchange.respond(_WITH_NAME)
@@ -82,10 +75,10 @@ class Gateway:
         try:
             message = await self._read(exchange, target.request)
         except (BadBodyError, BodyError) as error:
-            _refuse(exchange, Status(Code.INVALID_ARGUMENT, str(error)))
+            exchange.respond(failure(Status(Code.INVALID_ARGUMENT, str(error))))
             return
         if message is None:
-            _refuse(exchange, _TOO_LARGE)
+            exchange.respond(failure(_TOO_LARGE))
             return
         stream = client.open(target.path, fields=_metadata_of(exchange))
         Pace(exchange, on_leave=stream.cancel)
@@ -95,7 +88,7 @@ class Gateway:
             body = await write_aside(target.answer, answer.message, is_stream=False)
             exchange.respond(Response(200, HEADERS, body))
         else:
-            _refuse(exchange, answer.status)
+            exchange.respond(failure(answer.status))
 
     async def _read(self, exchange: Exchange, kind: type[Message]) -> bytes | None:
         """Return the client's message, None when it is too long."""
@@ -129,8 +122,3 @@ def _metadata_of(exchange: Exchange) -> list[Field]:
     if timeout:
         fields.append((b"grpc-timeout", timeout.encode("utf-8", "surrogateescape")))
     return fields
-
-
-def _refuse(exchange: Exchange, status: Status) -> None:
-    code = STATUS_BY_CODE.get(status.code, 500)
-    exchange.respond(Response(code, wire.JSON_TYPE, write_error(status)))

@@ -9,7 +9,6 @@ import asyncio
 import re
 from typing import Final, Protocol
 
-from etcdpy.http import wire
 from etcdpy.http.body import BodyError
 from etcdpy.http.exchange import Exchange
 from etcdpy.http.http2.client import Stream
@@ -20,12 +19,11 @@ from etcdpy.http.wire import Response
 from etcdpy.v3.gateway.paths import Target
 from etcdpy.v3.gateway.texts import (
     HEADERS,
-    STATUS_BY_CODE,
     BadBodyError,
+    failure,
     read_aside,
     write_aside,
     write_broken_result,
-    write_error,
 )
 
 #: What changes how deep a text is; a character behind a backslash does not.
@@ -163,8 +161,7 @@ class HttpClient:
         if self._exchange.is_begun:
             self._exchange.end(write_broken_result(status))
         else:
-            code = STATUS_BY_CODE.get(status.code, 500)
-            self._exchange.respond(Response(code, wire.JSON_TYPE, write_error(status)))
+            self._exchange.respond(failure(status))
 
     def end(self, status: Status) -> None:
         """End the answer; a failure is its last line."""
@@ -174,5 +171,4 @@ class HttpClient:
         elif status.is_ok:
             exchange.respond(Response(200, HEADERS))
         else:
-            code = STATUS_BY_CODE.get(status.code, 500)
-            exchange.respond(Response(code, wire.JSON_TYPE, write_broken_result(status)))
+            exchange.respond(failure(status, is_stream=True))

@@ -21,7 +21,7 @@ from etcdpy.base.gojson.reader import (
 )
 from etcdpy.http.http2.client_connection import Status
 from etcdpy.http.http2.methods import Code
-from etcdpy.http.wire import JSON_TYPE
+from etcdpy.http.wire import JSON_TYPE, Response
 
 #: What etcd's decoder says of a text that breaks off, and what our reader does.
 _BROKEN_OFF: Final = "unexpected end of JSON input", "unexpected EOF"
@@ -128,6 +128,12 @@ def write_error(status: Status) -> bytes:
 def write_broken_result(status: Status) -> bytes:
     """Return the line with which a stream ends that has failed."""
     return _write({"error": _describe(status)}) + b"\n"
+
+
+def failure(status: Status, *, is_stream: bool = False) -> Response:
+    """Return the whole answer to a call that has failed before anything was sent."""
+    body = write_broken_result(status) if is_stream else write_error(status)
+    return Response(STATUS_BY_CODE.get(status.code, 500), JSON_TYPE, body)
 
 
 def _describe(status: Status) -> dict[str, str | int]:
