@@ -157,8 +157,9 @@ $(RUN_STAMP): pyproject.toml $(VENV)/bin/python
 	$(BIN)/pip install --quiet --disable-pip-version-check --editable .
 	@touch $@
 
+# Most modules of these tools are never imported; the others are compiled when they are.
 $(DEV_STAMP): pyproject.toml $(VENV)/bin/python
-	$(BIN)/pip install --quiet --disable-pip-version-check --editable '.[dev]'
+	$(BIN)/pip install --quiet --disable-pip-version-check --no-compile --editable '.[dev]'
 	@touch $@ $(RUN_STAMP)
 
 $(ACCEPT_STAMP): $(DEV_STAMP)

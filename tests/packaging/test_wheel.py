@@ -138,7 +138,7 @@ def programs(wheel: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
     subprocess.run(
         [sys.executable, "-m", "venv", "--without-pip", place], check=True, timeout=DEADLINE_S
     )
-    words = ["install", "--no-deps", "--no-index", "--quiet", str(wheel)]
+    words = ["install", "--no-deps", "--no-index", "--no-compile", "--quiet", str(wheel)]
     subprocess.run(
         [sys.executable, "-m", "pip", "--python", place / "bin" / "python", *words],
         check=True,
