@@ -50,7 +50,7 @@ def is_current(state: State) -> bool:
     return (
         state.is_leader
         and state.is_sole_voter
-        and state.log.applied >= _index_alone(state)
+        and (state.log.applied == state.log.commit or state.log.applied >= _index_alone(state))
         and is_commit_known(state)
     )
 
