@@ -9,6 +9,7 @@ from etcdpy.http.http2.calls import Call
 from etcdpy.http.http2.local import LocalPort
 from etcdpy.http.http2.methods import Code, Method, RpcError
 from etcdpy.pb import election_pb2, kv_pb2, rpc_pb2
+from etcdpy.v3.lengthy import send
 from etcdpy.v3.messages import parse
 from etcdpy.v3.recipes import (
     BEGIN,
@@ -108,7 +109,7 @@ async def _observe(caller: Caller, call: Call, message: bytes) -> None:
             header, leader = found.header, found.kvs[0]
         else:
             header, leader = await _wait_for_first(caller, name, found.header.revision + 1)
-        call.send(_shown(header, leader))
+        await send(call, _shown(header, leader))
         await _follow(caller, call, leader.key, header.revision + 1)
 
 
@@ -128,7 +129,7 @@ async def _follow(caller: Caller, call: Call, key: bytes, revision: int) -> None
         for event in response.events:
             if event.type == kv_pb2.Event.DELETE:
                 return
-            call.send(_shown(response.header, event.kv))
+            await send(call, _shown(response.header, event.kv))
 
 
 async def _write(caller: Caller, leader: LeaderKey, value: bytes) -> Header:

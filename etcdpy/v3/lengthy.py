@@ -2,12 +2,34 @@
 
 import asyncio
 from collections.abc import Coroutine
+from dataclasses import dataclass
 from typing import Any
 
 from etcdpy.http.http2.calls import Call
 from etcdpy.http.http2.methods import Method
 from etcdpy.pb.wire import MalformedError
 from etcdpy.v3.failures import failure_to_read
+
+
+@dataclass(slots=True)
+class _Running:
+    """The task of a call, and what it waits for while its client does not read."""
+
+    task: asyncio.Task[None]
+    taken: asyncio.Event | None = None
+
+
+def _running(call: Call) -> _Running:
+    assert isinstance(call.state, _Running)
+    return call.state
+
+
+async def send(call: Call, message: bytes) -> None:
+    """Send one of several answers in `Lengthy.run`; go on when the client has taken it."""
+    call.send(message)
+    if call.waiting_bytes:
+        taken = _running(call).taken = asyncio.Event()
+        await taken.wait()
 
 
 class Lengthy(Method):
@@ -19,12 +41,16 @@ class Lengthy(Method):
 
     def take(self, call: Call, message: bytes) -> None:
         """Begin."""
-        call.state = asyncio.get_running_loop().create_task(self._serve(call, message))
+        call.state = _Running(asyncio.create_task(self._serve(call, message)))
+
+    def resume(self, call: Call) -> None:
+        """Hear that the client has taken all."""
+        if taken := _running(call).taken:
+            taken.set()
 
     def cut(self, call: Call) -> None:
         """Hear that nobody waits any more."""
-        assert isinstance(call.state, asyncio.Task)
-        call.state.cancel()
+        _running(call).task.cancel()
 
     async def _serve(self, call: Call, message: bytes) -> None:
         try:

@@ -3,14 +3,12 @@
 Codes and texts stay a member's, so that clients decide as they would in front of it.
 """
 
-import asyncio
-
 from etcdpy.http.http2.calls import Call
 from etcdpy.http.http2.client_connection import LATE, Answer, Status
 from etcdpy.http.http2.fields import Field
 from etcdpy.http.http2.methods import RpcError
 from etcdpy.proxy.grpc.members import Cluster
-from etcdpy.v3.lengthy import Lengthy
+from etcdpy.v3.lengthy import Lengthy, send
 
 
 class Passing(Lengthy):
@@ -36,13 +34,8 @@ class Passing(Lengthy):
         return message_of(answer)
 
 
-class PassingStream(Lengthy):
+class PassingStream(Passing):
     """A method of one message and any number of answers, drawn as the client takes them."""
-
-    def __init__(self, cluster: Cluster, path: str) -> None:
-        self._cluster = cluster
-        self._path = path
-        self._resting: dict[Call, asyncio.Future[None]] = {}
 
     async def run(self, call: Call, message: bytes) -> None:
         """Answer a call."""
@@ -50,23 +43,13 @@ class PassingStream(Lengthy):
         stream.send(message, is_last=True)
         try:
             while (part := await stream.receive()) is not None:
-                call.send(part)
-                if call.waiting_bytes:
-                    rest = self._resting[call] = asyncio.get_running_loop().create_future()
-                    await rest
+                await send(call, part)
         finally:
-            self._resting.pop(call, None)
             stream.cancel()
         status = stream.status or LATE
         if not status.is_ok:
             raise error_of(status)
         call.finish()
-
-    def resume(self, call: Call) -> None:
-        """Draw more."""
-        rest = self._resting.pop(call, None)
-        if rest is not None and not rest.done():
-            rest.set_result(None)
 
 
 def fields_of(call: Call) -> list[Field]:
