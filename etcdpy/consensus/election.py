@@ -19,15 +19,23 @@ from etcdpy.consensus.state import State
 HINT_TRANSFER = 1
 
 
+def timeout_ticks(state: State) -> int:
+    """Return how long a member waits for a leader before it campaigns.
+
+    That is `--election-timeout` and up to as much again, so that two seldom do it at once.
+    """
+    return state.config.election_ticks + state.jitter_ticks
+
+
 def tick(state: State) -> None:
     """Let one tick of the clock pass."""
     if state.is_leader:
         _tick_leader(state)
         return
     state.election_elapsed += 1
-    if state.election_elapsed >= state.election_timeout:
+    if state.election_elapsed >= timeout_ticks(state):
         state.election_elapsed = 0
-        state.draw_election_timeout()
+        state.draw_jitter()
         campaign(state)
 
 

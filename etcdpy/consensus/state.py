@@ -148,8 +148,8 @@ class State:
         self.told_soft_state = SoftState()  # what the last Ready told
         self.votes: dict[int, bool] = {}  # member id -> granted, of the campaign going on
         self.election_elapsed = 0  # ticks since the leader was heard of, or since the last check
-        self.election_timeout = 0  # in [election_ticks, 2 * election_ticks), drawn anew each time
-        self.draw_election_timeout()
+        self.jitter_ticks = 0  # in [0, election_ticks), drawn anew for each wait
+        self.draw_jitter()
 
     def _init_leadership(self) -> None:
         """Set what only a leader uses; all of it is forgotten with the role."""
@@ -219,10 +219,9 @@ class State:
         self.next_context += 1
         return self.next_context
 
-    def draw_election_timeout(self) -> None:
-        """Choose when to campaign next."""
-        ticks = self.config.election_ticks
-        self.election_timeout = ticks + self.random.randrange(ticks)
+    def draw_jitter(self) -> None:
+        """Draw what `election.timeout_ticks` leaves to chance."""
+        self.jitter_ticks = self.random.randrange(self.config.election_ticks)
 
     def new_progress(self, next_index: int) -> Progress:
         """Return what is known of a member of which nothing is known."""
@@ -274,7 +273,7 @@ class State:
         self.leader_id = 0
         self.votes.clear()
         self.election_elapsed = 0
-        self.draw_election_timeout()
+        self.draw_jitter()
         self._init_leadership()
         self.reset_progress()
         # Others ask the new leader again by themselves; this member's own reads stay.

@@ -71,7 +71,7 @@ class SnapshotWriter:
             return self._files.room_bytes(parent(self._aside))
 
     def write_packed(self, rows: PackedRows) -> None:
-        """Add rows that are packed already.
+        """Add packed rows to the section of their machine, whose `snapshot_content` has made them.
 
         Raises: FatalError if the disk refused; ValueError if these are not that many whole rows.
         """

@@ -7,6 +7,7 @@ from collections import Counter
 
 import pytest
 
+from etcdpy.consensus.election import timeout_ticks
 from etcdpy.consensus.inbox import Batch
 from etcdpy.consensus.messages import (
     ConfChange,
@@ -197,8 +198,8 @@ def test_5_2_election_timeouts_are_drawn_from_a_fixed_interval() -> None:
     member = follower(2)
     drawn = set()
     for _ in range(500):
-        member.state.draw_election_timeout()
-        drawn.add(member.state.election_timeout)
+        member.state.draw_jitter()
+        drawn.add(timeout_ticks(member.state))
     assert drawn == set(range(10, 20))
 
 
@@ -206,7 +207,7 @@ def test_5_2_split_votes_are_rare_since_members_draw_apart() -> None:
     drawn: Counter[int] = Counter()
     for seed in range(200):
         member = Member(RaftConfig(1), with_log([2]), seed=seed)
-        drawn[member.state.election_timeout] += 1
+        drawn[timeout_ticks(member.state)] += 1
     assert max(drawn.values()) < 60
 
 
