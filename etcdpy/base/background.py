@@ -20,6 +20,8 @@ from dataclasses import dataclass
 from queue import SimpleQueue
 from typing import TextIO
 
+from etcdpy.base.os_errors import reason_of
+
 #: What may wait for one file: some 40,000 lines.
 WAITING_BYTES_MAX = 4 << 20
 #: What is written at once: as much as a pipe holds.
@@ -194,7 +196,7 @@ class BackgroundFile(io.RawIOBase):
         except OSError as error:
             self._drop(batch.pieces, self._written_bytes - before)
             is_new = not self._refusal
-            self._refusal = str(error.strerror).lower()
+            self._refusal = reason_of(error)
             if is_new:
                 self._complain(self._refusal)
 

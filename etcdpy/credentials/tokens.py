@@ -5,6 +5,7 @@ from pathlib import Path
 from typing import Final
 
 from etcdpy.base.errors import ConfigError, StartRefusedError
+from etcdpy.base.os_errors import reason_of
 from etcdpy.credentials.signed_tokens import SignedTokens
 from etcdpy.credentials.simple_tokens import Bearer, SimpleTokens
 from etcdpy.mvcc.machine import Keys
@@ -50,4 +51,5 @@ def _read(path: str) -> bytes:
     try:
         return Path(path).read_bytes() if path else b""
     except OSError as error:
-        raise ConfigError(f"auth: invalid auth options (open {path}: {error.strerror})") from None
+        words = f"auth: invalid auth options (open {path}: {reason_of(error)})"
+        raise ConfigError(words) from None

@@ -10,6 +10,7 @@ import os
 from pathlib import Path
 from typing import Final
 
+from etcdpy.base.os_errors import reason_of
 from etcdpy.ctl.commands import CONTEXT, GLOBAL_FLAGS, HELP
 from etcdpy.ctl.errors import ArgumentsError
 from etcdpy.ctl.flags import FlagError, Options
@@ -30,8 +31,7 @@ def apply(name: str, options: Options, stronger: set[str]) -> None:
     try:
         contexts = read_tree(path.read_bytes())
     except OSError as error:
-        reason = (error.strerror or str(error)).lower()
-        raise ArgumentsError(f"no context {printable(name)}: {shown}: {reason}") from None
+        raise ArgumentsError(f"no context {printable(name)}: {shown}: {reason_of(error)}") from None
     except DocumentError as error:
         raise ArgumentsError(f"{shown}: {error}") from None
     settings = contexts.get(name) if isinstance(contexts, dict) else None

@@ -8,6 +8,7 @@ from importlib import import_module
 from itertools import chain
 from pathlib import Path
 
+from etcdpy.base.os_errors import reason_of
 from etcdpy.ctl.changes import BATCH_BYTES_MAX, BATCH_MAX, Change, Tally, make
 from etcdpy.ctl.connection import Client
 from etcdpy.ctl.documents import write_document
@@ -63,7 +64,7 @@ def _read(name: str) -> tuple[bytes | None, Iterable[Pair]]:
         with open(0 if name == "-" else name, "rb", closefd=name != "-") as file:
             found = loading.load(file.read())
     except OSError as error:
-        raise CtlError(f"{printable(name)}: {(error.strerror or str(error)).lower()}") from None
+        raise CtlError(f"{printable(name)}: {reason_of(error)}") from None
     except loading.DocumentError as error:
         raise CtlError(f"{printable(name)}: {error}") from None
     return found.prefix, [Pair(*pair) for pair in sorted(found.pairs.items())]

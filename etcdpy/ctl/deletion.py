@@ -7,6 +7,7 @@ import os
 import sys
 from typing import Final
 
+from etcdpy.base.os_errors import reason_of
 from etcdpy.ctl.changes import ConflictError
 from etcdpy.ctl.connection import Client
 from etcdpy.ctl.documents import write_document
@@ -70,8 +71,7 @@ def _save(keys: KeyRange, prefix: bytes | None, name: str) -> None:
             write_document(file, prefix, keys, is_json=name.endswith(".json"))
             os.fsync(number)
     except OSError as error:
-        reason = (error.strerror or str(error)).lower()
-        raise CtlError(f"nothing was deleted: {printable(name)}: {reason}") from None
+        raise CtlError(f"nothing was deleted: {printable(name)}: {reason_of(error)}") from None
 
 
 def _delete_unchanged(client: Client, request: DeleteRangeRequest, revision: int) -> DeleteAnswer:

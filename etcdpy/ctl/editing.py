@@ -11,6 +11,7 @@ import tempfile
 from pathlib import Path
 from typing import Final
 
+from etcdpy.base.os_errors import reason_of
 from etcdpy.ctl.changes import Change, Tally, write
 from etcdpy.ctl.connection import Client
 from etcdpy.ctl.errors import CtlError
@@ -66,7 +67,7 @@ def _run_editor(path: Path) -> None:
     try:
         done = subprocess.run([*shlex.split(editor), str(path)], check=False)
     except (OSError, ValueError) as error:
-        reason = str(getattr(error, "strerror", error)).lower()
+        reason = reason_of(error) if isinstance(error, OSError) else str(error).lower()
         raise CtlError(f"{printable(editor)}: {reason}; set EDITOR to an editor") from None
     if done.returncode:
         raise CtlError(f"{printable(editor)} ended with {done.returncode}: nothing was written")

@@ -5,6 +5,7 @@ import signal
 import subprocess
 from collections.abc import Mapping, Sequence
 
+from etcdpy.base.os_errors import reason_of
 from etcdpy.ctl.errors import FAILED
 
 
@@ -13,9 +14,8 @@ def run(command: Sequence[str], variables: Mapping[bytes, bytes]) -> tuple[int, 
     try:
         done = subprocess.run(command, env={**os.environb, **variables}, check=False)
     except OSError as error:
-        reason = (error.strerror or str(error)).lower()
         if "/" in command[0]:
-            return FAILED, f"fork/exec {command[0]}: {reason}"
+            return FAILED, f"fork/exec {command[0]}: {reason_of(error)}"
         return FAILED, f'exec: "{command[0]}": executable file not found in $PATH'
     if done.returncode < 0:
         return FAILED, f"signal: {signal.strsignal(-done.returncode) or ''}".lower()

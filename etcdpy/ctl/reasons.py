@@ -5,13 +5,13 @@ could not be asked is dialled once more to see what is wrong: whether it speaks 
 is nothing that the connection has found out which failed.
 """
 
-import os
 import socket
 import sys
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
 from etcdpy.base.later import ssl
+from etcdpy.base.os_errors import reason_of
 from etcdpy.ctl.terminal import printable
 from etcdpy.http.http2.endpoints import Endpoint, context_for
 
@@ -158,7 +158,7 @@ def _unreachable(endpoint: Endpoint, error: OSError) -> _Reason:
             f"no address is known for {printable(endpoint.host)}: is the name right?",
             is_final=error.errno == socket.EAI_NONAME,
         )
-    return _Reason(_words_of(error))
+    return _Reason(reason_of(error))
 
 
 def _broken(error: OSError) -> _Reason:
@@ -169,10 +169,4 @@ def _broken(error: OSError) -> _Reason:
         return _Reason(_CERTIFICATES.get(error.verify_code, _UNKNOWN))
     if "CERTIFICATE" in (getattr(error, "reason", None) or ""):
         return _Reason("the server wants a certificate that it knows: pass --cert and --key")
-    return _Reason(_words_of(error))
-
-
-def _words_of(error: OSError) -> str:
-    if error.errno and not isinstance(error, ssl.SSLError):
-        return os.strerror(error.errno).lower()
-    return str(error).lower()
+    return _Reason(reason_of(error))

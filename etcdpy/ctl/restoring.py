@@ -4,6 +4,7 @@ from pathlib import Path
 
 from etcdpy.base.errors import ConfigError, FatalError
 from etcdpy.base.gotext import go_quote
+from etcdpy.base.os_errors import reason_of
 from etcdpy.base.urls import UrlError, parse_initial_cluster, parse_urls
 from etcdpy.ctl.errors import CtlError
 from etcdpy.ctl.flags import Options
@@ -16,7 +17,7 @@ def restore(backup: Path, options: Options) -> None:
     try:
         backup.open("rb").close()
     except OSError as error:
-        raise CtlError(f"open {backup}: {(error.strerror or str(error)).lower()}") from None
+        raise CtlError(f"open {backup}: {reason_of(error)}") from None
     name, wal_dir = options.text("name"), options.text("wal-dir")
     if wal_dir and Path(wal_dir).exists():
         raise CtlError(f"wal-dir {go_quote(wal_dir)} exists")

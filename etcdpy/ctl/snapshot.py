@@ -12,6 +12,7 @@ from typing import Final, NamedTuple
 import google_crc32c
 
 from etcdpy.base.bolt.reader import BoltFile
+from etcdpy.base.os_errors import reason_of
 from etcdpy.ctl.admin_messages import SnapshotAnswer
 from etcdpy.ctl.connection import Client, error_of
 from etcdpy.ctl.errors import INTERRUPTED, ArgumentsError, CallError, CtlError
@@ -41,8 +42,9 @@ def save(call: Invocation) -> None:
     try:
         file = os.open(part, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
     except OSError as error:
-        reason = (error.strerror or str(error)).lower()
-        raise CtlError(f"could not open {part} (open {part}: {reason})", INTERRUPTED) from None
+        raise CtlError(
+            f"could not open {part} (open {part}: {reason_of(error)})", INTERRUPTED
+        ) from None
     try:
         _copy(client, file)
         if is_file:
@@ -109,7 +111,7 @@ def show_status(call: Invocation) -> None:
     try:
         found = _look_at(Path(name))
     except OSError as error:
-        raise CtlError(f"stat {name}: {(error.strerror or str(error)).lower()}") from None
+        raise CtlError(f"stat {name}: {reason_of(error)}") from None
     except ValueError as error:
         raise CtlError(f"{name}: {error}") from None
     row = (f"{found.hash:x}", str(found.revision), str(found.keys), size_text(found.size))

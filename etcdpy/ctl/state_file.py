@@ -4,6 +4,7 @@ import json
 import sys
 from pathlib import Path
 
+from etcdpy.base.os_errors import reason_of
 from etcdpy.ctl.errors import CtlError
 from etcdpy.ctl.terminal import printable
 
@@ -24,7 +25,7 @@ class StateFile:
         except FileNotFoundError:
             return
         except OSError as error:
-            raise self._refusal((error.strerror or str(error)).lower()) from None
+            raise self._refusal(reason_of(error)) from None
         except (KeyError, TypeError, ValueError):
             raise self._refusal("this is no state of a watch or a mirror") from None
         if keys_there != self._keys:

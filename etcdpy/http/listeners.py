@@ -15,6 +15,7 @@ from pathlib import Path
 
 from etcdpy.base.addresses import PORT_MAX, join_host_port, split_host_port
 from etcdpy.base.errors import ConfigError
+from etcdpy.base.os_errors import reason_of
 from etcdpy.base.urls import TLS_SCHEMES, parse_listen_url
 from etcdpy.http.acceptor import Listener
 
@@ -104,8 +105,7 @@ def _binding(family: socket.AddressFamily, shown: str) -> Iterator[socket.socket
         listener.setblocking(False)
     except OSError as error:
         listener.close()
-        reason = os.strerror(error.errno).lower() if error.errno else str(error)
-        raise ConfigError(f"listen {shown}: bind: {reason}") from error
+        raise ConfigError(f"listen {shown}: bind: {reason_of(error)}") from error
 
 
 def _listen_unix(path: str, *, is_replaced: bool) -> socket.socket:

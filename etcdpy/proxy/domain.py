@@ -10,9 +10,9 @@ import ssl
 from typing import Any
 
 from etcdpy.base import logs, srv
-from etcdpy.base.dialing import describe_dial
 from etcdpy.base.errors import ConfigError
 from etcdpy.base.gotext import go_quote
+from etcdpy.base.os_errors import describe_dial
 from etcdpy.base.srv import NameLookupError, Record
 from etcdpy.tls.contexts import ClientTls
 from etcdpy.tls.settings import TlsError, TlsSettings

@@ -28,6 +28,7 @@ from etcdpy.base.background import BackgroundFile, open_text
 from etcdpy.base.errors import ConfigError
 from etcdpy.base.gotext import go_quote, go_strings
 from etcdpy.base.logs import Output
+from etcdpy.base.os_errors import reason_of
 from etcdpy.settings.flags.logs import STREAMS
 from etcdpy.settings.flags.rotation import Rotation
 
@@ -236,7 +237,7 @@ def _open(name: str, rotation: Rotation | None = None) -> Output:
             return JournalOutput()
         except OSError as error:
             raise ConfigError(
-                f"can't find journal (dial unixgram {JOURNAL_SOCKET}: connect: {_reason(error)})"
+                f"can't find journal (dial unixgram {JOURNAL_SOCKET}: connect: {reason_of(error)})"
             ) from None
     if name in (DEFAULT, STDERR):
         return Output(sys.stderr)
@@ -256,7 +257,7 @@ def _open_file(name: str, rotation: Rotation | None) -> Output:
         access = os.O_RDWR if is_pipe else os.O_WRONLY
         handle = os.open(path, access | _FILE_FLAGS, _FILE_MODE)
     except OSError as error:
-        raise ConfigError(f'open sink "{name}": open {path}: {_reason(error)}') from None
+        raise ConfigError(f'open sink "{name}": open {path}: {reason_of(error)}') from None
     make_room = Rotator(path, handle, rotation).make_room if rotation and not is_pipe else None
     complain = partial(_complain, path)
     file = BackgroundFile(handle, _explain, complain, is_owned=True, make_room=make_room)
@@ -268,7 +269,3 @@ def _find_journal() -> JournalOutput | None:
         return JournalOutput()
     except OSError:
         return None
-
-
-def _reason(error: OSError) -> str:
-    return str(error.strerror).lower()

@@ -16,6 +16,7 @@ import yaml
 
 from etcdpy.base.errors import ConfigError
 from etcdpy.base.gotext import go_quote
+from etcdpy.base.os_errors import reason_of
 from etcdpy.base.urls import UrlError
 from etcdpy.settings.config import FIELDS
 from etcdpy.settings.flags.clustering import DEFAULT_INITIAL_CLUSTER
@@ -67,9 +68,8 @@ def values_of_file(path: str) -> dict[str, object]:
     """
     try:
         data = Path(path).read_bytes()
-    except OSError as reason:
-        problem = (reason.strerror or str(reason)).lower()
-        raise ConfigError(f"open {path}: {problem}") from None
+    except OSError as error:
+        raise ConfigError(f"open {path}: {reason_of(error)}") from None
     try:
         root = parse(decode(data))
         return {} if root is None else _values_of(root, path)

@@ -17,8 +17,8 @@ from typing import Any, TypeVar
 
 from etcdpy.base import srv
 from etcdpy.base.addresses import join_host_port
-from etcdpy.base.dialing import describe_dial
 from etcdpy.base.libraries import aiohttp, yarl
+from etcdpy.base.os_errors import describe_dial
 from etcdpy.base.srv import NameLookupError
 from etcdpy.peers.client import open_session
 from etcdpy.tls.verification import describe_refusal

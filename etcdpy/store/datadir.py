@@ -28,15 +28,9 @@ from os.path import join, normpath
 from typing import NamedTuple
 
 from etcdpy.base.errors import ConfigError, FatalError
+from etcdpy.base.os_errors import reason_of
 from etcdpy.store.etcd_files import PROXY_FILE, find_log_file, find_member_file, is_proxys
-from etcdpy.store.files import (
-    Files,
-    attempt,
-    parent,
-    read_whole,
-    reason,
-    write_whole,
-)
+from etcdpy.store.files import Files, attempt, parent, read_whole, write_whole
 from etcdpy.store.record import decode_segment_head
 from etcdpy.store.segments import ASIDE_SUFFIX, SEGMENT_SUFFIX
 from etcdpy.store.snapshots import SUFFIX as SNAPSHOT_SUFFIX
@@ -224,7 +218,7 @@ def _make_given(files: Files, path: str, kind: str) -> None:
         make_dirs(files, path)
     except OSError as error:
         raise ConfigError(
-            f"cannot access {kind} directory: mkdir {path}: {reason(error)}"
+            f"cannot access {kind} directory: mkdir {path}: {reason_of(error)}"
         ) from error
 
 
@@ -261,7 +255,7 @@ def _lock(files: Files, path: str, name: str, kind: str = "data") -> int:
         ) from error
     except OSError as error:
         raise ConfigError(
-            f"cannot access {kind} directory: open {lock_path}: {reason(error)}"
+            f"cannot access {kind} directory: open {lock_path}: {reason_of(error)}"
         ) from error
 
 

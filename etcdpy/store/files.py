@@ -13,6 +13,7 @@ from contextlib import contextmanager, suppress
 from typing import Protocol
 
 from etcdpy.base.errors import FatalError
+from etcdpy.base.os_errors import reason_of
 from etcdpy.consensus.interfaces import Flusher
 from etcdpy.store.flusher import KernelFlusher
 
@@ -197,14 +198,7 @@ class UnsyncedFiles(OsFiles):
 
 def refused(action: str, path: str, error: OSError) -> FatalError:
     """Return the one line to stop with when the system refused to `action` `path`."""
-    return FatalError(f"cannot {action} {path}: {reason(error)}")
-
-
-def reason(error: OSError) -> str:
-    """Return the system's reason in lower case, as etcd's messages have it."""
-    if error.errno is None:
-        return str(error)
-    return os.strerror(error.errno).lower()
+    return FatalError(f"cannot {action} {path}: {reason_of(error)}")
 
 
 @contextmanager

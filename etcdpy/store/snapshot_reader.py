@@ -12,8 +12,9 @@ import msgpack
 from etcdpy.base.blocks import HEAD_BYTES, Chain, read_head
 from etcdpy.base.errors import ContentError, FatalError
 from etcdpy.base.machine import Row
+from etcdpy.base.os_errors import reason_of
 from etcdpy.consensus.messages import ConfState, SnapshotMeta
-from etcdpy.store.files import Files, reason
+from etcdpy.store.files import Files
 from etcdpy.store.record import BAD_SHAPE, HEAD, check_ints, head_crc
 from etcdpy.store.snapshot_file import (
     FIRST_LEVEL,
@@ -46,7 +47,7 @@ class SnapshotReader:
         try:
             self._handle = files.open(path)
         except OSError as error:
-            raise Damage(f"cannot open it: {reason(error)}") from error
+            raise Damage(f"cannot open it: {reason_of(error)}") from error
         try:
             self.size_bytes = self._size()
             place, offset = self._read_head(store_id), 0
@@ -118,7 +119,7 @@ class SnapshotReader:
         try:
             return self._files.size(self._handle)
         except OSError as error:
-            raise Damage(f"cannot read it: {reason(error)}") from error
+            raise Damage(f"cannot read it: {reason_of(error)}") from error
 
     def _read(self, offset: int, length: int) -> bytes:
         if offset + length > self.size_bytes:
@@ -126,7 +127,7 @@ class SnapshotReader:
         try:
             return self._files.read(self._handle, offset, length)
         except OSError as error:
-            raise Damage(f"cannot read it at offset {offset}: {reason(error)}") from error
+            raise Damage(f"cannot read it at offset {offset}: {reason_of(error)}") from error
 
     def _read_head(self, store_id: bytes) -> tuple[Any, ...]:
         """Return what the head says beside the store's id."""

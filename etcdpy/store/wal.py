@@ -30,8 +30,9 @@ from dataclasses import dataclass
 import msgpack
 
 from etcdpy.base.errors import FatalError
+from etcdpy.base.os_errors import reason_of
 from etcdpy.consensus.messages import EntryTuple
-from etcdpy.store.files import Files, attempt, parent, reason
+from etcdpy.store.files import Files, attempt, parent
 from etcdpy.store.record import (
     BATCH,
     INSTALL,
@@ -263,5 +264,5 @@ class Wal:
 
     def _failed(self, action: str, path: str, error: OSError) -> FatalError:
         """Refuse everything from now on; return the error that says so."""
-        self._failure = f"cannot {action} {path}: {reason(error)}"
+        self._failure = f"cannot {action} {path}: {reason_of(error)}"
         return FatalError(self._failure)

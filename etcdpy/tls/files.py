@@ -5,6 +5,7 @@ import time
 from collections.abc import Callable, Sequence
 from typing import Generic, TypeVar
 
+from etcdpy.base.os_errors import reason_of
 from etcdpy.tls.settings import TlsError
 
 #: A file that is younger may change again without another time stamp.
@@ -55,5 +56,4 @@ def read(path: str) -> bytes:
         with open(path, "rb") as file:
             return file.read()
     except OSError as error:
-        reason = (error.strerror or str(error)).lower()
-        raise TlsError(f"open {path}: {reason}") from error
+        raise TlsError(f"open {path}: {reason_of(error)}") from error

@@ -21,6 +21,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from etcdpy.base.addresses import split_host_port
 from etcdpy.base.errors import ConfigError
+from etcdpy.base.os_errors import reason_of
 
 log = logging.getLogger("etcdpy.embed")
 
@@ -54,8 +55,7 @@ def make_self_signed(directory: Path, addresses: Sequence[str], years: int = 1) 
         directory.mkdir(mode=0o700, parents=True, exist_ok=True)
         _write(made, hosts, years * YEAR)
     except OSError as error:
-        reason = (error.strerror or str(error)).lower()
-        raise ConfigError(f"could not get certs ({error.filename}: {reason})") from error
+        raise ConfigError(f"could not get certs ({error.filename}: {reason_of(error)})") from error
     log.info("created the self-signed certificate %s", made.cert)
     return made
 

@@ -8,8 +8,8 @@ import socket
 import time
 from typing import NamedTuple
 
-from etcdpy.base.dialing import describe_dial
 from etcdpy.base.later import ssl
+from etcdpy.base.os_errors import describe_dial
 
 _PORTION_BYTES = 256 * 1024
 _HEAD_BYTES_MAX = 1024 * 1024

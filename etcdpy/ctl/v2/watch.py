@@ -9,6 +9,7 @@ import subprocess
 import sys
 from collections.abc import Iterator
 
+from etcdpy.base.os_errors import reason_of
 from etcdpy.ctl.errors import ArgumentsError, CtlError
 from etcdpy.ctl.v2.call import Call
 from etcdpy.ctl.v2.client import Request
@@ -54,7 +55,7 @@ def run_each(call: Call) -> None:
         try:
             subprocess.Popen(command, env={**os.environ, **variables})
         except OSError as error:
-            raise CtlError(f"{command[0]}: {error.strerror}".lower()) from None
+            raise CtlError(f"{command[0]}: {reason_of(error)}") from None
 
 
 def _changes(call: Call, key: str) -> Iterator[Node]:

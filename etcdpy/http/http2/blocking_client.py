@@ -10,6 +10,7 @@ from collections.abc import Sequence
 from typing import Final, Self, cast
 
 from etcdpy.base.later import ssl
+from etcdpy.base.os_errors import reason_of
 from etcdpy.http.http2.client_connection import (
     LATE,
     MESSAGE_BYTES_MAX,
@@ -158,7 +159,7 @@ class BlockingClient:
             if is_pending or own in ready:
                 self._receive(sock, connection)
         except OSError as error:
-            connection.lose(f"error reading from server: {error.strerror or error}")
+            connection.lose(f"error reading from server: {reason_of(error)}")
             return []
         return [one for one in ready if one != own]
 
@@ -180,7 +181,7 @@ class BlockingClient:
         except TimeoutError:
             connection.cancel(call, LATE)
         except OSError as error:
-            connection.lose(f"error reading from server: {error.strerror or error}")
+            connection.lose(f"error reading from server: {reason_of(error)}")
 
     def _receive(self, sock: socket.socket, connection: ClientConnection) -> None:
         """Raises: OSError."""

@@ -3,13 +3,13 @@
 Source: spec/v3/rpc.md section 1.
 """
 
-import os
 import socket
 from collections.abc import Sequence
 from typing import NamedTuple
 
 from etcdpy.base.addresses import PORT_MAX, join_host_port, split_host_port
 from etcdpy.base.later import ssl
+from etcdpy.base.os_errors import reason_of
 
 _SCHEMES = {"http": False, "https": True, "unix": False, "unixs": True}
 
@@ -81,11 +81,9 @@ def describe_failure(endpoint: Endpoint, error: OSError) -> str:
     elif isinstance(error, socket.gaierror):
         cause = f"Error while dialing: dial tcp: lookup {endpoint.host}: no such host"
     else:
-        reason = os.strerror(error.errno) if error.errno else str(error)
-        if isinstance(error, TimeoutError):
-            reason = "i/o timeout"
+        reason = "i/o timeout" if isinstance(error, TimeoutError) else reason_of(error)
         where = f"unix {endpoint.path}" if endpoint.path else f"tcp {endpoint.authority}"
-        cause = f"Error while dialing: dial {where}: connect: {reason.lower()}"
+        cause = f"Error while dialing: dial {where}: connect: {reason}"
     return f'connection error: desc = "transport: {cause}"'
 
 

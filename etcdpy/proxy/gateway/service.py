@@ -11,7 +11,7 @@ import logging
 from collections.abc import Callable
 
 from etcdpy.base import logs
-from etcdpy.base.dialing import describe_dial
+from etcdpy.base.os_errors import describe_dial
 from etcdpy.base.srv import Record
 from etcdpy.http.acceptor import Acceptor, Listener
 from etcdpy.proxy.gateway.endpoints import Endpoint, Endpoints

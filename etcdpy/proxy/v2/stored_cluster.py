@@ -11,6 +11,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from etcdpy.base.errors import ConfigError
+from etcdpy.base.os_errors import reason_of
 
 NAME = "cluster"
 _ASIDE = ".bak"
@@ -29,7 +30,7 @@ class StoredCluster:
         try:
             directory.mkdir(mode=0o700, parents=True, exist_ok=True)
         except OSError as error:
-            raise ConfigError(f"mkdir {directory}: {_reason(error)}") from error
+            raise ConfigError(f"mkdir {directory}: {reason_of(error)}") from error
 
     def read(self) -> tuple[str, ...] | None:
         """Return the peer URLs that were known last, None if none ever were.
@@ -42,7 +43,7 @@ class StoredCluster:
         except FileNotFoundError:
             return None
         except OSError as error:
-            raise ConfigError(f"open {self.path}: {_reason(error)}") from error
+            raise ConfigError(f"open {self.path}: {reason_of(error)}") from error
         except (ValueError, TypeError, KeyError, RecursionError) as error:
             raise ConfigError(f"{self.path} is no list of peer URLs: {error}") from error
         if not isinstance(urls, list) or not all(isinstance(url, str) for url in urls):
@@ -59,7 +60,3 @@ class StoredCluster:
             file.flush()
             os.fsync(number)
         os.replace(aside, self.path)
-
-
-def _reason(error: OSError) -> str:
-    return (error.strerror or str(error)).lower()
