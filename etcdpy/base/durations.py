@@ -1,6 +1,64 @@
-"""Durations in Go's words, as logs and answers have them."""
+"""Durations in Go's words, as flags, logs and answers have them: `1h30m`."""
 
-_NS_PER_S = 1_000_000_000
+from typing import Final
+
+from etcdpy.base.gotext import go_quote
+from etcdpy.base.strconv import INT64_MAX
+
+NS_PER_MS: Final = 1_000_000
+NS_PER_S: Final = 1_000_000_000
+
+_UNITS_NS: Final = {
+    "ns": 1,
+    "us": 1_000,
+    "\u00b5s": 1_000,
+    "\u03bcs": 1_000,
+    "ms": NS_PER_MS,
+    "s": NS_PER_S,
+    "m": 60 * NS_PER_S,
+    "h": 3600 * NS_PER_S,
+}
+_DIGITS: Final = "0123456789"
+#: More digits are too many before the point, and mean nothing behind it.
+_DIGITS_MAX: Final = 20
+
+
+def parse_duration_ns(text: str) -> int:
+    """Read a duration.  Raises: ValueError with Go's reason."""
+    invalid = ValueError(f"time: invalid duration {go_quote(text)}")
+    rest = text[1:] if text[:1] in ("-", "+") else text
+    if not rest:
+        raise invalid
+    if rest == "0":
+        return 0
+    total_ns = 0
+    while rest:
+        whole, rest = _take_digits(rest)
+        fraction, rest = _take_digits(rest[1:]) if rest.startswith(".") else ("", rest)
+        end = next((at for at, char in enumerate(rest) if char in f".{_DIGITS}"), len(rest))
+        unit, rest = rest[:end], rest[end:]
+        if not (whole or fraction) or len(whole.lstrip("0")) > _DIGITS_MAX:
+            raise invalid
+        if not unit:
+            raise ValueError(f"time: missing unit in duration {go_quote(text)}")
+        if unit not in _UNITS_NS:
+            raise ValueError(f"time: unknown unit {go_quote(unit)} in duration {go_quote(text)}")
+        digits = whole[-_DIGITS_MAX:] + fraction[:_DIGITS_MAX].ljust(_DIGITS_MAX, "0")
+        total_ns += int(digits) * _UNITS_NS[unit] // 10**_DIGITS_MAX
+    if total_ns > INT64_MAX:
+        raise invalid
+    return -total_ns if text.startswith("-") else total_ns
+
+
+def parse_duration_s(text: str) -> float:
+    """Read a duration, in seconds.  Raises: as `parse_duration_ns`."""
+    return parse_duration_ns(text) / NS_PER_S
+
+
+def _take_digits(text: str) -> tuple[str, str]:
+    """Return the digits that `text` begins with, and the rest."""
+    rest = text.lstrip(_DIGITS)
+    return text[: len(text) - len(rest)], rest
 
 
 def format_duration(ns: int) -> str:
@@ -8,12 +66,12 @@ def format_duration(ns: int) -> str:
     if ns == 0:
         return "0s"
     sign, ns = ("-", -ns) if ns < 0 else ("", ns)
-    for unit, unit_ns in (("ns", 1), ("µs", 1000), ("ms", 1_000_000)):
+    for unit, unit_ns in (("ns", 1), ("µs", 1000), ("ms", NS_PER_MS)):
         if ns < unit_ns * 1000:
             return sign + _decimal(ns, unit_ns) + unit
-    minutes, rest_ns = divmod(ns, 60 * _NS_PER_S)
+    minutes, rest_ns = divmod(ns, 60 * NS_PER_S)
     hours, minutes = divmod(minutes, 60)
-    text = _decimal(rest_ns, _NS_PER_S) + "s"
+    text = _decimal(rest_ns, NS_PER_S) + "s"
     if hours:
         text = f"{hours}h{minutes}m{text}"
     elif minutes:

@@ -5,7 +5,7 @@ Which metrics there are, and how they are shown, is `ops.metrics`'s part.
 
 from dataclasses import dataclass
 
-_NS_PER_S = 1_000_000_000
+from etcdpy.base.durations import NS_PER_S
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,7 +46,7 @@ class Histogram:
     @classmethod
     def of_durations(cls, buckets: Buckets) -> "Histogram":
         """Return one for nanoseconds, where the bounds are seconds."""
-        return cls(round(buckets.first * _NS_PER_S), buckets.count)
+        return cls(round(buckets.first * NS_PER_S), buckets.count)
 
     def observe(self, value: int) -> None:
         """Count one value; one below zero, as a clock that is set back gives it, as zero."""

@@ -11,7 +11,7 @@ import logging
 import time
 from collections.abc import Callable
 
-from etcdpy.base.durations import format_duration
+from etcdpy.base.durations import NS_PER_S, format_duration
 from etcdpy.base.gojson.writer import format_time
 from etcdpy.peers.transport import PeerTransport
 from etcdpy.tree.tree import EXPIRATION_NS_MIN
@@ -20,7 +20,7 @@ log = logging.getLogger("etcdpy.peers")
 own_log = logging.getLogger("etcdpy.etcdserver")
 
 #: No clock that is right shows an earlier time: the beginning of the year of this release.
-RELEASED_NS = calendar.timegm((2026, 1, 1, 0, 0, 0)) * 1_000_000_000
+RELEASED_NS = calendar.timegm((2026, 1, 1, 0, 0, 0)) * NS_PER_S
 
 #: A larger difference is said; etcd's number.
 DIFFERENCE_MAX_NS = 1_000_000_000

@@ -6,12 +6,12 @@ when it is to run.  A name of two words belongs to the group that the first one 
 
 from typing import Final
 
+from etcdpy.base.durations import NS_PER_S
 from etcdpy.ctl.browsing_commands import BROWSING, GET_FLAGS
 from etcdpy.ctl.command import Command
 from etcdpy.ctl.editing_commands import DELETE_FLAGS, EDITING, PUT_FLAGS, STATE_FLAGS
 from etcdpy.ctl.flags import Flag
 
-_S: Final = 10**9
 HELP: Final = Flag("help", False, "show this help", "h")
 
 CONTEXT: Final = Flag("context", "", "cluster of the file etcdctl/contexts.yml")
@@ -19,10 +19,10 @@ CONTEXT: Final = Flag("context", "", "cluster of the file etcdctl/contexts.yml")
 GLOBAL_FLAGS: Final = (
     Flag("cacert", "", "file of the authorities that servers' certificates are checked with"),
     Flag("cert", "", "file of our certificate"),
-    Flag("command-timeout", 5 * _S, "how long a short command may take", is_duration=True),
+    Flag("command-timeout", 5 * NS_PER_S, "how long a short command may take", is_duration=True),
     CONTEXT,
     Flag("debug", False, "show all settings"),
-    Flag("dial-timeout", 2 * _S, "how long one try to connect may take", is_duration=True),
+    Flag("dial-timeout", 2 * NS_PER_S, "how long one try to connect may take", is_duration=True),
     Flag("discovery-srv", "", "domain whose SRV records name the endpoints", "d"),
     Flag("discovery-srv-name", "", "what those records' service name ends in"),
     Flag("endpoints", ("127.0.0.1:2379",), "servers, separated by commas"),
@@ -31,8 +31,10 @@ GLOBAL_FLAGS: Final = (
     Flag("insecure-discovery", True, "take endpoints without TLS from SRV records"),
     Flag("insecure-skip-tls-verify", False, "believe any certificate; for tests only"),
     Flag("insecure-transport", True, "no TLS where an endpoint does not say"),
-    Flag("keepalive-time", 2 * _S, "how often an idle connection is checked", is_duration=True),
-    Flag("keepalive-timeout", 6 * _S, "how long such a check may take", is_duration=True),
+    Flag(
+        "keepalive-time", 2 * NS_PER_S, "how often an idle connection is checked", is_duration=True
+    ),
+    Flag("keepalive-timeout", 6 * NS_PER_S, "how long such a check may take", is_duration=True),
     Flag("key", "", "file of our certificate's key"),
     Flag("password", "", "the user's password; --user is then the name alone"),
     Flag("user", "", "name:password; asks for a password that is not given"),

@@ -6,9 +6,9 @@ from difflib import unified_diff
 from io import StringIO
 
 from etcdpy.base.gotext import go_quote
+from etcdpy.base.strconv import parse_int
 from etcdpy.ctl.connection import Client
 from etcdpy.ctl.errors import ArgumentsError, CtlError
-from etcdpy.ctl.flags import parse_int
 from etcdpy.ctl.invocation import Invocation
 from etcdpy.ctl.keys import NOT_FOUND
 from etcdpy.ctl.messages import KeyValue

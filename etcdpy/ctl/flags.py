@@ -6,24 +6,11 @@ Source: spec/v3/etcdctl3.md section 1.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
-from etcdpy.base.durations import format_duration
+from etcdpy.base.durations import format_duration, parse_duration_ns
 from etcdpy.base.gotext import go_quote
-
-_UNITS_NS: Final = {
-    "ns": 1,
-    "us": 10**3,
-    "µs": 10**3,
-    "μs": 10**3,
-    "ms": 10**6,
-    "s": 10**9,
-    "m": 60 * 10**9,
-    "h": 3600 * 10**9,
-}
-_TRUE: Final = ("1", "t", "T", "true", "TRUE", "True")
-_FALSE: Final = ("0", "f", "F", "false", "FALSE", "False")
-_BASES: Final = {"0x": 16, "0b": 2, "0o": 8}
+from etcdpy.base.strconv import parse_bool, parse_int
 
 Value = bool | int | str | tuple[str, ...]
 
@@ -49,13 +36,11 @@ class Flag(NamedTuple):
     def parse(self, text: str) -> Value:
         """Return what a text means.  Raises: ValueError with Go's words."""
         if self.is_duration:
-            return parse_duration(text)
+            return parse_duration_ns(text)
         if isinstance(self.default, bool):
-            if text not in _TRUE + _FALSE:
-                raise ValueError(f"strconv.ParseBool: parsing {go_quote(text)}: invalid syntax")
-            return text in _TRUE
+            return parse_bool(text)
         if isinstance(self.default, int):
-            return parse_int(text, 0)
+            return parse_int(text)
         return tuple(text.split(",")) if isinstance(self.default, tuple) else text
 
     def show(self, value: Value) -> str:
@@ -186,48 +171,3 @@ def without_flags(words: Sequence[str], flags: Iterable[Flag]) -> list[str]:
         elif word and not word.startswith("-"):
             found.append(word)
     return found
-
-
-def parse_int(text: str, base: int, *, is_signed: bool = True) -> int:
-    """Read a number as Go's strconv does; base 0 takes `0x` and the like.  Raises: ValueError."""
-    name = "strconv.ParseInt" if is_signed else "strconv.ParseUint"
-    digits = text[1:] if is_signed and text[:1] in ("+", "-") else text
-    if base == 0:
-        base = _BASES.get(digits[:2].lower(), 8 if digits[:1] == "0" and len(digits) > 1 else 10)
-        digits = digits[2:] if digits[:2].lower() in _BASES else digits
-    try:
-        number = int(digits, base) if digits.isascii() and digits.isalnum() else None
-    except ValueError:
-        number = None
-    if number is None:
-        raise ValueError(f"{name}: parsing {go_quote(text)}: invalid syntax")
-    number = -number if text.startswith("-") else number
-    lowest, end = (-(2**63), 2**63) if is_signed else (0, 2**64)
-    if not lowest <= number < end:
-        raise ValueError(f"{name}: parsing {go_quote(text)}: value out of range")
-    return number
-
-
-def parse_duration(text: str) -> int:
-    """Return the nanoseconds of `1m30s`.  Raises: ValueError."""
-    invalid = ValueError(f"time: invalid duration {go_quote(text)}")
-    sign, rest = (-1, text[1:]) if text.startswith("-") else (1, text.removeprefix("+"))
-    if rest == "0":
-        return 0
-    total = 0.0
-    while rest:
-        digits = rest[: len(rest) - len(rest.lstrip("0123456789."))]
-        rest = rest[len(digits) :]
-        unit = rest[: len(rest) - len(rest.lstrip("nuµμmsh"))]
-        if not digits.strip(".") or digits.count(".") > 1:
-            raise invalid
-        if not rest or rest[0] in "0123456789.":
-            raise ValueError(f"time: missing unit in duration {go_quote(text)}")
-        if unit not in _UNITS_NS:
-            problem = f"time: unknown unit {go_quote(unit or rest)} in duration {go_quote(text)}"
-            raise ValueError(problem)
-        rest = rest[len(unit) :]
-        total += float(digits) * _UNITS_NS[unit]
-    if not text.strip("+-"):
-        raise invalid
-    return sign * round(total)

@@ -11,6 +11,7 @@ from functools import cached_property
 from importlib import import_module
 from typing import Final
 
+from etcdpy.base.durations import NS_PER_S
 from etcdpy.base.gojson.writer import quote
 from etcdpy.ctl.command import Command
 from etcdpy.ctl.commands import CONTEXT, GLOBAL_FLAGS, HELP
@@ -22,7 +23,6 @@ from etcdpy.ctl.formats import Output
 _VARIABLE: Final = "ETCDCTL_"
 #: Variables that have their meaning elsewhere.
 _OTHER_VARIABLES: Final = ("ETCDCTL_API", "ETCDCTL_WATCH_KEY", "ETCDCTL_WATCH_RANGE_END")
-_NS_PER_S: Final = 10**9
 
 
 class Invocation:
@@ -58,7 +58,7 @@ class Invocation:
     @property
     def timeout_s(self) -> float:
         """How long a short call may take."""
-        return self.options.number("command-timeout") / _NS_PER_S
+        return self.options.number("command-timeout") / NS_PER_S
 
     @cached_property
     def security(self) -> Security:
@@ -101,7 +101,7 @@ class Invocation:
         """Return a connection to some of the servers.  Raises: CtlError."""
         if endpoints in ([], [""]):
             raise CtlError("etcdclient: no available endpoints", NO_CONNECTION)
-        dial_s = self.options.number("dial-timeout") / _NS_PER_S
+        dial_s = self.options.number("dial-timeout") / NS_PER_S
         # Who says how long it may take waits so long, as for a server that is being started.
         is_patient = "command-timeout" in self.options.given
         client = Client(endpoints, self.security, self.timeout_s, dial_s, is_patient=is_patient)

@@ -10,9 +10,10 @@ from importlib import import_module
 from typing import Final
 
 from etcdpy.base.gotext import go_quote
+from etcdpy.base.strconv import parse_int
 from etcdpy.ctl.connection import Client
 from etcdpy.ctl.errors import BAD_FEATURE, ArgumentsError, CtlError
-from etcdpy.ctl.flags import Options, parse_int
+from etcdpy.ctl.flags import Options
 from etcdpy.ctl.formats import Lines, Output, header_fields, pair_fields, readable_lines
 from etcdpy.ctl.invocation import Invocation
 from etcdpy.ctl.messages import Answer, DeleteAnswer, PutAnswer, RangeAnswer

@@ -9,6 +9,7 @@ import json
 from collections.abc import Iterable, Iterator
 from typing import Final
 
+from etcdpy.base.durations import NS_PER_S
 from etcdpy.base.gojson.writer import format_time
 from etcdpy.ctl.messages import BOOL, BYTES, INT, TEXT, KeyValue, Message
 from etcdpy.ctl.terminal import shown
@@ -18,7 +19,6 @@ from etcdpy.pb.wire import MalformedError, sized
 _MAGIC: Final = b"k8s\0"
 #: What is encrypted begins so, and with how.
 _ENCRYPTED: Final = b"k8s:enc:"
-_NS_PER_S: Final = 10**9
 _YEAR_10000_S: Final = 253_402_300_800
 
 
@@ -129,7 +129,7 @@ def _plain(message: Message) -> dict[str, object]:
 def _plain_value(value: object) -> object:
     if isinstance(value, Time):
         is_date = 0 <= value.seconds < _YEAR_10000_S
-        return format_time(value.seconds * _NS_PER_S) if is_date else value.seconds
+        return format_time(value.seconds * NS_PER_S) if is_date else value.seconds
     if isinstance(value, list) and isinstance(value[0], Entry):
         return {one.key: one.value for one in value}
     if isinstance(value, list):

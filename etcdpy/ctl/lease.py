@@ -7,9 +7,9 @@ import time as clock
 from typing import Final, TypeVar
 
 from etcdpy.base.gotext import go_quote_bytes
+from etcdpy.base.strconv import parse_int
 from etcdpy.ctl.connection import error_of
 from etcdpy.ctl.errors import NO_CONNECTION, ArgumentsError, CallError, CtlError
-from etcdpy.ctl.flags import parse_int
 from etcdpy.ctl.formats import Lines, header_fields, header_object
 from etcdpy.ctl.invocation import Invocation
 from etcdpy.ctl.messages import (

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from etcdpy.base.gotext import go_quote
+from etcdpy.base.strconv import parse_uint
 from etcdpy.base.urls import UrlError, parse_urls
 from etcdpy.ctl.admin_messages import (
     Member,
@@ -19,7 +20,6 @@ from etcdpy.ctl.admin_messages import (
     StatusAnswer,
 )
 from etcdpy.ctl.errors import ArgumentsError, CallError, CtlError
-from etcdpy.ctl.flags import parse_int
 from etcdpy.ctl.formats import Lines, header_fields, table, to_json
 from etcdpy.ctl.invocation import Invocation
 from etcdpy.ctl.messages import Answer, Message
@@ -96,7 +96,7 @@ def move_leader(call: Invocation) -> None:
     """Let another member lead."""
     (text,) = call.take(1, 1, "move-leader command needs 1 argument")
     try:
-        target = parse_int(text, 16, is_signed=False)
+        target = parse_uint(text, 16)
     except ValueError as error:
         raise ArgumentsError(str(error)) from None
     for endpoint in call.endpoints:
@@ -127,7 +127,7 @@ def _member_of(call: Invocation) -> int:
     """Return the member that the argument names.  Raises: ArgumentsError."""
     (text,) = call.take(1, 1, "member ID is not provided")
     try:
-        return parse_int(text, 16, is_signed=False)
+        return parse_uint(text, 16)
     except ValueError as error:
         raise ArgumentsError(f"bad member ID arg ({error}), expecting ID in Hex") from None
 

@@ -11,10 +11,11 @@ from collections.abc import Iterator
 from typing import Final
 
 from etcdpy.base.gotext import go_quote
+from etcdpy.base.strconv import parse_int
 from etcdpy.ctl import keys
 from etcdpy.ctl.commands import COMMANDS, MORE_FLAGS, flags_of
 from etcdpy.ctl.errors import BAD_INPUT, CtlError
-from etcdpy.ctl.flags import FlagError, parse_flags, parse_int
+from etcdpy.ctl.flags import FlagError, parse_flags
 from etcdpy.ctl.formats import Lines, Output, header_fields
 from etcdpy.ctl.help import usage
 from etcdpy.ctl.invocation import Invocation

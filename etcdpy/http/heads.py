@@ -15,6 +15,7 @@ from typing import NamedTuple
 from multidict import CIMultiDict, CIMultiDictProxy
 
 from etcdpy.base.gotext import go_quote_bytes
+from etcdpy.base.strconv import INT64_MAX
 from etcdpy.http import target as targets
 from etcdpy.http import wire
 
@@ -37,7 +38,6 @@ _VERSION = re.compile(rb"HTTP/([0-9])\.([0-9])")
 _HOST = re.compile(rb"[!$%&'()*+,\-.:;=\[\]_~0-9A-Za-z]*")
 _CONTROL = re.compile(rb"[\x00-\x08\x0a-\x1f\x7f]")
 _LENGTH = re.compile(rb"0*[0-9]{0,19}")
-_LENGTH_MAX = (1 << 63) - 1
 _BAD_TRAILERS = frozenset((b"transfer-encoding", b"trailer", b"content-length"))
 _BLANK = b" \t"
 # What is never remembered.
@@ -226,7 +226,7 @@ def _read_length(lengths: set[bytes]) -> int | bytes:
     if lengths or not _LENGTH.fullmatch(digits):
         return _BAD_REQUEST
     size = int(digits.lstrip(b"0") or b"0")
-    return size if size <= _LENGTH_MAX else _BAD_REQUEST
+    return size if size <= INT64_MAX else _BAD_REQUEST
 
 
 class _Line(NamedTuple):

@@ -5,6 +5,7 @@ They are each member's own and go on when its keys are replaced.  Whoever has a 
 
 from typing import Final
 
+from etcdpy.base.durations import NS_PER_MS
 from etcdpy.base.metrics import Buckets, Histogram
 
 #: The bounds of etcd's metrics, in seconds: checksums, backups, defragmentations; then in
@@ -15,8 +16,6 @@ DEFRAGMENTATION_BUCKETS: Final = Buckets(0.1, 13)
 PAUSE_BUCKETS_MS: Final = Buckets(1, 13)
 COMPACTION_BUCKETS_MS: Final = Buckets(100, 14)
 TTL_BUCKETS: Final = Buckets(1, 24)
-
-_NS_PER_MS: Final = 1_000_000
 
 
 class Figures:
@@ -55,8 +54,8 @@ class Figures:
         self.ttls = Histogram(1, TTL_BUCKETS.count)
         self.compacted_count = 0  # changes that were looked at
         self.compacted_s = 0.0  # when the last compaction ended, Unix seconds
-        self.pauses = Histogram(_NS_PER_MS, PAUSE_BUCKETS_MS.count)
-        self.compactions = Histogram(100 * _NS_PER_MS, COMPACTION_BUCKETS_MS.count)
+        self.pauses = Histogram(NS_PER_MS, PAUSE_BUCKETS_MS.count)
+        self.compactions = Histogram(100 * NS_PER_MS, COMPACTION_BUCKETS_MS.count)
         self.hashes = Histogram.of_durations(HASH_BUCKETS)
         self.history_hashes = Histogram.of_durations(HASH_BUCKETS)
         self.backups = Histogram.of_durations(BACKUP_BUCKETS)

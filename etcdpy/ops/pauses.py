@@ -10,14 +10,13 @@ import logging
 import time
 from collections.abc import Callable
 
-from etcdpy.base.durations import format_duration
+from etcdpy.base.durations import NS_PER_S, format_duration
 from etcdpy.base.metrics import Buckets, Histogram
 
 log = logging.getLogger("etcdpy.run.member")
 
 #: The bounds of how late the loop is, and of pauses of the collector: 1 ms to 16 s.
 PAUSE_BUCKETS = Buckets(0.001, 15)
-_NS_PER_S = 1_000_000_000
 
 
 class LoopWatch:
@@ -46,7 +45,7 @@ class LoopWatch:
     def note_lag(self, lag_ns: int) -> None:
         """Count how late the loop was; the timer's part."""
         self.lags.observe(lag_ns)
-        limit_ns = int(2 * self._interval_s * _NS_PER_S)
+        limit_ns = int(2 * self._interval_s * NS_PER_S)
         if lag_ns > limit_ns:
             self.stalls_count += 1
             log.warning(
@@ -57,7 +56,7 @@ class LoopWatch:
 
     def _plan(self, on_look: Callable[[], None]) -> None:
         # Not the loop's own clock: uvloop's counts in ms and stands still within a turn.
-        due_ns = time.monotonic_ns() + int(self._interval_s * _NS_PER_S)
+        due_ns = time.monotonic_ns() + int(self._interval_s * NS_PER_S)
         loop = asyncio.get_running_loop()
         self._timer = loop.call_later(self._interval_s, self._look, due_ns, on_look)
 

@@ -11,7 +11,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from etcdpy.base import logs
-from etcdpy.base.durations import format_duration
+from etcdpy.base.durations import NS_PER_S, format_duration
 from etcdpy.consensus.messages import Role
 from etcdpy.consensus.progress import ProgressState
 from etcdpy.http.server import Server
@@ -30,8 +30,6 @@ server_log = logging.getLogger("etcdpy.run.member")
 
 #: Every metric of a member.  Dashboards and alerts name these.
 METRICS = (*ETCD, *V3, *KEYS, *OWN)
-
-_NS_PER_S = 1_000_000_000
 
 
 class Telemetry:
@@ -91,7 +89,7 @@ class Telemetry:
         self._late_beats_said = late
         if late == said or driver.status.role is not Role.LEADER:
             return
-        beat_ns = int(self._heartbeat_s * _NS_PER_S)
+        beat_ns = int(self._heartbeat_s * NS_PER_S)
         peers = [peer for peer in self._parts.transport.peers if not peer.is_guest]
         for peer in peers:
             server_log.warning(

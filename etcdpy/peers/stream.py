@@ -21,6 +21,7 @@ import time
 from collections.abc import Sequence
 from typing import NamedTuple, Protocol
 
+from etcdpy.base.durations import NS_PER_S
 from etcdpy.base.errors import PeerError
 from etcdpy.base.metrics import Histogram
 from etcdpy.consensus.codec import decode_messages
@@ -34,7 +35,6 @@ _WHAT_TIME = b"time?"
 _TIME = struct.Struct("<q")
 # A pong that took longer has waited behind batches, on either way: its time is not used.
 _TIMED_TRIP_MAX_NS = 1_000_000_000
-_NS_PER_S = 1_000_000_000
 _ALL_ONES = 0xFFFFFFFF
 # What answers may add up to while nothing is read: a dialler that pings and never reads is cut.
 _UNREAD_ANSWERS_MAX = 16 * ANSWER_BYTES_MAX
@@ -268,7 +268,7 @@ class OutgoingStream(PeerStream):
         told = payload[len(token) :]
         if not token or not payload.startswith(token) or len(told) not in (0, _TIME.size):
             raise PeerError("an answer to no ping of ours")
-        trip_ns = int((time.monotonic() - self._pinged_s) * _NS_PER_S)
+        trip_ns = int((time.monotonic() - self._pinged_s) * NS_PER_S)
         self._owner.round_trips.observe(trip_ns)
         if told and trip_ns <= _TIMED_TRIP_MAX_NS:
             self.clock_ahead_ns = _TIME.unpack(told)[0] - (time.time_ns() - trip_ns // 2)

@@ -11,8 +11,8 @@ from importlib import import_module
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from etcdpy.base.strconv import parse_bool, parse_uint
 from etcdpy.settings.config import Config
-from etcdpy.settings.kinds import parse_bool, parse_number
 from etcdpy.settings.sources import UsageError
 from etcdpy.store.datadir import DataDir
 from etcdpy.store.files import OsFiles
@@ -58,7 +58,7 @@ def split(arguments: Sequence[str]) -> tuple[Backup | None, Sequence[str]]:
         raise UsageError("snapshot restore needs the name of a backup")
     try:
         is_skipped, is_marked = parse_bool(own[_SKIP]), parse_bool(own[_MARK])
-        bump = parse_number(own[_BUMP])
+        bump = parse_uint(own[_BUMP])
     except ValueError:
         raise UsageError(f"{_BUMP} needs a number, {_SKIP} and {_MARK} true or false") from None
     if bump > _BUMP_MAX:

@@ -14,14 +14,10 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, fields
 from typing import Any
 
+from etcdpy.base.durations import parse_duration_s
 from etcdpy.base.gotext import go_quote
-from etcdpy.settings.kinds import (
-    in_strconv_words,
-    parse_bool,
-    parse_duration_ns,
-    parse_signed,
-    parse_uint32,
-)
+from etcdpy.base.strconv import parse_bool, parse_int
+from etcdpy.settings.kinds import parse_uint32
 from etcdpy.settings.sources import HelpWanted, UsageError
 
 _HELP = frozenset({"-h", "--help"})
@@ -110,7 +106,7 @@ def parse_flags(words: Sequence[str], flags: Mapping[str, Flag]) -> dict[str, An
         flag = flags.get(name)
         if flag is None:
             raise UsageError(f"unknown flag: --{name}")
-        if not equals and flag.parse is parse_switch:
+        if not equals and flag.parse is parse_bool:
             text = "true"
         elif not equals:
             if not left:
@@ -154,20 +150,19 @@ def parse_list(text: str) -> tuple[str, ...]:
 
 def parse_seconds(text: str) -> float:
     """Read a duration.  Raises: ValueError."""
-    nanoseconds = parse_duration_ns(text)
-    if nanoseconds < 0:  # etcd takes it, and never waits
+    seconds = parse_duration_s(text)
+    if seconds < 0:  # etcd takes it, and never waits
         raise ValueError("must not be negative")
-    return nanoseconds / 1_000_000_000
+    return seconds
 
 
-parse_switch = in_strconv_words("ParseBool", parse_bool)
 #: By the type that the help names.
 _PARSERS: dict[str, Callable[[str], object]] = {
-    "": parse_switch,
+    "": parse_bool,
     "string": str,
     "strings": parse_list,
     "duration": parse_seconds,
-    "int": in_strconv_words("ParseInt", parse_signed),
+    "int": parse_int,
     "uint": parse_uint32,
     "uint32": parse_uint32,
 }

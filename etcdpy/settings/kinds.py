@@ -6,20 +6,16 @@ and help.  The refusals are those of Go's `flag` and `encoding/json`, as scripts
 Source: spec/v2/config.md sections 1 and 3.
 """
 
-import re
 from collections.abc import Callable
 from dataclasses import dataclass
-from decimal import Decimal
 from typing import Any, Generic, NoReturn, TypeVar
 
-from etcdpy.base.gotext import go_quote
+from etcdpy.base.durations import parse_duration_ns
+from etcdpy.base.strconv import UINT32_MAX, StrconvError, parse_bool, parse_int, parse_uint
 from etcdpy.base.urls import parse_listen_url, parse_urls
 
 T_co = TypeVar("T_co", covariant=True)
 
-UINT64_MAX = 2**64 - 1
-INT64_MAX = 2**63 - 1
-UINT32_MAX = 2**32 - 1
 
 # The sections of help and documentation.
 MEMBER = "Member"
@@ -31,25 +27,6 @@ LOGGING = "Logging"
 LIMITS = "Limits (not etcd's)"
 UNSAFE = "Unsafe"
 DEPRECATED = "Deprecated"
-
-_TRUE = frozenset({"1", "t", "T", "TRUE", "true", "True"})
-_FALSE = frozenset({"0", "f", "F", "FALSE", "false", "False"})
-#: Go's integer literals: base prefixes, and `_` between digits.
-_GO_NUMBER = re.compile(
-    r"0[xX](?:_?[0-9a-fA-F])+|0[bB](?:_?[01])+|0[oO]?(?:_?[0-7])+|0|[1-9][0-9]*(?:_[0-9]+)*"
-)
-#: One part of a duration: a number, and all up to the next one.
-_DURATION_PART = re.compile(r"(?!\Z)([0-9]*\.?[0-9]*)([^.0-9]*)")
-_UNITS_NS = {
-    "ns": 1,
-    "us": 1_000,
-    "\u00b5s": 1_000,
-    "\u03bcs": 1_000,
-    "ms": 1_000_000,
-    "s": 1_000_000_000,
-    "m": 60_000_000_000,
-    "h": 3_600_000_000_000,
-}
 
 
 @dataclass(frozen=True)
@@ -116,66 +93,21 @@ def flag_to_env(flag: str) -> str:
     return "ETCD_" + flag.upper().replace("-", "_")
 
 
-def parse_bool(text: str) -> bool:
-    """Read a boolean as Go does.  Raises: ValueError."""
-    if text in _TRUE:
-        return True
-    if text in _FALSE:
-        return False
-    raise ValueError("parse error")
-
-
-def parse_number(text: str, value_max: int = UINT64_MAX) -> int:
-    """Read an unsigned number, decimal or with a base prefix.  Raises: ValueError."""
-    if not _GO_NUMBER.fullmatch(text):
-        raise ValueError("parse error")
-    is_bare_octal = (text[0] == "0" and text[1:2].isdigit()) or text[:2] == "0_"
-    value = int(text.replace("_", ""), 8 if is_bare_octal else 0)
-    if value > value_max:
-        raise ValueError("value out of range")
-    return value
-
-
-def parse_signed(text: str) -> int:
-    """Read a 64-bit number that may be negative.  Raises: ValueError."""
-    if text.startswith("-"):
-        return -parse_number(text[1:], INT64_MAX + 1)
-    return parse_number(text.removeprefix("+"), INT64_MAX)
-
-
-def in_strconv_words(function: str, parse: Callable[[str], T_co]) -> Callable[[str], T_co]:
-    """Return a parser that refuses what `parse` does, as that function of Go's strconv says it."""
+def briefly(parse: Callable[[str], T_co]) -> Callable[[str], T_co]:
+    """Return a parser that refuses what one of `strconv` does, in the words of Go's `flag`."""
 
     def read(text: str) -> T_co:
         try:
             return parse(text)
-        except ValueError as reason:
-            words = "value out of range" if "range" in str(reason) else "invalid syntax"
-            raise ValueError(f"strconv.{function}: parsing {go_quote(text)}: {words}") from None
+        except StrconvError as refusal:
+            raise ValueError(refusal.brief) from None
 
     return read
 
 
-parse_uint32 = in_strconv_words("ParseUint", lambda text: parse_number(text, UINT32_MAX))
-
-
-def parse_duration_ns(text: str) -> int:
-    """Read a duration as Go writes it, `1h30m`.  Raises: ValueError with Go's reason."""
-    whole = text[1:] if text[:1] in ("-", "+") else text
-    if whole == "0":
-        return 0
-    total = Decimal(0)
-    for number, unit in _DURATION_PART.findall(whole) or [("", "")]:
-        if not number.strip("."):
-            raise ValueError(f"time: invalid duration {go_quote(text)}")
-        if not unit:
-            raise ValueError(f"time: missing unit in duration {go_quote(text)}")
-        if unit not in _UNITS_NS:
-            raise ValueError(f"time: unknown unit {go_quote(unit)} in duration {go_quote(text)}")
-        total += Decimal(number) * _UNITS_NS[unit]
-    if total > INT64_MAX:
-        raise ValueError(f"time: invalid duration {go_quote(text)}")
-    return -int(total) if text.startswith("-") else int(total)
+def parse_uint32(text: str) -> int:
+    """Read an unsigned number of 32 bits.  Raises: StrconvError."""
+    return parse_uint(text, value_max=UINT32_MAX)
 
 
 def parse_duration(text: str) -> str:
@@ -215,12 +147,13 @@ def choice(*allowed: str) -> Kind[str]:
 
 
 TEXT = Kind("text", "string", str)
-SIGNED64 = Kind("number", "int64", parse_signed)
-BOOLEAN = Kind("boolean", "bool", parse_bool)
+SIGNED64 = Kind("number", "int64", briefly(parse_int))
+SIGNED = Kind("number", "int", briefly(parse_int))
+BOOLEAN = Kind("boolean", "bool", briefly(parse_bool))
 MEMBERS = Kind("text", "string", parse_members)
-NUMBER = Kind("number", "uint", parse_number)
+NUMBER = Kind("number", "uint", briefly(parse_uint))
 UINT32 = Kind("number", "uint32", parse_uint32)
-NUMBER64 = Kind("number", "uint64", parse_number)
+NUMBER64 = Kind("number", "uint64", briefly(parse_uint))
 DURATION = Kind("duration", "time.Duration", parse_duration)
 URLS = Kind("URL list", "string", parse_url_list)
 TEXTS = Kind("list", "[]string", lambda text: tuple(text.split(",")))

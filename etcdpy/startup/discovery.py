@@ -11,18 +11,18 @@ Source: spec/v2/cluster.md section 4.1.
 import asyncio
 import logging
 import posixpath
-import re
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager, suppress
 from enum import Enum
 from typing import NamedTuple
 
 from etcdpy.base import logs
-from etcdpy.base.durations import format_duration
+from etcdpy.base.durations import NS_PER_S, format_duration
 from etcdpy.base.errors import EVENT_INDEX_CLEARED, KEY_EXISTS, ConfigError
 from etcdpy.base.gotext import go_quote
 from etcdpy.base.libraries import yarl
 from etcdpy.base.logs import NOTICE
+from etcdpy.base.strconv import parse_uint
 from etcdpy.base.urls import UrlError, parse_initial_cluster, split_url
 from etcdpy.startup.registry import (
     InvalidAnswerError,
@@ -39,11 +39,8 @@ main_log = logging.getLogger("etcdpy.etcdmain")
 
 #: The waits before another try are 2, 4, ... seconds, up to 2 to this power.
 BACKOFF_POWER_MAX = 8
-SIZE_MAX = 2**64 - 1  # what Go's ParseUint takes
 
 _CONFIG = "_config"
-# Zeros in front are as many as may be, which is more than int() would take.
-_DECIMAL = re.compile(r"0*([0-9]{1,20})")
 
 
 class Failure(Enum):
@@ -171,10 +168,11 @@ class _Meeting:
             value = (await self._registry.get(self._path(_CONFIG, "size"))).value
         except InvalidAnswerError as error:
             raise DiscoveryError(Failure.BAD_ENDPOINT) from error
-        decimal = _DECIMAL.fullmatch(value)
-        size = int(decimal[1]) if decimal else 0
-        # Of nobody there can be no cluster: etcd takes a size of 0, and crashes.
-        if not 0 < size <= SIZE_MAX:
+        try:
+            size = parse_uint(value, 10)
+        except ValueError:
+            size = 0
+        if not size:  # of nobody there can be no cluster: etcd takes that, and crashes
             raise DiscoveryError(Failure.BAD_SIZE)
         directory = await self._registry.get(self._token)
         registered = [node for node in directory.children if node.name != _CONFIG]
@@ -260,7 +258,7 @@ class _Meeting:
             "%s: error connecting to %s, retrying in %s",
             step,
             self._url,
-            format_duration(wait_s * 1_000_000_000),
+            format_duration(wait_s * NS_PER_S),
             extra=logs.fields(
                 "retry connecting to discovery service",
                 url=self._url,

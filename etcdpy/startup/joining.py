@@ -16,6 +16,7 @@ from typing import Any
 from etcdpy import CLUSTER_VERSION
 from etcdpy.base.errors import ConfigError
 from etcdpy.base.libraries import aiohttp
+from etcdpy.base.strconv import UINT64_MAX
 from etcdpy.base.urls import parse_urls
 from etcdpy.base.versions import MIN_CLUSTER_VERSION, parse_release
 from etcdpy.clustering.membership import show_member
@@ -33,8 +34,6 @@ FOUND_TIMEOUT_S = 1.0
 #: Clusters have up to nine members by practice; these only bound what is believed of a stranger.
 MEMBERS_COUNT_MAX = 256
 ANSWER_BYTES_MAX = 1 << 20
-
-_ID_MAX = 2**64 - 1
 
 
 @dataclass(frozen=True, slots=True)
@@ -225,7 +224,7 @@ def _members_of(content: Any) -> tuple[Member, ...]:
 
 def _member_of(fields: Any) -> Member:
     member_id, name = fields["id"], fields.get("name", "")
-    if type(member_id) is not int or not 0 < member_id <= _ID_MAX:
+    if type(member_id) is not int or not 0 < member_id <= UINT64_MAX:
         raise ValueError("a member without an id")
     if not isinstance(name, str):
         raise ValueError("a name that is no text")

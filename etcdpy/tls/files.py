@@ -5,6 +5,7 @@ import time
 from collections.abc import Callable, Sequence
 from typing import Generic, TypeVar
 
+from etcdpy.base.durations import NS_PER_S
 from etcdpy.base.os_errors import reason_of
 from etcdpy.tls.settings import TlsError
 
@@ -47,7 +48,7 @@ class FromFiles(Generic[_T]):
 
 def _is_settled(stamp: tuple[tuple[int, int, int], ...]) -> bool:
     youngest_ns = max((changed_ns for _, _, changed_ns in stamp), default=0)
-    return time.time_ns() - youngest_ns > _SETTLED_S * 1_000_000_000
+    return time.time_ns() - youngest_ns > _SETTLED_S * NS_PER_S
 
 
 def read(path: str) -> bytes:

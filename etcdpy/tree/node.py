@@ -8,11 +8,11 @@ million of them exist at once; a slot costs 8 bytes each.
 from collections.abc import Callable, Iterable, Iterator
 from operator import itemgetter
 
+from etcdpy.base.durations import NS_PER_S
 from etcdpy.base.errors import KEY_NOT_FOUND, NOT_A_DIRECTORY, EtcdError
 from etcdpy.tree.event import NodeView, new_view
 from etcdpy.tree.paths import ROOT, below
 
-NS_PER_S = 1_000_000_000
 TTL_S_MIN = -9_223_372_036  # a duration is a signed 64-bit count of nanoseconds
 TTL_S_MAX = 9_223_372_037
 

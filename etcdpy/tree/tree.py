@@ -10,6 +10,7 @@ The hot operations are written out rather than shared: tests/tree/measure.py has
 
 from collections.abc import Callable
 
+from etcdpy.base.durations import NS_PER_S
 from etcdpy.base.errors import (
     COMPARE_FAILED,
     DIRECTORY_NOT_EMPTY,
@@ -60,7 +61,7 @@ READ_ONLY = frozenset((ROOT, MEMBERS_PART, KEYS_PART))
 _KEYS_PREFIX = below(KEYS_PART)
 
 # Set and create take an earlier expiration (2000-01-01) for none: a TTL so large that it wrapped.
-EXPIRATION_NS_MIN = 946_684_800 * 1_000_000_000
+EXPIRATION_NS_MIN = 946_684_800 * NS_PER_S
 
 
 class Tree:

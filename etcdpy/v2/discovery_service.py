@@ -8,11 +8,10 @@ Source: https://github.com/etcd-io/discoveryserver for the path, the default and
 """
 
 import logging
-import re
 import secrets
 
 from etcdpy.base.errors import UNAUTHORIZED, EtcdError
-from etcdpy.base.gotext import go_quote_bytes
+from etcdpy.base.strconv import StrconvError, parse_int
 from etcdpy.http import form, wire
 from etcdpy.http.exchange import Exchange
 from etcdpy.http.wire import TEXT_TYPE, Response
@@ -33,11 +32,6 @@ TTL_S = 7 * 24 * 3600
 DEFAULT_SIZE = 3
 #: More members than a cluster can sensibly have, and fewer than a slip of the keyboard asks for.
 SIZE_MAX = 256
-
-_NUMBER = re.compile(rb"[+-]?[0-9]+")
-_ATOI = b"strconv.Atoi: parsing %b: %b"
-_DIGITS_MAX = 20
-_INT64_MAX = 2**63 - 1
 
 
 async def make_token(backend: Backend, exchange: Exchange) -> Response:
@@ -69,11 +63,10 @@ def _read_size(raw_query: bytes) -> int:
     text = values.get(b"size", b"")
     if not text:
         return DEFAULT_SIZE
-    if not _NUMBER.fullmatch(text):
-        raise RequestError(400, _ATOI % (go_quote_bytes(text), b"invalid syntax"))
-    size = int(text) if len(text) <= _DIGITS_MAX else _INT64_MAX + 1
-    if not -_INT64_MAX - 1 <= size <= _INT64_MAX:
-        raise RequestError(400, _ATOI % (go_quote_bytes(text), b"value out of range"))
+    try:
+        size = parse_int(text.decode("utf-8", "surrogateescape"), 10)
+    except StrconvError as error:
+        raise RequestError(400, str(error).replace("ParseInt", "Atoi", 1).encode()) from None
     if not 1 <= size <= SIZE_MAX:
         raise RequestError(400, b"size %d: a cluster has from 1 to %d members" % (size, SIZE_MAX))
     return size

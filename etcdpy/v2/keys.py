@@ -10,13 +10,13 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any, NamedTuple, cast
 
+from etcdpy.base.durations import NS_PER_S
 from etcdpy.base.errors import ERROR_TEXTS, EtcdError
 from etcdpy.http import form, wire
 from etcdpy.http.form import FORM_TYPE, FormError, media_type
 from etcdpy.http.wire import JSON_TYPE, Request, Response
 from etcdpy.tree.command import Command, CommandKind
 from etcdpy.tree.event import CREATE, SET, Event
-from etcdpy.tree.node import NS_PER_S
 from etcdpy.tree.paths import KEYS_PART
 from etcdpy.v2 import params
 from etcdpy.v2.backend import RaftStatus

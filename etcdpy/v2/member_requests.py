@@ -6,12 +6,12 @@ are these URLs.  A body is read only when what stands before it is accepted.
 Source: spec/v2/members.md sections 3 and 3.1.
 """
 
-import re
 from typing import NamedTuple
 
 from etcdpy.base.gojson import reader as gojson_reader
 from etcdpy.base.gojson.fields import StringList, fields_of
 from etcdpy.base.gojson.reader import JsonError
+from etcdpy.base.strconv import parse_uint
 from etcdpy.base.urls import UrlError, parse_urls
 from etcdpy.http.body import BodyError
 from etcdpy.http.exchange import Exchange
@@ -22,8 +22,6 @@ PREFIX = b"/v2/members"
 # length takes tens of milliseconds to read, in which the loop does nothing else.
 BODY_BYTES_MAX = 16 * 1024
 
-_ID_MAX = (1 << 64) - 1
-_HEX = re.compile(rb"[0-9A-Fa-f]+")
 # What Go calls the thing that the body is decoded into.
 _TARGET = 'Go value of type struct { PeerURLs []string "json:\\"peerURLs\\"" }'
 _FIELD = "Go struct field .peerURLs of type "
@@ -65,10 +63,10 @@ def _parse_id(path: bytes) -> int:
     text = path.removeprefix(PREFIX).removeprefix(b"/")
     if not text:
         raise RequestError(405, b"Method Not Allowed\n")
-    member_id = int(text, 16) if _HEX.fullmatch(text) else _ID_MAX + 1
-    if member_id > _ID_MAX:
-        raise RequestError(404, b"No such member: %b" % text)
-    return member_id
+    try:
+        return parse_uint(text.decode("latin-1"), 16)
+    except ValueError:
+        raise RequestError(404, b"No such member: %b" % text) from None
 
 
 def _media_type(content_type: bytes) -> bytes:

@@ -8,18 +8,15 @@ Source: spec/v2/keys.md sections 3 to 5.
 
 from etcdpy.base import errors
 from etcdpy.base.errors import EtcdError
+from etcdpy.base.strconv import BOOLEANS, UINT64_MAX
 from etcdpy.http import form
 from etcdpy.http.wire import Request
 
-UINT64_MAX = 2**64 - 1
 _UINT64_DIGITS_MAX = 20
 _INVALID = b'invalid value for "%b"'
 _INVALID_UNQUOTED = b"invalid value for %b"
 
-_BOOLEANS = {
-    **dict.fromkeys((b"1", b"t", b"T", b"TRUE", b"true", b"True"), True),
-    **dict.fromkeys((b"0", b"f", b"F", b"FALSE", b"false", b"False"), False),
-}
+_BOOLEANS = {text.encode(): value for text, value in BOOLEANS.items()}
 
 
 class Params:

@@ -11,7 +11,7 @@ import logging
 from collections import deque
 from typing import Final, Protocol
 
-from etcdpy.base.durations import format_duration
+from etcdpy.base.durations import NS_PER_S, format_duration
 from etcdpy.base.errors import EtcdError
 from etcdpy.base.logs import NOTICE, fields
 from etcdpy.mvcc.command import COMPACT, Command
@@ -22,12 +22,11 @@ from etcdpy.v3.loop import Loop
 
 log = logging.getLogger("etcdpy.compactor")
 
-_NS_PER_S: Final = 1_000_000_000
-_HOUR_NS: Final = 3_600 * _NS_PER_S
+_HOUR_NS: Final = 3_600 * NS_PER_S
 #: How often what is too much by revisions goes.
-REVISIONS_NS: Final = 300 * _NS_PER_S
+REVISIONS_NS: Final = 300 * NS_PER_S
 #: The shortest time for which history stays: each compaction is an entry of the log.
-PERIOD_MIN_NS: Final = _NS_PER_S // 10
+PERIOD_MIN_NS: Final = NS_PER_S // 10
 #: How often the revision is noted between two compactions.
 PARTS: Final = 10
 
@@ -101,7 +100,7 @@ class Compactor:
         self._rule = rule
         self._revision = 0  # to which it compacts just now
         self._began_s = 0.0
-        backend.repeat(rule.interval_ns / _NS_PER_S, self._look)
+        backend.repeat(rule.interval_ns / NS_PER_S, self._look)
 
     def done(self) -> bool:
         """Tell that it waits."""
@@ -109,7 +108,7 @@ class Compactor:
 
     def set_result(self, _result: object, /) -> None:
         """Hear that it is done."""
-        took = format_duration(int((self._loop.time() - self._began_s) * _NS_PER_S))
+        took = format_duration(int((self._loop.time() - self._began_s) * NS_PER_S))
         text = f"Finished auto-compaction at revision {self._revision}"
         log.log(NOTICE, text, extra=self._fields("completed", took=took))
         self._rule.compacted(self._revision)

@@ -2,7 +2,7 @@
 
 import pytest
 
-from etcdpy.ctl.flags import Flag, FlagError, parse_duration, parse_flags, parse_int
+from etcdpy.ctl.flags import Flag, FlagError, parse_flags
 
 FLAGS = (
     Flag("rev", 0, ""),
@@ -54,27 +54,3 @@ def test_others_are_refused(words: str, text: str) -> None:
     with pytest.raises(FlagError) as refusal:
         parse_flags(words.split(), FLAGS)
     assert str(refusal.value).startswith(text)
-
-
-def test_numbers_have_bounds() -> None:
-    assert parse_int("-8000000000000000", 16) == -(2**63)
-    assert parse_int("ffffffffffffffff", 16, is_signed=False) == 2**64 - 1
-    for text, base in (("8000000000000000", 16), ("9223372036854775808", 10)):
-        with pytest.raises(ValueError, match="value out of range"):
-            parse_int(text, base)
-    for text in ("", "1_0", " 1", "+", "१"):
-        with pytest.raises(ValueError, match="invalid syntax"):
-            parse_int(text, 10)
-
-
-def test_durations_are_go_s() -> None:
-    assert [parse_duration(text) for text in ("0", "-1s", "1h2m", ".5s", "3µs")] == [
-        0,
-        -(10**9),
-        3720 * 10**9,
-        5 * 10**8,
-        3000,
-    ]
-    for text in ("", "abc", "5", "1d", "1.2.3s", "-"):
-        with pytest.raises(ValueError, match="time: "):
-            parse_duration(text)

@@ -2,7 +2,7 @@
 
 import pytest
 
-from etcdpy.settings.kinds import choice, flag_to_env, parse_bool, parse_duration_ns, parse_number
+from etcdpy.settings.kinds import BOOLEAN, NUMBER, choice, flag_to_env
 
 
 @pytest.mark.parametrize(
@@ -21,25 +21,27 @@ from etcdpy.settings.kinds import choice, flag_to_env, parse_bool, parse_duratio
     ],
 )
 def test_numbers_are_gos(text: str, value: int) -> None:
-    assert parse_number(text) == value
+    assert NUMBER.parse(text) == value
 
 
 @pytest.mark.parametrize("text", ["", "abc", "-1", "+1", "1.5", "09", "1__0", "_1", " 1", "٣"])
 def test_what_is_no_number_is_a_parse_error(text: str) -> None:
     with pytest.raises(ValueError, match=r"^parse error$"):
-        parse_number(text)
+        NUMBER.parse(text)
 
 
 def test_a_number_of_more_than_64_bits_is_out_of_range() -> None:
     with pytest.raises(ValueError, match=r"^value out of range$"):
-        parse_number("18446744073709551616")
+        NUMBER.parse("18446744073709551616")
 
 
 def test_booleans_are_gos() -> None:
-    assert [parse_bool(text) for text in ("1", "t", "T", "true", "True", "TRUE")] == [True] * 6
-    assert [parse_bool(text) for text in ("0", "f", "F", "false", "False", "FALSE")] == [False] * 6
+    assert [BOOLEAN.parse(text) for text in ("1", "t", "T", "true", "True", "TRUE")] == [True] * 6
+    assert [BOOLEAN.parse(text) for text in ("0", "f", "F", "false", "False", "FALSE")] == [
+        False
+    ] * 6
     with pytest.raises(ValueError, match="parse error"):
-        parse_bool("yes")
+        BOOLEAN.parse("yes")
 
 
 def test_a_choice_takes_its_words_only() -> None:
@@ -50,42 +52,3 @@ def test_a_choice_takes_its_words_only() -> None:
 
 def test_the_variable_is_the_flag_in_capitals() -> None:
     assert flag_to_env("initial-cluster-state") == "ETCD_INITIAL_CLUSTER_STATE"
-
-
-@pytest.mark.parametrize(
-    ("text", "nanoseconds"),
-    [
-        ("0", 0),
-        ("-0", 0),
-        ("1ns", 1),
-        ("1.5h30m", 7_200_000_000_000),
-        ("+2us3\u00b5s4\u03bcs", 9_000),
-        (".5s", 500_000_000),
-        ("5.s", 5_000_000_000),
-        ("-1m", -60_000_000_000),
-        ("2562047h47m16.854775807s", 2**63 - 1),
-    ],
-)
-def test_durations_are_gos(text: str, nanoseconds: int) -> None:
-    assert parse_duration_ns(text) == nanoseconds
-
-
-@pytest.mark.parametrize(
-    ("text", "reason"),
-    [
-        ("", "invalid duration {}"),
-        ("-", "invalid duration {}"),
-        ("abc", "invalid duration {}"),
-        (".s", "invalid duration {}"),
-        ("1s ", 'unknown unit "s " in duration {}'),
-        ("90", "missing unit in duration {}"),
-        ("1m30", "missing unit in duration {}"),
-        ("5x", 'unknown unit "x" in duration {}'),
-        ("1.5.h", "missing unit in duration {}"),
-        ("2562048h", "invalid duration {}"),
-    ],
-)
-def test_what_is_no_duration_is_said_in_gos_words(text: str, reason: str) -> None:
-    with pytest.raises(ValueError, match=r"^time: ") as refused:
-        parse_duration_ns(text)
-    assert str(refused.value) == f"time: {reason}".format(f'"{text}"')

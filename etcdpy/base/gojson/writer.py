@@ -11,7 +11,7 @@ import time
 from collections.abc import Mapping
 from typing import Any
 
-_NS_PER_S = 1_000_000_000
+from etcdpy.base.durations import NS_PER_S
 
 # Bytes that a string literal cannot simply contain; from 0x80 on they need a look (invalid, or
 # U+2028/9).  To replace them is the fastest test: deleting them builds a table for each call.
@@ -43,7 +43,7 @@ def quote(text: bytes) -> bytes:
 
 def format_time(unix_ns: int) -> str:
     """Return the instant as Go's RFC3339Nano in UTC: 1 to 9 fraction digits, none when zero."""
-    seconds, nanoseconds = divmod(unix_ns, _NS_PER_S)
+    seconds, nanoseconds = divmod(unix_ns, NS_PER_S)
     year, month, day, hour, minute, second, *_ = time.gmtime(seconds)
     text = f"{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}"
     if nanoseconds:

@@ -8,12 +8,12 @@ import sys
 from functools import cached_property
 from importlib import import_module
 
+from etcdpy.base.durations import NS_PER_S
 from etcdpy.base.later import ssl
 from etcdpy.ctl.errors import NO_CONNECTION, CtlError
 from etcdpy.ctl.flags import Options
 from etcdpy.ctl.v2.client import Client, RequestError, full_endpoint
 
-_NS_PER_S = 10**9
 _DEFAULT = "http://127.0.0.1:2379,http://127.0.0.1:4001"
 
 
@@ -38,7 +38,7 @@ class Call:
             self._sync(client, is_verbose)
         if is_verbose:
             print(f"Cluster-Endpoints: {', '.join(client.endpoints)}", file=sys.stderr)
-        client.begin(self.settings.number("total-timeout") / _NS_PER_S)
+        client.begin(self.settings.number("total-timeout") / NS_PER_S)
         return client
 
     @cached_property
@@ -48,7 +48,7 @@ class Call:
         user = self._text("username")
         if user and ":" not in user:
             user = f"{user}:{import_module('etcdpy.ctl.prompts').ask('Password: ')}"
-        request_s = self.settings.number("timeout") / _NS_PER_S
+        request_s = self.settings.number("timeout") / NS_PER_S
         is_verbose = self.settings.is_on("debug")
         return Client(endpoints, tls, user, request_s, is_verbose=is_verbose)
 
@@ -57,7 +57,7 @@ class Call:
         given = ",".join(client.endpoints)
         if is_verbose:
             print(f"start to sync cluster using endpoints({given})", file=sys.stderr)
-        client.begin(self.settings.number("total-timeout") / _NS_PER_S)
+        client.begin(self.settings.number("total-timeout") / NS_PER_S)
         try:
             client.sync()
         except RequestError as error:

@@ -6,10 +6,10 @@ Source: spec/v2/etcdctl2.md.
 
 from typing import Final
 
+from etcdpy.base.durations import NS_PER_S
 from etcdpy.ctl.command import Command
 from etcdpy.ctl.flags import Flag
 
-_S: Final = 10**9
 HELP: Final = Flag("help", False, "show this help", "h")
 
 GLOBAL_FLAGS: Final = (
@@ -25,8 +25,10 @@ GLOBAL_FLAGS: Final = (
     Flag("key-file", "", "file of our certificate's key"),
     Flag("ca-file", "", "file of the authorities that servers' certificates are checked with"),
     Flag("username", "", "name:password; asks for a password that is not given", "u"),
-    Flag("timeout", 2 * _S, "how long a server may take to answer", is_duration=True),
-    Flag("total-timeout", 5 * _S, "how long a command may take, but a watch", is_duration=True),
+    Flag("timeout", 2 * NS_PER_S, "how long a server may take to answer", is_duration=True),
+    Flag(
+        "total-timeout", 5 * NS_PER_S, "how long a command may take, but a watch", is_duration=True
+    ),
     HELP,
     Flag("version", False, "show the version", "v"),
 )

@@ -9,6 +9,7 @@ Source: spec/v2/etcdctl2.md section 1.
 from collections.abc import Mapping, Sequence
 
 from etcdpy.base.gotext import go_quote
+from etcdpy.base.strconv import StrconvError
 from etcdpy.ctl.flags import Flag, FlagError, Options
 
 
@@ -73,7 +74,7 @@ def _set(options: Options, flag: Flag, name: str, text: str) -> None:
     try:
         options.given[flag.name] = flag.parse(text)
     except ValueError as error:
-        reason = "value out of range" if "out of range" in str(error) else "parse error"
+        reason = error.brief if isinstance(error, StrconvError) else "parse error"
         kind = "boolean value" if flag.is_switch else "value"
         at = "for" if flag.is_switch else "for flag"
         raise FlagError(f"invalid {kind} {go_quote(text)} {at} -{name}: {reason}") from None

@@ -8,6 +8,7 @@ time, whatever we do.
 from collections.abc import Callable
 from typing import Final
 
+from etcdpy.base.durations import NS_PER_S
 from etcdpy.http.http2.calls import Call
 from etcdpy.http.http2.frames import CANCEL
 from etcdpy.http.http2.methods import Code
@@ -33,7 +34,7 @@ class Deadlines:
 
     def add(self, call: Call, timeout_ns: int) -> None:
         """Note a call that was not answered at once."""
-        self._calls.append((self._clock() + timeout_ns / 1e9, call))
+        self._calls.append((self._clock() + timeout_ns / NS_PER_S, call))
         self._sweep_later()
 
     def sweep(self) -> None:

@@ -14,11 +14,11 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import Generic, NamedTuple, TypeVar
 
+from etcdpy.base.durations import NS_PER_S
 from etcdpy.base.metrics import Buckets, Histogram
 
 CONTENT_TYPE = b"Content-Type: text/plain; version=0.0.4; charset=utf-8; escaping=underscores\r\n"
 
-_NS_PER_S = 1_000_000_000
 _HELP_ESCAPES = str.maketrans({"\\": r"\\", "\n": r"\n"})
 _LABEL_ESCAPES = str.maketrans({"\\": r"\\", "\n": r"\n", '"': r"\""})
 
@@ -58,7 +58,7 @@ class Metric(Generic[S_contra]):
     labels: tuple[str, ...] = ()  # in the order of the text
     buckets: Buckets | None = None  # of a histogram
     is_extensive: bool = False  # shown with `--metrics extensive` only
-    unit: int = _NS_PER_S  # what a `Histogram` has counted where 1 is shown
+    unit: int = NS_PER_S  # what a `Histogram` has counted where 1 is shown
 
 
 def counter(
@@ -81,7 +81,7 @@ def histogram(
     read: Read[S_contra],
     buckets: Buckets,
     *labels: str,
-    unit: int = _NS_PER_S,
+    unit: int = NS_PER_S,
 ) -> Metric[S_contra]:
     """Return the row of what falls into `buckets`; by default nanoseconds, shown in seconds."""
     return Metric(name, Kind.HISTOGRAM, help, read, labels, buckets, unit=unit)

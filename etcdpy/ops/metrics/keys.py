@@ -5,6 +5,7 @@ says of each metric what that is, and which ones there are not.
 Source: the `/metrics` of etcd 3.5.16.
 """
 
+from etcdpy.base.durations import NS_PER_MS
 from etcdpy.base.metrics import DISK_BUCKETS
 from etcdpy.mvcc.figures import (
     BACKUP_BUCKETS,
@@ -16,8 +17,6 @@ from etcdpy.mvcc.figures import (
 )
 from etcdpy.ops.metrics.exposition import Metric, counter, gauge, histogram
 from etcdpy.ops.metrics.parts import Parts
-
-_NS_PER_MS = 1_000_000
 
 KEYS: tuple[Metric[Parts], ...] = (
     gauge(
@@ -92,14 +91,14 @@ KEYS: tuple[Metric[Parts], ...] = (
         "Bucketed histogram of db compaction pause duration.",
         lambda m: m.keys.figures.pauses,
         PAUSE_BUCKETS_MS,
-        unit=_NS_PER_MS,
+        unit=NS_PER_MS,
     ),
     histogram(
         "etcd_debugging_mvcc_db_compaction_total_duration_milliseconds",
         "Bucketed histogram of db compaction total duration.",
         lambda m: m.keys.figures.compactions,
         COMPACTION_BUCKETS_MS,
-        unit=_NS_PER_MS,
+        unit=NS_PER_MS,
     ),
     histogram(
         "etcd_mvcc_hash_duration_seconds",

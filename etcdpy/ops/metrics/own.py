@@ -9,6 +9,7 @@ import platform
 
 from etcdpy import __version__
 from etcdpy.base import logs
+from etcdpy.base.durations import NS_PER_S
 from etcdpy.base.metrics import Buckets
 from etcdpy.consensus.messages import Role
 from etcdpy.http.limit_tracking import Limit
@@ -67,7 +68,7 @@ def _lookups(member: Parts) -> Values:
 
 def _clock_differences(member: Parts) -> Values:
     found = member.clocks.differences_ns.items()
-    return {f"{member_id:x}": difference / 1_000_000_000 for member_id, difference in found}
+    return {f"{member_id:x}": difference / NS_PER_S for member_id, difference in found}
 
 
 #: What only etcdpy shows.

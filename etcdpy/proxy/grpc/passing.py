@@ -3,6 +3,7 @@
 Codes and texts stay a member's, so that clients decide as they would in front of it.
 """
 
+from etcdpy.base.durations import NS_PER_S
 from etcdpy.http.http2.calls import Call
 from etcdpy.http.http2.client_connection import LATE, Answer, Status
 from etcdpy.http.http2.fields import Field
@@ -29,7 +30,7 @@ class Passing(Lengthy):
             self._path,
             message,
             fields=fields_of(call),
-            timeout_s=None if timeout_ns is None else timeout_ns / 1e9,
+            timeout_s=None if timeout_ns is None else timeout_ns / NS_PER_S,
         )
         return message_of(answer)
 

@@ -7,9 +7,7 @@ from dataclasses import dataclass
 
 from etcdpy.base.errors import ConfigError
 from etcdpy.base.gotext import go_quote
-
-_GO_INT32_MAX = 2**31 - 1
-_GO_UINT32_MAX = 2**32 - 1
+from etcdpy.base.strconv import INT32_MAX, UINT32_MAX
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,7 +31,7 @@ class Settings:
     key: str = ""
     insecure_skip_tls_verify: bool = False
     max_send_bytes: int = 3 * 2**19
-    max_recv_bytes: int = _GO_INT32_MAX
+    max_recv_bytes: int = INT32_MAX
     dial_keepalive_time_s: float = 0.0  # 0: never
     dial_keepalive_timeout_s: float = 20.0
     permit_without_stream: bool = False
@@ -46,7 +44,7 @@ class Settings:
     listen_cipher_suites: tuple[str, ...] = ()
     auto_tls: bool = False
     self_signed_cert_validity: int = 1
-    max_concurrent_streams: int = _GO_UINT32_MAX
+    max_concurrent_streams: int = UINT32_MAX
     grpc_keepalive_min_time_s: float = 5.0
     grpc_keepalive_interval_s: float = 7200.0
     grpc_keepalive_timeout_s: float = 20.0

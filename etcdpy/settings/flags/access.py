@@ -8,8 +8,9 @@ import logging
 from collections.abc import Mapping
 from typing import NamedTuple
 
+from etcdpy.base.durations import parse_duration_s
 from etcdpy.base.errors import StartRefusedError
-from etcdpy.settings.kinds import SECURITY, Setting, parse_duration_ns
+from etcdpy.settings.kinds import SECURITY, Setting
 
 log = logging.getLogger("etcdpy.auth")
 
@@ -84,7 +85,7 @@ def _read_jwt(options: Mapping[str, str]) -> TokenOptions:
     method, ttl = options.get("sign-method", ""), options.get("ttl", "")
     private_key, public_key = options.get("priv-key", ""), options.get("pub-key", "")
     try:
-        ttl_s = parse_duration_ns(ttl) / 1e9 if ttl else None
+        ttl_s = parse_duration_s(ttl) if ttl else None
     except ValueError:
         raise StartRefusedError(_INVALID) from None
     if method not in SIGN_METHODS:

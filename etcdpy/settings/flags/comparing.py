@@ -3,8 +3,9 @@
 Source: spec/v3/cluster-maintenance.md section 3.
 """
 
+from etcdpy.base.durations import parse_duration_s
 from etcdpy.base.errors import ConfigError
-from etcdpy.settings.kinds import DURATION, MEMBER, Setting, parse_duration_ns
+from etcdpy.settings.kinds import DURATION, MEMBER, Setting
 
 
 class ComparingSettings:
@@ -31,7 +32,7 @@ class ComparingSettings:
     def check_comparing(self) -> None:
         """Refuse to do it without a pause.  Raises: ConfigError in etcd's words."""
         text = self.experimental_compact_hash_check_time
-        if parse_duration_ns(text) <= 0:
+        if parse_duration_s(text) <= 0:
             raise ConfigError(f"--experimental-compact-hash-check-time must be >0 (set to {text})")
 
     @property
@@ -40,4 +41,4 @@ class ComparingSettings:
         texts = [self.experimental_corrupt_check_time]
         if self.experimental_compact_hash_check_enabled:
             texts.append(self.experimental_compact_hash_check_time)
-        return min((ns / 1e9 for ns in map(parse_duration_ns, texts) if ns > 0), default=0.0)
+        return min((time_s for time_s in map(parse_duration_s, texts) if time_s > 0), default=0.0)

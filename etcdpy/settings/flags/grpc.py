@@ -3,8 +3,10 @@
 Source: spec/v2/config.md section 2, spec/v3/rpc.md section 4.
 """
 
+from etcdpy.base.durations import parse_duration_ns, parse_duration_s
 from etcdpy.base.errors import ConfigError
-from etcdpy.settings.kinds import DURATION, MEMBER, UINT32, UINT32_MAX, Setting, parse_duration_ns
+from etcdpy.base.strconv import UINT32_MAX
+from etcdpy.settings.kinds import DURATION, MEMBER, UINT32, Setting
 
 #: What a message may have beyond the largest write.
 MESSAGE_OVERHEAD_BYTES = 512 * 1024
@@ -118,4 +120,4 @@ class GrpcSettings:
 
 def _seconds(duration: str) -> float:
     """Return a duration in seconds, nought for one that is negative."""
-    return max(0, parse_duration_ns(duration)) / 1e9
+    return max(0.0, parse_duration_s(duration))

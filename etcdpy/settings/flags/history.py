@@ -6,14 +6,16 @@ Source: spec/v2/config.md section 2, spec/v3/kv.md section 7.
 
 import re
 
+from etcdpy.base.durations import NS_PER_S, parse_duration_ns
 from etcdpy.base.errors import ConfigError, StartRefusedError
 from etcdpy.base.gotext import go_quote
-from etcdpy.settings.kinds import INT64_MAX, MEMBER, SIGNED64, Setting, parse_duration_ns
+from etcdpy.base.strconv import INT64_MAX
+from etcdpy.settings.kinds import MEMBER, SIGNED64, Setting
 
 PERIODIC = "periodic"
 REVISION = "revision"
 
-_NS_PER_HOUR = 3_600_000_000_000
+_NS_PER_HOUR = 3600 * NS_PER_S
 _QUOTA_BYTES = 2 * 1024**3
 
 

@@ -11,7 +11,7 @@ from collections.abc import Mapping
 
 from etcdpy.base.errors import ConfigError
 from etcdpy.base.gotext import go_quote
-from etcdpy.settings.kinds import BOOLEAN, DURATION, NUMBER, TEXT, Kind, Setting, parse_signed
+from etcdpy.settings.kinds import BOOLEAN, DURATION, NUMBER, SIGNED, TEXT, Kind, Setting
 
 log = logging.getLogger("etcdpy.etcdmain")
 
@@ -23,7 +23,6 @@ def parse_v2_phase(text: str) -> str:
     return text
 
 
-SIGNED = Kind("number", "int", parse_signed)
 V2_PHASE = Kind("one of its four phases", "string", parse_v2_phase)
 
 #: Of a million.

@@ -5,8 +5,9 @@ for less where its leader's connection has ended (`clustering.failover`).
 Source: spec/v2/config.md section 2.
 """
 
+from etcdpy.base.durations import parse_duration_s
 from etcdpy.base.errors import ConfigError
-from etcdpy.settings.kinds import DURATION, MEMBER, Setting, parse_duration_ns
+from etcdpy.settings.kinds import DURATION, MEMBER, Setting
 
 #: What a request may take beside two elections before it is answered with an error.
 REQUEST_TIMEOUT_BASE_MS = 5_000
@@ -72,4 +73,4 @@ class TimingSettings:
     def peer_silence_s(self) -> float:
         """How long another member may be silent before its connection is given up."""
         given = (self.raft_read_timeout, self.raft_write_timeout)
-        return max(RAFT_TIMEOUT_S_MIN, *(parse_duration_ns(text) / 1e9 for text in given))
+        return max(RAFT_TIMEOUT_S_MIN, *map(parse_duration_s, given))

@@ -1,0 +1,72 @@
+"""Numbers and booleans as Go's strconv reads them, and its words for what is none.
+
+Python's `int` takes more: blanks, digits of other scripts, a prefix beside a base.  `etcdctl` loads
+this at each start: hence no regular expression.
+"""
+
+from typing import Final
+
+from etcdpy.base.gotext import go_quote
+
+INT32_MAX: Final = 2**31 - 1
+UINT32_MAX: Final = 2**32 - 1
+INT64_MAX: Final = 2**63 - 1
+UINT64_MAX: Final = 2**64 - 1
+
+BOOLEANS: Final = {
+    **dict.fromkeys(("1", "t", "T", "TRUE", "true", "True"), True),
+    **dict.fromkeys(("0", "f", "F", "FALSE", "false", "False"), False),
+}
+_DIGITS: Final = "0123456789abcdef"
+_BASES: Final = {"0b": 2, "0o": 8, "0x": 16}
+#: More digits than this are out of range in any base; `int` refuses thousands of them.
+_DIGITS_MAX: Final = 64
+
+
+class StrconvError(ValueError):
+    """A text is refused; `brief` is what Go's `flag` says instead of strconv's words."""
+
+    def __init__(self, function: str, text: str, *, is_out_of_range: bool = False) -> None:
+        self.reason = "value out of range" if is_out_of_range else "invalid syntax"
+        self.brief = self.reason if is_out_of_range else "parse error"
+        super().__init__(f"strconv.{function}: parsing {go_quote(text)}: {self.reason}")
+
+
+def parse_bool(text: str) -> bool:
+    """Read a boolean.  Raises: StrconvError."""
+    if text not in BOOLEANS:
+        raise StrconvError("ParseBool", text)
+    return BOOLEANS[text]
+
+
+def parse_uint(text: str, base: int = 0, value_max: int = UINT64_MAX) -> int:
+    """Read a number without a sign; base 0 takes prefixes and `_`.  Raises: StrconvError."""
+    value = _find_value(text, base)
+    if value is None or value > value_max:
+        raise StrconvError("ParseUint", text, is_out_of_range=value is not None)
+    return value
+
+
+def parse_int(text: str, base: int = 0) -> int:
+    """Read a signed number of 64 bits, else as `parse_uint`.  Raises: StrconvError."""
+    is_negative = text.startswith("-")
+    value = _find_value(text[1:] if is_negative else text.removeprefix("+"), base)
+    if value is None or value > INT64_MAX + is_negative:
+        raise StrconvError("ParseInt", text, is_out_of_range=value is not None)
+    return -value if is_negative else value
+
+
+def _find_value(text: str, base: int) -> int | None:
+    """Return what digits say, or at least that it is too much; None if they are none."""
+    digits = text.lower() if text.isascii() else ""
+    if not base:
+        if "" in digits.split("_"):  # it stands between two digits, or behind a prefix
+            return None
+        if digits[:2] in _BASES:
+            base, digits = _BASES[digits[:2]], digits[2:]
+        else:
+            base = 8 if digits.startswith("0") else 10
+        digits = digits.replace("_", "")
+    if not digits or digits.strip(_DIGITS[:base]):
+        return None
+    return int(digits.lstrip("0")[: _DIGITS_MAX + 1] or "0", base)
