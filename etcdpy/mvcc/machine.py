@@ -38,12 +38,8 @@ from etcdpy.pb.requests import (
 NUMBER: Final = 2
 #: The cluster's level from which on there are commands of this machine.
 FIRST_LEVEL: Final = 2
-#: From this level on old versions stay until somebody compacts; below it only the living ones do.
-HISTORY_LEVEL: Final = 2
 #: How many operations a transaction in the log may have: what clients may send is a setting.
 _OPERATIONS_MAX: Final = 1 << 31
-#: Where no history is kept, a command looks at so many changes to remove as much as it adds.
-_SWEPT_AT_ONCE: Final = 2
 
 
 def _manage(store: Store, request: Request, place: Place) -> Result | None:
@@ -99,8 +95,6 @@ class Keys:
     def apply(self, command: Command, place: Place, /) -> Result | Progress:
         """Do it and return its result, or UNFINISHED.  Raises: RefusedError."""
         request, store = command.request, self.store
-        if place.level < HISTORY_LEVEL:
-            self.sweeper.sweep(_SWEPT_AT_ONCE)
         if store.users.is_enabled and self._work is None:
             judge(store, command)
         if store.alarms.active and self._work is None:
@@ -117,16 +111,16 @@ class Keys:
                 self.hub.hear(store, store.writes)
                 return UNFINISHED
             result = finished
-        self._settle(place)
+        self._settle()
         return result
 
-    def _settle(self, place: Place) -> None:
+    def _settle(self) -> None:
         """Make what a command has written the present, after all that could fail."""
         store = self.store
         if store.writes:
             self.hub.hear(store, store.writes)
             self.hub.settle(store.next_revision)
-        store.settle(keeps_history=place.level >= HISTORY_LEVEL)
+        store.settle()
 
     def _go_on(self, request: Request, place: Place) -> Result | None:
         """Do a slice of a command that may need several; return its result once there is one."""

@@ -334,7 +334,7 @@ class Store:
         """Have a lease go when the present is settled; its keys are gone already."""
         self._ended_lease = id_
 
-    def settle(self, *, keeps_history: bool = True) -> None:
+    def settle(self) -> None:
         """Make what was written the present.  Nothing here can fail."""
         if self._ended_lease:
             self.leases.remove(self._ended_lease)
@@ -345,8 +345,6 @@ class Store:
             self.history.changes.append(self.writes)
             self.writes = []
             self.revision = self.next_revision
-            if not keeps_history:
-                self.compacted = self.revision
 
 
 def _page(versions: list[bytes], looked_at: list[bytes], keys_max: int) -> Page:

@@ -48,7 +48,6 @@ class Model:
     leases: dict[int, int] = field(default_factory=dict)
     revision: int = 1
     compacted: int = -1
-    keeps_history: bool = True
     new: State | None = None  # what a write makes
     new_events: list[KV] = field(default_factory=list)
 
@@ -75,8 +74,6 @@ class Model:
                 self.revision += 1
                 self.states[self.revision] = self.new
                 self.events[self.revision] = self.new_events
-                if not self.keeps_history:
-                    self.compacted = self.revision
         finally:
             self.new, self.new_events = None, []
         answer.header.revision = self.revision

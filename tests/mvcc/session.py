@@ -13,6 +13,7 @@ from etcdpy.mvcc.results import Result
 from etcdpy.mvcc.slices import SLICE_KEYS
 from etcdpy.pb import readers
 from etcdpy.pb.requests import RangeRequest, Request, TxnRequest
+from etcdpy.replica.level import V3
 
 READERS = {
     command.PUT: readers.read_put,
@@ -27,12 +28,9 @@ READERS = {
 class Session:
     """Does what a member does between a call and its answer, without log and network."""
 
-    def __init__(
-        self, operations_max: int = 128, level: int = 2, slice_keys: int = SLICE_KEYS
-    ) -> None:
+    def __init__(self, operations_max: int = 128, slice_keys: int = SLICE_KEYS) -> None:
         self.keys = Keys(slice_keys=slice_keys)
         self.operations_max = operations_max
-        self.level = level
         self.slice_keys = slice_keys
         self.log: list[bytes] = []
         #: Called between the slices of a command.
@@ -49,7 +47,7 @@ class Session:
 
     def replay(self, data: bytes, index: int) -> Result:
         """Apply an entry, in as many slices as it takes."""
-        place = Place(index, 1, self.level)
+        place = Place(index, 1, V3)
         entry = self.keys.decode(data)
         self.keys.check(entry)
         while True:

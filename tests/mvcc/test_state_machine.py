@@ -74,10 +74,9 @@ class Twins:
 
     def __init__(self, seed: int) -> None:
         self.chance = Chance(seed)
-        level = self.chance.random.choice([1, 2, 2, 2])
-        self.session = Session(level=level, slice_keys=self.chance.random.choice([1, 2, 500]))
+        self.session = Session(slice_keys=self.chance.random.choice([1, 2, 500]))
         self.session.meanwhile = self.look_about
-        self.model = Model(keeps_history=level > 1)
+        self.model = Model()
         limits = Limits(0, recent_revisions()) if self.chance.is_so(0.5) else Limits(1 << 40)
         self.archivist = Archivist(
             self.session.keys, self.chance.random, limits, self.session.slice_keys
@@ -220,7 +219,7 @@ def compare_all(twins: Twins) -> None:
     twins.compare_events()
     twins.compare_past()
     twins.listeners.finish()
-    again = Session(level=twins.session.level)  # everything of it stays in memory
+    again = Session()  # everything of it stays in memory
     for index, data in enumerate(twins.session.log, 1):
         outcome(lambda data=data, index=index: again.replay(data, index))  # type: ignore[misc]
     assert again.keys.digest() == twins.session.keys.digest()
@@ -242,7 +241,6 @@ def test_the_machine_does_what_its_model_does(first: int) -> None:
 def test_it_does_so_while_compactions_follow_through_the_archives(seed: int) -> None:
     twins = Twins(seed)
     keys, random = twins.session.keys, twins.chance.random
-    twins.session.level, twins.model.keeps_history = 2, True
     twins.archivist = Archivist(keys, random, Limits(0, recent_revisions()), 2)
     for _ in range(2 * STEPS):
         twins.step()
