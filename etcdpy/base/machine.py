@@ -80,7 +80,7 @@ class Commands(Protocol[C]):
     number: int
     #: For messages and log lines.
     name: str
-    #: The level from which on they may be proposed: see `replica.level`.
+    #: The level from which on they may be proposed: see `levels`.
     since: int
 
     def decode(self, data: bytes, /) -> C:

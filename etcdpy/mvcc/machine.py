@@ -3,6 +3,7 @@
 from collections.abc import Callable
 from typing import Final
 
+from etcdpy.base.levels import V3
 from etcdpy.base.machine import UNFINISHED, Place, Progress
 from etcdpy.mvcc import command as commands
 from etcdpy.mvcc.administration import administer
@@ -36,8 +37,6 @@ from etcdpy.pb.requests import (
 
 #: Stands in logs and snapshots.
 NUMBER: Final = 2
-#: The cluster's level from which on there are commands of this machine.
-FIRST_LEVEL: Final = 2
 #: How many operations a transaction in the log may have: what clients may send is a setting.
 _OPERATIONS_MAX: Final = 1 << 31
 
@@ -67,7 +66,7 @@ class Keys:
         """`wake_watchers` is called when `hub` has something to do or to tell."""
         self.number = NUMBER
         self.name = "keys"
-        self.since = FIRST_LEVEL
+        self.since = V3
         self.store = Store()
         self.sweeper = Sweeper(self.store)
         self.hub = WatchHub(slice_keys)

@@ -24,6 +24,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 
 from etcdpy.base.errors import PeerError
+from etcdpy.base.levels import V2
 from etcdpy.base.urls import UrlError, parse_urls
 from etcdpy.base.versions import MIN_CLUSTER_VERSION, parse_release
 from etcdpy.consensus.codec import ENTRY_BYTES_MAX
@@ -33,10 +34,6 @@ PROTOCOL_VERSION = 2
 PROTOCOL_VERSIONS = (2, 1)
 #: From which version on both sides carry messages on one stream.
 TWO_WAY_VERSION = 2
-#: The level of releases that say none.
-FIRST_LEVEL = 1
-#: From which level on a release takes notes.
-NOTES_LEVEL = 2
 
 STREAM_PATH = "/raft/stream/etcdpy"
 SNAPSHOT_PATH = "/raft/snapshot/etcdpy"
@@ -112,8 +109,8 @@ class Identity:
     member_id: int
     version: str  # of the etcd release whose behaviour it has
     peer_urls: tuple[str, ...] = ()
-    level: int = FIRST_LEVEL  # the newest that this release knows
-    level_min: int = FIRST_LEVEL  # in force: who does not know it can't follow the log any more
+    level: int = V2  # the newest that this release knows
+    level_min: int = V2  # in force: who does not know it can't follow the log any more
 
 
 @dataclass(frozen=True, slots=True)
@@ -242,7 +239,7 @@ def _read_greeting(
 ) -> Greeting:
     """Raises: RefusedError for a release that can't follow this cluster's log."""
     text = headers.get(LEVEL, "")
-    level = int(text) if _LEVEL.fullmatch(text) else FIRST_LEVEL
+    level = int(text) if _LEVEL.fullmatch(text) else V2
     if level < own.level_min:
         words = f"the cluster is at level {own.level_min}, a release of level {level} is too old"
         raise RefusedError(Cause.VERSION, words)

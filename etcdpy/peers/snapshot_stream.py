@@ -20,11 +20,12 @@ import msgpack
 
 from etcdpy.base.blocks import HEAD_BYTES, Chain, Head, read_head
 from etcdpy.base.errors import NoRoomError, PeerError
+from etcdpy.base.levels import V2
 from etcdpy.consensus.codec import ENTRY_BYTES_MAX, decode_messages, encode_messages
 from etcdpy.consensus.messages import Message, MessageKind, SnapshotMeta
 from etcdpy.http.body import Body
 from etcdpy.peers.protocol import Cause, RefusedError
-from etcdpy.store.snapshot_file import FIRST_LEVEL, FIRST_VERSION
+from etcdpy.store.snapshot_file import FIRST_VERSION
 from etcdpy.store.snapshot_reader import SnapshotReader
 
 T = TypeVar("T")
@@ -204,7 +205,7 @@ class Incoming:
                 break
             await self._store(file, head, data)
             totals = totals.plus(head.item_count, data)
-        level = FIRST_LEVEL if version == FIRST_VERSION else _level_in(data)
+        level = V2 if version == FIRST_VERSION else _level_in(data)
         if data != totals.foot(version, level):
             raise PeerError("the snapshot's foot does not count what came")
         await self._end()

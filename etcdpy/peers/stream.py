@@ -23,11 +23,12 @@ from typing import NamedTuple, Protocol
 
 from etcdpy.base.durations import NS_PER_S
 from etcdpy.base.errors import PeerError
+from etcdpy.base.levels import V3
 from etcdpy.base.metrics import Histogram
 from etcdpy.consensus.codec import decode_messages
 from etcdpy.consensus.messages import Message, MessageKind
 from etcdpy.peers.frames import ANSWER_BYTES_MAX, HEAD_BYTES, FrameDecoder, FrameEncoder, FrameKind
-from etcdpy.peers.protocol import NOTES_LEVEL, TWO_WAY_VERSION, Cause, Greeting, PeerLimits
+from etcdpy.peers.protocol import TWO_WAY_VERSION, Cause, Greeting, PeerLimits
 
 # A ping that ends so asks for the peer's time.  Older releases send it back as it is, and accept
 # nothing but their own token in a pong.
@@ -118,7 +119,7 @@ class PeerStream(asyncio.Protocol):
 
     def write_note(self, payload: bytes) -> bool:
         """Send a note, if the peer's release takes them and reads; tell whether it was sent."""
-        if self.level < NOTES_LEVEL or self.is_full or self._ending is not None:
+        if self.level < V3 or self.is_full or self._ending is not None:
             return False
         self._write_short(FrameKind.NOTE, payload)
         return True

@@ -1,7 +1,6 @@
 """The replicated level: which release's commands are in force, decided once for all members.
 
-Every change that adds a command, a field, a peer message or a row, or gives an old command another
-result, brings a new level.  Apply goes by the level in force at an entry, so that members of two
+Apply goes by the level in force at an entry (`base.levels` lists them), so that members of two
 releases and each replay come to the same state.  Until a level is in force nothing of it is
 proposed, forwarded, sent or stored, and one can go back to the release before; from then on
 programs without it refuse the data and are refused by the members.
@@ -13,9 +12,10 @@ then, and does nothing.
 
 import logging
 import struct
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from typing import Final, NamedTuple
 
+from etcdpy.base.levels import LATEST, LEVELS, V2
 from etcdpy.base.machine import UNFINISHED, Place, Progress
 
 log = logging.getLogger("etcdpy.etcdserver")
@@ -23,18 +23,6 @@ log = logging.getLogger("etcdpy.etcdserver")
 #: Of the commands in this module; it stands in logs on disk.
 NUMBER: Final = 0
 
-V2: Final = 1
-V3: Final = 2
-V3_USERS: Final = 3
-V3_ALARMS: Final = 4
-#: What each level brings.
-LEVELS: Final[Mapping[int, str]] = {
-    V2: "the API of v2: the level of a release that knows of none",
-    V3: "the API of v3 and snapshots of several state machines",
-    V3_USERS: "users, roles and rights of the v3 API",
-    V3_ALARMS: "alarms and the quota of the v3 API",
-}
-LATEST: Final = max(LEVELS)
 
 _RAISE: Final = 1  # the one kind of command
 _COMMAND = struct.Struct(">BHQ")  # kind, level, term

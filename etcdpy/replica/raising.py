@@ -11,10 +11,10 @@ from collections.abc import Callable, Collection
 from typing import Any
 
 from etcdpy.base.errors import EtcdError
+from etcdpy.base.levels import LATEST
 from etcdpy.consensus.messages import Role
 from etcdpy.consensus.status import Status
-from etcdpy.replica import level as levels
-from etcdpy.replica.level import Level, Raise, encode
+from etcdpy.replica.level import NUMBER, Level, Raise, encode
 from etcdpy.replica.proposer import Proposer
 
 log = logging.getLogger("etcdpy.etcdserver")
@@ -60,7 +60,7 @@ class Raising:
             self._task.cancel()
 
     async def _run(self) -> None:
-        while self._level.current < levels.LATEST:
+        while self._level.current < LATEST:
             await asyncio.sleep(LOOK_INTERVAL_S)
             await self._look()
 
@@ -69,7 +69,7 @@ class Raising:
         while (command := find_raise(self._level, self._at, self._known())) is not None:
             applied: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
             try:
-                self._proposer.propose(levels.NUMBER, command, encode(command), applied)
+                self._proposer.propose(NUMBER, command, encode(command), applied)
                 await applied
             except EtcdError as error:
                 log.error("error raising the level of the cluster (%s)", error.cause.decode())

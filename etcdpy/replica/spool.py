@@ -6,8 +6,9 @@ v2's header.  What that release may read is kept until then.
 
 import asyncio
 
+from etcdpy.base.levels import V2
 from etcdpy.consensus.messages import SnapshotMeta
-from etcdpy.store.snapshot_file import FIRST_LEVEL, PackedRows
+from etcdpy.store.snapshot_file import PackedRows
 from etcdpy.store.snapshot_writer import SnapshotWriter
 from etcdpy.store.storage import Storage
 
@@ -23,7 +24,7 @@ class Spool:
 
     async def put(self, rows: PackedRows) -> None:
         """Take a block; who waits for this keeps no more than one."""
-        if self._level == FIRST_LEVEL:
+        if self._level == V2:
             self._kept.append(rows)
         else:
             await asyncio.to_thread(self._write, [rows], None)
@@ -32,7 +33,7 @@ class Spool:
         """Take the last blocks, and make it a snapshot.  The first of them is a header alone."""
         header, *others = last
         blocks = [header, *self._kept, *others]
-        first_meta = meta if self._level == FIRST_LEVEL else None
+        first_meta = meta if self._level == V2 else None
         await asyncio.to_thread(lambda: self._write(blocks, first_meta).finish(meta, self._level))
 
     async def abort(self) -> None:

@@ -14,6 +14,7 @@ from typing import Any, NamedTuple
 
 from etcdpy import ETCD_VERSION
 from etcdpy.base.errors import STOPPED, FatalError
+from etcdpy.base.levels import LATEST
 from etcdpy.base.machine import Machine
 from etcdpy.base.spare_time import SpareTime
 from etcdpy.clustering import membership
@@ -27,7 +28,7 @@ from etcdpy.peers.protocol import Identity, PeerLimits
 from etcdpy.peers.transport import PeerTransport
 from etcdpy.replica.apply import Applications
 from etcdpy.replica.data_format import DataFormat
-from etcdpy.replica.level import LATEST, Level
+from etcdpy.replica.level import Level
 from etcdpy.replica.linearizer import Linearizer
 from etcdpy.replica.proposer import Proposer
 from etcdpy.replica.received import Installed, ReceivedSnapshots

@@ -17,6 +17,7 @@ from google.protobuf.message import DecodeError
 
 from etcdpy.base.bolt.reader import BoltFile
 from etcdpy.base.errors import ConfigError, ContentError
+from etcdpy.base.levels import LATEST
 from etcdpy.base.machine import Machine, Row
 from etcdpy.clustering.membership import apply_change, change_to_add
 from etcdpy.consensus.messages import ConfState, SnapshotMeta
@@ -29,7 +30,6 @@ from etcdpy.mvcc.version import is_deletion, key_of, new_deletion
 from etcdpy.pb import auth_pb2
 from etcdpy.pb.kv_pb2 import KeyValue
 from etcdpy.pb.wire import Reader, sized
-from etcdpy.replica.level import LATEST
 from etcdpy.replica.snapshotter import write_at_once
 from etcdpy.settings.config import Config
 from etcdpy.startup.bootstrap import Identity, plan_founding, write_founders

@@ -28,6 +28,7 @@ from os.path import join, normpath
 from typing import NamedTuple
 
 from etcdpy.base.errors import ConfigError, FatalError
+from etcdpy.base.levels import LATEST, LEVELS, V2
 from etcdpy.base.os_errors import reason_of
 from etcdpy.store.etcd_files import PROXY_FILE, find_log_file, find_member_file, is_proxys
 from etcdpy.store.files import Files, attempt, parent, read_whole, write_whole
@@ -35,10 +36,8 @@ from etcdpy.store.record import decode_segment_head
 from etcdpy.store.segments import ASIDE_SUFFIX, SEGMENT_SUFFIX
 from etcdpy.store.snapshots import SUFFIX as SNAPSHOT_SUFFIX
 
-#: The newest that this program reads.  A directory has the version of what may be in it, which is
-#: the cluster's level (`replica.level`): until that is raised, an older program can go on with it.
-FORMAT_VERSION = 4
-_FIRST_VERSION = 1
+#: A directory has the version of what may be in it, which is the cluster's level: until that is
+#: raised, an older program can go on with it.
 FORMAT_NAME = "etcdpy.format"
 LOCK_NAME = "LOCK"
 WAL_NAME = "wal"
@@ -88,7 +87,7 @@ class DataDir:
             self.store_id = files.random_bytes(_ID_BYTES)
         else:
             self.store_id = found.store_id
-        self.format_version = _FIRST_VERSION if found is None else found.version
+        self.format_version = V2 if found is None else found.version
         self._found = found
         self._locks = [lock]
 
@@ -161,7 +160,7 @@ class DataDir:
 
         Blocking.  Raises: FatalError if the disk refused.
         """
-        assert version <= FORMAT_VERSION
+        assert version <= LATEST
         if version <= self.format_version:
             return
         with attempt("write", join(self.path, FORMAT_NAME)):
@@ -271,10 +270,10 @@ def _read_format(files: Files, path: str) -> _Format:
     with suppress(ValueError, TypeError, KeyError):
         content = json.loads(data)
         version = content["version"]
-        if version not in range(_FIRST_VERSION, FORMAT_VERSION + 1):
+        if version not in LEVELS:
             raise FatalError(
                 f"{format_path}: unknown format version {version!r}: "
-                f"this program reads versions {_FIRST_VERSION} to {FORMAT_VERSION}"
+                f"this program reads versions {V2} to {LATEST}"
             )
         if content["state"] in (_CREATING, _READY):
             return _Format(content["state"], bytes.fromhex(content["id"]), version)

@@ -9,10 +9,11 @@ together.
 from dataclasses import dataclass
 
 from etcdpy.base.errors import FatalError
+from etcdpy.base.levels import V2
 from etcdpy.consensus.messages import SnapshotMeta
 from etcdpy.store.replay import Replay, replay
 from etcdpy.store.segments import Segment
-from etcdpy.store.snapshot_file import FIRST_LEVEL, Damage
+from etcdpy.store.snapshot_file import Damage
 from etcdpy.store.snapshot_reader import SnapshotReader
 from etcdpy.store.snapshots import Found, Skipped, Snapshots
 
@@ -48,7 +49,7 @@ def choose(
         skipped[found] = _problem(found, log, segments)
     log = replay(snapshots.files, segments, 0, memory_bytes)
     if log.joins(0, 0):
-        return Choice(SnapshotMeta(), FIRST_LEVEL, None, log, skipped)
+        return Choice(SnapshotMeta(), V2, None, log, skipped)
     reasons = "; ".join(f"{found.path}: {problem}" for found, problem in skipped.items())
     raise FatalError(
         f"{segments[0].path}: the log begins after entry {log.spans.compacted_index}, "

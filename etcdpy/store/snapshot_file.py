@@ -28,9 +28,8 @@ FORMAT_VERSION = 2
 FORMAT_VERSIONS = (FIRST_VERSION, FORMAT_VERSION)
 SNAPSHOT_MAGIC = b"etcdpySN"
 
-#: The machine whose rows are in a file of the first version, and the level of its cluster.
+#: The machine whose rows are in a file of the first version.
 FIRST_MACHINE = 1
-FIRST_LEVEL = 1
 
 # A block is what is packed before it is written, and read at a time.  One row may exceed it.
 BLOCK_BYTES = 256 * 1024

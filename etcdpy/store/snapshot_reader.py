@@ -11,13 +11,13 @@ import msgpack
 
 from etcdpy.base.blocks import HEAD_BYTES, Chain, read_head
 from etcdpy.base.errors import ContentError, FatalError
+from etcdpy.base.levels import V2
 from etcdpy.base.machine import Row
 from etcdpy.base.os_errors import reason_of
 from etcdpy.consensus.messages import ConfState, SnapshotMeta
 from etcdpy.store.files import Files
 from etcdpy.store.record import BAD_SHAPE, HEAD, check_ints, head_crc
 from etcdpy.store.snapshot_file import (
-    FIRST_LEVEL,
     FIRST_MACHINE,
     FIRST_VERSION,
     FOOT_KIND,
@@ -53,7 +53,7 @@ class SnapshotReader:
             place, offset = self._read_head(store_id), 0
             if self.version == FIRST_VERSION:
                 self._foot: tuple[Any, ...] = ()
-                place = (*place, FIRST_LEVEL)
+                place = (*place, V2)
             else:
                 place, offset = self._find_place()
                 self._foot = place

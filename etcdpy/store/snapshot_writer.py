@@ -12,11 +12,11 @@ import msgpack
 
 from etcdpy.base.blocks import Chain
 from etcdpy.base.errors import FatalError
+from etcdpy.base.levels import V2
 from etcdpy.consensus.messages import SnapshotMeta
 from etcdpy.store.files import Files, attempt, parent
 from etcdpy.store.record import HEAD, head_crc
 from etcdpy.store.snapshot_file import (
-    FIRST_LEVEL,
     FIRST_VERSION,
     FOOT_KIND,
     FORMAT_VERSION,
@@ -85,7 +85,7 @@ class SnapshotWriter:
     def finish(
         self,
         meta: SnapshotMeta,
-        level: int = FIRST_LEVEL,
+        level: int = V2,
         read: Callable[[SnapshotReader], None] = SnapshotReader.verify,
     ) -> None:
         """Make the file durable, read it back, and give it the name of the snapshot at `meta`.
@@ -131,7 +131,7 @@ class SnapshotWriter:
         """Return the body of the foot."""
         if self._first_meta is None:
             return bytes(msgpack.packb((*meta, level, *self._totals)))
-        assert (meta, level) == (self._first_meta, FIRST_LEVEL)
+        assert (meta, level) == (self._first_meta, V2)
         return bytes(msgpack.packb(self._totals))
 
     def _put(self, data: bytes) -> None:

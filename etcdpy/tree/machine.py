@@ -6,6 +6,7 @@ goes through the two functions that are given here.
 
 from collections.abc import Callable
 
+from etcdpy.base.levels import V2
 from etcdpy.tree import members
 from etcdpy.tree.command import Command, CommandKind, decode
 from etcdpy.tree.replacement import replace_state, tell
@@ -35,7 +36,7 @@ class TreeMachine:
         """`wake_watchers` is called when the tree's hub has some that were told something."""
         self.number = NUMBER
         self.name = "tree"
-        self.since = 1
+        self.since = V2
         self.tree = tree
         self._hub = tree.hub
         self._wake_watchers = wake_watchers

@@ -6,6 +6,7 @@ It joins parts of a member for v3 alone: who builds them knows no service.
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Final, NamedTuple
 
+from etcdpy.base.levels import V3, V3_ALARMS, V3_USERS
 from etcdpy.base.timers import Timers
 from etcdpy.clustering.members import Cluster
 from etcdpy.clustering.reconfiguration import Reconfiguration
@@ -16,7 +17,7 @@ from etcdpy.mvcc.command import Command
 from etcdpy.mvcc.machine import NUMBER, Keys
 from etcdpy.peers.transport import PeerTransport
 from etcdpy.replica.apply import Outcome
-from etcdpy.replica.level import V3, V3_ALARMS, V3_USERS, Level
+from etcdpy.replica.level import Level
 from etcdpy.replica.linearizer import Linearizer
 from etcdpy.replica.proposer import Proposer
 from etcdpy.tree.members import Member

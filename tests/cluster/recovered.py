@@ -9,12 +9,13 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
+from etcdpy.base.levels import V2
 from etcdpy.base.machine import Machine
 from etcdpy.clustering.membership import apply_change
 from etcdpy.consensus.messages import ConfChange
 from etcdpy.mvcc.machine import Keys
 from etcdpy.replica.apply import Applications
-from etcdpy.replica.level import V2, Level
+from etcdpy.replica.level import Level
 from etcdpy.settings.config import Config
 from etcdpy.startup.bootstrap import StartUp, start_up
 from etcdpy.store.datadir import DataDir

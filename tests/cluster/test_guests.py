@@ -17,6 +17,7 @@ import msgpack
 import pytest
 
 from etcdpy import ETCD_VERSION
+from etcdpy.base.levels import LATEST
 from etcdpy.consensus.codec import encode_messages
 from etcdpy.consensus.messages import (
     ConfState,
@@ -28,7 +29,6 @@ from etcdpy.consensus.messages import (
 )
 from etcdpy.peers.frames import HEAD_BYTES, FrameEncoder, FrameKind
 from etcdpy.peers.protocol import SNAPSHOT_PATH, Identity, greet
-from etcdpy.replica.level import LATEST
 from tests.cluster.test_peer_port import DEADLINE_S, open_stream, seed_of
 from tests.harness.cluster import Cluster, ClusterMember
 from tests.harness.process import Kind, wait_until

@@ -16,9 +16,9 @@ from pathlib import Path
 import pytest
 
 from etcdpy import ETCD_VERSION
+from etcdpy.base.levels import LATEST
 from etcdpy.peers.frames import FrameEncoder, FrameKind
 from etcdpy.peers.protocol import SNAPSHOT_PATH, STREAM_PATH, STREAM_SEED, Identity, greet
-from etcdpy.replica.level import LATEST
 from tests.harness.client import Connection
 from tests.harness.cluster import Cluster
 from tests.harness.process import Kind, Member, wait_until

@@ -11,10 +11,10 @@ from pathlib import Path
 
 import pytest
 
+from etcdpy.base.levels import LATEST, V2
 from etcdpy.http.http2.blocking_client import BlockingClient
 from etcdpy.http.http2.client_connection import Status
 from etcdpy.pb import rpc_pb2 as rpc
-from etcdpy.replica.level import LATEST, V2
 from etcdpy.store.datadir import FORMAT_NAME
 from tests.cluster import recovered
 from tests.cluster.campaign import FAST, Clients, Plan, Round, header, rest

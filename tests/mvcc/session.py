@@ -2,6 +2,7 @@
 
 from collections.abc import Callable
 
+from etcdpy.base.levels import V3
 from etcdpy.base.machine import Place, Progress
 from etcdpy.mvcc import command
 from etcdpy.mvcc.checks import check_request
@@ -13,7 +14,6 @@ from etcdpy.mvcc.results import Result
 from etcdpy.mvcc.slices import SLICE_KEYS
 from etcdpy.pb import readers
 from etcdpy.pb.requests import RangeRequest, Request, TxnRequest
-from etcdpy.replica.level import V3
 
 READERS = {
     command.PUT: readers.read_put,

@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from etcdpy.base.levels import V3
 from etcdpy.base.machine import UNFINISHED, Machine, Place
 from etcdpy.mvcc import command
 from etcdpy.mvcc.audience import Watcher
@@ -15,7 +16,6 @@ from etcdpy.mvcc.results import DeleteResult
 from etcdpy.mvcc.store import Store
 from etcdpy.pb.interval import KeyInterval
 from etcdpy.pb.requests import DeleteRangeRequest, PutRequest, RangeRequest, Request, TxnRequest
-from etcdpy.replica.level import V3
 from tests.mvcc.session import Session
 
 PLACE = Place(9, 1, 2)

@@ -4,10 +4,11 @@ from random import Random
 from typing import Any
 
 from etcdpy.base.errors import TOO_MANY_REQUESTS, EtcdError
+from etcdpy.base.levels import V2
 from etcdpy.consensus.interfaces import Applied
 from etcdpy.consensus.messages import Entry, EntryKind
 from etcdpy.replica.apply import Applications
-from etcdpy.replica.level import V2, Level
+from etcdpy.replica.level import Level
 from etcdpy.replica.proposer import Proposer
 from tests.replica import ledger
 from tests.replica.ledger import Ledger, Note

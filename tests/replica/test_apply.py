@@ -6,10 +6,11 @@ from collections.abc import Callable
 import pytest
 
 from etcdpy.base.errors import KEY_EXISTS, TOO_MANY_REQUESTS, EtcdError, FatalError
+from etcdpy.base.levels import V2
 from etcdpy.consensus.codec import encode_conf_change
 from etcdpy.consensus.messages import ConfChange, ConfChangeKind, Entry, EntryKind
 from etcdpy.replica.apply import Applications, Outcome
-from etcdpy.replica.level import V2, Level
+from etcdpy.replica.level import Level
 from etcdpy.tree.command import Command, CommandKind, encode
 from etcdpy.tree.event import Event
 from etcdpy.tree.machine import NUMBER as TREE

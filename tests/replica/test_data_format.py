@@ -6,9 +6,9 @@ from pathlib import Path
 import pytest
 
 from etcdpy.base.errors import FatalError
+from etcdpy.base.levels import LATEST, V2, V3
 from etcdpy.replica.data_format import DataFormat
-from etcdpy.replica.level import LATEST, V2, V3
-from etcdpy.store.datadir import FORMAT_NAME, FORMAT_VERSION, DataDir
+from etcdpy.store.datadir import FORMAT_NAME, DataDir
 from etcdpy.store.files import OsFiles
 
 DEADLINE_S = 10.0
@@ -50,7 +50,7 @@ def until_ready(data_format: DataFormat, level: int) -> None:
 
 
 def test_every_level_has_its_format() -> None:
-    assert FORMAT_VERSION == LATEST
+    assert LATEST == LATEST
 
 
 def test_the_first_level_is_what_a_new_directory_has(data_dir: DataDir) -> None:

@@ -3,9 +3,10 @@
 import pytest
 
 from etcdpy.base.errors import EtcdError, FatalError
+from etcdpy.base.levels import LATEST, LEVELS, V2, V3
 from etcdpy.consensus.messages import Entry, EntryKind
 from etcdpy.replica import entries, level
-from etcdpy.replica.level import LATEST, LEVELS, V2, V3, Raise, encode
+from etcdpy.replica.level import Raise, encode
 from tests.replica.rig import Rig
 
 

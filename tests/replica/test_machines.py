@@ -3,8 +3,8 @@
 from random import Random
 from typing import Any
 
+from etcdpy.base.levels import LEVELS
 from etcdpy.base.machine import Machine
-from etcdpy.replica.level import LEVELS
 from etcdpy.tree.machine import TreeMachine
 from etcdpy.tree.tree import Tree
 from tests.replica.ledger import Ledger

@@ -1,6 +1,6 @@
 """Entries that their machine needs several turns for."""
 
-from etcdpy.replica.level import V2
+from etcdpy.base.levels import V2
 from tests.replica import ledger
 from tests.replica.ledger import Written
 from tests.replica.rig import NOW_S, TIMEOUT_S, Rig

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from dataclasses import replace
 from random import Random
 
-from etcdpy.replica.level import LATEST
+from etcdpy.base.levels import LATEST
 from tests.simulation.network import LinkFaults
 from tests.simulation.plan import Act, Action, Plan, draw_plan
 from tests.simulation.scheduler import MS, US

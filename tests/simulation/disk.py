@@ -10,13 +10,13 @@ from operator import itemgetter
 from typing import Any, NamedTuple
 
 from etcdpy.base.errors import FatalError
+from etcdpy.base.levels import V2
 from etcdpy.base.machine import Row
 from etcdpy.consensus.membership import bootstrap_entries, bootstrap_hard_state
 from etcdpy.consensus.messages import ConfChange, SnapshotMeta
 from etcdpy.mvcc import machine as keys
 from etcdpy.mvcc.snapshot_restore import Restorer as KeysRestorer
 from etcdpy.mvcc.store import Store
-from etcdpy.replica.level import V2
 from etcdpy.replica.restoring import Restorers, restore
 from etcdpy.store.datadir import DataDir
 from etcdpy.store.files import Files

@@ -4,8 +4,8 @@ from collections.abc import Sequence
 from random import Random
 from typing import NamedTuple
 
+from etcdpy.base.levels import LATEST
 from etcdpy.consensus.messages import ConfChange
-from etcdpy.replica.level import LATEST
 from tests.simulation.member import SimulatedMember
 from tests.store.simulated_files import SimulatedFiles
 

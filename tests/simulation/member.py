@@ -14,6 +14,7 @@ from random import Random
 from typing import Any
 
 from etcdpy.base.errors import EtcdError, FatalError
+from etcdpy.base.levels import LATEST, V3
 from etcdpy.base.machine import Capture, Row
 from etcdpy.clustering.membership import apply_change
 from etcdpy.consensus.core import Raft
@@ -47,7 +48,7 @@ from etcdpy.mvcc.slices import SLICE_KEYS
 from etcdpy.replica import level as levels
 from etcdpy.replica.apply import Applications
 from etcdpy.replica.apply import Outcome as Waiter
-from etcdpy.replica.level import LATEST, V3, Level
+from etcdpy.replica.level import Level
 from etcdpy.replica.raising import find_raise
 from etcdpy.replica.restoring import restore
 from etcdpy.store.files import Files

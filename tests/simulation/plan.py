@@ -12,7 +12,7 @@ from heapq import merge
 from random import Random
 from typing import NamedTuple
 
-from etcdpy.replica.level import LATEST, V2
+from etcdpy.base.levels import LATEST, V2
 from tests.simulation.network import LinkFaults
 from tests.simulation.scheduler import MS, US
 

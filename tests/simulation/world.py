@@ -8,6 +8,7 @@ from collections.abc import Iterator, Sequence
 from random import Random
 
 from etcdpy.base.errors import FatalError
+from etcdpy.base.levels import LATEST
 from etcdpy.clustering.membership import change_to_add
 from etcdpy.consensus.codec import decode_messages, encode_messages
 from etcdpy.consensus.messages import (
@@ -19,7 +20,6 @@ from etcdpy.consensus.messages import (
     SnapshotRequest,
     SoftState,
 )
-from etcdpy.replica.level import LATEST
 from etcdpy.tree.members import Member, list_members
 from tests.simulation.agreement import Agreement
 from tests.simulation.clients import Clients

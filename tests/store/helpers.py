@@ -9,12 +9,13 @@ from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
 from etcdpy.base.errors import FatalError
+from etcdpy.base.levels import V2
 from etcdpy.base.machine import Row
 from etcdpy.consensus.messages import ConfState, Entry, HardState, SnapshotMeta
 from etcdpy.store.datadir import DataDir
 from etcdpy.store.files import Files
 from etcdpy.store.findings import Finding
-from etcdpy.store.snapshot_file import FIRST_LEVEL, FIRST_MACHINE, Packer
+from etcdpy.store.snapshot_file import FIRST_MACHINE, Packer
 from etcdpy.store.snapshot_writer import SnapshotWriter
 from etcdpy.store.storage import Recovered, Storage
 from etcdpy.store.wal import Limits
@@ -53,7 +54,7 @@ def open_store(
     data_dir = DataDir.open(files, DATA, wal_path)
     if data_dir.is_fresh:
         storage = Storage.create(data_dir, METADATA, limits)
-        return data_dir, Recovered(storage, METADATA, iter(()), FIRST_LEVEL, ())
+        return data_dir, Recovered(storage, METADATA, iter(()), V2, ())
     try:
         return data_dir, Storage.recover(data_dir, limits)
     except FatalError:

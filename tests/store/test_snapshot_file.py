@@ -14,12 +14,12 @@ from hypothesis import strategies as st
 
 from etcdpy.base.blocks import Chain
 from etcdpy.base.errors import ContentError, FatalError
+from etcdpy.base.levels import V2
 from etcdpy.base.machine import Row
 from etcdpy.consensus.messages import ConfState, SnapshotMeta
 from etcdpy.store import snapshot_file, snapshot_writer
 from etcdpy.store.record import HEAD
 from etcdpy.store.snapshot_file import (
-    FIRST_LEVEL,
     FIRST_MACHINE,
     FOOT_KIND,
     ROWS_KIND,
@@ -75,14 +75,14 @@ def written(rows: list[Row], first_meta: SnapshotMeta | None = None) -> Simulate
 
 
 def level_of(first_meta: SnapshotMeta | None) -> int:
-    return LEVEL if first_meta is None else FIRST_LEVEL
+    return LEVEL if first_meta is None else V2
 
 
 def read(files: SimulatedFiles) -> list[Row]:
     with SnapshotReader(files, PATH, STORE_ID) as reader:
         assert reader.meta == META
         assert reader.size_bytes == len(files.peek(PATH))
-        assert reader.level == (FIRST_LEVEL if reader.version == 1 else LEVEL)
+        assert reader.level == (V2 if reader.version == 1 else LEVEL)
         return rows_in(reader)
 
 

@@ -9,11 +9,11 @@ from itertools import count
 from random import Random
 from typing import TYPE_CHECKING
 
+from etcdpy.base.levels import V3
 from etcdpy.consensus.status import Status
 from etcdpy.mvcc.archiving import Limits
 from etcdpy.mvcc.command import Command
 from etcdpy.replica.apply import Outcome
-from etcdpy.replica.level import V3
 from etcdpy.tree.members import Member, list_members
 from etcdpy.v3.backend import RequestLimits, Times
 from etcdpy.v3.calls import Desk

@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterator, Sequence
 from typing import Any, NamedTuple
 
 from etcdpy.base.errors import EtcdError
+from etcdpy.base.levels import V3
 from etcdpy.mvcc import command as commands
 from etcdpy.mvcc.checks import check_request
 from etcdpy.mvcc.command import Command
@@ -26,7 +27,6 @@ from etcdpy.pb.requests import (
     Request,
     TxnRequest,
 )
-from etcdpy.replica.level import V3
 from tests.mvcc.answers import plain
 from tests.simulation.host import Promise
 from tests.simulation.member import APPLY_SLICE, SimulatedMember
