@@ -1,12 +1,11 @@
 """Logging: etcd's two forms of a line, its levels, and the names under which its parts speak.
 
 Everything is the standard library's `logging`: parts call `logging.getLogger(...)` and know
-nothing of forms.  A logger `etcdpy.pkg.osutil` speaks as `pkg/osutil`; a logger named after one
-of our modules speaks as the part of etcd that an operator knows for it (`PARTS`).  Scripts wait
-for some lines word for word (spec/v2/cluster.md section 6), so a sentence belongs to its caller and
-only its form is decided here; where lines go is `log_outputs`' part, and that nobody waits for
-whoever reads them is `background`'s.  Nothing in this file may raise: a log line is never worth a
-member.
+nothing of forms.  A logger is named after the part of etcd that an operator knows for it:
+`etcdpy.pkg.osutil` speaks as `pkg/osutil`.  Scripts wait for some lines word for word
+(spec/v2/cluster.md section 6), so a sentence belongs to its caller and only its form is decided
+here; where lines go is `log_outputs`' part, and that nobody waits for whoever reads them is
+`background`'s.  Nothing in this file may raise: a log line is never worth a member.
 Source: spec/v2/config.md section 8, spec/v2/observability.md section 6.
 """
 
@@ -50,20 +49,6 @@ _LEVEL_NAMES: Mapping[str, str] = {
     **{str(number): name for number, name in enumerate([*CAPNSLOG_LEVELS][1:])},
 }
 
-#: Our modules to etcd's parts; the longest prefix counts.
-PARTS: Mapping[str, str] = {
-    "etcdpy.cli": "etcdmain",
-    "etcdpy.run.member": "etcdserver",
-    "etcdpy.apply": "etcdserver",
-    "etcdpy.etcdserver.api.etcdhttp": "etcdserver/api/etcdhttp",
-    "etcdpy.startup": "etcdserver",
-    "etcdpy.consensus": "raft",
-    "etcdpy.store": "wal",
-    "etcdpy.store.snapshots": "snap",
-    "etcdpy.http": "etcdserver/api/v2http",
-    "etcdpy.v2": "etcdserver/api/v2http",
-    "etcdpy.peers": "rafthttp",
-}
 
 #: The logger above all of ours.
 _OURS = "etcdpy"
@@ -269,11 +254,6 @@ def fields(event: str = "", **values: object) -> dict[str, object]:
 
 def part_of(logger_name: str) -> str:
     """Return the part of etcd under whose name a logger speaks."""
-    name = logger_name
-    while name:
-        if name in PARTS:
-            return PARTS[name]
-        name = name.rpartition(".")[0]
     return logger_name.removeprefix("etcdpy.").replace(".", "/")
 
 

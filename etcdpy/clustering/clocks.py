@@ -16,7 +16,7 @@ from etcdpy.base.gojson.writer import format_time
 from etcdpy.peers.transport import PeerTransport
 from etcdpy.tree.tree import EXPIRATION_NS_MIN
 
-log = logging.getLogger("etcdpy.peers")
+log = logging.getLogger("etcdpy.rafthttp")
 own_log = logging.getLogger("etcdpy.etcdserver")
 
 #: No clock that is right shows an earlier time: the beginning of the year of this release.

@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from etcdpy.consensus.driver import Driver
 from etcdpy.consensus.interfaces import RandomSource
 
-log = logging.getLogger("etcdpy.consensus")
+log = logging.getLogger("etcdpy.raft")
 
 #: Two that ask at the same time split the votes; each later attempt is spread over twice the time.
 ATTEMPTS_MAX = 4

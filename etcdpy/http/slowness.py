@@ -6,7 +6,7 @@ from typing import Final
 
 from etcdpy.base.durations import format_duration
 
-log = logging.getLogger("etcdpy.run.member")
+log = logging.getLogger("etcdpy.etcdserver")
 
 SAID_AGAIN_S: Final = 1.0
 

@@ -18,7 +18,7 @@ from etcdpy.store.segments import SEGMENT_SUFFIX
 from etcdpy.store.snapshots import RECEIVED_SUFFIX
 from etcdpy.store.snapshots import SUFFIX as SNAPSHOT_SUFFIX
 
-log = logging.getLogger("etcdpy.store.wal")
+log = logging.getLogger("etcdpy.wal")
 
 #: An fsync that takes longer is worth a line; etcd's number.
 SLOW_SYNC_NS = 1_000_000_000

@@ -13,7 +13,7 @@ from collections.abc import Callable
 from etcdpy.base.durations import NS_PER_S, format_duration
 from etcdpy.base.metrics import Buckets, Histogram
 
-log = logging.getLogger("etcdpy.run.member")
+log = logging.getLogger("etcdpy.etcdserver")
 
 #: The bounds of how late the loop is, and of pauses of the collector: 1 ms to 16 s.
 PAUSE_BUCKETS = Buckets(0.001, 15)

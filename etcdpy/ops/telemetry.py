@@ -26,7 +26,7 @@ from etcdpy.ops.metrics.v3 import V3
 from etcdpy.v3.comparing import sum_up
 
 log = logging.getLogger("etcdpy.etcdserver.api.etcdhttp")
-server_log = logging.getLogger("etcdpy.run.member")
+server_log = logging.getLogger("etcdpy.etcdserver")
 
 #: Every metric of a member.  Dashboards and alerts name these.
 METRICS = (*ETCD, *V3, *KEYS, *OWN)

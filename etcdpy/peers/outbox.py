@@ -19,7 +19,7 @@ from etcdpy.peers.protocol import PeerLimits
 from etcdpy.peers.stats import AppendStats, FollowerStats, PeerCounters
 from etcdpy.peers.stream import PeerStream
 
-log = logging.getLogger("etcdpy.peers")
+log = logging.getLogger("etcdpy.rafthttp")
 
 # A message's own fields, and an entry's beside its data, as msgpack writes them, at most.
 _MESSAGE_BYTES = 128

@@ -25,7 +25,7 @@ from etcdpy.peers.protocol import Cause, PeerLimits, RefusedError
 from etcdpy.peers.stats import AppendStats
 from etcdpy.peers.stream import Ending, IncomingStream, OutgoingStream, PeerStream
 
-log = logging.getLogger("etcdpy.peers")
+log = logging.getLogger("etcdpy.rafthttp")
 
 # What a peer may end a stream with that will not be better on the next one.
 _REFUSALS = frozenset({Cause.BROKEN, Cause.REMOVED})

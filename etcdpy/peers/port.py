@@ -44,7 +44,7 @@ from etcdpy.peers.snapshot_stream import Incoming, SnapshotSink
 from etcdpy.peers.stream import IncomingStream
 from etcdpy.peers.transport import PeerTransport
 
-log = logging.getLogger("etcdpy.peers")
+log = logging.getLogger("etcdpy.rafthttp")
 
 
 @dataclass

@@ -15,7 +15,7 @@ from etcdpy.peers.protocol import Cause, PeerLimits, RefusedError
 from etcdpy.peers.snapshot_stream import Pace, Threaded, pack
 from etcdpy.store.snapshot_reader import SnapshotReader
 
-log = logging.getLogger("etcdpy.peers")
+log = logging.getLogger("etcdpy.rafthttp")
 
 
 class SnapshotSender:

@@ -28,7 +28,7 @@ from etcdpy.peers.stream import Ending
 from etcdpy.store.snapshot_reader import SnapshotReader
 from etcdpy.tls.contexts import ClientTls
 
-log = logging.getLogger("etcdpy.peers")
+log = logging.getLogger("etcdpy.rafthttp")
 
 DEFAULT_LIMITS = PeerLimits()
 

@@ -29,7 +29,7 @@ from etcdpy.consensus.messages import ConfChange, Entry, EntryKind
 from etcdpy.replica import entries as envelopes
 from etcdpy.replica.level import Level
 
-log = logging.getLogger("etcdpy.apply")
+log = logging.getLogger("etcdpy.etcdserver")
 
 #: By kind of entry: what raises ValueError for data that could not be applied, or that no member
 #: proposes.

@@ -23,7 +23,7 @@ from etcdpy.settings.config import Config
 from etcdpy.startup.bootstrap import StartUp
 from etcdpy.v2.stats import ServerStats
 
-log = logging.getLogger("etcdpy.consensus")
+log = logging.getLogger("etcdpy.raft")
 
 
 class OwnCluster:

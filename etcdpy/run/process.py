@@ -37,7 +37,7 @@ from etcdpy.store.files import Files
 main_log = logging.getLogger("etcdpy.etcdmain")
 embed_log = logging.getLogger("etcdpy.embed")
 server_log = logging.getLogger("etcdpy.etcdserver")
-store_log = logging.getLogger("etcdpy.store")
+store_log = logging.getLogger("etcdpy.wal")
 
 #: How often a locked data directory is tried again, and after how long the operator is told.
 LOCK_RETRY_S = 0.2

@@ -34,7 +34,7 @@ from etcdpy.v2.keys import KeysRenderer, Plan, Read, Watch, Write
 from etcdpy.v2.listing import ListingSender
 from etcdpy.v2.watch import EventRenderer, WatchFeed
 
-log = logging.getLogger("etcdpy.v2.server")
+log = logging.getLogger("etcdpy.etcdserver.api.v2http")
 
 # A longer form may hold millions of fields and escapes: it is read beside the loop.
 _SHORT_FORM_BYTES_MAX = 256 * 1024

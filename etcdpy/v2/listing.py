@@ -19,7 +19,7 @@ from etcdpy.v2.backend import Backend
 from etcdpy.v2.events import render_rows
 from etcdpy.v2.keys import KeysRenderer
 
-log = logging.getLogger("etcdpy.v2.listing")
+log = logging.getLogger("etcdpy.etcdserver.api.v2http")
 
 #: How long the loop is kept from others at a time, how many bytes may gather in that time, and how
 #: many pieces are rendered between two looks at the clock.

@@ -25,7 +25,7 @@ from etcdpy.v2.keys import METHODS
 from etcdpy.v2.keys_api import KeysApi
 from etcdpy.v2.routes import Handler, Others, Routes
 
-log = logging.getLogger("etcdpy.v2.server")
+log = logging.getLogger("etcdpy.etcdserver.api.v2http")
 
 # A target that means what it says: nothing in it is to be decoded, cleaned or refused.
 _PLAIN_KEY = re.compile(

@@ -64,13 +64,7 @@ def test_the_level_leaves_out_what_is_less_serious(
         ("etcdpy.embed", "embed"),
         ("etcdpy.pkg.osutil", "pkg/osutil"),
         ("etcdpy.etcdserver.membership", "etcdserver/membership"),
-        ("etcdpy.run.member", "etcdserver"),
-        ("etcdpy.v2.server", "etcdserver/api/v2http"),
-        ("etcdpy.peers", "rafthttp"),
-        ("etcdpy.store.wal", "wal"),
-        ("etcdpy.store.snapshots", "snap"),
-        ("etcdpy.store.snapshot_file", "wal"),
-        ("etcdpy.consensus.driver", "raft"),
+        ("etcdpy.etcdserver.api.v2http", "etcdserver/api/v2http"),
         ("asyncio", "asyncio"),
     ],
 )
@@ -118,7 +112,7 @@ def test_a_json_line_has_the_sentence_where_no_other_words_are_given(
 @pytest.mark.parametrize("formatter", [logs.CapnslogFormatter(), logs.ZapFormatter()])
 def test_what_a_client_sent_cannot_start_a_line(formatter: logging.Formatter) -> None:
     record = logging.makeLogRecord(
-        {"name": "etcdpy.http", "msg": "key a\nb\r\x1b[2J\x7f\x9b\udcff"}
+        {"name": "etcdpy.etcdserver.api.v2http", "msg": "key a\nb\r\x1b[2J\x7f\x9b\udcff"}
     )
     line = formatter.format(record)
     assert len(line.splitlines()) == 1
@@ -132,7 +126,7 @@ def test_a_trace_is_kept_with_its_line(said: Callable[[], str], form: str) -> No
     try:
         raise ValueError("why")
     except ValueError:
-        logging.getLogger("etcdpy.http").exception("failed")
+        logging.getLogger("etcdpy.etcdserver.api.v2http").exception("failed")
     text = said()
     assert "ValueError: why" in text
     assert (form == "zap") == (text.count("\n") == 1)

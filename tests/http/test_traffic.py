@@ -125,7 +125,7 @@ def test_a_slow_request_is_said_once_a_second_with_how_many_there_were(
 def test_each_request_is_said_to_who_wants_to_know_everything(
     server: ServerThread, caplog: pytest.LogCaptureFixture, level: int, is_said: bool
 ) -> None:
-    with caplog.at_level(level, "etcdpy.v2.server"):
+    with caplog.at_level(level, "etcdpy.etcdserver.api.v2http"):
         ask(server, ("GET", "/v2/keys/a?recursive=true", None))
     said = [text for text in caplog.messages if text.startswith("[GET] ")]
     assert len(said) == is_said

@@ -228,14 +228,14 @@ def test_under_systemd_the_default_is_the_journal_and_explicit_words_are_not(
 
 def test_parts_have_levels_of_their_own(capsys: pytest.CaptureFixture[str]) -> None:
     log_outputs.setup("capnslog", "info", ["stderr"], "embed=DEBUG,*=WARNING,etcdserver=E")
-    for name in ("etcdpy.embed", "etcdpy.etcdmain", "etcdpy.run.member", "etcdpy.apply"):
+    for name in ("etcdpy.embed", "etcdpy.etcdmain", "etcdpy.etcdserver"):
         for level in (logging.DEBUG, logging.INFO, logging.WARNING, logging.ERROR):
             logging.getLogger(name).log(level, "x")
     said = [line.split(maxsplit=2)[2] for line in capsys.readouterr().err.splitlines()]
     assert said == [
         *(f"{letter} | embed: x" for letter in "DIWE"),
         *(f"{letter} | etcdmain: x" for letter in "WE"),
-        *(["E | etcdserver: x"] * 2),
+        "E | etcdserver: x",
     ]
 
 

@@ -20,7 +20,7 @@ from etcdpy.http.http2.patience import UPDATE_BYTES_MIN
 from etcdpy.http.http2.sender import HEAD_KNOWN, OK_KNOWN, Sender
 from etcdpy.http.http2.trailers import status_block
 
-log = logging.getLogger("etcdpy.http.http2")
+log = logging.getLogger("etcdpy.etcdserver.api.v2http")
 
 #: What a client may send on one stream before we have said more: a whole message of any size.
 STREAM_WINDOW: Final = 4 * 1024 * 1024

@@ -21,7 +21,7 @@ from etcdpy.http.http2.sender import Sender
 from etcdpy.http.http2.server import GrpcServer
 from etcdpy.http.sending import StallWatch
 
-log = logging.getLogger("etcdpy.http.http2")
+log = logging.getLogger("etcdpy.etcdserver.api.v2http")
 
 #: What the system may hold that has not left, where it would take some megabytes: an event cannot
 #: pass them.

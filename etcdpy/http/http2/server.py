@@ -22,7 +22,7 @@ from etcdpy.http.slowness import SlowLog
 if TYPE_CHECKING:
     from etcdpy.http.http2.connection import Connection
 
-log = logging.getLogger("etcdpy.http.http2")
+log = logging.getLogger("etcdpy.etcdserver.api.v2http")
 
 #: Calls that one connection may have open: each costs half a kilobyte while it only waits.
 STREAMS_MAX: Final = 100_000
