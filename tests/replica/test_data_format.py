@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from etcdpy.base.errors import FatalError
-from etcdpy.base.levels import LATEST, V2, V3
+from etcdpy.base.levels import V2, V3
 from etcdpy.replica.data_format import DataFormat
 from etcdpy.store.datadir import FORMAT_NAME, DataDir
 from etcdpy.store.files import OsFiles
@@ -47,10 +47,6 @@ def until_ready(data_format: DataFormat, level: int) -> None:
     while not data_format.prepare(level):
         turns += 1
         assert turns < DEADLINE_S / 0.001
-
-
-def test_every_level_has_its_format() -> None:
-    assert LATEST == LATEST
 
 
 def test_the_first_level_is_what_a_new_directory_has(data_dir: DataDir) -> None:

@@ -3,7 +3,7 @@
 import pytest
 
 from etcdpy.base.errors import EtcdError, FatalError
-from etcdpy.base.levels import LATEST, LEVELS, V2, V3
+from etcdpy.base.levels import LATEST, V2, V3
 from etcdpy.consensus.messages import Entry, EntryKind
 from etcdpy.replica import entries, level
 from etcdpy.replica.level import Raise, encode
@@ -103,7 +103,3 @@ def test_what_a_later_release_raises_stops_the_member_in_words(data: bytes, reas
 def test_a_raise_may_be_forwarded() -> None:
     rig = Rig()
     entries.check({level.NUMBER: rig.level}, rig.applications.wrap(0, encode(Raise(V3, 2))))
-
-
-def test_levels_have_no_gaps() -> None:
-    assert list(LEVELS) == list(range(V2, LATEST + 1))

@@ -14,4 +14,4 @@ MACHINES: list[Machine[Any]] = [TreeMachine(Tree(), lambda: None), Ledger(Random
 
 def test_each_has_a_number_of_its_own_and_begins_at_a_level_that_there_is() -> None:
     assert len({machine.number for machine in MACHINES}) == len(MACHINES)
-    assert {machine.since for machine in MACHINES} <= LEVELS.keys()
+    assert {machine.since for machine in MACHINES} <= set(LEVELS)

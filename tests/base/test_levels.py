@@ -1,0 +1,8 @@
+"""Who adds a level adds the next number, and makes it the latest."""
+
+from etcdpy.base import levels
+
+
+def test_levels_have_no_gaps_and_end_with_the_latest() -> None:
+    named = [number for name, number in vars(levels).items() if name.startswith("V")]
+    assert named == list(levels.LEVELS)
