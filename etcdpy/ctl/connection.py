@@ -11,6 +11,7 @@ from importlib import import_module
 from typing import Final, NamedTuple, TypeVar
 
 from etcdpy.base.errors import NOT_CAPABLE
+from etcdpy.base.grpc_codes import Code, describe_status
 from etcdpy.base.later import ssl
 from etcdpy.ctl.errors import NO_CONNECTION, CallError
 from etcdpy.ctl.messages import Login, LoginAnswer, Message
@@ -18,7 +19,6 @@ from etcdpy.http.http2.blocking_client import BlockingClient, BlockingStream
 from etcdpy.http.http2.client_connection import LATE, Status
 from etcdpy.http.http2.endpoints import Endpoint
 from etcdpy.http.http2.fields import Field
-from etcdpy.http.http2.methods import Code
 from etcdpy.pb.refusals import AUTH_DISABLED, INVALID_TOKEN, OLD_AUTH_REVISION
 
 _M = TypeVar("_M", bound=Message)
@@ -40,7 +40,6 @@ _REPEATABLE: Final = (
 _OVER: Final = (INVALID_TOKEN.text, OLD_AUTH_REVISION.text)
 #: What a member says until its cluster has agreed on a version, a moment after its start.
 _STARTING: Final = NOT_CAPABLE.decode()
-_CODES: Final = {code: name for name, code in vars(Code).items() if isinstance(code, int)}
 
 
 class Security(NamedTuple):
@@ -237,8 +236,7 @@ def error_of(status: Status) -> CallError:
     if status.code == Code.DEADLINE_EXCEEDED:
         text = "context deadline exceeded"
     elif not _is_refusal(status):
-        name = _CODES.get(status.code, str(status.code)).title().replace("_", "")
-        text = f"rpc error: code = {name} desc = {text}"
+        text = describe_status(status.code, text)
     return CallError(text, status.code)
 
 

@@ -9,21 +9,15 @@ from collections.abc import Iterable, Iterator
 from itertools import groupby
 from typing import Final
 
+from etcdpy.base.grpc_codes import Code
 from etcdpy.ctl.connection import Client, Security, error_of
 from etcdpy.ctl.errors import INTERRUPTED, ArgumentsError, CtlError
 from etcdpy.ctl.invocation import Invocation
 from etcdpy.ctl.keys import end_of
-from etcdpy.ctl.messages import (
-    Event,
-    TxnAnswer,
-    WatchAnswer,
-    WatchCreate,
-    WatchRequest,
-)
+from etcdpy.ctl.messages import Event, TxnAnswer, WatchAnswer, WatchCreate, WatchRequest
 from etcdpy.ctl.pages import pages
 from etcdpy.ctl.progress import Progress
 from etcdpy.ctl.state_file import StateFile
-from etcdpy.http.http2.methods import Code
 from etcdpy.pb.requests import DeleteRangeRequest, PutRequest, RangeRequest, Request, TxnRequest
 
 #: So many changes are written in one transaction.

@@ -11,6 +11,7 @@ from importlib import import_module
 from typing import TYPE_CHECKING, Final
 
 from etcdpy.base.gotext import go_quote, go_quote_bytes
+from etcdpy.base.grpc_codes import Code
 from etcdpy.ctl.connection import error_of
 from etcdpy.ctl.editing_commands import STATE_FLAGS
 from etcdpy.ctl.errors import BAD_INPUT, INTERRUPTED, ArgumentsError, CtlError
@@ -27,7 +28,6 @@ from etcdpy.ctl.invocation import Invocation
 from etcdpy.ctl.keys import end_of
 from etcdpy.ctl.messages import Event, WatchAnswer, WatchCreate, WatchProgress, WatchRequest
 from etcdpy.http.http2.blocking_client import BlockingStream
-from etcdpy.http.http2.methods import Code
 from etcdpy.pb.refusals import COMPACTED
 
 if TYPE_CHECKING:

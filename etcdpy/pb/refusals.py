@@ -6,6 +6,7 @@ Source: the v3 API's errors.
 from typing import Final, NamedTuple
 
 from etcdpy.base.errors import EtcdError
+from etcdpy.base.grpc_codes import Code
 
 
 class Refusal(NamedTuple):
@@ -15,58 +16,59 @@ class Refusal(NamedTuple):
     text: str
 
 
-INVALID_ARGUMENT: Final = 3
-NOT_FOUND: Final = 5
-NOT_PERMITTED: Final = 7
-RESOURCE_EXHAUSTED: Final = 8
-FAILED_PRECONDITION: Final = 9
-OUT_OF_RANGE: Final = 11
-DATA_LOSS: Final = 15
-UNAUTHENTICATED: Final = 16
-
-KEY_NOT_PROVIDED: Final = Refusal(INVALID_ARGUMENT, "etcdserver: key is not provided")
-KEY_NOT_FOUND: Final = Refusal(INVALID_ARGUMENT, "etcdserver: key not found")
-VALUE_PROVIDED: Final = Refusal(INVALID_ARGUMENT, "etcdserver: value is provided")
-LEASE_PROVIDED: Final = Refusal(INVALID_ARGUMENT, "etcdserver: lease is provided")
+KEY_NOT_PROVIDED: Final = Refusal(Code.INVALID_ARGUMENT, "etcdserver: key is not provided")
+KEY_NOT_FOUND: Final = Refusal(Code.INVALID_ARGUMENT, "etcdserver: key not found")
+VALUE_PROVIDED: Final = Refusal(Code.INVALID_ARGUMENT, "etcdserver: value is provided")
+LEASE_PROVIDED: Final = Refusal(Code.INVALID_ARGUMENT, "etcdserver: lease is provided")
 TOO_MANY_OPERATIONS: Final = Refusal(
-    INVALID_ARGUMENT, "etcdserver: too many operations in txn request"
+    Code.INVALID_ARGUMENT, "etcdserver: too many operations in txn request"
 )
-DUPLICATE_KEY: Final = Refusal(INVALID_ARGUMENT, "etcdserver: duplicate key given in txn request")
-REQUEST_TOO_LARGE: Final = Refusal(INVALID_ARGUMENT, "etcdserver: request is too large")
-COMPACTED: Final = Refusal(OUT_OF_RANGE, "etcdserver: mvcc: required revision has been compacted")
+DUPLICATE_KEY: Final = Refusal(
+    Code.INVALID_ARGUMENT, "etcdserver: duplicate key given in txn request"
+)
+REQUEST_TOO_LARGE: Final = Refusal(Code.INVALID_ARGUMENT, "etcdserver: request is too large")
+COMPACTED: Final = Refusal(
+    Code.OUT_OF_RANGE, "etcdserver: mvcc: required revision has been compacted"
+)
 FUTURE_REVISION: Final = Refusal(
-    OUT_OF_RANGE, "etcdserver: mvcc: required revision is a future revision"
+    Code.OUT_OF_RANGE, "etcdserver: mvcc: required revision is a future revision"
 )
-LEASE_NOT_FOUND: Final = Refusal(NOT_FOUND, "etcdserver: requested lease not found")
-LEASE_EXISTS: Final = Refusal(FAILED_PRECONDITION, "etcdserver: lease already exists")
-LEASE_TTL_TOO_LARGE: Final = Refusal(OUT_OF_RANGE, "etcdserver: too large lease TTL")
-NO_SPACE: Final = Refusal(RESOURCE_EXHAUSTED, "etcdserver: mvcc: database space exceeded")
-CORRUPT_CLUSTER: Final = Refusal(DATA_LOSS, "etcdserver: corrupt cluster")
+LEASE_NOT_FOUND: Final = Refusal(Code.NOT_FOUND, "etcdserver: requested lease not found")
+LEASE_EXISTS: Final = Refusal(Code.FAILED_PRECONDITION, "etcdserver: lease already exists")
+LEASE_TTL_TOO_LARGE: Final = Refusal(Code.OUT_OF_RANGE, "etcdserver: too large lease TTL")
+NO_SPACE: Final = Refusal(Code.RESOURCE_EXHAUSTED, "etcdserver: mvcc: database space exceeded")
+CORRUPT_CLUSTER: Final = Refusal(Code.DATA_LOSS, "etcdserver: corrupt cluster")
 
 # Users, roles and rights.
-NO_ROOT_USER: Final = Refusal(FAILED_PRECONDITION, "etcdserver: root user does not exist")
-NO_ROOT_ROLE: Final = Refusal(FAILED_PRECONDITION, "etcdserver: root user does not have root role")
-USER_EMPTY: Final = Refusal(INVALID_ARGUMENT, "etcdserver: user name is empty")
-USER_EXISTS: Final = Refusal(FAILED_PRECONDITION, "etcdserver: user name already exists")
-USER_NOT_FOUND: Final = Refusal(FAILED_PRECONDITION, "etcdserver: user name not found")
-ROLE_EMPTY: Final = Refusal(INVALID_ARGUMENT, "etcdserver: role name is empty")
-ROLE_EXISTS: Final = Refusal(FAILED_PRECONDITION, "etcdserver: role name already exists")
-ROLE_NOT_FOUND: Final = Refusal(FAILED_PRECONDITION, "etcdserver: role name not found")
+NO_ROOT_USER: Final = Refusal(Code.FAILED_PRECONDITION, "etcdserver: root user does not exist")
+NO_ROOT_ROLE: Final = Refusal(
+    Code.FAILED_PRECONDITION, "etcdserver: root user does not have root role"
+)
+USER_EMPTY: Final = Refusal(Code.INVALID_ARGUMENT, "etcdserver: user name is empty")
+USER_EXISTS: Final = Refusal(Code.FAILED_PRECONDITION, "etcdserver: user name already exists")
+USER_NOT_FOUND: Final = Refusal(Code.FAILED_PRECONDITION, "etcdserver: user name not found")
+ROLE_EMPTY: Final = Refusal(Code.INVALID_ARGUMENT, "etcdserver: role name is empty")
+ROLE_EXISTS: Final = Refusal(Code.FAILED_PRECONDITION, "etcdserver: role name already exists")
+ROLE_NOT_FOUND: Final = Refusal(Code.FAILED_PRECONDITION, "etcdserver: role name not found")
 ROLE_NOT_GRANTED: Final = Refusal(
-    FAILED_PRECONDITION, "etcdserver: role is not granted to the user"
+    Code.FAILED_PRECONDITION, "etcdserver: role is not granted to the user"
 )
-RIGHT_NOT_GIVEN: Final = Refusal(INVALID_ARGUMENT, "etcdserver: permission not given")
+RIGHT_NOT_GIVEN: Final = Refusal(Code.INVALID_ARGUMENT, "etcdserver: permission not given")
 RIGHT_NOT_GRANTED: Final = Refusal(
-    FAILED_PRECONDITION, "etcdserver: permission is not granted to the role"
+    Code.FAILED_PRECONDITION, "etcdserver: permission is not granted to the role"
 )
-INVALID_MANAGEMENT: Final = Refusal(INVALID_ARGUMENT, "etcdserver: invalid auth management")
-AUTH_DISABLED: Final = Refusal(FAILED_PRECONDITION, "etcdserver: authentication is not enabled")
+INVALID_MANAGEMENT: Final = Refusal(Code.INVALID_ARGUMENT, "etcdserver: invalid auth management")
+AUTH_DISABLED: Final = Refusal(
+    Code.FAILED_PRECONDITION, "etcdserver: authentication is not enabled"
+)
 LOGIN_FAILED: Final = Refusal(
-    INVALID_ARGUMENT, "etcdserver: authentication failed, invalid user ID or password"
+    Code.INVALID_ARGUMENT, "etcdserver: authentication failed, invalid user ID or password"
 )
-PERMISSION_DENIED: Final = Refusal(NOT_PERMITTED, "etcdserver: permission denied")
-OLD_AUTH_REVISION: Final = Refusal(INVALID_ARGUMENT, "etcdserver: revision of auth store is old")
-INVALID_TOKEN: Final = Refusal(UNAUTHENTICATED, "etcdserver: invalid auth token")
+PERMISSION_DENIED: Final = Refusal(Code.PERMISSION_DENIED, "etcdserver: permission denied")
+OLD_AUTH_REVISION: Final = Refusal(
+    Code.INVALID_ARGUMENT, "etcdserver: revision of auth store is old"
+)
+INVALID_TOKEN: Final = Refusal(Code.UNAUTHENTICATED, "etcdserver: invalid auth token")
 
 
 class RefusedError(EtcdError):

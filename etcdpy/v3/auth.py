@@ -11,10 +11,11 @@ from functools import partial
 from typing import Any, Final
 
 from etcdpy.base.errors import EtcdError
+from etcdpy.base.grpc_codes import Code
 from etcdpy.credentials.signed_tokens import VerifyOnlyError
 from etcdpy.credentials.simple_tokens import NOBODY, Bearer, SimpleTokens, digest_of
 from etcdpy.http.http2.calls import Call
-from etcdpy.http.http2.methods import Code, Method, RpcError
+from etcdpy.http.http2.methods import Method, RpcError
 from etcdpy.mvcc.administration import LoginResult
 from etcdpy.mvcc.command import USERS, Command
 from etcdpy.mvcc.results import Result

@@ -10,9 +10,10 @@ from functools import partial
 from typing import Any, Final
 
 from etcdpy.base.errors import EtcdError
+from etcdpy.base.grpc_codes import Code
 from etcdpy.credentials.simple_tokens import NOBODY, Bearer, index_of
 from etcdpy.http.http2.calls import Call
-from etcdpy.http.http2.methods import Code, Method, RpcError
+from etcdpy.http.http2.methods import Method, RpcError
 from etcdpy.mvcc.alarms import NOSPACE, AlarmRequest
 from etcdpy.mvcc.command import ALARM, Command
 from etcdpy.mvcc.judging import judge_request
@@ -30,13 +31,7 @@ from etcdpy.pb.requests import Request
 from etcdpy.pb.wire import MalformedError
 from etcdpy.v3.answers import PIECE_BYTES, Body, find_short, lay_out
 from etcdpy.v3.backend import Backend
-from etcdpy.v3.failures import (
-    NO_LEADER,
-    NOT_CAPABLE,
-    NOT_FOR_LEARNER,
-    failure_of,
-    failure_to_read,
-)
+from etcdpy.v3.failures import NO_LEADER, NOT_CAPABLE, NOT_FOR_LEARNER, failure_of, failure_to_read
 from etcdpy.v3.headers import Headers
 from etcdpy.v3.quota import cost_of
 from etcdpy.v3.turns import Turns

@@ -10,11 +10,12 @@ from functools import partial
 from typing import Final
 
 from etcdpy.base.errors import EtcdError, ReconfigurationError
+from etcdpy.base.grpc_codes import Code
 from etcdpy.base.urls import UrlError, parse_urls
 from etcdpy.clustering.handover import BAD_TRANSFEREE, NOT_LEADER
 from etcdpy.clustering.reconfiguration import NOT_ENOUGH_STARTED, TOO_MANY_LEARNERS
 from etcdpy.http.http2.calls import Call
-from etcdpy.http.http2.methods import Code, Method, RpcError
+from etcdpy.http.http2.methods import Method, RpcError
 from etcdpy.pb import rpc_pb2
 from etcdpy.tree.members import Member, MemberRefusal
 from etcdpy.v3.calls import Desk, Unary

@@ -9,8 +9,9 @@ import re
 from functools import partial
 from typing import Final
 
+from etcdpy.base.grpc_codes import Code
 from etcdpy.http.http2.calls import Call
-from etcdpy.http.http2.methods import Code, RpcError
+from etcdpy.http.http2.methods import RpcError
 from etcdpy.pb import rpc_pb2
 from etcdpy.v3.calls import Unary
 from etcdpy.v3.messages import parse

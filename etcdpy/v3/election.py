@@ -5,9 +5,10 @@ Source: spec/v3/lease.md section 5.
 
 from typing import Final, TypeVar
 
+from etcdpy.base.grpc_codes import Code
 from etcdpy.http.http2.calls import Call
 from etcdpy.http.http2.local import LocalPort
-from etcdpy.http.http2.methods import Code, Method, RpcError
+from etcdpy.http.http2.methods import Method, RpcError
 from etcdpy.pb import election_pb2, kv_pb2, rpc_pb2
 from etcdpy.v3.lengthy import send
 from etcdpy.v3.messages import parse

@@ -8,7 +8,8 @@ from typing import Final
 
 from etcdpy.base import errors
 from etcdpy.base.errors import TOO_MANY_REQUESTS, EtcdError
-from etcdpy.http.http2.methods import Code, RpcError
+from etcdpy.base.grpc_codes import Code
+from etcdpy.http.http2.methods import RpcError
 from etcdpy.pb.readers import NestingError
 from etcdpy.pb.refusals import TOO_MANY_OPERATIONS, RefusedError
 from etcdpy.pb.wire import MalformedError

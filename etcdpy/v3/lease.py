@@ -8,8 +8,9 @@ from functools import partial
 from typing import Final
 
 from etcdpy.base.errors import TOO_MANY, EtcdError
+from etcdpy.base.grpc_codes import Code
 from etcdpy.http.http2.calls import Call
-from etcdpy.http.http2.methods import Code, Method, RpcError
+from etcdpy.http.http2.methods import Method, RpcError
 from etcdpy.mvcc.command import LEASE_GRANT, LEASE_REVOKE, Command
 from etcdpy.mvcc.lease_requests import TTL_MAX_S, LeaseGrant, LeaseRevoke
 from etcdpy.mvcc.results import Result

@@ -5,9 +5,10 @@ Source: spec/v3/lease.md section 4.
 
 from typing import Final
 
+from etcdpy.base.grpc_codes import Code
 from etcdpy.http.http2.calls import Call
 from etcdpy.http.http2.local import LocalPort
-from etcdpy.http.http2.methods import Code, Method, RpcError
+from etcdpy.http.http2.methods import Method, RpcError
 from etcdpy.pb import lock_pb2, rpc_pb2
 from etcdpy.v3.messages import parse
 from etcdpy.v3.recipes import Caller, RangeRequest, Recipe, if_created_at, key_of, oldest_of

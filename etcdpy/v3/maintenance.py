@@ -9,8 +9,9 @@ from time import perf_counter_ns
 from typing import Final
 
 from etcdpy import ETCD_VERSION
+from etcdpy.base.grpc_codes import Code
 from etcdpy.http.http2.calls import Call
-from etcdpy.http.http2.methods import Code, Method, RpcError
+from etcdpy.http.http2.methods import Method, RpcError
 from etcdpy.mvcc.alarms import AlarmRequest, name_alarm
 from etcdpy.mvcc.command import ALARM, Command
 from etcdpy.mvcc.results import AlarmResult, Result

@@ -7,8 +7,9 @@ from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Final
 
+from etcdpy.base.grpc_codes import Code
 from etcdpy.http.http2.calls import Call
-from etcdpy.http.http2.methods import Code, RpcError
+from etcdpy.http.http2.methods import RpcError
 from etcdpy.pb.refusals import (
     INVALID_TOKEN,
     PERMISSION_DENIED,

@@ -12,10 +12,11 @@ from typing import Final, TypeVar
 
 from google.protobuf.message import Message
 
+from etcdpy.base.grpc_codes import Code
 from etcdpy.http.http2.calls import Call
 from etcdpy.http.http2.client import Stream
 from etcdpy.http.http2.local import LocalClient, LocalPort
-from etcdpy.http.http2.methods import Code, RpcError
+from etcdpy.http.http2.methods import RpcError
 from etcdpy.pb import kv_pb2, rpc_pb2
 from etcdpy.pb.refusals import COMPACTED
 from etcdpy.v3.lengthy import Lengthy

@@ -8,16 +8,12 @@ from collections.abc import Callable
 from typing import Final
 
 from etcdpy.base.errors import EtcdError
+from etcdpy.base.grpc_codes import Code, describe_status
 from etcdpy.http.http2.calls import Call
-from etcdpy.http.http2.methods import Code, Method
+from etcdpy.http.http2.methods import Method
 from etcdpy.mvcc.audience import Watcher
 from etcdpy.pb import rpc_pb2
-from etcdpy.pb.refusals import (
-    INVALID_ARGUMENT,
-    NOT_PERMITTED,
-    UNAUTHENTICATED,
-    RefusedError,
-)
+from etcdpy.pb.refusals import RefusedError
 from etcdpy.pb.requests import RangeRequest
 from etcdpy.pb.wire import MalformedError, number_field, sized
 from etcdpy.v3.calls import Desk
@@ -35,12 +31,6 @@ SPREAD: Final = 0.1
 
 DUPLICATE: Final = "mvcc: duplicate watch ID provided on the WatchStream"
 EMPTY_RANGE: Final = "mvcc: watcher range is empty"
-#: As they are called in a reason.
-CODES: Final = {
-    INVALID_ARGUMENT: "InvalidArgument",
-    NOT_PERMITTED: "PermissionDenied",
-    UNAUTHENTICATED: "Unauthenticated",
-}
 
 
 def watch_methods(desk: Desk, teller: Teller, guard: Guard, loop: Loop) -> dict[bytes, Method]:
@@ -161,7 +151,7 @@ class WatchStream:
         try:
             self._desk.judge(self._call, RangeRequest(request.key or b"\0", request.range_end))
         except RefusedError as error:
-            self._refuse(f"rpc error: code = {CODES[error.code]} desc = {error}")
+            self._refuse(describe_status(error.code, str(error)))
             return
         if interval_of(request).is_empty:
             self._refuse(EMPTY_RANGE)

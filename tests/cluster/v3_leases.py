@@ -9,9 +9,9 @@ import threading
 import time
 from collections.abc import Sequence
 
+from etcdpy.base.grpc_codes import Code
 from etcdpy.http.http2.blocking_client import BlockingClient
 from etcdpy.http.http2.client_connection import Status
-from etcdpy.http.http2.methods import Code
 from etcdpy.pb import rpc_pb2 as rpc
 from tests.cluster.revisions import Ask, History
 from tests.cluster.sessions import Targets

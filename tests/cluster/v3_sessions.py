@@ -10,9 +10,9 @@ from collections.abc import Sequence
 
 from google.protobuf.message import DecodeError
 
+from etcdpy.base.grpc_codes import Code
 from etcdpy.http.http2.blocking_client import BlockingClient
 from etcdpy.http.http2.client_connection import Status
-from etcdpy.http.http2.methods import Code
 from tests.cluster.revisions import HALVES, Ask, Call, History
 from tests.cluster.sessions import PATIENCE_S, PAUSE_S, Target, Targets
 from tests.cluster.v3_calls import note_answer, request_of
@@ -39,7 +39,7 @@ WEIGHTS = {
     Ask.COMPACT: 0.1,
 }
 #: After these nobody knows what became of a request.
-UNKNOWN = frozenset({Code.CANCELLED, Code.DEADLINE_EXCEEDED, Code.UNAVAILABLE})
+UNKNOWN = frozenset({Code.CANCELED, Code.DEADLINE_EXCEEDED, Code.UNAVAILABLE})
 #: How etcd says the same where its own patience has ended first.
 OUT_OF_TIME = Status(Code.UNKNOWN, "context deadline exceeded")
 #: After these nothing was done.

@@ -10,6 +10,7 @@ from threading import Thread
 
 import pytest
 
+from etcdpy.base.grpc_codes import Code
 from etcdpy.ctl.admin_messages import Name, UserAdd, UserRole
 from etcdpy.ctl.connection import Client, Security
 from etcdpy.ctl.errors import BAD_ARGUMENTS, BAD_INPUT, FAILED, NO_CONNECTION, CallError
@@ -17,7 +18,6 @@ from etcdpy.ctl.messages import Answer, RangeAnswer
 from etcdpy.http.http2.blocking_client import BlockingClient
 from etcdpy.http.http2.client_connection import Answer as Reply
 from etcdpy.http.http2.client_connection import Status
-from etcdpy.http.http2.methods import Code
 from etcdpy.pb.requests import RangeRequest
 from tests.ctl.here import run
 from tests.harness.ports import free_port

@@ -9,6 +9,7 @@ import time
 from collections.abc import Sequence
 from typing import Final, Self, cast
 
+from etcdpy.base.grpc_codes import Code
 from etcdpy.base.later import ssl
 from etcdpy.base.os_errors import reason_of
 from etcdpy.http.http2.client_connection import (
@@ -21,7 +22,6 @@ from etcdpy.http.http2.client_connection import (
 )
 from etcdpy.http.http2.endpoints import Rotation, check_protocol, context_for, describe_failure
 from etcdpy.http.http2.fields import Field
-from etcdpy.http.http2.methods import Code
 
 _PORTION_BYTES: Final = 256 * 1024
 
@@ -169,7 +169,7 @@ class BlockingClient:
         """Send what is to be sent, and take what comes next."""
         sock, connection = self._socket, self.connection
         if sock is None or connection is None:
-            call.status = Status(Code.CANCELLED, "grpc: the client connection is closing")
+            call.status = Status(Code.CANCELED, "grpc: the client connection is closing")
             return
         left_s = _left(deadline_s)
         try:
@@ -241,7 +241,7 @@ class BlockingStream:
     def cancel(self) -> None:
         """Give the call up."""
         if self._connection is not None:
-            status = Status(Code.CANCELLED, "context canceled")
+            status = Status(Code.CANCELED, "context canceled")
             self._connection.cancel(self._call, status)
 
 

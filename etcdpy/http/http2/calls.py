@@ -9,13 +9,14 @@ from collections.abc import Iterator
 from time import perf_counter_ns
 from typing import Final
 
+from etcdpy.base.grpc_codes import Code
 from etcdpy.http.http2 import frames
 from etcdpy.http.http2.backlog import Backlog
 from etcdpy.http.http2.figures import CallFigures
 from etcdpy.http.http2.frames import FRAME_BYTES_MAX, WINDOW_MAX, ConnectionFault
 from etcdpy.http.http2.heads import GZIP, Head
 from etcdpy.http.http2.messages import MessageReader, pack
-from etcdpy.http.http2.methods import Code, Method, RpcError
+from etcdpy.http.http2.methods import Method, RpcError
 from etcdpy.http.http2.patience import UPDATE_BYTES_MIN
 from etcdpy.http.http2.sender import HEAD_KNOWN, OK_KNOWN, Sender
 from etcdpy.http.http2.trailers import status_block
@@ -395,7 +396,7 @@ class Call:
         if not self.is_over:
             self.is_over = True
             if self._ending is None:
-                self.figures.fail(Code.CANCELLED, self.began_ns)
+                self.figures.fail(Code.CANCELED, self.began_ns)
             self.sender.calls.pop(self.stream, None)
             self._forget()
             self._tell_method()

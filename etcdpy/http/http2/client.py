@@ -11,6 +11,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Final, cast
 
+from etcdpy.base.grpc_codes import Code
 from etcdpy.http.http2.client_connection import (
     LATE,
     MESSAGE_BYTES_MAX,
@@ -27,7 +28,6 @@ from etcdpy.http.http2.endpoints import (
     describe_failure,
 )
 from etcdpy.http.http2.fields import Field
-from etcdpy.http.http2.methods import Code
 
 #: How long a server that is left may take to read the rest: a silent one would take for ever.
 CLOSE_S: Final = 1.0
@@ -244,7 +244,7 @@ class Link(asyncio.Protocol):
 
     def cancel(self, call: ClientCall) -> None:
         """Give a call up; who waits for it hears of that."""
-        self.connection.cancel(call, Status(Code.CANCELLED, "context canceled"))
+        self.connection.cancel(call, Status(Code.CANCELED, "context canceled"))
         self._wake([call])
         self.flush()
 

@@ -10,12 +10,13 @@ from collections import deque
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
+from etcdpy.base.grpc_codes import Code
 from etcdpy.http.http2 import frames
 from etcdpy.http.http2.blocks import OpenBlock, strip
 from etcdpy.http.http2.fields import Field, FieldReader, literal
 from etcdpy.http.http2.frames import FRAME_BYTES_MAX, NO_STREAM, ConnectionFault
 from etcdpy.http.http2.messages import MessageReader, pack
-from etcdpy.http.http2.methods import Code, RpcError
+from etcdpy.http.http2.methods import RpcError
 
 #: What the server may send of one answer before it is read, and of all together.
 STREAM_WINDOW: Final = 4 * 1024 * 1024
@@ -42,7 +43,7 @@ _CODES_BY_HTTP: Final = {
 }
 _CODES_BY_RESET: Final = {
     frames.REFUSED_STREAM: Code.UNAVAILABLE,
-    frames.CANCEL: Code.CANCELLED,
+    frames.CANCEL: Code.CANCELED,
     frames.ENHANCE_YOUR_CALM: Code.RESOURCE_EXHAUSTED,
 }
 

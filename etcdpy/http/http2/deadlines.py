@@ -9,9 +9,9 @@ from collections.abc import Callable
 from typing import Final
 
 from etcdpy.base.durations import NS_PER_S
+from etcdpy.base.grpc_codes import Code
 from etcdpy.http.http2.calls import Call
 from etcdpy.http.http2.frames import CANCEL
-from etcdpy.http.http2.methods import Code
 
 SWEEP_S: Final = 0.1
 

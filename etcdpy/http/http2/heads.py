@@ -11,9 +11,9 @@ import re
 from typing import Final
 
 from etcdpy.base.gotext import go_quote_bytes
+from etcdpy.base.grpc_codes import Code
 from etcdpy.http.http2.fields import Field, FieldReader, literal
 from etcdpy.http.http2.frames import FRAME_SIZE_ERROR, PROTOCOL_ERROR
-from etcdpy.http.http2.methods import Code
 
 GRPC: Final = b"application/grpc"
 GZIP: Final = b"gzip"

@@ -7,8 +7,9 @@ Source: grpc.health.v1, spec/v3/rpc.md section 2.
 
 from typing import Final
 
+from etcdpy.base.grpc_codes import Code
 from etcdpy.http.http2.calls import Call
-from etcdpy.http.http2.methods import Code, Method, RpcError
+from etcdpy.http.http2.methods import Method, RpcError
 
 # `status` of a HealthCheckResponse.
 _SERVING: Final = b"\x08\x01"

@@ -8,7 +8,8 @@ Source: spec/v3/rpc.md sections 2 to 4.
 import zlib
 from typing import Final
 
-from etcdpy.http.http2.methods import Code, RpcError
+from etcdpy.base.grpc_codes import Code
+from etcdpy.http.http2.methods import RpcError
 
 #: Each message has as much before it: whether it is compressed, and its size.
 PREFIX_BYTES: Final = 5

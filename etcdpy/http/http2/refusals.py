@@ -6,10 +6,10 @@ Source: spec/v3/rpc.md section 3.
 from collections.abc import Iterable
 
 from etcdpy.base.gotext import go_quote_bytes
+from etcdpy.base.grpc_codes import Code
 from etcdpy.http.http2.calls import Call
 from etcdpy.http.http2.fields import literal, sized
 from etcdpy.http.http2.heads import GRPC, GZIP, Refusal
-from etcdpy.http.http2.methods import Code
 from etcdpy.http.http2.trailers import status_block
 
 # A field whose name is ":status", by its place in the static table.

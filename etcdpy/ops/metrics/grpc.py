@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import replace
 from typing import Final, TypeVar
 
+from etcdpy.base.grpc_codes import name_of
 from etcdpy.base.metrics import Histogram
 from etcdpy.http.http2.figures import CALL_BUCKETS, CallFigures
 from etcdpy.http.http2.server import GrpcServer
@@ -14,26 +15,6 @@ from etcdpy.ops.metrics.exposition import Metric, Values, counter, histogram
 
 S = TypeVar("S")
 
-#: gRPC's codes as Go writes them.
-_CODES: Final = (
-    "OK",
-    "Canceled",
-    "Unknown",
-    "InvalidArgument",
-    "DeadlineExceeded",
-    "NotFound",
-    "AlreadyExists",
-    "PermissionDenied",
-    "ResourceExhausted",
-    "FailedPrecondition",
-    "Aborted",
-    "OutOfRange",
-    "Unimplemented",
-    "Internal",
-    "Unavailable",
-    "DataLoss",
-    "Unauthenticated",
-)
 #: Methods that send or take more than one message, by how gRPC calls that.
 _STREAMS: Final = {
     "Watch": "bidi_stream",
@@ -55,7 +36,7 @@ def grpc_metrics(find: Callable[[S], GrpcServer | None]) -> tuple[Metric[S], ...
     def handled(source: S) -> Values:
         """Return calls by how they have ended; a failure has a line once it has happened."""
         return {
-            (_CODES[code], *labels): count
+            (name_of(code), *labels): count
             for labels, figures in methods_of(find(source))
             for code, count in {0: figures.finished, **figures.failed}.items()
         }

@@ -9,9 +9,10 @@ import asyncio
 from collections import deque
 from typing import Final
 
+from etcdpy.base.grpc_codes import Code
 from etcdpy.http.http2.calls import Call
 from etcdpy.http.http2.client_connection import Status
-from etcdpy.http.http2.methods import Code, Method, RpcError
+from etcdpy.http.http2.methods import Method, RpcError
 from etcdpy.pb import rpc_pb2
 from etcdpy.pb.wire import MalformedError
 from etcdpy.proxy.grpc.members import PATIENCE_S, PAUSE_S, SILENCE_S, Cluster, OpenCall
@@ -110,7 +111,7 @@ class KeepAlives:
                 lost_s = now_s()
             elif now_s() - lost_s > PATIENCE_S:
                 status = stream.status
-                if status is None or status.code == Code.CANCELLED:  # it was silent
+                if status is None or status.code == Code.CANCELED:  # it was silent
                     status = Status(Code.UNAVAILABLE, NO_LEADER)
                 self._fail(error_of(status))
             await asyncio.sleep(PAUSE_S)

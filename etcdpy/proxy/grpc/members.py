@@ -14,10 +14,10 @@ from collections.abc import Callable, Sequence
 from typing import Final, Protocol
 from weakref import WeakKeyDictionary
 
+from etcdpy.base.grpc_codes import Code
 from etcdpy.http.http2.client import Client, Pings, Stream
 from etcdpy.http.http2.client_connection import LATE, Answer, ClientCall, Status
 from etcdpy.http.http2.fields import Field
-from etcdpy.http.http2.methods import Code
 
 log = logging.getLogger("etcdpy.grpcproxy")
 

@@ -8,9 +8,9 @@ Source: spec/v3/gateway.md section 6.
 from collections.abc import Sequence
 from typing import Final
 
+from etcdpy.base.grpc_codes import Code
 from etcdpy.http.http2.client_connection import Answer, Status
 from etcdpy.http.http2.fields import Field
-from etcdpy.http.http2.methods import Code
 from etcdpy.proxy.grpc.headers import revision_of
 from etcdpy.proxy.grpc.members import Members, OpenCall
 

@@ -10,12 +10,12 @@ import logging
 from collections.abc import Callable, Sequence
 from typing import Final
 
+from etcdpy.base.grpc_codes import Code
 from etcdpy.base.libraries import aiohttp
 from etcdpy.http import target, wire
 from etcdpy.http.exchange import Exchange
 from etcdpy.http.http2.client_connection import LATE
 from etcdpy.http.http2.local import LocalClient
-from etcdpy.http.http2.methods import Code
 from etcdpy.http.http2.server import Grpc
 from etcdpy.http.limit_tracking import Limits, Reached
 from etcdpy.http.server import Server

@@ -14,8 +14,8 @@ import logging
 from collections.abc import Callable
 from typing import Final
 
+from etcdpy.base.grpc_codes import Code
 from etcdpy.http.http2.calls import Call
-from etcdpy.http.http2.methods import Code
 from etcdpy.mvcc.audience import NO_DELETES, NO_PUTS, WITH_FORMER
 from etcdpy.pb import rpc_pb2
 from etcdpy.pb.interval import KeyInterval

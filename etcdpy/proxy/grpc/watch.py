@@ -10,8 +10,9 @@ import asyncio
 from contextlib import suppress
 from typing import Final
 
+from etcdpy.base.grpc_codes import Code, describe_status
 from etcdpy.http.http2.calls import Call
-from etcdpy.http.http2.methods import Code, Method, RpcError
+from etcdpy.http.http2.methods import Method, RpcError
 from etcdpy.pb import rpc_pb2
 from etcdpy.pb.wire import MalformedError, number_field, sized
 from etcdpy.proxy.grpc.passing import Passing
@@ -19,12 +20,14 @@ from etcdpy.proxy.grpc.shared_watches import SharedWatch, SharedWatches, Watcher
 from etcdpy.v3.failures import failure_to_read_on
 from etcdpy.v3.messages import parse
 from etcdpy.v3.subscriptions import CANCELED, CREATED, interval_of
-from etcdpy.v3.watch import CODES, DUPLICATE, EMPTY_RANGE, NO_WATCH
+from etcdpy.v3.watch import DUPLICATE, EMPTY_RANGE, NO_WATCH
 
 #: What one call may have asked for that is not done yet.
 REQUESTS_MAX: Final = 10_000
 #: How long a new watch waits to learn the revision of the cluster: it needs no leader.
 CONFIRM_S: Final = 1.0
+#: How a member says that this client may not watch.
+_FORBIDDEN: Final = (Code.INVALID_ARGUMENT, Code.PERMISSION_DENIED, Code.UNAUTHENTICATED)
 
 
 class Watch(Method):
@@ -154,9 +157,9 @@ class WatchStream:
         try:
             await judging
         except RpcError as error:
-            if error.code not in CODES:
+            if error.code not in _FORBIDDEN:
                 raise
-            self._refuse(f"rpc error: code = {CODES[error.code]} desc = {error.text}")
+            self._refuse(describe_status(error.code, error.text))
             return
         if interval_of(request).is_empty:
             self._refuse(EMPTY_RANGE)

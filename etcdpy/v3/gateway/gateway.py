@@ -7,13 +7,13 @@ from typing import Final
 
 from google.protobuf.message import Message
 
+from etcdpy.base.grpc_codes import Code
 from etcdpy.http import wire
 from etcdpy.http.body import BodyError
 from etcdpy.http.exchange import Exchange
 from etcdpy.http.http2.client_connection import Status
 from etcdpy.http.http2.fields import Field
 from etcdpy.http.http2.local import LocalClient, LocalPort
-from etcdpy.http.http2.methods import Code
 from etcdpy.http.pace import Pace
 from etcdpy.http.wire import Response
 from etcdpy.v3.gateway import websocket

@@ -9,11 +9,11 @@ import asyncio
 import re
 from typing import Final, Protocol
 
+from etcdpy.base.grpc_codes import Code
 from etcdpy.http.body import BodyError
 from etcdpy.http.exchange import Exchange
 from etcdpy.http.http2.client import Stream
 from etcdpy.http.http2.client_connection import LATE, Status
-from etcdpy.http.http2.methods import Code
 from etcdpy.http.pace import Pace
 from etcdpy.http.wire import Response
 from etcdpy.v3.gateway.paths import Target

@@ -19,8 +19,8 @@ from etcdpy.base.gojson.reader import (
     parse_each,
     parse_first,
 )
+from etcdpy.base.grpc_codes import Code
 from etcdpy.http.http2.client_connection import Status
-from etcdpy.http.http2.methods import Code
 from etcdpy.http.wire import JSON_TYPE, Response
 
 #: What etcd's decoder says of a text that breaks off, and what our reader does.
@@ -30,7 +30,7 @@ _BROKEN_OFF: Final = "unexpected end of JSON input", "unexpected EOF"
 HEADERS: Final = JSON_TYPE + b"Grpc-Metadata-Content-Type: application/grpc\r\n"
 
 STATUS_BY_CODE: Final = {
-    Code.CANCELLED: 499,
+    Code.CANCELED: 499,
     Code.UNKNOWN: 500,
     Code.INVALID_ARGUMENT: 400,
     Code.DEADLINE_EXCEEDED: 504,

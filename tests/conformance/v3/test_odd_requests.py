@@ -9,8 +9,8 @@ from typing import Any
 
 import pytest
 
+from etcdpy.base.grpc_codes import Code
 from etcdpy.http.http2.blocking_client import BlockingClient
-from etcdpy.http.http2.methods import Code
 from etcdpy.pb.wire import sized, varint
 from etcdpy.v3.gateway.paths import TARGETS
 from tests.conformance.v3.player import DEADLINE_S, Player

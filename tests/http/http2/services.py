@@ -2,8 +2,9 @@
 
 from collections.abc import Iterator
 
+from etcdpy.base.grpc_codes import Code
 from etcdpy.http.http2.calls import Call
-from etcdpy.http.http2.methods import Code, Method, RpcError
+from etcdpy.http.http2.methods import Method, RpcError
 
 ECHO, LATE, CHAT, LARGE, BROKEN = (
     f"/test.Service/{name}" for name in ("Echo", "Late", "Chat", "Large", "Broken")

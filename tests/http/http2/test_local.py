@@ -2,9 +2,10 @@
 
 import asyncio
 
+from etcdpy.base.grpc_codes import Code
 from etcdpy.http.http2.calls import Call
 from etcdpy.http.http2.local import LocalPort
-from etcdpy.http.http2.methods import Code, Method, RpcError
+from etcdpy.http.http2.methods import Method, RpcError
 from etcdpy.http.http2.server import GrpcLimits
 
 

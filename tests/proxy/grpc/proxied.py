@@ -11,11 +11,11 @@ from typing import TypeVar
 
 from google.protobuf.message import Message
 
+from etcdpy.base.grpc_codes import Code
 from etcdpy.http.http2.client import Stream
 from etcdpy.http.http2.client_connection import Answer, ClientCall, Status
 from etcdpy.http.http2.fields import Field
 from etcdpy.http.http2.local import LocalClient, LocalPort
-from etcdpy.http.http2.methods import Code
 from etcdpy.http.http2.server import GrpcLimits
 from etcdpy.pb import kv_pb2, rpc_pb2
 from etcdpy.proxy.grpc.cluster import Registry

@@ -7,9 +7,10 @@ from contextlib import closing
 
 import pytest
 
+from etcdpy.base.grpc_codes import Code
 from etcdpy.http.http2.calls import Call
 from etcdpy.http.http2.client_connection import LATE, Answer
-from etcdpy.http.http2.methods import Code, Method, RpcError
+from etcdpy.http.http2.methods import Method, RpcError
 from etcdpy.http.http2.server import Grpc
 from etcdpy.proxy.grpc import members as module
 from etcdpy.proxy.grpc.members import Members

@@ -4,8 +4,8 @@ import asyncio
 from collections.abc import Sequence
 from typing import Any
 
+from etcdpy.base.grpc_codes import Code
 from etcdpy.http.http2.client_connection import Answer, Status
-from etcdpy.http.http2.methods import Code
 from etcdpy.pb import rpc_pb2
 from etcdpy.proxy.grpc.ordering import Ordered
 

@@ -7,9 +7,9 @@ import asyncio
 
 import pytest
 
+from etcdpy.base.grpc_codes import Code
 from etcdpy.credentials.simple_tokens import SimpleTokens
 from etcdpy.http.http2.client_connection import STREAM_WINDOW, Answer, Status
-from etcdpy.http.http2.methods import Code
 from etcdpy.mvcc.machine import Keys
 from etcdpy.pb import rpc_pb2
 from etcdpy.proxy.grpc import shared_watches
