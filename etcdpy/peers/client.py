@@ -15,6 +15,10 @@ from etcdpy.base.urls import TLS_SCHEMES
 from etcdpy.tls.contexts import ClientTls
 
 
+class TooLongError(ValueError):
+    """An answer is longer than what is believed of a stranger."""
+
+
 def open_session(connect_s: float | None, *, is_unix: bool = False) -> "aiohttp.ClientSession":
     """Return a client that keeps nothing: no connection, no cookie, no bound on a whole request.
 
@@ -29,6 +33,19 @@ def open_session(connect_s: float | None, *, is_unix: bool = False) -> "aiohttp.
         timeout=aiohttp.ClientTimeout(total=None, sock_connect=connect_s),
         auto_decompress=False,
     )
+
+
+async def read_body(response: "aiohttp.ClientResponse", bytes_max: int) -> bytes:
+    """Return all of a body, in however many pieces it comes.
+
+    Raises: TooLongError; aiohttp.ClientError.
+    """
+    body = bytearray()
+    async for piece in response.content.iter_any():
+        body += piece
+        if len(body) > bytes_max:
+            raise TooLongError(f"it answers more than {bytes_max} bytes")
+    return bytes(body)
 
 
 class PeerClient:
@@ -60,10 +77,10 @@ class PeerClient:
         )
 
     async def find(self, url: str, timeout_s: float, bytes_max: int) -> bytes | None:
-        """Return what a peer answers, as far as it is no longer; None if it does not in time."""
+        """Return what a peer answers; None if that takes longer or is more."""
         try:
             async with asyncio.timeout(timeout_s), await self.ask("GET", url) as response:
-                return await response.content.read(bytes_max)
+                return await read_body(response, bytes_max)
         except (aiohttp.ClientError, OSError, ValueError):
             return None
 

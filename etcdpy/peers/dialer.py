@@ -10,7 +10,7 @@ from collections.abc import AsyncIterator, Callable
 from dataclasses import dataclass
 
 from etcdpy.base.libraries import aiohttp
-from etcdpy.peers.client import PeerClient
+from etcdpy.peers.client import PeerClient, TooLongError, read_body
 from etcdpy.peers.protocol import (
     CLUSTER_ID,
     PROTOCOL,
@@ -85,8 +85,8 @@ class HttpDialer:
 async def _refusal(response: "aiohttp.ClientResponse") -> RefusedError:
     """Return what an answer that is no acceptance means, and close its connection."""
     try:
-        body = await response.content.read(_REFUSAL_BYTES_MAX)
-    except aiohttp.ClientError:
+        body = await read_body(response, _REFUSAL_BYTES_MAX)
+    except (aiohttp.ClientError, TooLongError):
         body = b""
     response.close()
     if PROTOCOL in response.headers:

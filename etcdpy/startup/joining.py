@@ -20,7 +20,7 @@ from etcdpy.base.strconv import UINT64_MAX
 from etcdpy.base.urls import parse_urls
 from etcdpy.base.versions import MIN_CLUSTER_VERSION, parse_release
 from etcdpy.clustering.membership import show_member
-from etcdpy.peers.client import PeerClient
+from etcdpy.peers.client import PeerClient, read_body
 from etcdpy.peers.protocol import CLUSTER_ID, PEER_URLS_COUNT_MAX, PROTOCOL, find_id
 from etcdpy.startup.resolving import find_difference, resolve_deadline
 from etcdpy.tls.contexts import ClientTls
@@ -184,12 +184,7 @@ async def _get(client: PeerClient, url: str, timeout_s: float) -> tuple[Any, Map
     async with asyncio.timeout(timeout_s), await client.ask("GET", url) as response:
         if response.status != 200:
             raise ValueError(f"it answers {response.status}")
-        body = bytearray()
-        async for chunk in response.content.iter_any():
-            body += chunk
-            if len(body) > ANSWER_BYTES_MAX:
-                raise ValueError(f"it answers more than {ANSWER_BYTES_MAX} bytes")
-        return json.loads(body), response.headers
+        return json.loads(await read_body(response, ANSWER_BYTES_MAX)), response.headers
 
 
 async def _ask_cluster(client: PeerClient, url: str, timeout_s: float) -> RunningCluster:

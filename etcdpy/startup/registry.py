@@ -20,7 +20,7 @@ from etcdpy.base.addresses import join_host_port
 from etcdpy.base.libraries import aiohttp, yarl
 from etcdpy.base.os_errors import describe_dial
 from etcdpy.base.srv import NameLookupError
-from etcdpy.peers.client import open_session
+from etcdpy.peers.client import TooLongError, open_session, read_body
 from etcdpy.tls.verification import describe_refusal
 
 #: How long a question may take that is not a wait, and how long connecting; etcd's numbers.
@@ -141,12 +141,9 @@ class Registry:
             async with self.session.request(
                 method, target, data=form, proxy=self.proxy, allow_redirects=False
             ) as response:
-                body = bytearray()
-                async for chunk in response.content.iter_any():
-                    body += chunk
-                    if len(body) > ANSWER_BYTES_MAX:
-                        raise RegistryError(f"it answers more than {ANSWER_BYTES_MAX} bytes")
-                return response, bytes(body)
+                return response, await read_body(response, ANSWER_BYTES_MAX)
+        except TooLongError as error:
+            raise RegistryError(str(error)) from error
         except aiohttp.ServerDisconnectedError as error:
             raise UnavailableError("EOF") from error
         except (aiohttp.ClientError, OSError, ValueError) as error:
