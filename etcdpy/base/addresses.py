@@ -36,6 +36,15 @@ def join_host_port(host: str, port: int | str) -> str:
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
 
+def plain_ip(text: str) -> str:
+    """Return an address in its one short form, an IPv4 one without IPv6's clothes.
+
+    Raises: ValueError.
+    """
+    address = ipaddress.ip_address(text)
+    return str(getattr(address, "ipv4_mapped", None) or address)
+
+
 def is_ip(host: str) -> bool:
     """Tell whether a host is an IP address; to Go one with a zone is none."""
     try:

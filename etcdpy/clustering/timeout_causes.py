@@ -13,8 +13,8 @@ from etcdpy.base.errors import TIMED_OUT
 from etcdpy.consensus.quorum import majority
 from etcdpy.consensus.status import Status
 
-_LEADER_FAILED = TIMED_OUT + b", possibly due to previous leader failure"
-_CONNECTION_LOST = TIMED_OUT + b", possibly due to connection lost"
+LEADER_FAILED = TIMED_OUT + b", possibly due to previous leader failure"
+CONNECTION_LOST = TIMED_OUT + b", possibly due to connection lost"
 
 
 @dataclass
@@ -35,16 +35,16 @@ class TimeoutCauses:
     def explain(self, began_s: float) -> bytes:
         """Return the cause for a request that began at that loop time and whose time is up now."""
         if self._elected_s - 2 * self.election_s < began_s < self._elected_s:
-            return _LEADER_FAILED
+            return LEADER_FAILED
         leader_id = self.status.leader_id
         if leader_id == self.member_id:
             member_ids = self.member_ids()
             connected = sum(
                 i == self.member_id or self._was_connected(i, began_s) for i in member_ids
             )
-            return TIMED_OUT if connected >= majority(len(member_ids)) else _CONNECTION_LOST
+            return TIMED_OUT if connected >= majority(len(member_ids)) else CONNECTION_LOST
         if leader_id and not self._was_connected(leader_id, began_s):
-            return _CONNECTION_LOST
+            return CONNECTION_LOST
         return TIMED_OUT
 
     def _was_connected(self, member_id: int, since_s: float) -> bool:

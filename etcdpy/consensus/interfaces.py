@@ -164,3 +164,27 @@ class Transport(Protocol):
         its place.  The receiver verifies all bytes and then steps the message.  The driver must
         be told how it ended, whatever happens: `Driver.report_snapshot`.
         """
+
+
+class Standing(Protocol):
+    """Where a member stands now: what peers and services read of `status.Status`."""
+
+    @property
+    def term(self) -> int:
+        """The current term."""
+
+    @property
+    def leader_id(self) -> int:
+        """Who leads, 0 when that is not known."""
+
+    @property
+    def last_index(self) -> int:
+        """The last index of the log."""
+
+    @property
+    def commit(self) -> int:
+        """The last index known to be committed."""
+
+    @property
+    def applied(self) -> int:
+        """The last index that is applied."""

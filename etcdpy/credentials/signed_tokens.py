@@ -12,8 +12,8 @@ from typing import Any, Final
 
 from etcdpy.base.errors import ConfigError
 from etcdpy.credentials.simple_tokens import Bearer
+from etcdpy.settings.flags.access import TOKEN_TTL_S
 
-_TTL_S: Final = 300.0
 _REVISION_MAX: Final = 1 << 63
 
 
@@ -39,7 +39,7 @@ class SignedTokens:
                 "--auth-token=jwt needs PyJWT: install etcdpy with its extra `jwt`"
             ) from None
         self._algorithm = algorithm
-        self._ttl_s = _TTL_S if ttl_s is None else ttl_s
+        self._ttl_s = TOKEN_TTL_S if ttl_s is None else ttl_s
         self._private: Any = None
         self._public: Any = None
         method = self._jwt.get_algorithm_by_name(algorithm)

@@ -2,7 +2,6 @@
 
 from collections.abc import Callable
 from pathlib import Path
-from typing import Final
 
 from etcdpy.base.errors import ConfigError, StartRefusedError
 from etcdpy.base.os_errors import reason_of
@@ -10,9 +9,7 @@ from etcdpy.credentials.signed_tokens import SignedTokens
 from etcdpy.credentials.simple_tokens import Bearer, SimpleTokens
 from etcdpy.mvcc.machine import Keys
 from etcdpy.pb.refusals import LOGIN_FAILED, RefusedError
-from etcdpy.settings.flags.access import SIMPLE, TokenOptions
-
-_TTL_S: Final = 300.0
+from etcdpy.settings.flags.access import SIMPLE, TOKEN_TTL_S, TokenOptions
 
 
 class NoTokens:
@@ -38,7 +35,7 @@ def open_tokens(
     Raises: ConfigError for keys that can't be read or are none.
     """
     if options.kind == SIMPLE:
-        return SimpleTokens(keys, ttl_s or _TTL_S, now_s, since)
+        return SimpleTokens(keys, ttl_s or TOKEN_TTL_S, now_s, since)
     if not options.kind:
         return NoTokens()
     private_key, public_key = _read(options.private_key), _read(options.public_key)

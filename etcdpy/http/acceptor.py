@@ -12,14 +12,13 @@ Source: spec/v2/config.md section 5, spec/v2/tls.md section 3.
 
 import asyncio
 import errno
-import ipaddress
 import socket
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import cast
 
-from etcdpy.base.addresses import join_host_port
+from etcdpy.base.addresses import join_host_port, plain_ip
 from etcdpy.tls.contexts import HTTP2, ServerTls
 from etcdpy.tls.farewells import say_goodbye, send_alerts_by
 from etcdpy.tls.verification import NotAdmittedError, log_refusal
@@ -242,17 +241,8 @@ class Acceptor:
 
 
 def host_of(address: object) -> str:
-    """Return the host of a socket's address, empty for a unix socket.
-
-    An IPv4 address in IPv6's clothes is IPv4.
-    """
-    if not isinstance(address, tuple):
-        return ""
-    host = str(address[0])
-    ip = ipaddress.ip_address(host.partition("%")[0])
-    if isinstance(ip, ipaddress.IPv6Address) and ip.ipv4_mapped is not None:
-        return str(ip.ipv4_mapped)
-    return host
+    """Return the host of a socket's address, empty for a unix socket."""
+    return plain_ip(address[0]) if isinstance(address, tuple) else ""
 
 
 def _keep_alive(accepted: socket.socket) -> None:

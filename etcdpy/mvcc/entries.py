@@ -19,7 +19,7 @@ Pieces = Generator[bytes | None, None, None]
 Pairs = Generator[list[tuple[bytes, bytes]] | None, None, None]
 
 _KEY: Final = struct.Struct(">qcq")  # revision, place in it
-_TOMBSTONE: Final = b"t"
+TOMBSTONE: Final = b"t"
 
 
 def hashed_entries(store: Store, revision: int, slice_: Slice) -> Pieces:
@@ -121,5 +121,5 @@ def _entry(version: bytes, place: int) -> tuple[bytes, bytes]:
     """Return key and value of a version's entry."""
     key = _KEY.pack(mod_revision(version), b"_", place)
     if is_deletion(version):
-        return key + _TOMBSTONE, sized(b"\x0a", key_of(version))
+        return key + TOMBSTONE, sized(b"\x0a", key_of(version))
     return key, without_head(version)

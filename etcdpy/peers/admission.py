@@ -12,9 +12,9 @@ the last byte.  A member's appends are not: it has read them itself when they we
 """
 
 from collections.abc import Callable, Mapping, Sequence
-from typing import Protocol
 
 from etcdpy.base.errors import PeerError
+from etcdpy.consensus.interfaces import Standing
 from etcdpy.consensus.messages import Entry, EntryKind, Message, MessageKind
 from etcdpy.peers.protocol import Cause, RefusedError
 
@@ -32,22 +32,6 @@ _BY_GUESTS = _BY_LEADERS | {MessageKind.PRE_VOTE, MessageKind.VOTE}
 
 #: By kind of entry: what raises ValueError or PeerError for data that could not be applied.
 DataChecks = Mapping[EntryKind, Callable[[bytes], None]]
-
-
-class Standing(Protocol):
-    """Where this member is; consensus' Status, by shape."""
-
-    @property
-    def term(self) -> int:
-        """The current term."""
-
-    @property
-    def leader_id(self) -> int:
-        """Who leads, 0 when that is not known."""
-
-    @property
-    def last_index(self) -> int:
-        """The last index of the log."""
 
 
 class Admission:

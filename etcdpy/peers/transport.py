@@ -14,9 +14,9 @@ from collections.abc import Callable, Collection, Sequence
 from dataclasses import replace
 from typing import Any, Protocol
 
-from etcdpy.consensus.interfaces import RandomSource
+from etcdpy.consensus.interfaces import RandomSource, Standing
 from etcdpy.consensus.messages import Message, MessageKind, SnapshotRequest
-from etcdpy.peers.admission import Admission, DataChecks, Standing
+from etcdpy.peers.admission import Admission, DataChecks
 from etcdpy.peers.client import PeerClient
 from etcdpy.peers.dialer import HttpDialer
 from etcdpy.peers.logged_once import LoggedOnce

@@ -179,7 +179,7 @@ async def find_endpoints(settings: Settings) -> Sequence[str]:
         )
         if found:
             return [
-                f"{url.partition('://')[0]}://{record.target.removesuffix('.')}:{record.port}"
+                f"{url.partition('://')[0]}://{record.host}:{record.port}"
                 for url, record in found.items()
             ]
     return settings.endpoints

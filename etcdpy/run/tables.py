@@ -8,6 +8,7 @@ from etcdpy.ops import handlers as ops
 from etcdpy.v2 import discovery_service, keys, member_requests, members, stats
 from etcdpy.v2.auth import handlers as auth
 from etcdpy.v2.routes import Others, Route, Routes
+from etcdpy.v3.comparing import HASH_PATH
 from etcdpy.v3.gateway.paths import PREFIXES as GATEWAY_PREFIXES
 
 _FOR_METRICS = {
@@ -37,7 +38,7 @@ _DISCOVERY = {discovery_service.PATH: Route(discovery_service.make_token, b"GET"
 _FOR_PEERS = {
     b"/version": Route(ops.get_version, b"GET"),
     b"/members": Route(members.get_peer_members, b"GET"),
-    b"/members/hashkv": Route(ops.get_checksum, b"GET"),
+    HASH_PATH.encode(): Route(ops.get_checksum, b"GET"),
     b"/raft": Route(Others.PEERS, b"POST"),
     b"/raft/probing": Route(ops.get_probing, b"GET,POST,PUT,DELETE,HEAD,PATCH,OPTIONS"),
     b"/raft/snapshot": Route(Others.PEERS, b"POST"),

@@ -22,6 +22,7 @@ from etcdpy.base.machine import Machine, Row
 from etcdpy.clustering.membership import apply_change, change_to_add
 from etcdpy.consensus.messages import ConfState, SnapshotMeta
 from etcdpy.mvcc import snapshot_content as rows
+from etcdpy.mvcc.entries import TOMBSTONE
 from etcdpy.mvcc.machine import Keys
 from etcdpy.mvcc.rights import Permission
 from etcdpy.mvcc.store import FIRST_REVISION, NEVER
@@ -39,7 +40,6 @@ from etcdpy.tree.machine import TreeMachine
 from etcdpy.tree.tree import Tree
 
 _REVISION: Final = struct.Struct(">qxq")
-_TOMBSTONE: Final = b"t"
 _DIGEST_BYTES: Final = 32
 #: A file of whole pages has none.
 _PAGE_UNIT: Final = 512
@@ -167,7 +167,7 @@ def _changes_in(file: BoltFile) -> Iterator[_Changes]:
         found: list[tuple[int, bytes]] = []
         for key, value in group:
             place: int = _REVISION.unpack_from(key)[1]
-            if key.endswith(_TOMBSTONE) and len(key) > _REVISION.size:
+            if key.endswith(TOMBSTONE) and len(key) > _REVISION.size:
                 found.append((place, new_deletion(KeyValue.FromString(value).key, revision)))
             elif value:
                 found.append((place, sized(b"\x12", value)))

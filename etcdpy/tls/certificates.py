@@ -8,13 +8,12 @@ Source: spec/v2/tls.md sections 3 and 4; RFC 5280 section 5.1, RFC 6125 section 
 """
 
 import base64
-import ipaddress
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from etcdpy.base.addresses import is_ip
+from etcdpy.base.addresses import is_ip, plain_ip
 
 _PEM = re.compile(rb"-----BEGIN X509 CRL-----(.*?)-----END X509 CRL-----", re.DOTALL)
 _HOST = re.compile(r"[a-z0-9_](?:[a-z0-9_.-]*[a-z0-9_.])?")
@@ -130,14 +129,11 @@ def _expect(is_so: bool) -> None:
 
 
 def _plain_ip(text: str) -> str:
-    """Return an address in its one short form."""
+    """Return an address in its one short form, what is none as it is."""
     try:
-        address = ipaddress.ip_address(text.strip())
+        return plain_ip(text.strip())
     except ValueError:
         return text
-    if isinstance(address, ipaddress.IPv6Address) and address.ipv4_mapped is not None:
-        return str(address.ipv4_mapped)
-    return str(address)
 
 
 def _is_match(pattern: str, host: str) -> bool:

@@ -6,18 +6,12 @@ Source: spec/v2/members.md section 3.2, spec/v2/auth.md section 3.4.
 import logging
 
 from etcdpy.clustering.reconfiguration import NOT_ENOUGH_STARTED, UNHEALTHY
+from etcdpy.clustering.timeout_causes import CONNECTION_LOST, LEADER_FAILED
 
 _log = logging.getLogger("etcdpy.etcdserver.api.etcdhttp")
 
 # The causes that etcd expects; it says of any other that it did not.
-_EXPECTED_CAUSES = frozenset(
-    (
-        NOT_ENOUGH_STARTED,
-        UNHEALTHY,
-        "etcdserver: request timed out, possibly due to connection lost",
-        "etcdserver: request timed out, possibly due to previous leader failure",
-    )
-)
+_EXPECTED_CAUSES = (NOT_ENOUGH_STARTED, UNHEALTHY, CONNECTION_LOST.decode(), LEADER_FAILED.decode())
 
 
 def note(cause: str) -> None:

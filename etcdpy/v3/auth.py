@@ -12,6 +12,7 @@ from typing import Any, Final
 
 from etcdpy.base.errors import EtcdError
 from etcdpy.base.grpc_codes import Code
+from etcdpy.credentials.passwords import PASSWORD_BYTES_MAX
 from etcdpy.credentials.signed_tokens import VerifyOnlyError
 from etcdpy.credentials.simple_tokens import NOBODY, Bearer, SimpleTokens, digest_of
 from etcdpy.http.http2.calls import Call
@@ -32,9 +33,6 @@ from etcdpy.pb.refusals import (
 from etcdpy.v3.calls import Desk, Proposal, Unary
 from etcdpy.v3.failures import NOT_CAPABLE, failure_of
 from etcdpy.v3.messages import parse
-
-#: Of a password: bcrypt takes no more.
-PASSWORD_BYTES_MAX: Final = 72
 
 _TOO_LONG: Final = "bcrypt: password length exceeds 72 bytes"
 _NO_PASSWORD: Final = "auth: authentication failed, password was given for no password user"

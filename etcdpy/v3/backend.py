@@ -4,6 +4,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import NamedTuple, Protocol
 
 from etcdpy.clustering.reconfiguration import Reconfiguration
+from etcdpy.consensus.interfaces import Standing
 from etcdpy.credentials.secrets import Waiter as PasswordWaiter
 from etcdpy.credentials.tokens import Tokens
 from etcdpy.mvcc.command import Command
@@ -38,26 +39,6 @@ class Retention(NamedTuple):
     revisions: int = 0
 
 
-class RaftPlace(Protocol):
-    """Where the member stands in its log now."""
-
-    @property
-    def term(self) -> int:
-        """The current term."""
-
-    @property
-    def leader_id(self) -> int:
-        """Who leads, 0 when that is not known."""
-
-    @property
-    def commit(self) -> int:
-        """The last index known to be committed."""
-
-    @property
-    def applied(self) -> int:
-        """The last index that is applied."""
-
-
 class PasswordChecks(Protocol):
     """What takes long with passwords, done aside; see `credentials.secrets`."""
 
@@ -80,7 +61,7 @@ class Backend(Protocol):
         """The member's own id."""
 
     @property
-    def raft(self) -> RaftPlace:
+    def raft(self) -> Standing:
         """Where it stands: the same object for ever, always current."""
 
     @property

@@ -25,7 +25,7 @@ from etcdpy.v3.hashing import hash_history
 
 log = logging.getLogger("etcdpy.etcdserver")
 
-PATH: Final = "/members/hashkv"
+HASH_PATH: Final = "/members/hashkv"
 _ANSWER_BYTES_MAX: Final = 4096
 
 
@@ -107,7 +107,7 @@ class Comparison:
 
     async def _ask(self, client: PeerClient, peer: Peer, revision: int) -> Checksum | None:
         """Return a peer's checksum, None when it does not tell."""
-        url = f"{peer.current_url}{PATH}?revision={revision}"
+        url = f"{peer.current_url}{HASH_PATH}?revision={revision}"
         found = await client.find(url, self._timeout_s, _ANSWER_BYTES_MAX)
         try:
             answer = json.loads(found or b"")

@@ -66,9 +66,7 @@ class Subscription:
     ) -> None:
         self.id_field = number_field(b"\x10", id_)
         self.interval = interval_of(request)
-        self.wishes = WITH_FORMER if request.prev_kv else 0
-        for kind in request.filters:
-            self.wishes |= _WISHES.get(kind, 0)
+        self.wishes = wishes_of(request)
         self.wants_progress = request.progress_notify
         self.is_in_parts = request.fragment
         self.has_heard = False
@@ -181,6 +179,14 @@ class Subscription:
 def interval_of(request: rpc_pb2.WatchCreateRequest) -> KeyInterval:
     """Return which keys are watched; an empty key is the first that there can be."""
     return KeyInterval(request.key or b"\0", request.range_end)
+
+
+def wishes_of(request: rpc_pb2.WatchCreateRequest) -> int:
+    """Return which events are wanted, and what of them."""
+    wishes = WITH_FORMER if request.prev_kv else 0
+    for kind in request.filters:
+        wishes |= _WISHES.get(kind, 0)
+    return wishes
 
 
 def cut(events: list[bytes], size_max: int) -> Iterator[tuple[list[bytes], bool]]:

@@ -16,7 +16,6 @@ from typing import Final
 
 from etcdpy.base.grpc_codes import Code
 from etcdpy.http.http2.calls import Call
-from etcdpy.mvcc.audience import NO_DELETES, NO_PUTS, WITH_FORMER
 from etcdpy.pb import rpc_pb2
 from etcdpy.pb.interval import KeyInterval
 from etcdpy.pb.wire import number_field, sized
@@ -25,7 +24,7 @@ from etcdpy.proxy.grpc.members import Cluster, OpenCall
 from etcdpy.proxy.grpc.news import News
 from etcdpy.proxy.grpc.passing import fields_of
 from etcdpy.v3.failures import NO_LEADER
-from etcdpy.v3.subscriptions import CANCELED, FRAGMENT, cut
+from etcdpy.v3.subscriptions import CANCELED, FRAGMENT, cut, wishes_of
 
 log = logging.getLogger("etcdpy.grpcproxy")
 
@@ -45,10 +44,6 @@ _WATCH: Final = "/etcdserverpb.Watch/Watch"
 _PROGRESS: Final = rpc_pb2.WatchRequest(
     progress_request=rpc_pb2.WatchProgressRequest()
 ).SerializeToString()
-_WISHES: Final = {
-    rpc_pb2.WatchCreateRequest.NOPUT: NO_PUTS,
-    rpc_pb2.WatchCreateRequest.NODELETE: NO_DELETES,
-}
 
 #: What is watched: the first key and the end, as a client says it.
 Keys = tuple[bytes, bytes]
@@ -76,9 +71,7 @@ class Watcher:
         self.id_field = number_field(b"\x10", id_)
         self.keys: Keys = (request.key or b"\0", request.range_end)
         self.since = request.start_revision
-        self.wishes = WITH_FORMER if request.prev_kv else 0
-        for kind in request.filters:
-            self.wishes |= _WISHES.get(kind, 0)
+        self.wishes = wishes_of(request)
         self.wants_progress = request.progress_notify
         self.is_in_parts = request.fragment
         self.shared: SharedWatch | None = None

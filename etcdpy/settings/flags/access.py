@@ -20,7 +20,7 @@ SIGN_METHODS = frozenset(
     f"{kind}{bits}" for kind in ("ES", "HS", "PS", "RS") for bits in (256, 384, 512)
 )
 
-_TOKEN_TTL_S = 300
+TOKEN_TTL_S = 300
 _COST, _COST_MIN, _COST_MAX = 10, 4, 31
 _INVALID = "auth: invalid auth options"
 
@@ -46,9 +46,9 @@ class AccessSettings:
         bound="`jwt,sign-method=RS256,priv-key=FILE`; empty: nobody can log in",
     )
     auth_token_ttl_s = Setting(
-        _TOKEN_TTL_S,
+        TOKEN_TTL_S,
         "How long a simple token counts after it was used.",
-        bound=f"0 means {_TOKEN_TTL_S}",
+        bound=f"0 means {TOKEN_TTL_S}",
     )
     bcrypt_cost = Setting(
         _COST,
