@@ -19,7 +19,7 @@ from itertools import groupby
 from etcdpy import ETCD_VERSION, __version__
 from etcdpy.base import logs, system
 from etcdpy.base.errors import ConfigError, FatalError, StartRefusedError
-from etcdpy.run import log_outputs, process, restoring
+from etcdpy.run import log_outputs, member_process, restoring
 from etcdpy.settings import sources
 from etcdpy.settings.config import FIELDS, Config
 from etcdpy.settings.flags.ignored import WITHOUT_EFFECT
@@ -30,7 +30,7 @@ from etcdpy.startup.discovery import DiscoveryError, explain
 log = logging.getLogger("etcdpy.etcdmain")
 
 #: The modules of commands with flags of their own, by their first word.
-SUBCOMMANDS = {"gateway": "etcdpy.run.gateway", "grpc-proxy": "etcdpy.run.grpc_proxy"}
+SUBCOMMANDS = {"gateway": "etcdpy.run.gateway", "grpc-proxy": "etcdpy.run.grpc_proxy_command"}
 
 USAGE = """Usage:
 
@@ -159,7 +159,7 @@ def _start(config: Config, backup: restoring.Backup | None) -> int:
     for text in version_lines():
         log.info("%s", text)
     try:
-        return process.run(config) if backup is None else restoring.run(config, backup)
+        return member_process.run(config) if backup is None else restoring.run(config, backup)
     except DiscoveryError as refusal:
         explain(refusal, url=config.discovery, name=config.name, data_dir=config.data_dir)
         return refusal.exit_code

@@ -18,7 +18,7 @@ import pytest
 
 from etcdpy import ETCD_VERSION, cli
 from etcdpy.base.errors import ConfigError, FatalError
-from etcdpy.run import process
+from etcdpy.run import member_process
 from etcdpy.settings.config import FIELDS, Config
 from tests.harness.originals import find_original
 from tests.harness.reference import as_plain, comparable
@@ -61,7 +61,7 @@ def started(monkeypatch: pytest.MonkeyPatch) -> list[Config]:
         configs.append(config)
         return 0
 
-    monkeypatch.setattr(process, "run", run)
+    monkeypatch.setattr(member_process, "run", run)
     return configs
 
 
@@ -229,14 +229,14 @@ def test_what_stops_a_member_ends_as_one_critical_line(
     def fail(_config: Config) -> int:
         raise refusal
 
-    monkeypatch.setattr(process, "run", fail)
+    monkeypatch.setattr(member_process, "run", fail)
     outcome = run()
     assert outcome.code == code
     assert outcome.err_lines[-1] == "C | etcdmain: why"
 
 
 def test_the_members_exit_code_is_the_commands(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(process, "run", lambda _config: 3)
+    monkeypatch.setattr(member_process, "run", lambda _config: 3)
     assert run().code == 3
 
 

@@ -2,7 +2,7 @@
 
 The truth about members is rows of the tree, and three things must follow each change of them: whom
 the transport dials, what this member says of itself, and whether it is a member at all.  What a
-change asks for is `reconfiguration`'s, what it does to rows `membership`'s.
+change asks for is `reconfiguration`'s, what it does to rows `conf_changes`'.
 Source: spec/v2/members.md section 5.
 """
 
@@ -10,7 +10,7 @@ import asyncio
 from collections.abc import Sequence
 
 from etcdpy import ETCD_VERSION
-from etcdpy.clustering.membership import apply_change, peer_urls_of
+from etcdpy.clustering.conf_changes import apply_change, peer_urls_of
 from etcdpy.consensus.messages import ConfChange, ConfChangeKind
 from etcdpy.peers.transport import PeerTransport
 from etcdpy.tree import members

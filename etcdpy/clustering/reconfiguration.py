@@ -2,7 +2,7 @@
 
 Here an operator's wish can cost the quorum: what etcd's strict check asks is asked of this member's
 own connections, before anything is proposed.  What a change does once it is committed is
-`membership`'s.
+`conf_changes`'.
 Source: spec/v2/members.md sections 1, 3.2 and 4.
 """
 
@@ -14,14 +14,14 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace
 
 from etcdpy.base.errors import EtcdError, ReconfigurationError
-from etcdpy.clustering.identity import derive_member_id
-from etcdpy.clustering.membership import (
+from etcdpy.clustering.conf_changes import (
     change_to_add,
     change_to_remove,
     change_to_update,
     show_member,
     token_of,
 )
+from etcdpy.clustering.identity import derive_member_id
 from etcdpy.consensus.messages import ConfChange
 from etcdpy.consensus.quorum import majority
 from etcdpy.tree import members

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from etcdpy import ETCD_VERSION
 from etcdpy.base.errors import EtcdError, FatalError
 from etcdpy.base.logs import NOTICE
-from etcdpy.base.versions import MIN_CLUSTER_VERSION, parse_release, without_patch
+from etcdpy.base.releases import MIN_CLUSTER_VERSION, parse_release, without_patch
 
 log = logging.getLogger("etcdpy.etcdserver")
 membership_log = logging.getLogger("etcdpy.etcdserver.membership")

@@ -12,7 +12,7 @@ from typing import Any, Final
 
 from etcdpy.base.errors import ConfigError
 from etcdpy.credentials.simple_tokens import Bearer
-from etcdpy.settings.flags.access import TOKEN_TTL_S
+from etcdpy.settings.flags.tokens import TOKEN_TTL_S
 
 _REVISION_MAX: Final = 1 << 63
 

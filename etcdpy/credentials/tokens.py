@@ -9,7 +9,7 @@ from etcdpy.credentials.signed_tokens import SignedTokens
 from etcdpy.credentials.simple_tokens import Bearer, SimpleTokens
 from etcdpy.mvcc.machine import Keys
 from etcdpy.pb.refusals import LOGIN_FAILED, RefusedError
-from etcdpy.settings.flags.access import SIMPLE, TOKEN_TTL_S, TokenOptions
+from etcdpy.settings.flags.tokens import SIMPLE, TOKEN_TTL_S, TokenOptions
 
 
 class NoTokens:

@@ -87,7 +87,7 @@ class Invocation:
         if domain := self.options.text("discovery-srv"):
             name = self.options.text("discovery-srv-name")
             is_plain_taken = self.options.is_on("insecure-discovery")
-            find = import_module("etcdpy.ctl.discovery").find
+            find = import_module("etcdpy.ctl.domain").find
             found: list[str] = find(domain, name, is_plain_taken=is_plain_taken)
             return found or list(endpoints)
         return list(endpoints)

@@ -18,7 +18,7 @@ from etcdpy.http.exchange import Exchange
 from etcdpy.http.heads import Head, HeadReader
 from etcdpy.http.limit_tracking import Limit
 from etcdpy.http.receiver import BodyPart, Receiver, Refusal
-from etcdpy.http.sending import StallWatch
+from etcdpy.http.stalls import StallWatch
 from etcdpy.http.wire import Framing, Response
 
 if TYPE_CHECKING:

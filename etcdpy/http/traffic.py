@@ -7,9 +7,9 @@ Source: spec/v2/observability.md section 4 (`etcd_http_…`).
 
 from collections import Counter
 
-from etcdpy.base.metrics import HTTP_BUCKETS, Histogram
+from etcdpy.base.histograms import HTTP_BUCKETS, Histogram
 from etcdpy.http.limit_tracking import Reached
-from etcdpy.http.slowness import SlowLog
+from etcdpy.http.slow_log import SlowLog
 
 #: What a quorum read is called.
 QUORUM_GET = "QGET"

@@ -6,7 +6,7 @@ They are each member's own and go on when its keys are replaced.  Whoever has a 
 from typing import Final
 
 from etcdpy.base.durations import NS_PER_MS
-from etcdpy.base.metrics import Buckets, Histogram
+from etcdpy.base.histograms import Buckets, Histogram
 
 #: The bounds of etcd's metrics, in seconds: checksums, backups, defragmentations; then in
 #: milliseconds: a compaction's slices and the whole of it; and leases' seconds.

@@ -10,8 +10,8 @@ import os
 import time
 
 from etcdpy.base.durations import format_duration
+from etcdpy.base.histograms import DISK_BUCKETS, Histogram
 from etcdpy.base.logs import fields
-from etcdpy.base.metrics import DISK_BUCKETS, Histogram
 from etcdpy.consensus.interfaces import Flusher
 from etcdpy.store.files import OsFiles, UnsyncedFiles
 from etcdpy.store.segments import SEGMENT_SUFFIX

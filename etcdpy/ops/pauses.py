@@ -11,7 +11,7 @@ import time
 from collections.abc import Callable
 
 from etcdpy.base.durations import NS_PER_S, format_duration
-from etcdpy.base.metrics import Buckets, Histogram
+from etcdpy.base.histograms import Buckets, Histogram
 
 log = logging.getLogger("etcdpy.etcdserver")
 

@@ -15,7 +15,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from typing import Any, Protocol
 
-from etcdpy.base.metrics import ROUND_TRIP_BUCKETS, Histogram
+from etcdpy.base.histograms import ROUND_TRIP_BUCKETS, Histogram
 from etcdpy.consensus.interfaces import RandomSource
 from etcdpy.consensus.messages import Message
 from etcdpy.peers.dialer import HttpDialer

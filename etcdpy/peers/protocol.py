@@ -25,8 +25,8 @@ from enum import StrEnum
 
 from etcdpy.base.errors import PeerError
 from etcdpy.base.levels import V2
+from etcdpy.base.releases import MIN_CLUSTER_VERSION, parse_release
 from etcdpy.base.urls import UrlError, parse_urls
-from etcdpy.base.versions import MIN_CLUSTER_VERSION, parse_release
 from etcdpy.consensus.codec import ENTRY_BYTES_MAX
 
 PROTOCOL_VERSION = 2

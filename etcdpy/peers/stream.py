@@ -23,8 +23,8 @@ from typing import NamedTuple, Protocol
 
 from etcdpy.base.durations import NS_PER_S
 from etcdpy.base.errors import PeerError
+from etcdpy.base.histograms import Histogram
 from etcdpy.base.levels import V3
-from etcdpy.base.metrics import Histogram
 from etcdpy.consensus.codec import decode_messages
 from etcdpy.consensus.messages import Message, MessageKind
 from etcdpy.peers.frames import ANSWER_BYTES_MAX, HEAD_BYTES, FrameDecoder, FrameEncoder, FrameKind

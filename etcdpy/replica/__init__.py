@@ -8,7 +8,7 @@ here knows what one of them holds.
     apply        committed entries to their machines, in order, and results to who waits
     level        which release's commands are in force; raised by an entry of its own
     raising      the leader's part of that; `data_format` is the data directory's
-    snapshotter  all machines' rows to the disk; `received` and `restoring` are the way back
+    snapshotter  all machines' rows to the disk; `received` and `snapshot_restore` lead back
 
 The order of a write: `Proposer.propose`; consensus; `Applications.apply`, in which the machine's
 `apply` gives a result or says that it is unfinished; `Outcome.set_result`; `tell_watchers`.

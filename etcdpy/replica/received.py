@@ -15,7 +15,7 @@ from typing import Any, NamedTuple
 
 from etcdpy.base.errors import ContentError, NoRoomError, PeerError
 from etcdpy.consensus.messages import HardState, SnapshotMeta
-from etcdpy.replica.restoring import Restorers, restore
+from etcdpy.replica.snapshot_restore import Restorers, restore
 from etcdpy.store.snapshot_file import FIRST_VERSION, FORMAT_VERSIONS, PackedRows
 from etcdpy.store.snapshot_reader import SnapshotReader
 from etcdpy.store.snapshot_writer import SnapshotWriter

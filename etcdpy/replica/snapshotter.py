@@ -14,8 +14,8 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from etcdpy.base.errors import EtcdError, FatalError
+from etcdpy.base.histograms import DISK_BUCKETS, Histogram
 from etcdpy.base.machine import Capture, Machine
-from etcdpy.base.metrics import DISK_BUCKETS, Histogram
 from etcdpy.consensus.driver import Driver
 from etcdpy.consensus.messages import SnapshotMeta
 from etcdpy.replica.spool import Spool

@@ -10,7 +10,7 @@ import random
 import secrets
 
 from etcdpy.clustering.clocks import ClockWatch, WallClock
-from etcdpy.clustering.failover import EarlyElection
+from etcdpy.clustering.early_election import EarlyElection
 from etcdpy.clustering.first_election import hurry_first_election
 from etcdpy.clustering.handover import hand_over
 from etcdpy.clustering.members import Cluster

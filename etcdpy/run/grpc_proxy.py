@@ -1,81 +1,249 @@
-"""`etcdpy grpc-proxy`: its flags, its help and its refusals, which are etcd's.
+"""One gRPC proxy as one process: what it is built of, its event loop, its signals and its end.
 
+The order of the start is etcd's: the listener, then the members' TLS and endpoints.
 Source: spec/v3/gateway.md section 6.
 """
 
+import asyncio
 import logging
-import sys
+import signal
 from collections.abc import Sequence
+from contextlib import ExitStack
+from pathlib import Path
+from typing import Final
 
 from etcdpy.base import logs
+from etcdpy.base.collector import collect_seldom
 from etcdpy.base.errors import ConfigError
-from etcdpy.proxy.domain import StartError
+from etcdpy.base.readiness import notify_systemd
+from etcdpy.base.system import catch_signals, client_descriptors, end_by, log_signal, run_on_loop
+from etcdpy.http.acceptor import Listener
+from etcdpy.http.http2.client import Pings
+from etcdpy.http.http2.server import STREAMS_MAX, Grpc, GrpcLimits
+from etcdpy.http.listeners import close_listeners, listen_tcp, open_listeners
+from etcdpy.ops.metrics.exposition import render
+from etcdpy.pb import rpc_pb2
+from etcdpy.proxy.domain import find_proven
+from etcdpy.proxy.grpc.cluster import Registry
+from etcdpy.proxy.grpc.members import Cluster, Members
+from etcdpy.proxy.grpc.metrics import GRPC_PROXY, Parts
+from etcdpy.proxy.grpc.namespace import Namespace
+from etcdpy.proxy.grpc.ordering import Ordered
+from etcdpy.proxy.grpc.server import GrpcProxy
+from etcdpy.proxy.grpc.services import Shared, methods_of
 from etcdpy.proxy.grpc.settings import Settings
-from etcdpy.run import grpc_proxying
-from etcdpy.run.subcommands import Subcommand, flags_of
+from etcdpy.run.serving import complete_services
+from etcdpy.tls.contexts import ClientTls, ServerTls
+from etcdpy.tls.settings import TlsError, TlsSettings
 
 log = logging.getLogger("etcdpy.grpcproxy")
 
-_START_FLAGS = """\
-      --advertise-client-url string             advertise address to register (must be reachable by client) (default "127.0.0.1:23790")
-      --auto-tls                                proxy TLS using generated certificates
-      --cacert string                           verify certificates of TLS-enabled secure etcd servers using this CA bundle
-      --cert string                             identify secure connections with etcd servers using this TLS certificate file
-      --cert-file string                        identify secure connections to the proxy using this TLS certificate file
-      --client-crl-file string                  proxy client certificate revocation list file.
-      --data-dir string                         Data directory for persistent data (default "default.proxy")
-      --debug                                   Enable debug-level logging for grpc-proxy.
-      --dial-keepalive-time duration            keepalive time for client(grpc-proxy) connections (default 0, disable).
-      --dial-keepalive-timeout duration         keepalive timeout for client(grpc-proxy) connections (default 20s). (default 20s)
-      --discovery-srv string                    domain name to query for SRV records describing cluster endpoints
-      --discovery-srv-name string               service name to query when using DNS discovery
-      --enable-pprof                            Enable runtime profiling data via HTTP server. Address is at client URL + "/debug/pprof/"
-      --endpoints strings                       comma separated etcd cluster endpoints (default [127.0.0.1:2379])
-      --endpoints-auto-sync-interval duration   etcd endpoints auto sync interval (disabled by default)
-      --experimental-leasing-prefix string      leasing metadata prefix for disconnected linearized reads.
-      --experimental-serializable-ordering      Ensure serializable reads have monotonically increasing store revisions across endpoints.
-      --grpc-keepalive-interval duration        Frequency duration of server-to-client ping to check if a connection is alive (0 to disable). (default 2h0m0s)
-      --grpc-keepalive-min-time duration        Minimum interval duration that a client should wait before pinging proxy. (default 5s)
-      --grpc-keepalive-timeout duration         Additional duration of wait before closing a non-responsive connection (0 to disable). (default 20s)
-  -h, --help                                    help for start
-      --insecure-discovery                      accept insecure SRV records
-      --insecure-skip-tls-verify                skip authentication of etcd server TLS certificates (CAUTION: this option should be enabled only for testing purposes)
-      --key string                              identify secure connections with etcd servers using this TLS key file
-      --key-file string                         identify secure connections to the proxy using this TLS key file
-      --listen-addr string                      listen address (default "127.0.0.1:23790")
-      --listen-cipher-suites strings            Comma-separated list of supported TLS cipher suites between client/proxy (empty will be auto-populated by Go).
-      --max-concurrent-streams uint32           Maximum concurrent streams that each client can open at a time. (default 4294967295)
-      --max-recv-bytes int                      message receive limits in bytes (default value is math.MaxInt32) (default 2147483647)
-      --max-send-bytes int                      message send limits in bytes (default value is 1.5 MiB) (default 1572864)
-      --metrics-addr string                     listen for endpoint /metrics requests on an additional interface
-      --namespace string                        string to prefix to all keys for namespacing requests
-      --permit-without-stream                   Enable client(grpc-proxy) to send keepalive pings even with no active RPCs.
-      --resolver-prefix string                  prefix to use for registering proxy (must be shared with other grpc-proxy members)
-      --resolver-ttl int                        specify TTL, in seconds, when registering proxy endpoints
-      --self-signed-cert-validity uint          The validity period of the proxy certificates, unit is year (default 1)
-      --trusted-ca-file string                  verify certificates of TLS-enabled secure proxy using this CA bundle
-"""  # noqa: E501 - etcd's lines
+#: What a client may send in one message, as with every server of grpc-go that sets nothing.
+MESSAGE_BYTES_MAX: Final = 4 * 1024 * 1024
+#: Members are asked for a sign of life no more often, as by every client of grpc-go.
+PING_INTERVAL_MIN_S: Final = 10.0
 
 
-FLAGS = flags_of(_START_FLAGS, Settings)
-COMMAND = Subcommand(
-    "grpc-proxy", "grpc-proxy related command", "start the grpc proxy", _START_FLAGS, FLAGS
-)
+def run(settings: Settings) -> int:
+    """Run a proxy until a signal ends it; return the exit code.
+
+    Raises: ConfigError where it can't start.
+    """
+    settings.check()
+    connections_max = client_descriptors()
+    collect_seldom()
+    listening = secure_clients(settings)
+    listener = Listener(
+        listen_tcp(settings.listen_addr), is_plain=listening is None, is_tls=listening is not None
+    )
+    with ExitStack() as stack:
+        stack.callback(close_listeners, [listener])
+        address = logs.fields(address=settings.listen_addr)
+        log.info("listening for gRPC proxy client requests", extra=address)
+        dialing = _secure_members(settings)
+        received = run_on_loop(_live(settings, listener, listening, dialing, connections_max))
+    return end_by(received)
 
 
-def run(arguments: Sequence[str]) -> int:
-    """Run the command whose words follow `grpc-proxy`; return the exit code."""
-    return COMMAND.run(arguments, lambda values: _start(Settings(**values)))
-
-
-def _start(settings: Settings) -> int:
-    """Serve until a signal ends the process; return the exit code of a refusal."""
-    logs.setup("zap", "debug" if settings.debug else "info")
-    if settings.enable_pprof:
-        log.warning("--enable-pprof has no effect: it profiles programs that are written in Go")
+async def _live(
+    settings: Settings,
+    listener: Listener,
+    listening: ServerTls | None,
+    dialing: ClientTls | None,
+    connections_max: int,
+) -> signal.Signals:
+    """Serve until a signal comes; return it.  Raises: ConfigError."""
+    endpoints = await find_endpoints(settings)
     try:
-        return grpc_proxying.run(settings)
-    except ConfigError as refusal:
-        is_on_stdout = isinstance(refusal, StartError) and refusal.is_on_stdout
-        print(refusal, file=sys.stdout if is_on_stdout else sys.stderr)
-    return 1
+        members = Members(
+            endpoints,
+            None if dialing is None else dialing.context,
+            sent_bytes_max=settings.max_send_bytes,
+            received_bytes_max=settings.max_recv_bytes,
+            pings=pings_of(settings),
+        )
+    except ValueError as error:
+        raise ConfigError(str(error)) from None
+    cluster: Cluster = Ordered(members) if settings.experimental_serializable_ordering else members
+    if settings.namespace:
+        cluster = Namespace(cluster, settings.namespace.encode("utf-8", "surrogateescape"))
+    own, prefix = settings.advertise_client_url, settings.resolver_prefix
+    # Who the proxies are; without it clients are told of the members.
+    registry = Registry(cluster, prefix, own, settings.resolver_ttl_s) if own else None
+    parts = Parts(Shared(cluster))
+    grpc, port = complete_services(methods_of(parts.shared, registry), limits_of(settings))
+    caller = port.connect()
+
+    def make_server(served: Grpc | None) -> GrpcProxy:
+        return GrpcProxy(
+            served,
+            caller,
+            lambda: render(GRPC_PROXY, parts),
+            connections_max,
+            endpoints=lambda: members.endpoints,
+            tls=dialing,
+        )
+
+    parts.server = make_server(grpc)
+    servers = [parts.server]
+    tasks = []
+    if prefix and registry is not None:
+        tasks.append(asyncio.create_task(registry.run()))
+    if interval_s := settings.endpoints_auto_sync_interval_s:
+        tasks.append(asyncio.create_task(_follow_members(members, interval_s)))
+    try:
+        if settings.metrics_addr:
+            servers.append(make_server(None))
+            await servers[1].start(open_listeners([settings.metrics_addr]), listening)
+            address = logs.fields(address=settings.metrics_addr)
+            log.info("gRPC proxy listening for metrics", extra=address)
+        await parts.server.start([listener], listening)
+        log.info("started gRPC proxy", extra=logs.fields(address=settings.listen_addr))
+        notify_systemd()
+        received = await catch_signals()
+        log_signal(received)
+        return received
+    finally:
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)
+        for server in servers:
+            await server.stop()
+        caller.close()
+        await members.close()
+
+
+def limits_of(settings: Settings) -> GrpcLimits:
+    """Return the bounds of clients; 0 stands for what there is without the flag, as in grpc-go."""
+    return GrpcLimits(
+        message_bytes_max=MESSAGE_BYTES_MAX,
+        streams_max=min(settings.max_concurrent_streams or STREAMS_MAX, STREAMS_MAX),
+        ping_min_s=settings.grpc_keepalive_min_time_s,
+        idle_s=settings.grpc_keepalive_interval_s or GrpcLimits().idle_s,
+        answer_s=settings.grpc_keepalive_timeout_s or GrpcLimits().answer_s,
+    )
+
+
+def pings_of(settings: Settings) -> Pings | None:
+    """Return how members are asked whether they are there, None where they are not."""
+    if not settings.dial_keepalive_time_s:
+        return None
+    interval_s = max(settings.dial_keepalive_time_s, PING_INTERVAL_MIN_S)
+    answer_s = settings.dial_keepalive_timeout_s or Settings().dial_keepalive_timeout_s
+    return Pings(interval_s, answer_s, settings.permit_without_stream)
+
+
+async def _follow_members(members: Members, interval_s: float) -> None:
+    """Ask again and again who the members are, and go to these."""
+    while True:
+        await asyncio.sleep(interval_s)
+        answer = await members.call("/etcdserverpb.Cluster/MemberList", b"", timeout_s=interval_s)
+        if answer.status.is_ok:
+            found = rpc_pb2.MemberListResponse.FromString(answer.message).members
+            urls = [url for member in found if not member.isLearner for url in member.clientURLs]
+            if urls:
+                try:
+                    await members.replace(urls)
+                except ValueError as error:
+                    log.warning("the endpoints are kept, for the members say: %s", error)
+
+
+async def find_endpoints(settings: Settings) -> Sequence[str]:
+    """Return where the members are.  Raises: StartError."""
+    if settings.discovery_srv:
+        found = await find_proven(
+            settings.discovery_srv,
+            settings.discovery_srv_name,
+            settings.cacert,
+            is_insecure=settings.insecure_discovery,
+        )
+        if found:
+            return [
+                f"{url.partition('://')[0]}://{record.host}:{record.port}"
+                for url, record in found.items()
+            ]
+    return settings.endpoints
+
+
+# TLS
+
+
+def secure_clients(settings: Settings) -> ServerTls | None:
+    """Return the TLS of the listeners, None for none.  Raises: ConfigError."""
+    cert_file, key_file = settings.cert_file, settings.key_file
+    if not (cert_file or key_file or settings.trusted_ca_file):
+        if not settings.auto_tls:
+            return None
+        # Only who asks for it waits for the large package that it needs.
+        from etcdpy.tls.self_signed import make_self_signed  # noqa: PLC0415
+
+        directory = Path(settings.data_dir) / "fixtures" / "proxy"
+        made = make_self_signed(
+            directory, [settings.listen_addr], settings.self_signed_cert_validity
+        )
+        cert_file, key_file = str(made.cert), str(made.key)
+    files = TlsSettings(
+        cert_file=cert_file,
+        key_file=key_file,
+        trusted_ca_file=settings.trusted_ca_file,
+        crl_file=settings.client_crl_file,
+        cipher_suites=settings.listen_cipher_suites,
+    )
+    log.info("gRPC proxy server TLS", extra=logs.fields(tls_info=str(files)))
+    return ServerTls(files, has_http2=True)
+
+
+def _secure_members(settings: Settings) -> ClientTls | None:
+    """Return the TLS with which members are dialled, None for none.  Raises: ConfigError."""
+    is_any_trusted = settings.insecure_skip_tls_verify
+    if not (settings.cert or settings.key or settings.cacert or is_any_trusted):
+        return None
+    files = TlsSettings(
+        cert_file=settings.cert,
+        key_file=settings.key,
+        trusted_ca_file=settings.cacert,
+        is_self_signed=is_any_trusted,
+    )
+    if is_any_trusted:
+        log.warning(
+            "--insecure-skip-tls-verify was given: whoever answers at an endpoint is taken for a"
+            " member; this is for tests only"
+        )
+    tls = ClientTls(files)
+    tls.check()
+    _refuse_user(settings.cert)
+    log.info("gRPC proxy client TLS", extra=logs.fields(tls_info=str(files)))
+    return tls
+
+
+def _refuse_user(path: str) -> None:
+    """Refuse a certificate that names a user: clients without a token would be taken for it.
+
+    Raises: TlsError.
+    """
+    if path:
+        from etcdpy.tls.own_name import find_common_name  # noqa: PLC0415 - as above
+
+        name = find_common_name(path)
+        if name:
+            raise TlsError(f"cert has non empty Common Name ({name}): {path}")

@@ -31,12 +31,12 @@ from etcdpy.settings.config import Config
 from etcdpy.startup.bootstrap import StartUp
 from etcdpy.startup.securing import NO_TLS, MemberTls
 from etcdpy.tree import members
-from etcdpy.v2 import own as v2
+from etcdpy.v2 import own_member as v2
 from etcdpy.v2.expirer import SYNC_INTERVAL_S
 from etcdpy.v2.publishing import publish
 from etcdpy.v2.quota import Quota
 from etcdpy.v2.stats import ServerStats
-from etcdpy.v3 import own as v3
+from etcdpy.v3 import own_member as v3
 from etcdpy.v3.backend import RequestLimits, Retention, Times
 from etcdpy.v3.comparing import Comparison
 from etcdpy.v3.services import methods_of

@@ -17,7 +17,7 @@ from etcdpy.base.errors import STOPPED, FatalError
 from etcdpy.base.levels import LATEST
 from etcdpy.base.machine import Machine
 from etcdpy.base.spare_time import SpareTime
-from etcdpy.clustering import membership
+from etcdpy.clustering import conf_changes
 from etcdpy.clustering.clocks import WallClock
 from etcdpy.consensus.driver import Driver
 from etcdpy.consensus.interfaces import Applied
@@ -128,7 +128,7 @@ class Replica:
         return PeerTransport(
             Identity(start.cluster_id, start.member_id, ETCD_VERSION, urls, LATEST, level),
             start.storage.open_snapshot,
-            checks=self.applications.entry_checks(membership.check_data),
+            checks=self.applications.entry_checks(conf_changes.check_data),
             removed=partial(members.removed_ids, start.tree),
             random_source=random.Random(secrets.randbits(64)),
             tls=tls,

@@ -70,7 +70,7 @@ def split(arguments: Sequence[str]) -> tuple[Backup | None, Sequence[str]]:
 
 def run(config: Config, backup: Backup) -> int:
     """Restore; return the exit code.  Raises: ConfigError, FatalError."""
-    restore = import_module("etcdpy.startup.restoring").restore  # no other start needs it
+    restore = import_module("etcdpy.startup.from_backup").restore  # no other start needs it
     data_dir = DataDir.open(OsFiles(), config.data_dir, config.wal_dir)
     try:
         revision = asyncio.run(

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 
 from etcdpy.base.spare_time import SpareTime
 from etcdpy.http.acceptor import Listener
-from etcdpy.http.access import make_access
+from etcdpy.http.cors_and_hosts import make_access
 from etcdpy.http.http2.health import health_methods
 from etcdpy.http.http2.local import LocalPort
 from etcdpy.http.http2.methods import Method
@@ -18,7 +18,7 @@ from etcdpy.http.http2.server import STREAMS_MAX, Grpc, GrpcLimits
 from etcdpy.http.limit_tracking import Limits
 from etcdpy.http.server import CONNECTIONS_MAX
 from etcdpy.peers.port import PeerPort
-from etcdpy.run.tables import (
+from etcdpy.run.route_tables import (
     CLIENT_ROUTES,
     CLIENT_ROUTES_WITH_DISCOVERY,
     CLIENT_ROUTES_WITHOUT_V2,

@@ -13,7 +13,6 @@ from pydantic import ConfigDict, create_model
 from etcdpy.base.addresses import HostPort, split_host_port
 from etcdpy.base.errors import ConfigError
 from etcdpy.base.urls import UrlError, can_bind, parse_initial_cluster, parse_url
-from etcdpy.settings.flags.access import AccessSettings
 from etcdpy.settings.flags.clustering import DEFAULT_INITIAL_CLUSTER, ClusteringSettings
 from etcdpy.settings.flags.comparing import ComparingSettings
 from etcdpy.settings.flags.grpc import GrpcSettings
@@ -31,6 +30,7 @@ from etcdpy.settings.flags.monitoring import MonitoringSettings
 from etcdpy.settings.flags.proxy import OFF, ProxySettings
 from etcdpy.settings.flags.security import SecuritySettings
 from etcdpy.settings.flags.timing import TimingSettings
+from etcdpy.settings.flags.tokens import AccessSettings
 from etcdpy.settings.flags.unsafe import UnsafeSettings
 from etcdpy.settings.kinds import settings_of
 

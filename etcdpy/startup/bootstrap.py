@@ -20,12 +20,12 @@ from etcdpy.base.errors import ConfigError, FatalError
 from etcdpy.base.gotext import go_quote
 from etcdpy.base.levels import V2
 from etcdpy.base.urls import parse_initial_cluster
+from etcdpy.clustering.conf_changes import change_to_add
 from etcdpy.clustering.identity import derive_cluster_id, derive_member_id
-from etcdpy.clustering.membership import change_to_add
 from etcdpy.consensus.membership import bootstrap_entries, bootstrap_hard_state
 from etcdpy.mvcc import machine as keys_machine
 from etcdpy.mvcc.snapshot_restore import Restorer as KeysRestorer
-from etcdpy.replica.restoring import Restorers, restore
+from etcdpy.replica.snapshot_restore import Restorers, restore
 from etcdpy.settings.config import Config
 from etcdpy.startup.discovery import find_cluster, join_cluster
 from etcdpy.startup.domain import find_founders

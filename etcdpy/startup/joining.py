@@ -16,10 +16,10 @@ from typing import Any
 from etcdpy import CLUSTER_VERSION
 from etcdpy.base.errors import ConfigError
 from etcdpy.base.libraries import aiohttp
+from etcdpy.base.releases import MIN_CLUSTER_VERSION, parse_release
 from etcdpy.base.strconv import UINT64_MAX
 from etcdpy.base.urls import parse_urls
-from etcdpy.base.versions import MIN_CLUSTER_VERSION, parse_release
-from etcdpy.clustering.membership import show_member
+from etcdpy.clustering.conf_changes import show_member
 from etcdpy.peers.client import PeerClient, read_body
 from etcdpy.peers.protocol import CLUSTER_ID, PEER_URLS_COUNT_MAX, PROTOCOL, find_id
 from etcdpy.startup.resolving import find_difference, resolve_deadline

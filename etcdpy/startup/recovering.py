@@ -13,7 +13,7 @@ import logging
 from collections.abc import Iterable, Iterator
 
 from etcdpy.base.errors import ConfigError
-from etcdpy.clustering.membership import change_to_add, change_to_remove
+from etcdpy.clustering.conf_changes import change_to_add, change_to_remove
 from etcdpy.consensus.codec import decode_conf_change, encode_conf_change
 from etcdpy.consensus.membership import changed
 from etcdpy.consensus.messages import (

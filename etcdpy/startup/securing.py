@@ -15,7 +15,7 @@ from etcdpy.base.gotext import go_quote
 from etcdpy.base.urls import TLS_SCHEMES, parse_listen_url
 from etcdpy.settings.config import Config
 from etcdpy.startup.exposure import warn_of_key
-from etcdpy.startup.roles import PROXY_NAME
+from etcdpy.startup.member_or_proxy import PROXY_NAME
 from etcdpy.tls.ciphers import SUITES
 from etcdpy.tls.contexts import ClientTls, ServerTls
 from etcdpy.tls.settings import TlsSettings

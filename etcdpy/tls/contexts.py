@@ -14,7 +14,6 @@ from collections.abc import Callable
 from etcdpy.base.gotext import go_strings
 from etcdpy.tls.ciphers import bound_versions, to_openssl
 from etcdpy.tls.farewells import AlertingContext
-from etcdpy.tls.files import FromFiles, read
 from etcdpy.tls.pem import (
     describe_no_authority,
     describe_pair_refusal,
@@ -22,6 +21,7 @@ from etcdpy.tls.pem import (
     find_certificate_fault,
     find_key_fault,
 )
+from etcdpy.tls.reloading import FromFiles, read
 from etcdpy.tls.settings import NO_SETTINGS, TlsError, TlsSettings
 from etcdpy.tls.verification import Verification
 

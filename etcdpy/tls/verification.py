@@ -22,7 +22,7 @@ from etcdpy.tls.certificates import (
     names_of,
     parse_revoked,
 )
-from etcdpy.tls.files import FromFiles, read
+from etcdpy.tls.reloading import FromFiles, read
 from etcdpy.tls.sessions import Sessions, chain_of
 from etcdpy.tls.settings import TlsSettings
 

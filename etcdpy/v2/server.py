@@ -13,7 +13,7 @@ from typing import Any, Protocol
 from etcdpy.base.spare_time import SpareTime
 from etcdpy.http import wire
 from etcdpy.http.acceptor import show_source
-from etcdpy.http.access import Access
+from etcdpy.http.cors_and_hosts import Access
 from etcdpy.http.exchange import Exchange
 from etcdpy.http.http2.server import Grpc
 from etcdpy.http.limit_tracking import DEFAULT_LIMITS, Limits

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import Final
 
 from etcdpy.base.bolt.writer import Buckets, Item, Parts
-from etcdpy.mvcc.entries import stored_entries
+from etcdpy.mvcc.etcd_layout import stored_entries
 from etcdpy.mvcc.slices import SLICE_KEYS, Slice
 from etcdpy.mvcc.users import Users
 from etcdpy.pb import auth_pb2

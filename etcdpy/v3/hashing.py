@@ -12,9 +12,9 @@ from typing import Final
 import google_crc32c
 
 from etcdpy.base.errors import EtcdError
-from etcdpy.base.metrics import Histogram
+from etcdpy.base.histograms import Histogram
 from etcdpy.http.http2.calls import Call
-from etcdpy.mvcc.entries import hashed_entries
+from etcdpy.mvcc.etcd_layout import hashed_entries
 from etcdpy.mvcc.ranges import check_revision
 from etcdpy.mvcc.slices import Slice
 from etcdpy.mvcc.store import Store

@@ -11,7 +11,7 @@ from typing import Any
 
 from etcdpy.base.levels import V2
 from etcdpy.base.machine import Machine
-from etcdpy.clustering.membership import apply_change
+from etcdpy.clustering.conf_changes import apply_change
 from etcdpy.consensus.messages import ConfChange
 from etcdpy.mvcc.machine import Keys
 from etcdpy.replica.apply import Applications

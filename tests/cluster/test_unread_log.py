@@ -97,10 +97,10 @@ def _numbers(lines: list[str]) -> list[int]:
 def test_a_traceback_comes_last_and_whole(tmp_path: Path) -> None:
     program = """
 from etcdpy import cli
-from etcdpy.run import process
+from etcdpy.run import member_process
 def run(config):
     raise LookupError("why")
-process.run = run
+member_process.run = run
 cli.main(["--data-dir", "x"])
 """
     ended = subprocess.run(

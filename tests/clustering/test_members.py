@@ -7,13 +7,13 @@ from collections.abc import Sequence
 import pytest
 
 from etcdpy import ETCD_VERSION
-from etcdpy.clustering.members import LINGER_ELECTIONS, LINGER_S, Cluster
-from etcdpy.clustering.membership import (
+from etcdpy.clustering.conf_changes import (
     apply_change,
     change_to_add,
     change_to_remove,
     change_to_update,
 )
+from etcdpy.clustering.members import LINGER_ELECTIONS, LINGER_S, Cluster
 from etcdpy.consensus.messages import ConfChange
 from etcdpy.peers.protocol import Identity
 from etcdpy.peers.transport import PeerTransport

@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 from etcdpy import cli
-from etcdpy.run import process
+from etcdpy.run import member_process
 from etcdpy.settings.config import FIELDS, Config
 from etcdpy.settings.flags.ignored import WITHOUT_EFFECT
 from etcdpy.settings.kinds import LIMITS
@@ -22,15 +22,7 @@ from etcdpy.settings.sources import IGNORED_FLAGS
 from tests.conformance.normal import of_any_release
 from tests.harness.client import Connection
 from tests.harness.ports import free_port
-from tests.harness.process import (
-    ROOT,
-    Kind,
-    Launcher,
-    Member,
-    run_to_end,
-    tied,
-    wait_until,
-)
+from tests.harness.process import ROOT, Kind, Launcher, Member, run_to_end, tied, wait_until
 from tests.harness.reference import Trait, as_plain, comparable, lacks
 
 DEADLINE_S = 30.0
@@ -106,7 +98,7 @@ def test_etcds_defaults_are_taken_and_are_ours(
         taken.append(config)
         return 0
 
-    monkeypatch.setattr(process, "run", take)
+    monkeypatch.setattr(member_process, "run", take)
     _, out, _ = run(Kind.ETCD, tmp_path, ["--help"])
     given = dict(re.findall(r"^ +--([a-z0-9-]+) '?([^'\n]+)'?$", out, re.MULTILINE))
     given |= {"data-dir": "default.etcd", "max-concurrent-streams": str(2**32 - 1)}
@@ -167,7 +159,7 @@ def test_nonsense_is_refused_in_the_same_words(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr(process, "run", lambda config: 0)
+    monkeypatch.setattr(member_process, "run", lambda config: 0)
     lines = nonsense()
     with ThreadPoolExecutor(2) as pool:
         theirs = list(pool.map(lambda line: run(Kind.ETCD, tmp_path, line), lines))
@@ -200,7 +192,7 @@ def test_what_is_refused_at_the_start_is_refused_in_the_same_words(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr(process, "run", lambda config: 0)
+    monkeypatch.setattr(member_process, "run", lambda config: 0)
     anywhere = "http://127.0.0.1:0"
     places = [f"--listen-peer-urls={anywhere}", f"--listen-client-urls={anywhere}"]
     places += ["--advertise-client-urls=http://127.0.0.1:1"]

@@ -26,7 +26,7 @@ from etcdpy.credentials.tokens import NoTokens, Tokens, open_tokens
 from etcdpy.mvcc.machine import Keys
 from etcdpy.mvcc.users import Login, User
 from etcdpy.pb.refusals import RefusedError
-from etcdpy.settings.flags.access import TokenOptions
+from etcdpy.settings.flags.tokens import TokenOptions
 
 BOB = Bearer(b"bob", 0)
 SINCE = 5

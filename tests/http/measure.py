@@ -14,7 +14,7 @@ from etcdpy.http import wire
 from etcdpy.http.heads import HeadReader
 from etcdpy.http.receiver import Receiver
 from etcdpy.http.wire import Request, Response
-from etcdpy.run.tables import CLIENT_ROUTES
+from etcdpy.run.route_tables import CLIENT_ROUTES
 from etcdpy.v2 import keys
 from tests.http.alone import Transport, connect
 from tests.http.backend import TreeBackend

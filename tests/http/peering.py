@@ -25,7 +25,7 @@ from etcdpy.peers.peer import Peer
 from etcdpy.peers.port import PeerPort
 from etcdpy.peers.protocol import Identity, PeerLimits, greet
 from etcdpy.peers.transport import PeerTransport
-from etcdpy.run.tables import PEER_ROUTES
+from etcdpy.run.route_tables import PEER_ROUTES
 from etcdpy.store.snapshot_file import PackedRows
 from etcdpy.v2.routes import Others
 from etcdpy.v2.server import HttpServer

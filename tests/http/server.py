@@ -7,7 +7,7 @@ from etcdpy.http import wire
 from etcdpy.http.acceptor import Listener
 from etcdpy.http.http2.server import Grpc
 from etcdpy.http.limit_tracking import Limits
-from etcdpy.run.tables import CLIENT_ROUTES
+from etcdpy.run.route_tables import CLIENT_ROUTES
 from etcdpy.tls.contexts import ServerTls
 from etcdpy.v2.routes import Routes
 from etcdpy.v2.server import HttpServer

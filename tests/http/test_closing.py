@@ -8,7 +8,7 @@ from etcdpy.http.acceptor import PLAIN
 from etcdpy.http.connection import Connection
 from etcdpy.http.heads import HeadReader
 from etcdpy.http.limit_tracking import Limit, Limits, Reached
-from etcdpy.run.tables import CLIENT_ROUTES
+from etcdpy.run.route_tables import CLIENT_ROUTES
 from etcdpy.v2.server import HttpServer
 from tests.harness.virtual_time import run_virtual
 from tests.http.backend import TreeBackend

@@ -106,7 +106,7 @@ def test_a_slow_request_is_said_once_a_second_with_how_many_there_were(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     now_s = 100.0
-    monkeypatch.setattr("etcdpy.http.slowness.time.monotonic", lambda: now_s)
+    monkeypatch.setattr("etcdpy.http.slow_log.time.monotonic", lambda: now_s)
     seen = Traffic()
     seen.succeeded("PUT", b"/v2/keys/a\n", SLOW_NS)
     assert not caplog.messages

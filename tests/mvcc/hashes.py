@@ -1,6 +1,6 @@
 """HashKV of what the machine holds; slow, and good for few entries."""
 
-from etcdpy.mvcc.entries import hashed_entries
+from etcdpy.mvcc.etcd_layout import hashed_entries
 from etcdpy.mvcc.slices import Slice
 from tests.mvcc.session import Session
 

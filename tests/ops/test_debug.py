@@ -7,7 +7,7 @@ import pytest
 
 from etcdpy.http.wire import Request, Response
 from etcdpy.ops.handlers import get_vars, put_log_level
-from etcdpy.run.tables import CLIENT_ROUTES
+from etcdpy.run.route_tables import CLIENT_ROUTES
 from tests.http.backend import TreeBackend
 from tests.http.faces import ask, hand
 

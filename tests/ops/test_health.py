@@ -12,7 +12,7 @@ from etcdpy.mvcc.alarms import CORRUPT
 from etcdpy.ops.handlers import get_checks, get_health
 from etcdpy.ops.health import Health
 from etcdpy.replica.linearizer import Linearizer
-from etcdpy.run.tables import CLIENT_ROUTES, METRICS_ROUTES
+from etcdpy.run.route_tables import CLIENT_ROUTES, METRICS_ROUTES
 from etcdpy.v2.routes import Match
 from tests.http.backend import TreeBackend
 from tests.http.faces import hand

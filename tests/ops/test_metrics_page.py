@@ -7,7 +7,7 @@ import pytest
 
 from etcdpy.http.wire import Request, Response
 from etcdpy.ops.handlers import get_metrics, is_gzip_accepted
-from etcdpy.run.tables import CLIENT_ROUTES, METRICS_ROUTES
+from etcdpy.run.route_tables import CLIENT_ROUTES, METRICS_ROUTES
 from etcdpy.v2.routes import Match
 from tests.http.backend import TreeBackend
 from tests.http.faces import ask, hand

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from etcdpy.base.metrics import ROUND_TRIP_BUCKETS, Histogram
+from etcdpy.base.histograms import ROUND_TRIP_BUCKETS, Histogram
 from etcdpy.consensus.codec import encode_messages
 from etcdpy.consensus.messages import Message, MessageKind
 from etcdpy.peers.frames import FrameEncoder, FrameKind

@@ -10,7 +10,7 @@ import pytest
 from etcdpy.base.errors import FatalError
 from etcdpy.consensus.driver import Driver
 from etcdpy.consensus.messages import ConfState, HardState, SnapshotMeta
-from etcdpy.replica.restoring import restore
+from etcdpy.replica.snapshot_restore import restore
 from etcdpy.replica.snapshotter import REST_S, Counts, Snapshotter
 from etcdpy.store.wal import Limits
 from etcdpy.tree.machine import NUMBER as TREE

@@ -1,100 +1,46 @@
-"""The words of `etcdpy grpc-proxy`: every flag of etcd's is known, and refused as by etcd.
+"""How a gRPC proxy finds its members, and gets a certificate of its own."""
 
-Source: spec/v3/gateway.md section 6.
-"""
-
-import re
-import subprocess
-from dataclasses import fields
+import asyncio
 from pathlib import Path
 
 import pytest
 
-from etcdpy import cli
+from etcdpy.base import srv
+from etcdpy.base.srv import NameLookupError, Record
 from etcdpy.proxy.grpc.settings import Settings
-from etcdpy.run import grpc_proxy as command
-from tests.harness.originals import find_original
+from etcdpy.run.grpc_proxy import find_endpoints, limits_of, pings_of, secure_clients
 
-pytestmark = pytest.mark.usefixtures("kept_logging")
-
-
-@pytest.fixture
-def started(monkeypatch: pytest.MonkeyPatch) -> list[Settings]:
-    """What would have been started."""
-    found: list[Settings] = []
-
-    def start(settings: Settings) -> int:
-        found.append(settings)
-        return 0
-
-    monkeypatch.setattr(command, "_start", start)
-    return found
+pytestmark = pytest.mark.interpreted  # name servers are replaced
 
 
-def test_the_help_shows_every_flag_and_each_has_a_setting(
-    capsys: pytest.CaptureFixture[str],
-) -> None:
-    assert cli.main(["grpc-proxy", "start", "--help"]) == 0
-    shown = re.findall(r"^ +--([a-z-]+)", capsys.readouterr().out, re.MULTILINE)
-    assert sorted(shown) == sorted(command.FLAGS)
-    named = {flag.field for flag in command.FLAGS.values()}
-    assert named == {field.name for field in fields(Settings)}
+def test_members_are_found_by_their_domain(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def find_records(service: str, domain: str) -> list[Record]:
+        if (service, domain) != ("etcd-client-blue", "ex.test"):
+            raise NameLookupError("no such host")
+        return [Record("m1.ex.test.", 2379), Record("m2.ex.test.", 2380)]
+
+    monkeypatch.setattr(srv, "find_records", find_records)
+    settings = Settings(discovery_srv="ex.test", discovery_srv_name="blue", insecure_discovery=True)
+    expected = ["http://m1.ex.test:2379", "http://m2.ex.test:2380"]
+    assert asyncio.run(find_endpoints(settings)) == expected
 
 
-def test_flags_are_read(started: list[Settings]) -> None:
-    words = "--endpoints a:1,b:2 --namespace=x/ --resolver-prefix r --resolver-ttl 5 --auto-tls"
-    more = "--grpc-keepalive-interval 1m --max-send-bytes 7 --max-concurrent-streams 9"
-    assert cli.main(["grpc-proxy", "start", *words.split(), *more.split()]) == 0
-    expected = Settings(
-        endpoints=("a:1", "b:2"),
-        namespace="x/",
-        resolver_prefix="r",
-        resolver_ttl_s=5,
-        auto_tls=True,
-        grpc_keepalive_interval_s=60.0,
-        max_send_bytes=7,
-        max_concurrent_streams=9,
+def test_without_a_domain_they_are_those_that_were_given() -> None:
+    assert asyncio.run(find_endpoints(Settings(endpoints=("a:1", "b:2")))) == ("a:1", "b:2")
+
+
+def test_a_certificate_is_made_only_when_none_is_given(tmp_path: Path) -> None:
+    assert secure_clients(Settings(data_dir=str(tmp_path))) is None
+    made = secure_clients(Settings(data_dir=str(tmp_path), auto_tls=True))
+    assert made is not None
+    assert made.settings.cert_file == str(tmp_path / "fixtures" / "proxy" / "cert.pem")
+
+
+def test_nought_is_as_no_flag_at_all() -> None:
+    noughts = Settings(
+        max_concurrent_streams=0, grpc_keepalive_interval_s=0, grpc_keepalive_timeout_s=0
     )
-    assert started == [expected]
-
-
-ETCD = find_original("etcd")
-
-#: What is refused before anything is opened.
-REFUSED = [
-    "--resolver-prefix a",
-    "--resolver-ttl 3",
-    "--resolver-prefix a --resolver-ttl 3 --advertise-client-url=",
-    "--listen-addr 127.0.0.1:99999",
-]
-
-
-@pytest.mark.live
-@pytest.mark.skipif(ETCD is None, reason="the real etcd is not on PATH")
-@pytest.mark.parametrize("words", REFUSED)
-def test_refusals_are_etcds(words: str, capsys: pytest.CaptureFixture[str], tmp_path: Path) -> None:
-    assert cli.main(["grpc-proxy", "start", *words.split()]) == 1
-    real = subprocess.run(
-        [str(ETCD), "grpc-proxy", "start", *words.split()],
-        capture_output=True,
-        text=True,
-        check=False,
-        cwd=tmp_path,
-        timeout=20,
-    )
-    assert (capsys.readouterr().err, real.returncode) == (real.stderr, 1)
-
-
-@pytest.mark.parametrize(
-    ("words", "reason"),
-    [
-        ("--experimental-leasing-prefix l", "--experimental-leasing-prefix is not supported"),
-        ("--auto-tls --self-signed-cert-validity 0", "selfSignedCertValidity is invalid"),
-        ("--endpoints nowhere --listen-addr 127.0.0.1:0", "missing port in address nowhere"),
-    ],
-)
-def test_what_cannot_work_is_refused_in_words(
-    capsys: pytest.CaptureFixture[str], words: str, reason: str
-) -> None:
-    assert cli.main(["grpc-proxy", "start", *words.split()]) == 1
-    assert reason in capsys.readouterr().err
+    assert limits_of(noughts) == limits_of(Settings())
+    assert pings_of(Settings()) is None
+    pings = pings_of(Settings(dial_keepalive_time_s=30, dial_keepalive_timeout_s=0))
+    assert pings == pings_of(Settings(dial_keepalive_time_s=30))

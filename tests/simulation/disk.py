@@ -17,7 +17,7 @@ from etcdpy.consensus.messages import ConfChange, SnapshotMeta
 from etcdpy.mvcc import machine as keys
 from etcdpy.mvcc.snapshot_restore import Restorer as KeysRestorer
 from etcdpy.mvcc.store import Store
-from etcdpy.replica.restoring import Restorers, restore
+from etcdpy.replica.snapshot_restore import Restorers, restore
 from etcdpy.store.datadir import DataDir
 from etcdpy.store.files import Files
 from etcdpy.store.snapshot_file import PackedRows

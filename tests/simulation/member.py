@@ -16,7 +16,7 @@ from typing import Any
 from etcdpy.base.errors import EtcdError, FatalError
 from etcdpy.base.levels import LATEST, V3
 from etcdpy.base.machine import Capture, Row
-from etcdpy.clustering.membership import apply_change
+from etcdpy.clustering.conf_changes import apply_change
 from etcdpy.consensus.core import Raft
 from etcdpy.consensus.inbox import Batch, EntriesRead, SnapshotReport
 from etcdpy.consensus.messages import (
@@ -50,7 +50,7 @@ from etcdpy.replica.apply import Applications
 from etcdpy.replica.apply import Outcome as Waiter
 from etcdpy.replica.level import Level
 from etcdpy.replica.raising import find_raise
-from etcdpy.replica.restoring import restore
+from etcdpy.replica.snapshot_restore import restore
 from etcdpy.store.files import Files
 from etcdpy.store.wal import Limits
 from etcdpy.tree import members

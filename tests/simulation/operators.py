@@ -5,7 +5,7 @@ whatever of its own earlier wishes may still come true; while a disk is lost it 
 its member; an id never comes back.  Nothing else in a run is careful.
 """
 
-from etcdpy.clustering.membership import change_to_add
+from etcdpy.clustering.conf_changes import change_to_add
 from etcdpy.consensus.messages import ConfChange, ConfChangeKind
 from tests.simulation.machine import Machine
 from tests.simulation.member import SimulatedMember

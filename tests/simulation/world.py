@@ -9,7 +9,7 @@ from random import Random
 
 from etcdpy.base.errors import FatalError
 from etcdpy.base.levels import LATEST
-from etcdpy.clustering.membership import change_to_add
+from etcdpy.clustering.conf_changes import change_to_add
 from etcdpy.consensus.codec import decode_messages, encode_messages
 from etcdpy.consensus.messages import (
     ConfChange,

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from etcdpy.settings.config import Config
-from etcdpy.startup.roles import Role, find_role
+from etcdpy.startup.member_or_proxy import Role, find_role
 from etcdpy.store.datadir import DataDir
 from etcdpy.store.files import OsFiles
 from tests.run.test_member import put, run, running

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from etcdpy.base.errors import ConfigError
-from etcdpy.clustering.membership import apply_change, change_to_add, change_to_remove
+from etcdpy.clustering.conf_changes import apply_change, change_to_add, change_to_remove
 from etcdpy.consensus.codec import decode_conf_change, encode_conf_change
 from etcdpy.consensus.messages import (
     ConfChange,

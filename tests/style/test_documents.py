@@ -10,7 +10,7 @@ from etcdpy import cli
 from etcdpy.ctl.commands import COMMANDS, flags_of
 from etcdpy.ctl.v2.commands import COMMANDS as OLD_COMMANDS
 from etcdpy.ctl.v2.commands import ROOT as OLD_ROOT
-from etcdpy.run import gateway, grpc_proxy
+from etcdpy.run import gateway, grpc_proxy_command
 from etcdpy.settings import sources, yaml_file
 from etcdpy.settings.config import FIELDS, Config
 from etcdpy.settings.flags.ignored import WITHOUT_EFFECT
@@ -107,7 +107,7 @@ def test_the_example_file_has_values_of_the_right_kind() -> None:
 @pytest.mark.parametrize("path", prose_files(), ids=name_of)
 def test_a_document_names_only_flags_that_exist(path: Path) -> None:
     known = {field.flag for field in FIELDS} | OTHER_FLAGS | set(WITHOUT_EFFECT)
-    known |= set(gateway.FLAGS) | set(grpc_proxy.FLAGS)
+    known |= set(gateway.FLAGS) | set(grpc_proxy_command.FLAGS)
     known |= {flag.name for command in COMMANDS for flag in flags_of(command)}
     known |= {flag.name for command in (OLD_ROOT, *OLD_COMMANDS) for flag in command.flags}
     assert set(_FLAG.findall(path.read_text())) <= known

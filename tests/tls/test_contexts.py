@@ -16,17 +16,11 @@ from pathlib import Path
 
 import pytest
 
-from etcdpy.run.tables import PEER_ROUTES
+from etcdpy.run.route_tables import PEER_ROUTES
 from etcdpy.tls.contexts import ClientTls, ServerTls
-from etcdpy.tls.files import FromFiles
+from etcdpy.tls.reloading import FromFiles
 from etcdpy.tls.settings import TlsError, TlsSettings
-from tests.harness.certificates import (
-    CLIENT_AUTH,
-    SERVER_AUTH,
-    Authority,
-    Pair,
-    client_context,
-)
+from tests.harness.certificates import CLIENT_AUTH, SERVER_AUTH, Authority, Pair, client_context
 from tests.harness.client import Connection, NotSentError
 from tests.harness.process import wait_until
 from tests.http.server import ServerThread

@@ -7,7 +7,7 @@ import pytest
 from etcdpy.base.errors import EtcdError
 from etcdpy.http.acceptor import Arrival
 from etcdpy.http.wire import Caller, Request, Response
-from etcdpy.run.tables import CLIENT_ROUTES, CLIENT_ROUTES_WITH_DISCOVERY
+from etcdpy.run.route_tables import CLIENT_ROUTES, CLIENT_ROUTES_WITH_DISCOVERY
 from etcdpy.tree.command import Command
 from etcdpy.tree.reading import find_file
 from etcdpy.v2.discovery_service import SIZE_MAX, TTL_S, make_token

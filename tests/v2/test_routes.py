@@ -5,7 +5,7 @@ import pytest
 from etcdpy.http import wire
 from etcdpy.http.target import TargetError
 from etcdpy.http.wire import Response
-from etcdpy.run.tables import CLIENT_ROUTES, CLIENT_ROUTES_WITHOUT_V2, PEER_ROUTES
+from etcdpy.run.route_tables import CLIENT_ROUTES, CLIENT_ROUTES_WITHOUT_V2, PEER_ROUTES
 from etcdpy.v2.routes import Match, Others, Routes
 
 

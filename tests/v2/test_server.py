@@ -7,7 +7,7 @@ from collections.abc import Iterator
 import pytest
 
 from etcdpy.replica.apply import Outcome
-from etcdpy.run.tables import PEER_ROUTES
+from etcdpy.run.route_tables import PEER_ROUTES
 from etcdpy.tree.command import Command
 from tests.http.rawsocket import connect, exchange, put, read_all, request
 from tests.http.server import ServerThread

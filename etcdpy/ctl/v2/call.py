@@ -81,7 +81,7 @@ class Call:
         return [full_endpoint(text) for text in given]
 
     def _discover(self, domain: str) -> list[str]:
-        find = import_module("etcdpy.ctl.discovery").find
+        find = import_module("etcdpy.ctl.domain").find
         is_plain_taken = self.settings.is_on("insecure-discovery") or bool(
             os.environ.get("ETCDCTL_INSECURE_DISCOVERY")
         )

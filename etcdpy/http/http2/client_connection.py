@@ -12,9 +12,9 @@ from typing import Final, NamedTuple
 
 from etcdpy.base.grpc_codes import Code
 from etcdpy.http.http2 import frames
-from etcdpy.http.http2.blocks import OpenBlock, strip
 from etcdpy.http.http2.fields import Field, FieldReader, literal
 from etcdpy.http.http2.frames import FRAME_BYTES_MAX, NO_STREAM, ConnectionFault
+from etcdpy.http.http2.header_blocks import OpenBlock, strip
 from etcdpy.http.http2.messages import MessageReader, pack
 from etcdpy.http.http2.methods import RpcError
 

@@ -19,7 +19,7 @@ from etcdpy.http.http2.frames import NO_STREAM, ConnectionFault
 from etcdpy.http.http2.reader import CONNECTION_WINDOW, LEAVING, FrameReader
 from etcdpy.http.http2.sender import Sender
 from etcdpy.http.http2.server import GrpcServer
-from etcdpy.http.sending import StallWatch
+from etcdpy.http.stalls import StallWatch
 
 log = logging.getLogger("etcdpy.etcdserver.api.v2http")
 

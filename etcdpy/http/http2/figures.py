@@ -6,8 +6,8 @@ Plain integers, since each call counts; they are read when somebody scrapes.
 from time import perf_counter_ns
 from typing import Final
 
-from etcdpy.base.metrics import Buckets, Histogram
-from etcdpy.http.slowness import SlowLog
+from etcdpy.base.histograms import Buckets, Histogram
+from etcdpy.http.slow_log import SlowLog
 
 #: The bounds of calls: 5 ms to 10 s.
 CALL_BUCKETS: Final = Buckets(0.005, 12)

@@ -8,11 +8,11 @@ Source: RFC 9113, spec/v3/rpc.md sections 1 to 4.
 from typing import Final
 
 from etcdpy.http.http2 import frames
-from etcdpy.http.http2.blocks import OpenBlock, strip
 from etcdpy.http.http2.calls import MESSAGES_AT_ONCE_MAX, STREAM_WINDOW, Call
 from etcdpy.http.http2.deadlines import end_late
 from etcdpy.http.http2.figures import CallFigures
 from etcdpy.http.http2.frames import FRAME_BYTES_MAX, NO_STREAM, ConnectionFault, unpad
+from etcdpy.http.http2.header_blocks import OpenBlock, strip
 from etcdpy.http.http2.heads import HeadReader
 from etcdpy.http.http2.methods import Method
 from etcdpy.http.http2.patience import SETTINGS_COST, UPDATE_BYTES_MIN, Patience

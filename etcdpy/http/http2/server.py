@@ -17,7 +17,7 @@ from etcdpy.http.http2.figures import CallFigures
 from etcdpy.http.http2.methods import Method
 from etcdpy.http.http2.sender import Sender
 from etcdpy.http.limit_tracking import Limit, Limits, Reached
-from etcdpy.http.slowness import SlowLog
+from etcdpy.http.slow_log import SlowLog
 
 if TYPE_CHECKING:
     from etcdpy.http.http2.connection import Connection

@@ -7,8 +7,8 @@ Source: spec/v2/observability.md section 4, and the `/metrics` of the real etcd.
 from collections.abc import Callable
 
 from etcdpy import ETCD_VERSION
-from etcdpy.base.metrics import DISK_BUCKETS, HTTP_BUCKETS, ROUND_TRIP_BUCKETS
-from etcdpy.base.versions import without_patch
+from etcdpy.base.histograms import DISK_BUCKETS, HTTP_BUCKETS, ROUND_TRIP_BUCKETS
+from etcdpy.base.releases import without_patch
 from etcdpy.consensus.messages import Role
 from etcdpy.ops import process_figures
 from etcdpy.ops.metrics.exposition import Metric, Values, counter, gauge, histogram

@@ -15,7 +15,7 @@ from enum import StrEnum
 from typing import Generic, NamedTuple, TypeVar
 
 from etcdpy.base.durations import NS_PER_S
-from etcdpy.base.metrics import Buckets, Histogram
+from etcdpy.base.histograms import Buckets, Histogram
 
 CONTENT_TYPE = b"Content-Type: text/plain; version=0.0.4; charset=utf-8; escaping=underscores\r\n"
 

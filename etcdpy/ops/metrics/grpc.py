@@ -8,7 +8,7 @@ from dataclasses import replace
 from typing import Final, TypeVar
 
 from etcdpy.base.grpc_codes import name_of
-from etcdpy.base.metrics import Histogram
+from etcdpy.base.histograms import Histogram
 from etcdpy.http.http2.figures import CALL_BUCKETS, CallFigures
 from etcdpy.http.http2.server import GrpcServer
 from etcdpy.ops.metrics.exposition import Metric, Values, counter, histogram

@@ -6,7 +6,7 @@ Source: the `/metrics` of etcd 3.5.16.
 """
 
 from etcdpy.base.durations import NS_PER_MS
-from etcdpy.base.metrics import DISK_BUCKETS
+from etcdpy.base.histograms import DISK_BUCKETS
 from etcdpy.mvcc.figures import (
     BACKUP_BUCKETS,
     COMPACTION_BUCKETS_MS,

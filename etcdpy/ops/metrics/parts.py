@@ -4,7 +4,7 @@ from collections import Counter
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 
-from etcdpy.base.metrics import Histogram
+from etcdpy.base.histograms import Histogram
 from etcdpy.clustering.clocks import ClockWatch
 from etcdpy.consensus.driver import Driver
 from etcdpy.consensus.status import Status

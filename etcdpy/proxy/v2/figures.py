@@ -7,7 +7,7 @@ Source: spec/v2/observability.md section 4; the real proxy's `/metrics`.
 from collections import Counter, defaultdict
 from dataclasses import dataclass, field
 
-from etcdpy.base.metrics import HTTP_BUCKETS, Histogram
+from etcdpy.base.histograms import HTTP_BUCKETS, Histogram
 from etcdpy.http.limit_tracking import Reached
 
 ZERO_ENDPOINTS = "zero_endpoints"

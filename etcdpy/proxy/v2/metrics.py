@@ -6,7 +6,7 @@ Source: the `/metrics` of the real proxy.
 
 from collections.abc import Callable
 
-from etcdpy.base.metrics import HTTP_BUCKETS
+from etcdpy.base.histograms import HTTP_BUCKETS
 from etcdpy.http.limit_tracking import Limit
 from etcdpy.ops.metrics.etcd import PROCESS
 from etcdpy.ops.metrics.exposition import Metric, Values, counter, gauge, histogram, limit_reached

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 
 from etcdpy.http import target, wire
-from etcdpy.http.access import Access
+from etcdpy.http.cors_and_hosts import Access
 from etcdpy.http.heads import Head
 from etcdpy.http.wire import Response
 from etcdpy.ops.handlers import show_metrics

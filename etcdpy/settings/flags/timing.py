@@ -1,7 +1,7 @@
 """Settings of how long members wait for each other: heartbeats, elections, silent connections.
 
 A follower waits for the election time-out and up to as long again, by chance (`consensus.state`);
-for less where its leader's connection has ended (`clustering.failover`).
+for less where its leader's connection has ended (`clustering.early_election`).
 Source: spec/v2/config.md section 2.
 """
 

@@ -7,9 +7,9 @@ import pytest
 
 from etcdpy.http.acceptor import Arrival
 from etcdpy.http.http2 import frames
-from etcdpy.http.http2.blocks import CONTINUATIONS_MAX
 from etcdpy.http.http2.fields import literal
 from etcdpy.http.http2.frames import NO_STREAM, frame
+from etcdpy.http.http2.header_blocks import CONTINUATIONS_MAX
 from etcdpy.http.http2.patience import FRAMES_MAX, FRAMES_PER_S, SETTINGS_COST
 from etcdpy.http.http2.pings import STRIKES_MAX
 from etcdpy.http.http2.reader import LEAVING

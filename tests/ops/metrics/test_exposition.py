@@ -10,7 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from prometheus_client.parser import text_string_to_metric_families
 
-from etcdpy.base.metrics import Buckets, Histogram
+from etcdpy.base.histograms import Buckets, Histogram
 from etcdpy.ops.metrics.exposition import (
     Distribution,
     counter,

@@ -13,7 +13,7 @@ from etcdpy.proxy.v2.failover import Director, Members
 from etcdpy.proxy.v2.figures import Figures
 from etcdpy.proxy.v2.server import ProxyServer
 from etcdpy.proxy.v2.upstream import Timeouts, Upstream
-from etcdpy.run import proxying
+from etcdpy.run import v2_proxy
 from etcdpy.settings.config import Config
 from etcdpy.tls.contexts import ClientTls
 from tests.harness.loop_thread import DEADLINE_S, LoopThread
@@ -56,7 +56,7 @@ class ProxyThread(LoopThread):
         director = Director(FAILURE_WAIT_S, 30.0, _KeptOrder())
         director.refresh(self._urls)
         self.members = Members(director, upstream, Figures(), FAILURE_WAIT_S)
-        self.server = proxying.make_server(self._config, self.members, self._connections_max)
+        self.server = v2_proxy.make_server(self._config, self.members, self._connections_max)
         await self.server.start([Listener(self.socket)])
 
     async def _stop(self) -> None:

@@ -3,7 +3,7 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
-from etcdpy.base.metrics import Buckets, Histogram
+from etcdpy.base.histograms import Buckets, Histogram
 
 
 @given(st.lists(st.integers(min_value=-10, max_value=10_000_000), max_size=50))

@@ -6,23 +6,23 @@ import pytest
 
 from etcdpy.base.errors import ConfigError, FatalError
 from etcdpy.settings.config import Config
-from etcdpy.startup.roles import Role, find_role
+from etcdpy.startup.member_or_proxy import is_to_be_proxy
 
 
-def role(path: Path, mode: str = "off") -> Role:
-    return find_role(Config(data_dir=str(path), proxy=mode))
+def role(path: Path, mode: str = "off") -> str:
+    return "proxy" if is_to_be_proxy(Config(data_dir=str(path), proxy=mode)) else "member"
 
 
 @pytest.mark.parametrize(
-    ("mode", "wanted"), [("off", Role.MEMBER), ("on", Role.PROXY), ("readonly", Role.PROXY)]
+    ("mode", "wanted"), [("off", "member"), ("on", "proxy"), ("readonly", "proxy")]
 )
 def test_an_unused_directory_is_what_the_settings_say(
-    tmp_path: Path, mode: str, wanted: Role
+    tmp_path: Path, mode: str, wanted: str
 ) -> None:
-    assert role(tmp_path / "missing", mode) is wanted
-    assert role(tmp_path, mode) is wanted
+    assert role(tmp_path / "missing", mode) == wanted
+    assert role(tmp_path, mode) == wanted
     (tmp_path / "other").mkdir()
-    assert role(tmp_path, mode) is wanted
+    assert role(tmp_path, mode) == wanted
 
 
 def put(path: Path) -> None:
@@ -34,22 +34,22 @@ def put(path: Path) -> None:
 @pytest.mark.parametrize("mode", ["off", "on"])
 def test_a_members_directory_stays_a_members(tmp_path: Path, sign: str, mode: str) -> None:
     put(tmp_path / sign)
-    assert role(tmp_path, mode) is Role.MEMBER
+    assert role(tmp_path, mode) == "member"
 
 
 @pytest.mark.parametrize("mode", ["off", "on"])
 def test_a_proxys_directory_stays_a_proxys(tmp_path: Path, mode: str) -> None:
     put(tmp_path / "proxy/cluster")
-    assert role(tmp_path, mode) is Role.PROXY
+    assert role(tmp_path, mode) == "proxy"
 
 
 @pytest.mark.parametrize("folder", ["member/wal", "member/snap/db", "proxy/cluster"])
-@pytest.mark.parametrize(("mode", "wanted"), [("off", Role.MEMBER), ("on", Role.PROXY)])
+@pytest.mark.parametrize(("mode", "wanted"), [("off", "member"), ("on", "proxy")])
 def test_folders_make_a_directory_nobodys(
-    tmp_path: Path, folder: str, mode: str, wanted: Role
+    tmp_path: Path, folder: str, mode: str, wanted: str
 ) -> None:
     (tmp_path / folder).mkdir(parents=True)
-    assert role(tmp_path, mode) is wanted
+    assert role(tmp_path, mode) == wanted
 
 
 def test_both_at_once_and_what_is_no_directory_are_refused(tmp_path: Path) -> None:

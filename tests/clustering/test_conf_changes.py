@@ -4,7 +4,7 @@ import msgpack
 import pytest
 
 from etcdpy.base.errors import PeerError
-from etcdpy.clustering.membership import (
+from etcdpy.clustering.conf_changes import (
     apply_change,
     change_to_add,
     change_to_remove,

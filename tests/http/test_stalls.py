@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
 from etcdpy.http.limit_tracking import Limit, Limits, Reached
-from etcdpy.http.sending import StallWatch
+from etcdpy.http.stalls import StallWatch
 from tests.harness.loop_thread import DEADLINE_S
 from tests.harness.virtual_time import run_virtual
 from tests.http.rawsocket import connect, put, read_all, read_response, request

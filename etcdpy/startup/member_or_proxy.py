@@ -6,7 +6,6 @@ Source: spec/v2/cluster.md section 9; the real etcd on the directories of both.
 """
 
 import logging
-from enum import Enum
 
 from etcdpy.base.errors import ConfigError, FatalError
 from etcdpy.base.logs import NOTICE
@@ -22,15 +21,8 @@ log = logging.getLogger("etcdpy.etcdmain")
 PROXY_NAME = "proxy"
 
 
-class Role(Enum):
-    """What a process is."""
-
-    MEMBER = 1
-    PROXY = 2
-
-
-def find_role(config: Config) -> Role:
-    """Return what to start.
+def is_to_be_proxy(config: Config) -> bool:
+    """Tell whether to start a proxy, and no member.
 
     Raises: ConfigError for a directory that can't be read; FatalError for one that is both.
     """
@@ -49,5 +41,5 @@ def find_role(config: Config) -> Role:
         log.log(
             NOTICE, "the server is already initialized as proxy before, starting as etcd proxy..."
         )
-        return Role.PROXY
-    return Role.MEMBER if is_member or config.proxy == OFF else Role.PROXY
+        return True
+    return not is_member and config.proxy != OFF

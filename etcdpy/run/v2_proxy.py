@@ -1,8 +1,9 @@
-"""One proxy as one process: what it is built of, its event loop, its signals and its end.
+"""One proxy of the v2 API as one process: what it is built of, its event loop, its signals and its
+end.
 
-It reads the settings and gives the proxy's parts their values, as `process` does for a member.  The
-order of the start is etcd's: TLS, the stored cluster, one look at who the members are, and only
-then the listeners.
+It reads the settings and gives the proxy's parts their values, as `member_process` does for a
+member.  The order of the start is etcd's: TLS, the stored cluster, one look at who the members are,
+and only then the listeners.
 Source: spec/v2/cluster.md section 9.
 """
 
@@ -20,7 +21,7 @@ from etcdpy.base.logs import NOTICE
 from etcdpy.base.readiness import notify_systemd
 from etcdpy.base.system import catch_signals, client_descriptors, end_by, log_signal, run_on_loop
 from etcdpy.base.urls import parse_initial_cluster
-from etcdpy.http.access import Access
+from etcdpy.http.cors_and_hosts import Access
 from etcdpy.http.limit_tracking import Limits
 from etcdpy.http.listeners import close_listeners, open_listeners
 from etcdpy.ops.metrics.exposition import render
@@ -37,7 +38,7 @@ from etcdpy.settings.flags.proxy import READONLY
 from etcdpy.startup.discovery import find_cluster
 from etcdpy.startup.domain import find_founders
 from etcdpy.startup.joining import describe_cluster
-from etcdpy.startup.roles import PROXY_NAME
+from etcdpy.startup.member_or_proxy import PROXY_NAME
 from etcdpy.startup.securing import ProxyTls, secure_proxy
 from etcdpy.tls.contexts import ClientTls
 

@@ -4,7 +4,7 @@ import pytest
 
 from etcdpy.base.errors import StartRefusedError
 from etcdpy.settings.config import Config
-from etcdpy.settings.flags.access import TokenOptions
+from etcdpy.settings.flags.tokens import TokenOptions
 
 INVALID = "auth: invalid auth options"
 

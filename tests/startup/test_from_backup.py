@@ -15,7 +15,7 @@ from etcdpy.mvcc import command
 from etcdpy.mvcc.alarms import CORRUPT, NOSPACE
 from etcdpy.mvcc.machine import Keys
 from etcdpy.pb.refusals import RefusedError
-from etcdpy.startup.restoring import REFUSALS, rows_of
+from etcdpy.startup.from_backup import REFUSALS, rows_of
 from etcdpy.v3.backup import buckets_of
 from tests.mvcc.chance import Chance
 from tests.mvcc.hashes import hash_of

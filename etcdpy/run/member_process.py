@@ -1,7 +1,7 @@
 """One member as one process: its event loop, listeners, data directory, signals and end.
 
 The order of the start is etcd's: peer listeners, client listeners, the directory's lock, the log.
-Signals keep their default action until the member is ready.  What is to be a proxy is `proxying`'s.
+Signals keep their default action until the member is ready.  What is to be a proxy is `v2_proxy`'s.
 Source: spec/v2/cluster.md sections 1, 6 and 11; spec/v2/config.md section 5.
 """
 
@@ -29,7 +29,7 @@ from etcdpy.settings.config import Config
 from etcdpy.startup.bootstrap import start_up
 from etcdpy.startup.discovery import DiscoveryError, Failure
 from etcdpy.startup.exposure import warn_of_directory
-from etcdpy.startup.roles import Role, find_role
+from etcdpy.startup.member_or_proxy import is_to_be_proxy
 from etcdpy.startup.securing import MemberTls, secure_clients, secure_peers
 from etcdpy.store.datadir import DataDir, DataDirInUseError
 from etcdpy.store.files import Files
@@ -49,14 +49,14 @@ def run(config: Config) -> int:
 
     Raises: ConfigError or FatalError where it can't start or go on.
     """
-    if find_role(config) is not Role.PROXY:
+    if not is_to_be_proxy(config):
         try:
             return _run_member(config)
         except DiscoveryError as refusal:
             if refusal.failure is not Failure.FULL or config.discovery_fallback != "proxy":
                 raise
         main_log.log(NOTICE, "discovery cluster full, falling back to proxy")
-    code: int = import_module("etcdpy.run.proxying").run(config)  # a member loads nothing of it
+    code: int = import_module("etcdpy.run.v2_proxy").run(config)  # a member loads nothing of it
     return code
 
 

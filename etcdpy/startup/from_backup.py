@@ -19,10 +19,10 @@ from etcdpy.base.bolt.reader import BoltFile
 from etcdpy.base.errors import ConfigError, ContentError
 from etcdpy.base.levels import LATEST
 from etcdpy.base.machine import Machine, Row
-from etcdpy.clustering.membership import apply_change, change_to_add
+from etcdpy.clustering.conf_changes import apply_change, change_to_add
 from etcdpy.consensus.messages import ConfState, SnapshotMeta
 from etcdpy.mvcc import snapshot_content as rows
-from etcdpy.mvcc.entries import TOMBSTONE
+from etcdpy.mvcc.etcd_layout import TOMBSTONE
 from etcdpy.mvcc.machine import Keys
 from etcdpy.mvcc.rights import Permission
 from etcdpy.mvcc.store import FIRST_REVISION, NEVER

@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 from random import Random
 from typing import cast
 
-from etcdpy.clustering.failover import ATTEMPTS_MAX, EarlyElection
+from etcdpy.clustering.early_election import ATTEMPTS_MAX, EarlyElection
 from etcdpy.consensus.driver import Driver
 from tests.harness.virtual_time import run_virtual
 

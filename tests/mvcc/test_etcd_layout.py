@@ -8,7 +8,7 @@ import struct
 import pytest
 
 from etcdpy.mvcc import command
-from etcdpy.mvcc.entries import stored_entries
+from etcdpy.mvcc.etcd_layout import stored_entries
 from etcdpy.mvcc.slices import Slice
 from etcdpy.pb.requests import CompactionRequest, DeleteRangeRequest, PutRequest
 from tests.mvcc.hashes import hash_of

@@ -6,7 +6,7 @@ Source: spec/v2/config.md sections 6 and 7.
 import pytest
 
 from etcdpy.http import wire
-from etcdpy.http.access import Access, make_access
+from etcdpy.http.cors_and_hosts import Access, make_access
 
 
 def test_without_lists_nothing_is_looked_at() -> None:
