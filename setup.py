@@ -29,7 +29,7 @@ _PATTERNS = (
     "base/machine",
     "base/spare_time",
     "consensus/*",
-    "http/body",
+    "http/body_buffer",
     "http/busy_wait",
     "http/chunks",
     "http/connection",
@@ -122,7 +122,7 @@ _PATTERNS = (
     "v3/quota",
     "v3/reads",
     "v3/subscriptions",
-    "v3/telling",
+    "v3/watch_events",
     "v3/turns",
     "v3/watch",
 )

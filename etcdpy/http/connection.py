@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, cast
 
 from etcdpy.http import wire
 from etcdpy.http.acceptor import Arrival, host_of
-from etcdpy.http.body import Body
+from etcdpy.http.body_buffer import Body
 from etcdpy.http.exchange import Exchange
 from etcdpy.http.heads import Head, HeadReader
 from etcdpy.http.limit_tracking import Limit

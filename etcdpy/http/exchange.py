@@ -11,7 +11,7 @@ from time import monotonic_ns
 from typing import TYPE_CHECKING, Protocol
 
 from etcdpy.http import wire
-from etcdpy.http.body import Body, BodyError
+from etcdpy.http.body_buffer import Body, BodyError
 from etcdpy.http.heads import Head
 from etcdpy.http.limit_tracking import Limit
 from etcdpy.http.receiver import BodyPart

@@ -10,7 +10,7 @@ from bisect import bisect_right
 from collections.abc import Iterator, Sequence
 from typing import Protocol
 
-from etcdpy.mvcc.table import Table
+from etcdpy.mvcc.growing_dict import Table
 from etcdpy.mvcc.version import each_version, key_of
 
 

@@ -8,7 +8,7 @@ from bisect import bisect_right
 from typing import Final
 
 from etcdpy.mvcc.changes import ChangeLog
-from etcdpy.mvcc.table import Table
+from etcdpy.mvcc.growing_dict import Table
 from etcdpy.mvcc.version import is_deletion, mod_revision
 
 #: What a version takes in memory beside its bytes: the object, and what refers to it.

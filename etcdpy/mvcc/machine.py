@@ -6,23 +6,23 @@ from typing import Final
 from etcdpy.base.levels import V3
 from etcdpy.base.machine import UNFINISHED, Place, Progress
 from etcdpy.mvcc import command as commands
-from etcdpy.mvcc.administration import administer
 from etcdpy.mvcc.alarms import AlarmRequest
 from etcdpy.mvcc.checks import check_request
 from etcdpy.mvcc.command import Command
 from etcdpy.mvcc.compaction import Sweeper, compact
 from etcdpy.mvcc.digest import digest_of
 from etcdpy.mvcc.figures import Figures
-from etcdpy.mvcc.judging import judge
+from etcdpy.mvcc.lease_commands import grant, keep, revoke
 from etcdpy.mvcc.lease_requests import LeaseCheckpoint, LeaseGrant, LeaseRevoke
 from etcdpy.mvcc.leases import Lease
-from etcdpy.mvcc.leasing import grant, keep, revoke
+from etcdpy.mvcc.permission_checks import judge
 from etcdpy.mvcc.results import AlarmResult, Result
 from etcdpy.mvcc.slices import SLICE_KEYS, Slice, Work
 from etcdpy.mvcc.snapshot_content import Capture
 from etcdpy.mvcc.snapshot_restore import Restorer
 from etcdpy.mvcc.store import Store
 from etcdpy.mvcc.txn import check_put, delete_range, put, transact
+from etcdpy.mvcc.user_commands import administer
 from etcdpy.mvcc.user_requests import UserRequest
 from etcdpy.mvcc.users import Login
 from etcdpy.mvcc.watching import WatchHub

@@ -12,10 +12,10 @@ from typing import Final, NamedTuple
 
 from etcdpy.mvcc.alarms import Alarms
 from etcdpy.mvcc.archive import Archive, NotAtHandError
+from etcdpy.mvcc.growing_dict import Table
 from etcdpy.mvcc.history import VERSION_BYTES, History
 from etcdpy.mvcc.keys import KeyIndex
 from etcdpy.mvcc.leases import Leases
-from etcdpy.mvcc.table import Table
 from etcdpy.mvcc.users import Users
 from etcdpy.mvcc.version import (
     deletions_of,

@@ -14,7 +14,7 @@ from etcdpy.base.gojson import writer as gojson
 from etcdpy.base.gojson.fields import fields_of, string_of
 from etcdpy.base.gojson.reader import JsonError
 from etcdpy.http import form, wire
-from etcdpy.http.body import BodyError
+from etcdpy.http.body_buffer import BodyError
 from etcdpy.http.exchange import Exchange
 from etcdpy.http.wire import JSON_TYPE, TEXT_TYPE, Response
 from etcdpy.ops.health import CHECKS

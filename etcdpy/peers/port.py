@@ -15,7 +15,7 @@ from functools import partial
 from etcdpy.base.errors import FatalError, PeerError
 from etcdpy.base.gojson import writer as gojson
 from etcdpy.http import wire
-from etcdpy.http.body import BodyError
+from etcdpy.http.body_buffer import BodyError
 from etcdpy.http.exchange import Exchange
 from etcdpy.http.wire import Response
 from etcdpy.peers.logged_once import LoggedOnce

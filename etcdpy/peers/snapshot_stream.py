@@ -23,7 +23,7 @@ from etcdpy.base.errors import NoRoomError, PeerError
 from etcdpy.base.levels import V2
 from etcdpy.consensus.codec import ENTRY_BYTES_MAX, decode_messages, encode_messages
 from etcdpy.consensus.messages import Message, MessageKind, SnapshotMeta
-from etcdpy.http.body import Body
+from etcdpy.http.body_buffer import Body
 from etcdpy.peers.protocol import Cause, RefusedError
 from etcdpy.store.snapshot_file import FIRST_VERSION
 from etcdpy.store.snapshot_reader import SnapshotReader

@@ -5,9 +5,9 @@ releases and each replay come to the same state.  Until a level is in force noth
 proposed, forwarded, sent or stored, and one can go back to the release before; from then on
 programs without it refuse the data and are refused by the members.
 
-The raise is an entry of this module's own, proposed by the leader (`raising`).  It names the term
-in which it was decided: what a deposed leader still hands on was decided from what members said
-then, and does nothing.
+The raise is an entry of this module's own, proposed by the leader (`level_raising`).  It names the
+term in which it was decided: what a deposed leader still hands on was decided from what members
+said then, and does nothing.
 """
 
 import logging

@@ -17,7 +17,7 @@ from etcdpy.clustering.members import Cluster
 from etcdpy.clustering.reconfiguration import Reconfiguration
 from etcdpy.clustering.timeout_causes import TimeoutCauses
 from etcdpy.consensus.messages import ConfChange, Role, SoftState
-from etcdpy.replica.raising import Raising
+from etcdpy.replica.level_raising import Raising
 from etcdpy.run.replica import Followers, Replica
 from etcdpy.settings.config import Config
 from etcdpy.startup.bootstrap import StartUp

@@ -31,11 +31,11 @@ from etcdpy.replica.data_format import DataFormat
 from etcdpy.replica.level import Level
 from etcdpy.replica.linearizer import Linearizer
 from etcdpy.replica.proposer import Proposer
-from etcdpy.replica.received import Installed, ReceivedSnapshots
-from etcdpy.replica.snapshotter import Counts, Snapshotter
+from etcdpy.replica.snapshot_receiving import Installed, ReceivedSnapshots
+from etcdpy.replica.snapshot_taking import Counts, Snapshotter
 from etcdpy.settings.config import Config
 from etcdpy.startup.bootstrap import StartUp, restorers_of
-from etcdpy.startup.shelf import new_shelf
+from etcdpy.startup.history_file import new_shelf
 from etcdpy.tls.contexts import ClientTls
 from etcdpy.tree import members
 from etcdpy.tree.machine import TreeMachine

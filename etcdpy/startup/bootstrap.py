@@ -29,6 +29,7 @@ from etcdpy.replica.snapshot_restore import Restorers, restore
 from etcdpy.settings.config import Config
 from etcdpy.startup.discovery import find_cluster, join_cluster
 from etcdpy.startup.domain import find_founders
+from etcdpy.startup.history_file import new_shelf
 from etcdpy.startup.joining import (
     check_compatible,
     find_local_id,
@@ -37,7 +38,6 @@ from etcdpy.startup.joining import (
 )
 from etcdpy.startup.recovering import force_new_cluster
 from etcdpy.startup.resolving import find_difference, resolve_deadline
-from etcdpy.startup.shelf import new_shelf
 from etcdpy.store.datadir import DataDir
 from etcdpy.store.findings import Finding
 from etcdpy.store.storage import Storage

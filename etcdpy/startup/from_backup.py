@@ -31,7 +31,7 @@ from etcdpy.mvcc.version import is_deletion, key_of, new_deletion
 from etcdpy.pb import auth_pb2
 from etcdpy.pb.kv_pb2 import KeyValue
 from etcdpy.pb.wire import Reader, sized
-from etcdpy.replica.snapshotter import write_at_once
+from etcdpy.replica.snapshot_taking import write_at_once
 from etcdpy.settings.config import Config
 from etcdpy.startup.bootstrap import Identity, plan_founding, write_founders
 from etcdpy.store.datadir import DataDir

@@ -15,7 +15,7 @@ from functools import partial
 from typing import Any
 
 from etcdpy.base.errors import EtcdError
-from etcdpy.http.body import BodyError
+from etcdpy.http.body_buffer import BodyError
 from etcdpy.http.exchange import Exchange
 from etcdpy.http.form import FORM_TYPE
 from etcdpy.http.traffic import QUORUM_GET

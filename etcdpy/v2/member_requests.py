@@ -13,7 +13,7 @@ from etcdpy.base.gojson.fields import StringList, fields_of
 from etcdpy.base.gojson.reader import JsonError
 from etcdpy.base.strconv import parse_uint
 from etcdpy.base.urls import UrlError, parse_urls
-from etcdpy.http.body import BodyError
+from etcdpy.http.body_buffer import BodyError
 from etcdpy.http.exchange import Exchange
 
 PREFIX = b"/v2/members"

@@ -17,9 +17,9 @@ from etcdpy.credentials.signed_tokens import VerifyOnlyError
 from etcdpy.credentials.simple_tokens import NOBODY, Bearer, SimpleTokens, digest_of
 from etcdpy.http.http2.calls import Call
 from etcdpy.http.http2.methods import Method, RpcError
-from etcdpy.mvcc.administration import LoginResult
 from etcdpy.mvcc.command import USERS, Command
 from etcdpy.mvcc.results import Result
+from etcdpy.mvcc.user_commands import LoginResult
 from etcdpy.mvcc.user_requests import Action, UserRequest
 from etcdpy.mvcc.users import Users
 from etcdpy.pb import auth_pb2, rpc_pb2

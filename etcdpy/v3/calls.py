@@ -16,7 +16,7 @@ from etcdpy.http.http2.calls import Call
 from etcdpy.http.http2.methods import Method, RpcError
 from etcdpy.mvcc.alarms import NOSPACE, AlarmRequest
 from etcdpy.mvcc.command import ALARM, Command
-from etcdpy.mvcc.judging import judge_request
+from etcdpy.mvcc.permission_checks import judge_request
 from etcdpy.mvcc.results import Result
 from etcdpy.mvcc.slices import Work
 from etcdpy.mvcc.users import Users

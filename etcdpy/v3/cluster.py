@@ -21,9 +21,9 @@ from etcdpy.tree.members import Member, MemberRefusal
 from etcdpy.v3.calls import Desk, Unary
 from etcdpy.v3.failures import failure_of
 from etcdpy.v3.lease_times import LeaseTimes
-from etcdpy.v3.lengthy import Lengthy
 from etcdpy.v3.lessor import TimeLeft
 from etcdpy.v3.messages import parse
+from etcdpy.v3.task_methods import Lengthy
 
 _NO_REVISION: Final = 0
 _BAD_URLS: Final = "etcdserver: given member URLs are invalid"

@@ -10,7 +10,6 @@ from etcdpy.http.http2.calls import Call
 from etcdpy.http.http2.local import LocalPort
 from etcdpy.http.http2.methods import Method, RpcError
 from etcdpy.pb import election_pb2, kv_pb2, rpc_pb2
-from etcdpy.v3.lengthy import send
 from etcdpy.v3.messages import parse
 from etcdpy.v3.recipes import (
     BEGIN,
@@ -24,6 +23,7 @@ from etcdpy.v3.recipes import (
     key_of,
     oldest_of,
 )
+from etcdpy.v3.task_methods import send
 
 LeaderKey = election_pb2.LeaderKey
 Header = rpc_pb2.ResponseHeader

@@ -19,8 +19,8 @@ from etcdpy.http.http2.local import LocalClient, LocalPort
 from etcdpy.http.http2.methods import RpcError
 from etcdpy.pb import kv_pb2, rpc_pb2
 from etcdpy.pb.refusals import COMPACTED
-from etcdpy.v3.lengthy import Lengthy
 from etcdpy.v3.messages import parse
+from etcdpy.v3.task_methods import Lengthy
 
 #: What is granted to a caller without a lease, and not renewed.
 LEASE_S: Final = 60

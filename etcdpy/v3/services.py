@@ -20,9 +20,9 @@ from etcdpy.v3.lease_times import LeaseTimes
 from etcdpy.v3.lessor import Lessor
 from etcdpy.v3.loop import Loop
 from etcdpy.v3.maintenance import maintenance_methods
-from etcdpy.v3.telling import Teller
 from etcdpy.v3.turns import Turns
 from etcdpy.v3.watch import watch_methods
+from etcdpy.v3.watch_events import Teller
 
 
 def methods_of(

@@ -17,7 +17,7 @@ from etcdpy.pb.interval import KeyInterval
 from etcdpy.pb.wire import number_field
 from etcdpy.v3.answers import PIECE_BYTES, Body, Versions
 from etcdpy.v3.calls import Desk
-from etcdpy.v3.telling import Notice, Teller
+from etcdpy.v3.watch_events import Notice, Teller
 
 #: So much may wait for a client that is told more: some single events, for others may have their
 #: turn on its connection.

@@ -22,7 +22,7 @@ from etcdpy.v3.leaderless import Guard
 from etcdpy.v3.loop import Loop, Timer
 from etcdpy.v3.messages import parse
 from etcdpy.v3.subscriptions import CANCELED, CREATED, Subscription, interval_of
-from etcdpy.v3.telling import Teller
+from etcdpy.v3.watch_events import Teller
 
 #: The id in answers that are about no watch, or about none that there is.
 NO_WATCH: Final = -1

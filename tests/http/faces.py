@@ -6,7 +6,7 @@ from functools import partial
 from typing import TypeVar
 
 from etcdpy.http.acceptor import PLAIN, Arrival
-from etcdpy.http.body import Body
+from etcdpy.http.body_buffer import Body
 from etcdpy.http.connection import Connection
 from etcdpy.http.exchange import Exchange
 from etcdpy.http.heads import Head, HeadReader, read_fields

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from etcdpy.replica import snapshotter
+from etcdpy.replica import snapshot_taking
 from etcdpy.run import switching
 from etcdpy.run.switching import INTERVAL_S, TURN_NS, switch_soon
 from etcdpy.v2 import listing, notifier
@@ -32,7 +32,7 @@ print(policy, nice, turn_ns)
 
 
 # A snapshot's slices are shorter, but it rests between them: a thread is heard then.
-@pytest.mark.parametrize("slice_s", [snapshotter.REST_S, listing.SLICE_S, notifier.SLICE_S])
+@pytest.mark.parametrize("slice_s", [snapshot_taking.REST_S, listing.SLICE_S, notifier.SLICE_S])
 def test_a_waiting_thread_is_heard_within_a_slice(slice_s: float) -> None:
     assert 0 < INTERVAL_S < slice_s
     assert slice_s * 1e9 > TURN_NS

@@ -4,7 +4,7 @@ What is stood in for is what knows asyncio, threads and sockets: here the driver
 events of the scheduler, under the same rules (consensus/driver.py): what arrives while a frame is
 being written is the next batch; an action is begun when the one before it is done; a write or an
 fsync takes virtual time, and its effect on the disk happens at its end, or at a crash in part.
-The rows of a snapshot are taken some at a time, between batches (etcdpy/replica/snapshotter.py).
+The rows of a snapshot are taken some at a time, between batches (replica/snapshot_taking.py).
 Start-up is that of `etcdpy.startup.bootstrap` without its settings.
 """
 
@@ -49,7 +49,7 @@ from etcdpy.replica import level as levels
 from etcdpy.replica.apply import Applications
 from etcdpy.replica.apply import Outcome as Waiter
 from etcdpy.replica.level import Level
-from etcdpy.replica.raising import find_raise
+from etcdpy.replica.level_raising import find_raise
 from etcdpy.replica.snapshot_restore import restore
 from etcdpy.store.files import Files
 from etcdpy.store.wal import Limits

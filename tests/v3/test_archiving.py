@@ -15,7 +15,7 @@ from etcdpy.mvcc.archive import Shelf
 from etcdpy.mvcc.machine import Keys
 from etcdpy.mvcc.store import RECENT_REVISIONS
 from etcdpy.pb.requests import PutRequest
-from etcdpy.startup.shelf import FileShelf
+from etcdpy.startup.history_file import FileShelf
 from etcdpy.store.files import OsFiles
 from etcdpy.store.scratch import ScratchFile
 from etcdpy.v3 import archiving

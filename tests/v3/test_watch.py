@@ -8,7 +8,7 @@ import pytest
 
 from etcdpy.mvcc.store import Store
 from etcdpy.pb import rpc_pb2 as rpc
-from etcdpy.v3 import telling
+from etcdpy.v3 import watch_events
 from etcdpy.v3.watch import WatchStream
 from tests.v3.backend import SmallBackend
 from tests.v3.caller import Caller
@@ -180,7 +180,7 @@ def test_progress_is_told_after_all_before_it() -> None:
     assert not stream.hear()  # there is no watch
     stream.create(start_revision=100)
     others = Watching(caller)
-    for number in range(telling.TOLD_AT_ONCE * 3):
+    for number in range(watch_events.TOLD_AT_ONCE * 3):
         others.create(watch_id=number + 1)
     stream.create()
     stream.hear()
@@ -193,7 +193,7 @@ def test_progress_is_told_after_all_before_it() -> None:
 def test_those_who_can_not_be_told_in_time_hear_of_several_revisions_at_once(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(telling, "WAITING_MAX", 3)
+    monkeypatch.setattr(watch_events, "WAITING_MAX", 3)
     backend = SmallBackend()
     caller = Caller(backend)
     streams = [Watching(caller) for _ in range(5)]
@@ -208,7 +208,7 @@ def test_those_who_can_not_be_told_in_time_hear_of_several_revisions_at_once(
 
 
 def test_a_crowd_that_waits_for_its_turn_hears_at_once_what_has_come_meanwhile() -> None:
-    backend, crowd = SmallBackend(), 3 * telling.TOLD_AT_ONCE
+    backend, crowd = SmallBackend(), 3 * watch_events.TOLD_AT_ONCE
     stream = Watching(Caller(backend))
     for _ in range(crowd):
         stream.create(b"a")
@@ -318,7 +318,7 @@ def test_progress_does_not_overtake_history_that_is_read_while_it_waits(is_asked
     caller = Caller(backend, count().__next__)  # each slice takes a whole turn
     stream, others = Watching(caller), Watching(caller)
     stream.create(b"b", progress_notify=True)
-    for _ in range(4 * telling.TOLD_AT_ONCE):
+    for _ in range(4 * watch_events.TOLD_AT_ONCE):
         others.create()
     stream.hear()
     own = caller.server._sender.calls[stream.number.to_bytes(4, "big")].state

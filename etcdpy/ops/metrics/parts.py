@@ -18,7 +18,7 @@ from etcdpy.peers.peer import Peer
 from etcdpy.peers.transport import PeerTransport
 from etcdpy.replica.apply import Applications
 from etcdpy.replica.linearizer import Linearizer
-from etcdpy.replica.snapshotter import Snapshotter
+from etcdpy.replica.snapshot_taking import Snapshotter
 from etcdpy.store.storage import Storage
 from etcdpy.tree.tree import Tree
 from etcdpy.v2.auth.access import Authority

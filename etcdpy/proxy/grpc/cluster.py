@@ -20,7 +20,7 @@ from etcdpy.http.http2.methods import RpcError
 from etcdpy.pb import rpc_pb2
 from etcdpy.proxy.grpc.members import Cluster
 from etcdpy.proxy.grpc.passing import message_of
-from etcdpy.v3.lengthy import Lengthy
+from etcdpy.v3.task_methods import Lengthy
 
 log = logging.getLogger("etcdpy.grpcproxy")
 

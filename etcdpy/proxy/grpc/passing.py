@@ -9,7 +9,7 @@ from etcdpy.http.http2.client_connection import LATE, Answer, Status
 from etcdpy.http.http2.fields import Field
 from etcdpy.http.http2.methods import RpcError
 from etcdpy.proxy.grpc.members import Cluster
-from etcdpy.v3.lengthy import Lengthy, send
+from etcdpy.v3.task_methods import Lengthy, send
 
 
 class Passing(Lengthy):

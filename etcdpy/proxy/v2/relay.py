@@ -11,7 +11,7 @@ import logging
 import time
 
 from etcdpy.http import wire
-from etcdpy.http.body import Body, BodyError
+from etcdpy.http.body_buffer import Body, BodyError
 from etcdpy.http.exchange import Exchange
 from etcdpy.http.heads import CHUNKED
 from etcdpy.proxy.v2 import headers

@@ -27,6 +27,7 @@ from etcdpy.v2.auth.changes import AuthChanges
 from etcdpy.v2.auth.rules import GUEST, User
 from etcdpy.v2.auth.store import AuthStore, Storage, StoredUser
 
+#: All that a 401 says; of keys it is the cause behind the message in `base.errors`.
 REFUSAL = b"Insufficient credentials"
 
 #: Headers whose credentials are remembered; each takes about 300 bytes.

@@ -11,7 +11,7 @@ from etcdpy.base.errors import RAFT_INTERNAL, TOO_MANY_REQUESTS, EtcdError
 from etcdpy.base.gojson import writer as gojson
 from etcdpy.base.gojson.reader import JsonError
 from etcdpy.http import form, wire
-from etcdpy.http.body import BodyError
+from etcdpy.http.body_buffer import BodyError
 from etcdpy.http.exchange import BODY_TOO_LARGE, Exchange
 from etcdpy.http.wire import JSON_TYPE, Response
 from etcdpy.v2 import failures

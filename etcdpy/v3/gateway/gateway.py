@@ -9,7 +9,7 @@ from google.protobuf.message import Message
 
 from etcdpy.base.grpc_codes import Code
 from etcdpy.http import wire
-from etcdpy.http.body import BodyError
+from etcdpy.http.body_buffer import BodyError
 from etcdpy.http.exchange import Exchange
 from etcdpy.http.http2.client_connection import Status
 from etcdpy.http.http2.fields import Field

@@ -10,7 +10,7 @@ import re
 from typing import Final, Protocol
 
 from etcdpy.base.grpc_codes import Code
-from etcdpy.http.body import BodyError
+from etcdpy.http.body_buffer import BodyError
 from etcdpy.http.exchange import Exchange
 from etcdpy.http.http2.client import Stream
 from etcdpy.http.http2.client_connection import LATE, Status

@@ -8,7 +8,7 @@ import asyncio
 from importlib import import_module
 from typing import Any, Final, cast
 
-from etcdpy.http.body import BodyError
+from etcdpy.http.body_buffer import BodyError
 from etcdpy.http.exchange import Exchange
 from etcdpy.http.http2.client import Stream
 from etcdpy.http.http2.client_connection import Status

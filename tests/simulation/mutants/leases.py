@@ -1,7 +1,7 @@
 """Defects of v3's leases: time that is cut short, or never ends."""
 
 from etcdpy.base.machine import Place
-from etcdpy.mvcc import leasing
+from etcdpy.mvcc import lease_commands
 from etcdpy.mvcc.lease_requests import Judgement
 from etcdpy.mvcc.leases import Lease
 from etcdpy.mvcc.store import Store
@@ -34,7 +34,7 @@ def judgement_outlives_term(patches: Patches) -> None:
             raise RefusedError(LEASE_NOT_FOUND)
         return lease
 
-    patches.replace(leasing, "find_judged", find_judged)
+    patches.replace(lease_commands, "find_judged", find_judged)
 
 
 @keys_mutant("new leader takes all leases for long over")

@@ -5,14 +5,11 @@ from typing import Any
 
 from etcdpy.consensus import core, proposals, reads
 from etcdpy.consensus.core import HANDLERS
-from etcdpy.consensus.messages import (
-    Message,
-    MessageKind,
-)
+from etcdpy.consensus.messages import Message, MessageKind
 from etcdpy.consensus.pump import Pump
 from etcdpy.consensus.quorum import majority
 from etcdpy.consensus.state import Held, State
-from etcdpy.replica import raising
+from etcdpy.replica import level_raising
 from etcdpy.replica.level import Level, Raise
 from tests.simulation import member
 from tests.simulation.mutants.harness import Patches, mutant
@@ -78,7 +75,7 @@ def read_amid_entry(patches: Patches) -> None:
 
 @mutant("level raised before every member can go by it")
 def raised_early(patches: Patches) -> None:
-    before = raising.find_raise
+    before = level_raising.find_raise
 
     def find_raise(level: Level, at: Any, said: Collection[int]) -> Raise | None:
         return before(level, at, [max(said, default=0)])

@@ -13,7 +13,7 @@ from etcdpy.mvcc.store import Store
 from etcdpy.mvcc.version import read_version
 from etcdpy.mvcc.watching import WatchHub
 from etcdpy.v3.subscriptions import WAITING_BYTES_MAX, Subscription
-from etcdpy.v3.telling import Notice, Teller
+from etcdpy.v3.watch_events import Notice, Teller
 from tests.simulation.mutants.harness import Patches, keys_mutant
 
 

@@ -19,8 +19,8 @@ from etcdpy.v3.backend import RequestLimits, Times
 from etcdpy.v3.calls import Desk
 from etcdpy.v3.lease_times import LeaseTimes
 from etcdpy.v3.lessor import Lessor
-from etcdpy.v3.telling import Teller
 from etcdpy.v3.turns import TURN_S, Turns
+from etcdpy.v3.watch_events import Teller
 from tests.mvcc.shelf import Archivist
 from tests.simulation.host import Promise
 from tests.simulation.v3.loop import VirtualLoop

@@ -8,7 +8,7 @@ import pytest
 
 from etcdpy.base.errors import FatalError, NoRoomError, PeerError
 from etcdpy.consensus.messages import ConfState, Entry, HardState, SnapshotMeta
-from etcdpy.replica.received import ROOM_BYTES_MIN, Installed, ReceivedSnapshots
+from etcdpy.replica.snapshot_receiving import ROOM_BYTES_MIN, Installed, ReceivedSnapshots
 from etcdpy.replica.snapshot_restore import restore
 from etcdpy.startup.bootstrap import RESTORERS
 from etcdpy.store.storage import Recovered

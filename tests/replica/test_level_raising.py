@@ -9,7 +9,7 @@ import pytest
 from etcdpy.base.levels import LATEST, V2, V3
 from etcdpy.consensus.messages import Role
 from etcdpy.replica.level import Level, Raise
-from etcdpy.replica.raising import LOOK_INTERVAL_S, Raising, find_raise
+from etcdpy.replica.level_raising import LOOK_INTERVAL_S, Raising, find_raise
 from tests.harness.virtual_time import run_virtual
 from tests.replica.rig import Rig
 

@@ -1,6 +1,6 @@
 """A table keeps its keys in parts, so that none of them takes long to grow."""
 
-from etcdpy.mvcc.table import PART_COUNT, Table
+from etcdpy.mvcc.growing_dict import PART_COUNT, Table
 
 KEYS = [b"key %d" % number for number in range(20 * PART_COUNT)]
 

@@ -13,13 +13,7 @@ from etcdpy.mvcc.store import Store
 from etcdpy.mvcc.user_requests import Action, UserRequest
 from etcdpy.pb.interval import KeyInterval
 from etcdpy.pb.refusals import PERMISSION_DENIED, RefusedError
-from etcdpy.pb.requests import (
-    DeleteRangeRequest,
-    PutRequest,
-    RangeRequest,
-    Request,
-    TxnRequest,
-)
+from etcdpy.pb.requests import DeleteRangeRequest, PutRequest, RangeRequest, Request, TxnRequest
 
 
 class Need(NamedTuple):

@@ -6,7 +6,7 @@ from typing import cast
 import pytest
 
 from etcdpy.mvcc.archive import NotAtHandError
-from etcdpy.startup.shelf import FETCH_BYTES, FileShelf
+from etcdpy.startup.history_file import FETCH_BYTES, FileShelf
 from etcdpy.store.scratch import ScratchFile
 
 

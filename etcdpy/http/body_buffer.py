@@ -1,7 +1,7 @@
-"""The body of a request: taken in parts as it comes, and held within a bound.
+"""The body of a request on its way from the connection to who answers it.
 
 The client's connection feeds it; who answers the request takes what there is, waits for more, or
-has it whole.  Who takes slowly makes the client wait.
+has it whole.  Who takes slowly makes the client wait.  How large one may be is a setting.
 """
 
 import asyncio

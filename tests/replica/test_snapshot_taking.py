@@ -11,7 +11,7 @@ from etcdpy.base.errors import FatalError
 from etcdpy.consensus.driver import Driver
 from etcdpy.consensus.messages import ConfState, HardState, SnapshotMeta
 from etcdpy.replica.snapshot_restore import restore
-from etcdpy.replica.snapshotter import REST_S, Counts, Snapshotter
+from etcdpy.replica.snapshot_taking import REST_S, Counts, Snapshotter
 from etcdpy.store.wal import Limits
 from etcdpy.tree.machine import NUMBER as TREE
 from etcdpy.tree.machine import TreeMachine
@@ -183,7 +183,7 @@ def test_a_stop_does_not_wait_for_an_entry_that_nobody_goes_on_with() -> None:
 def test_others_have_the_loop_to_themselves_between_two_slices(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr("etcdpy.replica.snapshotter.SLICE_S", 0.0)  # each row ends one
+    monkeypatch.setattr("etcdpy.replica.snapshot_taking.SLICE_S", 0.0)  # each row ends one
 
     async def test() -> None:
         rig = Rig()
@@ -213,11 +213,13 @@ def test_one_is_due_earlier_when_the_log_holds_much(monkeypatch: pytest.MonkeyPa
         rig.snapshotter.note_applied(2)
         await rig.settle()
         assert rig.storage.snapshot_meta().index == 0
-        monkeypatch.setattr("etcdpy.replica.snapshotter.LOG_BYTES_MAX", rig.storage.log_bytes - 1)
+        monkeypatch.setattr(
+            "etcdpy.replica.snapshot_taking.LOG_BYTES_MAX", rig.storage.log_bytes - 1
+        )
         rig.snapshotter.note_applied(2)
         await rig.settle()
         assert rig.storage.snapshot_meta().index == 2
-        monkeypatch.setattr("etcdpy.replica.snapshotter.LOG_BYTES_MAX", rig.storage.log_bytes)
+        monkeypatch.setattr("etcdpy.replica.snapshot_taking.LOG_BYTES_MAX", rig.storage.log_bytes)
         rig.snapshotter.note_applied(3)  # it has grown by nothing since
         assert rig.snapshotter._task is None
 
@@ -284,7 +286,7 @@ def test_none_is_taken_while_a_received_one_is_installed(asked_before: int) -> N
 def test_one_is_given_up_between_two_slices_when_the_member_stops(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr("etcdpy.replica.snapshotter.SLICE_S", 0.0)
+    monkeypatch.setattr("etcdpy.replica.snapshot_taking.SLICE_S", 0.0)
 
     async def test() -> None:
         rig = Rig()
