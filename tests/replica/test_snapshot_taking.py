@@ -253,7 +253,7 @@ def test_the_log_says_how_much_of_it_was_let_go(
     needed_after: int,
     said: str,
 ) -> None:
-    monkeypatch.setattr("tests.replica.test_snapshotter.TAIL_COUNT", 3)
+    monkeypatch.setattr("tests.replica.test_snapshot_taking.TAIL_COUNT", 3)
     caplog.set_level("INFO", "etcdpy.etcdserver")
 
     async def test(rig: Rig) -> None:
