@@ -83,7 +83,7 @@ BY_HISTORY = (
     "what a long read needs is not kept for it",
     "word that history is compacted gets lost",
 )
-HISTORIES = 40
+HISTORIES = 50
 
 
 def test_there_are_enough_mutants() -> None:
