@@ -9,7 +9,7 @@ import asyncio
 from collections.abc import Callable, Collection
 from dataclasses import dataclass
 
-from etcdpy.base.errors import TIMED_OUT
+from etcdpy.base.error_texts import TIMED_OUT
 from etcdpy.consensus.quorum import majority
 from etcdpy.consensus.status import Status
 

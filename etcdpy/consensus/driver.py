@@ -12,14 +12,8 @@ import asyncio
 from collections.abc import Callable, Sequence
 from functools import partial
 
-from etcdpy.base.errors import (
-    RAFT_INTERNAL,
-    STOPPED,
-    TOO_MANY,
-    TOO_MANY_REQUESTS,
-    EtcdError,
-    FatalError,
-)
+from etcdpy.base.error_texts import RAFT_INTERNAL, STOPPED, TOO_MANY, TOO_MANY_REQUESTS
+from etcdpy.base.errors import EtcdError, FatalError
 from etcdpy.base.spare_time import SpareTime
 from etcdpy.consensus.core import Raft
 from etcdpy.consensus.inbox import BATCH_PROPOSALS_MAX, EntriesRead, Inbox, SnapshotReport

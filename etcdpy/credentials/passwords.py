@@ -13,7 +13,8 @@ from typing import TypeVar
 
 import bcrypt
 
-from etcdpy.base.errors import RAFT_INTERNAL, TOO_MANY, EtcdError
+from etcdpy.base.error_texts import RAFT_INTERNAL, TOO_MANY
+from etcdpy.base.errors import EtcdError
 from etcdpy.base.processors import usable_count
 
 #: etcd's cost and prefix, so that its members could check what ours have hashed.

@@ -10,7 +10,7 @@ import time
 from importlib import import_module
 from typing import Final, NamedTuple, TypeVar
 
-from etcdpy.base.errors import NOT_CAPABLE
+from etcdpy.base.error_texts import NOT_CAPABLE
 from etcdpy.base.grpc_codes import Code, describe_status
 from etcdpy.base.later import ssl
 from etcdpy.ctl.errors import NO_CONNECTION, CallError

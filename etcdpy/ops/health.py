@@ -10,7 +10,8 @@ import logging
 from collections.abc import Collection
 from typing import Final
 
-from etcdpy.base.errors import TIMED_OUT, EtcdError
+from etcdpy.base.error_texts import TIMED_OUT
+from etcdpy.base.errors import EtcdError
 from etcdpy.mvcc.alarms import ALARM_NAMES, CORRUPT, NOSPACE, name_alarm
 from etcdpy.ops.metrics.parts import Parts
 

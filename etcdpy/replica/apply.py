@@ -13,14 +13,8 @@ from typing import Any, Final, NamedTuple, Protocol
 
 from etcdpy.base.collector import overlook_what_is_there
 from etcdpy.base.durations import format_duration
-from etcdpy.base.errors import (
-    NOT_CAPABLE,
-    RAFT_INTERNAL,
-    TOO_MANY,
-    TOO_MANY_REQUESTS,
-    EtcdError,
-    FatalError,
-)
+from etcdpy.base.error_texts import NOT_CAPABLE, RAFT_INTERNAL, TOO_MANY, TOO_MANY_REQUESTS
+from etcdpy.base.errors import EtcdError, FatalError
 from etcdpy.base.logs import fields
 from etcdpy.base.machine import UNFINISHED, Commands, Machine, Place
 from etcdpy.consensus.codec import decode_conf_change

@@ -10,7 +10,8 @@ from collections import deque
 from collections.abc import Callable
 from typing import NamedTuple, Protocol
 
-from etcdpy.base.errors import RAFT_INTERNAL, EtcdError
+from etcdpy.base.error_texts import RAFT_INTERNAL
+from etcdpy.base.errors import EtcdError
 from etcdpy.consensus.waiting import Reader
 
 #: etcd asks its leader again after so long, and calls the read slow.

@@ -13,7 +13,8 @@ from functools import partial
 from typing import Any, NamedTuple
 
 from etcdpy import ETCD_VERSION
-from etcdpy.base.errors import STOPPED, FatalError
+from etcdpy.base.error_texts import STOPPED
+from etcdpy.base.errors import FatalError
 from etcdpy.base.levels import LATEST
 from etcdpy.base.machine import Machine
 from etcdpy.base.spare_time import SpareTime

@@ -18,7 +18,8 @@ from typing import NamedTuple
 
 from etcdpy.base import logs
 from etcdpy.base.durations import NS_PER_S, format_duration
-from etcdpy.base.errors import EVENT_INDEX_CLEARED, KEY_EXISTS, ConfigError
+from etcdpy.base.error_texts import EVENT_INDEX_CLEARED, KEY_EXISTS
+from etcdpy.base.errors import ConfigError
 from etcdpy.base.gotext import go_quote
 from etcdpy.base.libraries import yarl
 from etcdpy.base.logs import NOTICE

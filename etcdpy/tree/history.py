@@ -9,7 +9,8 @@ from collections import deque
 from collections.abc import Iterable, Iterator
 from itertools import islice
 
-from etcdpy.base.errors import EVENT_INDEX_CLEARED, EtcdError
+from etcdpy.base.error_texts import EVENT_INDEX_CLEARED
+from etcdpy.base.errors import EtcdError
 from etcdpy.tree.event import DELETE, EXPIRE, Event
 from etcdpy.tree.paths import below
 

@@ -9,7 +9,8 @@ from collections.abc import Callable, Iterable, Iterator
 from operator import itemgetter
 
 from etcdpy.base.durations import NS_PER_S
-from etcdpy.base.errors import KEY_NOT_FOUND, NOT_A_DIRECTORY, EtcdError
+from etcdpy.base.error_texts import KEY_NOT_FOUND, NOT_A_DIRECTORY
+from etcdpy.base.errors import EtcdError
 from etcdpy.tree.event import NodeView, new_view
 from etcdpy.tree.paths import ROOT, below
 

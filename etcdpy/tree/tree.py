@@ -11,14 +11,14 @@ The hot operations are written out rather than shared: tests/tree/measure.py has
 from collections.abc import Callable
 
 from etcdpy.base.durations import NS_PER_S
-from etcdpy.base.errors import (
+from etcdpy.base.error_texts import (
     COMPARE_FAILED,
     DIRECTORY_NOT_EMPTY,
     KEY_EXISTS,
     NOT_A_FILE,
     ROOT_READ_ONLY,
-    EtcdError,
 )
+from etcdpy.base.errors import EtcdError
 from etcdpy.tree.command import Command, CommandKind
 from etcdpy.tree.digest import digest_of
 from etcdpy.tree.event import (

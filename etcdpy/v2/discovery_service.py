@@ -10,7 +10,8 @@ Source: https://github.com/etcd-io/discoveryserver for the path, the default and
 import logging
 import secrets
 
-from etcdpy.base.errors import UNAUTHORIZED, EtcdError
+from etcdpy.base.error_texts import INSUFFICIENT_CREDENTIALS, UNAUTHORIZED
+from etcdpy.base.errors import EtcdError
 from etcdpy.base.strconv import StrconvError, parse_int
 from etcdpy.http import form, wire
 from etcdpy.http.exchange import Exchange
@@ -18,7 +19,6 @@ from etcdpy.http.wire import TEXT_TYPE, Response
 from etcdpy.tree.command import Command, CommandKind
 from etcdpy.tree.paths import KEYS_PART
 from etcdpy.v2 import keys
-from etcdpy.v2.auth.access import REFUSAL
 from etcdpy.v2.backend import Backend
 from etcdpy.v2.member_requests import RequestError
 
@@ -49,7 +49,7 @@ async def make_token(backend: Backend, exchange: Exchange) -> Response:
     except EtcdError as error:
         log.warning("cannot make a discovery token: %s", error)
         if error.code == UNAUTHORIZED:
-            return wire.text(401, REFUSAL + b"\n")
+            return wire.text(401, INSUFFICIENT_CREDENTIALS + b"\n")
         return wire.text(500, b"unable to generate token\n")
     log.info("made a discovery token for %d members: %s", size, key.decode())
     scheme = b"https://" if exchange.connection.arrival.is_tls else b"http://"

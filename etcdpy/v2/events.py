@@ -6,7 +6,8 @@ Source: spec/v2/keys.md section 8, spec/v2/errors.md.
 
 from collections.abc import Iterable, Iterator
 
-from etcdpy.base.errors import ERROR_TEXTS, EtcdError
+from etcdpy.base.error_texts import ERROR_TEXTS
+from etcdpy.base.errors import EtcdError
 from etcdpy.base.gojson.writer import format_time, is_plain, quote
 from etcdpy.tree.event import ACTIONS, GET, Event, NodeView
 from etcdpy.tree.frozen_listing import Row

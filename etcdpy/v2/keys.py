@@ -11,7 +11,8 @@ from functools import partial
 from typing import Any, NamedTuple, cast
 
 from etcdpy.base.durations import NS_PER_S
-from etcdpy.base.errors import ERROR_TEXTS, EtcdError
+from etcdpy.base.error_texts import ERROR_TEXTS
+from etcdpy.base.errors import EtcdError
 from etcdpy.http import form, wire
 from etcdpy.http.form import FORM_TYPE, FormError, media_type
 from etcdpy.http.wire import JSON_TYPE, Request, Response

@@ -7,7 +7,8 @@ import asyncio
 from collections.abc import Mapping
 from typing import Any, NamedTuple
 
-from etcdpy.base.errors import TOO_MANY_REQUESTS, EtcdError
+from etcdpy.base.error_texts import TOO_MANY_REQUESTS
+from etcdpy.base.errors import EtcdError
 from etcdpy.clustering.clocks import WallClock
 from etcdpy.clustering.members import Cluster
 from etcdpy.clustering.reconfiguration import Reconfiguration

@@ -6,7 +6,7 @@ in front of it or behind it.
 Source: spec/v2/keys.md sections 3 to 5.
 """
 
-from etcdpy.base import errors
+from etcdpy.base import error_texts
 from etcdpy.base.errors import EtcdError
 from etcdpy.base.strconv import BOOLEANS, UINT64_MAX
 from etcdpy.http import form
@@ -51,7 +51,7 @@ def parse(request: Request) -> Params:
         query_error = form.parse(request.raw_query, values)
         error = error or query_error
     if error is not None:
-        raise EtcdError(errors.INVALID_FORM, error.cause)
+        raise EtcdError(error_texts.INVALID_FORM, error.cause)
     asked = Params()
     asked.value = values.pop(b"value", b"")
     if values:
@@ -74,8 +74,8 @@ def _read_form(request: Request, values: dict[bytes, bytes]) -> form.FormError |
 
 def _convert(method: str, values: dict[bytes, bytes], asked: Params) -> None:
     """Check the values and put them into `asked`, in the order of the specification."""
-    asked.prev_index = _number(values, b"prevIndex", errors.INDEX_NOT_A_NUMBER)
-    asked.wait_index = _number(values, b"waitIndex", errors.INDEX_NOT_A_NUMBER)
+    asked.prev_index = _number(values, b"prevIndex", error_texts.INDEX_NOT_A_NUMBER)
+    asked.wait_index = _number(values, b"waitIndex", error_texts.INDEX_NOT_A_NUMBER)
     asked.is_recursive = _boolean(values, b"recursive")
     asked.is_sorted = _boolean(values, b"sorted")
     asked.is_wait = _boolean(values, b"wait")
@@ -83,20 +83,20 @@ def _convert(method: str, values: dict[bytes, bytes], asked: Params) -> None:
     asked.is_quorum = _boolean(values, b"quorum")
     asked.is_stream = _boolean(values, b"stream")
     if asked.is_wait and method != "GET":
-        raise EtcdError(errors.INVALID_FIELD, b'"wait" can only be used with GET requests')
+        raise EtcdError(error_texts.INVALID_FIELD, b'"wait" can only be used with GET requests')
     asked.prev_value = values.get(b"prevValue")
     if asked.prev_value == b"":
-        raise EtcdError(errors.PREV_VALUE_REQUIRED, b'"prevValue" cannot be empty')
+        raise EtcdError(error_texts.PREV_VALUE_REQUIRED, b'"prevValue" cannot be empty')
     asked.is_value_hidden = _boolean(values, b"noValueOnSuccess")
     if values.get(b"ttl"):
-        asked.ttl_s = _number(values, b"ttl", errors.TTL_NOT_A_NUMBER)
+        asked.ttl_s = _number(values, b"ttl", error_texts.TTL_NOT_A_NUMBER)
     if b"prevExist" in values:
         asked.prev_exist = _boolean(values, b"prevExist", _INVALID_UNQUOTED)
     asked.is_refresh = _boolean(values, b"refresh", _INVALID_UNQUOTED)
     if asked.is_refresh and asked.value:
-        raise EtcdError(errors.REFRESH_WITH_VALUE, b"A value was provided on a refresh")
+        raise EtcdError(error_texts.REFRESH_WITH_VALUE, b"A value was provided on a refresh")
     if asked.is_refresh and asked.ttl_s is None:
-        raise EtcdError(errors.REFRESH_WITHOUT_TTL, b"No TTL value set")
+        raise EtcdError(error_texts.REFRESH_WITHOUT_TTL, b"No TTL value set")
 
 
 def _number(values: dict[bytes, bytes], name: bytes, code: int) -> int:
@@ -117,5 +117,5 @@ def _boolean(values: dict[bytes, bytes], name: bytes, words: bytes = _INVALID) -
         return False
     flag = _BOOLEANS.get(text)
     if flag is None:
-        raise EtcdError(errors.INVALID_FIELD, words % name)
+        raise EtcdError(error_texts.INVALID_FIELD, words % name)
     return flag

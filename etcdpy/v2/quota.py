@@ -13,7 +13,8 @@ deletion, so that neither clients nor the log see it come and go with each write
 
 import logging
 
-from etcdpy.base.errors import QUOTA_EXCEEDED, EtcdError
+from etcdpy.base.error_texts import QUOTA_EXCEEDED
+from etcdpy.base.errors import EtcdError
 from etcdpy.base.logs import NOTICE
 from etcdpy.http.limit_tracking import Limit, Reached
 from etcdpy.tree.command import Command, CommandKind

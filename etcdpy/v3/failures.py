@@ -6,15 +6,16 @@ Source: spec/v3/rpc.md sections 3 to 6.
 
 from typing import Final
 
-from etcdpy.base import errors
-from etcdpy.base.errors import TOO_MANY_REQUESTS, EtcdError
+from etcdpy.base import error_texts
+from etcdpy.base.error_texts import TOO_MANY_REQUESTS
+from etcdpy.base.errors import EtcdError
 from etcdpy.base.grpc_codes import Code
 from etcdpy.http.http2.methods import RpcError
 from etcdpy.pb.readers import NestingError
 from etcdpy.pb.refusals import TOO_MANY_OPERATIONS, RefusedError
 from etcdpy.pb.wire import MalformedError
 
-NOT_CAPABLE: Final = errors.NOT_CAPABLE.decode()
+NOT_CAPABLE: Final = error_texts.NOT_CAPABLE.decode()
 NOT_FOR_LEARNER: Final = "etcdserver: rpc not supported for learner"
 NO_LEADER: Final = "etcdserver: no leader"
 

@@ -7,7 +7,8 @@ import random
 from functools import partial
 from typing import Final
 
-from etcdpy.base.errors import TOO_MANY, EtcdError
+from etcdpy.base.error_texts import TOO_MANY
+from etcdpy.base.errors import EtcdError
 from etcdpy.base.grpc_codes import Code
 from etcdpy.http.http2.calls import Call
 from etcdpy.http.http2.methods import Method, RpcError

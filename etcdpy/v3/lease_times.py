@@ -17,7 +17,8 @@ from enum import IntEnum
 from functools import partial
 from typing import Final
 
-from etcdpy.base.errors import RAFT_INTERNAL, TIMED_OUT, EtcdError, PeerError
+from etcdpy.base.error_texts import RAFT_INTERNAL, TIMED_OUT
+from etcdpy.base.errors import EtcdError, PeerError
 from etcdpy.replica.apply import Outcome
 from etcdpy.v3.backend import Backend
 from etcdpy.v3.failures import NO_LEADER

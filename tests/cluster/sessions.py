@@ -10,7 +10,7 @@ import threading
 from collections.abc import Callable, Sequence
 from typing import Any, NamedTuple
 
-from etcdpy.base.errors import COMPARE_FAILED, KEY_EXISTS, KEY_NOT_FOUND, RAFT_INTERNAL
+from etcdpy.base.error_texts import COMPARE_FAILED, KEY_EXISTS, KEY_NOT_FOUND, RAFT_INTERNAL
 from tests.cluster.record import LocalRead, Record
 from tests.harness.client import Answer as HttpAnswer
 from tests.harness.client import Connection, NotSentError

@@ -8,7 +8,8 @@ from collections.abc import Callable, Coroutine, Mapping
 
 import pytest
 
-from etcdpy.base.errors import RAFT_INTERNAL, EtcdError, ReconfigurationError
+from etcdpy.base.error_texts import RAFT_INTERNAL
+from etcdpy.base.errors import EtcdError, ReconfigurationError
 from etcdpy.clustering.conf_changes import apply_change, change_to_add, peer_urls_of, token_of
 from etcdpy.clustering.reconfiguration import HEALTHY_AFTER_S, TOO_MANY_LEARNERS, Reconfiguration
 from etcdpy.consensus.messages import ConfChange, ConfChangeKind

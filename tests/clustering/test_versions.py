@@ -5,7 +5,8 @@ from collections.abc import Callable, Coroutine
 
 import pytest
 
-from etcdpy.base.errors import RAFT_INTERNAL, EtcdError, FatalError
+from etcdpy.base.error_texts import RAFT_INTERNAL
+from etcdpy.base.errors import EtcdError, FatalError
 from etcdpy.clustering.versions import DECISION_WAIT_S, MONITOR_INTERVAL_S, VersionMonitor, lowest
 from tests.harness.virtual_time import run_virtual
 

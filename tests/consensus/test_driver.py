@@ -5,7 +5,8 @@ import threading
 
 import pytest
 
-from etcdpy.base.errors import RAFT_INTERNAL, EtcdError, FatalError
+from etcdpy.base.error_texts import RAFT_INTERNAL
+from etcdpy.base.errors import EtcdError, FatalError
 from etcdpy.consensus import inbox, waiting
 from etcdpy.consensus.membership import HELD_CHANGES_MAX
 from etcdpy.consensus.messages import (

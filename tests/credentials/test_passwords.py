@@ -8,7 +8,8 @@ from typing import Any
 import bcrypt
 import pytest
 
-from etcdpy.base.errors import RAFT_INTERNAL, EtcdError
+from etcdpy.base.error_texts import RAFT_INTERNAL
+from etcdpy.base.errors import EtcdError
 from etcdpy.credentials import passwords as auth_passwords
 from etcdpy.credentials.passwords import WAITING_MAX, Passwords, new_digest
 

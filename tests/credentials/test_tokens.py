@@ -17,7 +17,8 @@ from cryptography.hazmat.primitives.serialization import (
     PublicFormat,
 )
 
-from etcdpy.base.errors import RAFT_INTERNAL, ConfigError, EtcdError
+from etcdpy.base.error_texts import RAFT_INTERNAL
+from etcdpy.base.errors import ConfigError, EtcdError
 from etcdpy.credentials import passwords, signed_tokens
 from etcdpy.credentials.secrets import Secrets
 from etcdpy.credentials.signed_tokens import SignedTokens, VerifyOnlyError

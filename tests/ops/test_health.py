@@ -6,7 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from etcdpy.base.errors import RAFT_INTERNAL, EtcdError
+from etcdpy.base.error_texts import RAFT_INTERNAL
+from etcdpy.base.errors import EtcdError
 from etcdpy.http.wire import Request, Response
 from etcdpy.mvcc.alarms import CORRUPT
 from etcdpy.ops.handlers import get_checks, get_health

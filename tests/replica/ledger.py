@@ -10,7 +10,8 @@ from collections.abc import Callable, Iterator, Sequence
 from random import Random
 from typing import Any, NamedTuple
 
-from etcdpy.base.errors import KEY_EXISTS, EtcdError
+from etcdpy.base.error_texts import KEY_EXISTS
+from etcdpy.base.errors import EtcdError
 from etcdpy.base.machine import UNFINISHED, Place, Row
 
 NUMBER = 200

@@ -3,7 +3,8 @@
 from random import Random
 from typing import Any
 
-from etcdpy.base.errors import TOO_MANY_REQUESTS, EtcdError
+from etcdpy.base.error_texts import TOO_MANY_REQUESTS
+from etcdpy.base.errors import EtcdError
 from etcdpy.base.levels import V2
 from etcdpy.consensus.interfaces import Applied
 from etcdpy.consensus.messages import Entry, EntryKind

@@ -5,7 +5,8 @@ from collections.abc import Callable
 
 import pytest
 
-from etcdpy.base.errors import KEY_EXISTS, TOO_MANY_REQUESTS, EtcdError, FatalError
+from etcdpy.base.error_texts import KEY_EXISTS, TOO_MANY_REQUESTS
+from etcdpy.base.errors import EtcdError, FatalError
 from etcdpy.base.levels import V2
 from etcdpy.consensus.codec import encode_conf_change
 from etcdpy.consensus.messages import ConfChange, ConfChangeKind, Entry, EntryKind

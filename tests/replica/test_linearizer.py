@@ -4,7 +4,8 @@ import asyncio
 
 import pytest
 
-from etcdpy.base.errors import RAFT_INTERNAL, EtcdError
+from etcdpy.base.error_texts import RAFT_INTERNAL
+from etcdpy.base.errors import EtcdError
 from etcdpy.consensus.waiting import Reader
 from etcdpy.replica.linearizer import Linearizer
 

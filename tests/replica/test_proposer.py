@@ -2,7 +2,8 @@
 
 import pytest
 
-from etcdpy.base.errors import KEY_EXISTS, EtcdError
+from etcdpy.base.error_texts import KEY_EXISTS
+from etcdpy.base.errors import EtcdError
 from tests.replica import ledger
 from tests.replica.ledger import Note
 from tests.replica.rig import NOW_S, TIMEOUT_S, Rig

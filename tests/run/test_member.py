@@ -7,7 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from etcdpy.base.errors import RAFT_INTERNAL, EtcdError, FatalError
+from etcdpy.base.error_texts import RAFT_INTERNAL
+from etcdpy.base.errors import EtcdError, FatalError
 from etcdpy.http.listeners import open_listeners
 from etcdpy.run.member import Member
 from etcdpy.run.serving import Listeners

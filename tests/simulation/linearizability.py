@@ -15,7 +15,7 @@ the operations without an answer took effect, if they did.
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from etcdpy.base.errors import COMPARE_FAILED, KEY_EXISTS, KEY_NOT_FOUND
+from etcdpy.base.error_texts import COMPARE_FAILED, KEY_EXISTS, KEY_NOT_FOUND
 from tests.simulation.history import Answer, Ask, Operation, Seen
 from tests.simulation.violation import Violation
 

@@ -5,7 +5,7 @@ from random import Random
 
 import pytest
 
-from etcdpy.base.errors import COMPARE_FAILED, KEY_EXISTS, KEY_NOT_FOUND
+from etcdpy.base.error_texts import COMPARE_FAILED, KEY_EXISTS, KEY_NOT_FOUND
 from tests.simulation.history import NEVER, Answer, Ask, History, Operation, Seen
 from tests.simulation.linearizability import (
     ABSENT,

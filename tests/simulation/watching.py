@@ -8,7 +8,8 @@ Source: spec/v2/watch.md sections 3, 4 and 6.
 
 from collections.abc import Sequence
 
-from etcdpy.base.errors import EVENT_INDEX_CLEARED, EtcdError
+from etcdpy.base.error_texts import EVENT_INDEX_CLEARED
+from etcdpy.base.errors import EtcdError
 from etcdpy.tree.event import COMPARE_AND_DELETE, DELETE, EXPIRE, Event
 from etcdpy.tree.tree import Tree
 from etcdpy.tree.watch import Watcher

@@ -11,15 +11,10 @@ from contextlib import asynccontextmanager
 
 import pytest
 
-from etcdpy.base.errors import EVENT_INDEX_CLEARED
+from etcdpy.base.error_texts import EVENT_INDEX_CLEARED
 from etcdpy.startup import discovery
 from etcdpy.startup.discovery import DiscoveryError, Failure, find_cluster, join_cluster
-from etcdpy.startup.registry import (
-    Node,
-    RefusedError,
-    RegistryError,
-    UnavailableError,
-)
+from etcdpy.startup.registry import Node, RefusedError, RegistryError, UnavailableError
 from tests.harness.virtual_time import run_virtual
 
 URL = "http://registry:2379/v2/keys/t"

@@ -7,7 +7,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from etcdpy.base.errors import KEY_NOT_FOUND, EtcdError
+from etcdpy.base.error_texts import KEY_NOT_FOUND
+from etcdpy.base.errors import EtcdError
 from etcdpy.tree.command import Command, CommandKind, decode, encode
 from etcdpy.tree.event import Event
 from etcdpy.tree.tree import APPLY, Tree, apply

@@ -2,7 +2,8 @@
 
 import pytest
 
-from etcdpy.base.errors import EVENT_INDEX_CLEARED, EtcdError
+from etcdpy.base.error_texts import EVENT_INDEX_CLEARED
+from etcdpy.base.errors import EtcdError
 from etcdpy.tree.history import EVENTS_MAX
 from etcdpy.tree.tree import Tree
 from tests.tree import writes

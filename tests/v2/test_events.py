@@ -4,18 +4,12 @@ import json
 
 import pytest
 
-from etcdpy.base import errors
+from etcdpy.base import error_texts
 from etcdpy.base.errors import EtcdError
 from etcdpy.tree.event import Event, NodeView
 from etcdpy.tree.frozen_listing import FrozenListing
 from etcdpy.tree.tree import Tree
-from etcdpy.v2.events import (
-    render_action,
-    render_error,
-    render_event,
-    render_node,
-    render_rows,
-)
+from etcdpy.v2.events import render_action, render_error, render_event, render_node, render_rows
 from tests.tree import writes
 
 EXPIRATION_NS = 1_795_223_807_443_294_856
@@ -125,19 +119,19 @@ def test_an_event_has_a_previous_node_or_none() -> None:
     ("error", "text"),
     [
         (
-            EtcdError(errors.KEY_NOT_FOUND, b"/1/no", 3),
+            EtcdError(error_texts.KEY_NOT_FOUND, b"/1/no", 3),
             b'{"errorCode":100,"message":"Key not found","cause":"/no","index":3}\n',
         ),
         (
-            EtcdError(errors.ROOT_READ_ONLY, b"/", 3),
+            EtcdError(error_texts.ROOT_READ_ONLY, b"/", 3),
             b'{"errorCode":107,"message":"Root is read only","cause":"/","index":3}\n',
         ),
         (
-            EtcdError(errors.NOT_A_FILE, b"/1", 12),
+            EtcdError(error_texts.NOT_A_FILE, b"/1", 12),
             b'{"errorCode":102,"message":"Not a file","index":12}\n',
         ),
         (
-            EtcdError(errors.INVALID_FORM, b'invalid URL escape "%zz"'),
+            EtcdError(error_texts.INVALID_FORM, b'invalid URL escape "%zz"'),
             b'{"errorCode":210,"message":"Invalid POST form",'
             b'"cause":"invalid URL escape \\"%zz\\"","index":0}\n',
         ),
@@ -147,11 +141,11 @@ def test_an_error_shows_its_cause_as_the_client_knows_it(error: EtcdError, text:
     assert render_error(error) == text
 
 
-@pytest.mark.parametrize("code", errors.ERROR_TEXTS)
+@pytest.mark.parametrize("code", error_texts.ERROR_TEXTS)
 def test_every_code_is_rendered(code: int) -> None:
     parsed = json.loads(render_error(EtcdError(code, b"x", 1)))
     assert parsed["errorCode"] == code
-    assert parsed["message"] == errors.ERROR_TEXTS[code].message
+    assert parsed["message"] == error_texts.ERROR_TEXTS[code].message
 
 
 def test_a_listing_reads_like_the_listing_made_at_once() -> None:

@@ -5,7 +5,8 @@ from typing import Any
 
 import pytest
 
-from etcdpy.base.errors import QUOTA_EXCEEDED, EtcdError
+from etcdpy.base.error_texts import QUOTA_EXCEEDED
+from etcdpy.base.errors import EtcdError
 from etcdpy.http.limit_tracking import Limit
 from etcdpy.tree.command import Command, CommandKind
 from etcdpy.tree.paths import KEYS_PART

@@ -6,7 +6,8 @@ from typing import Any
 import pytest
 from google.protobuf.message import Message
 
-from etcdpy.base.errors import RAFT_INTERNAL, TOO_MANY_REQUESTS, EtcdError
+from etcdpy.base.error_texts import RAFT_INTERNAL, TOO_MANY_REQUESTS
+from etcdpy.base.errors import EtcdError
 from etcdpy.mvcc.slices import SLICE_KEYS
 from etcdpy.pb import rpc_pb2 as rpc
 from etcdpy.pb.wire import sized

@@ -18,7 +18,8 @@ from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import NamedTuple
 
-from etcdpy.base.errors import UNAUTHORIZED, EtcdError
+from etcdpy.base.error_texts import INSUFFICIENT_CREDENTIALS, UNAUTHORIZED
+from etcdpy.base.errors import EtcdError
 from etcdpy.credentials.passwords import Passwords, new_digest
 from etcdpy.http import wire
 from etcdpy.http.wire import Caller, Response
@@ -26,9 +27,6 @@ from etcdpy.v2 import failures
 from etcdpy.v2.auth.changes import AuthChanges
 from etcdpy.v2.auth.rules import GUEST, User
 from etcdpy.v2.auth.store import AuthStore, Storage, StoredUser
-
-#: All that a 401 says; of keys it is the cause behind the message in `base.errors`.
-REFUSAL = b"Insufficient credentials"
 
 #: Headers whose credentials are remembered; each takes about 300 bytes.
 REMEMBERED_MAX = 10_000
@@ -149,7 +147,7 @@ class Authority:
         if user is not None:
             roles = user.roles or ()
         elif caller.authorization:
-            raise EtcdError(UNAUTHORIZED, REFUSAL)
+            raise EtcdError(UNAUTHORIZED, INSUFFICIENT_CREDENTIALS)
         else:  # for whom etcd does not look whether it is recursive
             roles, is_recursive = (GUEST,), False
         for role in roles:
@@ -160,7 +158,7 @@ class Authority:
                 return
         what = "unauthenticated user on resource" if user is None else f"user {user.name} on key"
         _log.warning("auth: invalid access for %s %s.", what, _shown(key))
-        raise EtcdError(UNAUTHORIZED, REFUSAL)
+        raise EtcdError(UNAUTHORIZED, INSUFFICIENT_CREDENTIALS)
 
     async def refuse(self, caller: Caller, path: bytes) -> Response | None:
         """Return the refusal of what only root may do, None for root and while auth is off."""
@@ -170,7 +168,7 @@ class Authority:
         except EtcdError as error:
             failures.note(error.cause.decode())
             return wire.message(500, b'"Internal Server Error"')
-        return wire.message(401, b'"%b"' % REFUSAL)
+        return wire.message(401, b'"%b"' % INSUFFICIENT_CREDENTIALS)
 
     async def _may_administer(self, caller: Caller, path: bytes) -> bool:
         """Tell whether a caller has the root role, or auth is off; `path` is for the log."""

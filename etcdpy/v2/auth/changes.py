@@ -8,7 +8,8 @@ import asyncio
 import logging
 from collections.abc import Callable
 
-from etcdpy.base.errors import KEY_EXISTS, KEY_NOT_FOUND, EtcdError
+from etcdpy.base.error_texts import KEY_EXISTS, KEY_NOT_FOUND
+from etcdpy.base.errors import EtcdError
 from etcdpy.base.logs import NOTICE
 from etcdpy.credentials.passwords import Passwords
 from etcdpy.tree.command import Command, CommandKind

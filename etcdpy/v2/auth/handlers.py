@@ -7,7 +7,8 @@ Source: spec/v2/auth.md section 3.
 from collections.abc import Awaitable, Callable
 from typing import TypeVar
 
-from etcdpy.base.errors import RAFT_INTERNAL, TOO_MANY_REQUESTS, EtcdError
+from etcdpy.base.error_texts import RAFT_INTERNAL, TOO_MANY_REQUESTS
+from etcdpy.base.errors import EtcdError
 from etcdpy.base.gojson import writer as gojson
 from etcdpy.base.gojson.reader import JsonError
 from etcdpy.http import form, wire

@@ -9,7 +9,8 @@ import asyncio
 from functools import lru_cache
 from typing import NamedTuple, Protocol
 
-from etcdpy.base.errors import KEY_NOT_FOUND, EtcdError
+from etcdpy.base.error_texts import KEY_NOT_FOUND
+from etcdpy.base.errors import EtcdError
 from etcdpy.tree.command import Command
 from etcdpy.tree.event import Event
 from etcdpy.tree.node import Node

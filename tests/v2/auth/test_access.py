@@ -12,7 +12,8 @@ from typing import Any, NamedTuple
 import bcrypt
 import pytest
 
-from etcdpy.base.errors import RAFT_INTERNAL, UNAUTHORIZED, EtcdError
+from etcdpy.base.error_texts import RAFT_INTERNAL, UNAUTHORIZED
+from etcdpy.base.errors import EtcdError
 from etcdpy.credentials import passwords as auth_passwords
 from etcdpy.http.wire import Caller
 from etcdpy.v2.auth import access as auth_access

@@ -10,7 +10,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from etcdpy.base.errors import RAFT_INTERNAL, EtcdError
+from etcdpy.base.error_texts import RAFT_INTERNAL
+from etcdpy.base.errors import EtcdError
 from etcdpy.tree.node import NODES_AT_ONCE_MAX
 from etcdpy.v2.auth.handlers import BODY_BYTES_MAX
 from tests.http.backend import TreeBackend

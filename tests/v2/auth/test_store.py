@@ -9,7 +9,8 @@ from collections.abc import Awaitable, Callable
 
 import pytest
 
-from etcdpy.base.errors import KEY_NOT_FOUND, RAFT_INTERNAL, EtcdError
+from etcdpy.base.error_texts import KEY_NOT_FOUND, RAFT_INTERNAL
+from etcdpy.base.errors import EtcdError
 from etcdpy.base.logs import NOTICE
 from etcdpy.credentials import passwords as auth_passwords
 from etcdpy.credentials.passwords import Passwords
