@@ -19,6 +19,7 @@ from etcdpy.http.exchange import Exchange
 from etcdpy.http.wire import JSON_TYPE, TEXT_TYPE, Response
 from etcdpy.ops.health import CHECKS
 from etcdpy.ops.metrics.exposition import CONTENT_TYPE
+from etcdpy.settings.flags.limits import ADMIN_BODY_BYTES_MAX
 from etcdpy.v2.backend import Backend
 
 log = logging.getLogger("etcdpy.etcdserver.api.etcdhttp")
@@ -34,8 +35,6 @@ CHECK_PATHS = (
 _GZIP_LEVEL = 1
 #: Of a number of 63 bits.
 _REVISION_DIGITS_MAX = 18
-#: A level is a word; etcd has no bound.
-_LEVEL_BYTES_MAX = 16 * 1024
 _VARS_TYPE = b"Content-Type: application/json; charset=utf-8\r\n"
 _BAD_BODY = wire.message(400, b'"Invalid json body"')
 
@@ -139,7 +138,7 @@ async def get_vars(backend: Backend, exchange: Exchange) -> Response:
 async def put_log_level(backend: Backend, exchange: Exchange) -> Response:
     """Answer PUT /config/local/log: `{"Level":"DEBUG"}`, the key in any case."""
     try:
-        level = _read_level(await exchange.read_whole(_LEVEL_BYTES_MAX))
+        level = _read_level(await exchange.read_whole(ADMIN_BODY_BYTES_MAX))
     except (BodyError, JsonError):
         return _BAD_BODY
     if not backend.monitor.set_log_level(level):

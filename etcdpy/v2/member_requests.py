@@ -15,12 +15,10 @@ from etcdpy.base.strconv import parse_uint
 from etcdpy.base.urls import UrlError, parse_urls
 from etcdpy.http.body_buffer import BodyError
 from etcdpy.http.exchange import Exchange
+from etcdpy.settings.flags.limits import ADMIN_BODY_BYTES_MAX
 
 PREFIX = b"/v2/members"
 
-# Hundreds of URLs, more than a member ever has; etcd has no bound.  The worst of JSON of that
-# length takes tens of milliseconds to read, in which the loop does nothing else.
-BODY_BYTES_MAX = 16 * 1024
 
 # What Go calls the thing that the body is decoded into.
 _TARGET = 'Go value of type struct { PeerURLs []string "json:\\"peerURLs\\"" }'
@@ -53,7 +51,7 @@ async def read_change(exchange: Exchange) -> Change:
     if media_type != b"application/json":
         raise RequestError(415, b"Bad Content-Type %b, accept application/json" % media_type)
     try:
-        return Change(member_id, _parse_peer_urls(await exchange.read_whole(BODY_BYTES_MAX)))
+        return Change(member_id, _parse_peer_urls(await exchange.read_whole(ADMIN_BODY_BYTES_MAX)))
     except BodyError as broken:
         raise RequestError(400, broken.cause) from None
 

@@ -10,8 +10,8 @@ import pytest
 
 from etcdpy.base.errors import ReconfigurationError
 from etcdpy.http.wire import Request, Response
+from etcdpy.settings.flags.limits import ADMIN_BODY_BYTES_MAX
 from etcdpy.tree.members import Member, MemberRefusal
-from etcdpy.v2.member_requests import BODY_BYTES_MAX
 from etcdpy.v2.members import get_peer_members, serve_members
 from tests.http.backend import CLIENT_URL, MEMBER_ID, PEER_URL, TreeBackend
 from tests.http.faces import ask, hand
@@ -275,9 +275,9 @@ def body_of(size: int) -> bytes:
 @pytest.mark.parametrize(
     ("size", "words"),
     [
-        (BODY_BYTES_MAX, b"no valid URLs given"),
-        (BODY_BYTES_MAX + 1, b"http: request body too large"),
-        (BODY_BYTES_MAX * 40, b"http: request body too large"),
+        (ADMIN_BODY_BYTES_MAX, b"no valid URLs given"),
+        (ADMIN_BODY_BYTES_MAX + 1, b"http: request body too large"),
+        (ADMIN_BODY_BYTES_MAX * 40, b"http: request body too large"),
     ],
 )
 def test_a_body_has_a_bound(server: ServerThread, method: bytes, size: int, words: bytes) -> None:

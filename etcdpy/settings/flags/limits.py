@@ -11,6 +11,10 @@ from etcdpy.settings.kinds import LIMITS, NUMBER64, Setting, settings_of
 HEAD_BYTES_MAX = 1024 * 1024 + 4096
 #: As much as Go's server reads of a form.
 BODY_BYTES_MAX = 10 * 1024 * 1024
+#: Bodies of JSON are read on the loop, the worst of these in a tenth of a second; etcd has no
+#: bound.  A user or a role may have a thousand patterns, a member hundreds of URLs.
+AUTH_BODY_BYTES_MAX = 64 * 1024
+ADMIN_BODY_BYTES_MAX = 16 * 1024
 #: How long a client may take for a head, and stand still within a body or before an answer.
 REQUEST_TIMEOUT_MS = 60_000
 SEND_TIMEOUT_MS = 600_000

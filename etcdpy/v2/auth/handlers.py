@@ -15,6 +15,7 @@ from etcdpy.http import form, wire
 from etcdpy.http.body_buffer import BodyError
 from etcdpy.http.exchange import BODY_TOO_LARGE, Exchange
 from etcdpy.http.wire import JSON_TYPE, Response
+from etcdpy.settings.flags.limits import AUTH_BODY_BYTES_MAX
 from etcdpy.v2 import failures
 from etcdpy.v2.auth import documents as auth_json
 from etcdpy.v2.auth.access import Authority
@@ -31,9 +32,6 @@ SWITCH_PATH = b"/v2/auth/enable"
 SWITCH_ALLOWED = ITEM_ALLOWED = b"GET,PUT,DELETE"
 LIST_ALLOWED = b"GET"
 
-# A thousand patterns; etcd has no bound.  The worst of JSON of that length takes a tenth of a
-# second to read, in which the loop does nothing else.
-BODY_BYTES_MAX = 64 * 1024
 
 _Named = TypeVar("_Named", User, Role)
 
@@ -189,7 +187,7 @@ async def _read_named(
 ) -> _Named:
     """Return the user or role in a body, which may be followed by what nobody reads."""
     try:
-        asked = read(await exchange.read_whole(BODY_BYTES_MAX))
+        asked = read(await exchange.read_whole(AUTH_BODY_BYTES_MAX))
     except (BodyError, JsonError) as error:
         is_long = isinstance(error, BodyError) and error.cause == BODY_TOO_LARGE
         words = BODY_TOO_LARGE if is_long else b"Invalid JSON in request body."

@@ -12,8 +12,8 @@ import pytest
 
 from etcdpy.base.error_texts import RAFT_INTERNAL
 from etcdpy.base.errors import EtcdError
+from etcdpy.settings.flags.limits import AUTH_BODY_BYTES_MAX
 from etcdpy.tree.node import NODES_AT_ONCE_MAX
-from etcdpy.v2.auth.handlers import BODY_BYTES_MAX
 from tests.http.backend import TreeBackend
 from tests.http.rawsocket import Reply, connect, exchange, read_all, request
 from tests.http.server import ServerThread
@@ -77,7 +77,7 @@ def test_who_may_is_asked_for_the_body(server: ServerThread) -> None:
 def test_a_body_may_be_so_long(server: ServerThread, kind: str) -> None:
     path = f"/{kind}s/x".encode()
     body = json.dumps({kind: "x", "password": "p", "other": ""}).encode()
-    filled = body[:-2] + b"v" * (BODY_BYTES_MAX - len(body)) + b'"}'
+    filled = body[:-2] + b"v" * (AUTH_BODY_BYTES_MAX - len(body)) + b'"}'
     assert ask(server, b"PUT", path, b"", filled).status == 201
     reply = ask(server, b"PUT", path, b"", filled + b" ")
     assert (reply.status, reply.body) == (400, b'{"message":"http: request body too large"}')
