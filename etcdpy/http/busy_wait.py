@@ -33,10 +33,16 @@ class BusyWait:
         self._spare_time = spare_time
         self._clock = clock
         self.arrivals = 0
+        self._is_looking = False
         self._arrivals_before = 0
         self._began_s = 0.0
         self._misses = 0  # in a row
         self._skipped = 0
+
+    @property
+    def has_found(self) -> bool:
+        """Whether what has just arrived is all that a look has waited for."""
+        return self._is_looking and self.arrivals == self._arrivals_before + 1
 
     def begin(self) -> None:
         """Look for what comes next, unless that has been in vain of late or is in the way."""
@@ -46,6 +52,7 @@ class BusyWait:
         if self._skipped >> self._misses == 0:
             return
         self._skipped = 0
+        self._is_looking = True
         self._arrivals_before = self.arrivals
         self._began_s = self._clock()
         self._loop.call_soon(self._go_on)
@@ -56,5 +63,6 @@ class BusyWait:
         if not has_come and looked_s < LOOK_S:
             self._loop.call_soon(self._go_on)
             return
+        self._is_looking = False
         self._misses = 0 if has_come else min(self._misses + 1, MISSES_MAX)
         self._spare_time.total_s += looked_s

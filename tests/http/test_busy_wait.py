@@ -105,3 +105,19 @@ def test_once_something_came_it_is_done_after_each_answer_again() -> None:
     turns.run(0.0)
     busy_wait.begin()
     assert turns.due
+
+
+def test_a_look_finds_the_first_arrival_and_no_other() -> None:
+    turns, busy_wait = new_busy_wait()
+    busy_wait.arrivals += 1
+    assert not busy_wait.has_found
+    busy_wait.begin()
+    busy_wait.arrivals += 1
+    assert busy_wait.has_found
+    busy_wait.arrivals += 1
+    assert not busy_wait.has_found
+    turns.run(0)
+    busy_wait.begin()
+    turns.run(LOOK_S)
+    busy_wait.arrivals += 1
+    assert not busy_wait.has_found

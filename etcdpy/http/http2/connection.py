@@ -108,6 +108,8 @@ class Connection:
             self._server.soon(self._go_on)
         elif self._is_held:
             self._release()
+        elif self._server.busy_wait.has_found:  # a client alone need not wait for the turn's end
+            sender.write_gathered()
 
     def eof_received(self) -> bool:
         """Keep our side open for as long as an answer is due, where the transport can."""

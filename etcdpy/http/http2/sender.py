@@ -111,8 +111,7 @@ class Sender:
         if self.ready:
             self._take_turns()
         self._is_flush_due = False
-        if self._parts:
-            self._write()
+        self.write_gathered()
         if self.ready and self.window > 0 and not self.is_paused:
             self.flush_soon()
         if self.is_leaving and not self.owes_answer and self.transport is not None:
@@ -126,7 +125,10 @@ class Sender:
             call.is_input_over and not call.method.is_endless for call in calls
         )
 
-    def _write(self) -> None:
+    def write_gathered(self) -> None:
+        """Write what was gathered so far."""
+        if not self._parts:
+            return
         parts, self._parts = self._parts, []
         is_in_pieces, self._is_in_pieces = self._is_in_pieces, False
         transport = self.transport
@@ -157,7 +159,7 @@ class Sender:
             del self.ready[stream]
             left_bytes -= call.send_frame(min(self.window, FRAME_BYTES_MAX))
             if len(self._parts) >= _PARTS_MAX:
-                self._write()
+                self.write_gathered()
 
     def put_data(self, stream: bytes, pieces: list[bytes | memoryview], size: int) -> None:
         """Send one frame of an answer."""

@@ -157,6 +157,7 @@ class Client:
         clock = lambda: self.loop.now_s  # noqa: E731
         loop = cast(asyncio.AbstractEventLoop, self.loop)
         busy_wait = BusyWait(loop, SpareTime(), clock=count().__next__)  # has looked long enough
+        self.busy_wait = busy_wait
         self.methods = self.services.by_path()
         server = GrpcServer(self.port, Grpc(self.methods, limits), loop, busy_wait, clock=clock)
         self.events: list[h2.events.Event] = []

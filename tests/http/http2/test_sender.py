@@ -169,3 +169,16 @@ def test_a_deadline_in_the_middle_of_an_answer_ends_its_stream() -> None:
     client.loop.pass_time(1.2)
     client.turn()
     assert client.was_reset == {stream: frames.CANCEL}
+
+
+def test_only_a_client_that_was_waited_for_is_answered_before_the_turn_ends() -> None:
+    client = Client()
+    busy_wait = client.busy_wait
+    for is_waited_for in (False, True):
+        busy_wait.arrivals += 1  # another client
+        client.send(client.begin(ECHO), b"x")
+        while is_waited_for and not client.loop.due:
+            busy_wait.begin()
+        client.send_out()
+        assert bool(client.wire.data) is is_waited_for
+        client.turn()
