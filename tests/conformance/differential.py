@@ -25,6 +25,7 @@ from typing import Any, NamedTuple, TypeVar
 from tests.conformance.normal import of_any_release
 from tests.conformance.side_by_side import Pair, running_pair
 from tests.harness.process import Member
+from tests.harness.reference import Trait, lacks
 
 T = TypeVar("T")
 
@@ -47,6 +48,7 @@ class Ask(NamedTuple):
     target: bytes
     headers: bytes = b""
     body: bytes | None = None
+    is_update: bool = False
 
     def encode(self) -> bytes:
         head = b"%b %b HTTP/1.1\r\nHost: x\r\n%b" % (
@@ -293,7 +295,8 @@ class Generator:
         ask = self._placed(verb, pairs)
         if any(name == b"ttl" and is_short(value) for name, value in pairs):
             self._owed.append(Settle())
-        return ask
+        must_exist = any(name == b"prevExist" and value in TRUE for name, value in pairs)
+        return ask._replace(is_update=verb == "PUT" and must_exist)
 
     def _placed(self, verb: str, pairs: list[tuple[bytes, bytes]]) -> Ask:
         """Put parameters into query and body, mostly where clients put them."""
@@ -517,7 +520,8 @@ class Duel:
         """Do one step on both.  Raises: DifferenceError."""
         self.steps.append(step)
         if isinstance(step, Ask):
-            self._ask(step)
+            if not self._is_known_to_differ(step):
+                self._ask(step)
         elif isinstance(step, Open):
             self._open(step)
         elif isinstance(step, Close):
@@ -543,7 +547,14 @@ class Duel:
                 raise self._differs("counters", moved[0], moved[1])
             time.sleep(0.1)
 
-    def _ask(self, step: Ask) -> None:
+    def _is_known_to_differ(self, step: Ask) -> bool:
+        """Tell whether `step` updates a directory beside an etcd that cannot."""
+        if not (step.is_update and lacks(Trait.DIRECTORY_UPDATES)):
+            return False
+        found = self._ask(Ask("GET", step.target.partition(b"?")[0]))
+        return b'"dir":true' in found.body
+
+    def _ask(self, step: Ask) -> Reply:
         data = step.encode()
         replies = []
         for number, member in enumerate(self._members):
@@ -558,6 +569,7 @@ class Duel:
                 stream.close()
                 self._main[number] = Stream(member.client_port)
         self._compare(step, replies)
+        return replies[0]
 
     def _compare(self, step: Ask | Open, replies: list[Reply]) -> None:
         path = step.target.partition(b"?")[0]
