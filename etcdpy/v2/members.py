@@ -13,7 +13,7 @@ from etcdpy.http.exchange import Exchange
 from etcdpy.http.wire import JSON_TYPE, TEXT_TYPE, Response
 from etcdpy.peers.protocol import PROTOCOL, PROTOCOL_VERSION
 from etcdpy.tree.members import Member, MemberRefusal
-from etcdpy.v2 import failures
+from etcdpy.v2 import internal_error_log
 from etcdpy.v2.backend import Backend
 from etcdpy.v2.member_requests import PREFIX, Change, RequestError, read_change
 
@@ -88,7 +88,7 @@ def _respond_refused(method: str, refusal: ReconfigurationError, headers: bytes)
     status, words = _REFUSED.get((method, cause), _INTERNAL)
     if status == 500:
         _log.error("error %s member %x (%s)", _GERUNDS[method], member_id, cause)
-        failures.note(cause)
+        internal_error_log.note(cause)
     return wire.message(status, gojson.quote(words.format(member_id).encode()), headers)
 
 

@@ -23,7 +23,7 @@ from etcdpy.base.errors import EtcdError
 from etcdpy.credentials.passwords import Passwords, new_digest
 from etcdpy.http import wire
 from etcdpy.http.wire import Caller, Response
-from etcdpy.v2 import failures
+from etcdpy.v2 import internal_error_log
 from etcdpy.v2.auth.changes import AuthChanges
 from etcdpy.v2.auth.rules import GUEST, User
 from etcdpy.v2.auth.store import AuthStore, Storage, StoredUser
@@ -166,7 +166,7 @@ class Authority:
             if await self._may_administer(caller, path):
                 return None
         except EtcdError as error:
-            failures.note(error.cause.decode())
+            internal_error_log.note(error.cause.decode())
             return wire.message(500, b'"Internal Server Error"')
         return wire.message(401, b'"%b"' % INSUFFICIENT_CREDENTIALS)
 

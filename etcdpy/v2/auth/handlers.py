@@ -16,7 +16,7 @@ from etcdpy.http.body_buffer import BodyError
 from etcdpy.http.exchange import BODY_TOO_LARGE, Exchange
 from etcdpy.http.wire import JSON_TYPE, Response
 from etcdpy.settings.flags.limits import AUTH_BODY_BYTES_MAX
-from etcdpy.v2 import failures
+from etcdpy.v2 import internal_error_log
 from etcdpy.v2.auth import documents as auth_json
 from etcdpy.v2.auth.access import Authority
 from etcdpy.v2.auth.changes import AuthChanges
@@ -90,7 +90,7 @@ async def _answer(backend: Backend, work: Awaitable[Response]) -> Response:
     except EtcdError as error:
         if error.code not in (RAFT_INTERNAL, TOO_MANY_REQUESTS):  # what was to be changed is gone
             return Response(404, JSON_TYPE + headers, render_error(error))
-        failures.note(error.cause.decode("utf-8", "replace"))
+        internal_error_log.note(error.cause.decode("utf-8", "replace"))
         return _refused(500, "Internal Server Error", headers)
     return response._replace(headers=JSON_TYPE + headers)
 
@@ -107,7 +107,7 @@ def _check_query(exchange: Exchange) -> None:
     """Refuse a query that is none, as etcd does where it has no use for it."""
     error = form.parse(exchange.query, {})
     if error is not None:
-        failures.note(error.cause.decode("utf-8", "replace"))
+        internal_error_log.note(error.cause.decode("utf-8", "replace"))
         raise RequestError(500, b"Internal Server Error")
 
 
