@@ -18,13 +18,12 @@ class Watcher:
     """One watch.  Made by `Tree.watch`; its events are drained by `take`.
 
     `since` is the least index that it is told of; `start_index` the store index when it was made.
-    `is_registered` says that more events may come.  `is_overflowed` says that it was dropped
-    because `PENDING_MAX` events waited; those can still be taken.  `owner` is the caller's.
+    `is_registered` says that more events may come: a stream is dropped when `PENDING_MAX` events
+    wait, which can still be taken.  `owner` is the caller's.
     """
 
     __slots__ = (
         "_pending",
-        "is_overflowed",
         "is_recursive",
         "is_registered",
         "is_stream",
@@ -43,7 +42,6 @@ class Watcher:
         self.since = since
         self.start_index = start_index
         self.is_registered = False
-        self.is_overflowed = False
         self.owner: Any = None
         self._pending: list[Event] | None = None  # None while empty: most watchers only wait
 
@@ -143,7 +141,6 @@ class WatchHub:
             if index < watcher.since or not (is_everyone or watcher.is_recursive):
                 continue
             if not watcher.add(event):
-                watcher.is_overflowed = True
                 ended.append(watcher)
                 continue
             ready[watcher] = None

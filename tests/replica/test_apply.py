@@ -242,7 +242,7 @@ def test_a_long_batch_does_not_overflow_a_watcher_that_is_read() -> None:
         [Entry(2, i, EntryKind.NORMAL, data) for i, data in enumerate(datas, 1)]
     )
     assert [event.index for event in reader.events] == list(range(1, 1001))
-    assert not watcher.is_overflowed
+    assert watcher.is_registered
 
 
 class CutReader(Reader):
@@ -311,7 +311,7 @@ def test_watchers_are_told_of_a_snapshots_events_as_they_are_read() -> None:
     reader = CutReader(watcher)
     fixture.applications.replace({TREE: tree_of([set_key(b"a")] * 500)}, applied=500, level=V2)
     assert [event.index for event in reader.events] == list(range(1, 501))
-    assert (watcher.is_overflowed, reader.is_cut) == (False, False)
+    assert (watcher.is_registered, reader.is_cut) == (True, False)
 
 
 def test_watchers_that_may_have_missed_an_event_are_cut() -> None:

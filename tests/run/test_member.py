@@ -171,7 +171,7 @@ def test_a_stream_that_is_read_survives_a_flood_of_expiries(tmp_path: Path, path
             watcher = member.v2.watch(path, is_recursive=True, is_stream=True, since=0)
             reader = Reader(watcher)
             await until(lambda: member.v2.store_stats()["expireCount"] == 500)
-            assert not watcher.is_overflowed
+            assert watcher.is_registered
             # One event each; where a watched node itself is removed, etcd tells of it twice.
             assert len(reader.indexes) == (500 if path == b"/1" else 2)
 

@@ -33,7 +33,6 @@ class ModelWatcher:
     is_stream: bool
     since: int
     is_live: bool = True
-    is_overflowed: bool = False
     pending: list[Event] = field(default_factory=list)
 
 
@@ -291,7 +290,6 @@ class Model:
         for _ in range(times):
             if len(watcher.pending) == 100:
                 watcher.is_live = False
-                watcher.is_overflowed = True
             if watcher.is_live:
                 watcher.pending.append(event)
                 watcher.is_live = watcher.is_stream

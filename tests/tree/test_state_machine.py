@@ -310,7 +310,6 @@ class TreeMachine(RuleBasedStateMachine):
         assert (used.keys, used.size_bytes) == self.model.usage()
         for watcher, twin in self.pairs:
             assert watcher.is_registered == twin.is_live
-            assert watcher.is_overflowed == twin.is_overflowed
         assert self.tree.has_expiring == any(
             record.expiration_ns is not None for record in self.model.records.values()
         )

@@ -239,7 +239,6 @@ def test_a_stream_that_is_not_read_is_dropped_after_a_hundred_events(tree: Tree)
     assert PENDING_MAX == 100
     assert watcher.is_registered
     writes.set_(tree, b"/1/d/f", now_ns=0)
-    assert watcher.is_overflowed
     assert not watcher.is_registered
     assert tree.hub.count == 0
     writes.set_(tree, b"/1/d/f", now_ns=0)
@@ -251,5 +250,5 @@ def test_a_stream_that_is_read_goes_on(tree: Tree) -> None:
     for _ in range(3 * PENDING_MAX):
         writes.set_(tree, b"/1/d/f", now_ns=0)
         assert told(watcher) == 1
-    assert not watcher.is_overflowed
+    assert watcher.is_registered
     assert watcher.owner is None
