@@ -107,7 +107,7 @@ def move_leader(call: Invocation) -> None:
             continue
         if status.leader == status.header.member_id:
             client.call("Maintenance/MoveLeader", MoveLeader(targetID=target), Answer)
-            simple = b"Leadership transferred from %16x to %16x" % (status.leader, target)
+            simple = b"Leadership transferred from %x to %x" % (status.leader, target)
             call.output.show(Message(), [simple])
             return
     raise ArgumentsError(f"no leader endpoint given at [{' '.join(call.endpoints)}]")
