@@ -73,6 +73,15 @@ def with_long_escapes(step: Step) -> Step:
     return step | {"response": response | {"headers": headers, "body_raw": raw}}
 
 
+def of_this_etcd(steps: list[Step]) -> list[Step]:
+    """Return a recording as far as the etcd on the PATH can follow it, and in its words."""
+    if lacks(Trait.DIRECTORY_UPDATES):
+        return list(takewhile(lambda step: not updates_directory(step), steps))
+    if lacks(Trait.NEW_GO):
+        return [with_long_escapes(step) for step in steps]
+    return steps
+
+
 def compare(expected: list[Step], found: list[Step]) -> None:
     """Fail on the first step that differs, with both of its lines."""
     for want, got in zip(expected, found, strict=True):
@@ -86,10 +95,8 @@ def test_scenario(scenario: str, server: str, tmp_path: Path) -> None:
     if server != "etcd":
         first_entries = differences.FIRST_ENTRIES if server == "etcdpy" else 0
         steps = differences.expected(steps, first_entries)
-    elif lacks(Trait.DIRECTORY_UPDATES):
-        steps = list(takewhile(lambda step: not updates_directory(step), steps))
-    elif lacks(Trait.NEW_GO):
-        steps = [with_long_escapes(step) for step in steps]
+    else:
+        steps = of_this_etcd(steps)
     with running(server, tmp_path) as player:
         compare(steps, player.play(steps))
 

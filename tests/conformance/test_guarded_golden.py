@@ -13,7 +13,7 @@ import pytest
 from tests.conformance import differences, later, transcript
 from tests.conformance.guarded import files, kind, member
 from tests.conformance.replay import Player
-from tests.conformance.test_golden import compare
+from tests.conformance.test_golden import compare, of_this_etcd
 from tests.harness.guarded import LOGIN, GuardedCluster, GuardedMember
 from tests.harness.process import READY_DEADLINE_S, Kind, Member, wait_until
 from tests.harness.secure import Files
@@ -48,7 +48,7 @@ def play(member: GuardedMember, scenario: str) -> None:
     player = Player(member.client_port, tls=member.clients_tls, headers=HEADERS)
     if member.kind is Kind.ETCD:  # by root's certificate: a password costs etcd 60 ms each time
         player = Player(member.client_port, tls=member.tls)
-    recorded = steps if member.kind is Kind.ETCD else differences.expected(steps)
+    recorded = of_this_etcd(steps) if member.kind is Kind.ETCD else differences.expected(steps)
     try:
         expected = [later.moved(step, distance) for step in recorded]
         found = player.play(expected)
