@@ -18,6 +18,7 @@ import socket
 import sys
 import tempfile
 import time
+from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, NamedTuple, TypeVar
@@ -417,9 +418,18 @@ class Stream:
 
     def _rest(self) -> bytes:
         found, self._data = self._data, b""
-        while part := self.sock.recv(1 << 18):
-            found += part
+        with suppress(ConnectionResetError):  # etcd closes on a request that it has not read
+            while part := self.sock.recv(1 << 18):
+                found += part
         return found
+
+
+def used_stream(member: Member) -> Stream:
+    """Return a connection that has had its first request: etcd hangs up on a long first line."""
+    stream = Stream(member.client_port)
+    stream.sock.sendall(Ask("GET", b"/version").encode())
+    stream.read("GET")
+    return stream
 
 
 _EXPIRATION = re.compile(rb'"expiration":"(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d)(?:\.\d{0,8}[1-9])?Z"')
@@ -504,7 +514,7 @@ class Duel:
     def __init__(self, pair: Pair) -> None:
         self._pair = pair
         self._members: tuple[Member, Member] = (pair.etcdpy, pair.etcd)
-        self._main = [Stream(member.client_port) for member in self._members]
+        self._main = [used_stream(member) for member in self._members]
         self._watches: list[Both] = []
         self._raft: list[int | None] = [None, None]
         self._has_ttl = False
@@ -567,7 +577,7 @@ class Duel:
             replies.append(reply)
             if reply.field(b"Connection") == b"close":
                 stream.close()
-                self._main[number] = Stream(member.client_port)
+                self._main[number] = used_stream(member)
         self._compare(step, replies)
         return replies[0]
 
