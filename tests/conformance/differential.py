@@ -2,17 +2,15 @@
 
     python -m tests.conformance.differential --seed 7 --steps 2000
 
-Where the recordings hold what somebody thought of, this holds what nobody did.  `Generator` makes
-requests from a seed and from the store index of the last answer, over few keys, so that requests
-meet each other's effects; `Duel` sends each to both servers and compares what comes back, to the
-byte but for what `comparable` takes out.  Watches are opened between the requests, and what they
-delivered is compared when they are closed.  Nodes that expire soon are waited for, so that no
-answer depends on when a tick came.  Every request is right HTTP: its edges have tables of cases.
+Where the recordings hold what somebody thought of, this holds what nobody did.  `Duel` sends each
+step of `random_requests` to both servers and compares what comes back, to the byte but for what
+`comparable` takes out.  Watches are opened between the requests, and what they delivered is
+compared when they are closed.  Nodes that expire soon are waited for, so that no answer depends on
+when a tick came.
 """
 
 import argparse
 import json
-import random
 import re
 import socket
 import sys
@@ -21,307 +19,19 @@ import time
 from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from tests.conformance.normal import of_any_release
+from tests.conformance.random_requests import FACES, TRUE, Ask, Close, Generator, Open, Step
 from tests.conformance.side_by_side import Pair, running_pair
 from tests.harness.process import Member
 from tests.harness.reference import Trait, lacks
-
-T = TypeVar("T")
 
 DEADLINE_S = 20.0
 #: How long an open watch must be silent to have nothing more to say.
 QUIET_S = 0.15
 #: Both members' expirations and remaining seconds may be this far apart: they are asked in turn.
 SLACK_S = 3
-
-FORM = b"Content-Type: application/x-www-form-urlencoded\r\n"
-
-
-# ---- what is asked
-
-
-class Ask(NamedTuple):
-    """One request on the connection that all share; the head without framing, and the body."""
-
-    method: str
-    target: bytes
-    headers: bytes = b""
-    body: bytes | None = None
-    is_update: bool = False
-
-    def encode(self) -> bytes:
-        head = b"%b %b HTTP/1.1\r\nHost: x\r\n%b" % (
-            self.method.encode(),
-            self.target,
-            self.headers,
-        )
-        if self.body is not None and b"Transfer-Encoding" not in self.headers:
-            head += b"Content-Length: %d\r\n" % len(self.body)
-        return head + b"\r\n" + (self.body or b"")
-
-
-class Open(NamedTuple):
-    """A watch on a connection of its own."""
-
-    target: bytes
-
-
-class Close(NamedTuple):
-    """Compare what the watch opened as number `position` of those still open has delivered."""
-
-    position: int
-
-
-class Settle(NamedTuple):
-    """Wait until what expires within seconds has expired on both."""
-
-
-Step = Ask | Open | Close | Settle
-
-NAMES = (b"a", b"b", b"aa", b"d", b"_h", b"%C3%A9", b"x%20y", b"10", b"9", b"a%2Fb", b"%FF", b"%3C")
-NAME_WEIGHTS = (30, 25, 15, 10, 10, 2, 2, 3, 3, 2, 2, 2)
-ODD_PATHS = (
-    b"/v2/keys//a",
-    b"/v2/keys/a//b",
-    b"/v2/keys/a/../b",
-    b"/v2/keys/./a",
-    b"/v2/keys/a/%2e%2e/b",
-    b"/v2/keys/../members",
-    b"/v2/keys/%2Fa",
-    b"/v2/keysx",
-    b"/v2/key%73/a",
-    b"/V2/keys/a",
-    b"http://h/v2/keys/a",
-    b"/v2/keys/a/...",
-    b"/v2/keys/a%00b",
-    b"/v2/keys/%zz",
-    b"/v2/keys/(a)'*!",
-    b"/v2/keys/a;b",
-    b"/v2/keys/a/b/",
-    b"/v2/keys/a+b",
-    b"/v2/keys/%E2%80%A8",
-)
-VALUES = (b"1", b"2", b"3", b"", b"%22%5C", b"%3C%26%3E", b"%E2%80%A8", b"%FF%00", b"a+b", b"%0A")
-PREV_VALUES = (b"1", b"2", b"3", b"1", b"2", b"3", b"")
-LONG_VALUES_BYTES = (1900, 2048, 5000, 70_000)
-BOOLS = (b"true", b"true", b"true", b"false", b"1", b"0", b"T")
-TRUE = (b"true", b"1", b"T")
-BAD_BOOLS = (b"", b"yes", b"tRUE", b"%20true", b"2")
-BAD_NUMBERS = (b"x", b"-1", b"%2B1", b"1.0", b"18446744073709551616", b"0x1", b"%201")
-TTLS = (b"1000", b"5000", b"01000", b"4294967296", b"7000000000", b"8000000000", b"")
-SHORT_TTLS = (b"0", b"1", b"300000000000", b"18446744073709551615", b"9223372037")
-MEDIA_TYPES = (
-    b"",
-    b"Content-Type: text/plain\r\n",
-    b"Content-Type: application/x-www-form-urlencoded; charset=utf-8\r\n",
-    b"Content-Type: APPLICATION/X-WWW-FORM-URLENCODED;\r\n",
-    b"Content-Type: application/json\r\n",
-    b"Content-Type: foo bar\r\n",
-    b"Content-Type: ;\r\n",
-    b"Content-Type: multipart/form-data; boundary=x\r\n",
-)
-FACES = {
-    b"/version": 3,
-    b"/health": 1,
-    b"/v2/machines": 2,
-    b"/v2/members": 2,
-    b"/v2/members/leader": 1,
-    b"/v2/stats/self": 1,
-    b"/v2/stats/leader": 1,
-    b"/v2/stats/store": 1,
-}
-READ_METHODS = {"GET": 12, "HEAD": 3, "OPTIONS": 1, "PATCH": 1, "TRACE": 1}
-KEY_METHODS = {"PUT": 90, "POST": 16, "GET": 50, "DELETE": 32, "HEAD": 10, "PATCH": 1}
-
-#: How often a parameter is given, once and then again: rarely where it means nothing.
-ODD_CHANCES = dict.fromkeys(
-    (
-        b"value",
-        b"ttl",
-        b"dir",
-        b"prevExist",
-        b"prevValue",
-        b"prevIndex",
-        b"refresh",
-        b"noValueOnSuccess",
-        b"recursive",
-        b"sorted",
-        b"quorum",
-        b"stream",
-        b"waitIndex",
-    ),
-    0.02,
-)
-WRITE_CHANCES = {
-    b"value": 0.7,
-    b"ttl": 0.15,
-    b"dir": 0.15,
-    b"noValueOnSuccess": 0.05,
-    b"prevExist": 0.25,
-    b"prevValue": 0.12,
-    b"prevIndex": 0.12,
-    b"refresh": 0.07,
-}
-DELETE_CHANCES = {b"recursive": 0.3, b"dir": 0.25, b"prevValue": 0.15, b"prevIndex": 0.15}
-READ_CHANCES = {b"recursive": 0.4, b"sorted": 0.5, b"quorum": 0.15}
-WATCH_CHANCES = {
-    b"recursive": 0.5,
-    b"stream": 0.4,
-    b"waitIndex": 0.5,
-    b"sorted": 0.05,
-    b"quorum": 0.02,
-    b"ttl": 0.02,
-    b"prevValue": 0.01,
-    b"refresh": 0.01,
-}
-AGAIN_CHANCE = 0.04
-OPEN_WATCHES_MAX = 12
-
-
-def is_short(text: bytes) -> bool:
-    """Tell whether a `ttl` may end within seconds, or has ended when it begins."""
-    number = int(text) if text.isdigit() else 100
-    if number >= 2**64:
-        return False
-    wrapped = (number * 10**9 + time.time_ns() + 2**63) % 2**64 - 2**63
-    return wrapped < time.time_ns() + 60 * 10**9
-
-
-class Generator:
-    """Makes the next step from a seed and the newest store index."""
-
-    def __init__(self, seed: int) -> None:
-        self._random = random.Random(seed)
-        self._open = 0
-        self._owed: list[Step] = []
-
-    def next(self, index: int) -> Step:
-        """Return a step; `index` is the store index in the last answer."""
-        if self._owed:
-            return self._owed.pop(0)
-        chance = self._random.random()
-        if chance < 0.12 and self._open < OPEN_WATCHES_MAX:
-            self._open += 1
-            return self._watch(index)
-        if chance < 0.14 and self._open:
-            self._open -= 1
-            return Close(self._random.randrange(self._open + 1))
-        if chance < 0.16:
-            return Ask(self._weighted(READ_METHODS), self._weighted(FACES))
-        return self._request(index)
-
-    def _weighted(self, weights: dict[T, int]) -> T:
-        return self._random.choices(list(weights), list(weights.values()))[0]
-
-    def _path(self, *, is_watched: bool = False) -> bytes:
-        chance = self._random.random()
-        if is_watched and chance > 0.6:
-            return b"/v2/keys/" + self._random.choice((b"", *NAMES[:3]))
-        if chance < 0.05:
-            return self._random.choice(ODD_PATHS)
-        if chance < 0.08:
-            return self._random.choice((b"/v2/keys", b"/v2/keys/"))
-        depth = self._random.choices((1, 2, 3, 4), (40, 35, 18, 7))[0]
-        names = self._random.choices(NAMES, NAME_WEIGHTS, k=depth)
-        return b"/v2/keys/" + b"/".join(names) + (b"/" if self._random.random() < 0.05 else b"")
-
-    def _bool(self) -> bytes:
-        return self._random.choice(BOOLS if self._random.random() < 0.97 else BAD_BOOLS)
-
-    def _number(self, index: int) -> bytes:
-        chance = self._random.random()
-        if chance < 0.03:
-            return self._random.choice(BAD_NUMBERS)
-        if chance < 0.1:
-            return b"0"
-        return b"%d" % max(1, index + 1 - int(self._random.expovariate(0.15)))
-
-    def _old(self, index: int) -> bytes:
-        chance = self._random.random()
-        if chance < 0.03:
-            return self._random.choice(BAD_NUMBERS)
-        if chance < 0.25:
-            return b"%d" % self._random.randrange(max(1, index - 1010), index + 6)
-        if chance < 0.45:
-            return b"%d" % (index + self._random.randrange(1, 8))
-        return b"%d" % max(0, index + 3 - int(self._random.expovariate(0.05)))
-
-    def _joined(self, pairs: list[tuple[bytes, bytes]]) -> bytes:
-        self._random.shuffle(pairs)
-        text = b"&".join(
-            name if not value and self._random.random() < 0.3 else name + b"=" + value
-            for name, value in pairs
-        )
-        if self._random.random() < 0.01:
-            text += self._random.choice((b";", b"&%zz=1", b"&&", b"&=x", b"&value=%", b"%"))
-        return text
-
-    def _some(self, chances: dict[bytes, float], index: int) -> list[tuple[bytes, bytes]]:
-        pairs = []
-        for name, first_chance in chances.items():
-            chance = first_chance
-            while self._random.random() < chance:
-                pairs.append((name, self._value_of(name, index)))
-                chance = AGAIN_CHANCE
-        return pairs
-
-    def _value_of(self, name: bytes, index: int) -> bytes:
-        pick = self._random.choice
-        chance = self._random.random()
-        if name == b"value":
-            return pick(VALUES) if chance < 0.98 else b"v" * pick(LONG_VALUES_BYTES)
-        if name == b"prevValue":
-            return pick(PREV_VALUES)
-        if name == b"ttl":
-            return pick(BAD_NUMBERS if chance < 0.04 else SHORT_TTLS if chance < 0.06 else TTLS)
-        if name == b"prevIndex":
-            return self._number(index)
-        return self._old(index) if name == b"waitIndex" else self._bool()
-
-    def _watch(self, index: int) -> Open:
-        pairs = [(b"wait", b"true"), *self._some(WATCH_CHANCES, index)]
-        return Open(self._path(is_watched=True) + b"?" + self._joined(pairs))
-
-    def _request(self, index: int) -> Ask:
-        verb = self._weighted(KEY_METHODS)
-        usual = {"PUT": WRITE_CHANCES, "POST": WRITE_CHANCES, "DELETE": DELETE_CHANCES}
-        chances = ODD_CHANCES | usual.get(verb, READ_CHANCES)
-        pairs = self._some(chances, index)
-        if verb != "GET" and self._random.random() < 0.01:
-            pairs.append((b"wait", self._bool()))
-        if self._random.random() < 0.02:
-            pairs.append((self._random.choice((b"TTL", b"pretty", b"x", b"", b"prevvalue")), b"1"))
-        ask = self._placed(verb, pairs)
-        if any(name == b"ttl" and is_short(value) for name, value in pairs):
-            self._owed.append(Settle())
-        must_exist = any(name == b"prevExist" and value in TRUE for name, value in pairs)
-        return ask._replace(is_update=verb == "PUT" and must_exist)
-
-    def _placed(self, verb: str, pairs: list[tuple[bytes, bytes]]) -> Ask:
-        """Put parameters into query and body, mostly where clients put them."""
-        path = self._path()
-        has_form = verb in ("PUT", "POST") or self._random.random() < 0.02
-        in_query = [pair for pair in pairs if not has_form or self._random.random() < 0.2]
-        in_body = [pair for pair in pairs if pair not in in_query]
-        query = self._joined(in_query)
-        if query or self._random.random() < 0.01:
-            path += b"?" + query
-        if not has_form:
-            return Ask(verb, path)
-        headers = FORM if self._random.random() < 0.96 else self._random.choice(MEDIA_TYPES)
-        body = self._joined(in_body)
-        is_read = headers == FORM and verb in ("PUT", "POST")
-        if body and is_read and path.partition(b"?")[0] not in ODD_PATHS:
-            headers += b"Expect: 100-continue\r\n" if self._random.random() < 0.02 else b""
-        if self._random.random() < 0.04:
-            middle = len(body) // 2
-            parts = [part for part in (body[:middle], body[middle:]) if part]
-            chunks = b"".join(b"%x\r\n%b\r\n" % (len(part), part) for part in parts)
-            headers += b"Transfer-Encoding: chunked\r\n"
-            return Ask(verb, path, headers, chunks + b"0\r\n\r\n")
-        return Ask(verb, path, headers, body)
 
 
 # ---- what comes back
