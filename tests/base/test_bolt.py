@@ -18,6 +18,11 @@ def write(buckets: dict[bytes, list[Item]], part_size: int = 7) -> bytes:
         )
         for name, items in buckets.items()
     }
+    return file_of(made)
+
+
+def file_of(made: Buckets) -> bytes:
+    """Return a whole file, which is as large as it was measured."""
     work = measure(made)
     while True:
         try:

@@ -10,13 +10,13 @@ from pathlib import Path
 import pytest
 
 from etcdpy.base.bolt.reader import BoltFile
-from etcdpy.base.bolt.writer import measure, pages_of
 from etcdpy.mvcc import command
 from etcdpy.mvcc.alarms import CORRUPT, NOSPACE
 from etcdpy.mvcc.machine import Keys
 from etcdpy.pb.refusals import RefusedError
 from etcdpy.startup.from_backup import REFUSALS, rows_of
 from etcdpy.v3.backup import buckets_of
+from tests.base.test_bolt import file_of
 from tests.mvcc.chance import Chance
 from tests.mvcc.hashes import hash_of
 from tests.mvcc.session import Session
@@ -54,15 +54,7 @@ def through_a_file(session: Session, path: Path, bump: int = 0) -> Keys:
     """Save a store and make another one of it."""
     backend = SmallBackend()
     backend.keys = session.keys
-    buckets = buckets_of(backend)
-    work = measure(buckets)
-    while True:
-        try:
-            next(work)
-        except StopIteration as done:
-            layout = done.value
-            break
-    path.write_bytes(b"".join(pages_of(buckets, layout)))
+    path.write_bytes(file_of(buckets_of(backend)))
     keys = Keys()
     restorer = keys.restorer()
     with BoltFile(path) as file:
