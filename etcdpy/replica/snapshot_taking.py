@@ -248,8 +248,8 @@ def _pack_last_rows(captures: Mapping[int, Capture]) -> list[PackedRows]:
     for number, capture in captures.items():
         packer = Packer(number)
         rows = capture.last_rows()
-        packer.add(next(rows))
-        blocks.append(packer.end())
+        # A large row fills a block by itself, which `add` then returns.
+        blocks.append(packer.add(next(rows)) or packer.end())
         blocks += filter(None, map(packer.add, rows))
         blocks.append(packer.end())
     return blocks
