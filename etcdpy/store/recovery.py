@@ -2,20 +2,27 @@
 
 No data may be lost by this decision: it is for the newest whole snapshot that is a point of the
 log, and all of the log after it.  An older snapshot takes the place of a damaged one only where the
-log reaches back to it.  Nothing is changed on disk before all has been read and found to fit
-together.
+log reaches back to it.  A snapshot is damaged if its checksums or its content are wrong.  Nothing
+is changed on disk before all has been read and found to fit together.
 """
 
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 
 from etcdpy.base.errors import FatalError
 from etcdpy.base.levels import V2
-from etcdpy.consensus.messages import SnapshotMeta
+from etcdpy.consensus.messages import Entry, SnapshotMeta
+from etcdpy.store.files import Files
 from etcdpy.store.replay import Replay, replay
 from etcdpy.store.segments import Segment
 from etcdpy.store.snapshot_file import Damage
 from etcdpy.store.snapshot_reader import SnapshotReader
 from etcdpy.store.snapshots import Found, Skipped, Snapshots
+from etcdpy.store.spans import read_stretch
+
+
+class NoSnapshotError(FatalError):
+    """The log needs a snapshot, and none of the files can be used."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,11 +37,16 @@ class Choice:
 
 
 def choose(
-    snapshots: Snapshots, candidates: list[Found], segments: list[Segment], memory_bytes: int
+    snapshots: Snapshots,
+    candidates: list[Found],
+    segments: list[Segment],
+    memory_bytes: int,
+    accept: Callable[[Choice], None] | None = None,
 ) -> Choice:
     """Return the newest of `candidates` (newest first) that is whole and joins the log.
 
-    Raises: FatalError naming files if none does, or if one shows that a part of the log is lost.
+    `accept` checks the content of a choice, and raises Damage to have an older one tried.
+    Raises: NoSnapshotError if none can be used; FatalError if a part of the log is lost.
     """
     skipped: Skipped = {}
     for found in candidates:
@@ -44,17 +56,44 @@ def choose(
             skipped[found] = str(damage)
             continue
         log = replay(snapshots.files, segments, found.index, memory_bytes)
-        if log.joins(found.index, found.term):
-            return Choice(meta, level, found, log, skipped)
-        skipped[found] = _problem(found, log, segments)
+        if not log.joins(found.index, found.term):
+            skipped[found] = _problem(found, log, segments)
+            continue
+        choice = Choice(meta, level, found, log, skipped)
+        problem = _find_objection(choice, accept)
+        if problem is None:
+            return choice
+        skipped[found] = problem
     log = replay(snapshots.files, segments, 0, memory_bytes)
+    problem = f"the log begins after entry {log.spans.compacted_index}"
     if log.joins(0, 0):
-        return Choice(SnapshotMeta(), V2, None, log, skipped)
-    reasons = "; ".join(f"{found.path}: {problem}" for found, problem in skipped.items())
-    raise FatalError(
-        f"{segments[0].path}: the log begins after entry {log.spans.compacted_index}, "
-        f"and no snapshot joins it: {reasons or 'there is none'}"
+        choice = Choice(SnapshotMeta(), V2, None, log, skipped)
+        problem = _find_objection(choice, accept)
+        if problem is None:
+            return choice
+    reasons = "; ".join(f"{found.path}: {reason}" for found, reason in skipped.items())
+    raise NoSnapshotError(
+        f"{segments[0].path}: {problem}, and no snapshot joins it: {reasons or 'there is none'}"
     )
+
+
+def read_entries(files: Files, log: Replay, last_index: int) -> Iterator[Entry]:
+    """Yield the entries of a replayed log up to `last_index`.  Raises: FatalError."""
+    index = log.spans.compacted_index + 1
+    while index <= last_index:
+        entries = read_stretch(files, log.spans.stretch(index, last_index + 1))
+        yield from entries
+        index += len(entries)
+
+
+def _find_objection(choice: Choice, accept: Callable[[Choice], None] | None) -> str | None:
+    """Return why `accept` rejects a choice, None if it does not."""
+    try:
+        if accept is not None:
+            accept(choice)
+    except Damage as damage:
+        return str(damage)
+    return None
 
 
 def _check(snapshots: Snapshots, found: Found) -> tuple[SnapshotMeta, int]:
