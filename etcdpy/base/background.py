@@ -193,10 +193,10 @@ class BackgroundFile(io.RawIOBase):
                 self._make_room(len(data))
             self._write_all(data)
             self._refusal = ""
-        except OSError as error:
+        except Exception as error:  # this thread must live to write the error
             self._drop(batch.pieces, self._written_bytes - before)
             is_new = not self._refusal
-            self._refusal = reason_of(error)
+            self._refusal = reason_of(error) if isinstance(error, OSError) else repr(error)
             if is_new:
                 self._complain(self._refusal)
 

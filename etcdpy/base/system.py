@@ -21,6 +21,7 @@ from etcdpy.base import blocks, logs, signals
 from etcdpy.base.errors import ConfigError
 from etcdpy.base.logs import NOTICE
 from etcdpy.base.processors import usable_count
+from etcdpy.base.tasks import supervising
 
 log = logging.getLogger("etcdpy.pkg.osutil")
 
@@ -123,4 +124,5 @@ def run_on_loop(main: Coroutine[Any, Any, _T]) -> _T:
     with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
         threads_max = min(THREADS_MAX, usable_count() + THREADS_MORE)
         runner.get_loop().set_default_executor(ThreadPoolExecutor(threads_max, "asyncio"))
-        return runner.run(main)
+        with supervising(runner.get_loop()):
+            return runner.run(main)

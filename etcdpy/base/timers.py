@@ -3,6 +3,8 @@
 import asyncio
 from collections.abc import Callable
 
+from etcdpy.base.tasks import report
+
 
 class Timers:
     """Repeats actions, each with its own interval; a late one is done once."""
@@ -17,7 +19,10 @@ class Timers:
 
         def run() -> None:
             self._handles[number] = self._loop.call_later(interval_s, run)
-            action()
+            try:
+                action()
+            except Exception as error:
+                report("a periodic action failed; it runs again after its interval", error)
 
         self._handles[number] = self._loop.call_later(interval_s, run)
 

@@ -14,6 +14,7 @@ from etcdpy import ETCD_VERSION
 from etcdpy.base.errors import EtcdError, FatalError
 from etcdpy.base.logs import NOTICE
 from etcdpy.base.releases import MIN_CLUSTER_VERSION, parse_release, without_patch
+from etcdpy.base.tasks import spawn_restarting
 
 log = logging.getLogger("etcdpy.etcdserver")
 membership_log = logging.getLogger("etcdpy.etcdserver.membership")
@@ -53,7 +54,7 @@ class VersionMonitor:
         """Begin to watch."""
         if self._said is not None:
             self._enable(self._said)
-        self._task = asyncio.get_running_loop().create_task(self._run())
+        self._task = spawn_restarting(self._run, "cluster version monitor")
 
     def stop(self) -> None:
         """End it."""

@@ -4,7 +4,9 @@ import asyncio
 from collections.abc import Coroutine
 from typing import Any, Protocol
 
+from etcdpy.base.error_texts import RAFT_INTERNAL
 from etcdpy.base.errors import EtcdError
+from etcdpy.base.tasks import report, spawn
 from etcdpy.credentials.passwords import Passwords
 
 
@@ -34,7 +36,7 @@ class Secrets:
         self._begin(self._passwords.check(hashed.decode(), password.encode()), waiter)
 
     def _begin(self, work: Coroutine[Any, Any, object], waiter: Waiter) -> None:
-        task = asyncio.get_running_loop().create_task(_tell(work, waiter))
+        task = spawn(_tell(work, waiter), "password check")
         self._tasks.add(task)  # the loop itself does not keep it
         task.add_done_callback(self._tasks.discard)
 
@@ -44,5 +46,8 @@ async def _tell(work: Coroutine[Any, Any, object], waiter: Waiter) -> None:
         result = await work
     except EtcdError as error:
         waiter.set_exception(error)
+    except Exception as error:
+        report("failed to hash or check a password", error)
+        waiter.set_exception(EtcdError(RAFT_INTERNAL, b"failed to hash or check the password"))
     else:
         waiter.set_result(result)

@@ -19,6 +19,7 @@ from dataclasses import dataclass
 from typing import cast
 
 from etcdpy.base.addresses import join_host_port, plain_ip
+from etcdpy.base.tasks import report, spawn
 from etcdpy.tls.contexts import HTTP2, ServerTls
 from etcdpy.tls.farewells import say_goodbye, send_alerts_by
 from etcdpy.tls.verification import NotAdmittedError, log_refusal
@@ -149,12 +150,12 @@ class Acceptor:
                 return
             except OSError as error:
                 if error.errno not in _STARVED:
-                    raise
+                    report("failed to accept a connection; trying again", error)
                 self._pause()
                 self._timer = self._loop.call_later(STARVED_S, self._try_again)
                 return
             self._open_count += 1
-            task = self._loop.create_task(self._connect(accepted, listener, address))
+            task = spawn(self._connect(accepted, listener, address), "connection setup")
             self._arriving[task] = accepted
             task.add_done_callback(self._arriving.pop)
 
@@ -164,10 +165,10 @@ class Acceptor:
 
     async def _connect(self, accepted: socket.socket, listener: Listener, address: object) -> None:
         """Give an accepted socket its transport and its protocol."""
-        accepted.setblocking(False)
-        _keep_alive(accepted)
         is_protocol_told = False
         try:
+            accepted.setblocking(False)
+            _keep_alive(accepted)
             if listener.is_tls and await self._speaks_tls(accepted, listener):
                 is_protocol_told = await self._connect_tls(accepted, host_of(address))
             else:
@@ -176,6 +177,9 @@ class Acceptor:
             accepted.close()
             if listener.is_tls:
                 log_refusal(show_source(address), error)
+        except Exception as error:
+            accepted.close()
+            report("failed to set up a connection; closing it", error)
         finally:
             if not is_protocol_told:  # else it tells us when the connection ends
                 self.connection_closed()

@@ -11,6 +11,7 @@ Source: spec/v2/keys.md section 19, spec/v2/watch.md section 5; RFC 9112.
 import asyncio
 from typing import TYPE_CHECKING, cast
 
+from etcdpy.base.tasks import report
 from etcdpy.http import wire
 from etcdpy.http.acceptor import Arrival, host_of
 from etcdpy.http.body_buffer import Body
@@ -111,7 +112,15 @@ class Connection(asyncio.Protocol):
         elif not self._is_in_turn and (
             self._is_held or self.is_half_closed or not self._receiver.is_idle
         ):
-            self.server.loop.call_soon(self.read_on)
+            self.server.loop.call_soon(self._read_pipelined)
+
+    def _read_pipelined(self) -> None:
+        """Call `read_on`; as in `data_received`, an exception closes only this connection."""
+        try:
+            self.read_on()
+        except Exception as error:
+            report("failed to read a pipelined request; closing the connection", error)
+            self.cut()
 
     def refuse(self, words: bytes) -> None:
         """Say the last words, maybe none, to a client that sends what is no request."""

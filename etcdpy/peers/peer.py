@@ -16,6 +16,7 @@ from contextlib import suppress
 from typing import Any, Protocol
 
 from etcdpy.base.histograms import ROUND_TRIP_BUCKETS, Histogram
+from etcdpy.base.tasks import spawn
 from etcdpy.consensus.interfaces import RandomSource
 from etcdpy.consensus.messages import Message
 from etcdpy.peers.dialer import HttpDialer
@@ -105,7 +106,7 @@ class Peer:
 
     def start(self) -> None:
         """Begin to dial."""
-        self._task = self._loop.create_task(self._run())
+        self._task = spawn(self._run(), "peer dialer")
 
     async def stop(self, goodbye: Cause = Cause.STOPPED) -> None:
         """End all streams; what was written already gets a moment to leave.

@@ -8,6 +8,7 @@ import asyncio
 import logging
 from collections.abc import AsyncIterator, Callable, Generator
 
+from etcdpy.base.tasks import spawn
 from etcdpy.consensus.messages import SnapshotRequest
 from etcdpy.peers.dialer import HttpDialer
 from etcdpy.peers.peer import Peer
@@ -39,7 +40,7 @@ class SnapshotSender:
     def begin(self, request: SnapshotRequest, peer: Peer) -> None:
         """Begin a transfer; one to the same member that still runs is of no more use, and ends."""
         self.cancel(peer.member_id)
-        task = asyncio.get_running_loop().create_task(self._run(request, peer))
+        task = spawn(self._run(request, peer), "snapshot sender")
         self._tasks[task] = peer.member_id
         task.add_done_callback(self._tasks.pop)
 

@@ -14,6 +14,7 @@ from collections.abc import Callable, Collection, Sequence
 from dataclasses import replace
 from typing import Any, Protocol
 
+from etcdpy.base.tasks import spawn
 from etcdpy.consensus.interfaces import RandomSource, Standing
 from etcdpy.consensus.messages import Message, MessageKind, SnapshotRequest
 from etcdpy.peers.admission import Admission, DataChecks
@@ -151,7 +152,7 @@ class PeerTransport:
         self._stop_peer(peer, Cause.REMOVED)
 
     def _stop_peer(self, peer: Peer, goodbye: Cause) -> None:
-        task = self._loop.create_task(peer.stop(goodbye))
+        task = spawn(peer.stop(goodbye), "peer shutdown")
         self._stopping.add(task)
         task.add_done_callback(self._stopping.discard)
 

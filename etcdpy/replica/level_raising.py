@@ -12,6 +12,7 @@ from typing import Any
 
 from etcdpy.base.errors import EtcdError
 from etcdpy.base.levels import LATEST
+from etcdpy.base.tasks import spawn_restarting
 from etcdpy.consensus.messages import Role
 from etcdpy.consensus.status import Status
 from etcdpy.replica.level import NUMBER, Level, Raise, encode
@@ -52,7 +53,7 @@ class Raising:
         A cluster of one member is at the latest level on return.
         """
         await self._look()
-        self._task = asyncio.get_running_loop().create_task(self._run())
+        self._task = spawn_restarting(self._run, "feature level upgrade")
 
     def stop(self) -> None:
         """End it."""

@@ -9,6 +9,7 @@ import logging
 import random
 import secrets
 
+from etcdpy.base.tasks import spawn
 from etcdpy.clustering.clocks import ClockWatch, WallClock
 from etcdpy.clustering.early_election import EarlyElection
 from etcdpy.clustering.first_election import hurry_first_election
@@ -78,7 +79,7 @@ class OwnCluster:
             driver, is_active = self._replica.driver, self._replica.transport.is_active
             ticks = self._config.election_ticks
             hurrying = hurry_first_election(driver, self._member_id, self.members, is_active, ticks)
-            self._hurrying = self._loop.create_task(hurrying)
+            self._hurrying = spawn(hurrying, "first election")
 
     async def hand_over(self) -> None:
         """Have another member lead, if this one does; clients are served meanwhile."""

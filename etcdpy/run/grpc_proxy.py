@@ -17,6 +17,7 @@ from etcdpy.base.collector import collect_seldom
 from etcdpy.base.errors import ConfigError
 from etcdpy.base.readiness import notify_systemd
 from etcdpy.base.system import catch_signals, client_descriptors, end_by, log_signal, run_on_loop
+from etcdpy.base.tasks import spawn_restarting
 from etcdpy.http.acceptor import Listener
 from etcdpy.http.http2.client import Pings
 from etcdpy.http.http2.server import STREAMS_MAX, Grpc, GrpcLimits
@@ -108,9 +109,11 @@ async def _live(
     servers = [parts.server]
     tasks = []
     if prefix and registry is not None:
-        tasks.append(asyncio.create_task(registry.run()))
+        tasks.append(spawn_restarting(registry.run, "proxy registration"))
     if interval_s := settings.endpoints_auto_sync_interval_s:
-        tasks.append(asyncio.create_task(_follow_members(members, interval_s)))
+        tasks.append(
+            spawn_restarting(lambda: _follow_members(members, interval_s), "endpoint sync")
+        )
     try:
         if settings.metrics_addr:
             servers.append(make_server(None))

@@ -19,6 +19,7 @@ from etcdpy.base.collector import collect_seldom
 from etcdpy.base.logs import NOTICE
 from etcdpy.base.readiness import notify_systemd
 from etcdpy.base.system import catch_signals, client_descriptors, end_by, log_signal, run_on_loop
+from etcdpy.base.tasks import spawn
 from etcdpy.http.acceptor import Listener
 from etcdpy.http.listeners import close_listeners, listening_address, open_listeners, turning_away
 from etcdpy.ops.disk import DiskFigures, MeasuredFiles, MeasuredUnsyncedFiles
@@ -151,7 +152,7 @@ async def _live(member: Member, listeners: Listeners) -> signal.Signals | None:
     if await _is_over(member, asked):
         return None
     log_signal(asked.result())
-    handing_over = asyncio.ensure_future(member.cluster.hand_over())
+    handing_over = spawn(member.cluster.hand_over(), "leadership transfer")
     await _is_over(member, handing_over)
     handing_over.cancel()
     return asked.result()

@@ -11,6 +11,7 @@ from collections.abc import Awaitable, Callable
 from typing import Final
 
 from etcdpy.base.errors import FatalError
+from etcdpy.base.tasks import spawn
 from etcdpy.mvcc.archive import Shelf
 from etcdpy.mvcc.archiving import HISTORY_BYTES_MAX, Archiver, Limits
 from etcdpy.mvcc.machine import Keys
@@ -68,7 +69,7 @@ class KeysArchiver:
         if self._keys.store is not self._store:
             self._store, self._archiver = self._keys.store, self._new_archiver()
         if self._archiver.is_due:
-            self._task = asyncio.get_running_loop().create_task(self._run())
+            self._task = spawn(self._run(), "history archiver")
 
     async def stop(self) -> None:
         """Give up what is under way."""

@@ -13,6 +13,7 @@ from contextlib import suppress
 from typing import Final, NamedTuple
 
 from etcdpy.base.errors import EtcdError
+from etcdpy.base.tasks import spawn_restarting
 from etcdpy.mvcc.alarms import CORRUPT, AlarmRequest
 from etcdpy.mvcc.command import ALARM, Command
 from etcdpy.mvcc.machine import Keys
@@ -72,7 +73,7 @@ class Comparison:
 
     def start(self, interval_s: float) -> None:
         """Compare every so many seconds, while this member leads."""
-        self._task = asyncio.get_running_loop().create_task(self._run(interval_s))
+        self._task = spawn_restarting(lambda: self._run(interval_s), "corruption check")
 
     async def stop(self) -> None:
         """End it; harmless when it never began."""

@@ -5,6 +5,7 @@ from collections.abc import Coroutine
 from dataclasses import dataclass
 from typing import Any
 
+from etcdpy.base.tasks import spawn
 from etcdpy.http.http2.calls import Call
 from etcdpy.http.http2.methods import Method
 from etcdpy.pb.wire import MalformedError
@@ -41,7 +42,7 @@ class Lengthy(Method):
 
     def take(self, call: Call, message: bytes) -> None:
         """Begin."""
-        call.state = _Running(asyncio.create_task(self._serve(call, message)))
+        call.state = _Running(spawn(self._serve(call, message), "gRPC call"))
 
     def resume(self, call: Call) -> None:
         """Hear that the client has taken all."""

@@ -11,6 +11,7 @@ from itertools import count
 from typing import cast
 
 from etcdpy.base.spare_time import SpareTime
+from etcdpy.base.tasks import report
 from etcdpy.http.acceptor import Arrival
 from etcdpy.http.busy_wait import BusyWait
 from etcdpy.http.http2.client import Link, Stream
@@ -115,7 +116,11 @@ class _Half(asyncio.Transport):
         if self._arrived and not self._is_held and not self._is_closed:
             data = b"".join(self._arrived)
             self._arrived.clear()
-            self._protocol.data_received(data)
+            try:
+                self._protocol.data_received(data)
+            except Exception as error:  # as the event loop does for a socket
+                report("failed to read from an in-process connection; closing it", error)
+                self.close()
 
     def pause_reading(self) -> None:
         """Keep what arrives."""

@@ -8,11 +8,13 @@ Source: spec/v2/cluster.md section 10.
 
 import asyncio
 import logging
+import socket
 from collections.abc import Callable
 
 from etcdpy.base import logs
 from etcdpy.base.os_errors import describe_dial
 from etcdpy.base.srv import Record
+from etcdpy.base.tasks import spawn
 from etcdpy.http.acceptor import Acceptor, Listener
 from etcdpy.proxy.gateway.endpoints import Endpoint, Endpoints
 from etcdpy.proxy.gateway.pairs import Pair
@@ -57,7 +59,7 @@ class Gateway:
             await asyncio.gather(*tasks, return_exceptions=True)
 
     def _client_came(self, pair: Pair) -> None:
-        self._pairs[pair] = asyncio.get_running_loop().create_task(self._connect(pair))
+        self._pairs[pair] = spawn(self._connect(pair), "gateway connection")
 
     def _pair_ended(self, pair: Pair) -> None:
         task = self._pairs.pop(pair, None)
@@ -108,6 +110,9 @@ class Gateway:
 async def _dial(record: Record, protocol: Callable[[], asyncio.Protocol]) -> asyncio.Transport:
     """Raises: OSError, also when it takes too long."""
     loop = asyncio.get_running_loop()
-    async with asyncio.timeout(DIAL_S):
-        transport, _ = await loop.create_connection(protocol, record.host, record.port)
+    try:
+        async with asyncio.timeout(DIAL_S):
+            transport, _ = await loop.create_connection(protocol, record.host, record.port)
+    except UnicodeError as error:  # a host name such as `a..b`
+        raise socket.gaierror(socket.EAI_NONAME, "no such host") from error
     return transport

@@ -15,6 +15,7 @@ from typing import Final, Protocol
 from weakref import WeakKeyDictionary
 
 from etcdpy.base.grpc_codes import Code
+from etcdpy.base.tasks import spawn
 from etcdpy.http.http2.client import Client, Pings, Stream
 from etcdpy.http.http2.client_connection import LATE, Answer, ClientCall, Status
 from etcdpy.http.http2.fields import Field
@@ -221,7 +222,7 @@ class Members:
     def _doubt(self, endpoint: str) -> None:
         """See whether a member is there that has not answered: else all would wait for it."""
         if endpoint in self._clients and endpoint not in self._doubts:
-            doubt = asyncio.get_running_loop().create_task(self._leave_if_silent(endpoint))
+            doubt = spawn(self._leave_if_silent(endpoint), "member health check")
             self._doubts[endpoint] = doubt
             doubt.add_done_callback(lambda _: self._doubts.pop(endpoint))
 

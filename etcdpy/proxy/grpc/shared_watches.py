@@ -15,6 +15,7 @@ from collections.abc import Callable
 from typing import Final
 
 from etcdpy.base.grpc_codes import Code
+from etcdpy.base.tasks import spawn
 from etcdpy.http.http2.calls import Call
 from etcdpy.pb import rpc_pb2
 from etcdpy.pb.interval import KeyInterval
@@ -108,7 +109,7 @@ class SharedWatch:
         self._owner = owner
         self._stream: OpenCall | None = None
         self._asking: dict[Call, Callable[[], None]] = {}
-        self._task = asyncio.get_running_loop().create_task(self._run())
+        self._task = spawn(self._run(), "shared watch")
 
     @property
     def told(self) -> int:

@@ -11,6 +11,7 @@ from contextlib import suppress
 from typing import Final
 
 from etcdpy.base.grpc_codes import Code, describe_status
+from etcdpy.base.tasks import spawn
 from etcdpy.http.http2.calls import Call
 from etcdpy.http.http2.methods import Method, RpcError
 from etcdpy.pb import rpc_pb2
@@ -81,7 +82,7 @@ class WatchStream:
         self._next_id = 0
         self._progress_count = 0  # how often the client waits to be told of progress
         self._requests = asyncio.Queue[tuple[rpc_pb2.WatchRequest, "asyncio.Task[None] | None"]]()
-        self._task = asyncio.get_running_loop().create_task(self._run())
+        self._task = spawn(self._run(), "watch stream")
 
     def take(self, request: rpc_pb2.WatchRequest) -> None:
         """Begin what a request asks for.  Raises: RpcError."""

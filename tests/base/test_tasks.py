@@ -1,0 +1,95 @@
+"""An unexpected exception in background work is logged; the work resumes or the process exits."""
+
+import asyncio
+import subprocess
+import sys
+
+import pytest
+
+from etcdpy.base.tasks import RESTART_DELAY_S, spawn_restarting
+from tests.harness.process import ROOT
+from tests.harness.virtual_time import run_virtual
+
+PROGRAM = """
+import asyncio, threading
+from etcdpy.base import logs
+from etcdpy.base.system import run_on_loop
+from etcdpy.base.tasks import spawn, spawn_restarting
+from etcdpy.base.timers import Timers
+
+def fail():
+    raise ValueError("injected")
+
+async def work():
+    fail()
+
+async def wait_for(future):
+    await future
+
+async def main():
+    loop = asyncio.get_running_loop()
+    {}
+
+logs.setup("capnslog")
+run_on_loop(main())
+logs.finish()
+"""
+
+
+def run(statements: str) -> subprocess.CompletedProcess[str]:
+    command = [sys.executable, "-c", PROGRAM.format(statements)]
+    return subprocess.run(
+        command, cwd=ROOT, capture_output=True, text=True, timeout=60, check=False
+    )
+
+
+@pytest.mark.parametrize(
+    ("start", "expected"),
+    [
+        ("task = spawn(work(), 'the job')", "the job failed: ValueError('injected')"),
+        ("loop.call_soon(fail)", "ValueError('injected')"),
+        ("loop.call_later(0.001, fail)", "ValueError('injected')"),
+        ("threading.Thread(target=fail, name='t').start()", "thread t failed: ValueError"),
+        (
+            "f = loop.create_future(); task = spawn(wait_for(f), 'the job'); f.cancel()",
+            "the job failed: CancelledError",
+        ),
+    ],
+    ids=["task", "callback", "timer", "thread", "cancelled future"],
+)
+def test_failed_work_ends_the_process(start: str, expected: str) -> None:
+    done = run(f"{start}; await asyncio.sleep(30)")
+    assert done.returncode == 1
+    (line,) = [line for line in done.stderr.splitlines() if " C | " in line]
+    assert "exiting after an unexpected error" in line
+    assert expected in line
+    assert "Traceback" in done.stderr
+
+
+def test_work_that_resumes_or_is_cancelled_does_not_end_the_process() -> None:
+    done = run(
+        "Timers().repeat(0.001, fail); again = spawn_restarting(work, 'the job');"
+        " task = spawn(asyncio.sleep(30), 'sleeper'); await asyncio.sleep(0.02); task.cancel();"
+        " await asyncio.sleep(0.02)"
+    )
+    assert done.returncode == 0, done.stderr
+    assert "a periodic action failed" in done.stderr
+    assert "the job failed; restarting it" in done.stderr
+    assert "sleeper" not in done.stderr
+
+
+def test_a_restarting_task_runs_until_it_returns() -> None:
+    async def main() -> None:
+        loop, reported, starts_s = asyncio.get_running_loop(), [], []
+        loop.set_exception_handler(lambda _, context: reported.append(context["message"]))
+
+        async def work() -> None:
+            starts_s.append(loop.time())
+            if len(starts_s) < 3:
+                raise ValueError("injected")
+
+        await spawn_restarting(work, "the job")
+        assert reported == ["the job failed; restarting it"] * 2
+        assert starts_s[2] - starts_s[0] == pytest.approx(2 * RESTART_DELAY_S)
+
+    run_virtual(main)

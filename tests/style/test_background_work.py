@@ -1,0 +1,69 @@
+"""No background work is started where its failure could go unnoticed.
+
+`etcdpy.base.tasks` supervises the tasks that it starts, all threads, and all callbacks of a loop
+that `run_on_loop` runs.  Anything else needs an owner that reads its result, and a row here.
+"""
+
+import ast
+from collections import Counter
+
+from tests.style.files import name_of, nodes_of, python_files
+
+#: These return a future that keeps an exception to itself, or bypass the supervision.
+UNSUPERVISED = {
+    "create_task", "ensure_future", "Task", "run_coroutine_threadsafe", "run_in_executor",
+    "ThreadPoolExecutor", "ProcessPoolExecutor", "start_new_thread",
+    "Runner", "new_event_loop", "run_forever", "run_until_complete", "set_exception_handler",
+}  # fmt: skip
+
+#: By file: how many such calls it has, and what becomes of an exception.
+OWNED = {
+    "base/system.py": (2, "sets up the supervised loop and its executor"),
+    "base/tasks.py": (3, "the supervision itself"),
+    "consensus/recall.py": (1, "`_end` reads the result in a supervised callback"),
+    "credentials/passwords.py": (1, "each request awaits the check"),
+    "http/server.py": (1, "`_served` logs it and responds with 500"),
+    "peers/snapshot_stream.py": (1, "the transfer awaits the job"),
+    "proxy/grpc/keep_alives.py": (1, "the next keep-alive request starts the task again"),
+    "proxy/grpc/watch.py": (1, "`_run` awaits the permission check and fails the call"),
+    "proxy/v2/group.py": (1, "`_done` logs it and ends the group's watches"),
+    "proxy/v2/relay.py": (1, "the task is handed to `Server.keep`"),
+    "replica/data_format.py": (1, "the apply loop reads the result"),
+    "replica/snapshot_taking.py": (1, "`_run` logs it and ends the member"),
+    "run/member_process.py": (1, "`_live` reads the result of the start"),
+    "run/restoring.py": (1, "a restore is one coroutine, whose exception ends the command"),
+    "run/v2_proxy.py": (1, "`_live` reads the result, which ends the proxy"),
+    "startup/history_file.py": (1, "the read is repeated on the loop, where it raises"),
+    "v3/gateway/talk.py": (1, "`talk` reads the result"),
+}
+
+
+def called(node: ast.AST) -> str:
+    """Return the last name of what a node calls, or an empty string if it is no call."""
+    if not isinstance(node, ast.Call):
+        return ""
+    if ast.unparse(node.func) in ("asyncio.run", "uvloop.run"):
+        return "Runner"
+    return getattr(node.func, "attr", None) or getattr(node.func, "id", "")
+
+
+def test_each_task_and_future_is_supervised_or_has_an_owner() -> None:
+    found = Counter(
+        name_of(path).removeprefix("etcdpy/")
+        for path in python_files("etcdpy")
+        for node in nodes_of(path)
+        if called(node) in UNSUPERVISED
+    )
+    expected = {name: count for name, (count, _) in OWNED.items()}
+    assert dict(found) == expected, "use etcdpy.base.tasks.spawn, or name the owner in OWNED"
+
+
+def test_each_spawned_task_is_kept() -> None:
+    dropped = [
+        f"{name_of(path)}:{node.lineno}"
+        for path in python_files("etcdpy")
+        for node in nodes_of(path)
+        if isinstance(node, ast.Expr) and called(node.value) in ("spawn", "spawn_restarting")
+        if isinstance(node.value.func, ast.Name)  # `Server.spawn` keeps its tasks
+    ]
+    assert not dropped, "the garbage collector can destroy a task that has no reference"
