@@ -159,6 +159,13 @@ class Client:
             raise error_of(LATE)
         return self._transport
 
+    def expire_token(self, status: Status) -> bool:
+        """Return whether a stream ended because its token expired; the next call logs in again."""
+        if not self._fields or status.text not in _OVER:
+            return False
+        self._is_known = False
+        return True
+
     def close(self) -> None:
         """Leave the server."""
         if self._transport is not None:
