@@ -48,6 +48,7 @@ PEER_URLS = "X-PeerURLs"
 PROTOCOLS = "X-Etcdpy-Protocols"  # those that the dialling side speaks, by comma
 PROTOCOL = "X-Etcdpy-Protocol"  # the one that the accepting side chose
 LEVEL = "X-Etcdpy-Level"  # the newest that the release of the side which says it knows
+V2_QUOTA = "X-Etcdpy-V2-Quota"  # present if the cluster limits v2's data by default
 STREAM_SEED = "X-Etcdpy-Stream"  # where the checksums of this stream's frames begin
 
 # A member has a handful of URLs; this only bounds what is believed of a stranger.

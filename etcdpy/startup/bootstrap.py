@@ -160,6 +160,7 @@ class StartUp:
     findings: tuple[Finding, ...] = ()
     # The other members, as a joiner has heard of them before its own log tells it.
     remotes: tuple[Member, ...] = ()
+    has_v2_quota: bool = True  # as in `Identity`
 
 
 async def start_up(config: Config, data_dir: DataDir, tls: ClientTls | None = None) -> StartUp:
@@ -192,9 +193,17 @@ def _create(
 ) -> StartUp:
     """Create the store of a member that knows nothing yet, and return what it starts with."""
     storage = Storage.create(data_dir, who.encode(), limits)
-    member_id, cluster_id, _ = who
     return StartUp(
-        member_id, cluster_id, data_dir, storage, Tree(), {}, V2, is_new=True, remotes=remotes
+        who.member_id,
+        who.cluster_id,
+        data_dir,
+        storage,
+        Tree(),
+        {},
+        V2,
+        is_new=True,
+        remotes=remotes,
+        has_v2_quota=who.has_v2_quota,
     )
 
 
@@ -279,7 +288,8 @@ async def _join(
             f"member {member_id:x} has already been bootstrapped;"
             " if its data is lost, remove it from the cluster and add it again"
         )
-    return _create(Identity(member_id, running.id, is_joiner=True), data_dir, limits, remotes)
+    who = Identity(member_id, running.id, is_joiner=True, has_v2_quota=running.has_v2_quota)
+    return _create(who, data_dir, limits, remotes)
 
 
 async def _restart(config: Config, data_dir: DataDir, limits: Limits) -> StartUp:
@@ -311,6 +321,7 @@ async def _restart(config: Config, data_dir: DataDir, limits: Limits) -> StartUp
         recovered.level,
         is_new=False,
         is_forced=config.force_new_cluster,
+        has_v2_quota=identity.has_v2_quota,
         findings=recovered.findings,
     )
 
@@ -340,6 +351,9 @@ class Identity(NamedTuple):
     cluster_id: int
     # Its log begins empty: an empty one is no founding that was cut short.
     is_joiner: bool = False
+    # Whether `--quota-backend-bytes` also limits v2's data by default.  True for a cluster that is
+    # created or restored now, inherited by joiners; releases without this field ignore it.
+    has_v2_quota: bool = True
 
     def encode(self) -> bytes:
         """Return it as it stands there."""
@@ -348,10 +362,11 @@ class Identity(NamedTuple):
 
     @classmethod
     def decode(cls, metadata: bytes, data_dir: DataDir) -> "Identity":
-        """Raises: FatalError; the third field is missing where only founders were known."""
+        """Raises: FatalError; fields after the second are missing in the logs of older releases."""
         try:
             member_id, cluster_id, *others = msgpack.unpackb(metadata)
-            return cls(int(member_id), int(cluster_id), bool(others and others[0]))
+            is_joiner, has_v2_quota, *_ = (*others, False, False)
+            return cls(int(member_id), int(cluster_id), bool(is_joiner), bool(has_v2_quota))
         except (ValueError, TypeError) as error:
             raise FatalError(
                 f"{data_dir.wal_path} does not say whose log it is: {error}"

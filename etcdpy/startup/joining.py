@@ -21,7 +21,7 @@ from etcdpy.base.strconv import UINT64_MAX
 from etcdpy.base.urls import parse_urls
 from etcdpy.clustering.conf_changes import show_member
 from etcdpy.peers.client import PeerClient, read_body
-from etcdpy.peers.protocol import CLUSTER_ID, PEER_URLS_COUNT_MAX, PROTOCOL, find_id
+from etcdpy.peers.protocol import CLUSTER_ID, PEER_URLS_COUNT_MAX, PROTOCOL, V2_QUOTA, find_id
 from etcdpy.startup.resolving import find_difference, resolve_deadline
 from etcdpy.tls.contexts import ClientTls
 from etcdpy.tree.members import Member
@@ -44,6 +44,7 @@ class RunningCluster:
     members: tuple[Member, ...]  # ascending by id
     is_etcdpy: bool = True  # False: who described it is no etcdpy, so a real etcd
     url: str = field(default="", compare=False)  # where it was described
+    has_v2_quota: bool = field(default=False, compare=False)  # as in `bootstrap.Identity`
 
     def __str__(self) -> str:
         """Return the cluster as etcd's refusals show it."""
@@ -204,7 +205,7 @@ async def _ask_cluster(client: PeerClient, url: str, timeout_s: float) -> Runnin
     cluster_id = find_id(headers.get(CLUSTER_ID, ""))
     if cluster_id is None:
         raise _UnusableError("could not parse the cluster ID from cluster res")
-    return RunningCluster(cluster_id, members, PROTOCOL in headers, url)
+    return RunningCluster(cluster_id, members, PROTOCOL in headers, url, V2_QUOTA in headers)
 
 
 def _members_of(content: Any) -> tuple[Member, ...]:
