@@ -188,3 +188,7 @@ class Standing(Protocol):
     @property
     def applied(self) -> int:
         """The last index that is applied."""
+
+    @property
+    def has_applied_term_start(self) -> bool:
+        """Whether this member leads and has applied its term's first entry, and so all before."""

@@ -56,6 +56,12 @@ class Status:
         """Whether a read of the application is linearizable as it stands."""
         return is_current(self._state)
 
+    @property
+    def has_applied_term_start(self) -> bool:
+        """Whether this member leads and has applied its term's first entry, and so all before."""
+        state = self._state
+        return state.is_leader and state.log.applied >= state.term_start_index
+
     def place(self) -> tuple[int, int, int]:
         """Return commit, term and leader at once: every answer to a client shows them."""
         state = self._state

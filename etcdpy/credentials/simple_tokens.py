@@ -50,12 +50,15 @@ def index_of(token: bytes) -> int:
 class SimpleTokens:
     """The tokens of one member."""
 
-    def __init__(self, keys: Keys, ttl_s: float, now_s: Callable[[], float], since: int) -> None:
-        """`since` is the last index of the log at the start of this process."""
+    def __init__(
+        self, keys: Keys, ttl_s: float, now_s: Callable[[], float], since: int, since_term: int = 0
+    ) -> None:
+        """`since` and `since_term` identify the last log entry at the start of this process."""
         self._keys = keys
         self._ttl_s = ttl_s
         self._now_s = now_s
         self._since = since
+        self._since_term = since_term
         self._known: dict[bytes, _Known] = {}  # by digest; those come first that end first
         keys.tell_tokens = self._hear
 
@@ -82,7 +85,8 @@ class SimpleTokens:
         self._forget_old()
         end_s = self._now_s() + self._ttl_s
         for login in logins:
-            if login.index > self._since:
+            # A later leader may replace the uncommitted tail of the log, and so reuse its indexes.
+            if login.index > self._since or login.term > self._since_term:
                 self._known[login.digest] = _Known(login, end_s)
 
     def _forget_old(self) -> None:

@@ -28,14 +28,20 @@ Tokens = SimpleTokens | SignedTokens | NoTokens
 
 
 def open_tokens(
-    options: TokenOptions, keys: Keys, ttl_s: float, now_s: Callable[[], float], since: int
+    options: TokenOptions,
+    keys: Keys,
+    ttl_s: float,
+    now_s: Callable[[], float],
+    *,
+    since: int,
+    since_term: int,
 ) -> Tokens:
-    """Return the tokens of a member; `ttl_s`, `now_s` and `since` are for simple ones.
+    """Return the tokens of a member; the arguments after `options` are those of `SimpleTokens`.
 
     Raises: ConfigError for keys that can't be read or are none.
     """
     if options.kind == SIMPLE:
-        return SimpleTokens(keys, ttl_s or TOKEN_TTL_S, now_s, since)
+        return SimpleTokens(keys, ttl_s or TOKEN_TTL_S, now_s, since, since_term)
     if not options.kind:
         return NoTokens()
     private_key, public_key = _read(options.private_key), _read(options.public_key)

@@ -47,7 +47,7 @@ def administer(store: Store, request: UserRequest, place: Place) -> Result:
     """Do what a request says.  Raises: RefusedError."""
     users = store.users
     if request.action == Action.LOG_IN:
-        _log_in(users, request, place.index)
+        _log_in(users, request, place)
         return LoginResult(store.revision, place.index)
     if _ACTIONS[request.action](users, request, place.index):
         users.note_change()
@@ -73,12 +73,12 @@ def _role(users: Users, name: bytes) -> list[Permission]:
     return role
 
 
-def _log_in(users: Users, request: UserRequest, index: int) -> None:
+def _log_in(users: Users, request: UserRequest, place: Place) -> None:
     """Note a login, if the password that was checked is still the user's."""
     _need(users.is_enabled, AUTH_DISABLED)
     user = users.by_name.get(request.user)
     _need(user is not None and user.since == request.since, LOGIN_FAILED)
-    users.logins.append(Login(request.secret, request.user, index))
+    users.logins.append(Login(request.secret, request.user, place.index, place.term))
 
 
 # Each of these tells whether it has changed anything that counts as a change.

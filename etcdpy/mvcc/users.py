@@ -44,11 +44,12 @@ class User:
 
 
 class Login(NamedTuple):
-    """A login that was applied: what its token's digest is, and the entry's index."""
+    """A login that was applied: what its token's digest is, and the entry's index and term."""
 
     digest: bytes
     user: bytes
     index: int  # type: ignore[assignment]  # as in base.machine.Place
+    term: int
 
 
 class Users:

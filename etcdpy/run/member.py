@@ -111,6 +111,7 @@ class Member:
 
     def _make_v3(self, cluster_id: int) -> dict[bytes, Method]:
         replica, config = self.replica, self._config
+        last_index = replica.storage.last_index()
         parts = v3.Parts(
             replica.keys,
             replica.keys_sweeper,
@@ -128,9 +129,11 @@ class Member:
                 replica.keys,
                 config.auth_token_ttl_s,
                 asyncio.get_running_loop().time,
-                replica.driver.status.last_index,
+                since=last_index,
+                since_term=replica.storage.term(last_index),
             ),
             Secrets(config.password_cost),
+            is_serving=lambda: self._servers.clients.is_ready,
         )
         own = v3.OwnMember(
             cluster_id,

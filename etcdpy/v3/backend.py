@@ -104,6 +104,10 @@ class Backend(Protocol):
     def is_learner(self) -> bool:
         """Whether the member only copies the log."""
 
+    @property
+    def is_serving(self) -> bool:
+        """Whether the member has finished starting and accepts client requests."""
+
     def propose(self, command: Command, waiter: Outcome) -> None:
         """Replicate and apply a command, and tell `waiter` what came of it.
 

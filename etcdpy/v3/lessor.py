@@ -3,7 +3,10 @@
 It has a lease revoked when its time is up.  Once it has proposed that, nothing renews the lease; it
 stays due until the revocation is applied, and that counts only in the term in which it was judged.
 A new leader begins anew with what each lease was granted, and one election time-out, for nobody
-could renew meanwhile.  Other members count nothing.
+could renew meanwhile.  It starts counting only when it has applied the first entry of its term:
+before that its leases are out of date and no renewal is answered.  A member that is elected while
+it starts up renews leases for the other members but expires none, and restarts the count when it
+accepts clients itself.  Other members count nothing.
 
 Where checkpoints are wished, it has what is left of long leases kept in the log now and then, and a
 new leader begins with that.  Before such a lease is renewed, that is taken back: it must not end
@@ -88,6 +91,7 @@ class Lessor:
         self._loop = loop
         self._turns = Turns(loop.call_soon)
         self._term = 0  # in which it counts, 0 while it does not
+        self._is_serving = False  # whether the member accepted clients when the count began
         self._began_s = 0.0
         self._full = TimeLeft(0, 0)  # the last answer to a renewal: most leases are equally long
         self._former: list[Lease] = []  # from before this term, not counted yet
@@ -100,13 +104,13 @@ class Lessor:
         backend.repeat(LOOK_S, self.look)
 
     def follow(self, new: Collection[Lease] = ()) -> bool:
-        """Tell whether this member leads; begin or stop to count if that has changed.
+        """Return whether this member counts lease time; start or stop if that has changed.
 
         `new` are leases that were granted just now.
         """
         backend, raft = self._backend, self._backend.raft
-        term = raft.term if raft.leader_id == backend.member_id else 0
-        if term != self._term:
+        term = raft.term if raft.has_applied_term_start else 0
+        if term != self._term or (term and not self._is_serving and backend.is_serving):
             self._stop()
             if term:
                 self._begin(term, new)
@@ -158,7 +162,7 @@ class Lessor:
 
     def look(self) -> None:
         """Have those revoked whose time is up, as many as may be at once; the others follow."""
-        if not self.follow():
+        if not self.follow() or not self._is_serving:
             return
         now_s, proposed = self._loop.time(), 0
         for _ in range(LOOKED_AT_ONCE):
@@ -198,6 +202,7 @@ class Lessor:
 
     def _begin(self, term: int, new: Collection[Lease]) -> None:
         self._term = term
+        self._is_serving = self._backend.is_serving
         self._began_s = self._loop.time()
         leases = self._keys.store.leases
         self._former = [lease for lease in leases if lease not in new]

@@ -44,6 +44,7 @@ class Parts(NamedTuple):
     move_leader: Callable[[int], Awaitable[None]]  # raises ReconfigurationError
     tokens: Tokens
     secrets: Secrets
+    is_serving: Callable[[], bool]
 
 
 class OwnMember:
@@ -79,6 +80,7 @@ class OwnMember:
         self._proposer = parts.proposer
         self._cluster = parts.cluster
         self._level = parts.level
+        self._is_serving = parts.is_serving
 
     @property
     def is_capable(self) -> bool:
@@ -95,6 +97,10 @@ class OwnMember:
     @property
     def is_learner(self) -> bool:
         return self.raft.is_learner
+
+    @property
+    def is_serving(self) -> bool:
+        return self._is_serving()
 
     def propose(self, command: Command, waiter: Outcome) -> None:
         """Replicate and apply a command.  Raises: EtcdError."""

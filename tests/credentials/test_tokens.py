@@ -31,6 +31,7 @@ from etcdpy.settings.flags.tokens import TokenOptions
 
 BOB = Bearer(b"bob", 0)
 SINCE = 5
+SINCE_TERM = 2
 
 
 class Rig:
@@ -40,10 +41,10 @@ class Rig:
         self.now_s = 0.0
         self.keys = Keys()
         self.keys.store.users.by_name[b"bob"] = User(b"bob", b"", 3, has_no_password=False)
-        self.tokens = SimpleTokens(self.keys, 10, lambda: self.now_s, SINCE)
+        self.tokens = SimpleTokens(self.keys, 10, lambda: self.now_s, SINCE, SINCE_TERM)
 
-    def log_in(self, letters: bytes, index: int) -> None:
-        self.keys.store.users.logins.append(Login(digest_of(letters), b"bob", index))
+    def log_in(self, letters: bytes, index: int, term: int = SINCE_TERM) -> None:
+        self.keys.store.users.logins.append(Login(digest_of(letters), b"bob", index, term))
         self.keys.tell_watchers()
 
 
@@ -71,6 +72,14 @@ def test_what_a_restart_reads_again_is_no_login() -> None:
     rig = Rig()
     rig.log_in(b"letters", SINCE)
     assert rig.tokens.find(b"letters.5") is None
+
+
+def test_a_login_that_replaces_the_tail_of_the_log_is_new() -> None:
+    rig = Rig()
+    rig.log_in(b"replayed", SINCE - 1, SINCE_TERM - 1)
+    rig.log_in(b"new", SINCE, SINCE_TERM + 1)
+    assert rig.tokens.find(b"replayed.4") is None
+    assert rig.tokens.find(b"new.5") == BOB
 
 
 def test_a_new_password_ends_it() -> None:
@@ -164,7 +173,7 @@ def test_the_extra_is_named_where_it_is_missing(monkeypatch: pytest.MonkeyPatch)
 
 
 def opened(options: TokenOptions) -> Tokens:
-    return open_tokens(options, Keys(), 0, lambda: 0.0, 0)
+    return open_tokens(options, Keys(), 0, lambda: 0.0, since=0, since_term=0)
 
 
 def test_keys_come_from_files(tmp_path: Path) -> None:

@@ -180,7 +180,7 @@ def test_a_login_is_told_and_counts_until_the_password_changes(rig: Rig) -> None
     index = log_in(rig).index
     rig.keys.tell_watchers()
     rig.keys.tell_watchers()
-    assert told == [Login(b"digest", b"bob", index)]
+    assert told == [Login(b"digest", b"bob", index, 1)]
     users = rig.keys.store.users
     assert users.counts(b"bob", index)
     assert not users.counts(b"eve", index)

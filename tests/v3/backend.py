@@ -26,10 +26,16 @@ MEMBER_ID = 0xA1
 class Raft:
     """Where it stands in a log that is not there."""
 
-    def __init__(self) -> None:
+    def __init__(self, backend: "SmallBackend") -> None:
+        self._backend = backend
         self.term = 2
+        self.term_start_index = 0
         self.leader_id = MEMBER_ID
         self.commit = self.applied = 4
+
+    @property
+    def has_applied_term_start(self) -> bool:
+        return self.leader_id == self._backend.member_id and self.applied >= self.term_start_index
 
 
 class Nobody:
@@ -59,7 +65,7 @@ class SmallBackend:
     def __init__(self, slice_keys: int = 500) -> None:
         self.cluster_id = CLUSTER_ID
         self.member_id = MEMBER_ID
-        self.raft = Raft()
+        self.raft = Raft(self)
         self.keys = Keys(slice_keys=slice_keys)
         self.limits = RequestLimits(operations=3, write_bytes=1000, message_bytes=100_000)
         self.times = Times()
@@ -68,6 +74,7 @@ class SmallBackend:
         self.tokens: Tokens = SimpleTokens(self.keys, 300, lambda: 0.0, 0)
         self.secrets = OpenSecrets()
         self.is_learner = False
+        self.is_serving = True
         self.cluster_version = CLUSTER_VERSION
         self.size = KeysSize(self.keys)
         self.refusal: EtcdError | None = None

@@ -6,7 +6,8 @@ from typing import Any
 import pytest
 
 from etcdpy.base.errors import EtcdError
-from etcdpy.mvcc.command import PUT, Command
+from etcdpy.mvcc.command import LEASE_CHECKPOINT, PUT, Command
+from etcdpy.mvcc.lease_requests import LeaseCheckpoint
 from etcdpy.mvcc.leases import Lease
 from etcdpy.mvcc.version import key_of
 from etcdpy.pb import rpc_pb2 as rpc
@@ -214,6 +215,51 @@ def test_a_new_leader_begins_anew() -> None:
     assert caller.ids() == [1]
     caller.pass_time(0.7)
     assert caller.ids() == []
+
+
+def test_lease_time_starts_when_the_first_entry_of_the_term_is_applied() -> None:
+    backend = SmallBackend()
+    caller = Renting(backend)
+    caller.grant(1, 5)
+    backend.raft.term_start_index = backend.raft.applied + 100
+    be_elected_anew(backend)
+    caller.grant(2, 5)  # as if it were replayed
+    caller.pass_time(30)
+    assert caller.ids() == [1, 2]
+    backend.raft.applied = backend.raft.commit = backend.raft.term_start_index
+    caller.pass_time(5.9)
+    assert caller.ids() == [1, 2]
+    caller.pass_time(1.2)
+    assert caller.ids() == []
+
+
+def test_lease_time_starts_when_the_leader_accepts_clients() -> None:
+    backend = SmallBackend()
+    backend.is_serving = False
+    caller = Renting(backend)
+    caller.grant(1, 5)
+    stream = Renewing(caller)  # stands for the renewals that other members forward
+    stream.renew(1)
+    assert stream.told() == [(1, 5)]
+    caller.pass_time(30)
+    assert caller.ids() == [1]
+    backend.is_serving = True
+    caller.pass_time(5.9)
+    assert caller.ids() == [1]
+    caller.pass_time(1.2)
+    assert caller.ids() == []
+
+
+def test_a_checkpoint_that_a_later_entry_resets_does_not_shorten_a_lease() -> None:
+    backend = SmallBackend()
+    caller = Renting(backend)
+    caller.grant(1, 1000)
+    backend.raft.term_start_index = backend.raft.applied + 2
+    be_elected_anew(backend)
+    backend.propose_own(Command(LEASE_CHECKPOINT, LeaseCheckpoint(1, 0, 0, 3)))
+    caller.pass_time(1)
+    backend.propose_own(Command(LEASE_CHECKPOINT, LeaseCheckpoint(1, 0, 0, 0)))
+    assert caller.left(1).TTL == 1001
 
 
 def test_a_new_leader_knows_what_was_kept_of_a_long_lease() -> None:

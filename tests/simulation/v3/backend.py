@@ -41,6 +41,7 @@ class MemberBackend:
     cluster_id = 1
     limits = RequestLimits()
     size_bytes = 0
+    is_serving = True
 
     def __init__(self, member: "SimulatedMember", loop: VirtualLoop, times: Times) -> None:
         self.times = times
