@@ -1,6 +1,10 @@
 """Leases and watches outlive their leader: who renews in time keeps its keys, nobody else does."""
 
+import signal
+import time
 from pathlib import Path
+
+import pytest
 
 from etcdpy.pb import rpc_pb2 as rpc
 from etcdpy.pb.kv_pb2 import Event
@@ -10,6 +14,7 @@ from tests.harness.cluster import Cluster
 from tests.harness.process import Kind, Member
 
 TTL_S = 3
+READY = "ready to serve client requests"
 
 
 def attach(player: Player) -> Stream:
@@ -58,3 +63,30 @@ def test_a_member_that_was_killed_goes_on_with_its_leases(tmp_path: Path) -> Non
             assert watching.receive().created
             events = [event.type for _ in range(2) for event in watching.receive().events]
             assert events == [Event.PUT, Event.DELETE]
+
+
+def test_the_time_spent_replaying_the_log_does_not_count_against_a_lease(tmp_path: Path) -> None:
+    """The member is paused during the replay, which stands for a log of any length."""
+    puts = [rpc.RequestOp(request_put=rpc.PutRequest(key=b"%d" % n)) for n in range(128)]
+    txn = rpc.TxnRequest(success=puts).SerializeToString()
+    with Member(Kind.ETCDPY, tmp_path) as member:
+        with Player(member.start().client_url) as player:
+            attach(player)
+        member.kill()
+        member.options = ("--election-timeout", "50000")  # added to the lease while the log grows
+        with Player(member.start().client_url) as player:
+            player.ask_at_once("/etcdserverpb.KV/Txn", [txn] * 300)
+        member.kill()
+        member.options = ()
+        member.launch()
+        member.wait_for_log("became leader", deadline_s=30)
+        member.send_signal(signal.SIGSTOP)
+        if READY in member.log_text():
+            pytest.skip("the replay was over before the member could be paused")
+        time.sleep(TTL_S + 1.5)
+        member.send_signal(signal.SIGCONT)
+        member.wait_ready()
+        with Player(member.client_url) as player:
+            renewing = player.open("Lease/LeaseKeepAlive")
+            renewing.send(rpc.LeaseKeepAliveRequest(ID=7))
+            assert renewing.receive().TTL == TTL_S
