@@ -365,8 +365,8 @@ class Identity(NamedTuple):
         """Raises: FatalError; fields after the second are missing in the logs of older releases."""
         try:
             member_id, cluster_id, *others = msgpack.unpackb(metadata)
-            is_joiner, has_v2_quota, *_ = (*others, False, False)
-            return cls(int(member_id), int(cluster_id), bool(is_joiner), bool(has_v2_quota))
+            is_joiner, has_v2_quota = [*map(bool, others), False, False][:2]
+            return cls(int(member_id), int(cluster_id), is_joiner, has_v2_quota)
         except (ValueError, TypeError) as error:
             raise FatalError(
                 f"{data_dir.wal_path} does not say whose log it is: {error}"
