@@ -4,18 +4,29 @@ backup   a copy, which a member starts from as from the directory itself
 defrag   nothing: there is no database file that could have holes
 """
 
-import os
-import shutil
 from collections.abc import Iterator
 from contextlib import contextmanager
+from os.path import join, normpath
 from pathlib import Path
+from typing import Final
 
 from etcdpy.base.errors import ConfigError, FatalError
 from etcdpy.ctl.errors import CtlError
-from etcdpy.store.datadir import FORMAT_NAME, SNAPSHOTS_NAME, WAL_NAME, DataDir
-from etcdpy.store.files import OsFiles
+from etcdpy.store.datadir import (
+    FORMAT_NAME,
+    SNAPSHOTS_NAME,
+    WAL_NAME,
+    DataDir,
+    make_dirs,
+    mark_incomplete,
+)
+from etcdpy.store.files import Files, OsFiles, attempt, opened, read_whole, write_whole
 from etcdpy.store.segments import SEGMENT_SUFFIX
+from etcdpy.store.snapshots import RECEIVED_SUFFIX
 from etcdpy.store.snapshots import SUFFIX as SNAPSHOT_SUFFIX
+
+#: Files are copied in pieces of this size, so that a large snapshot need not fit in memory.
+_PIECE_BYTES: Final = 1 << 20
 
 
 def copy(data_dir: str, wal_dir: str, backup_dir: str, backup_wal_dir: str) -> None:
@@ -25,16 +36,28 @@ def copy(data_dir: str, wal_dir: str, backup_dir: str, backup_wal_dir: str) -> N
     """
     if not data_dir or not backup_dir:
         raise CtlError("backup needs --data-dir and --backup-dir")
-    target, log_target = Path(backup_dir), Path(backup_wal_dir or f"{backup_dir}/{WAL_NAME}")
+    target = Path(backup_dir)
     with _stopped(data_dir, wal_dir) as found:
         if target.exists() and any(target.iterdir()):
             raise CtlError(f"{target} is not empty")
-        _copy_files(Path(found.snapshots_path), target / SNAPSHOTS_NAME, SNAPSHOT_SUFFIX)
-        _copy_files(Path(found.wal_path), log_target, SEGMENT_SUFFIX)
-        # The last: what was interrupted before is refused by a member.
-        os.sync()
-        shutil.copy2(Path(found.path, FORMAT_NAME), target)
-        os.sync()
+        copy_store(found, normpath(backup_dir), normpath(backup_wal_dir or target / WAL_NAME))
+
+
+def copy_store(source: DataDir, path: str, wal_path: str) -> None:
+    """Copy a store, durably.  No member starts on a copy that was interrupted.
+
+    Raises: FatalError if the disk refused, or if a file to be written exists already.
+    """
+    files = source.files
+    with attempt("write a backup to", path):
+        make_dirs(files, path)
+        mark_incomplete(files, path, source.store_id)
+        # The log of a member that crashed while installing a snapshot needs the received file.
+        suffixes = (SNAPSHOT_SUFFIX, RECEIVED_SUFFIX)
+        _copy_files(files, source.snapshots_path, join(path, SNAPSHOTS_NAME), suffixes)
+        _copy_files(files, source.wal_path, wal_path, (SEGMENT_SUFFIX,))
+        content = read_whole(files, join(source.path, FORMAT_NAME))
+        write_whole(files, join(path, FORMAT_NAME), content)
 
 
 def defragment(data_dir: str) -> None:
@@ -58,9 +81,22 @@ def _stopped(path: str, wal_path: str = "") -> Iterator[DataDir]:
         raise CtlError(str(error)) from error
 
 
-def _copy_files(source: Path, target: Path, suffix: str) -> None:
-    """Copy the files whose names end so.  Raises: OSError."""
-    target.mkdir(mode=0o700, parents=True, exist_ok=True)
-    for path in source.iterdir():
-        if path.name.endswith(suffix):
-            shutil.copy2(path, target)
+def _copy_files(files: Files, source: str, target: str, suffixes: tuple[str, ...]) -> None:
+    """Copy the files with these suffixes, durably.  Raises: OSError, FatalError."""
+    make_dirs(files, target)
+    for name in files.list_names(source):
+        if name.endswith(suffixes):
+            _copy_file(files, join(source, name), join(target, name))
+    files.fsync_dir(target)
+
+
+def _copy_file(files: Files, source: str, target: str) -> None:
+    """Raises: FatalError naming the file that could not be read or written."""
+    with opened(files, source, "read") as original, attempt(f"copy {source} to", target):
+        handle = files.create(target)
+        try:
+            for offset in range(0, files.size(original), _PIECE_BYTES):
+                files.write(handle, offset, files.read(original, offset, _PIECE_BYTES))
+            files.fdatasync(handle)
+        finally:
+            files.close(handle)

@@ -10,6 +10,7 @@ from etcdpy.ctl.errors import CtlError
 from etcdpy.ctl.flags import Options
 from etcdpy.run import restoring
 from etcdpy.settings.config import Config
+from etcdpy.store.datadir import FORMAT_NAME
 
 
 def restore(backup: Path, options: Options) -> None:
@@ -19,11 +20,13 @@ def restore(backup: Path, options: Options) -> None:
     except OSError as error:
         raise CtlError(f"open {backup}: {reason_of(error)}") from None
     name, wal_dir = options.text("name"), options.text("wal-dir")
-    if wal_dir and Path(wal_dir).exists():
+    data_dir = options.text("data-dir") or f"{name}.etcd"
+    # An interrupted restore has created both; the data directory then decides whose log it is.
+    if wal_dir and Path(wal_dir).exists() and not Path(data_dir, FORMAT_NAME).exists():
         raise CtlError(f"wal-dir {go_quote(wal_dir)} exists")
     values = {
         "name": name,
-        "data_dir": options.text("data-dir") or f"{name}.etcd",
+        "data_dir": data_dir,
         "wal_dir": wal_dir,
         "initial_cluster": options.text("initial-cluster"),
         "initial_cluster_token": options.text("initial-cluster-token"),

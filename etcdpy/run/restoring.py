@@ -71,7 +71,7 @@ def split(arguments: Sequence[str]) -> tuple[Backup | None, Sequence[str]]:
 def run(config: Config, backup: Backup) -> int:
     """Restore; return the exit code.  Raises: ConfigError, FatalError."""
     restore = import_module("etcdpy.startup.from_backup").restore  # no other start needs it
-    data_dir = DataDir.open(OsFiles(), config.data_dir, config.wal_dir)
+    data_dir = DataDir.open(OsFiles(), config.data_dir, config.wal_dir, is_for_restore=True)
     try:
         revision = asyncio.run(
             restore(config, data_dir, backup.path, is_checked=backup.is_checked, bump=backup.bump)

@@ -9,6 +9,7 @@ Source: spec/v3/snapshot-file.md sections 3 and 5.
 import hashlib
 import struct
 from collections.abc import Iterable, Iterator
+from contextlib import closing
 from itertools import chain, groupby
 from pathlib import Path
 from typing import Any, Final
@@ -33,7 +34,7 @@ from etcdpy.pb.kv_pb2 import KeyValue
 from etcdpy.pb.wire import Reader, sized
 from etcdpy.replica.snapshot_taking import write_at_once
 from etcdpy.settings.config import Config
-from etcdpy.startup.bootstrap import Identity, plan_founding, write_founders
+from etcdpy.startup.bootstrap import Identity, plan_founding
 from etcdpy.store.datadir import DataDir
 from etcdpy.store.storage import Storage
 from etcdpy.tree.machine import TreeMachine
@@ -56,7 +57,8 @@ async def restore(
 ) -> int:
     """Make the directory of a member that begins with what a backup has; return its revision.
 
-    With a `bump` that is so much later, and everything up to it is compacted.
+    With a `bump` that is so much later, and everything up to it is compacted.  If this fails or is
+    interrupted, no member starts on the directory, and the restore can be repeated.
 
     Raises: ConfigError for a file that is no backup, or settings that found no cluster; FatalError
         if the disk refused.
@@ -64,6 +66,7 @@ async def restore(
     if not data_dir.is_fresh:
         raise ConfigError(f'data-dir "{data_dir.path}" not empty or could not be read')
     plan = await plan_founding(config)
+    data_dir.begin_restore()  # first: reading the backup takes longest, and can fail
     index = len(plan.founders)
     keys = Keys()
     try:
@@ -76,16 +79,16 @@ async def restore(
             keys.replace(restorer.finish())
     except REFUSALS as error:
         raise ConfigError(f"{backup} can't be restored: {error}") from error
-    storage = Storage.create(data_dir, Identity(plan.local_id, plan.cluster_id).encode())
-    write_founders(storage, plan)
     tree = Tree()
     for founder in plan.founders:
         apply_change(tree, change_to_add(founder), plan.cluster_id)
-    data_dir.raise_format(LATEST)
-    conf = ConfState(tuple(founder.id for founder in plan.founders))
+    meta = SnapshotMeta(index, _TERM, ConfState(tuple(founder.id for founder in plan.founders)))
     machines: list[Machine[Any]] = [TreeMachine(tree, lambda: None), keys]
-    write_at_once(storage, machines, SnapshotMeta(index, _TERM, conf), LATEST)
-    storage.close()
+    storage = Storage.create(data_dir, Identity(plan.local_id, plan.cluster_id).encode())
+    with closing(storage):
+        storage.begin_log_after(meta)
+        write_at_once(storage, machines, meta, LATEST)
+    data_dir.finish_restore(LATEST)
     return keys.store.revision
 
 

@@ -2,6 +2,7 @@
 
     DATA/                     only its owner may enter
     DATA/etcdpy.format        format version, state and id of the store, one line of JSON
+    DATA/incomplete.tmp       the next format file, while a restore or a backup begins to write here
     DATA/LOCK                 locked while a process uses the directory
     DATA/wal/                 write-ahead log segments, or --wal-dir instead
     WAL_DIR/log.LOCK          locked while a process uses a log that lies elsewhere
@@ -19,6 +20,10 @@ anew, since nothing was ever acknowledged from it, and under another id: what it
 never be taken for this log.  A directory that is `ready` and has no log has lost it, and is refused
 instead of being bootstrapped over.  The store's id stands in the format file and in each segment
 and snapshot, so that files of two stores cannot be mixed.
+
+A restore or a backup sets the state `incomplete` before anything else, and `ready` after everything
+else.  No member starts on an incomplete directory, because it would lack data that its operator and
+its peers assume it has.  Releases that do not know this state reject it as damage.
 Source: spec/v2/cluster.md sections 1 and 5 for what etcd does; the names are ours.
 """
 
@@ -35,10 +40,12 @@ from etcdpy.store.files import Files, attempt, parent, read_whole, write_whole
 from etcdpy.store.record import decode_segment_head
 from etcdpy.store.segments import ASIDE_SUFFIX, SEGMENT_SUFFIX
 from etcdpy.store.snapshots import SUFFIX as SNAPSHOT_SUFFIX
+from etcdpy.store.snapshots import Snapshots
 
 #: A directory has the version of what may be in it, which is the cluster's level: until that is
 #: raised, an older program can go on with it.
 FORMAT_NAME = "etcdpy.format"
+INCOMPLETE_NAME = "incomplete.tmp"
 LOCK_NAME = "LOCK"
 WAL_NAME = "wal"
 SNAPSHOTS_NAME = "snapshots"
@@ -47,6 +54,7 @@ LOG_LOCK_NAME = "log.LOCK"  # not LOCK: the log may lie in the data directory it
 _OUR_NAMES = {
     FORMAT_NAME,
     FORMAT_NAME + ".tmp",
+    INCOMPLETE_NAME,
     LOCK_NAME,
     WAL_NAME,
     SNAPSHOTS_NAME,
@@ -55,6 +63,7 @@ _OUR_NAMES = {
 _OUR_SUFFIXES = (SEGMENT_SUFFIX, ASIDE_SUFFIX, SNAPSHOT_SUFFIX, LOG_LOCK_NAME)
 _ID_BYTES = 16
 _CREATING = "creating"
+_INCOMPLETE = "incomplete"
 _READY = "ready"
 
 
@@ -69,6 +78,11 @@ class _Format(NamedTuple):
     store_id: bytes
     version: int
 
+    def encode(self) -> bytes:
+        """Return the content of the format file."""
+        content = {"version": self.version, "state": self.state, "id": self.store_id.hex()}
+        return json.dumps(content).encode() + b"\n"
+
 
 class DataDir:
     """A data directory that this process has locked."""
@@ -82,7 +96,8 @@ class DataDir:
         self.wal_path = wal_path
         self.snapshots_path = join(path, SNAPSHOTS_NAME)
         self.strangers: tuple[str, ...] = ()  # names that are not ours, for a warning
-        self.is_fresh = found is None or found.state == _CREATING
+        self.is_fresh = found is None or found.state != _READY
+        self.is_incomplete = False  # a restore has begun here and has not finished
         if found is None or self.is_fresh:
             self.store_id = files.random_bytes(_ID_BYTES)
         else:
@@ -92,10 +107,13 @@ class DataDir:
         self._locks = [lock]
 
     @classmethod
-    def open(cls, files: Files, path: str, wal_path: str = "") -> "DataDir":
+    def open(
+        cls, files: Files, path: str, wal_path: str = "", *, is_for_restore: bool = False
+    ) -> "DataDir":
         """Look at the directory, create it if it is missing, and lock it.
 
-        `wal_path` is `--wal-dir`, "" for the usual place.
+        `wal_path` is `--wal-dir`, "" for the usual place.  An incomplete directory is accepted only
+        if it `is_for_restore`, and is then fresh.
         Raises: ConfigError if it, or the log's directory, is not one to start on, and says why;
             DataDirInUseError if another process has it; FatalError if it is damaged or of a
             later version.
@@ -108,6 +126,14 @@ class DataDir:
         try:
             found = _read_format(files, path) if FORMAT_NAME in names else None
             data_dir = cls(files, path, wal_path, lock, found)
+            data_dir.is_incomplete = data_dir.is_fresh and (
+                INCOMPLETE_NAME in names or (found is not None and found.state == _INCOMPLETE)
+            )
+            if data_dir.is_incomplete and not is_for_restore:
+                raise ConfigError(
+                    f"data directory {path} is incomplete: a snapshot restore or a backup into it "
+                    f"did not finish; run the restore again, or remove the directory"
+                )
             data_dir.strangers = tuple(n for n in names if not data_dir.owns(join(path, n)))
             _check_log(data_dir, found)
             if not data_dir.is_fresh:
@@ -130,6 +156,28 @@ class DataDir:
         ours = [join(self.path, name) for name in _OUR_NAMES]
         return any(f"{own}/".startswith(f"{path}/") for own in (*ours, self.path, self.wal_path))
 
+    def begin_restore(self) -> None:
+        """Mark a fresh directory as incomplete until `finish_restore`, durably.
+
+        Raises: FatalError if the disk refused.
+        """
+        assert self.is_fresh
+        # The previous id stays until `begin_creation` has removed the segments that have it.
+        store_id = self.store_id if self._found is None else self._found.store_id
+        with attempt("create a store in", self.path):
+            mark_incomplete(self.files, self.path, store_id)
+        self.is_incomplete = True
+
+    def finish_restore(self, version: int) -> None:
+        """Allow members that read format `version` to start; all data must be durable already.
+
+        Raises: FatalError if the disk refused.
+        """
+        with attempt("write", join(self.path, FORMAT_NAME)):
+            self._write_format(_READY, version)
+        self.format_version = version
+        self.is_incomplete = False
+
     def begin_creation(self) -> None:
         """Say that a creation begins, clear what an interrupted one left, make the directories.
 
@@ -147,12 +195,16 @@ class DataDir:
                 if name.endswith((SEGMENT_SUFFIX, ASIDE_SUFFIX)):
                     self.files.unlink(join(self.wal_path, name))
             self.files.fsync_dir(self.wal_path)
-            self._write_format(_CREATING, self.format_version)
+            if self.is_incomplete:
+                self._remove_snapshots()
+            state = _INCOMPLETE if self.is_incomplete else _CREATING
+            self._write_format(state, self.format_version)
 
     def finish_creation(self) -> None:
         """Say that the log exists.  Raises: FatalError if the disk refused."""
-        with attempt("create a store in", self.path):
-            self._write_format(_READY, self.format_version)
+        if not self.is_incomplete:
+            with attempt("create a store in", self.path):
+                self._write_format(_READY, self.format_version)
         self.is_fresh = False
 
     def raise_format(self, version: int) -> None:
@@ -178,9 +230,36 @@ class DataDir:
             self._locks.append(_lock(self.files, self.wal_path, LOG_LOCK_NAME, "log"))
 
     def _write_format(self, state: str, version: int) -> None:
-        content = {"version": version, "state": state, "id": self.store_id.hex()}
-        data = json.dumps(content).encode() + b"\n"
+        data = _Format(state, self.store_id, version).encode()
         write_whole(self.files, join(self.path, FORMAT_NAME), data)
+
+    def _remove_snapshots(self) -> None:
+        """Remove the snapshot files of an interrupted restore or backup.  Raises: OSError."""
+        listing = Snapshots(self.files, self.snapshots_path, self.store_id).listing()
+        for path in (*listing.leftovers, *(found.path for found in listing.snapshots)):
+            self.files.unlink(path)
+        self.files.fsync_dir(self.snapshots_path)
+
+
+def mark_incomplete(files: Files, path: str, store_id: bytes) -> None:
+    """Set the state of the directory at `path` to `incomplete`, durably.  Raises: OSError.
+
+    The name of the temporary file is a mark too, because a full disk may still accept a name.
+    """
+    aside = join(path, INCOMPLETE_NAME)
+    try:
+        handle = files.create(aside)
+    except FileExistsError:
+        handle = files.open(aside)  # removing it would remove the mark
+    try:
+        files.fsync_dir(path)
+        files.truncate(handle, 0)
+        files.write(handle, 0, _Format(_INCOMPLETE, store_id, V2).encode())
+        files.fdatasync(handle)
+    finally:
+        files.close(handle)
+    files.rename(aside, join(path, FORMAT_NAME))
+    files.fsync_dir(path)
 
 
 def make_dirs(files: Files, path: str) -> None:
@@ -275,7 +354,7 @@ def _read_format(files: Files, path: str) -> _Format:
                 f"{format_path}: unknown format version {version!r}: "
                 f"this program reads versions {V2} to {LATEST}"
             )
-        if content["state"] in (_CREATING, _READY):
+        if content["state"] in (_CREATING, _INCOMPLETE, _READY):
             return _Format(content["state"], bytes.fromhex(content["id"]), version)
     raise FatalError(f"{format_path}: damaged: {data[:100]!r}")
 

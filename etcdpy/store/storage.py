@@ -90,9 +90,16 @@ class Storage:
         return cls(wal, snapshots, SnapshotMeta(), empty, limits)
 
     @classmethod
-    def recover(cls, data_dir: DataDir, limits: Limits = _LIMITS) -> Recovered:
+    def recover(
+        cls,
+        data_dir: DataDir,
+        limits: Limits = _LIMITS,
+        accept: Callable[[Choice], None] | None = None,
+    ) -> Recovered:
         """Read back what is in the data directory and make it durable.
 
+        `accept` is called with each snapshot that joins the log, before anything is changed; it
+        raises Damage to reject one.
         Raises: FatalError, in one line that names file and offset, if something that had been
             acknowledged is damaged or gone, or if the disk refused.
         """
@@ -100,7 +107,7 @@ class Storage:
         snapshots = Snapshots(files, data_dir.snapshots_path, data_dir.store_id)
         listing = snapshots.listing()
         scanned = scan(files, data_dir.wal_path, data_dir.store_id)
-        choice = choose(snapshots, listing.snapshots, scanned.segments, limits.memory_bytes)
+        choice = choose(snapshots, listing.snapshots, scanned.segments, limits.memory_bytes, accept)
         others = listing.strangers + scanned.strangers
         findings: list[Finding] = [StrangeFile(path) for path in others if not data_dir.owns(path)]
         if scanned.tail.cut:
@@ -261,6 +268,15 @@ class Storage:
         term, vote, commit = hard_state
         self._wal.install((term, vote, commit), meta.index, meta.term)
         self.snapshots.adopt(meta)
+
+    def begin_log_after(self, meta: SnapshotMeta) -> None:
+        """Make the empty log of a restore start after the snapshot that it writes next.  Blocking.
+
+        The log then does not reach back to entry 1, so recovery fails without that snapshot
+        instead of replaying to a state that lacks its keys.
+        Raises: FatalError if the disk refused.
+        """
+        self._wal.install((meta.term, 0, meta.index), meta.index, meta.term)
 
     def installed(self, meta: SnapshotMeta, hard_state: HardState) -> None:
         """Make what `install` has made durable visible to readers."""
