@@ -4,11 +4,10 @@ Source: spec/v3/etcdctl3.md section 9.
 """
 
 import time as clock
-from typing import Final, TypeVar
+from typing import TypeVar
 
 from etcdpy.base.gotext import go_quote_bytes
 from etcdpy.base.strconv import parse_int
-from etcdpy.ctl.connection import error_of
 from etcdpy.ctl.errors import NO_CONNECTION, ArgumentsError, CallError, CtlError
 from etcdpy.ctl.formats import Lines, header_fields, header_object
 from etcdpy.ctl.invocation import Invocation
@@ -20,10 +19,10 @@ from etcdpy.ctl.messages import (
     LeasesAnswer,
     LeaseTimeAnswer,
 )
+from etcdpy.ctl.renewals import renewals
 from etcdpy.pb.refusals import LEASE_NOT_FOUND
 
 _A = TypeVar("_A", bound=Answer)
-_KEEP_ALIVE: Final = "Lease/LeaseKeepAlive"
 
 
 def grant(call: Invocation) -> None:
@@ -102,15 +101,8 @@ def keep_alive(call: Invocation) -> None:
     """Renew a lease, again and again."""
     (text,) = call.take(1, 1, "lease keep-alive command needs lease ID as argument")
     lease, is_once = _id_of(text), call.options.is_on("once")
-    client = call.client
-    while True:
-        stream = client.open(_KEEP_ALIVE)
-        while True:
-            stream.send(LeaseRequest(ID=lease).encode())
-            data = stream.receive()
-            if data is None:
-                break
-            answer = LeaseAnswer.read(data)
+    try:
+        for answer in renewals(call.client, lease, reconnects=not is_once):
             if answer.TTL <= 0:
                 if is_once:
                     raise CtlError(LEASE_NOT_FOUND.text, NO_CONNECTION)
@@ -122,8 +114,8 @@ def keep_alive(call: Invocation) -> None:
             if is_once:
                 return
             clock.sleep(answer.TTL / 3)
-        if is_once and stream.status is not None:
-            raise CtlError(str(error_of(stream.status)), NO_CONNECTION)
+    except CallError as error:
+        raise CtlError(str(error), NO_CONNECTION) from None
 
 
 def _patient(call: Invocation, method: str, request: LeaseRequest, answer: type[_A]) -> _A:

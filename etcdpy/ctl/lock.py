@@ -22,7 +22,6 @@ from etcdpy.ctl.messages import (
     KeyValue,
     LeaseAnswer,
     LeaseGrant,
-    LeaseRequest,
     RangeAnswer,
     TxnAnswer,
     WatchAnswer,
@@ -30,6 +29,7 @@ from etcdpy.ctl.messages import (
     WatchRequest,
 )
 from etcdpy.ctl.programs import run
+from etcdpy.ctl.renewals import renewals
 from etcdpy.pb import requests
 from etcdpy.pb.requests import Compare, DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest
 
@@ -109,17 +109,11 @@ class _Lease:
 
     def _renew(self) -> None:
         with closing(self._client), suppress(CallError):
-            while True:
-                stream = self._client.open("Lease/LeaseKeepAlive")
-                while True:
-                    stream.send(LeaseRequest(ID=self.id).encode())
-                    data = stream.receive()
-                    if data is None:
-                        break
-                    if LeaseAnswer.read(data).TTL <= 0:
-                        self.is_over.set()
-                        return
-                    self.is_over.wait(self._pause_s)
+            for answer in renewals(self._client, self.id):
+                if answer.TTL <= 0:
+                    break
+                self.is_over.wait(self._pause_s)
+        self.is_over.set()  # also after a rejection: the lease will expire
 
 
 @contextmanager

@@ -24,6 +24,7 @@ from etcdpy.http.http2.server import STREAMS_MAX, Grpc, GrpcLimits
 from etcdpy.http.listeners import close_listeners, listen_tcp, open_listeners
 from etcdpy.ops.metrics.exposition import render
 from etcdpy.pb import rpc_pb2
+from etcdpy.pb.refusals import USER_EMPTY
 from etcdpy.proxy.domain import find_proven
 from etcdpy.proxy.grpc.cluster import Registry
 from etcdpy.proxy.grpc.members import Cluster, Members
@@ -158,6 +159,7 @@ def pings_of(settings: Settings) -> Pings | None:
 
 async def _follow_members(members: Members, interval_s: float) -> None:
     """Ask again and again who the members are, and go to these."""
+    is_warned = False
     while True:
         await asyncio.sleep(interval_s)
         answer = await members.call("/etcdserverpb.Cluster/MemberList", b"", timeout_s=interval_s)
@@ -169,6 +171,12 @@ async def _follow_members(members: Members, interval_s: float) -> None:
                     await members.replace(urls)
                 except ValueError as error:
                     log.warning("the endpoints are kept, for the members say: %s", error)
+        elif answer.status.text == USER_EMPTY.text and not is_warned:
+            is_warned = True
+            log.warning(
+                "keeping the current endpoints: --endpoints-auto-sync-interval cannot list the"
+                " members while authentication is enabled; name all of them in --endpoints"
+            )
 
 
 async def find_endpoints(settings: Settings) -> Sequence[str]:

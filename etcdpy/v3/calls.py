@@ -25,6 +25,7 @@ from etcdpy.pb.refusals import (
     NO_SPACE,
     OLD_AUTH_REVISION,
     REQUEST_TOO_LARGE,
+    USER_EMPTY,
     RefusedError,
 )
 from etcdpy.pb.requests import Request
@@ -106,6 +107,39 @@ class Desk:
         if self.users.is_enabled:
             self.users.check_root(self.identify(call).user)
 
+    def check_user(self, call: Call) -> None:
+        """Reject an anonymous call if authentication is enabled.  Raises: RefusedError."""
+        if self.users.is_enabled:
+            self.get_user(call)
+
+    def get_user(self, call: Call) -> Bearer:
+        """Return the caller, who must have a name.  Raises: RefusedError.
+
+        A certificate without a common name is not enough: a gRPC proxy presents one on behalf of
+        all its anonymous clients.
+        """
+        bearer = self.identify(call)
+        if not bearer.user:
+            raise RefusedError(USER_EMPTY)
+        return bearer
+
+    def as_root(self, call: Call, go_on: Callable[[], None]) -> None:
+        """Continue only if the caller has the role root, or authentication is disabled.
+
+        This is for commands that are not authorized when they are applied.  They can't be: members
+        propose them without a user, and old log entries must keep their result.  The check waits
+        for a read index, so a member that lags does not go by a role that was revoked.
+        Raises: EtcdError, RpcError.
+        """
+        if self.users.is_enabled:
+            self.when_current(call, partial(self._continue_as_root, call, go_on))
+        else:
+            go_on()
+
+    def _continue_as_root(self, call: Call, go_on: Callable[[], None]) -> None:
+        self.check_root(call)
+        go_on()
+
     def has_room(self, call: Call, request: Request) -> bool:
         """Tell whether there is space for a write.
 
@@ -118,6 +152,7 @@ class Desk:
             return True
         if (NOSPACE, backend.member_id) in self.keys.store.alarms.active:
             raise RefusedError(NO_SPACE)
+        self.judge(call, request)  # the alarm stops all writes: only a permitted write raises it
         alarm = AlarmRequest(backend.member_id, NOSPACE, is_on=True)
         backend.propose(Command(ALARM, alarm), _Full(self, call))
         return False

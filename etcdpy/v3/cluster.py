@@ -75,6 +75,7 @@ class MemberList(Unary):
             self._tell(call)
 
     def _tell(self, call: Call) -> None:
+        self._desk.check_user(call)
         answer = rpc_pb2.MemberListResponse(members=_shown(self._desk.backend.members()))
         call.reply(_header(self._desk) + answer.SerializeToString())
 
@@ -104,13 +105,14 @@ class _Change(Lengthy):
         """
         raise NotImplementedError
 
-    async def check_root(self, call: Call) -> None:
-        """Let only those pass who may do everything, by what holds now.  Raises: EtcdError."""
-        if self._desk.users.is_enabled:
-            current: asyncio.Future[int] = asyncio.get_running_loop().create_future()
-            self._desk.backend.linearize(current)
-            await current
-            self._desk.check_root(call)
+
+async def _check_root(desk: Desk, call: Call) -> None:
+    """Reject a caller without the role root, by the cluster's current state.  Raises: EtcdError."""
+    if desk.users.is_enabled:
+        current: asyncio.Future[int] = asyncio.get_running_loop().create_future()
+        desk.backend.linearize(current)
+        await current
+        desk.check_root(call)
 
 
 _Answer = (
@@ -128,7 +130,7 @@ class MemberAdd(_Change):
         """Add one."""
         request = parse(rpc_pb2.MemberAddRequest, message)
         urls = _read_urls(request.peerURLs)
-        await self.check_root(call)
+        await _check_root(self._desk, call)
         changes = self._desk.backend.reconfiguration
         member = await changes.add(urls, is_learner=request.isLearner)
         return rpc_pb2.MemberAddResponse(member=_shown([member])[0])
@@ -140,7 +142,7 @@ class MemberRemove(_Change):
     async def change(self, call: Call, message: bytes) -> _Answer:
         """Remove one."""
         request = parse(rpc_pb2.MemberRemoveRequest, message)
-        await self.check_root(call)
+        await _check_root(self._desk, call)
         await self._desk.backend.reconfiguration.remove(request.ID)
         return rpc_pb2.MemberRemoveResponse()
 
@@ -152,7 +154,7 @@ class MemberUpdate(_Change):
         """Update one."""
         request = parse(rpc_pb2.MemberUpdateRequest, message)
         urls = _read_urls(request.peerURLs)
-        await self.check_root(call)
+        await _check_root(self._desk, call)
         await self._desk.backend.reconfiguration.update(request.ID, urls)
         return rpc_pb2.MemberUpdateResponse()
 
@@ -167,7 +169,7 @@ class MemberPromote(_Change):
     async def change(self, call: Call, message: bytes) -> _Answer:
         """Promote one."""
         request = parse(rpc_pb2.MemberPromoteRequest, message)
-        await self.check_root(call)
+        await _check_root(self._desk, call)
         changes = self._desk.backend.reconfiguration
         changes.find_learner(request.ID)
         told: asyncio.Future[TimeLeft] = asyncio.get_running_loop().create_future()
@@ -189,7 +191,10 @@ class MoveLeader(Lengthy):
         request = parse(rpc_pb2.MoveLeaderRequest, message)
         self._desk.admit(call)
         try:
+            await _check_root(self._desk, call)
             await self._desk.backend.move_leader(request.targetID)
+        except EtcdError as error:
+            raise failure_of(error) from None
         except ReconfigurationError as refusal:
             raise _failure_of(refusal) from None
         call.reply(b"")

@@ -29,6 +29,9 @@ class Downgrade(Unary):
         """Answer a DowngradeRequest."""
         request = parse(rpc_pb2.DowngradeRequest, message)
         self._desk.admit(call)
+        self._desk.as_root(call, partial(self._begin, call, request))
+
+    def _begin(self, call: Call, request: rpc_pb2.DowngradeRequest) -> None:
         if request.action == rpc_pb2.DowngradeRequest.CANCEL:
             raise RpcError(Code.FAILED_PRECONDITION, "etcdserver: no inflight downgrade job")
         if request.action not in (

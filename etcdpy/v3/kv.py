@@ -3,6 +3,8 @@
 Source: spec/v3/kv.md.  What a request may not be is `mvcc.checks`; the order there is the API's.
 """
 
+from functools import partial
+
 from etcdpy.http.http2.calls import Call
 from etcdpy.http.http2.methods import Method
 from etcdpy.mvcc.checks import check_request
@@ -108,7 +110,11 @@ class Compact(Unary):
         request, desk = read_compaction(message), self._desk
         desk.admit(call)
         kind = PhysicalCompaction if request.physical else Proposal
-        desk.propose_for(kind(desk, call), Command(COMPACT, request, message))
+        command = Command(COMPACT, request, message)
+        desk.as_root(call, partial(self._propose, kind, call, command))
+
+    def _propose(self, kind: type[Proposal], call: Call, command: Command) -> None:
+        self._desk.propose_for(kind(self._desk, call), command)
 
 
 class PhysicalCompaction(Proposal):

@@ -1,6 +1,6 @@
 """Lease: the service of times to live that several keys can share.
 
-Source: spec/v3/lease.md sections 1 to 3.
+Source: spec/v3/lease.md sections 1 to 3, spec/v3/auth.md section 4.
 """
 
 import random
@@ -10,12 +10,17 @@ from typing import Final
 from etcdpy.base.error_texts import TOO_MANY
 from etcdpy.base.errors import EtcdError
 from etcdpy.base.grpc_codes import Code
+from etcdpy.credentials.simple_tokens import Bearer
 from etcdpy.http.http2.calls import Call
 from etcdpy.http.http2.methods import Method, RpcError
 from etcdpy.mvcc.command import LEASE_GRANT, LEASE_REVOKE, Command
 from etcdpy.mvcc.lease_requests import TTL_MAX_S, LeaseGrant, LeaseRevoke
+from etcdpy.mvcc.leases import Lease
+from etcdpy.mvcc.permission_checks import judge_request
 from etcdpy.mvcc.results import Result
+from etcdpy.mvcc.rights import Rights
 from etcdpy.mvcc.slices import SLICE_KEYS, Slice, Work, sort
+from etcdpy.mvcc.users import ROOT
 from etcdpy.pb import rpc_pb2
 from etcdpy.pb.readers import read_keep_alive
 from etcdpy.pb.refusals import LEASE_TTL_TOO_LARGE, PERMISSION_DENIED, RefusedError
@@ -52,6 +57,19 @@ def _told(id_: int, left: TimeLeft) -> bytes:
     return number_field(b"\x10", id_) + number_field(b"\x18", left.left_s)
 
 
+def _find_restricted_user(desk: Desk, call: Call) -> Bearer | None:
+    """Return the caller if its permissions on keys matter; None for root and without auth.
+
+    As in etcd, root may use a signed token from before the last change of users or roles.
+    Raises: RefusedError for an anonymous call or an invalid token.
+    """
+    if not desk.users.is_enabled:
+        return None
+    bearer = desk.get_user(call)
+    user = desk.users.by_name.get(bearer.user)
+    return None if user is not None and ROOT in user.roles else bearer
+
+
 class Grant(Unary):
     """Makes a lease."""
 
@@ -59,6 +77,7 @@ class Grant(Unary):
         """Answer a LeaseGrantRequest."""
         request, desk = parse(rpc_pb2.LeaseGrantRequest, message), self._desk
         desk.admit(call)
+        desk.check_user(call)
         if request.TTL > TTL_MAX_S:
             raise RefusedError(LEASE_TTL_TOO_LARGE)
         ttl_min_s = -int(-ELECTIONS_MIN * desk.backend.times.election_s // 1)
@@ -98,6 +117,7 @@ class Revoke(Unary):
         """Answer a LeaseRevokeRequest."""
         request = parse(rpc_pb2.LeaseRevokeRequest, message)
         self._desk.admit(call)
+        self._desk.check_user(call)  # the permissions on its keys are checked when it is applied
         self._desk.propose(call, Command(LEASE_REVOKE, LeaseRevoke(request.ID)))
 
 
@@ -114,16 +134,51 @@ class KeepAlive(Method):
     def take(self, call: Call, message: bytes) -> None:
         """Take a LeaseKeepAliveRequest."""
         if call.state is None:
-            self._desk.admit(call)
-            call.state = _Renewals(call)
-            self._guard.add(call, partial(call.fail, Code.UNAVAILABLE, NO_LEADER))
+            self._begin(call)
         renewals = _renewals_of(call)
         try:
             id_, id_field = read_keep_alive(message)
         except MalformedError as error:
             raise failure_to_read_on(error) from None
         header = self._desk.headers.at(self._desk.keys.store.revision)
-        self._times.renew(id_, renewals.add(header + id_field))
+        renewal = renewals.add(header + id_field)
+        if renewals.held is None:
+            self._renew(renewals, id_, renewal)
+        else:
+            renewals.held.append((id_, renewal))
+
+    def _begin(self, call: Call) -> None:
+        """Accept a stream.  If its login is not applied here yet, its renewals wait for that."""
+        desk = self._desk
+        desk.admit(call)
+        renewals = _Renewals(call)
+        call.state = renewals
+        self._guard.add(call, partial(call.fail, Code.UNAVAILABLE, NO_LEADER))
+        if desk.users.is_enabled and desk.may_come(call):
+            renewals.held = []
+            try:
+                desk.when_current(call, partial(self._renew_held, renewals))
+            except EtcdError as error:
+                raise failure_of(error) from None
+
+    def _renew_held(self, renewals: "_Renewals") -> None:
+        held, renewals.held = renewals.held or [], None
+        for id_, renewal in held:
+            self._renew(renewals, id_, renewal)
+
+    def _renew(self, renewals: "_Renewals", id_: int, renewal: "_Renewal") -> None:
+        """Renew a lease if the caller may revoke it, which takes write access to all its keys."""
+        if renewals.refusal is not None:
+            return
+        try:
+            bearer = _find_restricted_user(self._desk, renewals.call)
+            if bearer is not None:
+                store = self._desk.keys.store
+                judge_request(store, LeaseRevoke(id_), bearer.user, bearer.auth_revision)
+        except RefusedError as error:
+            renewals.refuse(renewal.number, failure_of(error))
+        else:
+            self._times.renew(id_, renewal)
 
     def end(self, call: Call) -> None:
         """Answer what waits, and that was all."""
@@ -139,9 +194,24 @@ def _renewals_of(call: Call) -> "_Renewals":
 
 
 class _Renewals:
-    """What a stream has asked for, by number: an answer waits for those before it."""
+    """The requests of a stream, by number: a response waits for those before it.
 
-    __slots__ = ("_asked_count", "_early", "_is_finished", "_sent_count", "_ttl", "_ttl_s", "call")
+    So does `refusal`, the error that ends the stream.  That is how a client, or a gRPC proxy, can
+    tell which renewal was rejected.  `held` are the leases to renew once the login is applied.
+    """
+
+    __slots__ = (
+        "_asked_count",
+        "_early",
+        "_is_finished",
+        "_refused_number",
+        "_sent_count",
+        "_ttl",
+        "_ttl_s",
+        "call",
+        "held",
+        "refusal",
+    )
 
     def __init__(self, call: Call) -> None:
         self.call = call
@@ -149,6 +219,9 @@ class _Renewals:
         self._sent_count = 0
         self._early: dict[int, bytes] = {}
         self._is_finished = False
+        self._refused_number = 0
+        self.refusal: RpcError | None = None
+        self.held: list[tuple[int, _Renewal]] | None = None
         self._ttl_s, self._ttl = 0, b""
 
     def ttl_field(self, ttl_s: int) -> bytes:
@@ -170,6 +243,12 @@ class _Renewals:
         if self._sent_count == self._asked_count:
             self.call.finish()
 
+    def refuse(self, number: int, refusal: RpcError) -> None:
+        """End the call with an error once the renewals before `number` are answered."""
+        self._refused_number, self.refusal = number, refusal
+        if number == self._sent_count + 1:
+            self.call.fail_by(refusal)
+
     def send(self, number: int, answer: bytes) -> None:
         """Send an answer when it is its turn, and those that have waited for it."""
         if number > self._sent_count + 1:
@@ -179,18 +258,20 @@ class _Renewals:
             self._sent_count += 1
             self.call.send(answer)
             answer = self._early.pop(self._sent_count + 1, b"") if self._early else b""
-        if self._is_finished:
+        if self.refusal is not None:
+            self.refuse(self._refused_number, self.refusal)
+        elif self._is_finished:
             self.finish()
 
 
 class _Renewal:
     """One renewal of a stream."""
 
-    __slots__ = ("_head", "_number", "_renewals")
+    __slots__ = ("_head", "_renewals", "number")
 
     def __init__(self, renewals: _Renewals, number: int, head: bytes) -> None:
         self._renewals = renewals
-        self._number = number
+        self.number = number
         self._head = head
 
     def done(self) -> bool:
@@ -200,7 +281,7 @@ class _Renewal:
     def set_result(self, left: TimeLeft, /) -> None:
         """Answer; a lease that is not there has no time."""
         renewals = self._renewals
-        renewals.send(self._number, self._head + renewals.ttl_field(max(0, left.left_s)))
+        renewals.send(self.number, self._head + renewals.ttl_field(max(0, left.left_s)))
 
     def set_exception(self, error: EtcdError, /) -> None:
         """End the call: its client asks elsewhere."""
@@ -218,6 +299,7 @@ class TimeToLive(Unary):
         """Answer a LeaseTimeToLiveRequest."""
         request = parse(rpc_pb2.LeaseTimeToLiveRequest, message)
         self._desk.admit(call)
+        self._desk.check_user(call)
         self._times.tell(request.ID, _Inquiry(self._desk, call, request))
 
 
@@ -284,16 +366,35 @@ class Leases(Unary):
         """Answer a LeaseLeasesRequest."""
         parse(rpc_pb2.LeaseLeasesRequest, message)
         self._desk.admit(call)
-        self._desk.turns.add(Answering(call, self._lay_out()))
+        bearer = _find_restricted_user(self._desk, call)
+        rights = None if bearer is None else self._desk.users.rights_of(*bearer)
+        self._desk.turns.add(Answering(call, self._lay_out(rights)))
 
-    def _lay_out(self) -> Work[Body]:
+    def _lay_out(self, rights: Rights | None) -> Work[Body]:
         store = self._desk.keys.store
         body = Body()
         body.add(self._desk.headers.at(store.revision))
         leases = yield from sort(list(store.leases), Slice(), self._lessor.order)
+        if rights is not None:
+            yield from _check_readable(leases, rights)
         for begin in range(0, len(leases), SLICE_KEYS):
             if begin:
                 yield
             part = leases[begin : begin + SLICE_KEYS]
             body.add(b"".join([sized(b"\x12", number_field(b"\x08", each.id)) for each in part]))
         return body
+
+
+def _check_readable(leases: list[Lease], rights: Rights) -> Work[None]:
+    """Check that every key of every lease may be read.  Raises: RefusedError."""
+    count = 0
+    for lease in leases:
+        keys = list(lease.keys or ())  # a copy: the set may change between slices
+        for begin in range(0, len(keys) + 1, SLICE_KEYS):
+            part = keys[begin : begin + SLICE_KEYS]
+            if not rights.can_read(part):
+                raise RefusedError(PERMISSION_DENIED)
+            count += len(part) + 1
+            if count >= SLICE_KEYS:
+                count = 0
+                yield

@@ -43,7 +43,10 @@ def maintenance_methods(desk: Desk, loop: Loop) -> dict[bytes, Method]:
 
 
 class Status(Unary):
-    """Tells how this member is, whoever else can be reached."""
+    """Reports the state of this member, even if it can reach no other.
+
+    It needs no credentials, unlike in current etcd: RabbitMQ calls it before it logs in.
+    """
 
     def answer(self, call: Call, message: bytes) -> None:
         """Answer a StatusRequest."""
@@ -76,10 +79,13 @@ class Alarm(Unary):
         request, desk = parse(rpc_pb2.AlarmRequest, message), self._desk
         desk.admit(call)
         if request.action == rpc_pb2.AlarmRequest.GET:
-            if desk.users.is_enabled:
-                desk.identify(call)  # whoever it is
+            desk.check_user(call)
             desk.when_current(call, partial(self._list, call, request.alarm))
-            return
+        else:
+            desk.as_root(call, partial(self._change, call, request))
+
+    def _change(self, call: Call, request: rpc_pb2.AlarmRequest) -> None:
+        desk = self._desk
         if not desk.backend.has_alarms:
             raise RpcError(Code.UNAVAILABLE, NOT_CAPABLE)
         is_on = request.action == rpc_pb2.AlarmRequest.ACTIVATE

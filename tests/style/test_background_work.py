@@ -24,7 +24,6 @@ OWNED = {
     "credentials/passwords.py": (1, "each request awaits the check"),
     "http/server.py": (1, "`_served` logs it and responds with 500"),
     "peers/snapshot_stream.py": (1, "the transfer awaits the job"),
-    "proxy/grpc/keep_alives.py": (1, "the next keep-alive request starts the task again"),
     "proxy/grpc/watch.py": (1, "`_run` awaits the permission check and fails the call"),
     "proxy/v2/group.py": (1, "`_done` logs it and ends the group's watches"),
     "proxy/v2/relay.py": (1, "the task is handed to `Server.keep`"),

@@ -3,7 +3,8 @@
 It has no clock and no I/O.  Known are writes through this proxy, and those that a watch through it
 tells of; what else others write is not noticed: an answer may be old, which is what a serializable
 read allows.  An answer that was under way while its keys were written is not kept.  Each caller has
-answers of its own: rights are a member's to judge.
+answers of its own: rights are a member's to judge.  It judges again after `AGE_MAX_S`, because a
+permission may have been revoked, or authentication enabled, without this proxy noticing.
 Source: spec/v3/gateway.md section 6.
 """
 
@@ -17,6 +18,8 @@ ANSWERS_MAX: Final = 2048
 BYTES_MAX: Final = 64 * 1024 * 1024
 #: A larger one is not kept: it would take the place of many.
 ENTRY_BYTES_MAX: Final = 1024 * 1024
+#: How long a cached response is served before a member has to authorize the request again.
+AGE_MAX_S: Final = 5.0
 
 #: Who asks, and what for.
 Question = tuple[bytes | None, bytes]
@@ -28,7 +31,7 @@ class Entry:
     `size_bytes` counts the question too: that may be long where the answer is short.
     """
 
-    __slots__ = ("answer", "interval", "is_valid", "question", "revision", "size_bytes")
+    __slots__ = ("answer", "interval", "is_valid", "kept_s", "question", "revision", "size_bytes")
 
     def __init__(self, question: Question, interval: KeyInterval, revision: int) -> None:
         self.question = question
@@ -37,6 +40,7 @@ class Entry:
         self.answer: bytes | None = None
         self.size_bytes = len(question[0] or b"") + len(question[1])
         self.is_valid = True
+        self.kept_s = 0.0
 
 
 class AnswerCache:
@@ -54,12 +58,15 @@ class AnswerCache:
     def __len__(self) -> int:
         return len(self._known)
 
-    def find(self, question: Question) -> bytes | None:
-        """Return the answer to a question, None if it is not known."""
-        entry = self._known.pop(question, None)
-        if entry is None:
+    def find(self, question: Question, now_s: float) -> bytes | None:
+        """Return the cached response to a request, None if there is none or it is too old."""
+        entry = self._known.get(question)
+        if entry is None or now_s - entry.kept_s >= AGE_MAX_S:
+            if entry is not None:
+                self._drop(entry)
             self.misses_count += 1
             return None
+        del self._known[question]
         self._known[question] = entry
         self.hits_count += 1
         return entry.answer
@@ -73,14 +80,14 @@ class AnswerCache:
             self._ranges.add(entry)
         return entry
 
-    def keep(self, entry: Entry, answer: bytes) -> None:
+    def keep(self, entry: Entry, answer: bytes, now_s: float) -> None:
         """Take the answer to what was expected, unless its keys were written meanwhile."""
         if not entry.is_valid or entry.size_bytes + len(answer) > ENTRY_BYTES_MAX:
             return
         former = self._known.get(entry.question)
         if former is not None:
             self._drop(former)
-        entry.answer = answer
+        entry.answer, entry.kept_s = answer, now_s
         self._known[entry.question] = entry
         entry.size_bytes += len(answer)
         self._bytes += entry.size_bytes

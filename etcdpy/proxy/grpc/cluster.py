@@ -1,8 +1,8 @@
 """Cluster: who the members are to clients, which are the proxies, and how a proxy says that it is.
 
 With a resolver prefix each proxy has a key there for as long as it lives, in the form that gRPC's
-resolvers of etcd's clients read.  Such a key and the list of members are the proxy's own business:
-no caller's rights count.
+resolvers of etcd's clients read.  Such a key is read and written without any caller's token, but a
+caller gets the list only if a member would give it its own.
 Source: spec/v3/gateway.md section 6.
 """
 
@@ -19,7 +19,7 @@ from etcdpy.http.http2.client_connection import Answer
 from etcdpy.http.http2.methods import RpcError
 from etcdpy.pb import rpc_pb2
 from etcdpy.proxy.grpc.members import Cluster
-from etcdpy.proxy.grpc.passing import message_of
+from etcdpy.proxy.grpc.passing import AUTH_ERRORS, error_of, fields_of, message_of
 from etcdpy.v3.task_methods import Lengthy
 
 log = logging.getLogger("etcdpy.grpcproxy")
@@ -28,6 +28,8 @@ log = logging.getLogger("etcdpy.grpcproxy")
 PAUSE_S: Final = 1.0
 #: How many times a lease is renewed in its life.
 RENEWALS: Final = 3
+#: How long MemberList waits for a member to authenticate its caller.
+AUTHENTICATE_S: Final = 1.0
 
 
 class Registry:
@@ -57,6 +59,16 @@ class Registry:
                 with suppress(TimeoutError):
                     async with asyncio.timeout(PAUSE_S):
                         await self._ask("Lease/LeaseRevoke", request)
+
+    async def check_caller(self, call: Call) -> None:
+        """Reject a caller that a member rejects.  Raises: RpcError.
+
+        If no member responds, the caller passes: it can then only learn this proxy's own address.
+        """
+        path, fields = "/etcdserverpb.Cluster/MemberList", fields_of(call)
+        answer = await self._cluster.call(path, b"", fields=fields, timeout_s=AUTHENTICATE_S)
+        if answer.status.code in AUTH_ERRORS:
+            raise error_of(answer.status)
 
     async def list(self) -> list[rpc_pb2.Member]:
         """Return the proxies as members.  Raises: RpcError."""
@@ -114,6 +126,7 @@ class MemberList(Lengthy):
 
     async def run(self, call: Call, message: bytes) -> None:
         """Answer a call."""
+        await self._registry.check_caller(call)
         answer = rpc_pb2.MemberListResponse(members=await self._registry.list())
         call.reply(answer.SerializeToString())
 

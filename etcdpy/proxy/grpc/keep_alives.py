@@ -1,4 +1,7 @@
-"""KeepAlives: the renewals of all clients go to a member on one stream, each lease once at a time.
+"""KeepAlives: clients with the same token share one stream of renewals to a member.
+
+The member authorizes each renewal by the stream's token, so clients with different tokens share
+nothing.  Each lease is renewed once at a time on a stream.
 
 Who asks while its lease is being renewed waits for the next renewal, together with all others that
 do: so an answer counts from a moment after the question, as in front of a member.
@@ -7,16 +10,19 @@ Source: spec/v3/lease.md section 1, "Keep-alive stream".
 
 import asyncio
 from collections import deque
+from collections.abc import Callable
+from functools import partial
 from typing import Final
 
 from etcdpy.base.grpc_codes import Code
+from etcdpy.base.tasks import report, spawn
 from etcdpy.http.http2.calls import Call
 from etcdpy.http.http2.client_connection import Status
 from etcdpy.http.http2.methods import Method, RpcError
 from etcdpy.pb import rpc_pb2
 from etcdpy.pb.wire import MalformedError
 from etcdpy.proxy.grpc.members import PATIENCE_S, PAUSE_S, SILENCE_S, Cluster, OpenCall
-from etcdpy.proxy.grpc.passing import error_of
+from etcdpy.proxy.grpc.passing import AUTH_ERRORS, error_of
 from etcdpy.v3.failures import NO_LEADER, failure_to_read_on
 from etcdpy.v3.messages import parse
 
@@ -47,16 +53,42 @@ class Renewal:
 
 
 class KeepAlives:
-    """What all clients renew, by lease."""
+    """The shared streams of a proxy, by token; `sent_count` counts renewals sent to members."""
 
     def __init__(self, cluster: Cluster) -> None:
-        self._cluster = cluster
+        self.cluster = cluster
+        self.sent_count = 0
+        self._by_token: dict[bytes | None, _SharedStream] = {}
+
+    def renew(self, lease: int, question: Question) -> None:
+        """Renew a lease with the token of the client that sent the request."""
+        token = question.stream.call.head.token
+        shared = self._by_token.get(token)
+        if shared is None:
+            shared = _SharedStream(self, token, partial(self._by_token.pop, token))
+            self._by_token[token] = shared
+        shared.renew(lease, question)
+
+
+class _SharedStream:
+    """The pending renewals of one token, by lease, in the order in which they were sent.
+
+    A stream with a token is closed as soon as nothing is pending: there may be more tokens than
+    a member allows streams on one connection.
+    """
+
+    def __init__(
+        self, owner: KeepAlives, token: bytes | None, on_end: Callable[[], object]
+    ) -> None:
+        self._owner = owner
+        self._cluster = owner.cluster
+        self._token = token
+        self._on_end = on_end
         self._renewals: dict[int, Renewal] = {}
         self._stream: OpenCall | None = None
-        self._task: asyncio.Task[None] | None = None
         self._is_heard = False  # the member, since that was last looked at
-        self._is_look_due = False
-        self.sent_count = 0
+        self._look_timer: asyncio.TimerHandle | None = None
+        self._task = spawn(self._run(), "lease renewals")
 
     def renew(self, lease: int, question: Question) -> None:
         """Have a lease renewed after now."""
@@ -66,23 +98,21 @@ class KeepAlives:
             return
         self._renewals[lease] = Renewal([question])
         self._send(lease)
-        if self._task is None or self._task.done():
-            self._task = asyncio.get_running_loop().create_task(self._run())
 
     def _send(self, lease: int) -> None:
         if self._stream is not None:
-            self.sent_count += 1
+            self._owner.sent_count += 1
             self._stream.send(rpc_pb2.LeaseKeepAliveRequest(ID=lease).SerializeToString())
             self._look_later()
 
     def _look_later(self) -> None:
-        if not self._is_look_due:
-            self._is_look_due, self._is_heard = True, False
-            asyncio.get_running_loop().call_later(SILENCE_S, self._look)
+        if self._look_timer is None:
+            self._is_heard = False
+            self._look_timer = asyncio.get_running_loop().call_later(SILENCE_S, self._look)
 
     def _look(self) -> None:
         """Give a member up that was asked and is silent: leases would end, though others serve."""
-        self._is_look_due = False
+        self._look_timer = None
         if self._renewals and self._stream is not None:
             if self._is_heard:
                 self._look_later()
@@ -90,11 +120,25 @@ class KeepAlives:
                 self._stream.cancel()
 
     async def _run(self) -> None:
-        """Have a stream for as long as somebody waits, and then until its member ends it."""
+        try:
+            await self._renew_all()
+        except Exception as error:  # such as a malformed response; other tokens are not affected
+            report("failed to renew leases", error)
+            self._fail(RpcError(Code.INTERNAL, "internal error"))
+        finally:
+            self._on_end()
+            if self._look_timer is not None:
+                self._look_timer.cancel()
+
+    async def _renew_all(self) -> None:
+        """Keep a stream open while renewals are pending; without a token, until it is lost."""
+        fields = [(b"hasleader", b"true")]
+        if self._token is not None:
+            fields.append((b"token", self._token))
         now_s = asyncio.get_running_loop().time
         lost_s: float | None = None
         while self._renewals:
-            stream = await self._cluster.open(_KEEP_ALIVE, fields=[(b"hasleader", b"true")])
+            stream = await self._cluster.open(_KEEP_ALIVE, fields=fields)
             self._stream = stream
             try:
                 for lease in self._renewals:  # a renewal can be repeated
@@ -103,9 +147,14 @@ class KeepAlives:
                     self._is_heard = True
                     self._take(message)
                     lost_s = None
+                    if self._token is not None and not self._renewals:
+                        return
             finally:
                 self._stream = None
                 stream.cancel()
+            if stream.status is not None and stream.status.code in AUTH_ERRORS:
+                self._reject(stream.status)
+                continue
             self._cluster.leave(stream)
             if lost_s is None:
                 lost_s = now_s()
@@ -128,8 +177,28 @@ class KeepAlives:
             question.answer = message
             question.stream.go_on()
 
+    def _reject(self, status: Status) -> None:
+        """End the calls that a member has rejected; the other renewals are sent again.
+
+        A member responds in order, so a missing permission concerns the oldest pending renewal.
+        Any other authentication error concerns the token, and with it all of them.
+        """
+        error = error_of(status)
+        if status.code != Code.PERMISSION_DENIED or not self._renewals:
+            self._fail(error)
+            return
+        rejected = self._renewals.pop(next(iter(self._renewals)))
+        for question in rejected.asked + rejected.later:
+            question.stream.call.fail_by(error)
+        # Otherwise each further lease of a rejected call would cost another stream.
+        self._renewals = {
+            lease: renewal
+            for lease, renewal in self._renewals.items()
+            if not all(each.stream.call.is_over for each in renewal.asked + renewal.later)
+        }
+
     def _fail(self, error: RpcError) -> None:
-        """Tell all who wait that there is nobody who could renew."""
+        """End the calls of all pending renewals."""
         renewals, self._renewals = self._renewals, {}
         for renewal in renewals.values():
             for question in renewal.asked + renewal.later:

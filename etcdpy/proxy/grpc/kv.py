@@ -3,8 +3,10 @@
 What a write touches is forgotten when it has ended, however that was: it may have been done.
 """
 
+import asyncio
 from collections.abc import Callable, Iterable
 from functools import partial
+from typing import Final
 
 from etcdpy.http.http2.calls import Call
 from etcdpy.http.http2.methods import Method
@@ -19,9 +21,21 @@ from etcdpy.proxy.grpc.passing import Passing
 #: Is told the revision of each answer.
 Note = Callable[[int], None]
 
+#: The methods of Auth after which a caller may no longer be allowed to read a cached response.
+_REVOKING: Final = (
+    "AuthEnable",
+    "UserChangePassword",
+    "UserDelete",
+    "UserRevokeRole",
+    "RoleDelete",
+    "RoleGrantPermission",  # it can replace READ by WRITE
+    "RoleRevokePermission",
+)
+
 
 def kv_methods(cluster: Cluster, cache: AnswerCache, note: Note) -> dict[bytes, Method]:
     """Return the methods that read and write keys, by their paths."""
+    change_all = partial(Change, lambda _: DeleteRangeRequest(b"\0", NO_END))
     kinds: dict[str, Callable[[Cluster, str, AnswerCache, Note], Method]] = {
         "KV/Range": Range,
         "KV/Put": partial(Change, read_put),
@@ -29,7 +43,8 @@ def kv_methods(cluster: Cluster, cache: AnswerCache, note: Note) -> dict[bytes, 
         "KV/Txn": partial(Change, read_txn),
         "KV/Compact": Compact,
         # As if it removed all keys: which ones are the lease's is not known here.
-        "Lease/LeaseRevoke": partial(Change, lambda _: DeleteRangeRequest(b"\0", NO_END)),
+        "Lease/LeaseRevoke": change_all,
+        **{f"Auth/{name}": change_all for name in _REVOKING},
     }
     paths = {f"/etcdserverpb.{name}": kind for name, kind in kinds.items()}
     return {path.encode(): kind(cluster, path, cache, note) for path, kind in paths.items()}
@@ -59,15 +74,16 @@ class Range(_Kept):
         is_serializable, request.serializable = request.serializable, True
         # Whoever wants the present gives an answer to those who do not mind the past.
         question = call.head.token, request.encode()
+        now_s = asyncio.get_running_loop().time()
         if is_serializable:
-            known = self._cache.find(question)
+            known = self._cache.find(question, now_s)
             if known is not None:
                 call.reply(known)
                 return
         entry = self._cache.expect(question, request.interval, request.revision)
         try:
             answer = await self.ask(call, message)
-            self._cache.keep(entry, answer)
+            self._cache.keep(entry, answer, now_s)
         finally:
             self._cache.forget(entry)
         call.reply(answer)

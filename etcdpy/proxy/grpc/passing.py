@@ -3,13 +3,19 @@
 Codes and texts stay a member's, so that clients decide as they would in front of it.
 """
 
+from typing import Final
+
 from etcdpy.base.durations import NS_PER_S
+from etcdpy.base.grpc_codes import Code
 from etcdpy.http.http2.calls import Call
 from etcdpy.http.http2.client_connection import LATE, Answer, Status
 from etcdpy.http.http2.fields import Field
 from etcdpy.http.http2.methods import RpcError
 from etcdpy.proxy.grpc.members import Cluster
 from etcdpy.v3.task_methods import Lengthy, send
+
+#: The codes with which a member rejects a caller: no token, too few permissions, an invalid token.
+AUTH_ERRORS: Final = (Code.INVALID_ARGUMENT, Code.PERMISSION_DENIED, Code.UNAUTHENTICATED)
 
 
 class Passing(Lengthy):

@@ -1,6 +1,6 @@
 """Who may call what: many requests, each made by each kind of user, and how they end.
 
-`rights.json` has how etcd 3.5.16 ends them; `python -m tests.conformance.v3.rights URL` asks a new
+`rights.json` has how etcd 3.5.30 ends them; `python -m tests.conformance.v3.rights URL` asks a new
 server, with authentication as it is at its start, and writes the file anew.
 """
 
@@ -61,6 +61,11 @@ LEASES = {1: "b", 2: "m", 3: None}
 
 def requests() -> Iterator[tuple[str, dict[str, Any]]]:
     """Yield methods and their requests; none of them changes how the others end."""
+    # These come first: the deletions below take the keys of the leases away.
+    yield from lease_requests()
+    for key in KEYS:
+        for lease in LEASES:
+            yield "KV/Txn", {"failure": [{"request_put": {"key": key, "lease": lease}}]}
     for key, end in RANGES:
         keys = {"key": key, "range_end": end}
         yield "KV/Range", keys
@@ -75,8 +80,10 @@ def requests() -> Iterator[tuple[str, dict[str, Any]]]:
         yield "KV/Put", {"key": key, "value": "1", "prev_kv": True}
         yield "KV/Txn", {"failure": [{"request_put": {"key": key}}]}
         yield "KV/Put", {"key": key, "ignore_value": True, "value": "1"}
+        yield "KV/Txn", {"failure": [{"request_put": {"key": key, "prev_kv": True}}]}
         for lease in LEASES:
             yield "KV/Put", {"key": key, "lease": lease + 10}
+        yield from nested_requests(key)
     yield from lease_requests()
     yield from user_requests()
     yield "KV/Txn", {}
@@ -90,11 +97,25 @@ def requests() -> Iterator[tuple[str, dict[str, Any]]]:
     yield "Cluster/MemberList", {"linearizable": True}
     yield "Maintenance/Status", {}
     yield "Maintenance/Alarm", {}
+    for action in ("ACTIVATE", "DEACTIVATE"):
+        yield "Maintenance/Alarm", {"action": action, "memberID": 5}
     yield "Maintenance/HashKV", {}
     yield "Maintenance/MoveLeader", {"targetID": 5}
     yield "Maintenance/Downgrade", {"version": "3.4"}
-    yield "Lease/LeaseKeepAlive", {"ID": 1}
+    yield "Maintenance/Downgrade", {"action": "ENABLE", "version": "3.1"}
+    yield "Maintenance/Downgrade", {"action": "CANCEL"}
     yield from recipe_requests()
+
+
+def nested_requests(key: str) -> Iterator[tuple[str, dict[str, Any]]]:
+    """Yield transactions that touch a key only two levels down, in a branch that is not taken."""
+    for inner in (
+        {"compare": [{"key": key, "target": "VERSION", "version": 9}]},
+        {"failure": [{"request_range": {"key": key}}]},
+        {"failure": [{"request_put": {"key": key}}]},
+        {"failure": [{"request_delete_range": {"key": key}}]},
+    ):
+        yield "KV/Txn", {"failure": [{"request_txn": {"success": [{"request_txn": inner}]}}]}
 
 
 def recipe_requests() -> Iterator[tuple[str, dict[str, Any]]]:
@@ -113,6 +134,7 @@ def lease_requests() -> Iterator[tuple[str, dict[str, Any]]]:
     yield "Lease/LeaseGrant", {"ID": 1, "TTL": 60}
     yield "Lease/LeaseLeases", {}
     for lease in (*LEASES, 99):
+        yield "Lease/LeaseKeepAlive", {"ID": lease}
         yield "Lease/LeaseTimeToLive", {"ID": lease}
         yield "Lease/LeaseTimeToLive", {"ID": lease, "keys": True}
     yield "Lease/LeaseRevoke", {"ID": 99}

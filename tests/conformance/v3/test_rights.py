@@ -1,7 +1,8 @@
-"""Each call as each kind of user: allowed or refused as by etcd 3.5.16."""
+"""Each call as each kind of user: allowed or refused as by etcd 3.5.30."""
 
 import json
 from pathlib import Path
+from typing import Any
 
 import pytest
 from google.protobuf.json_format import MessageToDict
@@ -13,14 +14,25 @@ from tests.conformance.v3.player import Player, messages_of, path_of
 from tests.conformance.v3.recordings import Script, scenarios
 from tests.conformance.v3.test_gateway import ask
 from tests.harness.process import Kind, Member
+from tests.harness.proxy import GrpcProxy
+
+STATUS = "Maintenance/Status"
 
 
-def differences(member: Member) -> list[tuple[object, ...]]:
+def expected_rows() -> list[list[str]]:
+    """Return the recording, except that Status needs no credentials: docs/differences.md."""
+    return [
+        [""] * len(row) if method == STATUS else row
+        for (method, _), row in zip(rights.requests(), rights.read(), strict=True)
+    ]
+
+
+def differences(url: str) -> list[tuple[Any, ...]]:
     """Return who is answered otherwise than it was recorded, and how."""
-    found = rights.play(member.client_url)
+    found = rights.play(url)
     return [
         (request, who, expected, end)
-        for request, row, ends in zip(rights.requests(), rights.read(), found, strict=True)
+        for request, row, ends in zip(rights.requests(), expected_rows(), found, strict=True)
         for who, expected, end in zip(rights.ASKERS, row, ends, strict=True)
         if end != expected
     ]
@@ -32,7 +44,16 @@ def test_there_are_many() -> None:
 
 def test_each_call_as_each_kind_of_user(tmp_path: Path) -> None:
     with Member(Kind.ETCDPY, tmp_path, "--bcrypt-cost=4") as member:
-        assert not differences(member.start())
+        assert not differences(member.start().client_url)
+
+
+@pytest.mark.soak
+def test_the_grpc_proxy_allows_and_refuses_the_same(tmp_path: Path) -> None:
+    with (
+        Member(Kind.ETCDPY, tmp_path / "member", "--bcrypt-cost=4") as member,
+        GrpcProxy(Kind.ETCDPY, tmp_path / "proxy", [member.start()]) as proxy,
+    ):
+        assert not differences(proxy.start().client_url)
 
 
 def test_no_method_is_left_out() -> None:
@@ -76,12 +97,14 @@ def test_the_gateway_allows_and_refuses_the_same(tmp_path: Path) -> None:
         with Player(member.start().client_url) as player:
             asker = rights.Asker(player)
             asker.prepare()
-        for (method, request), row in zip(rights.requests(), rights.read(), strict=True):
+        for (method, request), row in zip(rights.requests(), expected_rows(), strict=True):
             body = MessageToDict(Script().fill(messages_of(method)[0](), request))
             for who in (rights.NOBODY, rights.STRANGER, "root", "both"):
                 headers = {"Authorization": asker.tokens[who]} if who in asker.tokens else {}
                 step = {"path": paths[path_of(method)], "body": body, "headers": headers}
                 status, _, said = ask(member.client_url, step, {})
+                if status != 200 and isinstance(said, list):  # a stream
+                    said = said[0]["error"]
                 end = "" if status == 200 else f"{said['code']} {said['message']}"
                 assert end == row[rights.ASKERS.index(who)], (method, request, who)
 
@@ -91,6 +114,6 @@ def test_the_gateway_allows_and_refuses_the_same(tmp_path: Path) -> None:
 def test_the_original(tmp_path: Path) -> None:
     with Member(Kind.ETCD, tmp_path, "--bcrypt-cost=4") as member:
         version = json.loads(member.start().request("GET", "/version").body)["etcdserver"]
-        if version.startswith("3.4."):
+        if tuple(map(int, version.split("."))) < (3, 5, 30):
             pytest.skip(f"etcd {version} judges some calls otherwise")
-        assert not differences(member)
+        assert not [each for each in differences(member.client_url) if each[0][0] != STATUS]

@@ -82,7 +82,7 @@ def question_of(name: bytes) -> Question:
 
 
 def keep(answers: AnswerCache, name: bytes, answer: bytes = b"1234") -> None:
-    answers.keep(answers.expect(question_of(name), KeyInterval(name)), answer)
+    answers.keep(answers.expect(question_of(name), KeyInterval(name)), answer, 0)
 
 
 @pytest.mark.parametrize("written", [KeyInterval(b"a"), KeyInterval(b"Z", b"b")])
@@ -92,9 +92,9 @@ def test_an_answer_that_was_under_way_during_a_write_is_not_kept(written: KeyInt
     awaited = [answers.expect((None, bytes((n,))), each) for n, each in enumerate(intervals)]
     answers.invalidate(written)
     for entry in awaited:
-        answers.keep(entry, b"answer")
+        answers.keep(entry, b"answer", 0)
         answers.forget(entry)
-    found = [answers.find(entry.question) for entry in awaited]
+    found = [answers.find(entry.question, 0) for entry in awaited]
     assert found == [None, None, b"answer"]
 
 
@@ -103,9 +103,9 @@ def test_memory_is_bounded_and_the_oldest_answers_go_first(monkeypatch: pytest.M
     answers = AnswerCache()
     keep(answers, b"a")
     keep(answers, b"b")
-    assert answers.find(question_of(b"a")) == b"1234"
+    assert answers.find(question_of(b"a"), 0) == b"1234"
     keep(answers, b"c")
-    found = [answers.find(question_of(name)) for name in (b"a", b"b", b"c")]
+    found = [answers.find(question_of(name), 0) for name in (b"a", b"b", b"c")]
     assert found == [b"1234", None, b"1234"]
     answers.invalidate(KeyInterval(b"a", b"z"))
     assert len(answers) == 0
