@@ -65,6 +65,14 @@ def test_a_member_that_was_killed_goes_on_with_its_leases(tmp_path: Path) -> Non
             assert events == [Event.PUT, Event.DELETE]
 
 
+def pause_replay(member: Member, pause_s: float) -> None:
+    member.send_signal(signal.SIGSTOP)
+    if READY in member.log_text():
+        pytest.skip("the replay was over before the member could be paused")
+    time.sleep(pause_s)
+    member.send_signal(signal.SIGCONT)
+
+
 def test_the_time_spent_replaying_the_log_does_not_count_against_a_lease(tmp_path: Path) -> None:
     """The member is paused during the replay, which stands for a log of any length."""
     puts = [rpc.RequestOp(request_put=rpc.PutRequest(key=b"%d" % n)) for n in range(128)]
@@ -75,16 +83,14 @@ def test_the_time_spent_replaying_the_log_does_not_count_against_a_lease(tmp_pat
         member.kill()
         member.options = ("--election-timeout", "50000")  # added to the lease while the log grows
         with Player(member.start().client_url) as player:
-            player.ask_at_once("/etcdserverpb.KV/Txn", [txn] * 300)
+            player.ask_at_once("/etcdserverpb.KV/Txn", [txn] * 600)
         member.kill()
         member.options = ()
         member.launch()
         member.wait_for_log("became leader", deadline_s=30)
-        member.send_signal(signal.SIGSTOP)
-        if READY in member.log_text():
-            pytest.skip("the replay was over before the member could be paused")
-        time.sleep(TTL_S + 1.5)
-        member.send_signal(signal.SIGCONT)
+        pause_replay(member, 0.6)  # makes the lessor's timer due, so that it sees the election
+        member.wait_for_log("the event loop stood still", deadline_s=30)
+        pause_replay(member, TTL_S + 1.5)
         member.wait_ready()
         with Player(member.client_url) as player:
             renewing = player.open("Lease/LeaseKeepAlive")
