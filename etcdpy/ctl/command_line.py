@@ -40,11 +40,13 @@ def run(words: Sequence[str]) -> int:
     """Run a command line.  Raises: CtlError."""
     command, words = find(words)
     if command is ROOT and (typed := without_flags(words, flags_of(ROOT))):
-        return _refuse_command(typed[0])
+        return _refuse_command(typed[0], words)
     try:
         options, arguments = parse_flags(words, flags_of(command))
     except FlagError as error:
-        import_module("etcdpy.ctl.older").point_from(str(error).removeprefix("unknown flag: "))
+        unknown = str(error).removeprefix("unknown flag: ")
+        known = [flag.name for flag in flags_of(command)]
+        import_module("etcdpy.ctl.v2_hints").suggest_flag(unknown, known)
         if command.name == "put":
             print("etcdctl: a value that begins with - stands behind --", file=sys.stderr)
         print(f"Error: {error}\n", file=sys.stderr, flush=True)
@@ -83,7 +85,7 @@ def _show_help(command: Command) -> None:
     import_module("etcdpy.ctl.help").show(command)
 
 
-def _refuse_command(word: str) -> int:
+def _refuse_command(word: str, words: Sequence[str]) -> int:
     text = f'unknown command {go_quote(word)} for "etcdctl"'
     near = [
         one for one in COMMANDS[:-1] if " " not in one.name and _is_near(word.lower(), one.name)
@@ -91,7 +93,7 @@ def _refuse_command(word: str) -> int:
     near = [one for one in near if is_etcds(one)] or near
     if near:
         text += "\n\nDid you mean this?\n" + "".join(f"\t{one.name}\n" for one in near)
-    import_module("etcdpy.ctl.older").point_from(word)
+    import_module("etcdpy.ctl.v2_hints").suggest_command(word, words)
     print(f"Error: {text}\nRun 'etcdctl --help' for usage.", file=sys.stderr)
     raise CtlError(text)
 

@@ -1,4 +1,4 @@
-"""The v2 API, for those who have its words in their fingers or their keys in its tree."""
+"""Points out when a key that v3 does not have exists in the v2 store of the same server."""
 
 import sys
 import time
@@ -10,42 +10,9 @@ from etcdpy.ctl.terminal import printable
 from etcdpy.ctl.v2.http1 import Deadlines, HttpError, Server, ask
 from etcdpy.http.http2.endpoints import Endpoint, context_for
 
-_COMMANDS: Final = {
-    "backup": "snapshot save",
-    "cluster-health": "endpoint health --cluster",
-    "exec-watch": "watch KEY -- COMMAND",
-    "mk": "put",
-    "mkdir": "put: a key's slashes are directories enough",
-    "rm": "del",
-    "rmdir": "del --prefix",
-    "set": "put",
-    "setdir": "put: a key's slashes are directories enough",
-    "update": "put",
-    "updatedir": "put: a key's slashes are directories enough",
-}
-_FLAGS: Final = {
-    "--ca-file": "--cacert",
-    "--cert-file": "--cert",
-    "--endpoint": "--endpoints",
-    "--key-file": "--key",
-    "--peers": "--endpoints",
-    "--recursive": "--prefix",
-    "--sort": "--order=ASCEND",
-    "--timeout": "--command-timeout",
-    "--total-timeout": "--command-timeout",
-    "--username": "--user",
-}
 #: Nobody waits long for a remark.
 _ANSWER_S: Final = 0.5
 _FOUND: Final = 200
-
-
-def point_from(word: str) -> None:
-    """Say what a command or a flag of the v2 API is called here."""
-    here = _COMMANDS.get(word) or _FLAGS.get(word)
-    if here:
-        text = f"{word} belongs to the v2 API (ETCDCTL_API=2); here it is {here}"
-        print(f"etcdctl: {text}", file=sys.stderr)
 
 
 def look_for(call: Invocation, key: str) -> None:
