@@ -7,18 +7,28 @@ from contextlib import suppress
 from importlib import import_module
 from itertools import chain
 from pathlib import Path
+from typing import NamedTuple
 
 from etcdpy.base.os_errors import reason_of
 from etcdpy.ctl.changes import BATCH_BYTES_MAX, BATCH_MAX, Change, Tally, make
 from etcdpy.ctl.connection import Client
-from etcdpy.ctl.documents import write_document
+from etcdpy.ctl.documents import END_MARKER, write_document
 from etcdpy.ctl.errors import ArgumentsError, CtlError
 from etcdpy.ctl.exported import Exported, Moved, Pair
 from etcdpy.ctl.invocation import Invocation
 from etcdpy.ctl.key_range import KeyRange
 from etcdpy.ctl.messages import KeyValue, TxnAnswer
+from etcdpy.ctl.prompts import can_confirm, confirm
 from etcdpy.ctl.terminal import printable
 from etcdpy.pb.requests import RangeRequest, TxnRequest
+
+
+class _Contents(NamedTuple):
+    """What a file for `import` holds."""
+
+    prefix: bytes | None
+    pairs: Iterable[Pair]  # in the order of keys
+    is_complete: bool  # whether the file is known not to be truncated
 
 
 def export(call: Invocation) -> None:
@@ -34,7 +44,7 @@ def export(call: Invocation) -> None:
 def import_file(call: Invocation) -> None:
     """Make keys what a document says."""
     (name,) = call.take(1, 1, "import needs a file; - is stdin")
-    prefix, wanted = _read(name)
+    prefix, wanted, is_complete = _read(name)
     if "dest-prefix" in call.options.given:
         there = os.fsencode(call.options.text("dest-prefix"))
         if prefix is None or not all(key.startswith(prefix) for key, _ in wanted):
@@ -43,22 +53,33 @@ def import_file(call: Invocation) -> None:
             )
         wanted = Moved(wanted, len(prefix), there)
         prefix = there
-    client, tally = call.client, Tally()
+    client, tally, is_dry = call.client, Tally(), call.options.is_on("dry-run")
     changes = _changes_to(client, wanted, tally)
     if call.options.is_on("prune"):
         if prefix is None:
             raise ArgumentsError("--prune needs a file with a prefix: it says which keys are meant")
+        if not (is_complete or is_dry or call.options.is_on("yes")):
+            _confirm_prune(name, _removals(client, prefix, wanted))
         changes = chain(changes, _removals(client, prefix, wanted))
-    make(client, changes, tally, is_dry=call.options.is_on("dry-run"))
+    make(client, changes, tally, is_dry=is_dry)
 
 
-def _read(name: str) -> tuple[bytes | None, Iterable[Pair]]:
-    """Return a file's prefix, and its pairs in the order of keys.  Raises: CtlError."""
+def _confirm_prune(name: str, removals: Iterable[Change]) -> None:
+    """Ask before pruning by a file that may be truncated.  Raises: CtlError unless confirmed."""
+    doubt = f"{printable(name)} does not end with `{END_MARKER}`, so it may be truncated"
+    if not can_confirm():
+        raise ArgumentsError(f"{doubt}: check --prune with --dry-run, then add --yes")
+    if not confirm(f"{doubt}. --prune deletes {sum(1 for _ in removals)} keys."):
+        raise CtlError("nothing was imported or deleted")
+
+
+def _read(name: str) -> _Contents:
+    """Read and validate a whole file.  Raises: CtlError."""
     path = Path(name)
     if name != "-" and path.is_file():
         with suppress(OSError, ValueError):
             exported = Exported(path)
-            return exported.prefix, exported
+            return _Contents(exported.prefix, exported, exported.is_complete)
     loading = import_module("etcdpy.ctl.loading")
     try:
         with open(0 if name == "-" else name, "rb", closefd=name != "-") as file:
@@ -67,7 +88,8 @@ def _read(name: str) -> tuple[bytes | None, Iterable[Pair]]:
         raise CtlError(f"{printable(name)}: {reason_of(error)}") from None
     except loading.DocumentError as error:
         raise CtlError(f"{printable(name)}: {error}") from None
-    return found.prefix, [Pair(*pair) for pair in sorted(found.pairs.items())]
+    pairs = [Pair(*pair) for pair in sorted(found.pairs.items())]
+    return _Contents(found.prefix, pairs, found.is_complete)
 
 
 def _changes_to(client: Client, wanted: Iterable[Pair], tally: Tally) -> Iterator[Change]:

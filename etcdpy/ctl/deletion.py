@@ -4,7 +4,6 @@ Keys that are many are asked about only where somebody can answer: scripts are n
 """
 
 import os
-import sys
 from typing import Final
 
 from etcdpy.base.os_errors import reason_of
@@ -16,6 +15,7 @@ from etcdpy.ctl.invocation import Invocation
 from etcdpy.ctl.key_range import KeyRange
 from etcdpy.ctl.messages import DeleteAnswer, TxnAnswer
 from etcdpy.ctl.pages import ask
+from etcdpy.ctl.prompts import can_confirm, confirm
 from etcdpy.ctl.rows import Row, show_rows
 from etcdpy.ctl.terminal import printable, shown
 from etcdpy.pb import requests
@@ -32,9 +32,9 @@ def delete(call: Invocation, request: DeleteRangeRequest) -> DeleteAnswer | None
     if options.is_on("dry-run"):
         _show(call, keys)
         return None
-    can_answer = sys.stdin.isatty() and sys.stderr.isatty()
-    if keys.count > _UNASKED_MAX and can_answer and not options.is_on("yes"):
-        _ask(keys.count)
+    must_ask = keys.count > _UNASKED_MAX and can_confirm() and not options.is_on("yes")
+    if must_ask and not confirm(f"This deletes {keys.count} keys."):
+        raise CtlError("nothing was deleted")
     name = options.text("backup")
     if name == "-":  # elsewhere that is stdout, which has the number of keys
         raise ArgumentsError("--backup needs a file; one that is called - is ./-")
@@ -53,13 +53,6 @@ def _show(call: Invocation, keys: KeyRange) -> None:
     ))  # fmt: skip
     if call.output.form == "simple":
         print(f"{keys.count} to remove")
-
-
-def _ask(count: int) -> None:
-    """Raises: CtlError unless the answer is yes."""
-    print(f"This deletes {count} keys. Go on? [y/N] ", end="", file=sys.stderr, flush=True)
-    if sys.stdin.readline().strip().lower() not in ("y", "yes"):
-        raise CtlError("nothing was deleted")
 
 
 def _save(keys: KeyRange, prefix: bytes | None, name: str) -> None:

@@ -1,5 +1,6 @@
 """Keys and values as a document for people, in YAML or JSON: what `export` writes.
 
+    # etcdctl export
     prefix: "/app/"
     revision: 42
     keys:
@@ -7,11 +8,15 @@
       "/app/logo": {"base64": "iVBORw=="}
     base64_keys:
       "//79": "a value"
+    # end of etcdctl export
 
 Both forms have the same members.  Bytes that are no text of UTF-8 stand in base64; keys of that
 kind have a list of their own, for JSON can't mark a key.  Each text is a string of JSON, which YAML
 reads alike, with all that can't be seen as escapes; only several lines that are safe as they are
 stand so in YAML.  `loading` reads both.
+
+YAML that is cut short is often still valid, so it is enclosed in two marker lines.  They are
+comments because earlier releases reject unknown members.  JSON needs none: it ends with a bracket.
 """
 
 import re
@@ -23,6 +28,9 @@ from typing import BinaryIO, Final
 from etcdpy.ctl.key_range import KeyRange
 from etcdpy.ctl.messages import KeyValue
 from etcdpy.ctl.progress import Progress
+
+START_MARKER: Final = "# etcdctl export"
+END_MARKER: Final = "# end of etcdctl export"
 
 #: YAML takes no longer key without a mark before it; quotes and the colon count.
 _KEY_MAX: Final = 1000
@@ -56,9 +64,17 @@ def write_document(file: BinaryIO, prefix: bytes | None, keys: KeyRange, *, is_j
 
 
 def document(
-    prefix: bytes | None, revision: int, read: Callable[[], Pairs], *, is_json: bool
+    prefix: bytes | None,
+    revision: int,
+    read: Callable[[], Pairs],
+    *,
+    is_json: bool,
+    has_markers: bool = True,
 ) -> Iterator[str]:
-    """Yield the lines of a document; `read` gives all keys, once more if some are no text."""
+    """Yield the lines of a document; `read` gives all keys, once more if some are no text.
+
+    Without `has_markers`, YAML is written as earlier releases wrote it.
+    """
     others = 0
 
     def texts() -> Iterator[KeyValue]:
@@ -81,12 +97,16 @@ def document(
         yield "}"
         yield "}"
     else:
+        if has_markers:
+            yield START_MARKER
         if prefix is not None:
             yield f"prefix: {_value(prefix)}"
         yield f"revision: {revision}"
         yield from _yaml_members("keys", texts())
         if others:
             yield from _yaml_members("base64_keys", _no_texts(read()))
+        if has_markers:
+            yield END_MARKER
 
 
 def _no_texts(pairs: Pairs) -> Iterator[KeyValue]:

@@ -30,6 +30,7 @@ EDITING: Final[tuple[Command, ...]] = (
         Flag("dest-prefix", "", "in the place of the file's prefix"),
         _DRY,
         Flag("prune", False, "delete what begins with the file's prefix and is not in it"),
+        Flag("yes", False, "allow --prune with a YAML file that has no end marker of export"),
     )),
     Command("edit", "<key>", "Change a value in $VISUAL or $EDITOR", "editing.edit"),
     Command("restore", "[options] <prefix>", "Bring keys back to what they were",

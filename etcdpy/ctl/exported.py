@@ -12,13 +12,13 @@ from json import JSONDecoder
 from pathlib import Path
 from typing import BinaryIO, Final, NamedTuple
 
-from etcdpy.ctl.documents import document
+from etcdpy.ctl.documents import START_MARKER, document
 from etcdpy.ctl.errors import CtlError
 from etcdpy.ctl.messages import KeyValue
 from etcdpy.ctl.terminal import printable
 
 _HEAD: Final = re.compile(
-    rb'(\{\n)?(?:"?prefix"?: ([^\n]*)\n)?'
+    rb"(\{\n|" + re.escape(START_MARKER.encode()) + rb'\n)?(?:"?prefix"?: ([^\n]*)\n)?'
     rb'"?revision"?: (\d{1,19}),?\n"?keys"?:[^\n]*\n'
 )
 _HEAD_LINES: Final = 4
@@ -61,8 +61,13 @@ class Exported:
                 raise ValueError("no head of an export")
             self._texts_at = head.end()
             self.prefix = None if head[2] is None else _value(head[2].decode())
+            #: False for the YAML of earlier releases, which could be truncated unnoticed.
+            self.is_complete = bool(head[1])
+            is_json = head[1] == b"{\n"
             file.seek(0)
-            for line in document(self.prefix, int(head[3]), self._all, is_json=bool(head[1])):
+            for line in document(
+                self.prefix, int(head[3]), self._all, is_json=is_json, has_markers=self.is_complete
+            ):
                 data = line.encode() + b"\n"
                 if file.read(len(data)) != data:
                     raise ValueError("another way of writing")

@@ -12,6 +12,7 @@ from codecs import BOM_UTF8, BOM_UTF16_BE, BOM_UTF16_LE
 from typing import Final, NamedTuple, NoReturn
 
 from etcdpy.base.later import Later
+from etcdpy.ctl.documents import END_MARKER, START_MARKER
 from etcdpy.ctl.terminal import printable
 
 yaml: Final = Later("yaml")
@@ -36,11 +37,16 @@ class Document(NamedTuple):
 
     prefix: bytes | None
     pairs: dict[bytes, bytes]
+    is_complete: bool  # False where a truncation would not show: YAML without the end marker
 
 
 def load(data: bytes) -> Document:
     """Read a document.  Raises: DocumentError."""
-    tree = read_tree(data)
+    text = _decode(data)
+    is_complete = bool(_JSON.match(text)) or _has_line(text, END_MARKER)
+    if not is_complete and _has_line(text, START_MARKER):
+        raise DocumentError(f"the export is truncated: its last line, `{END_MARKER}`, is missing")
+    tree = _parse(text)
     if not isinstance(tree, dict) or not tree.keys() & {"keys", "base64_keys"}:
         raise DocumentError("there is no `keys:` with keys and their values below it")
     for name in tree:
@@ -59,12 +65,20 @@ def load(data: bytes) -> Document:
                 raise DocumentError(f"{printable(key)} {problem}")
             pairs[found] = _bytes_of(value, key)
     prefix = tree.get("prefix")
-    return Document(None if prefix is None else _bytes_of(prefix, "prefix"), pairs)
+    return Document(None if prefix is None else _bytes_of(prefix, "prefix"), pairs, is_complete)
+
+
+def _has_line(text: str, line: str) -> bool:
+    """Return whether a line occurs unindented, and so outside of every value."""
+    return re.search(rf"^{re.escape(line)}[ \t\r]*$", text, re.MULTILINE) is not None
 
 
 def read_tree(data: bytes) -> Tree:
     """Return what JSON or YAML says: texts, and members by name.  Raises: DocumentError."""
-    text = _decode(data)
+    return _parse(_decode(data))
+
+
+def _parse(text: str) -> Tree:
     return _from_json(text) if _JSON.match(text) else _from_yaml(text)
 
 

@@ -1,4 +1,4 @@
-"""Passwords from whoever types: asked for on stdout, read from stdin without an echo."""
+"""Interactive prompts: passwords, which are read without an echo, and confirmations."""
 
 import sys
 import termios
@@ -21,6 +21,17 @@ def ask(prompt: str) -> str:
         if settings is not None:
             termios.tcsetattr(sys.stdin, termios.TCSADRAIN, settings)
         print(flush=True)
+
+
+def can_confirm() -> bool:
+    """Return whether a user is at a terminal, so that `confirm` cannot block a script."""
+    return sys.stdin.isatty() and sys.stderr.isatty()
+
+
+def confirm(warning: str) -> bool:
+    """Show a warning on stderr and return whether the user wants to continue."""
+    print(f"{warning} Go on? [y/N] ", end="", file=sys.stderr, flush=True)
+    return sys.stdin.readline().strip().lower() in ("y", "yes")
 
 
 def ask_for_new(name: str) -> str:

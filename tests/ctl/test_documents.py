@@ -8,7 +8,7 @@ import yaml
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from etcdpy.ctl.documents import document
+from etcdpy.ctl.documents import END_MARKER, document
 from etcdpy.ctl.loading import DocumentError, load
 from etcdpy.ctl.messages import KeyValue
 
@@ -40,7 +40,7 @@ def lines(pairs: dict[bytes, bytes], *, is_json: bool) -> bytes:
 @example({b"k": b"a\n b\n\nc\n"}, False)
 def test_what_is_written_is_read(pairs: dict[bytes, bytes], is_json: bool) -> None:
     data = lines(pairs, is_json=is_json)
-    assert load(data) == (b"/", pairs)
+    assert load(data) == (b"/", pairs, True)
     assert all(one.isprintable() or one == "\n" or one > "\uffff" for one in data.decode())
     tree = json.loads(data) if is_json else yaml.safe_load(data)
     found = {key.encode(): value for key, value in tree["keys"].items()}
@@ -52,6 +52,21 @@ def test_what_is_written_is_read(pairs: dict[bytes, bytes], is_json: bool) -> No
     assert texts == pairs
 
 
+@pytest.mark.parametrize("is_json", [False, True])
+@pytest.mark.parametrize(("encoding", "line_end"), [("utf-8", "\n"), ("utf-16", "\r\n")])
+def test_an_export_is_rejected_wherever_it_is_cut(
+    encoding: str, line_end: str, is_json: bool
+) -> None:
+    marker = END_MARKER.encode()
+    pairs = {b"/a": b"a\n%b\nb\n" % marker, b"/b#": b"}}//", b"/c": marker, b"\xff": b"\xfe"}
+    text = lines(pairs, is_json=is_json).decode().removesuffix("\n")
+    data = text.replace("\n", line_end).encode(encoding)
+    assert load(data) == (b"/", pairs, True)
+    for size in range(len(data)):
+        with pytest.raises(DocumentError):
+            load(data[:size])
+
+
 PAIRS = {b"/a": b"8080", b"/b": "é\n".encode(), b"/c": b"yes"}
 YAML = "prefix: /\nkeys:\n  /a: 8080  # a port\n  /b: |\n    é\n  /c: yes\n"
 JSON = '// mine\n{"keys": {"/a": 8080, /* x */ "/b": "é\\n", "/c": "yes",}, "prefix": "/"}\n'
@@ -61,7 +76,7 @@ JSON = '// mine\n{"keys": {"/a": 8080, /* x */ "/b": "é\\n", "/c": "yes",}, "pr
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-16-be"])
 def test_files_are_read_as_people_save_them(text: str, encoding: str) -> None:
     for ends in ("\n", "\r\n"):
-        assert load(text.replace("\n", ends).encode(encoding)) == (b"/", PAIRS)
+        assert load(text.replace("\n", ends).encode(encoding)) == (b"/", PAIRS, text is JSON)
 
 
 @pytest.mark.parametrize(

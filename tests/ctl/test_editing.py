@@ -64,7 +64,7 @@ def test_a_prefix_comes_back_from_a_file(ctl: Ctl, tmp_path: Path) -> None:
         assert planned == f"~ /a/1\n+ /a/2\n- /a/3\\x1b\n{end}"
         assert ctl("import", name, "--prune").startswith("1 added, 1 changed, 1 removed")
         assert ctl("export", "/a/").partition("keys")[2] == (
-            ':\n  "/a/1": "one"\n  "/a/2": {"base64": "/xtbMko="}\n'
+            ':\n  "/a/1": "one"\n  "/a/2": {"base64": "/xtbMko="}\n# end of etcdctl export\n'
         )
     assert ctl("import", "keys.yml", "--dest-prefix", "/c/").startswith("2 added")
     assert ctl("get", "/c/1") == "/c/1\none\n"
@@ -76,6 +76,65 @@ def test_files_that_say_too_little_are_refused(ctl: Ctl) -> None:
     assert "--prune needs a file with a prefix" in refusal
     assert "no YAML" in ctl("import", "-", code=1, stdin=b"keys:\n  /a: [")
     assert "no-file: no such file" in ctl("import", "no-file", code=1)
+
+
+@pytest.mark.parametrize("form", ["simple", "json", "backup"])
+def test_a_truncated_export_changes_nothing(ctl: Ctl, tmp_path: Path, form: str) -> None:
+    for key in ("/t/1", "/t/2", "/t/3"):
+        ctl("put", key, "first\nsecond")
+    if form == "backup":
+        ctl("del", "--prefix", "/t/", "--backup", "b.yml")
+        text = (tmp_path / "b.yml").read_text()
+    else:
+        text = ctl("export", "/t/", "-w", form)
+    for key in ("/t/1", "/t/3"):
+        ctl("put", key, "newer")
+    before = ctl("export", "")
+    lines = text.encode().splitlines(keepends=True)
+    for count in range(len(lines)):
+        data = b"".join(lines[:count])
+        (tmp_path / "cut").write_bytes(data)
+        error = ctl("import", "cut", "--prune", code=1)
+        assert form == "json" or not count or "cut: the export is truncated" in error
+        ctl("import", "cut", code=1)
+        ctl("import", "-", "--prune", "--yes", code=1, stdin=data)
+    assert ctl("export", "") == before
+
+
+OLD_EXPORT = 'prefix: "/o/"\nrevision: 3\nkeys:\n  "/o/1": "one"\n'
+BY_HAND = "prefix: /o/\nkeys:\n  /o/1: one\n"
+
+
+@pytest.mark.parametrize("text", [OLD_EXPORT, BY_HAND])
+def test_pruning_by_yaml_without_an_end_marker_needs_yes(
+    ctl: Ctl, tmp_path: Path, text: str
+) -> None:
+    (tmp_path / "f").write_text(text)
+    ctl("put", "/o/2", "two")
+    assert "then add --yes" in ctl("import", "f", "--prune", code=128)
+    assert ctl("import", "f", "--prune", "--dry-run").startswith("+ /o/1\n- /o/2\n")
+    assert ctl("import", "f").startswith("1 added, 0 changed, 0 removed")
+    assert ctl("import", "f", "--prune", "--yes").startswith("0 added, 0 changed, 1 removed")
+
+
+def test_an_export_may_be_edited(ctl: Ctl) -> None:
+    for key in ("/o/1", "/o/2"):
+        ctl("put", key, "v")
+    edited = "# mine\n" + ctl("export", "/o/").replace('"/o/2": "v"', "/o/3: w")
+    done = ctl("import", "-", "--prune", stdin=edited.encode())
+    assert done == "1 added, 0 changed, 1 removed, 1 unchanged\n"
+
+
+def test_on_a_terminal_pruning_without_an_end_marker_is_confirmed(
+    ctl: Ctl, member: Member, tmp_path: Path
+) -> None:
+    (tmp_path / "f").write_text(BY_HAND)
+    ctl("put", "/o/2", "two")
+    words = ["--endpoints", member.client_url, "import", str(tmp_path / "f"), "--prune"]
+    for answer, code, keys in ((b"\n", 1, "/o/2\n"), (b"y\n", 0, "/o/1\n")):
+        done, shown = run_on_terminal(words, {}, answer)
+        assert (done, "--prune deletes 1 keys" in shown) == (code, True)
+        assert ctl("ls", "/o") == keys
 
 
 def test_many_keys_are_written_by_as_many_as_a_server_takes(ctl: Ctl) -> None:

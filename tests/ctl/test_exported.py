@@ -59,3 +59,13 @@ def test_a_file_that_is_written_anew_meanwhile_never_seems_to_have_ended(tmp_pat
     path.write_bytes(b"")
     with pytest.raises(CtlError, match="changed while it was read"):
         list(found)
+
+
+def test_yaml_of_earlier_releases_is_streamed_but_not_known_to_be_complete(tmp_path: Path) -> None:
+    path = tmp_path / "keys.yml"
+    marked = lines({b"/a": b"1", b"/b": b"x\ny\n"}, is_json=False).splitlines(keepends=True)
+    for kept, is_complete in ((marked, True), (marked[1:-1], False)):
+        path.write_bytes(b"".join(kept))
+        found = Exported(path)
+        assert list(found) == [(b"/a", b"1"), (b"/b", b"x\ny\n")]
+        assert found.is_complete is is_complete

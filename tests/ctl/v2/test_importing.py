@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from etcdpy.ctl.v2.importing import _read
 from tests.conformance.test_etcdctl import Ctl
 
 pytest_plugins = ("tests.harness.plugin",)
@@ -61,3 +62,17 @@ def test_what_is_no_snapshot_is_refused(ctl: Ctl, tmp_path: Path) -> None:
         (tmp_path / "s").write_bytes(data)
         done = ctl.run("import", "--snap", f"{tmp_path}/s")
         assert (done.code, "cannot recover" in done.err) == (1, True)
+
+
+def test_a_snapshot_is_rejected_wherever_it_is_cut(ctl: Ctl, tmp_path: Path) -> None:
+    plain = json.dumps(STORE).encode()
+    wrapped = b"0a1b2c3d\n" + json.dumps({"state": b64encode(plain).decode()}).encode()
+    for data in (plain, wrapped):
+        assert _read(data) == STORE["Root"]
+        for size in range(len(data)):
+            with pytest.raises((ValueError, TypeError)):
+                _read(data[:size])
+    before = ctl.run("-o", "json", "ls", "-r", "--sort").out
+    (tmp_path / "s").write_bytes(plain[:-1])
+    assert ctl.run("import", "--snap", f"{tmp_path}/s").code == 1
+    assert ctl.run("-o", "json", "ls", "-r", "--sort").out == before
