@@ -108,6 +108,7 @@ _PATTERNS = (
     "v2/watch",
     "v3/answers",
     "v3/auth",
+    "v3/blocked_watches",
     "v3/calls",
     "v3/cluster",
     "v3/downgrade",
