@@ -5,7 +5,7 @@ place: so many who are far behind soon go together.  Every other piece is one ne
 missed little does not wait for who has missed much.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from itertools import chain
 from typing import Final
 
@@ -69,7 +69,10 @@ class CatchingUp:
         watcher.audience = None
 
     def go_on(self, store: Store, slice_: Slice) -> list[Watcher]:
-        """Do a slice; return those who have heard all now.  `news` has what there is to tell."""
+        """Do a slice; return those who have heard all now.  `news` has what there is to tell.
+
+        Raises: whatever reading the history raises; call `abandon_piece` then.
+        """
         if self._work is None:
             self._end_compacted(store)
             if not self._audiences:
@@ -81,6 +84,14 @@ class CatchingUp:
             self._work, self._travelling = None, []
             return list(chain.from_iterable(audience.watchers for audience in done.value))
         return []
+
+    def abandon_piece(self) -> list[Watcher]:
+        """Forget the watchers of the piece that could not be read, and return them."""
+        watchers = [watcher for audience in self._travelling for watcher in audience.watchers]
+        for watcher in watchers:
+            watcher.audience = None
+        self._work, self._travelling = None, []
+        return watchers
 
     def leave(self) -> list[Watcher]:
         """Return all who are here, each with where it has to go on, and forget them."""
@@ -130,24 +141,11 @@ class CatchingUp:
         end = min(first + PIECE_REVISIONS, store.revision + 1)
         for place in list(self._audiences.irange(first, end, (True, False))):
             self._travelling += self._audiences.pop(place).values()
-        index, joined = AudienceIndex(), 0
         store.pin(first)
-        for revision in range(first, end):
-            while joined < len(self._travelling) and self._travelling[joined].next == revision:
-                index.add(self._travelling[joined])
-                joined += 1
-            told: dict[Audience, None] = {}
-            changes = (yield from changes_of(store, revision)) if revision >= store.first else ()
-            for version in changes:
-                told.update(dict.fromkeys((yield from _spread(index, store, version))))
-                if slice_.spend(1):
-                    yield
-            for audience in told:
-                audience.revisions += 1
-                if audience.revisions == REVISIONS_MAX or audience.size_bytes >= SIZE_MAX_BYTES:
-                    audience.next = revision + 1
-                    self._tell(audience, store.revision)
-        store.unpin(first)
+        try:
+            yield from self._collect(store, slice_, first, end)
+        finally:
+            store.unpin(first)
         arrived = self._travelling if end > store.revision else []
         for audience in self._travelling:
             audience.next = end
@@ -157,11 +155,40 @@ class CatchingUp:
                 self._file(audience)
         return arrived
 
+    def _collect(self, store: Store, slice_: Slice, first: int, end: int) -> Work[None]:
+        """Give the travelling audiences their events of the revisions `[first, end)`."""
+        index, joined, oldest = AudienceIndex(), 0, store.first
+        for revision in range(first, end):
+            while joined < len(self._travelling) and self._travelling[joined].next == revision:
+                index.add(self._travelling[joined])
+                joined += 1
+            told: dict[Audience, None] = {}
+            # Generators only where the disk has to be waited for: they doubled the time of a pass
+            # (`benchmarks/v3/resuming.py`).
+            changes: Sequence[bytes] | None
+            try:
+                changes = store.changes_at(revision) if revision >= oldest else ()
+            except NotAtHandError:
+                changes = None
+            if changes is None:
+                changes = yield from changes_of(store, revision)
+            for version in changes:
+                while (audiences := _try_spread(index, store, version)) is None:
+                    yield
+                for audience in audiences:
+                    told[audience] = None
+                if slice_.spend(1):
+                    yield
+            for audience in told:
+                audience.revisions += 1
+                if audience.revisions == REVISIONS_MAX or audience.size_bytes >= SIZE_MAX_BYTES:
+                    audience.next = revision + 1
+                    self._tell(audience, store.revision)
 
-def _spread(index: AudienceIndex, store: Store, version: bytes) -> Work[list[Audience]]:
-    """Do `spread`, which may need an older version."""
-    while True:
-        try:
-            return spread(index, store, version)
-        except NotAtHandError:
-            yield
+
+def _try_spread(index: AudienceIndex, store: Store, version: bytes) -> list[Audience] | None:
+    """Do `spread`; return None if it needs an older version that is still being fetched."""
+    try:
+        return spread(index, store, version)
+    except NotAtHandError:
+        return None

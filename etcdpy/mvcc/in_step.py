@@ -73,7 +73,7 @@ class InStep:
         told, self._told, self._heard = self._told, {}, 0
         news = []
         for audience in told:
-            audience.since = revision
+            audience.since, audience.next = revision, revision + 1
             if audience.watchers:
                 news.append(News(audience, revision))
             audience.empty(revision + 1)

@@ -15,16 +15,18 @@ _DELETED: Final = b"\x08\x01"
 class News:
     """What some watchers have to hear: `events`, each as field 11 of a WatchResponse.
 
-    `revision` is for the header, and `since` is where these events begin.  Where `compacted` is not
-    0 there are none, and the watchers have ended: what was to come next is compacted up to there.
+    `revision` is for the header.  The events are all that the revisions `[since, until)` have for
+    these watchers.  Where `compacted` is not 0 there are none, and the watchers have ended: what
+    was to come next is compacted up to there.
     """
 
-    __slots__ = ("compacted", "events", "revision", "since", "watchers")
+    __slots__ = ("compacted", "events", "revision", "since", "until", "watchers")
 
     def __init__(self, audience: Audience, revision: int, compacted: int = 0) -> None:
         self.watchers: list[Watcher] = list(audience.watchers)
         self.revision = revision
         self.since = audience.since
+        self.until = audience.next
         self.events = audience.events
         self.compacted = compacted
 
@@ -40,9 +42,13 @@ def spread(index: AudienceIndex, store: Store, version: bytes) -> list[Audience]
         return found
     is_deleted = is_deletion(version)
     unwished = NO_DELETES if is_deleted else NO_PUTS
-    told = [audience for audience in found if not audience.wishes & unwished]
+    told, wishes = [], 0
+    for audience in found:
+        if not audience.wishes & unwished:
+            told.append(audience)
+            wishes |= audience.wishes
     plain = whole = b""
-    if any(audience.wishes & WITH_FORMER for audience in told):
+    if wishes & WITH_FORMER:
         whole = new_event(version, _former(store, version), is_deletion=is_deleted)
     for audience in told:
         event = whole
@@ -55,6 +61,8 @@ def spread(index: AudienceIndex, store: Store, version: bytes) -> list[Audience]
 
 def new_event(version: bytes, former: bytes | None, *, is_deletion: bool) -> bytes:
     """Return an event as field 11 of a WatchResponse; `former` is the version before it."""
+    if former is None and not is_deletion:
+        return b"\x5a" + varint(len(version)) + version
     parts = [_DELETED, version] if is_deletion else [version]
     if former is not None:
         parts += (b"\x1a", former[1:])

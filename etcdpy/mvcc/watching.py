@@ -83,12 +83,21 @@ class WatchHub:
             self._late = {}
 
     def catch_up(self, store: Store) -> None:
-        """Do a slice for those who are behind."""
+        """Do a slice for those who are behind.
+
+        Raises: whatever reading the history raises; call `abandon_catch_up` then.
+        """
         for watcher in self._behind.go_on(store, self._slice):
             watcher.since = store.revision + 1
             self._join(watcher, watcher.since)
         self._news += self._behind.news
         self._behind.news = []
+
+    def abandon_catch_up(self) -> list[Watcher]:
+        """Forget the watchers whose history could not be read, and return them to be failed."""
+        self._news += self._behind.news
+        self._behind.news = []
+        return self._behind.abandon_piece()
 
     def replace(self, former: Store, store: Store) -> None:
         """Go on with a received store: no position is lowered or raised."""

@@ -1,27 +1,24 @@
 """Subscription: one watch of a stream, as a position and no queue.
 
 While its client takes what it is sent, it is told of each revision.  Once some of that waits, it
-hears nothing, and remembers where it was; when all was taken it goes on from there, out of the
-history or, if that is gone, with the word that it is.
+hears nothing, and remembers where it was (see `blocked_watches`); when all was taken it goes on
+from there, out of the history or, if that is gone, with the word that it is.
 Source: spec/v3/watch.md sections 3 to 7.
 """
 
 from collections.abc import Iterator
 from typing import Final
 
-from etcdpy.http.http2.calls import Call
 from etcdpy.mvcc.audience import NO_DELETES, NO_PUTS, WITH_FORMER, Watcher
 from etcdpy.mvcc.news import News
 from etcdpy.pb import rpc_pb2
 from etcdpy.pb.interval import KeyInterval
 from etcdpy.pb.wire import number_field
 from etcdpy.v3.answers import PIECE_BYTES, Body, Versions
+from etcdpy.v3.blocked_watches import WAITING_BYTES_MAX, BlockedWatches
 from etcdpy.v3.calls import Desk
 from etcdpy.v3.watch_events import Notice, Teller
 
-#: So much may wait for a client that is told more: some single events, for others may have their
-#: turn on its connection.
-WAITING_BYTES_MAX: Final = 4 * 1024
 #: As the revision of a header: none.
 NO_REVISION: Final = 0
 
@@ -41,6 +38,7 @@ class Subscription:
     """
 
     __slots__ = (
+        "_blocked",
         "_call",
         "_desk",
         "_figures",
@@ -58,7 +56,7 @@ class Subscription:
 
     def __init__(
         self,
-        call: Call,
+        blocked: BlockedWatches,
         desk: Desk,
         teller: Teller,
         id_: int,
@@ -72,7 +70,8 @@ class Subscription:
         self.has_heard = False
         self.watcher: Watcher | None = None
         self._rests_at = 0  # the revision from which it goes on, 0 when it does not rest
-        self._call = call
+        self._blocked = blocked
+        self._call = blocked.call
         self._desk = desk
         self._teller = teller
         self._figures = desk.keys.figures
@@ -83,6 +82,19 @@ class Subscription:
     def is_current(self) -> bool:
         """Whether it has no history to hear, and no end."""
         return self.watcher is not None and self.watcher.is_in_step
+
+    def start(self, since: int) -> None:
+        """Start a new watch at a revision; 0 is the next one."""
+        store = self._desk.keys.store
+        is_in_history = since > 0 and since >= store.compacted
+        if is_in_history and self._blocked.gather(self, store.revision - since):
+            self._rest(since)
+        else:
+            self.listen(since)
+
+    def _rest(self, since: int) -> None:
+        self._rests_at = since
+        self._figures.resting_count += 1
 
     def listen(self, since: int) -> None:
         """Hear of everything from a revision on."""
@@ -95,6 +107,7 @@ class Subscription:
         self._count_end()
         self._take_rest()
         self._leave()
+        self._blocked.remove(self)
 
     def _count_end(self) -> None:
         if not self._is_over:
@@ -123,14 +136,22 @@ class Subscription:
 
     def hear(self, notice: Notice) -> None:
         """Pass on news, or rest."""
-        news = notice.news
         if self._call.waiting_bytes > WAITING_BYTES_MAX:
             self._leave()
-            self._rests_at = news.since
-            self._figures.resting_count += 1
-        elif news.compacted:
-            self.watcher = None
-            self._count_end()
+            self._rest(notice.news.since)
+            self._blocked.add(self, notice)
+        else:
+            self.deliver(notice)
+        if self._blocked.rereading:
+            self._blocked.end_rereading(self)
+
+    def deliver(self, notice: Notice) -> None:
+        """Send events, or the response that ends a watch on compacted history."""
+        news = notice.news
+        if self._rests_at:
+            self._rests_at = news.until
+        if news.compacted:
+            self.end()
             compacted = number_field(b"\x28", news.compacted)
             self.send(NO_REVISION, CANCELED + compacted)
         else:
@@ -145,8 +166,7 @@ class Subscription:
 
     def fail_by(self, error: Exception) -> None:
         """End the whole stream: its client would miss something."""
-        self._call.fail_by(error)
-        self._call.method.cut(self._call)
+        self._call.abort_by(error)
 
     # Messages
 

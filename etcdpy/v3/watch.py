@@ -5,6 +5,7 @@ Source: spec/v3/watch.md.
 
 import random
 from collections.abc import Callable
+from functools import partial
 from typing import Final
 
 from etcdpy.base.errors import EtcdError
@@ -16,6 +17,7 @@ from etcdpy.pb import rpc_pb2
 from etcdpy.pb.refusals import RefusedError
 from etcdpy.pb.requests import RangeRequest
 from etcdpy.pb.wire import MalformedError, number_field, sized
+from etcdpy.v3.blocked_watches import SLICE_WATCHES, BlockedWatches
 from etcdpy.v3.calls import Desk
 from etcdpy.v3.failures import NO_LEADER, failure_of, failure_to_read_on
 from etcdpy.v3.leaderless import Guard
@@ -56,17 +58,13 @@ class Watch(Method):
             self._desk.admit(call)
             stream = WatchStream(call, self._desk, self._teller, self._loop)
             call.state = stream
-            self._guard.add(call, lambda: self._lose_leader(call))
+            self._guard.add(call, partial(call.give_up, Code.UNAVAILABLE, NO_LEADER))
             if self._desk.users.is_enabled and self._desk.may_come(call):
                 stream.wait()
         try:
             _stream_of(call).take(parse(rpc_pb2.WatchRequest, message))
         except MalformedError as error:
-            self.cut(call)
             raise failure_to_read_on(error) from None
-        except Exception:
-            self.cut(call)
-            raise
 
     def end(self, call: Call) -> None:
         """Go on: events are told until the client cancels the call."""
@@ -78,10 +76,6 @@ class Watch(Method):
     def cut(self, call: Call) -> None:
         """Forget all watches of a call."""
         _stream_of(call).close()
-
-    def _lose_leader(self, call: Call) -> None:
-        self.cut(call)
-        call.fail(Code.UNAVAILABLE, NO_LEADER)
 
 
 def _stream_of(call: Call) -> "WatchStream":
@@ -98,6 +92,7 @@ class WatchStream:
         self._teller = teller
         self._loop = loop
         self._subscriptions: dict[int, Subscription] = {}
+        self._blocked = BlockedWatches(call, teller.turns, loop)
         self._next_id = 0
         self._timer: Timer | None = None
         self._held: list[rpc_pb2.WatchRequest] | None = None  # until the login is applied here
@@ -117,8 +112,7 @@ class WatchStream:
 
     def go_on(self) -> None:
         """Have the watches that rest go on."""
-        for subscription in list(self._subscriptions.values()):
-            subscription.go_on()
+        self._blocked.resume()
 
     def wait(self) -> None:
         """Do nothing before all is applied that was done until now.  Raises: RpcError."""
@@ -131,16 +125,21 @@ class WatchStream:
     def _take_held(self) -> None:
         """Do what had to wait."""
         held, self._held = self._held or [], None
-        for request in held:
-            self.take(request)
+        try:
+            for request in held:
+                self.take(request)
+        except Exception as error:  # the watches that it has created have to end too
+            self._call.abort_by(error)
 
     def close(self) -> None:
-        """End all watches."""
-        for subscription in self._subscriptions.values():
-            subscription.end()
-        self._subscriptions.clear()
+        """End all watches, in slices; the call has ended and sends nothing of them any more."""
+        subscriptions, self._subscriptions = self._subscriptions, {}
+        self._blocked.close()
+        if subscriptions:
+            self._desk.turns.add(_Closing(subscriptions))
         if self._timer is not None:
             self._timer.cancel()
+            self._timer = None
 
     @property
     def _revision(self) -> int:
@@ -160,10 +159,10 @@ class WatchStream:
             self._refuse(DUPLICATE)
             return
         id_ = request.watch_id or self._take_id()
-        subscription = Subscription(self._call, self._desk, self._teller, id_, request)
+        subscription = Subscription(self._blocked, self._desk, self._teller, id_, request)
         self._subscriptions[id_] = subscription
         subscription.send(self._revision, CREATED)
-        subscription.listen(request.start_revision)
+        subscription.start(request.start_revision)
         if request.progress_notify and self._timer is None:
             self._look_later()
 
@@ -193,15 +192,18 @@ class WatchStream:
 
     def _when_told(self, tell: Callable[[int], None]) -> None:
         """Call `tell` with a revision up to which each current watch has been told all."""
-        revision, current = self._revision, self._current()
+        self._teller.when_told(partial(self._tell_if_same, tell, self._revision, self._current()))
 
-        def go_on() -> None:
+    def _tell_if_same(
+        self, tell: Callable[[int], None], revision: int, current: set[Watcher | None]
+    ) -> None:
+        try:
             if self._current() <= current:
                 tell(revision)
             else:  # one has caught up meanwhile, and its history waits behind this
                 self._when_told(tell)
-
-        self._teller.when_told(go_on)
+        except Exception as error:  # a boundary: the dispatcher serves all other streams too
+            self._call.abort_by(error)
 
     def _current(self) -> set[Watcher | None]:
         return {each.watcher for each in self._subscriptions.values() if each.is_current}
@@ -218,8 +220,8 @@ class WatchStream:
 
     def _look(self) -> None:
         """Tell those of progress who want to hear of it, and have heard nothing else."""
-        self._when_told(self._tell_each)
         self._look_later()
+        self._when_told(self._tell_each)
 
     def _tell_each(self, revision: int) -> None:
         for subscription in self._subscriptions.values():
@@ -227,3 +229,16 @@ class WatchStream:
                 if subscription.is_current and not subscription.has_heard:
                     subscription.send(revision)
                 subscription.has_heard = False
+
+
+class _Closing:
+    """The watches of a stream that has ended: to end 100,000 at once takes half a second."""
+
+    def __init__(self, subscriptions: dict[int, Subscription]) -> None:
+        self._subscriptions = subscriptions
+
+    def step(self) -> bool:
+        """End some of them, and return whether there are more."""
+        for _ in range(min(SLICE_WATCHES, len(self._subscriptions))):
+            self._subscriptions.popitem()[1].end()
+        return bool(self._subscriptions)

@@ -6,14 +6,19 @@ them meanwhile is told in one message.  News that wait are bounded: beyond that 
 to the history, from which it hears many revisions at once.
 """
 
+import logging
 from collections import deque
 from collections.abc import Callable
 from typing import Final, Protocol
 
+from etcdpy.base.grpc_codes import Code
+from etcdpy.http.http2.methods import RpcError
 from etcdpy.mvcc.audience import Watcher
 from etcdpy.mvcc.machine import Keys
 from etcdpy.mvcc.news import News
 from etcdpy.v3.turns import Turns
+
+log = logging.getLogger("etcdpy.etcdserver")
 
 #: So many watchers are told between two looks at the clock.
 TOLD_AT_ONCE: Final = 16
@@ -28,10 +33,11 @@ NEWS_MAX: Final = 100
 class Notice:
     """News on their way: `told` of the watchers have had their turn."""
 
-    __slots__ = ("_body", "news", "size_bytes", "told")
+    __slots__ = ("_body", "is_history", "news", "size_bytes", "told")
 
-    def __init__(self, news: News) -> None:
+    def __init__(self, news: News, *, is_history: bool) -> None:
         self.news = news
+        self.is_history = is_history
         self.size_bytes = sum(map(len, news.events))
         self.told = 0
         self._body = b""
@@ -56,6 +62,7 @@ class Notice:
             return False
         news.events += later.news.events
         news.revision = later.news.revision
+        news.until = later.news.until
         self.size_bytes = size_bytes
         return True
 
@@ -81,7 +88,7 @@ class Teller:
     def __init__(self, keys: Keys, turns: Turns) -> None:
         """`turns` are for this alone: who asks for a million keys does not delay an event."""
         self._keys = keys
-        self._turns = turns
+        self.turns = turns
         self._queue: deque[Notice | Callable[[], None]] = deque()
         self._figures = keys.figures
         self._is_at_work = False
@@ -97,7 +104,10 @@ class Teller:
         self._keys.hub.leave(watcher)
 
     def when_told(self, action: Callable[[], None]) -> None:
-        """Do something once everybody has been told all that has happened until now."""
+        """Do something once everybody has been told all that has happened until now.
+
+        `action` handles its own errors.
+        """
         if self._queue:
             self._queue.append(action)
         else:
@@ -105,24 +115,47 @@ class Teller:
 
     def wake(self) -> None:
         """Pass on what there is to tell, now or as soon as there is time."""
-        self._take_news()
+        self._take_news(is_history=False)
         if not self._is_at_work and (self._queue or self._keys.hub.is_behind):
             self._is_at_work = True
-            self._turns.add(self)
+            self.turns.add(self)
 
     def step(self) -> bool:
         """Do a slice, and tell whether there is more."""
         hub = self._keys.hub
         self._tell_some()
-        if hub.is_behind and len(self._queue) < NEWS_MAX:
-            hub.catch_up(self._keys.store)
-            self._take_news()
+        if hub.is_behind and self._may_read_on():
+            self._catch_up()
         self._is_at_work = bool(self._queue) or hub.is_behind
         return self._is_at_work
 
-    def _take_news(self) -> None:
+    def _may_read_on(self) -> bool:
+        """Return whether to read more history.
+
+        Not while history is being sent: its watchers may block, and would drop what was read ahead.
+        """
+        if not self._queue:
+            return True
+        first = self._queue[0]
+        return len(self._queue) < NEWS_MAX and not (isinstance(first, Notice) and first.is_history)
+
+    def _catch_up(self) -> None:
+        """Read a slice of history; if that fails, end the streams that would miss events."""
+        hub = self._keys.hub
+        try:
+            hub.catch_up(self._keys.store)
+        except Exception as error:  # a boundary: all other watches of the member go on
+            log.exception("failed to read the history; ending the watch streams that need it")
+            # Clients retry on this code, from the last revision that they have received.
+            failure = RpcError(Code.UNAVAILABLE, f"etcdserver: failed to read the history: {error}")
+            for watcher in hub.abandon_catch_up():
+                listener: Listener = watcher.owner  # type: ignore[assignment]
+                listener.fail_by(failure)
+        self._take_news(is_history=True)
+
+    def _take_news(self, *, is_history: bool) -> None:
         for news in self._keys.hub.take_news():
-            notice = Notice(news)
+            notice = Notice(news, is_history=is_history)
             last = self._queue[-1] if self._queue else None
             if not isinstance(last, Notice) or not last.take_along(notice):
                 self._queue.append(notice)

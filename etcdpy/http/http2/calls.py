@@ -78,7 +78,7 @@ class Call:
         self.stream = stream
         self.head = head
         self.method = method
-        self.state: object = None  # the service's own
+        self.state: object = None  # the service's own; dropped at the end, as it refers back here
         self.window = sender.initial_window
         self.received_bytes = 0  # since the stream's window was opened last
         self.has_message = False
@@ -112,7 +112,7 @@ class Call:
             if self.method.is_stream and not self.is_over:
                 self.method.end(self)
         except Exception as error:
-            self.fail_by(error)
+            self.abort_by(error)
 
     def take_data(self, data: bytes, *, is_last: bool) -> None:
         """Take a part of the client's messages."""
@@ -154,7 +154,7 @@ class Call:
                     self.figures.received += 1
                     self.method.take(self, message)
         except Exception as error:
-            self.fail_by(error)
+            self.abort_by(error)
         sender.unread_bytes -= before_bytes - reader.unread_bytes
 
     def _reopen(self) -> None:
@@ -172,13 +172,13 @@ class Call:
         try:
             self._end_input(0)
         except Exception as error:
-            self.fail_by(error)
+            self.abort_by(error)
 
     def _end_input(self, left_bytes: int) -> None:
         if self.method.is_stream and not left_bytes:
             self.method.end(self)
         elif not self.has_message or self.method.is_stream:
-            self.fail(Code.UNKNOWN, "unexpected EOF" if left_bytes else "EOF")
+            self.give_up(Code.UNKNOWN, "unexpected EOF" if left_bytes else "EOF")
 
     # What the client gets
 
@@ -201,6 +201,7 @@ class Call:
         if self.is_over:
             return
         self.is_over = True
+        self.state = None
         self.figures.sent += 1
         self.figures.finish(self.began_ns)
         sender.window -= size + 5
@@ -279,6 +280,13 @@ class Call:
             log.error("a call failed: %s", self.head.path, exc_info=error)
             self.fail(Code.INTERNAL, "internal error")
 
+    def abort_by(self, error: Exception) -> None:
+        """Do what `fail_by` does, and have the method cancel what it has begun for the call."""
+        state = self.state
+        self.fail_by(error)
+        if state is not None:
+            self._tell_method(state)
+
     def _begin_block(self) -> bytes:
         head = self.head
         if head.is_usual:
@@ -333,6 +341,7 @@ class Call:
         if not self.is_input_over:  # the client need not send the rest
             sender.put(frames.reset(self.stream, frames.NO_ERROR))
         self.is_over = True
+        self.state = None
         sender.calls.pop(self.stream, None)
         self._forget()
 
@@ -370,7 +379,7 @@ class Call:
         try:
             self.method.resume(self)
         except Exception as error:
-            self.fail_by(error)
+            self.abort_by(error)
         if self._reader is not None and not self.is_over:
             self._take_messages()
             self._reopen()
@@ -399,22 +408,26 @@ class Call:
                 self.figures.fail(Code.CANCELED, self.began_ns)
             self.sender.calls.pop(self.stream, None)
             self._forget()
-            self._tell_method()
+            self._tell_method(self.state)
 
     def give_up(self, code: int, text: str) -> None:
         """End the call with an error that its method does not know of."""
         if not self.is_over:
+            state = self.state
             self.fail(code, text)
-            self._tell_method()
+            self._tell_method(state)
 
-    def _tell_method(self) -> None:
+    def _tell_method(self, state: object) -> None:
         """Tell the method that nobody waits any more, if it knows of the call."""
         if not self.has_message:
             return
+        self.state = state  # the method finds it there once more
         try:
             self.method.cut(self)
         except Exception as error:  # others are to be cut as well
             log.error("a call was not given up: %s", self.head.path, exc_info=error)
+        if self.is_over:
+            self.state = None
 
     def _forget(self) -> None:
         """Give back what the connection counts of this call."""

@@ -9,11 +9,12 @@ Source: spec/v3/rpc.md sections 4 and 5.
 import asyncio
 import logging
 import socket
+from functools import partial
 from typing import Final
 
 from etcdpy.http.acceptor import Arrival
 from etcdpy.http.http2 import frames
-from etcdpy.http.http2.calls import STREAM_WINDOW
+from etcdpy.http.http2.calls import STREAM_WINDOW, Call
 from etcdpy.http.http2.fields import FIELDS_BYTES_MAX
 from etcdpy.http.http2.frames import NO_STREAM, ConnectionFault
 from etcdpy.http.http2.reader import CONNECTION_WINDOW, LEAVING, FrameReader
@@ -27,6 +28,9 @@ log = logging.getLogger("etcdpy.etcdserver.api.v2http")
 #: pass them.
 UNSENT_BYTES_MAX: Final = 128 * 1024
 _TCP_NOTSENT_LOWAT: Final = 25  # Linux's number, which Python has no name for before 3.12
+
+#: Calls of a lost connection that are cancelled in one event loop iteration: a few milliseconds.
+CUT_AT_ONCE_MAX: Final = 500
 
 _PING: Final = b"\x00\x00\x08\x06\x00\x00\x00\x00\x00"
 #: What a ping of ours carries that asks for a sign of life.
@@ -124,9 +128,15 @@ class Connection:
         self._sender.transport = None
         if self._stall_watch is not None:
             self._stall_watch.end()
-        for call in list(self._sender.calls.values()):
-            call.cut()
+        self._cut_calls(list(self._sender.calls.values()))
         self._server.connection_lost(self)
+
+    def _cut_calls(self, calls: list[Call]) -> None:
+        """Cancel the calls of a lost connection, of which there can be 100,000, in slices."""
+        for _ in range(min(len(calls), CUT_AT_ONCE_MAX)):
+            calls.pop().cut()
+        if calls:
+            self._server.soon(partial(self._cut_calls, calls))
 
     def pause_writing(self) -> None:
         """Hear that the client does not read: it is asked for nothing more until it does."""

@@ -12,7 +12,8 @@ from etcdpy.mvcc.slices import Slice
 from etcdpy.mvcc.store import Store
 from etcdpy.mvcc.version import read_version
 from etcdpy.mvcc.watching import WatchHub
-from etcdpy.v3.subscriptions import WAITING_BYTES_MAX, Subscription
+from etcdpy.v3.blocked_watches import WAITING_BYTES_MAX
+from etcdpy.v3.subscriptions import Subscription
 from etcdpy.v3.watch_events import Notice, Teller
 from tests.simulation.mutants.harness import Patches, keys_mutant
 
