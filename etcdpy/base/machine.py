@@ -36,6 +36,19 @@ class Progress(Enum):
 UNFINISHED = Progress.UNFINISHED
 
 
+class Verifier(Protocol):
+    """Checks that rows read back from a file are complete, without building a state from them.
+
+    It shares nothing with the machine, so a thread can run it.
+    """
+
+    def check(self, rows: Sequence[Row], /) -> None:
+        """Check the next rows.  Raises: ContentError."""
+
+    def finish(self) -> None:
+        """Check that no row is missing.  Raises: ContentError."""
+
+
 class Capture(Protocol):
     """One taking of all rows of a machine's state; at most one at a time, ended by `close`.
 
@@ -54,6 +67,9 @@ class Capture(Protocol):
 
     def last_rows(self) -> Iterator[Row]:
         """Yield what is left, lazily."""
+
+    def verifier(self) -> Verifier:
+        """Return a verifier for the state as it is now: call it right after `last_rows`."""
 
     def close(self) -> None:
         """End it, whether all rows were taken or not."""

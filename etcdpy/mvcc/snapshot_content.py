@@ -3,8 +3,9 @@
 Rows hold versions as they lie in memory, many in a row, and come in this order:
 
     START     format version, `first`: the revision from which on all changes follow
-    VERSIONS  those that live at `first` and are older, by key; their places in their revisions, or
-              None where each was its revision's first change
+    VERSIONS  those that live at `first` (at `first - 1` if that is the compacted revision) and are
+              older, by key; their places in their revisions, or None where each was its revision's
+              first change
     CHANGES   versions from `first` on, in the order in which they were made
     LEASES    of each: id, time to live, index of the entry that granted it, what is left of it
     USERS     users and roles, as `users` tells them; no such row where there were never any
@@ -17,16 +18,17 @@ what a later compaction has made superfluous is swept by whoever has the store. 
 format version are a disk format: a new meaning takes a new number.
 """
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from enum import IntEnum
 from itertools import chain
+from typing import NamedTuple
 
-from etcdpy.base.errors import FatalError
+from etcdpy.base.errors import ContentError, FatalError
 from etcdpy.base.machine import Row
 from etcdpy.mvcc.archive import NotAtHandError
 from etcdpy.mvcc.compaction import Sweeper
 from etcdpy.mvcc.store import RECENT_REVISIONS, Store
-from etcdpy.mvcc.version import key_of, mod_revision
+from etcdpy.mvcc.version import key_of, mod_revision, read_marks
 
 FORMAT_VERSION = 1
 
@@ -68,7 +70,8 @@ class Capture:
     def __init__(self, store: Store, sweeper: Sweeper) -> None:
         self._store = store
         self._sweeper = sweeper
-        self._first = 0  # the revision that is kept, once it is
+        self._first = 0  # the first revision whose changes are written, once it is chosen
+        self._base = 0  # the oldest readable revision, pinned while `_first` is set
         self._next_key: bytes | None = b""  # of the versions that lived at it
         self._next = 0  # of the revisions whose changes are told
         self._version_count = 0
@@ -87,7 +90,7 @@ class Capture:
     def close(self) -> None:
         """End it, whether all rows were taken or not."""
         if self._first:
-            self._store.unpin(self._first)
+            self._store.unpin(self._base)
             self._first = 0
 
     def moving_rows(self) -> Iterator[Row]:
@@ -97,7 +100,9 @@ class Capture:
             yield (PAUSE,)
         if not self._first:
             self._first = self._next = self._store.first
-            self._store.pin(self._first)
+            # A restore can compact at a revision without changes, which is still readable.
+            self._base = self._first - (self._store.compacted == self._first - 1)
+            self._store.pin(self._base)
             yield (START, FORMAT_VERSION, self._first)
         while self._next_key is not None:
             yield from self._versions(self._next_key)
@@ -134,11 +139,26 @@ class Capture:
         counts = (self._version_count, self._change_count, len(leases))
         yield (END, store.revision, store.compacted, *counts)
 
+    def verifier(self) -> "Verifier":
+        """Return a verifier for the store as it is now."""
+        store = self._store
+        return Verifier(
+            Totals(
+                store.revision,
+                len(store.living),
+                self._version_count + self._change_count,
+                len(store.leases),
+                len(store.users.records()),
+                len(store.alarms.active),
+            ),
+            has_replaced_versions=self._base < self._first,
+        )
+
     def _versions(self, low: bytes) -> Iterator[Row]:
         """Yield some of what lived at the first revision and is older."""
         store, first = self._store, self._first
         try:
-            page = store.page(low, None, first, ROW_VERSIONS_MAX)
+            page = store.page(low, None, self._base, ROW_VERSIONS_MAX)
         except NotAtHandError:
             yield (PAUSE,)
             return  # the same again
@@ -162,6 +182,76 @@ class Capture:
         for part in _parts(chain.from_iterable(changes)):
             self._change_count += len(part)
             yield (CHANGES, part)
+
+
+class Totals(NamedTuple):
+    """What a store holds, and what the rows of its snapshot must add up to."""
+
+    revision: int
+    live_keys: int
+    versions: int
+    leases: int
+    auth_records: int
+    alarms: int
+
+
+class Verifier:
+    """Checks rows for gaps in the revisions and against the store's totals."""
+
+    def __init__(self, expected: Totals, *, has_replaced_versions: bool) -> None:
+        """`has_replaced_versions`: VERSIONS rows can hold keys that the first revision changes."""
+        self._has_replaced_versions = has_replaced_versions
+        self._expected = expected
+        self._counts = [0] * len(RowKind)  # of the items in the rows of each kind
+        self._first = 0
+        self._revision = 0
+        self._live_count = 0
+        # The versions that the first revision replaced may not be in the snapshot, so its changes
+        # can't be counted by their version numbers.
+        self._live_in_first: set[bytes] = set()
+
+    def check(self, rows: Sequence[Row], /) -> None:
+        """Check the next rows.  Raises: ContentError at a gap in the revisions."""
+        for row in rows:
+            kind = row[0]
+            self._counts[kind] += 1 if kind in (START, END, PAUSE) else len(row[1])
+            if kind == START:
+                self._first, self._revision = row[2], row[2] - 1
+            elif kind == CHANGES:
+                self._check_changes(row[1])
+            elif kind == VERSIONS and self._has_replaced_versions:
+                self._live_in_first.update(map(key_of, row[1]))
+            elif kind == VERSIONS:
+                self._live_count += len(row[1])
+
+    def _check_changes(self, changes: Sequence[bytes]) -> None:
+        for version in changes:
+            key, revision, number, _ = read_marks(version)
+            if not 0 <= revision - self._revision <= 1:
+                raise ContentError(f"revision {revision} follows revision {self._revision}")
+            self._revision = revision
+            if revision != self._first:
+                self._live_count += (number == 1) - (number == 0)
+            elif number:
+                self._live_in_first.add(key)
+            else:
+                self._live_in_first.discard(key)
+
+    def finish(self) -> None:
+        """Raise ContentError unless the rows add up to the store's totals."""
+        counts = self._counts
+        if (counts[START], counts[END]) != (1, 1):
+            raise ContentError("the first or the last row of the v3 store is missing")
+        found = Totals(
+            self._revision,
+            len(self._live_in_first) + self._live_count,
+            counts[VERSIONS] + counts[CHANGES],
+            counts[LEASES],
+            counts[USERS],
+            counts[ALARMS],
+        )
+        if found != self._expected:
+            raise ContentError(f"the v3 store has {self._expected}, but the snapshot has {found}")
 
 
 def _parts(versions: Iterable[bytes]) -> Iterator[list[bytes]]:

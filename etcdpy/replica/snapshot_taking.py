@@ -2,8 +2,9 @@
 
 The order is the promise: rows are gathered on the loop, in short slices between which
 the machines go on changing, and written meanwhile; with what changed since, taken in one turn, they
-are the states at that turn's applied index; a thread syncs, renames and reads the file back; only
-then is the log compacted, to a tail for followers that lag a little, and are old files removed.
+are the states at that turn's applied index; a thread syncs the file, reads it back, verifies its
+content and renames it; only then is the log compacted, to a tail for followers that lag a little,
+and are old files removed.
 Source: spec/v2/cluster.md section 5.
 """
 
@@ -11,15 +12,17 @@ import asyncio
 import logging
 import time
 from collections.abc import Callable, Mapping, Sequence
+from functools import partial
 from typing import Any, NamedTuple
 
-from etcdpy.base.errors import EtcdError, FatalError
+from etcdpy.base.errors import ContentError, EtcdError, FatalError
 from etcdpy.base.histograms import DISK_BUCKETS, Histogram
-from etcdpy.base.machine import Capture, Machine
+from etcdpy.base.machine import Capture, Machine, Verifier
 from etcdpy.consensus.driver import Driver
 from etcdpy.consensus.messages import SnapshotMeta
 from etcdpy.replica.spool import Spool
 from etcdpy.store.snapshot_file import PackedRows, Packer
+from etcdpy.store.snapshot_reader import SnapshotReader
 from etcdpy.store.storage import Storage
 
 log = logging.getLogger("etcdpy.etcdserver")
@@ -73,6 +76,7 @@ class Snapshotter:
         self._end_member = fail
         self._last_index = 0  # of the newest one, as far as is known here
         self._last_bytes = 0  # its file
+        self._retry_index = 0  # none is due up to here, after one has failed its verification
         self._is_on = False  # not before `start`, not after a failure
         self._task: asyncio.Task[None] | None = None
         self.durations = Histogram.of_durations(DISK_BUCKETS)  # of whole snapshots
@@ -84,7 +88,7 @@ class Snapshotter:
 
     def note_applied(self, applied: int) -> None:
         """Begin a snapshot if one is due; called while a batch is being applied."""
-        if not self._is_on or self._task is not None:
+        if not self._is_on or self._task is not None or applied <= self._retry_index:
             return
         if self._is_due(applied):
             # Not at once: the batch's own bookkeeping comes first.
@@ -165,11 +169,24 @@ class Snapshotter:
                 await spool.abort()
                 return None
             last_blocks = _pack_last_rows(captures)
+            verify = _verification_of(captures)
             self.packing_durations.observe(time.perf_counter_ns() - began_ns)
         finally:
             for capture in captures.values():
                 capture.close()
-        await spool.finish(last_blocks, meta)
+        try:
+            await spool.finish(last_blocks, meta, verify)
+        except ContentError as error:
+            # The state in memory and the log are intact, so the member can keep serving.
+            log.error(
+                "discarded the snapshot at index %d because it is incomplete; the log is kept"
+                " and grows until a snapshot succeeds: %s",
+                meta.index,
+                error,
+            )
+            self._retry_index = meta.index + self._counts.between
+            await spool.abort()
+            return None
         return meta
 
     async def _find_place(self) -> SnapshotMeta | None:
@@ -224,7 +241,7 @@ def write_at_once(
 ) -> None:
     """Write a snapshot of machines that nobody uses yet.  Blocking.
 
-    Raises: FatalError if the disk refused.
+    Raises: FatalError if the disk refused, or if the file is incomplete.
     """
     writer = storage.begin_snapshot()
     captures = {machine.number: machine.capture() for machine in machines}
@@ -237,9 +254,23 @@ def write_at_once(
         writer.write_packed(packer.end())
     for block in _pack_last_rows(captures):
         writer.write_packed(block)
+    verify = _verification_of(captures)
     for capture in captures.values():
         capture.close()
-    writer.finish(meta, level)
+    writer.finish(meta, level, verify)
+
+
+def _verification_of(captures: Mapping[int, Capture]) -> Callable[[SnapshotReader], None]:
+    """Return the check of a file against the states at their last rows, for any thread."""
+    return partial(_verify, {number: capture.verifier() for number, capture in captures.items()})
+
+
+def _verify(verifiers: Mapping[int, Verifier], reader: SnapshotReader) -> None:
+    """Read all of a file.  Raises: ContentError if rows are missing; FatalError for the disk."""
+    for number, rows in reader.rows():
+        verifiers[number].check(rows)
+    for verifier in verifiers.values():
+        verifier.finish()
 
 
 def _pack_last_rows(captures: Mapping[int, Capture]) -> list[PackedRows]:

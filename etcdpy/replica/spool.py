@@ -5,10 +5,12 @@ v2's header.  What that release may read is kept until then.
 """
 
 import asyncio
+from collections.abc import Callable
 
 from etcdpy.base.levels import V2
 from etcdpy.consensus.messages import SnapshotMeta
 from etcdpy.store.snapshot_file import PackedRows
+from etcdpy.store.snapshot_reader import SnapshotReader
 from etcdpy.store.snapshot_writer import SnapshotWriter
 from etcdpy.store.storage import Storage
 
@@ -29,12 +31,19 @@ class Spool:
         else:
             await asyncio.to_thread(self._write, [rows], None)
 
-    async def finish(self, last: list[PackedRows], meta: SnapshotMeta) -> None:
-        """Take the last blocks, and make it a snapshot.  The first of them is a header alone."""
+    async def finish(
+        self, last: list[PackedRows], meta: SnapshotMeta, verify: Callable[[SnapshotReader], None]
+    ) -> None:
+        """Take the last blocks, and make it a snapshot.  The first of them is a header alone.
+
+        Raises: ContentError from `verify`, which reads the file back; then call `abort`.
+        """
         header, *others = last
         blocks = [header, *self._kept, *others]
         first_meta = meta if self._level == V2 else None
-        await asyncio.to_thread(lambda: self._write(blocks, first_meta).finish(meta, self._level))
+        await asyncio.to_thread(
+            lambda: self._write(blocks, first_meta).finish(meta, self._level, verify)
+        )
 
     async def abort(self) -> None:
         """Give it up."""

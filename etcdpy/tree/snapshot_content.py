@@ -18,8 +18,11 @@ idempotent: whatever the walk has seen of a path that changed is corrected, and 
 change was seen as it is.  So rows and changes together are exactly the tree at the last row.
 """
 
-from collections.abc import Iterator
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from operator import itemgetter
 
+from etcdpy.base.errors import ContentError
 from etcdpy.base.machine import Row
 from etcdpy.tree.event import REMOVALS, Event, NodeView
 from etcdpy.tree.node import walk
@@ -85,6 +88,10 @@ class Capture:
             yield (EVENT, event.action, _flat(event.node), prev, event.index, event.is_refresh)
         yield (END, self._node_count, self._change_count, len(history))
 
+    def verifier(self) -> "Verifier":
+        """Return a verifier for all rows that were yielded."""
+        return Verifier((1, self._node_count, self._change_count, len(self._tree.history), 1))
+
     def _changes(self) -> Iterator[Row]:
         """Yield what is now at each path of the journal's first events, and take them out.
 
@@ -110,6 +117,30 @@ class Capture:
             self._change_count += 1
             modified, created = node.modified_index, node.created_index
             yield (PLACED, path, value, modified, created, node.expiration_ns)
+
+
+class Verifier:
+    """Counts the rows of each kind, as `base.machine.Verifier` describes it."""
+
+    def __init__(self, expected: tuple[int, ...]) -> None:
+        """`expected` are the numbers of headers, nodes, changes, events and end rows."""
+        self._expected = expected
+        self._counts: Counter[int] = Counter()
+
+    def check(self, rows: Sequence[Row], /) -> None:
+        """Count the next rows."""
+        self._counts.update(map(itemgetter(0), rows))
+
+    def finish(self) -> None:
+        """Raise ContentError if a row is missing."""
+        counts = self._counts
+        changes = counts[REMOVED] + counts[PLACED]
+        found = (counts[HEADER], counts[NODE], changes, counts[EVENT], counts[END])
+        if found != self._expected:
+            raise ContentError(
+                f"the v2 store has {self._expected} headers, nodes, changes, events and end rows,"
+                f" but the snapshot has {found}"
+            )
 
 
 def _with_ancestors(paths: set[bytes]) -> set[bytes]:

@@ -20,6 +20,7 @@ from etcdpy.mvcc.snapshot_content import (
     ROW_VERSIONS_MAX,
     START,
     VERSIONS,
+    RowKind,
 )
 from etcdpy.mvcc.version import new_deletion, new_version
 from etcdpy.pb.requests import CompactionRequest, DeleteRangeRequest, PutRequest
@@ -39,9 +40,13 @@ def rows_of(session: Session, meanwhile: Callable[[], None] = lambda: None) -> l
     rows = [next(moving)]
     meanwhile()
     rows += [*moving, *capture.moving_rows(), *capture.last_rows()]
+    verifier = capture.verifier()
     capture.close()
     capture.close()
-    return [tuple(msgpack.unpackb(msgpack.packb(row))) for row in rows]
+    rows = [tuple(msgpack.unpackb(msgpack.packb(row))) for row in rows]
+    verifier.check(rows)
+    verifier.finish()
+    return rows
 
 
 def restored(rows: list[Row]) -> Keys:
@@ -180,3 +185,17 @@ def test_what_is_no_row_of_a_store_is_refused(place: int, row: Row, reason: str)
     rows[place] = row
     with pytest.raises(ContentError, match=reason):
         restored(rows)
+
+
+def test_the_verifier_notices_each_row_that_is_missing() -> None:
+    session = filled()
+    session.keys.store.users.note_change()
+    session.keys.store.alarms.active.add((1, 1))
+    capture = session.keys.capture()
+    rows = [row for row in (*capture.moving_rows(), *capture.last_rows()) if row[0] != PAUSE]
+    assert {row[0] for row in rows} == set(RowKind) - {PAUSE}
+    for missing in range(len(rows)):
+        verifier = capture.verifier()
+        with pytest.raises(ContentError):  # noqa: PT012
+            verifier.check(rows[:missing] + rows[missing + 1 :])
+            verifier.finish()

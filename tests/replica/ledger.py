@@ -120,8 +120,24 @@ class LedgerCapture:
         yield (len(notes),)
         yield from notes
 
+    def verifier(self) -> "LedgerVerifier":
+        return LedgerVerifier(1 + len(self._notes()))
+
     def close(self) -> None:
         pass
+
+
+class LedgerVerifier:
+    """Counts the rows."""
+
+    def __init__(self, row_count: int) -> None:
+        self._left = row_count
+
+    def check(self, rows: Sequence[Row], /) -> None:
+        self._left -= len(rows)
+
+    def finish(self) -> None:
+        assert not self._left
 
 
 class LedgerRestorer:

@@ -10,6 +10,7 @@ import pytest
 from etcdpy.base.errors import FatalError
 from etcdpy.consensus.driver import Driver
 from etcdpy.consensus.messages import ConfState, HardState, SnapshotMeta
+from etcdpy.replica import snapshot_taking
 from etcdpy.replica.snapshot_restore import restore
 from etcdpy.replica.snapshot_taking import REST_S, Counts, Snapshotter
 from etcdpy.store.wal import Limits
@@ -335,5 +336,23 @@ def test_a_disk_that_refuses_ends_the_member() -> None:
         ]
         rig.driver.places = lambda: SnapshotMeta(10, 1, CONF)
         assert await rig.take() == SnapshotMeta()  # not after a failure
+
+    run(test)
+
+
+@pytest.mark.interpreted
+def test_an_incomplete_snapshot_is_discarded_and_the_log_kept(
+    monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    pack = snapshot_taking._pack_last_rows
+    monkeypatch.setattr(snapshot_taking, "_pack_last_rows", lambda each: pack(each)[1:])
+
+    async def test(rig: Rig) -> None:
+        assert await rig.take() == SnapshotMeta()
+        assert await rig.take() == SnapshotMeta()
+        assert caplog.text.count("discarded the snapshot at index 10") == 1
+        assert rig.storage.snapshots.listing() == ([], [], [])
+        assert rig.storage.first_index() == 1
+        assert not rig.fatal
 
     run(test)
