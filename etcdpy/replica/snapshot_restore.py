@@ -6,6 +6,7 @@ from typing import Any
 from etcdpy.base.collector import collector_at_rest
 from etcdpy.base.errors import ContentError
 from etcdpy.base.machine import Restorer, Row
+from etcdpy.store.snapshot_file import DroppedRowFinder
 
 #: What makes a machine's state from its rows, by the machine's number.
 Restorers = Mapping[int, Callable[[], Restorer]]
@@ -18,8 +19,10 @@ def restore(rows: Iterable[tuple[int, list[Row]]], restorers: Restorers) -> dict
         whatever reading them raises.
     """
     begun: dict[int, Restorer] = {}
+    finder = DroppedRowFinder()
     with collector_at_rest():
         for number, some in rows:
+            finder.note(number, len(some))
             restorer = begun.get(number)
             if restorer is None:
                 if number not in restorers:
@@ -31,4 +34,6 @@ def restore(rows: Iterable[tuple[int, list[Row]]], restorers: Restorers) -> dict
             feed = restorer.feed
             for row in some:
                 feed(row)
+        if finder.position is not None:
+            raise ContentError("the snapshot lacks a row that an earlier release dropped")
         return {number: restorer.finish() for number, restorer in begun.items()}

@@ -25,7 +25,7 @@ from etcdpy.clustering.identity import derive_cluster_id, derive_member_id
 from etcdpy.consensus.membership import bootstrap_entries, bootstrap_hard_state
 from etcdpy.mvcc import machine as keys_machine
 from etcdpy.mvcc.snapshot_restore import Restorer as KeysRestorer
-from etcdpy.replica.snapshot_restore import Restorers, restore
+from etcdpy.replica.snapshot_restore import Restorers
 from etcdpy.settings.config import Config
 from etcdpy.startup.discovery import find_cluster, join_cluster
 from etcdpy.startup.domain import find_founders
@@ -36,6 +36,7 @@ from etcdpy.startup.joining import (
     find_running_cluster,
     is_bootstrapped,
 )
+from etcdpy.startup.loading import load
 from etcdpy.startup.recovering import force_new_cluster
 from etcdpy.startup.resolving import find_difference, resolve_deadline
 from etcdpy.store.datadir import DataDir
@@ -300,14 +301,13 @@ async def _restart(config: Config, data_dir: DataDir, limits: Limits) -> StartUp
             data_dir.wal_path,
         )
     with collector_at_rest():
-        recovered = Storage.recover(data_dir, limits)
+        recovered, states = load(data_dir, limits, restorers_of(data_dir))
     storage = recovered.storage
     identity = Identity.decode(recovered.metadata, data_dir)
     _, meta = storage.initial_state()
     if storage.last_index() == 0 and not identity.is_joiner:
         # Killed between the creation of the log and its first entries: nobody was answered yet.
         write_founders(storage, await _plan_again(config, identity, data_dir))
-    states = restore(recovered.rows, restorers_of(data_dir))
     tree = states.pop(tree_machine.NUMBER) if meta.index else Tree()
     if config.force_new_cluster:
         force_new_cluster(storage, tree, identity.member_id)

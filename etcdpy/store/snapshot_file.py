@@ -53,6 +53,33 @@ class Damage(Exception):
     """A snapshot file that cannot be used, and why: the message names the offset."""
 
 
+class DroppedRowFinder:
+    """Recognises a snapshot from which a release up to dc9be8a dropped a row.
+
+    Those releases dropped the first of a machine's last rows if it filled a block by itself, and
+    wrote an empty block in its place.  A machine's last rows are its last run of blocks, which
+    never begins with an empty block otherwise.  Checksums can't show the loss, and nothing else
+    does if the row held all users and roles.
+    """
+
+    def __init__(self) -> None:
+        self._machine: int | None = None
+        self._count = 0
+        self._gaps: dict[int, int | None] = {}  # by machine
+
+    def note(self, machine: int, row_count: int) -> None:
+        """Take note of the next block."""
+        if self._machine not in (None, machine):
+            self._gaps[machine] = None if row_count else self._count
+        self._machine = machine
+        self._count += 1
+
+    @property
+    def position(self) -> int | None:
+        """How many blocks precede the empty one, once all were noted; None if no row is lost."""
+        return next((gap for gap in self._gaps.values() if gap is not None), None)
+
+
 class Packer:
     """Packs rows of one machine in blocks as large as the file's."""
 

@@ -11,6 +11,8 @@ from tests.harness.process import ROOT
 
 #: The last one that knows the v2 API only, and no level.
 V2_ONLY = "1e02830"
+#: The last one that drops large rows from snapshots; it writes format 4.
+FORMAT_4 = "dc9be8a"
 
 
 def unpack_release(commit: str, directory: Path) -> Path:

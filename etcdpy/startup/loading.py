@@ -1,0 +1,97 @@
+"""Loads the log and the state machines of a member that restarts.
+
+A member never serves with part of its data.  It uses the newest snapshot whose content is complete,
+else an older one or the whole log, else a repaired one.  If there is none, it does not start.
+"""
+
+from functools import partial
+from typing import Any, NamedTuple
+
+from etcdpy.base.errors import ContentError, FatalError
+from etcdpy.base.levels import V2
+from etcdpy.consensus.messages import EntryKind
+from etcdpy.mvcc.machine import NUMBER as KEYS
+from etcdpy.replica.entries import HEAD_BYTES
+from etcdpy.replica.level import NUMBER as LEVEL
+from etcdpy.replica.snapshot_restore import Restorers, restore
+from etcdpy.startup.repair.snapshot import repair_snapshot
+from etcdpy.store.datadir import DataDir
+from etcdpy.store.recovery import Choice, NoSnapshotError, read_entries
+from etcdpy.store.snapshot_file import Damage
+from etcdpy.store.snapshot_reader import SnapshotReader
+from etcdpy.store.storage import Recovered, Storage
+from etcdpy.store.wal import Limits
+
+_REMEDY = (
+    "if the rest of the cluster has a quorum, remove this member and add it again with an empty"
+    " data directory; otherwise restore a backup into a new one (etcdpy snapshot restore)"
+)
+
+
+class Loaded(NamedTuple):
+    """The storage, and the states at its snapshot by machine."""
+
+    recovered: Recovered
+    states: dict[int, Any]
+
+
+def load(data_dir: DataDir, limits: Limits, restorers: Restorers) -> Loaded:
+    """Read the data directory.  Raises: FatalError if acknowledged data is damaged or missing."""
+    try:
+        return _load(data_dir, limits, restorers)
+    except NoSnapshotError as error:
+        # Not the exception itself: its traceback holds the states that were half built.
+        problem = str(error)
+    repair = repair_snapshot(data_dir, restorers)
+    if repair.is_done:
+        return _load(data_dir, limits, restorers)
+    if repair.lost:
+        problem += (
+            f"; an earlier release left {repair.lost} out of the snapshot, and neither the kept log"
+            " nor another snapshot can supply that"
+        )
+    raise FatalError(f"{problem}; {_REMEDY}")
+
+
+def _load(data_dir: DataDir, limits: Limits, restorers: Restorers) -> Loaded:
+    states: dict[int, Any] = {}
+    recovered = Storage.recover(data_dir, limits, partial(_accept, data_dir, restorers, states))
+    return Loaded(recovered, states)
+
+
+def _accept(
+    data_dir: DataDir, restorers: Restorers, states: dict[int, Any], choice: Choice
+) -> None:
+    """Fill `states` from the chosen snapshot.  Raises: Damage if it is incomplete."""
+    if choice.found is None:
+        if _was_restored(data_dir, choice):
+            raise Damage("the member was restored from a backup, whose keys are not in the log")
+        return
+    with SnapshotReader(data_dir.files, choice.found.path, data_dir.store_id) as reader:
+        try:
+            states.update(restore(reader.rows(), restorers))
+        except ContentError as error:
+            raise Damage(str(error)) from error
+
+
+def _was_restored(data_dir: DataDir, choice: Choice) -> bool:
+    """Return whether a log that starts at entry 1 was made by a restore of an earlier release.
+
+    Such a member starts at a raised feature level.  Every other log has the entry that raised it,
+    before its first v3 command.
+    """
+    if data_dir.format_version == V2:
+        return False
+    for entry in read_entries(data_dir.files, choice.log, choice.log.end.index):
+        if entry.kind == EntryKind.NORMAL and entry.data:
+            machine = entry.data[HEAD_BYTES - 1]
+            if machine in (LEVEL, KEYS):
+                return machine == KEYS
+    # A snapshot that is being received raises the format too, before it replaces the log.  A
+    # member that was stopped just then has either joined with an empty log or kept that file.
+    return choice.log.end.index > 0 and not _has_received_file(data_dir)
+
+
+def _has_received_file(data_dir: DataDir) -> bool:
+    names = data_dir.files.list_names(data_dir.snapshots_path)
+    return any("received" in name for name in names)

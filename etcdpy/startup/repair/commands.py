@@ -1,0 +1,195 @@
+"""What a command of the kept log would do at a revision, as far as that can still be known.
+
+The snapshot has users, alarms and leases only as they were after the last command.  Where they
+changed in between, a command may or may not have been rejected.
+"""
+
+from collections.abc import Iterator, Mapping, Sequence
+from typing import NamedTuple
+
+from etcdpy.mvcc.alarms import AlarmRequest, Alarms
+from etcdpy.mvcc.command import Command
+from etcdpy.mvcc.conditions import Decision, decide
+from etcdpy.mvcc.lease_requests import LeaseGrant, LeaseRevoke
+from etcdpy.mvcc.permission_checks import judge_request
+from etcdpy.mvcc.slices import Slice
+from etcdpy.mvcc.store import Store
+from etcdpy.mvcc.user_requests import Action, UserRequest
+from etcdpy.mvcc.version import key_of, lease_of, new_deletion, new_version, next_version, value_of
+from etcdpy.pb.refusals import RefusedError
+from etcdpy.pb.requests import DeleteRangeRequest, PutRequest, RangeRequest, Request, TxnRequest
+
+_ALL_KEYS = 1 << 62
+
+
+class Write(NamedTuple):
+    """A command that can have changed keys."""
+
+    request: Request
+    operations: list[Request]  # of all branches
+    is_permitted: bool  # certainly, by users and alarms
+    has_lease: Mapping[int, bool | None]  # whether each lease that it names existed; None: unknown
+
+
+class Effect(NamedTuple):
+    """The changes that a command makes; if not `is_certain` it may have been rejected instead."""
+
+    changes: list[bytes]
+    is_certain: bool
+
+
+def writes_of(store: Store, commands: Sequence[Command]) -> list[Write]:
+    """Return the commands that can have changed keys; `store` is the state after the last one."""
+    requests = [command.request for command in commands]
+    toggled = {(each.kind, each.member) for each in requests if isinstance(each, AlarmRequest)}
+    surely_on, maybe_on = Alarms(), Alarms()
+    surely_on.active, maybe_on.active = store.alarms.active - toggled, store.alarms.active | toggled
+    leases: dict[int, bool | None] = {lease.id: True for lease in store.leases}
+    leases |= {each.id: None for each in requests if isinstance(each, LeaseGrant | LeaseRevoke)}
+    users_known_from = _users_known_from(store, requests)
+    writes = []
+    for position, command in enumerate(commands):
+        request = command.request
+        if isinstance(request, AlarmRequest):
+            surely_on.change(request)
+            maybe_on.change(request)
+        is_allowed = _is_allowed(store, command) if position >= users_known_from else None
+        if is_allowed is False or not _passes(surely_on, request):
+            continue
+        is_permitted = bool(is_allowed) and _passes(maybe_on, request)
+        if isinstance(request, LeaseGrant):
+            leases[request.id] = True if is_permitted else leases[request.id] or None
+        elif isinstance(request, LeaseRevoke):
+            # The leader's revocation is void if the term or the grant has changed since.
+            is_permitted = is_permitted and not request.term
+            leases[request.id] = False if is_permitted else None
+        if isinstance(request, PutRequest | DeleteRangeRequest | TxnRequest | LeaseRevoke):
+            operations = list(_all_operations(request))
+            named = {each.lease for each in operations if isinstance(each, PutRequest)} - {0}
+            known = {id_: leases.get(id_, False) for id_ in named}
+            writes.append(Write(request, operations, is_permitted, known))
+    return writes
+
+
+def effect_of(write: Write, store: Store) -> Effect:
+    """Return what a write does to the keys of `store`, which stays as it is."""
+    operations = [write.request]
+    if isinstance(write.request, TxnRequest):
+        operations = list(_chosen(_decide(store, write.request)))
+    revision, is_certain = store.revision + 1, write.is_permitted
+    changes: list[bytes] = []
+    changed: dict[bytes, bytes | None] = {}
+    for operation in operations:
+        if isinstance(operation, PutRequest):
+            key = operation.key
+            former = changed[key] if key in changed else store.living.find(key)
+            has_lease = write.has_lease.get(operation.lease, True)
+            version = _put_version(operation, former, revision)
+            if version is None or has_lease is False:
+                return Effect([], True)
+            is_certain = is_certain and bool(has_lease)
+            changed[key] = version
+            changes.append(version)
+        elif isinstance(operation, RangeRequest):
+            is_certain = is_certain and not operation.revision  # it may have been compacted
+        else:
+            for key in _deleted_by(operation, store, changed):
+                changed[key] = None
+                changes.append(new_deletion(key, revision))
+    return Effect(changes, is_certain or not changes)
+
+
+def _users_known_from(store: Store, requests: Sequence[Request]) -> int:
+    """Return the first position from which on `store` says what users were allowed to do."""
+    relevant = set(Action) - {Action.LOG_IN} if store.users.is_enabled else {Action.DISABLE}
+    changes = (
+        position
+        for position, request in enumerate(requests)
+        if isinstance(request, UserRequest) and request.action in relevant
+    )
+    return max(changes, default=-1) + 1
+
+
+def _is_allowed(store: Store, command: Command) -> bool | None:
+    """Return whether the user had the permissions; None if that depended on a lease's keys."""
+    if not store.users.is_enabled:
+        return True
+    try:
+        judge_request(store, command.request, command.user, command.auth_revision)
+    except RefusedError:
+        return False
+    names_lease = any(
+        isinstance(each, LeaseRevoke) or (isinstance(each, PutRequest) and each.lease)
+        for each in _all_operations(command.request)
+    )
+    try:
+        if names_lease:
+            store.users.check_root(command.user)
+    except RefusedError:
+        return None
+    return True
+
+
+def _passes(alarms: Alarms, request: Request) -> bool:
+    try:
+        alarms.check(request)
+    except RefusedError:
+        return False
+    return True
+
+
+def _decide(store: Store, request: TxnRequest) -> Decision:
+    work = decide(store, request, store.revision, Slice())
+    while True:
+        try:
+            next(work)
+        except StopIteration as done:
+            decision: Decision = done.value
+            return decision
+
+
+def _all_operations(request: Request | None) -> Iterator[Request]:
+    if isinstance(request, TxnRequest):
+        for operation in (*request.success, *request.failure):
+            yield from _all_operations(operation)
+    elif request is not None:
+        yield request
+
+
+def _chosen(decision: Decision) -> Iterator[Request]:
+    """Yield the operations of the branches that were taken."""
+    inner = iter(decision.inner)
+    for operation in decision.operations:
+        if isinstance(operation, TxnRequest):
+            yield from _chosen(next(inner))
+        elif operation is not None:
+            yield operation
+
+
+def _put_version(put: PutRequest, former: bytes | None, revision: int) -> bytes | None:
+    """Return the version that a put makes, None if it needs a key that does not exist."""
+    if former is not None:
+        value = value_of(former) if put.ignore_value else put.value
+        lease = lease_of(former) if put.ignore_lease else put.lease
+        return next_version(former, value, revision, lease)
+    if put.ignore_value or put.ignore_lease:
+        return None
+    return new_version(
+        put.key, put.value, created=revision, modified=revision, number=1, lease=put.lease
+    )
+
+
+def _deleted_by(
+    operation: Request, store: Store, changed: Mapping[bytes, bytes | None]
+) -> list[bytes]:
+    """Return the keys that an operation deletes; `changed` is what its transaction did before."""
+    if isinstance(operation, LeaseRevoke):
+        everything = store.living.page(b"", None, _ALL_KEYS)
+        return [key_of(each) for each in everything if lease_of(each) == operation.id]
+    assert isinstance(operation, DeleteRangeRequest)
+    interval = operation.interval
+    if interval.is_empty:
+        return []
+    keys = set(map(key_of, store.living.page(interval.low, interval.high, _ALL_KEYS)))
+    keys |= {key for key in changed if key in interval}
+    return sorted(key for key in keys if changed.get(key, b"") is not None)

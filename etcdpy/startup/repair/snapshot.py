@@ -1,0 +1,170 @@
+"""Finds a snapshot with a dropped row, and writes it again with that row.
+
+Runs only when no intact snapshot joins the log.  The row is taken from another snapshot or from the
+kept log, and the repaired file replaces the damaged one once a state was built from it.
+"""
+
+import logging
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
+from typing import NamedTuple
+
+from etcdpy.base.errors import ContentError, FatalError
+from etcdpy.base.machine import Row
+from etcdpy.consensus.messages import Entry, EntryKind
+from etcdpy.mvcc import command
+from etcdpy.mvcc import snapshot_content as kinds
+from etcdpy.mvcc.command import Command
+from etcdpy.mvcc.leases import Lease
+from etcdpy.mvcc.machine import NUMBER as KEYS
+from etcdpy.mvcc.users import users_of
+from etcdpy.mvcc.version import mod_revision
+from etcdpy.replica.entries import HEAD_BYTES
+from etcdpy.replica.snapshot_restore import Restorers, restore
+from etcdpy.startup.repair.lost_change import find_lost_change
+from etcdpy.startup.repair.timeline import Timeline
+from etcdpy.store.datadir import DataDir
+from etcdpy.store.recovery import read_entries
+from etcdpy.store.replay import replay
+from etcdpy.store.segments import scan
+from etcdpy.store.snapshot_file import Damage, DroppedRowFinder, Packer
+from etcdpy.store.snapshot_reader import SnapshotReader
+from etcdpy.store.snapshots import Found, Snapshots
+
+log = logging.getLogger("etcdpy.etcdserver")
+
+#: A dropped row had 256 KiB or more, of which a few bytes were not its one version.
+_VERSION_BYTES_MIN = 256 * 1024 - 16
+
+
+class Repair(NamedTuple):
+    """The result of an attempt to repair."""
+
+    is_done: bool
+    lost: str = ""  # what the newest snapshot lacks and was found nowhere
+
+
+def repair_snapshot(data_dir: DataDir, restorers: Restorers) -> Repair:
+    """Repair the newest snapshot that can be repaired.  Raises: FatalError if the disk fails."""
+    files = data_dir.files
+    snapshots = Snapshots(files, data_dir.snapshots_path, data_dir.store_id)
+    candidates = [found for found in snapshots.listing().snapshots if not found.is_received]
+    segments = scan(files, data_dir.wal_path, data_dir.store_id).segments
+    kept_log = replay(files, segments, 0, 0)
+    lost = ""
+    for found in candidates:
+        if not kept_log.joins(found.index, found.term):
+            continue
+        with suppress(Damage), SnapshotReader(files, found.path, snapshots.store_id) as reader:
+            position = _find_dropped_row(reader)
+            if position is None:
+                continue
+            timeline = _read_timeline(reader, position)
+            if timeline is None:
+                lost = lost or "the v3 users and roles"
+                continue
+            version = _find_in_snapshots(snapshots, candidates, timeline)
+            if version is None:
+                commands = _v3_commands(read_entries(files, kept_log, found.index))
+                version = find_lost_change(timeline, commands, _VERSION_BYTES_MIN)
+            if version is not None and _rewrite(snapshots, reader, position, version, restorers):
+                log.warning(
+                    "repaired snapshot %s: recovered revision %d, which an earlier release had"
+                    " left out",
+                    found.path,
+                    timeline.gap,
+                )
+                return Repair(is_done=True)
+            lost = lost or f"revision {timeline.gap}"
+    return Repair(is_done=False, lost=lost)
+
+
+def _find_dropped_row(reader: SnapshotReader) -> int | None:
+    """Return the position of the block that should have held it.  Raises: Damage."""
+    finder = DroppedRowFinder()
+    for block in reader.blocks():
+        finder.note(block.machine, block.row_count)
+    return finder.position
+
+
+def _v3_rows(reader: SnapshotReader) -> Iterator[tuple[int, Row]]:
+    """Yield the rows of the v3 store, each with the position of its block."""
+    for position, (machine, rows) in enumerate(reader.rows()):
+        if machine == KEYS:
+            yield from ((position, row) for row in rows)
+
+
+def _read_timeline(reader: SnapshotReader, position: int) -> Timeline | None:
+    """Return what surrounds the dropped change; None if the dropped row held users instead."""
+    rows = _v3_rows(reader)
+    timeline = Timeline(next(row[2] for _, row in rows if row[0] == kinds.START))
+    records: list[Row] = []
+    change_count = 0
+    for block, row in rows:
+        kind = row[0]
+        if kind == kinds.VERSIONS:
+            timeline.add_base(row[1])
+        elif kind == kinds.CHANGES:
+            change_count += len(row[1])
+            timeline.add_changes(row[1], is_after_gap=block > position)
+        elif kind == kinds.LEASES:
+            for lease in row[1]:
+                timeline.store.leases.add(Lease(*lease))
+        elif kind == kinds.USERS:
+            records += row[1]
+        elif kind == kinds.ALARMS:
+            timeline.store.alarms.active = set(row[1])
+        elif kind == kinds.END and row[4] == change_count:
+            return None
+    timeline.store.users = users_of(records)
+    return timeline
+
+
+def _v3_commands(entries: Iterable[Entry]) -> list[Command]:
+    return [
+        command.decode(entry.data[HEAD_BYTES:])
+        for entry in entries
+        if entry.kind == EntryKind.NORMAL and entry.data and entry.data[HEAD_BYTES - 1] == KEYS
+    ]
+
+
+def _find_in_snapshots(
+    snapshots: Snapshots, candidates: Sequence[Found], timeline: Timeline
+) -> bytes | None:
+    """Return the version of the gap's revision that another snapshot has and this one lacks."""
+    rest = set(timeline.changes.get(timeline.gap, ()))
+    for found in candidates:
+        with (
+            suppress(Damage, FatalError),
+            SnapshotReader(snapshots.files, found.path, snapshots.store_id) as reader,
+        ):
+            for _, row in _v3_rows(reader):
+                for version in row[1] if row[0] in (kinds.VERSIONS, kinds.CHANGES) else ():
+                    if mod_revision(version) == timeline.gap and version not in rest:
+                        return bytes(version)
+    return None
+
+
+def _rewrite(
+    snapshots: Snapshots,
+    reader: SnapshotReader,
+    position: int,
+    version: bytes,
+    restorers: Restorers,
+) -> bool:
+    """Replace the file by one that has the version too; return whether that one is complete."""
+
+    def verify(repaired: SnapshotReader) -> None:
+        restore(repaired.rows(), restorers)
+
+    packer = Packer(KEYS)
+    dropped = packer.add((kinds.CHANGES, [version])) or packer.end()
+    writer = snapshots.begin(snapshots.path_of, None)
+    for number, block in enumerate(reader.blocks()):
+        writer.write_packed(dropped if number == position else block)
+    try:
+        writer.finish(reader.meta, reader.level, verify)
+    except ContentError:
+        writer.abort()
+        return False
+    return True

@@ -1,0 +1,74 @@
+"""The live keys of a damaged snapshot, movable across the revisions around its gap."""
+
+from collections.abc import Iterable
+
+from etcdpy.mvcc.store import FIRST_REVISION, Store
+from etcdpy.mvcc.version import is_deletion, key_of, mod_revision
+
+#: How many revisions before the gap are kept, to find the gap's place in the log by them.
+PREVIOUS_REVISIONS_MAX = 10
+
+
+class Timeline:
+    """`store` has the live keys at one revision and no history.
+
+    `gap` is the revision whose first change is lost.  `changes` has the changes of each revision
+    after `oldest`, up to `newest`.
+    """
+
+    def __init__(self, first: int) -> None:
+        """`first` is the first revision whose changes the snapshot has."""
+        self.store = Store(first - 1)
+        self.gap = first
+        self.changes: dict[int, list[bytes]] = {}
+        # A snapshot lacks the versions that its first revision replaced.
+        self._complete_from = first - 1 if first - 1 == FIRST_REVISION else first
+        self._replaced: dict[int, list[tuple[bytes, bytes | None]]] = {}  # by revision
+
+    @property
+    def oldest(self) -> int:
+        """The oldest revision at which `store` can have all keys."""
+        return max(self._complete_from, self.gap - 1 - PREVIOUS_REVISIONS_MAX)
+
+    @property
+    def newest(self) -> int:
+        """The revision of the snapshot."""
+        return max(self.gap, *self.changes, 0)
+
+    def add_base(self, versions: Iterable[bytes]) -> None:
+        """Add versions that are older than the first revision."""
+        for version in versions:
+            self._set(key_of(version), version)
+
+    def add_changes(self, versions: Iterable[bytes], *, is_after_gap: bool) -> None:
+        """Add the next changes of the snapshot."""
+        for version in versions:
+            revision = mod_revision(version)
+            self.changes.setdefault(revision, []).append(version)
+            if not is_after_gap and revision == self.gap:
+                self.gap += 1
+                self.move_to(revision - 1)
+                self.changes.pop(revision - 1 - PREVIOUS_REVISIONS_MAX, None)
+                self._replaced.pop(revision - 1 - PREVIOUS_REVISIONS_MAX, None)
+
+    def move_to(self, revision: int) -> None:
+        """Make `store` hold the keys of that revision."""
+        store = self.store
+        while store.revision < revision:
+            store.revision += 1
+            replaced = self._replaced[store.revision] = []
+            for version in self.changes[store.revision]:
+                key = key_of(version)
+                replaced.append((key, store.living.find(key)))
+                self._set(key, None if is_deletion(version) else version)
+        while store.revision > revision:
+            for key, former in reversed(self._replaced.pop(store.revision)):
+                self._set(key, former)
+            store.revision -= 1
+        store.next_revision = store.revision
+
+    def _set(self, key: bytes, version: bytes | None) -> None:
+        if version is not None:
+            self.store.living.put(key, version)
+        elif self.store.living.find(key) is not None:
+            self.store.living.remove(key)
