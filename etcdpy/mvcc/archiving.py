@@ -35,7 +35,8 @@ class Limits(NamedTuple):
 class Archiver:
     """Moves the history of one store to shelves, while it is too large for memory.
 
-    Whoever drives this puts what `step` returns on `shelf`, the one that is being filled.
+    Whoever drives this puts what `step` returns on `shelf`, the one that is being filled.  If
+    the disk refuses that, or `step` raises OSError, it calls `abandon`.
     """
 
     def __init__(
@@ -48,6 +49,8 @@ class Archiver:
     ) -> None:
         """`new_shelf` is called for each archive."""
         self.shelf: Shelf | None = None
+        self.has_abandoned = False
+        self._piece: Piece | None = None  # the one that is being written
         self._store = store
         self._sweeper = sweeper
         self._new_shelf = new_shelf
@@ -72,9 +75,23 @@ class Archiver:
         try:
             return next(self._moving)
         except StopIteration:
-            self._moving = None
-            self.shelf = None  # or its file would outlast its archive
+            self._end()
             return None
+
+    def abandon(self) -> None:
+        """Leave the current piece in memory; a later `step` begins it again.
+
+        A piece that waited for the disk would pin the history, and no compaction could free it.
+        """
+        self.has_abandoned = True
+        if self._piece is not None:
+            self._piece.skip_written()
+            self._store.unpin(self._piece.first - 1)
+        self._end()
+
+    def _end(self) -> None:
+        self._moving = self._piece = None
+        self.shelf = None  # or its file would outlast its archive
 
     def _move(self) -> Moving:
         """Move the first revisions that are in memory."""
@@ -88,7 +105,7 @@ class Archiver:
             archive = Archive(first, self._new_shelf())
         self.shelf = archive.shelf
         store.pin(first - 1)  # nothing is swept until this has ended
-        piece = Piece(store, archive)
+        piece = self._piece = Piece(store, archive)
         last = store.revision - self._limits.revisions
         while piece.size_bytes < PIECE_BYTES and piece.end <= last:
             for version in store.history.changes.at(piece.end):
@@ -135,12 +152,18 @@ class Archiver:
 
 
 def put_away(archiver: Archiver) -> None:
-    """Do all that is due, and wait for the disk."""
-    while archiver.is_due:
-        data = archiver.step()
-        if data is not None:
-            assert archiver.shelf is not None
-            archiver.shelf.append(data)
+    """Do all that is due, and wait for the disk.
+
+    Once the disk has refused, the history stays in memory, as it does in a running member.
+    """
+    try:
+        while archiver.is_due and not archiver.has_abandoned:
+            data = archiver.step()
+            if data is not None:
+                assert archiver.shelf is not None
+                archiver.shelf.append(data)
+    except OSError:
+        archiver.abandon()
 
 
 class Piece:
@@ -151,13 +174,14 @@ class Piece:
     """
 
     def __init__(self, store: Store, archive: Archive) -> None:
-        self.end = self._first = store.history.changes.first
+        self.end = self.first = store.history.changes.first
         self.size_bytes = 0
         self._store = store
         self._archive = archive
         self._sizes: list[int] = []  # of the revisions
         self._begun_bytes = 0  # of the revision that is being added
         self._bases: list[bytes] = []
+        self._written_bytes = 0  # of its changes
 
     @property
     def bases_count(self) -> int:
@@ -194,7 +218,12 @@ class Piece:
     def put_changes(self) -> Moving:
         """Write the changes, in parts: one revision alone may have changed a million keys."""
         log = self._store.history.changes
-        versions = chain.from_iterable(map(log.at, range(self._first, self.end)))
+        versions = chain.from_iterable(map(log.at, range(self.first, self.end)))
         while part := b"".join(islice(versions, PART_VERSIONS)):
             yield part
+            self._written_bytes += len(part)
         self._archive.extend(self._sizes)
+
+    def skip_written(self) -> None:
+        """Make the archive skip the changes that an abandoned piece has already written."""
+        self._archive.size_bytes += self._written_bytes

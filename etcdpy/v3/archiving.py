@@ -83,11 +83,11 @@ class KeysArchiver:
             while archiver.is_due and self._keys.store is self._store:
                 try:
                     data = archiver.step()  # may need a new file
+                    if data is not None:
+                        await self._write(archiver, data)
                 except OSError as error:
+                    archiver.abandon()
                     await self._rest(error)
-                    continue
-                if data is not None:
-                    await self._write(archiver, data)
                 if not self._is_pressing:
                     await asyncio.sleep(PAUSE_S)
                 elif time.perf_counter() >= self._until_s:
@@ -112,19 +112,13 @@ class KeysArchiver:
         return self._store.history.size_bytes > PRESSING * self._limits.size_bytes
 
     async def _write(self, archiver: Archiver, data: bytes) -> None:
-        """Write what the archiver has given, however long the disk refuses it."""
+        """Write what the archiver has given.  Raises: OSError."""
         assert archiver.shelf is not None
-        while True:
-            try:
-                if self._is_pressing and self._is_outrun:
-                    archiver.shelf.append(data)
-                else:
-                    await self._give_way(asyncio.to_thread(archiver.shelf.append, data))
-                    self._until_s = 0.0  # that time was the disk's, and not the others'
-            except OSError as error:
-                await self._rest(error)
-            else:
-                return
+        if self._is_pressing and self._is_outrun:
+            archiver.shelf.append(data)
+        else:
+            await self._give_way(asyncio.to_thread(archiver.shelf.append, data))
+            self._until_s = 0.0  # that time was the disk's, and not the others'
 
     async def _rest(self, error: OSError) -> None:
         log.warning("old versions of keys stay in memory, no file takes them: %s", error)

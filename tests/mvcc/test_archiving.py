@@ -1,13 +1,15 @@
 """A large history leaves memory, and every revision can still be read until it is compacted."""
 
+from itertools import count
 from random import Random
 
 import pytest
 
 from etcdpy.base.errors import FatalError
-from etcdpy.mvcc import command, snapshot_restore
-from etcdpy.mvcc.archiving import PART_VERSIONS, Limits
+from etcdpy.mvcc import archiving, command, snapshot_restore
+from etcdpy.mvcc.archiving import PART_VERSIONS, Archiver, Limits, put_away
 from etcdpy.mvcc.audience import WITH_FORMER, Watcher
+from etcdpy.mvcc.slices import Slice
 from etcdpy.mvcc.snapshot_restore import Restorer
 from etcdpy.mvcc.store import RECENT_REVISIONS
 from etcdpy.mvcc.version import key_of, read_version
@@ -169,3 +171,36 @@ def test_compactions_that_never_reach_what_is_in_memory_free_space_all_the_same(
                 assert values_at(session, each) == {b"0": each, b"1": each - 1}
             assert store.size_bytes < 2 * kept * 400
             assert store.first > revision - 2 * kept
+
+
+@pytest.mark.interpreted
+@pytest.mark.parametrize("refused", range(8))
+def test_a_refused_write_pins_nothing_and_the_piece_is_written_later(
+    refused: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The first or a later write of a piece is refused, in a new archive and in an old one."""
+    monkeypatch.setattr(archiving, "PART_VERSIONS", 20)
+    session, writes = Session(), count()
+    store = session.keys.store
+
+    class FullShelf(MemoryShelf):
+        def append(self, data: bytes) -> None:
+            if next(writes) == refused:
+                raise OSError("no space left on device")
+            super().append(data)
+
+    archiver = Archiver(
+        store, session.keys.sweeper, lambda: FullShelf(Random(1)), Limits(0, 10), Slice()
+    )
+    for _ in range(2):
+        for _ in range(100):
+            session.write(command.PUT, PutRequest(b"key", b"%d" % (store.revision + 1)).encode())
+        put_away(archiver)
+        assert store.readers_count == 0
+        has_abandoned, archiver.has_abandoned = archiver.has_abandoned, False
+        assert archiver.is_due == has_abandoned
+        put_away(archiver)
+    assert next(writes) > 8
+    assert store.archives[0].end == store.revision - 9
+    for revision in range(2, store.revision, 3):
+        assert values_at(session, revision) == {b"key": revision}
