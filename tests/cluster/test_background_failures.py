@@ -21,7 +21,8 @@ BUGS = """
         raise ValueError("bug in the sweeper")
 
     def take_events(self, receiver, original=Connection._take_events):
-        if self._exchange is None and receiver.unread_bytes == len(b"GET /bug HTTP/1.0\\r\\n\\r\\n"):
+        is_next = receiver.unread_bytes == len(b"GET /bug HTTP/1.0\\r\\n\\r\\n")
+        if is_next and self._exchange is None:
             raise ValueError("bug in a request")
         original(self, receiver)
 

@@ -1,6 +1,7 @@
 """Accepting up to a bound: who is one too many waits, and is served when another has gone."""
 
 import asyncio
+import errno
 import socket
 from typing import Any, cast
 
@@ -136,3 +137,42 @@ def test_a_protocol_that_has_its_transport_keeps_it_when_the_acceptor_closes() -
         transports[0].close()
 
     uvloop.run(test())
+
+
+def test_an_unexpected_error_costs_one_connection_at_most() -> None:
+    class Flaky(socket.socket):
+        accepts = 0
+
+        def accept(self) -> tuple[socket.socket, Any]:
+            self.accepts += 1
+            if self.accepts == 1:
+                raise OSError(errno.EPROTO, "protocol error")
+            return super().accept()
+
+    async def test() -> None:
+        reported, arrivals = [], []
+        loop = asyncio.get_running_loop()
+        loop.set_exception_handler(lambda _, context: reported.append(context["message"]))
+
+        def make_protocol(arrival: object) -> Greeter:
+            arrivals.append(arrival)
+            if len(arrivals) == 1:
+                raise ValueError("injected")
+            return Greeter()
+
+        listener = Flaky(fileno=bound_socket().detach())
+        acceptor = Greeter.acceptor = Acceptor([Listener(listener)], make_protocol, 1, None)
+        acceptor.start()
+        for expected in (b"", b"hello"):
+            reader, writer = await asyncio.open_connection(*listener.getsockname())
+            async with asyncio.timeout(DEADLINE_S):
+                assert await reader.read(5) == expected
+            writer.close()
+            await writer.wait_closed()
+        await acceptor.close()
+        assert reported == [
+            "failed to accept a connection; trying again",
+            "failed to set up a connection; closing it",
+        ]
+
+    asyncio.run(test())

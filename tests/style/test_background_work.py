@@ -41,9 +41,9 @@ def called(node: ast.AST) -> str:
     """Return the last name of what a node calls, or an empty string if it is no call."""
     if not isinstance(node, ast.Call):
         return ""
-    if ast.unparse(node.func) in ("asyncio.run", "uvloop.run"):
-        return "Runner"
-    return getattr(node.func, "attr", None) or getattr(node.func, "id", "")
+    name = getattr(node.func, "attr", None) or getattr(node.func, "id", "")
+    is_runner = name == "run" and ast.unparse(node.func) in ("asyncio.run", "uvloop.run")
+    return "Runner" if is_runner else name
 
 
 def test_each_task_and_future_is_supervised_or_has_an_owner() -> None:

@@ -6,7 +6,6 @@ does is told by a status, never raised.
 """
 
 import asyncio
-import socket
 import ssl
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
@@ -128,9 +127,8 @@ class Client:
             try:
                 async with asyncio.timeout(self._connect_s):
                     link = await self._dial(endpoint)
-            except (OSError, UnicodeError) as error:  # the latter for a host name such as `a..b`
-                cause = error if isinstance(error, OSError) else socket.gaierror()
-                status = Status(Code.UNAVAILABLE, describe_failure(endpoint, cause))
+            except OSError as error:
+                status = Status(Code.UNAVAILABLE, describe_failure(endpoint, error))
                 self._rotation.advance()
             else:
                 self._links.append(link)

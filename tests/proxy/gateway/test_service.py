@@ -314,3 +314,14 @@ def test_a_client_that_never_reads_its_rest_is_cut(
         await until(lambda: client.calls[-1] == "abort")
 
     run(test)
+
+
+def test_an_endpoint_with_an_invalid_host_name_is_deactivated() -> None:
+    async def test() -> None:
+        async with gateway_to(1) as running:
+            (endpoint,) = running.endpoints.all
+            endpoint.record = Record("a..b", 1)  # rejected before any name server is asked
+            assert await running.talk(b"") == b""
+            assert not endpoint.is_active
+
+    run(test)
