@@ -8,6 +8,7 @@ control (`cpu.cfs_quota_us`); proc_pid_mountinfo(5).
 
 import os
 from collections.abc import Iterator
+from contextlib import suppress
 from pathlib import Path
 
 
@@ -16,10 +17,10 @@ def usable_count(root: Path = Path("/")) -> int:
 
     `root` is where `proc` and `sys` are.
     """
-    try:
-        count = len(os.sched_getaffinity(0))
-    except (AttributeError, OSError):  # not Linux, or forbidden
-        count = os.cpu_count() or 1
+    count = os.cpu_count() or 1
+    if hasattr(os, "sched_getaffinity"):
+        with suppress(OSError):  # forbidden
+            count = len(os.sched_getaffinity(0))
     for directory in _groups(root):
         limit = _read_limit(directory)
         if limit is not None:

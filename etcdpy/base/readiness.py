@@ -19,14 +19,15 @@ def notify_systemd() -> None:
     path = os.environ.get("NOTIFY_SOCKET", "")
     if path:
         address = "\0" + path[1:] if path.startswith("@") else path  # an abstract one
-        _send(address, socket.MSG_DONTWAIT)
+        _send(address, is_blocking=False)
 
 
-def _send(address: str, flags: int = 0) -> None:
+def _send(address: str, *, is_blocking: bool = True) -> None:
     try:
-        with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM | socket.SOCK_CLOEXEC) as sender:
+        with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as sender:
             sender.connect(address)
-            sender.sendall(b"READY=1", flags)
+            sender.setblocking(is_blocking)
+            sender.sendall(b"READY=1")
     except BlockingIOError:
         # Whoever reads there is behind; it has to hear of it, but clients do not wait for that.
         threading.Thread(target=_send, args=(address,), name="notify", daemon=True).start()

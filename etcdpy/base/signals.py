@@ -66,6 +66,6 @@ def _present(names: tuple[str, ...]) -> list[int]:
 
 def _real_time() -> range:
     """Return the numbers of those without a name, but the first: that ends etcd too."""
-    if not hasattr(signal, "SIGRTMIN"):
+    if not hasattr(signal, "SIGRTMIN") or not hasattr(signal, "SIGRTMAX"):
         return range(0)
     return range(signal.SIGRTMIN + 1, signal.SIGRTMAX + 1)

@@ -45,6 +45,11 @@ _IDLE_SHARE_MIN = 0.1
 _WINDOW_S = 0.02
 
 
+def thread_time() -> float:
+    """Return the CPU seconds used by this thread, or else by the whole process."""
+    return time.thread_time() if hasattr(time, "thread_time") else time.process_time()
+
+
 class Pace:
     """Whether the next write is for the loop, from how long writes took and how busy the loop is.
 
@@ -172,16 +177,16 @@ class Writer:
             return False
         if self._flusher is not None and self._most >= _COMPANY:
             return False
-        busy_s = time.thread_time() + self._waited_s - self._spare_time.total_s
+        busy_s = thread_time() + self._waited_s - self._spare_time.total_s
         return self._pace.has_time(time.perf_counter(), busy_s)
 
     def write_here(self, job: Job) -> None:
         """Do `job`, a write to the log, on the loop.  Raises: what `job` raises."""
         assert self._handed_over == 0
-        began_s, cpu_s = time.perf_counter(), time.thread_time()
+        began_s, cpu_s = time.perf_counter(), thread_time()
         job()
         took_s = time.perf_counter() - began_s
-        self._waited_s += took_s - (time.thread_time() - cpu_s)
+        self._waited_s += took_s - (thread_time() - cpu_s)
         self._pace.wrote(took_s)
 
     async def stop(self) -> None:

@@ -32,6 +32,9 @@ STARVED_S = 0.5
 HANDSHAKE_S = 60.0
 #: After how long a silent client is asked for a sign of life, and how often; Go's number.
 KEEPALIVE_S = 30
+#: For a Python that lacks these names: Linux's numbers, the same on every architecture.
+TCP_KEEPIDLE: int = getattr(socket, "TCP_KEEPIDLE", 4)
+TCP_KEEPINTVL: int = getattr(socket, "TCP_KEEPINTVL", 5)
 
 _STARVED = {errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM}
 #: The first byte of TLS: a record that carries a handshake.
@@ -253,8 +256,8 @@ def _keep_alive(accepted: socket.socket) -> None:
     """Have the system find out when the client is gone."""
     if accepted.family in (socket.AF_INET, socket.AF_INET6):
         accepted.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-        accepted.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, KEEPALIVE_S)
-        accepted.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, KEEPALIVE_S)
+        accepted.setsockopt(socket.IPPROTO_TCP, TCP_KEEPIDLE, KEEPALIVE_S)
+        accepted.setsockopt(socket.IPPROTO_TCP, TCP_KEEPINTVL, KEEPALIVE_S)
 
 
 def show_source(address: object) -> str:

@@ -125,6 +125,8 @@ def listen_tcp(address: str, *, is_port_reused: bool = False) -> socket.socket:
     port = int(port_text or "0")
     if port > PORT_MAX:
         raise ConfigError(f"listen tcp: address {port_text}: invalid port")
+    if is_port_reused and not hasattr(socket, "SO_REUSEPORT"):
+        raise ConfigError("--socket-reuse-port: this build of Python has no SO_REUSEPORT")
     family, bind_host = _resolve(host)
     with _binding(family, f"tcp {join_host_port(bind_host, port)}") as listener:
         listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)

@@ -59,7 +59,7 @@ class JournalOutput(Output):
 
     def __init__(self, path: str = JOURNAL_SOCKET) -> None:
         super().__init__(sys.stderr)
-        self._socket = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM | socket.SOCK_CLOEXEC)
+        self._socket = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
         try:
             self._socket.connect(path)
         except OSError:

@@ -15,7 +15,7 @@ from typing import Protocol
 from etcdpy.base.errors import FatalError
 from etcdpy.base.os_errors import reason_of
 from etcdpy.consensus.interfaces import Flusher
-from etcdpy.store.flusher import KernelFlusher
+from etcdpy.store.flusher import KernelFlusher, fdatasync
 
 DIRECTORY_MODE = 0o700  # as etcd: the data is nobody else's
 FILE_MODE = 0o600
@@ -115,11 +115,16 @@ class OsFiles:
         return data
 
     def read_cached(self, handle: int, offset: int, length: int) -> bytes | None:
+        # Where there is no way to ask, the read waits: None would have it repeated forever.
+        if not hasattr(os, "preadv") or not hasattr(os, "RWF_NOWAIT"):
+            return self.read(handle, offset, length)
         data = bytearray(length)
         try:
             count = os.preadv(handle, [data], offset, os.RWF_NOWAIT)
         except BlockingIOError:
             return None
+        except NotImplementedError:  # Python was built without preadv2
+            return self.read(handle, offset, length)
         except OSError as error:
             if error.errno != errno.EOPNOTSUPP:
                 raise
@@ -141,7 +146,7 @@ class OsFiles:
         os.ftruncate(handle, size)
 
     def fdatasync(self, handle: int) -> None:
-        os.fdatasync(handle)
+        fdatasync(handle)
 
     def flusher(self) -> Flusher | None:
         return KernelFlusher.create()

@@ -23,6 +23,12 @@ _REQUEST = struct.Struct("=QIIHhIQQqQII")
 _FDSYNC, _TELL = 3, 1
 # struct io_event: data, request, result, second result.
 _EVENT = struct.Struct("=QQqq")
+_COUNTER_BYTES = 8  # of an eventfd
+
+
+def fdatasync(handle: int) -> None:
+    """Wait until a file's data and size are durable.  Raises: OSError."""
+    getattr(os, "fdatasync", os.fsync)(handle)
 
 
 class KernelFlusher:
@@ -34,6 +40,10 @@ class KernelFlusher:
         # The machine is the system's; a process of 32 bits has other numbers.
         if sys.platform != "linux" or calls is None or sys.maxsize < 1 << 32:
             raise OSError(f"no asynchronous I/O on {sys.platform} {platform.machine()}")
+        if not (
+            hasattr(os, "eventfd") and hasattr(os, "EFD_NONBLOCK") and hasattr(os, "EFD_CLOEXEC")
+        ):
+            raise OSError("this build of Python has no eventfd")
         # PyDLL keeps the interpreter: none of the calls but the last waits, and others would have
         # it meanwhile.
         self._call = ctypes.PyDLL(None, use_errno=True).syscall
@@ -71,7 +81,7 @@ class KernelFlusher:
         os.sched_yield()
 
     def end(self) -> None:
-        os.eventfd_read(self._told)
+        os.read(self._told, _COUNTER_BYTES)
         found = self._checked(
             self._get_events, self._context, self._one, self._one, self._event, None
         )
@@ -81,7 +91,7 @@ class KernelFlusher:
             raise OSError(-result, os.strerror(-result))
 
     def wait(self, handle: int) -> None:
-        os.fdatasync(handle)
+        fdatasync(handle)
 
     def close(self) -> None:
         self._checked(self._destroy, self._context)

@@ -15,7 +15,7 @@ from typing import Protocol, cast
 from urllib.parse import urlsplit
 
 from etcdpy.base.urls import TLS_SCHEMES
-from etcdpy.http.acceptor import KEEPALIVE_S
+from etcdpy.http.acceptor import KEEPALIVE_S, TCP_KEEPIDLE
 from etcdpy.http.receiver import BodyPart
 from etcdpy.proxy.v2.answers import AnswerHead, AnswerReader, BadAnswerError
 from etcdpy.tls.contexts import ClientTls
@@ -160,7 +160,7 @@ class UpstreamConnection(asyncio.Protocol):
         sock = transport.get_extra_info("socket")
         if sock is not None and sock.family in (socket.AF_INET, socket.AF_INET6):
             sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, KEEPALIVE_S)
+            sock.setsockopt(socket.IPPROTO_TCP, TCP_KEEPIDLE, KEEPALIVE_S)
 
     def data_received(self, data: bytes) -> None:
         """Read the answer as far as it has come."""

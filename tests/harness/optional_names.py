@@ -1,0 +1,28 @@
+"""The names used by the source that a build of Python may lack, and how to run without them."""
+
+#: Not in POSIX.1-2008, or in one of its options.  Each has a fallback.
+OPTIONAL = (
+    "os.EFD_CLOEXEC",
+    "os.EFD_NONBLOCK",
+    "os.RWF_NOWAIT",
+    "os.eventfd",
+    "os.fdatasync",
+    "os.preadv",
+    "os.sched_getaffinity",
+    "signal.SIGRTMAX",
+    "signal.SIGRTMIN",
+    "socket.EAI_NODATA",
+    "socket.SO_REUSEPORT",
+    "socket.TCP_KEEPIDLE",
+    "socket.TCP_KEEPINTVL",
+    "time.CLOCK_BOOTTIME",
+    "time.thread_time",
+)
+
+#: A prelude that removes them.
+WITHOUT_OPTIONAL = f"""
+import importlib
+for name in {OPTIONAL!r}:
+    module, _, attribute = name.partition(".")
+    vars(importlib.import_module(module)).pop(attribute, None)
+"""
