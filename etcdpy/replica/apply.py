@@ -261,7 +261,10 @@ class Applications:
         try:
             outcome = machine.apply(command, place)
         except EtcdError as error:
-            refusal = error
+            # A result, not a fault.  Its tracebacks would refer back to this frame, and that cycle
+            # would keep the command and its client's request in memory.
+            error.__context__ = error.__cause__ = None
+            refusal = error.with_traceback(None)
         if outcome is UNFINISHED:
             overlook_what_is_there()  # it may be changing a million keys
             self._under_way = _UnderWay(machine, command, place, counter)
