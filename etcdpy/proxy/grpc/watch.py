@@ -18,6 +18,7 @@ from etcdpy.pb import rpc_pb2
 from etcdpy.pb.wire import MalformedError, number_field, sized
 from etcdpy.proxy.grpc.passing import Passing
 from etcdpy.proxy.grpc.shared_watches import SharedWatch, SharedWatches, Watcher
+from etcdpy.v3.blocked_watches import SLICE_WATCHES
 from etcdpy.v3.failures import failure_to_read_on
 from etcdpy.v3.messages import parse
 from etcdpy.v3.subscriptions import CANCELED, CREATED, interval_of
@@ -48,11 +49,7 @@ class Watch(Method):
         try:
             _stream_of(call).take(parse(rpc_pb2.WatchRequest, message))
         except MalformedError as error:
-            self.cut(call)
             raise failure_to_read_on(error) from None
-        except RpcError:
-            self.cut(call)
-            raise
 
     def end(self, call: Call) -> None:
         """Go on: events are told until the client cancels the call."""
@@ -108,9 +105,7 @@ class WatchStream:
             if judging is not None:
                 judging.cancel()
         watchers, self._watchers = self._watchers, {}
-        for watcher in watchers.values():
-            if watcher.shared is not None:
-                watcher.shared.remove(watcher)
+        _remove_in_slices(watchers)
 
     async def _run(self) -> None:
         try:
@@ -224,6 +219,16 @@ class WatchStream:
 
     def _find_shared(self) -> set[SharedWatch]:
         return {one.shared for one in self._watchers.values() if one.shared is not None}
+
+
+def _remove_in_slices(watchers: dict[int, Watcher]) -> None:
+    """End the watches of a call that has ended; each may have a watch at a member to cancel."""
+    for _ in range(min(SLICE_WATCHES, len(watchers))):
+        watcher = watchers.popitem()[1]
+        if watcher.shared is not None:
+            watcher.shared.remove(watcher)
+    if watchers:
+        asyncio.get_running_loop().call_soon(_remove_in_slices, watchers)
 
 
 def _take_note(judging: "asyncio.Task[None]") -> None:

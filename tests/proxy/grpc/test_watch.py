@@ -339,3 +339,19 @@ def test_a_member_that_is_behind_is_no_restored_cluster(
         assert (await Watching(proxied.client).begin(b"a")).header.revision == revision
 
     run(test)
+
+
+def test_the_watches_of_a_stream_are_closed_in_slices() -> None:
+    async def test() -> None:
+        proxied = Proxied()
+        watching, watches = Watching(proxied.client), proxied.shared.watches
+        for _ in range(600):
+            watching.send(create_request={"key": b"a"})
+        for _ in range(600):
+            await watching.hear()
+        watching.stream.cancel()
+        while before := watches.watchers_count:
+            await asyncio.sleep(0)
+            assert before - watches.watchers_count <= 200
+
+    run(test)
