@@ -164,7 +164,7 @@ class Store:
             dead = [version for version in dead if self.living.find(key_of(version)) is None]
         if dead:
             page = sorted(page + dead, key=key_of)[:keys_max]
-        found, missing = [], None
+        found, is_missing = [], False
         for newest in page:
             if mod_revision(newest) <= revision:
                 if not is_deletion(newest):
@@ -172,13 +172,13 @@ class Store:
                 continue
             try:
                 version = self._find_former(key_of(newest), revision)
-            except NotAtHandError as error:
-                missing = error
+            except NotAtHandError:  # not kept: with its traceback it would be a reference cycle
+                is_missing = True
             else:
                 if version is not None:
                     found.append(version)
-        if missing is not None:
-            raise missing
+        if is_missing:
+            raise NotAtHandError
         return _page(found, page, keys_max)
 
     def find_count(self, low: bytes, high: bytes | None, revision: int) -> int | None:
