@@ -89,6 +89,7 @@ class ClientCall:
         "_untaken_bytes",
         "http_status",
         "is_finished",
+        "is_raw",
         "is_untouched",
         "received_bytes",
         "status",
@@ -103,6 +104,7 @@ class ClientCall:
         self.status: Status | None = None
         self.is_finished = False  # all of our messages have left
         self.is_untouched = False  # the server has done nothing of it: it can be made again
+        self.is_raw = False  # the caller takes bytes as they come, and finds the messages itself
         self.http_status = 0
         self.unsent: deque[memoryview | None] = deque()  # None: the end
         self.received_bytes = 0  # since the window was opened last
@@ -124,6 +126,10 @@ class ClientCall:
         self.received_bytes += len(data)
         if self._reader is None:
             raise RpcError(Code.INTERNAL, "server sent data before its headers")
+        if self.is_raw:
+            self._messages.append(data)
+            self._untaken_bytes += len(data)
+            return
         self._reader.feed(data)
         while (message := self._reader.next()) is not None:
             self._messages.append(message)

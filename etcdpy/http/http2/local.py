@@ -66,6 +66,15 @@ class LocalClient:
         """Begin a call with any number of messages both ways."""
         return Stream(self._link, self._link.connection.begin(path, fields, timeout_s))
 
+    def open_raw(self, path: str, *, fields: Sequence[Field] = ()) -> Stream:
+        """Begin a call whose `receive` returns bytes as they come, with the messages' prefixes.
+
+        A long response is then never in memory as a whole.
+        """
+        call = self._link.connection.begin(path, fields)
+        call.is_raw = True
+        return Stream(self._link, call)
+
     async def call(
         self,
         path: str,

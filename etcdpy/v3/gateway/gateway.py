@@ -3,6 +3,7 @@
 Source: spec/v3/gateway.md.
 """
 
+import asyncio
 from typing import Final
 
 from google.protobuf.message import Message
@@ -11,15 +12,15 @@ from etcdpy.base.grpc_codes import Code
 from etcdpy.http import wire
 from etcdpy.http.body_buffer import BodyError
 from etcdpy.http.exchange import Exchange
-from etcdpy.http.http2.client_connection import Status
+from etcdpy.http.http2.client_connection import LATE, Answer, Status
 from etcdpy.http.http2.fields import Field
 from etcdpy.http.http2.local import LocalClient, LocalPort
-from etcdpy.http.pace import Pace
 from etcdpy.http.wire import Response
 from etcdpy.v3.gateway import websocket
-from etcdpy.v3.gateway.paths import find_target
-from etcdpy.v3.gateway.talk import HttpClient, talk
-from etcdpy.v3.gateway.texts import HEADERS, BadBodyError, failure, read_aside, write_aside
+from etcdpy.v3.gateway.paths import Target, find_target
+from etcdpy.v3.gateway.responses import Responses, TruncatedError
+from etcdpy.v3.gateway.talk import HttpClient, HttpOutput, talk
+from etcdpy.v3.gateway.texts import HEADERS, BadBodyError, failure, read_aside
 
 #: A message has a third less than its JSON, and a value of it needs no more than a few words.
 _BODY_BYTES_PER_MESSAGE: Final = 2
@@ -44,6 +45,7 @@ class Gateway:
     def __init__(self, port: LocalPort) -> None:
         self._port = port
         self._body_bytes_max = port.message_bytes_max * _BODY_BYTES_PER_MESSAGE
+        self._turn = asyncio.Lock()  # long responses take their slices in the order of arrival
 
     async def serve(self, exchange: Exchange) -> None:
         """Answer a request."""
@@ -66,11 +68,11 @@ class Gateway:
             exchange.respond(_WITH_NAME)
             return
         if has_socket or target.is_stream:
-            stream = client.open(target.path, fields=_metadata_of(exchange))
+            stream = client.open_raw(target.path, fields=_metadata_of(exchange))
             accept = websocket.accept if has_socket else HttpClient
             speaker = accept(exchange, stream, self._body_bytes_max)
             if speaker is not None:
-                await talk(speaker, stream, target)
+                await talk(speaker, stream, target, self._turn)
             return
         try:
             message = await self._read(exchange, target.request)
@@ -80,15 +82,29 @@ class Gateway:
         if message is None:
             exchange.respond(failure(_TOO_LARGE))
             return
-        stream = client.open(target.path, fields=_metadata_of(exchange))
-        Pace(exchange, on_leave=stream.cancel)
+        await self._call(exchange, client, target, message)
+
+    async def _call(
+        self, exchange: Exchange, client: LocalClient, target: Target, message: bytes
+    ) -> None:
+        """Make a unary call and send its response."""
+        stream = client.open_raw(target.path, fields=_metadata_of(exchange))
+        output = HttpOutput(exchange, stream)
+        responses = Responses(stream, output, self._turn)
         stream.send(message, is_last=True)
-        answer = await stream.read_answer()
-        if answer.status.is_ok:
-            body = await write_aside(target.answer, answer.message, is_stream=False)
-            exchange.respond(Response(200, HEADERS, body))
+        if not await responses.has_next():
+            exchange.respond(failure(Answer.of(stream.status or LATE, None).status))
+            return
+        try:
+            rest = await responses.convert(target.answer, is_stream=False)
+        except TruncatedError:
+            output.abort()
+            return
+        await responses.has_next()  # the status follows: leaving before it would cancel the call
+        if exchange.is_begun:
+            exchange.end(rest)
         else:
-            exchange.respond(failure(answer.status))
+            exchange.respond(Response(200, HEADERS, rest))
 
     async def _read(self, exchange: Exchange, kind: type[Message]) -> bytes | None:
         """Return the client's message, None when it is too long."""

@@ -17,12 +17,12 @@ from etcdpy.http.http2.client_connection import LATE, Status
 from etcdpy.http.pace import Pace
 from etcdpy.http.wire import Response
 from etcdpy.v3.gateway.paths import Target
+from etcdpy.v3.gateway.responses import Output, Responses, TruncatedError
 from etcdpy.v3.gateway.texts import (
     HEADERS,
     BadBodyError,
     failure,
     read_aside,
-    write_aside,
     write_broken_result,
 )
 
@@ -30,17 +30,17 @@ from etcdpy.v3.gateway.texts import (
 _MARKS: Final = re.compile(rb'\\.|["{}\[\]]', re.DOTALL)
 
 
-class Client(Protocol):
+class Client(Output, Protocol):
     """Who has asked, and hears the answers."""
 
     async def receive(self) -> bytes | None:
         """Return one or more whole values in JSON, None when no more come.  Raises: BodyError."""
 
     def send(self, line: bytes) -> None:
-        """Have it hear an answer."""
+        """Send a response, or the last part of one."""
 
-    async def ready(self) -> None:
-        """Wait while it does not read."""
+    def abort(self) -> None:
+        """Close the connection, so that the client does not take half a response for all of it."""
 
     def refuse(self, status: Status) -> None:
         """End, since it did not say what can be understood."""
@@ -49,18 +49,24 @@ class Client(Protocol):
         """End, as the call has ended."""
 
 
-async def talk(client: Client, stream: Stream, target: Target) -> None:
-    """Pass on what a client says and hears, until either side ends."""
+async def talk(client: Client, stream: Stream, target: Target, turn: asyncio.Lock) -> None:
+    """Pass on what a client says and hears, until either side ends.
+
+    `stream` and `turn` are as `Responses` needs them.
+    """
+    responses = Responses(stream, client, turn)
     listening = asyncio.create_task(_listen(client, stream, target))
     try:
-        while (message := await stream.receive()) is not None:
-            client.send(await write_aside(target.answer, message, is_stream=target.is_stream))
+        while await responses.has_next():
+            client.send(await responses.convert(target.answer, is_stream=target.is_stream))
             await client.ready()
         refusal = listening.result() if listening.done() else None
         if refusal is None:
             client.end(stream.status or LATE)
         else:
             client.refuse(refusal)
+    except TruncatedError:
+        client.abort()
     finally:
         listening.cancel()
 
@@ -78,6 +84,9 @@ async def _listen(client: Client, stream: Stream, target: Target) -> Status | No
     except (BadBodyError, BodyError) as error:
         stream.cancel()
         return Status(Code.INVALID_ARGUMENT, str(error))
+    except Exception:
+        stream.cancel()  # or `talk`, which raises it again, would wait for ever
+        raise
     # A watch goes on until its client hangs up, and also when it has asked for nothing.
     stream.finish()
     return None
@@ -120,13 +129,35 @@ class Splitter:
         return self._text
 
 
-class HttpClient:
+class HttpOutput:
+    """The body of an HTTP response, sent in parts as fast as the client reads."""
+
+    def __init__(self, exchange: Exchange, stream: Stream) -> None:
+        """`stream` is cancelled when the client leaves."""
+        self._exchange = exchange
+        self._pace = Pace(exchange, on_leave=stream.cancel)
+
+    def send_part(self, part: bytes) -> None:
+        """Send some of the body at once."""
+        if not self._exchange.is_begun:
+            self._exchange.begin(HEADERS)
+        self._exchange.send(part)
+
+    async def ready(self) -> None:
+        """Wait while the client does not read."""
+        await self._pace.ready()
+
+    def abort(self) -> None:
+        """Close the connection without ending the body."""
+        self._exchange.cut()
+
+
+class HttpClient(HttpOutput):
     """A client that speaks by the body of its request, and hears a line for each answer."""
 
     def __init__(self, exchange: Exchange, stream: Stream, text_bytes_max: int) -> None:
         exchange.ask_for_body()
-        self._exchange = exchange
-        self._pace = Pace(exchange, on_leave=stream.cancel)
+        super().__init__(exchange, stream)
         self._body = exchange.open_body()
         self._splitter = Splitter()
         self._text_bytes_max = text_bytes_max
@@ -148,13 +179,7 @@ class HttpClient:
 
     def send(self, line: bytes) -> None:
         """Send an answer at once."""
-        if not self._exchange.is_begun:
-            self._exchange.begin(HEADERS)
-        self._exchange.send(line)
-
-    async def ready(self) -> None:
-        """Wait while the client does not read."""
-        await self._pace.ready()
+        self.send_part(line)
 
     def refuse(self, status: Status) -> None:
         """Answer what is no message."""

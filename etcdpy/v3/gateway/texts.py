@@ -48,8 +48,9 @@ STATUS_BY_CODE: Final = {
     Code.UNAUTHENTICATED: 401,
 }
 
-#: What is longer is read and written beside the loop.
-SHORT_BYTES: Final = 64 * 1024
+#: A longer request is read in a thread, and a longer response is written in slices.  This much
+#: takes a few milliseconds if it consists of the shortest keys.
+SHORT_BYTES: Final = 8 * 1024
 
 
 class BadBodyError(ValueError):
@@ -101,12 +102,10 @@ def _plain(value: Value) -> Any:
     return value
 
 
-async def write_aside(kind: type[Message], data: bytes, *, is_stream: bool) -> bytes:
-    """Return the JSON of an answer as gRPC has it; others are served while a long one is made."""
-    write = write_result if is_stream else write_message
-    if len(data) <= SHORT_BYTES:
-        return write(kind.FromString(data))
-    return await asyncio.to_thread(lambda: write(kind.FromString(data)))
+def write_fields(message: Message) -> list[tuple[str, bytes]]:
+    """Return the name and the JSON of each field that `write_message` shows, in its order."""
+    shown = MessageToDict(message, preserving_proto_field_name=True)
+    return [(name, _write(value)) for name, value in shown.items()]
 
 
 def write_message(message: Message) -> bytes:
@@ -140,5 +139,5 @@ def _describe(status: Status) -> dict[str, str | int]:
     return {"error": status.text, "code": status.code, "message": status.text}
 
 
-def _write(value: dict[str, Any]) -> bytes:
+def _write(value: object) -> bytes:
     return json.dumps(value, ensure_ascii=False, separators=(",", ":")).encode()

@@ -79,6 +79,7 @@ class WebSocketClient(asyncio.Protocol):
         self._text = b""  # whole values that wait to be passed on
         self._has_come = asyncio.Event()
         self._is_over = False
+        self._is_fragmented = False  # a text has begun and its last frame has not been sent
         # HTTP's side hears on of the socket: it keeps lists, and tells the pace.
         self._http = cast(asyncio.Protocol, socket.get_protocol())
         socket.set_protocol(self)
@@ -143,10 +144,24 @@ class WebSocketClient(asyncio.Protocol):
         return text or None
 
     def send(self, line: bytes) -> None:
-        """Send an answer as a text."""
+        """Send a response as a text, or the last fragment of one."""
+        self._send_frame(line.rstrip(b"\n"), is_last=True)
+
+    def send_part(self, part: bytes) -> None:
+        """Send a fragment of a text."""
+        self._send_frame(part, is_last=False)
+
+    def _send_frame(self, data: bytes, *, is_last: bool) -> None:
         if not self._is_over:
-            self._protocol.send_text(line.rstrip(b"\n"))
+            protocol = self._protocol
+            send = protocol.send_continuation if self._is_fragmented else protocol.send_text
+            send(data, fin=is_last)
+            self._is_fragmented = not is_last
             self._flush()
+
+    def abort(self) -> None:
+        """Close the connection without ending the text."""
+        self._socket.abort()
 
     async def ready(self) -> None:
         """Wait while the client does not read."""

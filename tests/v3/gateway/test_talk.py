@@ -3,7 +3,6 @@
 import asyncio
 import json
 import random
-import threading
 from typing import Any
 
 import pytest
@@ -13,8 +12,6 @@ from etcdpy.http.http2.client_connection import Status
 from etcdpy.http.http2.local import LocalPort
 from etcdpy.http.http2.methods import Method
 from etcdpy.http.http2.server import GrpcLimits
-from etcdpy.pb import rpc_pb2
-from etcdpy.v3.gateway import texts
 from etcdpy.v3.gateway.paths import TARGETS
 from etcdpy.v3.gateway.talk import Splitter, talk
 
@@ -48,7 +45,7 @@ class Mute:
 
     def __init__(self) -> None:
         self.heard: list[bytes | Status] = []
-        self.send = self.refuse = self.end = self.heard.append
+        self.send = self.send_part = self.refuse = self.end = self.heard.append
 
     async def receive(self) -> None:
         return None
@@ -71,7 +68,7 @@ def heard_of(name: str, answer: bytes) -> list[bytes | Status]:
         port = LocalPort(
             {target.path.encode(): Answering()}, GrpcLimits(), asyncio.get_running_loop()
         )
-        await talk(client, port.connect().open(target.path), target)
+        await talk(client, port.connect().open_raw(target.path), target, asyncio.Lock())
 
     asyncio.run(run())
     return client.heard
@@ -82,11 +79,16 @@ def test_no_body_is_the_empty_message_where_a_method_takes_one() -> None:
     assert heard_of("lease/keepalive", b"") == [Status(0)]
 
 
-@pytest.mark.parametrize("size", [1, texts.SHORT_BYTES])
-def test_a_long_answer_is_written_beside_the_loop(
-    size: int, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(texts, "MessageToDict", lambda *_, **__: threading.get_ident())
-    answer = rpc_pb2.SnapshotResponse(blob=bytes(size)).SerializeToString()
-    line, _ = heard_of("maintenance/snapshot", answer)
-    assert (line == b'{"result":%d}\n' % threading.get_ident()) == (size == 1)
+def test_a_failure_while_reading_the_request_ends_the_call() -> None:
+    class Failing(Mute):
+        async def receive(self) -> None:
+            raise LookupError
+
+    async def run() -> None:
+        target = TARGETS["watch"]
+        methods = {target.path.encode(): Method()}
+        port = LocalPort(methods, GrpcLimits(), asyncio.get_running_loop())
+        await talk(Failing(), port.connect().open_raw(target.path), target, asyncio.Lock())
+
+    with pytest.raises(LookupError):
+        asyncio.run(run())

@@ -1,0 +1,216 @@
+"""Responses of a gRPC call as JSON, converted piece by piece while they arrive.
+
+A range can have hundreds of megabytes.  Protobuf and `json` hold the interpreter for as long as
+they work on one message, also in a thread, so they only ever get a few fields at a time.  Nothing
+is read before the client has taken the previous piece: HTTP/2's window then stops the service.
+The result equals `texts.write_message` of the whole message, provided that the fields come in the
+order of their numbers, which is how all services write them.
+Source: spec/v3/gateway.md section 2.
+"""
+
+import asyncio
+from base64 import b64encode
+from typing import Final, Protocol, cast
+
+from google.protobuf.descriptor import Descriptor, FieldDescriptor
+from google.protobuf.message import Message
+from google.protobuf.message_factory import GetMessageClass
+
+from etcdpy.http.http2.client import Stream
+from etcdpy.http.http2.client_connection import MESSAGE_BYTES_MAX
+from etcdpy.http.http2.messages import PREFIX_BYTES, MessageReader
+from etcdpy.pb.wire import SIZED, VARINT
+from etcdpy.v3.gateway.texts import SHORT_BYTES, write_fields, write_message, write_result
+
+#: How much of a long value is encoded at a time.  Base64 adds no padding to a multiple of three.
+VALUE_PIECE_BYTES: Final = 3 * 64 * 1024
+#: Base64 takes less time for this many bytes than protobuf's JSON takes for one byte of short keys.
+_VALUE_BYTES_PER_BYTE: Final = VALUE_PIECE_BYTES // SHORT_BYTES
+#: A tag followed by a number or a length is never longer.
+_FIELD_HEAD_BYTES_MAX: Final = 15
+
+
+class TruncatedError(Exception):
+    """The call ended in the middle of a response."""
+
+
+class Output(Protocol):
+    """The client's side of a response that is sent in parts."""
+
+    def send_part(self, part: bytes) -> None:
+        """Send a part of a response that is not its last one."""
+
+    async def ready(self) -> None:
+        """Wait while the client does not read."""
+
+
+class Responses:
+    """The responses of one call: while `has_next`, call `convert`."""
+
+    def __init__(self, stream: Stream, output: Output, turn: asyncio.Lock) -> None:
+        """`stream` is a raw one.  Calls that share `turn` share one slice per loop iteration."""
+        self._stream = stream
+        self._output = output
+        self._turn = turn
+        self._input = bytearray()
+        self._parts: list[bytes] = []  # JSON that has not been sent
+        self._spent_bytes = 0  # converted since the loop last served others
+
+    async def has_next(self) -> bool:
+        """Wait until another response begins; return False when the call has ended instead."""
+        try:
+            await self._fill(PREFIX_BYTES)
+        except TruncatedError:
+            return False
+        return True
+
+    async def convert(self, kind: type[Message], *, is_stream: bool) -> bytes:
+        """Send all parts of the next response but the last, and return that one.
+
+        A short response has only one part.  Raises: TruncatedError.
+        """
+        prefix = self._take(PREFIX_BYTES)
+        size = int.from_bytes(prefix[1:], "big")
+        is_compressed = prefix[0] != 0  # by request, through metadata; only short messages are
+        if size <= SHORT_BYTES or is_compressed:
+            await self._fill(size)
+            reader = MessageReader(MESSAGE_BYTES_MAX, is_gzip=True)
+            reader.feed(prefix + self._take(size))
+            data = reader.next() or b""
+            await self._spend(len(data))
+            return (write_result if is_stream else write_message)(kind.FromString(data))
+        self._parts.append(b'{"result":' if is_stream else b"")
+        await self._convert_message(kind, size)
+        self._parts.append(b"}\n" if is_stream else b"")
+        return self._take_parts()
+
+    async def _convert_message(self, kind: type[Message], left_bytes: int) -> None:
+        """Convert a long message: its short fields in batches, each long one by itself."""
+        members = _Members(self._parts)
+        while left_bytes:
+            await self._fill(min(left_bytes, SHORT_BYTES + _FIELD_HEAD_BYTES_MAX))
+            size = _measure_batch(self._input, left_bytes)
+            if size:
+                await self._convert_batch(kind, size, members)
+            else:
+                size = await self._convert_long_field(kind, members)
+            left_bytes -= size
+        members.close()
+
+    async def _convert_batch(self, kind: type[Message], size: int, members: "_Members") -> None:
+        await self._spend(size)
+        for name, text in write_fields(kind.FromString(self._take(size))):
+            is_list = text.startswith(b"[")
+            members.begin(name, is_list=is_list)
+            self._parts.append(text[1:-1] if is_list else text)
+
+    async def _convert_long_field(self, kind: type[Message], members: "_Members") -> int:
+        """Convert the field at the start of the input, and return its size."""
+        number, begin, end = _find_field(self._input, 0)
+        field = kind.DESCRIPTOR.fields_by_number[number]
+        if field.type not in (FieldDescriptor.TYPE_MESSAGE, FieldDescriptor.TYPE_BYTES):
+            await self._fill(end)  # a name or a URL, which one request has brought
+            await self._convert_batch(kind, end, members)
+            return end
+        del self._input[:begin]
+        members.begin(field.name, is_list=field.is_repeated)
+        if field.message_type is not None:
+            inner = GetMessageClass(cast(Descriptor, field.message_type))
+            await self._convert_message(inner, end - begin)
+        else:
+            await self._convert_bytes(end - begin)
+        return end
+
+    async def _convert_bytes(self, left_bytes: int) -> None:
+        self._parts.append(b'"')
+        while left_bytes:
+            size = min(left_bytes, VALUE_PIECE_BYTES)
+            await self._fill(size)
+            await self._spend(size // _VALUE_BYTES_PER_BYTE)
+            self._parts.append(b64encode(self._take(size)))
+            left_bytes -= size
+        self._parts.append(b'"')
+
+    async def _spend(self, size: int) -> None:
+        """Count work that is about to be done; wait first if it does not fit into the slice."""
+        self._spent_bytes += size
+        if self._spent_bytes <= SHORT_BYTES:
+            return
+        self._spent_bytes = size
+        if self._parts:
+            self._output.send_part(self._take_parts())
+            await self._output.ready()
+        async with self._turn:
+            await asyncio.sleep(0)
+
+    async def _fill(self, size: int) -> None:
+        """Wait until the input has `size` bytes.  Raises: TruncatedError."""
+        while len(self._input) < size:
+            data = await self._stream.receive()
+            if data is None:
+                raise TruncatedError
+            self._input += data
+
+    def _take(self, size: int) -> bytes:
+        data = bytes(self._input[:size])
+        del self._input[:size]
+        return data
+
+    def _take_parts(self) -> bytes:
+        text = b"".join(self._parts)
+        self._parts.clear()
+        return text
+
+
+class _Members:
+    """Writes the names, commas and brackets of one JSON object, whose lists come in portions."""
+
+    def __init__(self, parts: list[bytes]) -> None:
+        self._parts = parts
+        self._name = ""  # of the member that was begun last
+        self._closing = b""  # what ends that member
+        parts.append(b"{")
+
+    def begin(self, name: str, *, is_list: bool) -> None:
+        """Write what precedes a member's value, or further elements of its list."""
+        if is_list and name == self._name:
+            self._parts.append(b",")
+            return
+        before = self._closing + b"," if self._name else b""
+        self._parts.append(b'%b"%b":%b' % (before, name.encode(), b"[" if is_list else b""))
+        self._name, self._closing = name, b"]" if is_list else b""
+
+    def close(self) -> None:
+        """End the object."""
+        self._parts.append(self._closing + b"}")
+
+
+def _measure_batch(data: bytearray, left_bytes: int) -> int:
+    """Return the size of the leading fields that fit into `SHORT_BYTES`; 0 for a long field."""
+    size = 0
+    while size < left_bytes:
+        end = _find_field(data, size)[2]
+        if end > SHORT_BYTES:
+            break
+        size = end
+    return size
+
+
+def _find_field(data: bytearray, at: int) -> tuple[int, int, int]:
+    """Return the number of the field at `at`, and where its content begins and ends."""
+    tag, begin = _read_varint(data, at)
+    value, end = _read_varint(data, begin)
+    if tag & 7 == VARINT:
+        return tag >> 3, begin, end
+    assert tag & 7 == SIZED  # the API has no numbers of a fixed width
+    return tag >> 3, end, end + value
+
+
+def _read_varint(data: bytearray, at: int) -> tuple[int, int]:
+    """Return the number at `at`, and where it ends."""
+    value = shift = 0
+    while (byte := data[at]) >= 0x80:
+        value |= (byte & 0x7F) << shift
+        shift += 7
+        at += 1
+    return value | byte << shift, at + 1
