@@ -7,9 +7,9 @@ Source: the v3 API's KV page, "Comparisons".
 from collections.abc import Sequence
 
 from etcdpy.mvcc.fetching import page_of, version_of
-from etcdpy.mvcc.slices import Slice, Work
+from etcdpy.mvcc.slices import BYTES_PER_KEY, Slice, Work
 from etcdpy.mvcc.store import Store
-from etcdpy.mvcc.version import lease_of, mod_revision, read_version, value_of
+from etcdpy.mvcc.version import create_revision, lease_of, mod_revision, value_of, version_number
 from etcdpy.pb.requests import (
     EQUAL,
     GREATER,
@@ -56,12 +56,18 @@ def _holds(store: Store, compare: Compare, revision: int, slice_: Slice) -> Work
     interval = compare.interval
     if interval.is_single:
         version = yield from version_of(store, interval.low, revision)
-        return _is_met_by_none(compare) if version is None else _is_met(compare, version)
+        if version is None:
+            return _is_met_by_none(compare)
+        if compare.target == TARGET_VALUE and slice_.spend(len(version) // BYTES_PER_KEY):
+            yield
+        return _is_met(compare, version)
     is_found = False
     low: bytes | None = None if interval.is_empty else interval.low
     while low is not None:
         page = yield from page_of(store, low, interval.high, revision, slice_.keys)
         for version in page.versions:
+            if compare.target == TARGET_VALUE and slice_.spend(len(version) // BYTES_PER_KEY):
+                yield
             if not _is_met(compare, version):
                 return False
         is_found = is_found or bool(page.versions)
@@ -85,9 +91,9 @@ def _is_met(compare: Compare, version: bytes) -> bool:
         value, operand = value_of(version), compare.operand
         return _is_in_order(compare.result, (value > operand) - (value < operand))
     if target == TARGET_VERSION:
-        number = read_version(version).version
+        number = version_number(version)
     elif target == TARGET_CREATE:
-        number = read_version(version).create_revision
+        number = create_revision(version)
     elif target == TARGET_MOD:
         number = mod_revision(version)
     elif target == TARGET_LEASE:

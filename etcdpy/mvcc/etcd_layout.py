@@ -10,7 +10,7 @@ from collections.abc import Generator
 from typing import Final, NamedTuple
 
 from etcdpy.mvcc.fetching import changes_of, page_of, version_of
-from etcdpy.mvcc.slices import Slice, Work, sort
+from etcdpy.mvcc.slices import Slice, Work, drain, sort, weight_of
 from etcdpy.mvcc.store import Store
 from etcdpy.mvcc.version import is_deletion, key_of, mod_revision, without_head
 from etcdpy.pb.wire import sized
@@ -68,12 +68,13 @@ class _Kept(NamedTuple):
 def _find(
     store: Store, kept: _Kept, older: list[tuple[int, int, bytes]], slice_: Slice
 ) -> Generator[list[tuple[int, bytes]] | None, None, None]:
-    """Yield versions with their places, `older` ones first."""
+    """Yield versions with their places, `older` ones first, which are taken out of that list."""
     rows = yield from sort(older, slice_, _by_revision)
     part: list[tuple[int, bytes]] = []
-    for _, place, version in rows:
+    older.clear()
+    for _, place, version in drain(rows):
         part.append((place, version))
-        if slice_.spend(1):
+        if slice_.spend(weight_of(version)):
             yield part
             part = []
     for each in range(kept.first, kept.last + 1):
@@ -85,7 +86,7 @@ def _find(
                 or version == (yield from version_of(store, key_of(version), kept.at))
             ):
                 part.append((place, version))
-            if slice_.spend(1):
+            if slice_.spend(weight_of(version)):
                 yield part
                 part = []
     yield part

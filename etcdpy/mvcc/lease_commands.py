@@ -4,7 +4,7 @@ from etcdpy.base.machine import Place
 from etcdpy.mvcc.lease_requests import Judgement, LeaseCheckpoint, LeaseGrant, LeaseRevoke
 from etcdpy.mvcc.leases import Lease
 from etcdpy.mvcc.results import Result
-from etcdpy.mvcc.slices import Slice, Work, sort
+from etcdpy.mvcc.slices import Slice, Work, sort, weight_of
 from etcdpy.mvcc.store import Store
 from etcdpy.pb.refusals import LEASE_EXISTS, LEASE_NOT_FOUND, RefusedError
 
@@ -22,8 +22,9 @@ def revoke(store: Store, request: LeaseRevoke, place: Place, slice_: Slice) -> W
     find_judged(store, request, place)
     keys = yield from sort(store.leases.keys_of(request.id), slice_, bytes)
     for key in keys:
+        former = store.living.find(key)  # watchers that want `prev_kv` get a copy of it
         store.delete(key)
-        if slice_.spend(1):
+        if slice_.spend(weight_of(former or b"")):
             yield
     store.end_lease(request.id)
     return Result(store.next_revision)

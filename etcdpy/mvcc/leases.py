@@ -5,6 +5,9 @@ When one ends is the leader's judgement, by its clock; here is only what a log d
 
 from collections.abc import Collection, Iterator
 
+from etcdpy.mvcc.rights import Spans
+from etcdpy.pb.interval import KeyInterval
+
 
 class Lease:
     """A lease as it was granted.
@@ -12,9 +15,12 @@ class Lease:
     `granted_index` is that of the entry that granted it: an id may be granted anew, and who judges
     a lease names the one that it means.  `remaining_s` is what the leader has said to be left of a
     long one, 0 when it has said nothing since it was granted or renewed.
+
+    `covered_by` is a cache and no part of the replicated state: spans that are known to cover all
+    of `keys`, so that a user's next permission check need not go over them again.
     """
 
-    __slots__ = ("granted_index", "id", "keys", "remaining_s", "ttl_s")
+    __slots__ = ("covered_by", "granted_index", "id", "keys", "remaining_s", "ttl_s")
 
     def __init__(self, id_: int, ttl_s: int, granted_index: int, remaining_s: int = 0) -> None:
         self.id = id_
@@ -22,6 +28,7 @@ class Lease:
         self.granted_index = granted_index
         self.remaining_s = remaining_s
         self.keys: set[bytes] | None = None  # most have none or few: a set takes 200 bytes
+        self.covered_by: Spans | None = None
 
 
 class Leases:
@@ -62,6 +69,8 @@ class Leases:
         if lease.keys is None:
             lease.keys = set()
         lease.keys.add(key)
+        if lease.covered_by is not None and not lease.covered_by.cover(KeyInterval(key)):
+            lease.covered_by = None
 
     def detach(self, id_: int, key: bytes) -> None:
         """Have `key` stay when that lease ends."""

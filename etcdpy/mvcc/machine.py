@@ -80,6 +80,7 @@ class Keys:
         self.txn_count = 0
         self._slice = Slice(slice_keys)
         self._work: Work[Result] | None = None  # of a command that is not finished
+        self._checking: Work[None] | None = None  # its permissions, before it is begun
 
     def decode(self, data: bytes, /) -> Command:
         return commands.decode(data)
@@ -94,8 +95,8 @@ class Keys:
     def apply(self, command: Command, place: Place, /) -> Result | Progress:
         """Do it and return its result, or UNFINISHED.  Raises: RefusedError."""
         request, store = command.request, self.store
-        if store.users.is_enabled and self._work is None:
-            judge(store, command)
+        if store.users.is_enabled and self._work is None and not self._authorize(command):
+            return UNFINISHED
         if store.alarms.active and self._work is None:
             store.alarms.check(request)
         if isinstance(request, PutRequest):
@@ -112,6 +113,17 @@ class Keys:
             result = finished
         self._settle()
         return result
+
+    def _authorize(self, command: Command) -> bool:
+        """Do a slice of the permission check; return whether it is done.  Raises: RefusedError."""
+        checking, self._checking = self._checking, None
+        if checking is None:
+            checking = judge(self.store, command, self._slice)
+        if checking is not None:
+            for _ in checking:
+                self._checking = checking
+                return False
+        return True
 
     def _settle(self) -> None:
         """Make what a command has written the present, after all that could fail."""
@@ -179,6 +191,7 @@ class Keys:
         self.store = state
         self.sweeper = Sweeper(state)
         self._work = None
+        self._checking = None
         self.tell_watchers()
 
     def digest(self) -> bytes:

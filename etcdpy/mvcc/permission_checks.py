@@ -5,10 +5,14 @@ Source: the v3 API's page on users, "Who may call what" and "Rights on keys".
 """
 
 from collections.abc import Iterator
+from itertools import islice
 from typing import NamedTuple
 
 from etcdpy.mvcc.command import Command
 from etcdpy.mvcc.lease_requests import LeaseRevoke
+from etcdpy.mvcc.leases import Lease
+from etcdpy.mvcc.rights import Spans
+from etcdpy.mvcc.slices import Slice, Work
 from etcdpy.mvcc.store import Store
 from etcdpy.mvcc.user_requests import Action, UserRequest
 from etcdpy.pb.interval import KeyInterval
@@ -23,36 +27,71 @@ class Need(NamedTuple):
     is_write: bool
 
 
-def judge(store: Store, command: Command) -> None:
+def judge(store: Store, command: Command, slice_: Slice) -> Work[None] | None:
     """Refuse a command of somebody who may not have it done, where there is authentication.
 
-    Raises: RefusedError.
+    A lease may have any number of keys, and whoever uses it must be allowed to write them all.
+    Then the rest of the check is returned, to be finished before the store is changed.
+    Raises: RefusedError, as does the returned work.
     """
     request = command.request
     if isinstance(request, UserRequest):
         if request.action != Action.LOG_IN:
             store.users.check_root(command.user)
-    else:
-        judge_request(store, request, command.user, command.auth_revision)
+        return None
+    leases = _check_intervals(store, request, command.user, command.auth_revision)
+    if not leases:
+        return None
+    rights = store.users.rights_of(command.user, command.auth_revision)
+    return _check_leases(leases, rights.writable, slice_)
 
 
 def judge_request(store: Store, request: Request, user: bytes, auth_revision: int) -> None:
-    """Refuse what somebody may not do with keys.  Raises: RefusedError.
+    """Refuse what somebody may not do with keys, without yielding.  Raises: RefusedError.
 
     Who asks for nothing that needs a right need not be anybody.
     """
-    needs = _needs_of(store, request)
-    for need in needs:
+    leases = _check_intervals(store, request, user, auth_revision)
+    if leases:
+        rights = store.users.rights_of(user, auth_revision)
+        for _ in _check_leases(leases, rights.writable, Slice()):
+            pass
+
+
+def _check_intervals(
+    store: Store, request: Request, user: bytes, auth_revision: int
+) -> list[Lease]:
+    """Check the keys that a request names; return the leases whose keys remain to be checked.
+
+    Raises: RefusedError.
+    """
+    leases: dict[int, Lease] = {}  # each once, however many puts name it
+    for need in _needs_of(store, request):
         rights = store.users.rights_of(user, auth_revision)
         if rights.is_root:
-            return
-        spans = rights.writable if need.is_write else rights.readable
-        if not spans.cover(need.interval):
+            break
+        if isinstance(need, Lease):
+            if need.covered_by is not rights.writable:
+                leases[need.id] = need
+        elif not (rights.writable if need.is_write else rights.readable).cover(need.interval):
             raise RefusedError(PERMISSION_DENIED)
+    return list(leases.values())
 
 
-def _needs_of(store: Store, request: Request | None) -> Iterator[Need]:
-    """Yield what a request needs."""
+def _check_leases(leases: list[Lease], writable: Spans, slice_: Slice) -> Work[None]:
+    """Check that all keys of some leases may be written.  Raises: RefusedError."""
+    for lease in leases:
+        keys = iter(lease.keys or ())
+        while part := list(islice(keys, slice_.keys)):
+            if not writable.cover_keys(part):
+                raise RefusedError(PERMISSION_DENIED)
+            if slice_.spend(len(part)):
+                yield
+        lease.covered_by = writable
+
+
+def _needs_of(store: Store, request: Request | None) -> Iterator[Need | Lease]:
+    """Yield what a request needs; all keys of a lease count as written."""
     if isinstance(request, RangeRequest):
         yield Need(request.interval, False)
     elif isinstance(request, PutRequest):
@@ -75,7 +114,8 @@ def _needs_of(store: Store, request: Request | None) -> Iterator[Need]:
         yield from _all_of(store, request.id)
 
 
-def _all_of(store: Store, lease: int) -> Iterator[Need]:
-    """Yield that all keys of a lease are written."""
-    for key in store.leases.keys_of(lease):
-        yield Need(KeyInterval(key), True)
+def _all_of(store: Store, id_: int) -> Iterator[Lease]:
+    """Yield a lease if it exists and has keys."""
+    lease = store.leases.find(id_)
+    if lease is not None and lease.keys:
+        yield lease

@@ -8,9 +8,16 @@ from typing import Any, Final
 
 from etcdpy.mvcc.fetching import page_of, version_of
 from etcdpy.mvcc.results import RangeResult
-from etcdpy.mvcc.slices import Slice, Work, sort
+from etcdpy.mvcc.slices import Slice, Work, sort, sort_by_content
 from etcdpy.mvcc.store import Store
-from etcdpy.mvcc.version import key_of, mod_revision, read_version, value_of, without_value
+from etcdpy.mvcc.version import (
+    create_revision,
+    key_of,
+    mod_revision,
+    value_of,
+    version_number,
+    without_value,
+)
 from etcdpy.pb.refusals import COMPACTED, FUTURE_REVISION, RefusedError
 from etcdpy.pb.requests import (
     BY_CREATE,
@@ -105,7 +112,10 @@ class Selection:
         """Order them; those that are equal stay in the order of keys."""
         key = _SORT_KEYS.get(self._request.sort_target, key_of)
         is_down = self._request.sort_order == SORT_DESCEND
-        self._versions = yield from sort(self._versions, slice_, key, down=is_down)
+        if self._request.sort_target == BY_VALUE:
+            self._versions = yield from sort_by_content(self._versions, slice_, key, down=is_down)
+        else:
+            self._versions = yield from sort(self._versions, slice_, key, down=is_down)
 
     def drop_values(self, slice_: Slice) -> Work[None]:
         """Keep of the versions to show what is told when only keys are asked for."""
@@ -126,8 +136,8 @@ class Selection:
 
 #: By what to sort; every other target is the key.
 _SORT_KEYS: Final[dict[int, Callable[[bytes], Any]]] = {
-    BY_VERSION: lambda version: read_version(version).version,
-    BY_CREATE: lambda version: read_version(version).create_revision,
+    BY_VERSION: version_number,
+    BY_CREATE: create_revision,
     BY_MOD: mod_revision,
     BY_VALUE: value_of,
 }
@@ -146,12 +156,12 @@ def _filter_of(request: RangeRequest) -> Callable[[bytes], bool] | None:
     min_mod, max_mod, min_create, max_create = bounds
 
     def is_wanted(version: bytes) -> bool:
-        kv = read_version(version)
+        modified, created = mod_revision(version), create_revision(version)
         return (
-            (not min_mod or kv.mod_revision >= min_mod)
-            and (not max_mod or kv.mod_revision <= max_mod)
-            and (not min_create or kv.create_revision >= min_create)
-            and (not max_create or kv.create_revision <= max_create)
+            (not min_mod or modified >= min_mod)
+            and (not max_mod or modified <= max_mod)
+            and (not min_create or created >= min_create)
+            and (not max_create or created <= max_create)
         )
 
     return is_wanted

@@ -1,6 +1,7 @@
 """Slices: when work that has no end in sight lets others have their turn.
 
-Counted in keys and not in time, since nothing here reads a clock.
+Counted in keys and not in time, since nothing here reads a clock.  Work that copies, compares or
+hashes values counts their bytes too: a long value weighs as much as many keys.
 """
 
 from collections.abc import Callable, Collection, Generator, Iterator
@@ -12,6 +13,10 @@ T = TypeVar("T")
 
 #: Keys that are looked at, or changed, in about a millisecond.
 SLICE_KEYS: Final = 500
+#: Bytes that are copied or hashed in about the time that one key takes.
+BYTES_PER_KEY: Final = 1024
+#: A merge begins with one item of each run, all at once: together they may have this many bytes.
+_MERGED_BYTES_MAX: Final = 8 * 1024 * 1024
 
 #: Work that yields at the end of each slice, and returns what has come out.
 Work = Generator[None, None, T]
@@ -35,6 +40,22 @@ class Slice:
         return True
 
 
+def weight_of(data: bytes) -> int:
+    """Return as how many keys it counts to copy, compare or hash a version."""
+    return 1 + len(data) // BYTES_PER_KEY
+
+
+def count_fitting(versions: list[bytes], slice_: Slice) -> int:
+    """Return after how many of these versions a slice is full of bytes; its `keys` if never."""
+    left_bytes = slice_.keys * BYTES_PER_KEY
+    if sum(map(len, versions)) > left_bytes:
+        for count, version in enumerate(versions, 1):
+            left_bytes -= len(version)
+            if left_bytes <= 0:
+                return count
+    return slice_.keys
+
+
 def sort(
     items: Collection[T], slice_: Slice, key: Callable[[T], Any], *, down: bool = False
 ) -> Work[list[T]]:
@@ -54,6 +75,34 @@ def sort(
         if slice_.spend(len(part)):
             yield
     return found
+
+
+def sort_by_content(
+    versions: list[bytes], slice_: Slice, key: Callable[[bytes], Any], *, down: bool
+) -> Work[list[bytes]]:
+    """Do `sort` with a `key` that copies much of a version, which may be a megabyte."""
+    runs: list[list[bytes]] = []
+    begin, longest = 0, 1
+    while run := versions[begin : begin + slice_.keys]:
+        del run[count_fitting(run, slice_) :]
+        begin += len(run)
+        longest = max(longest, *map(len, run))
+        run.sort(key=key, reverse=down)
+        runs.append(run)
+        if slice_.spend(sum(map(weight_of, run))):
+            yield
+    width = max(2, _MERGED_BYTES_MAX // longest)
+    while len(runs) > 1:
+        groups = [runs[first : first + width] for first in range(0, len(runs), width)]
+        runs = []
+        for group in groups:
+            found: list[bytes] = []
+            for version in merge(*map(drain, group), key=key, reverse=down):
+                found.append(version)
+                if slice_.spend(weight_of(version)):
+                    yield
+            runs.append(found)
+    return runs[0] if runs else []
 
 
 def drain(run: list[T]) -> Iterator[T]:

@@ -8,7 +8,7 @@ Source: the v3 API's KV page, "Put", "DeleteRange" and "Txn".
 from etcdpy.mvcc.conditions import Decision, decide
 from etcdpy.mvcc.ranges import check_revision, read_range
 from etcdpy.mvcc.results import DeleteResult, PutResult, Result, TxnResult
-from etcdpy.mvcc.slices import Slice, Work
+from etcdpy.mvcc.slices import BYTES_PER_KEY, Slice, Work, count_fitting
 from etcdpy.mvcc.store import Store
 from etcdpy.mvcc.version import read_version
 from etcdpy.pb.refusals import KEY_NOT_FOUND, LEASE_NOT_FOUND, RefusedError
@@ -23,6 +23,12 @@ from etcdpy.pb.requests import (
 
 def put(store: Store, request: PutRequest) -> PutResult:
     """Set a key in the next revision; it was checked that this can be done."""
+    former = _write(store, request)
+    return PutResult(store.next_revision, former if request.prev_kv else None)
+
+
+def _write(store: Store, request: PutRequest) -> bytes | None:
+    """Do a put, and return the version that it replaces."""
     value, lease = request.value, request.lease
     if request.ignore_value or request.ignore_lease:
         version = store.find(request.key, store.next_revision)
@@ -30,8 +36,7 @@ def put(store: Store, request: PutRequest) -> PutResult:
         kv = read_version(version)
         value = kv.value if request.ignore_value else value
         lease = kv.lease if request.ignore_lease else lease
-    former = store.put(request.key, value, lease)
-    return PutResult(store.next_revision, former if request.prev_kv else None)
+    return store.put(request.key, value, lease)
 
 
 def check_put(store: Store, request: PutRequest) -> None:
@@ -44,24 +49,31 @@ def check_put(store: Store, request: PutRequest) -> None:
 
 
 def delete_range(store: Store, request: DeleteRangeRequest, slice_: Slice) -> Work[DeleteResult]:
-    """Remove the keys of an interval in the next revision."""
+    """Remove the keys of an interval in the next revision.
+
+    Their bytes count: after each slice they are copied for the watchers that want `prev_kv`.
+    """
     interval = request.interval
     if interval.is_single:
         version = store.find(interval.low, store.next_revision)
         if version is None:
             return DeleteResult(store.next_revision, 0, [])
         store.delete(interval.low)
+        if slice_.spend(len(version) // BYTES_PER_KEY):
+            yield
         return DeleteResult(store.next_revision, 1, [version] if request.prev_kv else [])
     former: list[bytes] = []
     deleted = 0
     low: bytes | None = None if interval.is_empty else interval.low
     while low is not None:
-        page = store.delete_page(low, interval.high, slice_.keys)
+        count = count_fitting(store.living.page(low, interval.high, slice_.keys), slice_)
+        page = store.delete_page(low, interval.high, count)
         deleted += len(page.versions)
         if request.prev_kv:
             former += page.versions
         low = page.next_key
-        if slice_.spend(len(page.versions) + 1):
+        size = sum(map(len, page.versions))
+        if slice_.spend(len(page.versions) + 1 + size // BYTES_PER_KEY):
             yield
     return DeleteResult(store.next_revision, deleted, former)
 
@@ -91,8 +103,10 @@ def _perform(store: Store, decision: Decision, revision: int, slice_: Slice) -> 
     inner = iter(decision.inner)
     for operation in decision.operations:
         if isinstance(operation, PutRequest):
-            responses.append(put(store, operation))
-            if slice_.spend(1):
+            former = _write(store, operation)
+            responses.append(PutResult(store.next_revision, former if operation.prev_kv else None))
+            # A request's size limits new values, but `ignore_value` and watchers copy old ones.
+            if slice_.spend(1 if former is None else 1 + len(former) // BYTES_PER_KEY):
                 yield
         elif isinstance(operation, RangeRequest):
             now = revision or store.next_revision

@@ -84,6 +84,17 @@ def mod_revision(version: bytes) -> int:
     return _number(version, at + 1)
 
 
+def create_revision(version: bytes) -> int:
+    """Return the revision that created the key of a living version."""
+    return _number(version, _after_key(version) + 1)
+
+
+def version_number(version: bytes) -> int:
+    """Return how often the key of a living version has been put since it was created."""
+    modified = _after_number(version, _after_key(version) + 1)
+    return _number(version, _after_number(version, modified + 1) + 1)
+
+
 def lease_of(version: bytes) -> int:
     """Return the lease that the key had then, 0 for none."""
     at = _after_key(version)

@@ -28,6 +28,9 @@ from etcdpy.v3.operators import as_operator
 
 _BUCKET: Final = b"key"  # the name of etcd's table is hashed first
 _PLACES: Final = ((b"meta", b"consistent_index"), (b"meta", b"term"))
+#: Bytes that are hashed in about a millisecond, and the same without google-crc32c's C extension.
+_STEP_BYTES: Final = 1024 * 1024
+_PYTHON_STEP_BYTES: Final = 8 * 1024
 
 
 class HashKV(Unary):
@@ -93,10 +96,19 @@ def hash_history(store: Store, revision: int) -> Generator[None, None, int]:
     pinned = store.pin_changes()
     try:
         for piece in hashed_entries(store, revision, Slice()):
-            checksum = google_crc32c.extend(checksum, piece or b"")
-            yield
+            checksum = yield from _extend(checksum, piece or b"")
     finally:
         store.unpin(pinned)
+    return checksum
+
+
+def _extend(checksum: int, data: bytes) -> Generator[None, None, int]:
+    """Return the checksum with `data` added; yields at least once."""
+    is_compiled = google_crc32c.implementation == "c"
+    step = _STEP_BYTES if is_compiled else _PYTHON_STEP_BYTES
+    for begin in range(0, len(data) or 1, step):
+        checksum = google_crc32c.extend(checksum, data[begin : begin + step])
+        yield
     return checksum
 
 
@@ -125,10 +137,8 @@ def _hash_all(desk: Desk, call: Call) -> _Work:
         for name, parts in sorted(buckets_of(desk.backend).items()):
             checksum = google_crc32c.extend(checksum, name)
             for part in parts():
-                for key, value in part or ():
-                    if (name, key) not in _PLACES:
-                        checksum = google_crc32c.extend(checksum, key + value)
-                yield
+                items = [key + value for key, value in part or () if (name, key) not in _PLACES]
+                checksum = yield from _extend(checksum, b"".join(items))
     finally:
         store.unpin(pinned)
     answer = rpc_pb2.HashResponse(hash=checksum)

@@ -1,0 +1,202 @@
+"""Slices count bytes as well as keys: no step of a request copies or checks an unbounded amount."""
+
+import tracemalloc
+from random import Random
+
+import pytest
+
+from etcdpy.base.machine import Place, Progress
+from etcdpy.mvcc import command
+from etcdpy.mvcc.command import Command
+from etcdpy.mvcc.etcd_layout import hashed_entries, stored_entries
+from etcdpy.mvcc.lease_requests import LeaseRevoke
+from etcdpy.mvcc.permission_checks import judge_request
+from etcdpy.mvcc.reading import Reading
+from etcdpy.mvcc.rights import READ_WRITE, Spans
+from etcdpy.mvcc.slices import SLICE_KEYS, Slice, sort_by_content
+from etcdpy.mvcc.user_requests import Action, UserRequest
+from etcdpy.pb import readers
+from etcdpy.pb import rpc_pb2 as rpc
+from etcdpy.pb.refusals import PERMISSION_DENIED, RefusedError
+from tests.mvcc.session import READERS, Session
+from tests.mvcc.test_users import Rig
+
+VALUE = b"v" * 1_000_000
+COUNT = 8
+ALL = {"key": b"k", "range_end": b"l"}
+
+
+@pytest.fixture
+def session() -> Session:
+    session = Session()
+    session.write(command.LEASE_GRANT, rpc.LeaseGrantRequest(ID=1, TTL=60).SerializeToString())
+    for number in range(COUNT):
+        put = rpc.PutRequest(key=b"k%02d" % number, value=VALUE, lease=1)
+        session.write(command.PUT, put.SerializeToString())
+    return session
+
+
+def test_a_part_of_a_hash_or_a_backup_has_one_large_value(session: Session) -> None:
+    store = session.keys.store
+    hashed = [len(piece or b"") for piece in hashed_entries(store, store.revision, Slice())]
+    parts = stored_entries(store, store.revision, store.compacted, Slice())
+    stored = [sum(len(value) for _, value in part or ()) for part in parts]
+    for sizes in (hashed, stored):
+        assert sum(sizes) > COUNT * len(VALUE)
+        assert max(sizes) < 2 * len(VALUE)
+
+
+@pytest.mark.parametrize(
+    "options",
+    [{"sort_target": "VERSION"}, {"sort_target": "CREATE"}, {"min_create_revision": 1}],
+    ids=str,
+)
+def test_sorting_and_filtering_by_numbers_copies_no_value(session: Session, options) -> None:
+    request = rpc.RangeRequest(**ALL, **options).SerializeToString()
+    tracemalloc.start()
+    try:
+        assert len(session.read(request).versions) == COUNT
+        assert tracemalloc.get_traced_memory()[1] < len(VALUE)
+    finally:
+        tracemalloc.stop()
+
+
+@pytest.mark.parametrize(
+    "txn",
+    [
+        rpc.TxnRequest(success=[{"request_range": {**ALL, "sort_target": "VALUE"}}]),
+        rpc.TxnRequest(compare=[{**ALL, "target": "VALUE", "value": VALUE}]),
+        rpc.TxnRequest(compare=[{"key": b"k00", "target": "VALUE", "result": "GREATER"}] * COUNT),
+    ],
+    ids=["sort", "compare range", "compare key"],
+)
+def test_a_read_that_looks_at_large_values_takes_a_step_for_each(session: Session, txn) -> None:
+    reading, steps = Reading(session.keys.store, readers.read_txn(txn.SerializeToString())), 1
+    while not reading.step():
+        steps += 1
+    assert reading.result.succeeded
+    assert steps >= COUNT
+
+
+@pytest.mark.parametrize("is_down", [False, True])
+def test_sorting_by_content_is_stable_and_looks_at_few_bytes_per_step(is_down: bool) -> None:
+    random, looked_at = Random(1), [0]
+    items = [random.randbytes(2).ljust(random.choice([2] * 20 + [10**6])) for _ in range(900)]
+
+    def key(item: bytes) -> int:
+        looked_at[-1] += len(item)
+        return item[0]
+
+    work = sort_by_content(items, Slice(), key, down=is_down)
+    with pytest.raises(StopIteration) as done:  # noqa: PT012
+        while True:
+            next(work)
+            looked_at.append(0)
+    assert done.value.value == sorted(items, key=lambda item: item[0], reverse=is_down)
+    assert max(looked_at) < 12_000_000
+
+
+KEYS = [b"k%02d" % number for number in range(COUNT)]
+KEPT_VALUES = [{"request_put": {"key": key, "ignore_value": True}} for key in KEYS]
+DELETIONS = [{"request_delete_range": {"key": key}} for key in KEYS]
+
+
+@pytest.mark.parametrize(
+    ("kind", "message"),
+    [
+        (command.DELETE_RANGE, rpc.DeleteRangeRequest(**ALL)),
+        (command.LEASE_REVOKE, rpc.LeaseRevokeRequest(ID=1)),
+        (command.TXN, rpc.TxnRequest(success=KEPT_VALUES)),
+        (command.TXN, rpc.TxnRequest(success=DELETIONS)),
+    ],
+    ids=["delete range", "revoke", "puts", "deletions"],
+)
+def test_a_write_replaces_one_large_value_per_step(session: Session, kind: int, message) -> None:
+    """Watchers with `prev_kv` get a copy of what a step has replaced."""
+    counts, store = [], session.keys.store
+    session.meanwhile = lambda: counts.append(len(store.writes))
+    session.write(kind, message.SerializeToString())
+    assert sorted(set(counts)) == list(range(1, COUNT + 1))
+
+
+LEASED = 3000
+
+
+def apply(rig: Rig, kind: int, message, user: bytes):
+    data = message.SerializeToString()
+    return rig.apply(Command(kind, READERS[kind](data), data, user))
+
+
+def leased_puts(keys: list[bytes]) -> rpc.TxnRequest:
+    return rpc.TxnRequest(success=[{"request_put": {"key": key, "lease": 1}} for key in keys])
+
+
+@pytest.fixture
+def rig() -> Rig:
+    """Bob may write two separate ranges, and a lease has many keys in both."""
+    rig = Rig()
+    apply(rig, command.LEASE_GRANT, rpc.LeaseGrantRequest(ID=1, TTL=60), b"")
+    keys = [b"%c%d" % (b"ac"[number % 2], number) for number in range(LEASED)]
+    apply(rig, command.TXN, leased_puts(keys), b"")
+    for name in (b"root", b"bob"):
+        rig.do(UserRequest(Action.ADD_USER, name))
+        rig.do(UserRequest(Action.ADD_ROLE, role=name))
+        rig.do(UserRequest(Action.GRANT_ROLE, name, name))
+    for key, range_end in ((b"a", b"b"), (b"c", b"d")):
+        grant = UserRequest(Action.GRANT, role=b"bob")
+        grant.has_grant, grant.grant, grant.key, grant.range_end = True, READ_WRITE, key, range_end
+        rig.do(grant)
+    rig.do(UserRequest(Action.ENABLE))
+    return rig
+
+
+@pytest.mark.interpreted
+def test_the_keys_of_a_lease_are_checked_once_and_in_slices(
+    rig: Rig, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    checks, cover = [0], Spans.cover
+
+    def counted(spans: Spans, interval) -> bool:
+        checks[-1] += 1
+        return cover(spans, interval)
+
+    monkeypatch.setattr(Spans, "cover", counted)
+    data = leased_puts([b"a/%d" % number for number in range(128)]).SerializeToString()
+    txn = Command(command.TXN, readers.read_txn(data), data, b"bob")
+    while isinstance(rig.keys.apply(txn, Place(99, 1, 3)), Progress):
+        checks.append(0)
+    assert len(rig.keys.store.leases.keys_of(1)) == LEASED + 128
+    assert max(checks) < 2 * SLICE_KEYS
+    assert sum(checks) < 2 * LEASED
+    checks.append(0)
+    judge_request(rig.keys.store, LeaseRevoke(1), b"bob", 0)
+    assert checks[-1] == 0
+
+
+@pytest.mark.parametrize("change", ["key", "permission"])
+def test_a_lease_that_was_checked_is_denied_after_a_change(rig: Rig, change: str) -> None:
+    put = rpc.PutRequest(key=b"a", lease=1)
+    assert apply(rig, command.PUT, put, b"bob") is not PERMISSION_DENIED
+    if change == "key":
+        apply(rig, command.PUT, rpc.PutRequest(key=b"b", lease=1), b"root")
+    else:
+        revoke = UserRequest(Action.REVOKE, role=b"bob")
+        revoke.key, revoke.range_end = b"c", b"d"
+        rig.do(revoke, b"root")
+    before = rig.keys.digest()
+    assert apply(rig, command.PUT, put, b"bob") is PERMISSION_DENIED
+    assert (
+        apply(rig, command.LEASE_REVOKE, rpc.LeaseRevokeRequest(ID=1), b"bob") is PERMISSION_DENIED
+    )
+    with pytest.raises(RefusedError):
+        judge_request(rig.keys.store, LeaseRevoke(1), b"bob", 0)
+    assert rig.keys.digest() == before
+    assert apply(rig, command.PUT, put, b"root") is not PERMISSION_DENIED
+
+
+def test_a_received_snapshot_ends_a_check_that_is_under_way(rig: Rig) -> None:
+    data = rpc.PutRequest(key=b"a", lease=1).SerializeToString()
+    put = Command(command.PUT, readers.read_put(data), data, b"bob")
+    assert isinstance(rig.keys.apply(put, Place(99, 1, 3)), Progress)
+    rig.restore()
+    assert apply(rig, command.PUT, rpc.PutRequest(key=b"z"), b"bob") is PERMISSION_DENIED
