@@ -20,6 +20,8 @@ TTL_S_MAX = 9_223_372_037
 
 #: A listing of more nodes is frozen, and shown in slices: these take a millisecond at once.
 NODES_AT_ONCE_MAX = 500
+#: So is a listing whose names and values have more bytes.
+BYTES_AT_ONCE_MAX = 256 * 1024
 
 
 class LargeListingError(Exception):
@@ -107,14 +109,18 @@ def listing(
 def refuse_large(directory: Node, nodes_max: int, *, is_recursive: bool) -> None:
     """Look at no more than `nodes_max` nodes.
 
-    Raises: LargeListingError if a directory holds more.
+    Raises: LargeListingError if a directory holds more, or more than `BYTES_AT_ONCE_MAX` bytes.
     """
-    count = 0
+    count = size = 0
     todo = [directory.children or {}]
     while todo:
         children = todo.pop()
         count += len(children)
         if count > nodes_max:
+            raise LargeListingError
+        for name, child in children.items():
+            size += len(name) + len(child.value)
+        if size > BYTES_AT_ONCE_MAX:
             raise LargeListingError
         if is_recursive:
             todo.extend(child.children for child in children.values() if child.children)

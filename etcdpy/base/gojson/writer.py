@@ -6,6 +6,7 @@ its own form.  Nothing here knows what the values mean.
 Source: spec/v2/keys.md section 8, spec/v2/observability.md section 0.
 """
 
+import json
 import math
 import time
 from collections.abc import Mapping
@@ -26,6 +27,8 @@ _ESCAPES = {
     # What `surrogateescape` makes of an invalid byte; one replacement for each, as Go does it.
     **{0xDC00 + byte: "\\ufffd" for byte in range(0x80, 0x100)},
 }
+# Escapes control characters, quotes and backslashes as Go does.
+_ENCODER = json.JSONEncoder(ensure_ascii=False)
 
 
 def is_plain(text: bytes) -> bool:
@@ -37,8 +40,16 @@ def quote(text: bytes) -> bytes:
     """Return `text` as a JSON string literal, quotes included."""
     if is_plain(text):
         return b'"%b"' % text
-    escaped = text.decode("utf-8", "surrogateescape").translate(_ESCAPES)
-    return b'"%b"' % escaped.encode()
+    try:
+        characters = text.decode()
+    except UnicodeDecodeError:
+        escaped = text.decode("utf-8", "surrogateescape").translate(_ESCAPES)
+        return b'"%b"' % escaped.encode()
+    # `translate` would hold the event loop for 60 ms per megabyte, ten times as long as this.
+    literal = _ENCODER.encode(characters)
+    for character in "<>&\u2028\u2029":
+        literal = literal.replace(character, _ESCAPES[ord(character)])
+    return literal.encode()
 
 
 def format_time(unix_ns: int) -> str:

@@ -105,3 +105,8 @@ def test_objects_are_compact_and_keep_their_order() -> None:
     value = {"b": [1, 2.5, "x<"], "a": {"t": True, "f": False, "n": None}, "e": (), "o": {}}
     expected = b'{"b":[1,2.5,"x\\u003c"],"a":{"t":true,"f":false,"n":null},"e":[],"o":{}}'
     assert dumps(value) == expected
+
+
+def test_valid_text_is_escaped_the_same_beside_an_invalid_byte() -> None:
+    text = "".join(map(chr, [*range(0x2100), 0xFFFD, 0x1F600])).encode()
+    assert quote(text + b"\xff") == quote(text)[:-1] + b'\\ufffd"'
