@@ -107,6 +107,8 @@ class _Sending:
                 left -= MESSAGE_BYTES
                 self._send(unsent[:MESSAGE_BYTES], left)
                 del unsent[:MESSAGE_BYTES]
+                if len(unsent) >= MESSAGE_BYTES:
+                    yield  # each message of a large value may have to be compressed
             yield
         if unsent:
             self._send(unsent, 0)
