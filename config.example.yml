@@ -391,9 +391,9 @@ proposals-max: 100000
 # (keys, 0 means no quota)
 quota-keys: 0
 
-# The same for the bytes of their names and values.
-# (bytes, 0 means no quota)
-quota-bytes: 0
+# Total size of v2's key names and values at which clients can only read and delete.
+# (bytes, 0 means no quota; negative: --quota-backend-bytes, or none in older clusters)
+quota-bytes: -1
 
 # --- Unsafe ---
 

@@ -5,8 +5,10 @@ request has reached a server is made again only where it changes nothing.
 Source: spec/v3/etcdctl3.md sections 3 to 5.
 """
 
+import os
 import sys
 import time
+from binascii import b2a_base64
 from importlib import import_module
 from typing import Final, NamedTuple, TypeVar
 
@@ -19,7 +21,7 @@ from etcdpy.http.http2.blocking_client import BlockingClient, BlockingStream
 from etcdpy.http.http2.client_connection import LATE, Status
 from etcdpy.http.http2.endpoints import Endpoint
 from etcdpy.http.http2.fields import Field
-from etcdpy.pb.refusals import AUTH_DISABLED, INVALID_TOKEN, OLD_AUTH_REVISION
+from etcdpy.pb.refusals import AUTH_DISABLED, INVALID_TOKEN, OLD_AUTH_REVISION, V2_ROOT_NEEDED
 
 _M = TypeVar("_M", bound=Message)
 
@@ -121,11 +123,24 @@ class Client:
         try:
             return answer.read(self._call(path, request, limit_s, is_repeatable))
         except CallError as error:
-            if not self._fields or str(error) not in _OVER:
+            needs_v2_root = str(error) == V2_ROOT_NEEDED.text and bool(self._security.password)
+            if not needs_v2_root and (not self._fields or str(error) not in _OVER):
                 raise
+        if needs_v2_root:
+            return answer.read(self._call_as_v2_user(path, request, limit_s))
         self._is_known = False
         self._log_in()
         return answer.read(self._call(path, request, limit_s, is_repeatable))
+
+    def _call_as_v2_user(self, path: str, request: Message | bytes, limit_s: float | None) -> bytes:
+        """Make one call with `--user` as v2 credentials.  Raises: CallError."""
+        login = os.fsencode(f"{self._security.user}:{self._security.password}")
+        former = self._fields
+        self._fields = ((b"authorization", b"Basic " + b2a_base64(login, newline=False)),)
+        try:
+            return self._call(path, request, limit_s, False)
+        finally:
+            self._fields = former
 
     def open(
         self, method: str, request: Message | None = None, *, has_limit: bool = False

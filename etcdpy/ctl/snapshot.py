@@ -14,6 +14,7 @@ import google_crc32c
 from etcdpy.base.bolt.reader import BoltFile
 from etcdpy.base.os_errors import reason_of
 from etcdpy.ctl.admin_messages import SnapshotAnswer
+from etcdpy.ctl.api_status import warn_of_omitted_v2_data
 from etcdpy.ctl.connection import Client, error_of
 from etcdpy.ctl.errors import INTERRUPTED, ArgumentsError, CallError, CtlError
 from etcdpy.ctl.formats import size_text, table
@@ -57,6 +58,7 @@ def save(call: Invocation) -> None:
     finally:
         os.close(file)
     print(f"Snapshot saved at {name}")
+    warn_of_omitted_v2_data(client)
 
 
 def _save_to_stdout(client: Client) -> None:
@@ -67,6 +69,7 @@ def _save_to_stdout(client: Client) -> None:
         _copy(client, sys.stdout.fileno())
     except (CallError, OSError) as error:
         raise CtlError(str(error), INTERRUPTED) from None
+    warn_of_omitted_v2_data(client)
 
 
 def _copy(client: Client, file: int) -> None:

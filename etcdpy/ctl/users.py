@@ -17,6 +17,7 @@ from etcdpy.ctl.admin_messages import (
     UserRole,
     UsersAnswer,
 )
+from etcdpy.ctl.api_status import warn_of_open_api
 from etcdpy.ctl.connection import Client
 from etcdpy.ctl.errors import ArgumentsError, CallError
 from etcdpy.ctl.formats import header_fields
@@ -44,6 +45,7 @@ def enable_auth(call: Invocation) -> None:
         client.call("Auth/UserGrantRole", UserRole(name=_ROOT, role=_ROOT), Answer)
         client.call("Auth/AuthEnable", b"", Answer)
     print("Authentication Enabled")
+    warn_of_open_api(client)
 
 
 def disable_auth(call: Invocation) -> None:
@@ -56,12 +58,14 @@ def disable_auth(call: Invocation) -> None:
 def auth_status(call: Invocation) -> None:
     """Show whether users have to log in."""
     call.take(0, 0, "auth status command does not accept any arguments")
-    answer = call.client.call("Auth/AuthStatus", b"", AuthStatusAnswer)
+    client = call.client
+    answer = client.call("Auth/AuthStatus", b"", AuthStatusAnswer)
     simple = (
         f"Authentication Status: {str(answer.enabled).lower()}",
         f"AuthRevision: {answer.authRevision}",
     )
     call.output.show(answer, [line.encode() for line in simple])
+    warn_of_open_api(client)
 
 
 def add(call: Invocation) -> None:

@@ -1,6 +1,7 @@
 """What operators ask over HTTP: health, version, metrics, variables, the log's level.
 
-Nobody is asked who they are, as in etcd: who must not know this must not reach the port.
+Reading needs no credentials, as in etcd.  Changing the log level needs a root user once either API
+has authentication enabled.
 Source: spec/v2/observability.md sections 1, 2 and 4 to 6, spec/v2/members.md section 6.
 """
 
@@ -137,6 +138,8 @@ async def get_vars(backend: Backend, exchange: Exchange) -> Response:
 
 async def put_log_level(backend: Backend, exchange: Exchange) -> Response:
     """Answer PUT /config/local/log: `{"Level":"DEBUG"}`, the key in any case."""
+    if refusal := await backend.authority.refuse_shared(exchange.caller, exchange.path):
+        return refusal
     try:
         level = _read_level(await exchange.read_whole(ADMIN_BODY_BYTES_MAX))
     except (BodyError, JsonError):

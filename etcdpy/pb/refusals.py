@@ -69,6 +69,12 @@ OLD_AUTH_REVISION: Final = Refusal(
     Code.INVALID_ARGUMENT, "etcdserver: revision of auth store is old"
 )
 INVALID_TOKEN: Final = Refusal(Code.UNAUTHENTICATED, "etcdserver: invalid auth token")
+#: Not one of etcd's.  Our etcdctl answers it by repeating the call with v2 credentials.
+V2_ROOT_NEEDED: Final = Refusal(
+    Code.PERMISSION_DENIED,
+    "etcdserver: permission denied: v2 authentication is enabled,"
+    " so this request needs the root user of the v2 API",
+)
 
 
 class RefusedError(EtcdError):

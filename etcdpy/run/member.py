@@ -9,6 +9,7 @@ import asyncio
 import logging
 from functools import partial
 
+from etcdpy.base.api_warnings import API_STATUS_PATH
 from etcdpy.base.errors import FatalError
 from etcdpy.base.spare_time import SpareTime
 from etcdpy.base.timers import Timers
@@ -24,7 +25,9 @@ from etcdpy.ops.disk import DiskFigures
 from etcdpy.ops.metrics.parts import Parts
 from etcdpy.ops.telemetry import Telemetry
 from etcdpy.peers.port import PeerPort
+from etcdpy.run.api_status import ApiStatus
 from etcdpy.run.cluster import OwnCluster
+from etcdpy.run.cross_api_auth import guard_both_apis
 from etcdpy.run.replica import Replica
 from etcdpy.run.serving import Listeners, Servers
 from etcdpy.settings.config import Config
@@ -34,11 +37,12 @@ from etcdpy.tree import members
 from etcdpy.v2 import own_member as v2
 from etcdpy.v2.expirer import SYNC_INTERVAL_S
 from etcdpy.v2.publishing import publish
-from etcdpy.v2.quota import Quota
+from etcdpy.v2.quota import Quota, choose_bytes_max
 from etcdpy.v2.stats import ServerStats
 from etcdpy.v3 import own_member as v3
 from etcdpy.v3.backend import RequestLimits, Retention, Times
 from etcdpy.v3.comparing import Comparison
+from etcdpy.v3.root_check import RootCheck
 from etcdpy.v3.services import methods_of
 
 log = logging.getLogger("etcdpy.embed")
@@ -47,6 +51,8 @@ log = logging.getLogger("etcdpy.embed")
 WITHDRAW_INTERVAL_S = 0.1
 #: How often the quota is looked at while nobody writes.
 QUOTA_INTERVAL_S = 0.5
+#: How often the member checks whether only one API has authentication enabled.
+OPEN_API_INTERVAL_S = 0.5
 #: How often the clocks of the others are.
 CLOCKS_INTERVAL_S = 3.0
 
@@ -78,8 +84,9 @@ class Member:
         self.replica = Replica(config, start, tls.dialing, self._clock, spare_time, fail=self._fail)
         self.cluster = OwnCluster(config, start, self.replica, self._clock, self._stats)
         self.removed = self.cluster.members.removed
-        self._quota = Quota(start.tree, config.quota_keys, config.quota_bytes)
-        self.v2 = self._make_v2(start.cluster_id)
+        self._v2_bytes_max = choose_bytes_max(config, has_default=start.has_v2_quota)
+        self._quota = Quota(start.tree, config.quota_keys, self._v2_bytes_max)
+        self.v2 = self._make_v2(start)
         self.v2.monitor = self.monitor = self._make_telemetry(disk or DiskFigures())
         self._versions = self._make_version_monitor()
         self._servers = Servers(
@@ -92,7 +99,7 @@ class Member:
             spare_time=spare_time,
         )
 
-    def _make_v2(self, cluster_id: int) -> v2.OwnMember:
+    def _make_v2(self, start: StartUp) -> v2.OwnMember:
         replica, cluster = self.replica, self.cluster
         parts = v2.Parts(
             replica.tree,
@@ -106,8 +113,9 @@ class Member:
             replica.transport,
             self._stats,
             self._config.watchers_max,
+            start.has_v2_quota,
         )
-        return v2.OwnMember(cluster_id, parts)
+        return v2.OwnMember(start.cluster_id, parts)
 
     def _make_v3(self, cluster_id: int) -> dict[bytes, Method]:
         replica, config = self.replica, self._config
@@ -154,7 +162,11 @@ class Member:
             retention=Retention(config.retained_ns, config.retained_revisions),
         )
         self._comparison = Comparison(own, replica.transport, self._tls.dialing)
-        return methods_of(own, asyncio.get_running_loop())
+        methods = methods_of(own, asyncio.get_running_loop())
+        v3_root = RootCheck(own)
+        guard_both_apis(self.v2, v3_root, methods)
+        self._api_status = ApiStatus(self.v2, v3_root, serves_v2=config.enable_v2)
+        return methods | {API_STATUS_PATH.encode(): self._api_status}
 
     def _make_telemetry(self, disk: DiskFigures) -> Telemetry:
         replica, config = self.replica, self._config
@@ -175,7 +187,7 @@ class Member:
             clocks=self.cluster.clocks,
             quota=self._quota,
             authority=self.v2.authority,
-            limits=config.limits(),
+            limits=config.limits(self._v2_bytes_max),
         )
         heartbeat_s = config.heartbeat_interval_ms / 1000
         return Telemetry(parts, heartbeat_s=heartbeat_s, is_extensive=config.metrics == "extensive")
@@ -215,6 +227,8 @@ class Member:
         self._servers.clients.set_ready()
         log.info("ready to serve client requests")
         self._versions.start()
+        # Only now, because the replay of the log passes through states that no longer hold.
+        self._timers.repeat(OPEN_API_INTERVAL_S, self._api_status.log_changes)
         if self._config.comparing_s:
             self._comparison.start(self._config.comparing_s)
 

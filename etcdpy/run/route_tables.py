@@ -26,6 +26,7 @@ _FOR_CLIENTS = {
     b"/v2/stats/leader": Route(stats.get_leader, b"GET"),
     b"/v2/stats/store": Route(stats.get_store, b"GET"),
     auth.SWITCH_PATH: Route(auth.serve_switch, auth.SWITCH_ALLOWED),
+    auth.V3_SWITCH_PATH: Route(auth.get_v3_switch, b"GET"),
 }
 _CLIENT_SUBTREES = {
     keys.PREFIX: Route(Others.KEYS_API, keys.ALLOWED),

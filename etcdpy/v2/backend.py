@@ -64,6 +64,8 @@ class Backend(Storage, Protocol):
     """The member, as the handlers of all its listeners see it."""
 
     cluster_id: int
+    #: Whether the cluster was created with a default limit on v2's data; joiners inherit this.
+    has_default_quota: bool
     authority: Authority
     monitor: Monitor
 

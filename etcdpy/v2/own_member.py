@@ -47,6 +47,7 @@ class Parts(NamedTuple):
     transport: PeerTransport
     stats: ServerStats
     watchers_max: int  # 0 is no bound
+    has_default_quota: bool
 
 
 class OwnMember:
@@ -56,6 +57,7 @@ class OwnMember:
 
     def __init__(self, cluster_id: int, parts: Parts) -> None:
         self.cluster_id = cluster_id
+        self.has_default_quota = parts.has_default_quota
         self.now_ns = parts.clock.now_ns
         self.linearized = parts.linearizer.read
         self.add_member = parts.reconfiguration.add

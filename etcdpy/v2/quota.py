@@ -17,6 +17,7 @@ from etcdpy.base.error_texts import QUOTA_EXCEEDED
 from etcdpy.base.errors import EtcdError
 from etcdpy.base.logs import NOTICE
 from etcdpy.http.limit_tracking import Limit, Reached
+from etcdpy.settings.config import Config
 from etcdpy.tree.command import Command, CommandKind
 from etcdpy.tree.paths import KEYS_PART, below
 from etcdpy.tree.tree import Tree
@@ -30,6 +31,27 @@ _GROWING = frozenset(
     (CommandKind.SET, CommandKind.CREATE, CommandKind.UPDATE, CommandKind.COMPARE_AND_SWAP)
 )
 _PREFIX = below(KEYS_PART)
+
+
+def choose_bytes_max(config: Config, *, has_default: bool) -> int:
+    """Return the limit on the size of v2's data, 0 for none.
+
+    Without `--quota-bytes` it follows v3's quota, but only in a cluster that was created with that
+    default: an older one may hold more already, and an upgrade must not stop its writes.
+    """
+    if config.quota_bytes >= 0:
+        return config.quota_bytes
+    backend_bytes = config.keys_quota_bytes
+    if has_default or not backend_bytes:
+        return backend_bytes
+    if config.enable_v2:
+        log.warning(
+            "the size of v2's data is not limited, because this cluster was created before"
+            " --quota-backend-bytes applied to it. Set --quota-bytes=%d on every member to limit"
+            " it, --quota-bytes=0 to keep it unlimited, or --enable-v2=false if no client uses v2",
+            backend_bytes,
+        )
+    return 0
 
 
 class Quota:

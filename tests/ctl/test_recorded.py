@@ -12,6 +12,7 @@ from collections.abc import Iterator
 
 import pytest
 
+from etcdpy.base.api_warnings import V2_IS_OPEN
 from etcdpy.ctl import utl
 from etcdpy.ctl.errors import NO_CONNECTION
 from tests.conformance.v3.etcdctl import Player, differences, expected, read_steps
@@ -84,6 +85,8 @@ def play(session: str, endpoints: list[str]) -> None:
                 wanted["rc"] = NO_CONNECTION
             if (session, step["step"]) in SHADOWED:
                 wanted |= {"rc": 0, "stderr": "", "stdout": result["stdout"]}
+            if (session, step["step"]) == ("auth", 101):  # `auth enable`; etcd does not serve v2
+                wanted["stderr"] = f"Warning: {V2_IS_OPEN}.\n"
             lines = differences(wanted, result)
             if lines and "defect" not in step and (session, step["step"]) not in KNOWN:
                 found += [f"{step['step']}: {shlex.join(step.get('args', []))}", *lines]

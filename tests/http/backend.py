@@ -82,6 +82,7 @@ class TreeBackend:
     def __init__(self) -> None:
         self.tree = Tree()
         self.authority = Authority(self)
+        self.has_default_quota = False
         self.monitor = StillMonitor()
         self.commit = 4
         self.has_leader = True

@@ -4,8 +4,10 @@ Source: spec/v2/etcdctl2.md section 7.
 """
 
 import posixpath
+import sys
 from typing import Any
 
+from etcdpy.base.api_warnings import V3_IS_OPEN
 from etcdpy.ctl.errors import CtlError
 from etcdpy.ctl.prompts import ask as prompt
 from etcdpy.ctl.v2.call import Call
@@ -168,8 +170,15 @@ def _change_role(call: Call, change: str) -> None:
 def enable_auth(call: Call) -> None:
     """Have users log in from now on."""
     _none(call)
-    ask(call.client, "PUT", "auth/enable")
-    print("Authentication Enabled")
+    client = call.client
+    ask(client, "PUT", "auth/enable")
+    print("Authentication Enabled", flush=True)
+    try:
+        is_v3_open = ask(client, "GET", "auth/v3") == {"enabled": False}
+    except CtlError:  # etcd has no such route
+        return
+    if is_v3_open:
+        print(f"Warning: {V3_IS_OPEN}.", file=sys.stderr)
 
 
 def disable_auth(call: Call) -> None:

@@ -4,6 +4,7 @@ Locks and elections are made here of other calls, as a member makes them: so the
 namespace too, and who waits shares a watch.
 """
 
+from etcdpy.base.api_warnings import API_STATUS_PATH
 from etcdpy.http.http2.methods import Method
 from etcdpy.proxy.grpc.cache import AnswerCache
 from etcdpy.proxy.grpc.cluster import MemberList, Registry
@@ -38,6 +39,7 @@ def methods_of(shared: Shared, registry: Registry | None) -> dict[bytes, Method]
         if target.path.startswith(_ETCD):
             kind = PassingStream if target.is_stream else Passing
             handed_on[target.path.encode()] = kind(shared.cluster, target.path)
+    handed_on[API_STATUS_PATH.encode()] = Passing(shared.cluster, API_STATUS_PATH)
     own = kv_methods(shared.cluster, shared.cache, shared.watches.note)
     own[b"/etcdserverpb.Watch/Watch"] = Watch(shared.watches)
     own[b"/etcdserverpb.Lease/LeaseKeepAlive"] = KeepAlive(shared.keep_alives)

@@ -5,7 +5,7 @@ nothing then.
 """
 
 from etcdpy.base.errors import ConfigError
-from etcdpy.settings.kinds import LIMITS, NUMBER64, Setting, settings_of
+from etcdpy.settings.kinds import LIMITS, NUMBER64, SIGNED64, Setting, settings_of
 
 #: As much as Go's server reads of a head: 1 MiB and 4 KiB.
 HEAD_BYTES_MAX = 1024 * 1024 + 4096
@@ -89,11 +89,11 @@ class LimitSettings:
         bound="0 means no quota",
     )
     quota_bytes = Setting(
-        0,
-        "The same for the bytes of their names and values.",
-        NUMBER64,
+        -1,
+        "Total size of v2's key names and values at which clients can only read and delete.",
+        SIGNED64,
         unit="bytes",
-        bound="0 means no quota",
+        bound="0 means no quota; negative: --quota-backend-bytes, or none in older clusters",
     )
 
     def check_limits(self) -> None:
@@ -109,7 +109,12 @@ class LimitSettings:
             if not low <= value <= high:
                 raise ConfigError(f"--{flag} must be from {low} to {high} (set to {value})")
 
-    def limits(self) -> dict[str, int]:
-        """Return what bounds something, by flag, in the flag's unit."""
+    def limits(self, v2_bytes_max: int = 0) -> dict[str, int]:
+        """Return the limits in force, by flag, in the flag's unit.
+
+        `v2_bytes_max` stands for `--quota-bytes` if that is not set.
+        """
         bounds = {row.flag: getattr(self, row.name) for row in settings_of(LimitSettings)}
+        if self.quota_bytes < 0:
+            bounds["quota-bytes"] = v2_bytes_max
         return {flag: value for flag, value in bounds.items() if value}

@@ -16,7 +16,7 @@ import re
 from collections import OrderedDict
 from collections.abc import Awaitable, Callable
 from functools import partial
-from typing import NamedTuple
+from typing import NamedTuple, Protocol
 
 from etcdpy.base.error_texts import INSUFFICIENT_CREDENTIALS, UNAUTHORIZED
 from etcdpy.base.errors import EtcdError
@@ -31,6 +31,9 @@ from etcdpy.v2.auth.store import AuthStore, Storage, StoredUser
 #: Headers whose credentials are remembered; each takes about 300 bytes.
 REMEMBERED_MAX = 10_000
 
+_NOT_V3_ROOT = INSUFFICIENT_CREDENTIALS + (
+    b": v3 authentication is enabled, so this request needs the root user of the v3 API"
+)
 _SCHEME = b"basic "
 _BASE64 = re.compile(rb"(?:[A-Za-z0-9+/]{4})*(?:[A-Za-z0-9+/]{2}==|[A-Za-z0-9+/]{3}=)?")
 
@@ -101,6 +104,22 @@ class Claim(NamedTuple):
 PendingCheck = Callable[[], Awaitable[None]]
 
 
+class V3Root(Protocol):
+    """Recognizes the root users of the v3 API.  The coroutines may raise EtcdError."""
+
+    def is_enabled(self) -> bool:
+        """Return whether v3 authentication is enabled."""
+
+    def is_root(self, name: bytes) -> bool:
+        """Return whether a user of this name exists and has the root role."""
+
+    def is_root_password(self, name: bytes, password: bytes) -> Awaitable[bool]:
+        """Return whether these are the credentials of a root user."""
+
+    def is_root_token(self, token: bytes) -> Awaitable[bool]:
+        """Return whether a token belongs to a root user."""
+
+
 class Authority:
     """Judges callers by the replicated users and roles.  One for all listeners of a member."""
 
@@ -109,6 +128,9 @@ class Authority:
         self.remembered = Remembered()
         self.store = AuthStore(storage)
         self.changes = AuthChanges(storage, self.store, self.passwords)
+        #: Guards cluster-wide routes while v2 authentication is disabled; set before serving.
+        self.v3_root: V3Root | None = None
+        self._storage = storage
 
     async def check_key(
         self, caller: Caller, key: bytes, *, is_write: bool, is_recursive: bool
@@ -161,19 +183,47 @@ class Authority:
         raise EtcdError(UNAUTHORIZED, INSUFFICIENT_CREDENTIALS)
 
     async def refuse(self, caller: Caller, path: bytes) -> Response | None:
-        """Return the refusal of what only root may do, None for root and while auth is off."""
-        try:
-            if await self._may_administer(caller, path):
-                return None
-        except EtcdError as error:
-            internal_error_log.note(error.cause.decode())
-            return wire.message(500, b'"Internal Server Error"')
-        return wire.message(401, b'"%b"' % INSUFFICIENT_CREDENTIALS)
+        """Return the error response for a cluster-wide route of v2, None if the caller may use it.
 
-    async def _may_administer(self, caller: Caller, path: bytes) -> bool:
-        """Tell whether a caller has the root role, or auth is off; `path` is for the log."""
-        if not self.store.is_enabled():
-            return True
+        That takes v2's root role, or v3's while only v3 has authentication enabled.
+        """
+        v3 = self.v3_root
+        try:
+            if self.store.is_enabled():
+                return (
+                    None if await self.is_root(caller, path) else _refusal(INSUFFICIENT_CREDENTIALS)
+                )
+            if v3 is None or not v3.is_enabled():
+                return None
+            if caller.authorization or caller.certificate_names:
+                await self._storage.linearized()  # so that a role revoked elsewhere counts here
+            return None if await _is_v3_root(v3, caller) else _refuse_for_v3(path)
+        except EtcdError as error:
+            return _failure(error)
+
+    async def refuse_shared(self, caller: Caller, path: bytes) -> Response | None:
+        """Return the error response for a route of neither API, None if the caller may use it.
+
+        That takes the root role of any API that has authentication enabled.  No quorum is needed.
+        """
+        v3, has_v2_auth = self.v3_root, self.store.peek_enabled()
+        try:
+            if v3 is not None and v3.is_enabled():
+                if await _is_v3_root(v3, caller):
+                    return None
+                if not has_v2_auth:
+                    return _refuse_for_v3(path)
+            if has_v2_auth and not await self.is_root(caller, path):
+                return _refusal(INSUFFICIENT_CREDENTIALS)
+        except EtcdError as error:
+            return _failure(error)
+        return None
+
+    async def is_root(self, caller: Caller, path: bytes) -> bool:
+        """Return whether a caller has v2's root role; `path` is for the log.
+
+        Raises: EtcdError 300 if too many password checks are waiting.
+        """
         found = self._identify(caller)
         user = await self._check(found, caller.authorization) if isinstance(found, Claim) else found
         if user is not None and not user.is_root:
@@ -225,6 +275,33 @@ class Authority:
                 _log.debug("auth: authenticated user %s by cert common name.", name)
                 return found.user
         return None
+
+
+async def _is_v3_root(v3: V3Root, caller: Caller) -> bool:
+    """Return whether a caller has v3's root role.  As in v3, a header wins over a certificate."""
+    header = caller.authorization
+    if not header:
+        names = caller.certificate_names
+        return bool(names) and v3.is_root(names[0].encode())
+    credentials = read_basic(header)
+    if credentials is None:
+        return await v3.is_root_token(header.removeprefix(b"Bearer "))
+    name = credentials.name.encode("utf-8", "surrogateescape")
+    return await v3.is_root_password(name, credentials.password)
+
+
+def _refuse_for_v3(path: bytes) -> Response:
+    _log.warning("auth: rejected a request for %s without v3's root role.", _shown(path))
+    return _refusal(_NOT_V3_ROOT)
+
+
+def _refusal(words: bytes) -> Response:
+    return wire.message(401, b'"%b"' % words)
+
+
+def _failure(error: EtcdError) -> Response:
+    internal_error_log.note(error.cause.decode())
+    return wire.message(500, b'"Internal Server Error"')
 
 
 def _shown(path: bytes) -> str:

@@ -29,6 +29,7 @@ from etcdpy.v2.member_requests import RequestError
 USERS_PATH = b"/v2/auth/users"
 ROLES_PATH = b"/v2/auth/roles"
 SWITCH_PATH = b"/v2/auth/enable"
+V3_SWITCH_PATH = b"/v2/auth/v3"
 SWITCH_ALLOWED = ITEM_ALLOWED = b"GET,PUT,DELETE"
 LIST_ALLOWED = b"GET"
 
@@ -68,6 +69,13 @@ async def serve_switch(backend: Backend, exchange: Exchange) -> Response:
     if not is_look and (refusal := await backend.authority.refuse(exchange.caller, exchange.path)):
         return refusal
     return await _answer(backend, _switch(backend.authority, exchange.head.method))
+
+
+async def get_v3_switch(backend: Backend, exchange: Exchange) -> Response:
+    """Report to any client whether v3 authentication is enabled; etcd has no such route."""
+    v3 = backend.authority.v3_root
+    body = gojson.dumps({"enabled": v3 is not None and v3.is_enabled()})
+    return Response(200, JSON_TYPE, body + b"\n")
 
 
 async def _switch(authority: Authority, method: str) -> Response:

@@ -80,6 +80,11 @@ class AuthStore:
         switch = find_file(self._tree, SWITCH)
         return switch is not None and switch.value == b"true"
 
+    def peek_enabled(self) -> bool:
+        """Return whether auth is on, without counting a read in v2's store statistics."""
+        switch = self._tree.find_node(SWITCH)
+        return switch is not None and switch.value == b"true"
+
     def find_user(self, name: str) -> StoredUser | None:
         """Return a user, None if there is none of that name."""
         return self._version(name, self._find(USERS, name))

@@ -7,6 +7,7 @@ import re
 
 import pytest
 
+from etcdpy.base.api_warnings import V3_IS_OPEN
 from tests.conformance.test_auth_clients import printed
 from tests.conformance.test_etcdctl import (
     ETCDCTL,
@@ -48,7 +49,9 @@ def test_users_have_the_rights_of_their_roles(launch_etcdpy: Launcher) -> None:
     ctl("role", "grant", "reader", "--path", "/a", "--read")
     ctl("user", "grant", "ann", "--roles", "reader")
     ctl("set", "/a", "1")
-    assert ctl("auth", "enable") == "Authentication Enabled\n"
+    enabled = ctl.run("auth", "enable")
+    assert (enabled.code, enabled.out) == (0, "Authentication Enabled\n")
+    assert enabled.err == f"Warning: {V3_IS_OPEN}.\n"
     ctl("-u", "root:pw", "role", "revoke", "guest", "--path", "/*", "--readwrite")
     assert ctl("-u", "ann:pw", "get", "/a") == "1\n"
     assert ctl.run("-u", "ann:pw", "set", "/a", "2").code == 4

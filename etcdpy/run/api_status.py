@@ -1,0 +1,52 @@
+"""Reports the state of both APIs to the log and to etcdctl, which warn about an open one."""
+
+import logging
+
+from etcdpy.base.api_warnings import find_open_api_warning
+from etcdpy.http.http2.calls import Call
+from etcdpy.http.http2.methods import Method
+from etcdpy.pb.wire import varint
+from etcdpy.v2.auth.store import USERS
+from etcdpy.v2.backend import Backend
+from etcdpy.v3.root_check import RootCheck
+
+log = logging.getLogger("etcdpy.etcdserver")
+
+
+class ApiStatus(Method):
+    """The gRPC method at `API_STATUS_PATH`.  It needs no credentials and reads local state.
+
+    The request is empty.  The response is a protobuf message of five booleans: serves_v2 = 1,
+    has_v2_auth = 2, has_v3_auth = 3, has_v2_keys = 4, has_v2_users = 5.
+    """
+
+    def __init__(self, v2: Backend, v3: RootCheck, *, serves_v2: bool) -> None:
+        self._v2 = v2
+        self._v3 = v3
+        self._serves_v2 = serves_v2
+        self._logged = ""
+
+    def take(self, call: Call, message: bytes) -> None:
+        """Respond with the current state."""
+        tree = self._v2.tree
+        users = tree.find_node(USERS)
+        flags = (
+            self._serves_v2,
+            self._v2.authority.store.peek_enabled(),
+            self._v3.is_enabled(),
+            tree.usage.keys > 0,
+            users is not None and bool(users.children),
+        )
+        fields = (varint(number << 3) + b"\x01" for number, is_set in enumerate(flags, 1) if is_set)
+        call.reply(b"".join(fields))
+
+    def log_changes(self) -> None:
+        """Log a warning once each time that one API is left open while the other is guarded."""
+        warning = find_open_api_warning(
+            serves_v2=self._serves_v2,
+            has_v2_auth=self._v2.authority.store.peek_enabled(),
+            has_v3_auth=self._v3.is_enabled(),
+        )
+        if warning and warning != self._logged:
+            log.warning("%s", warning)
+        self._logged = warning

@@ -1,0 +1,126 @@
+"""Makes the authentication of one API protect the cluster-wide operations of the other.
+
+The v2 and v3 APIs have separate users but share one cluster. A cluster-wide operation needs a root
+user of the API that it arrives through. While that API has authentication disabled, it needs a root
+user of the other API, if that one has it enabled. Managing users and roles counts as cluster-wide:
+otherwise any client could prepare a root user for the day when authentication is enabled.
+
+The checks run before a command is proposed, so they never change how a log entry is applied.
+"""
+
+import asyncio
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Final
+
+from etcdpy.base.errors import EtcdError
+from etcdpy.base.tasks import spawn
+from etcdpy.http.http2.calls import Call
+from etcdpy.http.http2.methods import Method
+from etcdpy.http.wire import Caller
+from etcdpy.pb import rpc_pb2
+from etcdpy.pb.refusals import V2_ROOT_NEEDED, RefusedError
+from etcdpy.pb.wire import MalformedError
+from etcdpy.v2.auth.access import read_basic
+from etcdpy.v2.backend import Backend
+from etcdpy.v3.failures import failure_of
+from etcdpy.v3.messages import parse
+from etcdpy.v3.root_check import RootCheck
+
+_ALARM: Final = b"/etcdserverpb.Maintenance/Alarm"
+#: Services whose methods are all cluster-wide except `_OPEN`, so that a new method starts guarded.
+_SERVICES: Final = (b"/etcdserverpb.Auth/", b"/etcdserverpb.Cluster/")
+_OPEN: Final = (
+    b"/etcdserverpb.Auth/Authenticate",
+    b"/etcdserverpb.Auth/AuthStatus",
+    b"/etcdserverpb.Cluster/MemberList",
+)
+#: An alarm fails `/health`, which the clients of both APIs depend on.
+_MAINTENANCE: Final = (
+    _ALARM,
+    b"/etcdserverpb.Maintenance/Downgrade",
+    b"/etcdserverpb.Maintenance/MoveLeader",
+)
+
+
+def is_cluster_wide(path: bytes) -> bool:
+    """Return whether a gRPC method needs v2's root user while only v2 has authentication."""
+    return path in _MAINTENANCE or (path.startswith(_SERVICES) and path not in _OPEN)
+
+
+def guard_both_apis(v2: Backend, v3: RootCheck, methods: dict[bytes, Method]) -> None:
+    """Connect the two APIs: v2's routes consult `v3`, and cluster-wide `methods` consult `v2`."""
+    v2.authority.v3_root = v3
+    for path in filter(is_cluster_wide, methods):
+        is_exempt = _lists_alarms if path == _ALARM else None
+        methods[path] = _NeedsV2Root(methods[path], v2, v3, is_exempt)
+
+
+def _lists_alarms(message: bytes) -> bool:
+    try:
+        return parse(rpc_pb2.AlarmRequest, message).action == rpc_pb2.AlarmRequest.GET
+    except MalformedError:
+        return False
+
+
+@dataclass(slots=True)
+class _Checking:
+    """The state of a call whose credentials are being checked."""
+
+    task: asyncio.Task[None]
+
+
+class _NeedsV2Root(Method):
+    """Wraps a unary method, which then needs v2's root user while only v2 has authentication."""
+
+    def __init__(
+        self, method: Method, v2: Backend, v3: RootCheck, is_exempt: Callable[[bytes], bool] | None
+    ) -> None:
+        assert not method.is_stream
+        self._method = method
+        self._v2 = v2
+        self._v3 = v3
+        self._is_exempt = is_exempt
+
+    def take(self, call: Call, message: bytes) -> None:
+        """Pass the request on, after checking the caller if that is needed."""
+        if (
+            self._v3.is_enabled()
+            or not self._v2.authority.store.peek_enabled()
+            or (self._is_exempt is not None and self._is_exempt(message))
+        ):
+            self._method.take(call, message)
+        else:
+            call.state = _Checking(spawn(self._check(call, message), "v2 root check"))
+
+    def resume(self, call: Call) -> None:
+        """Notify the wrapped method that the client has read everything."""
+        if not isinstance(call.state, _Checking):
+            self._method.resume(call)
+
+    def cut(self, call: Call) -> None:
+        """Cancel the check, or the wrapped method if it already has the call."""
+        if isinstance(call.state, _Checking):
+            call.state.task.cancel()
+        else:
+            self._method.cut(call)
+
+    async def _check(self, call: Call, message: bytes) -> None:
+        # A token that is left over from v3 authentication must not hide a client certificate.
+        token = call.head.token or b""
+        caller = Caller(token if read_basic(token) else b"", call.certificate_names)
+        try:
+            if not caller.authorization and not caller.certificate_names:
+                raise RefusedError(V2_ROOT_NEEDED)
+            await self._v2.linearized()  # so that a role revoked on another member counts here
+            if not await self._v2.authority.is_root(caller, call.head.path):
+                raise RefusedError(V2_ROOT_NEEDED)
+            call.state = None
+            self._method.take(call, message)
+        except EtcdError as error:
+            call.fail_by(failure_of(error))
+        except Exception as error:
+            call.fail_by(error)
+        finally:
+            if isinstance(call.state, _Checking):
+                call.state = None  # the task refers to the call
