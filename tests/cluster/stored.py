@@ -105,7 +105,22 @@ class StoredMember(Member):
         request = rpc.LeaseLeasesRequest()
         leases = self.ask_v3("Lease/LeaseLeases", request, rpc.LeaseLeasesResponse)
         past = _fields(self._list_keys(revision // 2))
-        return {"revision": revision, "now": _fields(now), "past": past, "leases": _fields(leases)}
+        known = {"revision": revision, "now": _fields(now), "past": past, "leases": _fields(leases)}
+        return known | self._v3_users_and_alarms()
+
+    def _v3_users_and_alarms(self) -> dict[str, Any]:
+        """Return what formats 3 and 4 have added, if the member has any of it."""
+        users = self.ask_v3("Auth/UserList", rpc.AuthUserListRequest(), rpc.AuthUserListResponse)
+        if not users.users:
+            return {}
+        user, role = rpc.AuthUserGetRequest(name="ann"), rpc.AuthRoleGetRequest(role="apps")
+        responses = {
+            "users": users,
+            "user": self.ask_v3("Auth/UserGet", user, rpc.AuthUserGetResponse),
+            "role": self.ask_v3("Auth/RoleGet", role, rpc.AuthRoleGetResponse),
+            "alarms": self.ask_v3("Maintenance/Alarm", rpc.AlarmRequest(), rpc.AlarmResponse),
+        }
+        return {name: _fields(response) for name, response in responses.items()}
 
     def _list_keys(self, revision: int) -> rpc.RangeResponse:
         request = rpc.RangeRequest(key=b"\0", range_end=b"\0", revision=revision)
@@ -202,6 +217,19 @@ def fill_v3(member: StoredMember) -> None:
     member.ask_v3("KV/Compact", compaction, rpc.CompactionResponse)
 
 
+def fill_v3_users(member: StoredMember) -> None:
+    """Add a user with a role, and a value that is larger than a snapshot's block."""
+    permission = {"permType": "READWRITE", "key": b"apps/", "range_end": b"apps0"}
+    for method, request in (
+        ("UserAdd", rpc.AuthUserAddRequest(name="ann", password="a")),
+        ("RoleAdd", rpc.AuthRoleAddRequest(name="apps")),
+        ("RoleGrantPermission", rpc.AuthRoleGrantPermissionRequest(name="apps", perm=permission)),
+        ("UserGrantRole", rpc.AuthUserGrantRoleRequest(user="ann", role="apps")),
+    ):
+        member.ask_v3(f"Auth/{method}", request, getattr(rpc, f"Auth{method}Response"))
+    member.ask_v3("KV/Put", rpc.PutRequest(key=b"large", value=bytes(300_000)), rpc.PutResponse)
+
+
 def make(path: Path, size: int) -> None:
     """Put an archive of `size` members that were killed to `path`."""
     with tempfile.TemporaryDirectory() as name:
@@ -209,8 +237,11 @@ def make(path: Path, size: int) -> None:
         members = start(directory, size)
         try:
             fill_v3(members[0])
+            fill_v3_users(members[0])
             fill(members[0])
             fill_v3(members[0])
+            alarm = rpc.AlarmRequest(action="ACTIVATE", memberID=1, alarm="NOSPACE")
+            members[0].ask_v3("Maintenance/Alarm", alarm, rpc.AlarmResponse)
             known = {**members[0].answers(), "v3": members[0].v3_answers()}
             (directory / ANSWERS).write_text(json.dumps(known))
         finally:

@@ -9,7 +9,8 @@ from tests.cluster.stored import EMPTY, LOGINS, kill, start, unpack
 NEW = "/v2/keys/apps/new"
 
 
-ARCHIVES = [("format1-one", 1), ("format1-three", 3), ("format2-one", 1), ("format2-three", 3)]
+SIZES = {"one": 1, "three": 3}
+ARCHIVES = [(f"format{n}-{name}", size) for n in (1, 2, 4) for name, size in SIZES.items()]
 
 
 @pytest.mark.parametrize(("name", "size"), ARCHIVES)
@@ -17,8 +18,8 @@ def test_members_of_a_former_release_go_on(tmp_path: Path, name: str, size: int)
     known = unpack(name, tmp_path)
     v3 = known.pop("v3", EMPTY)
     # Each start adds one to the index: the member publishes its name anew.  One more is for the
-    # cluster's version, which is higher than the one that is stored.
-    known["index"] += size + 1
+    # cluster's version, where it is higher than the one that is stored.
+    known["index"] += size + (not name.startswith("format4"))
     members = start(tmp_path, size)
     try:
         for member in members:
