@@ -60,6 +60,11 @@ class Cluster:
         return members.cluster_version(self._tree)
 
     @property
+    def bumped_revision(self) -> int:
+        """The v3 revision that the last `--bump-revision` produced, 0 if there was none."""
+        return members.bumped_revision(self._tree)
+
+    @property
     def voter_ids(self) -> list[int]:
         """The ids of all members that vote."""
         return [member.id for member in self.members if not member.is_learner]

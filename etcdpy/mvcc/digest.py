@@ -18,14 +18,16 @@ def digest_of(store: Store) -> bytes:
     users and alarms."""
     state = hashlib.blake2b(digest_size=DIGEST_BYTES)
     first = max(store.compacted, store.revision + 1 - RECENT_REVISIONS, FIRST_REVISION + 1)
+    # A restore can compact at a revision that has no changes.
+    changed = range(max(first, store.first), store.revision + 1)
     low: bytes | None = b""
     while low is not None:
         page = store.page(low, None, first, _PAGE_KEYS)
         for version in page.versions:
-            if mod_revision(version) < first:
+            if mod_revision(version) < changed.start:
                 state.update(version)
         low = page.next_key
-    for revision in range(first, store.revision + 1):
+    for revision in changed:
         for version in store.changes_at(revision):
             state.update(version)
     state.update(b"%d %d" % (store.revision, store.compacted))

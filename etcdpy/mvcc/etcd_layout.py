@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 from etcdpy.mvcc.fetching import changes_of, page_of, version_of
 from etcdpy.mvcc.slices import Slice, Work, drain, sort, weight_of
 from etcdpy.mvcc.store import Store
-from etcdpy.mvcc.version import is_deletion, key_of, mod_revision, without_head
+from etcdpy.mvcc.version import is_deletion, key_of, mod_revision, new_version, without_head
 from etcdpy.pb.wire import sized
 
 Pieces = Generator[bytes | None, None, None]
@@ -22,33 +22,45 @@ _KEY: Final = struct.Struct(">qcq")  # revision, place in it
 TOMBSTONE: Final = b"t"
 
 
-def hashed_entries(store: Store, revision: int, slice_: Slice) -> Pieces:
+def hashed_entries(store: Store, revision: int, slice_: Slice, bumped: int = 0) -> Pieces:
     """Yield what HashKV covers at `revision`; all changes are to be pinned until the end.
 
     Of what is not newer than the compaction, that is what lives at `revision`; where nothing does,
-    what lived at the compaction: so does the original.
+    what lived at the compaction: so does the original.  `bumped` is the revision of the empty entry
+    of a restore's bump, 0 for none; to etcd that entry is a key that lives permanently.
     """
     kept = _Kept(store.compacted, store.first, revision, at=revision)
     older = yield from _older(store, kept.first, kept.at, slice_)
-    if older is None:
+    if older is None and not bumped:
         kept = kept._replace(at=kept.compacted)
         older = yield from _older(store, kept.first, kept.at, slice_)
-    for part in _find(store, kept, older or [], slice_):
+    for part in _find(store, kept, _with_bump(older or [], bumped), slice_):
         yield b"".join([b"".join(_entry(version, place)) for place, version in part or ()])
 
 
-def stored_entries(store: Store, revision: int, compacted: int, slice_: Slice) -> Pairs:
+def stored_entries(
+    store: Store, revision: int, compacted: int, slice_: Slice, bumped: int = 0
+) -> Pairs:
     """Yield the keys and values of all entries that there were at `revision`, in order.
 
     `compacted` was the compacted revision then: what lived there is kept, and what was deleted
     there, for those who watch from it on.  All changes are to be pinned until the end.
+    `bumped` is the revision of the empty entry of a restore's bump, 0 for none.
     """
     kept = _Kept(compacted, store.first, revision, at=compacted, has_deletions=True)
     older = None
     if compacted >= 0:
         older = yield from _older(store, kept.first, compacted, slice_)
-    for part in _find(store, kept, older or [], slice_):
+    for part in _find(store, kept, _with_bump(older or [], bumped), slice_):
         yield [_entry(version, place) for place, version in part or ()]
+
+
+def _with_bump(older: list[tuple[int, int, bytes]], bumped: int) -> list[tuple[int, int, bytes]]:
+    """Add the entry of a bump to `older`, as a version of the empty key, which no client has."""
+    if bumped:
+        version = new_version(b"", b"", created=bumped, modified=bumped, number=1, lease=0)
+        older.append((bumped, 0, version))
+    return older
 
 
 class _Kept(NamedTuple):
@@ -123,4 +135,4 @@ def _entry(version: bytes, place: int) -> tuple[bytes, bytes]:
     key = _KEY.pack(mod_revision(version), b"_", place)
     if is_deletion(version):
         return key + TOMBSTONE, sized(b"\x0a", key_of(version))
-    return key, without_head(version)
+    return key, without_head(version) if key_of(version) else b""

@@ -38,6 +38,7 @@ from etcdpy.startup.bootstrap import Identity, plan_founding
 from etcdpy.store.datadir import DataDir
 from etcdpy.store.storage import Storage
 from etcdpy.tree.machine import TreeMachine
+from etcdpy.tree.members import record_bumped_revision
 from etcdpy.tree.tree import Tree
 
 _REVISION: Final = struct.Struct(">qxq")
@@ -77,11 +78,14 @@ async def restore(
             for row in rows_of(file, index, bump):
                 restorer.feed(row)
             keys.replace(restorer.finish())
+            bumped = keys.store.revision if bump else bumped_in(file)
     except REFUSALS as error:
         raise ConfigError(f"{backup} can't be restored: {error}") from error
     tree = Tree()
     for founder in plan.founders:
         apply_change(tree, change_to_add(founder), plan.cluster_id)
+    if bumped:
+        record_bumped_revision(tree, bumped)
     meta = SnapshotMeta(index, _TERM, ConfState(tuple(founder.id for founder in plan.founders)))
     machines: list[Machine[Any]] = [TreeMachine(tree, lambda: None), keys]
     storage = Storage.create(data_dir, Identity(plan.local_id, plan.cluster_id).encode())
@@ -156,11 +160,28 @@ def _compacted_in(file: BoltFile) -> int:
 
 
 def _last_in(file: BoltFile) -> int:
-    """Return the latest revision."""
-    last = FIRST_REVISION
+    """Return the revision that a bump counts from: as in etcd, 0 if nothing was ever written.
+
+    It is never below the compacted one, which etcd 3.4 and earlier releases can save without an
+    entry: counting from the last entry would then use revisions twice.
+    """
+    last = 0
     for key, _ in file.items(b"key"):
         last = _REVISION.unpack_from(key)[0]
-    return last
+    compacted = _compacted_in(file)
+    return max(last, compacted) if compacted > FIRST_REVISION else last
+
+
+def bumped_in(file: BoltFile) -> int:
+    """Return the revision of the empty entry that the last bump has left, 0 if there is none."""
+    bumped, compacted = 0, _compacted_in(file)
+    for key, value in file.items(b"key"):
+        revision = _REVISION.unpack_from(key)[0]
+        if revision > compacted:
+            break
+        if not value:
+            bumped = revision
+    return bumped
 
 
 def _changes_in(file: BoltFile) -> Iterator[_Changes]:

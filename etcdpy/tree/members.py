@@ -17,18 +17,20 @@ from typing import Any
 
 from etcdpy.base.errors import ContentError, EtcdError
 from etcdpy.tree.command import Command, CommandKind
-from etcdpy.tree.node import Node
+from etcdpy.tree.node import Node, graft
 from etcdpy.tree.paths import MEMBERS_PART
 from etcdpy.tree.tree import Tree, apply
 
 MEMBERS = b"/0/members"
 REMOVED_MEMBERS = b"/0/removed_members"
 CLUSTER_VERSION = b"/0/version"
+BUMPED_REVISION = b"/0/bumped_revision"
 RAFT_ATTRIBUTES = b"raftAttributes"
 ATTRIBUTES = b"attributes"
 
 _ATTRIBUTES_PATH = re.compile(MEMBERS + rb"/[0-9a-f]{1,16}/" + ATTRIBUTES)
 _VERSION = re.compile(rb"\d{1,6}\.\d{1,6}\.\d{1,6}")
+_REVISION = re.compile(rb"\d{1,18}|[1-8]\d{18}")  # fits in an int64
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,6 +83,24 @@ def cluster_version(tree: Tree) -> str | None:
     """Return the agreed cluster version, such as `3.4.0`; None until there is one."""
     node = tree.find_node(CLUSTER_VERSION)
     return node.value.decode() if node is not None else None
+
+
+def bumped_revision(tree: Tree) -> int:
+    """Return the v3 revision that the last `--bump-revision` produced, 0 if there was none."""
+    node = tree.find_node(BUMPED_REVISION)
+    return 0 if node is None else int(node.value)
+
+
+def record_bumped_revision(tree: Tree, revision: int) -> None:
+    """Store `bumped_revision` in the tree of a restore, without an event or an index step.
+
+    etcd keeps an empty entry at that revision permanently, and HashKV and backups include it.  It
+    is stored here because releases that do not know it still carry it through their snapshots.
+    """
+    parent = tree.find_node(MEMBERS_PART)
+    assert parent is not None
+    name = BUMPED_REVISION.rpartition(b"/")[2]
+    graft(parent, [name], tree.index).value = b"%d" % revision
 
 
 def _member_of(member_id: int, raft_attributes: bytes, attributes: bytes) -> Member:
@@ -163,7 +183,10 @@ def check_rows(tree: Tree) -> None:
     Raises: ContentError.
     """
     version = tree.find_node(CLUSTER_VERSION)
+    bumped = tree.find_node(BUMPED_REVISION)
     try:
+        if bumped is not None and not _REVISION.fullmatch(bumped.value):
+            raise ValueError("the bumped revision is not a number")
         if version is not None and not _VERSION.fullmatch(version.value):
             raise ValueError("no version of the cluster")
         removed_ids(tree)

@@ -153,6 +153,10 @@ class Backend(Protocol):
     def cluster_version(self) -> str:
         """The version that all members have agreed on, empty before they have."""
 
+    @property
+    def bumped_revision(self) -> int:
+        """The revision that the last `--bump-revision` produced, 0 if there was none."""
+
     def is_caught_up(self, member_id: int) -> bool:
         """Tell, as the leader, whether a member has nearly all of the log."""
 

@@ -12,6 +12,7 @@ from typing import Final
 from etcdpy.base.bolt.writer import Buckets, Item, Parts
 from etcdpy.mvcc.etcd_layout import stored_entries
 from etcdpy.mvcc.slices import SLICE_KEYS, Slice
+from etcdpy.mvcc.store import FIRST_REVISION
 from etcdpy.mvcc.users import Users
 from etcdpy.pb import auth_pb2
 from etcdpy.pb.wire import number_field
@@ -29,9 +30,14 @@ def buckets_of(backend: Backend) -> Buckets:
     """
     store = backend.keys.store
     revision, compacted = store.revision, store.compacted
+    bumped = backend.bumped_revision
+    if FIRST_REVISION < revision < store.first:
+        # No change has the current revision, and etcd's tools take it from the last entry.
+        # Restores by earlier releases did not record their bump.
+        bumped = revision
     leases = sorted((one.id % 2**64, one.ttl_s, one.remaining_s) for one in store.leases)
     kept: dict[bytes, Callable[[], Parts]] = {
-        b"key": lambda: stored_entries(store, revision, compacted, Slice()),
+        b"key": lambda: stored_entries(store, revision, compacted, Slice(), bumped),
         b"lease": lambda: _lease_parts(leases),
     }
     for name, items in _small_buckets(backend).items():

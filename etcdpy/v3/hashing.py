@@ -86,16 +86,18 @@ class _Hashing:
         return False
 
 
-def hash_history(store: Store, revision: int) -> Generator[None, None, int]:
+def hash_history(store: Store, revision: int, bumped: int = 0) -> Generator[None, None, int]:
     """Return the checksum of the history up to a revision, begun while no sweep is under way.
 
+    With `bumped` it covers the empty entry of a restore's bump, as etcd's HashKV does.  Members
+    compare their checksums without it, because earlier releases leave it out.
     Raises: RefusedError.
     """
     check_revision(store, revision, store.revision)
     checksum: int = google_crc32c.value(_BUCKET)
     pinned = store.pin_changes()
     try:
-        for piece in hashed_entries(store, revision, Slice()):
+        for piece in hashed_entries(store, revision, Slice(), bumped):
             checksum = yield from _extend(checksum, piece or b"")
     finally:
         store.unpin(pinned)
@@ -123,7 +125,7 @@ def _hash_keys(desk: Desk, call: Call, asked: int) -> _Work:
     now, compacted = store.revision, store.compacted
     if asked == compacted > 0:
         raise RefusedError(COMPACTED)
-    checksum = yield from hash_history(store, asked or now)
+    checksum = yield from hash_history(store, asked or now, desk.backend.bumped_revision)
     answer = rpc_pb2.HashKVResponse(hash=checksum, compact_revision=compacted)
     call.reply(desk.headers.at(now) + answer.SerializeToString())
 

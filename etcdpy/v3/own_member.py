@@ -122,5 +122,9 @@ class OwnMember:
         progress = self.raft.progress.get(member_id)
         return progress is not None and progress.match >= CAUGHT_UP * self.raft.last_index
 
+    @property
+    def bumped_revision(self) -> int:
+        return self._cluster.bumped_revision
+
     def members(self) -> Sequence[Member]:
         return self._cluster.members

@@ -16,7 +16,7 @@ from etcdpy.mvcc.machine import Keys
 from etcdpy.pb.refusals import RefusedError
 from etcdpy.startup.from_backup import REFUSALS, rows_of
 from etcdpy.v3.backup import buckets_of
-from tests.base.test_bolt import file_of
+from tests.base.test_bolt import file_of, write
 from tests.mvcc.chance import Chance
 from tests.mvcc.hashes import hash_of
 from tests.mvcc.session import Session
@@ -85,12 +85,47 @@ def test_no_revision_is_given_twice_where_it_is_bumped(seed: int, tmp_path: Path
     before, after = history(seed), Session()
     after.keys = through_a_file(before, tmp_path / "file", 1000)
     old, new = before.keys.store, after.keys.store
-    assert new.revision == new.compacted == old.revision + 1000
+    bumped = 1000 + (old.revision if old.revision > 1 else 0)  # etcd counts from the last entry
+    assert new.revision == new.compacted == bumped
     pages = [store.page(b"", None, store.revision, 100).versions for store in (old, new)]
     assert pages[0] == pages[1]
     new.alarms.active = set()
     after.write(command.PUT, b"\x0a\x01a")
-    assert new.revision == old.revision + 1001
+    assert new.revision == bumped + 1
+
+
+def test_a_bump_that_an_earlier_release_did_not_record_is_in_the_backup(tmp_path: Path) -> None:
+    path, first, second = tmp_path / "file", Session(), Session()
+    first.write(command.PUT, b"\x0a\x01a")
+    second.keys = through_a_file(first, path, 1000)
+    assert through_a_file(second, path, 5).store.revision == 1007
+    with BoltFile(path) as file:
+        assert [int.from_bytes(key[:8]) for key, _ in file.items(b"key")] == [2, 1002]
+
+
+def test_a_bump_counts_from_the_compaction_if_no_entry_is_as_new(tmp_path: Path) -> None:
+    """Earlier releases saved such a file after a bump, and etcd 3.4 does after a deletion."""
+    path, compacted = tmp_path / "file", (1002).to_bytes(8) + b"_" + bytes(8)
+    path.write_bytes(write({b"key": [], b"meta": [(b"finishedCompactRev", compacted)]}))
+    with BoltFile(path) as file:
+        assert list(rows_of(file, 7, 5))[-1][1:3] == (1007, 1007)
+
+
+@pytest.mark.parametrize("seed", range(30))
+def test_a_snapshot_after_a_bump_keeps_the_restored_revision(seed: int, tmp_path: Path) -> None:
+    session, again = Session(), Keys()
+    session.keys = keys = through_a_file(history(seed), tmp_path / "file", 1000)
+    keys.store.alarms.active = set()
+    bumped = keys.store.revision
+    restored = keys.store.page(b"", None, bumped, 100).versions
+    session.write(command.DELETE_RANGE, b"\x0a\x01\0\x12\x01\0")
+    session.write(command.PUT, b"\x0a\x01a")
+    capture, restorer = keys.capture(), again.restorer()
+    for row in (*capture.moving_rows(), *capture.last_rows()):
+        restorer.feed(row)
+    again.replace(restorer.finish())
+    assert again.store.page(b"", None, bumped, 100).versions == restored
+    assert again.digest() == keys.digest()
 
 
 def test_a_damaged_file_is_refused_and_nothing_else_happens(tmp_path: Path) -> None:

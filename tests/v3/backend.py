@@ -145,5 +145,7 @@ class SmallBackend:
     def is_caught_up(self, member_id: int) -> bool:
         return member_id in self.caught_up
 
+    bumped_revision = 0
+
     def members(self) -> Sequence[Member]:
         return [Member(MEMBER_ID, ("http://127.0.0.1:2380",), "m1", ("http://127.0.0.1:2379",))]

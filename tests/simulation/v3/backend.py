@@ -14,7 +14,7 @@ from etcdpy.consensus.status import Status
 from etcdpy.mvcc.archiving import Limits
 from etcdpy.mvcc.command import Command
 from etcdpy.replica.apply import Outcome
-from etcdpy.tree.members import Member, list_members
+from etcdpy.tree.members import Member, bumped_revision, list_members
 from etcdpy.v3.backend import RequestLimits, Times
 from etcdpy.v3.calls import Desk
 from etcdpy.v3.lease_times import LeaseTimes
@@ -97,6 +97,11 @@ class MemberBackend:
     def hear_notes(self, take: Callable[[int, bytes], None]) -> None:
         """See Backend."""
         self.take_note = take
+
+    @property
+    def bumped_revision(self) -> int:
+        """See Backend."""
+        return bumped_revision(self._member.tree)
 
     def members(self) -> Sequence[Member]:
         """See Backend."""

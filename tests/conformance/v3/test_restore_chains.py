@@ -1,0 +1,170 @@
+"""Random chains of writes, compactions, restarts, backups and restores give what they give on etcd.
+
+Source: spec/v3/snapshot-file.md section 5.
+"""
+
+import json
+import shutil
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any
+
+import grpc
+import pytest
+
+from etcdpy.base.bolt.reader import BoltFile
+from etcdpy.ctl import utl
+from etcdpy.pb import rpc_pb2 as rpc
+from tests.conformance.v3.test_snapshot import ctl
+from tests.ctl import here
+from tests.harness.originals import find_original
+from tests.harness.process import Kind, Member
+from tests.mvcc.chance import Chance
+from tests.mvcc.real import Server
+from tests.mvcc.test_live import keep_the_original_alive
+
+ETCDUTL = find_original("etcdutl")
+SNAPSHOT_COUNT = 3
+
+
+class Side(Member):
+    """One server of a comparison."""
+
+    @contextmanager
+    def client(self) -> Iterator[Server]:
+        with grpc.insecure_channel(f"127.0.0.1:{self.client_port}") as channel:
+            yield Server(channel, "")
+
+    def save(self) -> Path:
+        backup = self.directory / "backup.db"
+        with grpc.insecure_channel(f"127.0.0.1:{self.client_port}") as channel:
+            parts = channel.unary_stream("/etcdserverpb.Maintenance/Snapshot")(b"", timeout=30)
+            backup.write_bytes(b"".join(rpc.SnapshotResponse.FromString(one).blob for one in parts))
+        return backup
+
+    def start_from(self, backup: Path, bump: int) -> None:
+        self.kill()
+        shutil.rmtree(self.data_dir)
+        words = [
+            *("snapshot", "restore", str(backup), "--data-dir", str(self.data_dir)),
+            *("--name", self.name, "--initial-advertise-peer-urls", self.peer_url),
+            *("--initial-cluster", self.initial_cluster),
+            *(("--bump-revision", str(bump), "--mark-compacted") if bump else ()),
+        ]
+        if self.kind is Kind.ETCD:
+            ctl(*words, program=ETCDUTL)
+        else:
+            code, _, errors = here.run(words, {}, b"", ".", utl.main)
+            assert code == 0, errors
+        self.start()
+
+    def restart_from_a_snapshot(self) -> None:
+        """Restart from a snapshot that has all writes so far; lease requests use no revision."""
+        count = self.log_text().count("saved snapshot at index")
+        with self.client() as client:
+            while self.log_text().count("saved snapshot at index") < count + 2:
+                client.ask("Lease/LeaseRevoke", rpc.LeaseRevokeRequest(ID=77))
+        self.kill()
+        self.start()
+
+
+def ours(directory: Path) -> Side:
+    return Side(Kind.ETCDPY, directory, f"--snapshot-count={SNAPSHOT_COUNT}")
+
+
+def everything_at(revision: int) -> rpc.RangeRequest:
+    return rpc.RangeRequest(key=b"\0", range_end=b"\0", revision=revision)
+
+
+def entries_in(backup: Path) -> dict[bytes, bytes]:
+    with BoltFile(backup) as file:
+        return dict(file.items(b"key"))
+
+
+def test_a_chain_with_two_bumps_gives_what_etcd_3_5_30_gave(tmp_path: Path) -> None:
+    with ours(tmp_path) as side:
+        side.start().start_from(side.save(), 100)
+        with side.client() as client:
+            found = client.ask("Maintenance/HashKV", rpc.HashKVRequest())
+            assert (found.header.revision, found.hash) == (100, 3496110569)
+            client.ask("KV/Put", rpc.PutRequest(key=b"a", value=b"1"))
+            client.ask("KV/Put", rpc.PutRequest(key=b"b", value=b"1"))
+            client.ask("KV/DeleteRange", rpc.DeleteRangeRequest(key=b"b"))
+        side.start_from(side.save(), 100)
+        assert [int.from_bytes(key[:8]) for key in entries_in(side.save())] == [101, 203]
+        with side.client() as client:
+            client.ask("KV/DeleteRange", rpc.DeleteRangeRequest(key=b"a"))
+        side.restart_from_a_snapshot()
+        with side.client() as client:
+            assert [kv.key for kv in client.ask("KV/Range", everything_at(203)).kvs] == [b"a"]
+            assert client.ask("Maintenance/HashKV", rpc.HashKVRequest()).hash == 850882850
+            client.ask("KV/Put", rpc.PutRequest(key=b"c", value=b"1"))
+            client.ask("KV/Compact", rpc.CompactionRequest(revision=204))
+        side.start_from(side.save(), 0)
+        with side.client() as client:
+            assert client.ask("Maintenance/HashKV", rpc.HashKVRequest()).hash == 3906781660
+
+
+def write(chance: Chance, real: Server, own: Server) -> None:
+    for _ in range(chance.random.choice([0, 1, 3, 12])):
+        name, request = chance.random.choice(
+            [
+                *[("KV/Put", chance.put())] * 3,
+                ("KV/DeleteRange", chance.delete_range()),
+                ("KV/Txn", chance.txn()),
+                ("Lease/LeaseGrant", chance.grant()),
+            ]
+        )
+        if name == "KV/Txn":
+            keep_the_original_alive(request)
+        assert own.ask(name, request) == real.ask(name, request), request
+    if chance.is_so(0.3):
+        now = real.ask("KV/Range", everything_at(0)).header.revision
+        # Not at 0: etcd then answers every HashKV with the hash from before that compaction.
+        revision = max(1, now - chance.random.randrange(3))
+        compaction = rpc.CompactionRequest(revision=revision, physical=True)
+        assert own.ask("KV/Compact", compaction) == real.ask("KV/Compact", compaction)
+
+
+def history_of(side: Side) -> list[Any]:
+    """Return the hashes and the keys at each readable revision, and the refusal of an older one."""
+    with side.client() as client:
+        now = client.ask("Maintenance/HashKV", rpc.HashKVRequest())
+        low, high = max(1, now.compact_revision), now.header.revision + 1
+        hashed = (rpc.HashKVRequest(revision=one) for one in range(low + 1, high))
+        return [
+            now,
+            *(client.ask("Maintenance/HashKV", request) for request in hashed),
+            *(client.ask("KV/Range", everything_at(one)) for one in range(low - 1, high)),
+        ]
+
+
+def report_of(backup: Path) -> tuple[int, dict[bytes, bytes]]:
+    """Return the revision that etcdutl reports, and the entries that it counts as keys."""
+    status = json.loads(ctl("snapshot", "status", backup, "-w", "json", program=ETCDUTL))
+    return status["revision"], entries_in(backup)
+
+
+@pytest.mark.soak
+@pytest.mark.live
+@pytest.mark.skipif(ETCDUTL is None, reason="etcd 3.5 is not on PATH")
+@pytest.mark.parametrize("seed", range(8))
+def test_a_random_chain_is_the_same_on_etcd(seed: int, tmp_path: Path) -> None:
+    chance = Chance(seed)
+    with Side(Kind.ETCD, tmp_path / "real") as real, ours(tmp_path / "own") as own:
+        real.start()
+        own.start()
+        for step in range(5):
+            with real.client() as one, own.client() as other:
+                write(chance, one, other)
+            if chance.is_so(0.5):
+                own.restart_from_a_snapshot()
+            assert history_of(own) == history_of(real), step
+            backups = [real.save(), own.save()]
+            assert report_of(backups[1]) == report_of(backups[0]), step
+            chance.random.shuffle(backups)  # each restores its own backup, or the other's
+            bump = chance.random.choice([0, 2, 1000])
+            real.start_from(backups[0], bump)
+            own.start_from(backups[1], bump)
+        assert history_of(own) == history_of(real)
