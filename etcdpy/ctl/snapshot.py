@@ -3,6 +3,7 @@
 Source: spec/v3/etcdctl3.md section 12, spec/v3/snapshot-file.md section 4.
 """
 
+import errno
 import os
 import sys
 from importlib import import_module
@@ -51,6 +52,7 @@ def save(call: Invocation) -> None:
         if is_file:
             os.fsync(file)
             Path(part).rename(name)
+            _sync_directory(Path(name).parent)
     except (CallError, OSError) as error:
         if is_file:
             Path(part).unlink(missing_ok=True)
@@ -59,6 +61,21 @@ def save(call: Invocation) -> None:
         os.close(file)
     print(f"Snapshot saved at {name}")
     warn_of_omitted_v2_data(client)
+
+
+def _sync_directory(path: Path) -> None:
+    """Make the backup's name survive a power loss.  Raises: OSError."""
+    try:
+        directory = os.open(path, os.O_RDONLY)
+    except PermissionError:  # a write-only directory cannot be synced
+        return
+    try:
+        os.fsync(directory)
+    except OSError as error:
+        if error.errno not in (errno.EINVAL, errno.ENOTSUP):  # some network file systems
+            raise
+    finally:
+        os.close(directory)
 
 
 def _save_to_stdout(client: Client) -> None:

@@ -8,7 +8,8 @@ import pytest
 from etcdpy.ctl import utl
 from etcdpy.mvcc import command
 from etcdpy.pb import rpc_pb2 as rpc
-from tests.cluster.test_large_rows import contents
+from tests.conformance.v3.player import Player
+from tests.conformance.v3.test_snapshot import keys_of
 from tests.ctl import here
 from tests.harness.process import Kind, Limits, Member, ServerError, tied
 from tests.mvcc.session import Session
@@ -42,7 +43,8 @@ def test_a_member_starts_only_with_all_restored_keys(tmp_path: Path) -> None:
 
         code, _, errors = here.run(words, {}, b"", str(tmp_path), utl.main)
         assert code == 0, errors
-        assert len(contents(member.start())) == KEY_COUNT
+        with Player(member.start().client_url) as player:
+            assert len(keys_of(player).kvs) == KEY_COUNT
         member.kill()
         code, _, errors = here.run(words, {}, b"", str(tmp_path), utl.main)
         assert (code, b"not empty" in errors) == (1, True)

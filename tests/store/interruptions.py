@@ -26,7 +26,7 @@ def fill_disk_at(files: SimulatedFiles, first: int) -> None:
 
 def interrupted(
     new_disk: Callable[[], SimulatedFiles],
-    action: Callable[[SimulatedFiles], None],
+    action: Callable[[SimulatedFiles], object],
     stride: int = 1,
 ) -> Iterator[tuple[str, SimulatedFiles]]:
     """Yield a description of each fault, and the disk that the next process finds after it."""

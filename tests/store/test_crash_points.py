@@ -5,14 +5,17 @@ Source: DESIGN section 4; each test runs `helpers.script` once per place where i
 
 import errno
 import os
-from contextlib import suppress
+from contextlib import closing, suppress
 from typing import Any
 
 import pytest
 
 from etcdpy.base.errors import ConfigError, FatalError
+from etcdpy.base.levels import LATEST, V2
+from etcdpy.store.datadir import DataDir
 from tests.harness.together import together
-from tests.store.helpers import Member, script, simulated
+from tests.store.helpers import DATA, Member, script, simulated
+from tests.store.interruptions import fill_disk_at, interrupted
 from tests.store.simulated_files import SimulatedCrash, SimulatedFiles
 
 SURVIVALS = (0.0, 1.0, None, None, None)
@@ -160,3 +163,40 @@ def test_full_disk_ends_the_member_and_loses_nothing(free_bytes: int) -> None:
     files.kill()
     check(member, files.crash())
     check(member, files)
+
+
+@together("operation", range(operation_total()), SEVERAL)
+def test_enospc_from_every_operation_on_loses_nothing(operation: int) -> None:
+    """A full disk also refuses new names and syncs, and is still full at the first restart."""
+    files = simulated(operation)
+    member = Member(files)
+    fill_disk_at(files, operation)
+    with suppress(FatalError, ConfigError):
+        script(member)
+    files.kill()
+    with suppress(FatalError, ConfigError):
+        restarted(member, files).start()
+    files.on_operation = None
+    files.kill()
+    check(member, files.crash())
+    check(member, files)
+
+
+def test_an_interrupted_format_upgrade_leaves_the_old_or_the_new_version() -> None:
+    member, versions = Member(simulated()), set()
+    script(member)
+
+    def upgrade(files: SimulatedFiles) -> None:
+        with closing(DataDir.open(files, DATA)) as data_dir:
+            data_dir.raise_format(LATEST)
+
+    def version_in(files: SimulatedFiles) -> int:
+        with closing(DataDir.open(files, DATA)) as data_dir:
+            return data_dir.format_version
+
+    for fault, files in interrupted(lambda: member.files.crash(1.0), upgrade):
+        versions.add(version_in(files))
+        check(member, files.crash(1.0))
+        upgrade(files)
+        assert version_in(files.crash(0.0)) == LATEST, fault
+    assert versions == {V2, LATEST}
