@@ -88,6 +88,7 @@ class _Sending:
 
     def close(self) -> None:
         """Let the past go."""
+        self._work.close()  # it refers back to this, and holds pages of the backup
         if self._store is not None:
             self._store.unpin(self._pinned)
             self._store = None

@@ -154,5 +154,6 @@ class _Half(asyncio.Transport):
             self._is_closed = True
             self._loop.call_soon(self._protocol.connection_lost, None)
             self._loop.call_soon(self.other.close)
+            del self.other  # the two halves would be a reference cycle, with both connections
 
     abort = close

@@ -5,6 +5,7 @@ Source: spec/v3/gateway.md section 2; RFC 6455.
 """
 
 import asyncio
+import traceback
 from importlib import import_module
 from typing import Any, Final, cast
 
@@ -50,13 +51,23 @@ def accept(exchange: Exchange, stream: Stream, text_bytes_max: int) -> "WebSocke
     events = protocol.events_received()
     if not events:
         exchange.refuse(400)
+        _discard(protocol)
         return None
     response = protocol.accept(events[0])
     if response.status_code != 101 or socket is None:
         exchange.respond(Response(response.status_code, TEXT_TYPE, bytes(response.body or b"")))
+        if protocol.handshake_exc is not None:
+            traceback.clear_frames(protocol.handshake_exc.__traceback__)  # they refer back to it
+        _discard(protocol)
+        _discard(events[0])
         return None
     protocol.send_response(response)
     return WebSocketClient(exchange, stream, protocol, socket, text_bytes_max)
+
+
+def _discard(thing: object) -> None:
+    """Empty an object of the library, which is in reference cycles with its parser or errors."""
+    vars(thing).clear()
 
 
 class WebSocketClient(asyncio.Protocol):
@@ -121,6 +132,7 @@ class WebSocketClient(asyncio.Protocol):
         self._is_over = True
         self._has_come.set()
         self._http.connection_lost(exc)
+        _discard(self._protocol)
 
     # What the call's side calls
 

@@ -1,0 +1,83 @@
+"""A server whose garbage collector is off, and which reports what that leaves behind.
+
+`python -m tests.harness.census PORT FLAGS...` runs etcdpy.  The first connection to PORT stops the
+collector and sets aside all that exists.  Each later one receives, as JSON by type, the objects
+that were found in reference cycles since the last, and the live objects of requests.
+"""
+
+import gc
+import json
+import socket
+import sys
+import threading
+import weakref
+from collections import Counter
+from functools import partial
+from importlib import import_module
+from types import AsyncGeneratorType, CoroutineType, FrameType, GeneratorType
+
+#: What exists for as long as a request, or a connection of a client, does.
+PER_REQUEST = frozenset(
+    {
+        "etcdpy.http.connection.Connection",
+        "etcdpy.http.exchange.Exchange",
+        "etcdpy.http.http2.calls.Call",
+        "etcdpy.http.http2.client_connection.ClientCall",
+        "etcdpy.http.http2.connection.Connection",
+        "etcdpy.mvcc.audience.Watcher",
+        "etcdpy.proxy.grpc.shared_watches.Watcher",
+        "etcdpy.tree.watch.Watcher",
+    }
+)
+
+
+def _name_of(thing: object) -> str:
+    if isinstance(thing, FrameType):
+        return f"frame of {thing.f_code.co_qualname}"
+    return f"{type(thing).__module__}.{type(thing).__qualname__}"
+
+
+def _count() -> dict[str, Counter[str]]:
+    garbage, collector = Counter[str](), threading.get_ident()
+
+    is_collecting = False
+
+    def note(name: str, _reference: object) -> None:
+        if is_collecting and threading.get_ident() == collector:
+            garbage[f"suspended {name}"] += 1
+
+    # The collector closes a suspended generator, which frees its cycle before that can be saved.
+    references = [
+        weakref.ref(thing, partial(note, thing.__qualname__))
+        for thing in gc.get_objects()
+        if isinstance(thing, GeneratorType | CoroutineType | AsyncGeneratorType)
+    ]
+    is_collecting = True
+    gc.set_debug(gc.DEBUG_SAVEALL)
+    gc.collect()
+    gc.set_debug(0)
+    references.clear()
+    garbage.update(map(_name_of, gc.garbage))
+    gc.garbage.clear()
+    gc.collect()
+    live = Counter(name for name in map(_name_of, gc.get_objects()) if name in PER_REQUEST)
+    return {"garbage": garbage, "live": live}
+
+
+def _serve(listener: socket.socket) -> None:
+    with listener.accept()[0] as first:
+        gc.disable()
+        gc.collect()
+        gc.freeze()
+        # The server must neither start the collector again nor hide its garbage.
+        vars(gc).update(enable=lambda: None, freeze=lambda: None)
+        first.sendall(b"{}")
+    while True:
+        with listener.accept()[0] as client:
+            client.sendall(json.dumps(_count()).encode())
+
+
+if __name__ == "__main__":
+    _listener = socket.create_server(("127.0.0.1", int(sys.argv.pop(1))))
+    threading.Thread(target=_serve, args=(_listener,), daemon=True).start()
+    sys.exit(import_module("etcdpy.__main__").main())
