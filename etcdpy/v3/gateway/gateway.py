@@ -4,6 +4,8 @@ Source: spec/v3/gateway.md.
 """
 
 import asyncio
+from contextlib import suppress
+from importlib import import_module
 from typing import Final
 
 from google.protobuf.message import Message
@@ -46,6 +48,7 @@ class Gateway:
         self._port = port
         self._body_bytes_max = port.message_bytes_max * _BODY_BYTES_PER_MESSAGE
         self._turn = asyncio.Lock()  # long responses take their slices in the order of arrival
+        self._is_websocket_loaded = False
 
     async def serve(self, exchange: Exchange) -> None:
         """Answer a request."""
@@ -67,6 +70,10 @@ class Gateway:
         if exchange.connection.arrival.certificate_names and await _has_users(client):
             exchange.respond(_WITH_NAME)
             return
+        if has_socket and not self._is_websocket_loaded:
+            with suppress(ImportError):  # `websocket.accept` reports it
+                await asyncio.to_thread(import_module, "websockets.server")  # takes about 70 ms
+            self._is_websocket_loaded = True
         if has_socket or target.is_stream:
             stream = client.open_raw(target.path, fields=_metadata_of(exchange))
             accept = websocket.accept if has_socket else HttpClient
