@@ -26,7 +26,7 @@ from benchmarks.plan import Plan, parse, runs_of_wrk, waits_s
 from benchmarks.probe import quantile
 from benchmarks.samples import Sample, table
 from benchmarks.starts import UsualMember, seconds_to_health
-from benchmarks.v3 import calls, clientv3, events, growth, listings, versions
+from benchmarks.v3 import calls, clientv3, events, growth, listings, pauses, resuming, versions
 from tests.harness.cluster import Cluster
 from tests.harness.process import Kind, Limits, Member
 
@@ -106,6 +106,8 @@ def run_events(plan: Plan) -> Iterator[Sample]:
         for connections in sorted({min(count, events.SHARED_CONNECTIONS), count}):
             with running(plan, plan.kinds) as members:
                 yield from events.measure(members, count, connections, plan.seconds, plan.rounds)
+    with running(plan, plan.kinds) as members:
+        yield from resuming.measure(members, 10 * plan.watchers, plan.rounds)
 
 
 def run_growth(plan: Plan) -> Iterator[Sample]:
@@ -158,6 +160,13 @@ def run_listings(plan: Plan) -> Iterator[Sample]:
     commands = plan.kinds[:1] if plan.beside else plan.kinds
     with running(plan, plan.kinds[:1]) as (member,):
         yield from listings.measure(member, commands, plan.keys)
+
+
+def run_pauses(plan: Plan) -> Iterator[Sample]:
+    """One round; with fewer than a million `--keys` all cases shrink, to a fiftieth at most."""
+    scale = min(1.0, max(0.02, plan.keys / 1_000_000))
+    for kind in plan.kinds:
+        yield from pauses.measure(kind, plan.directory, scale)
 
 
 def run_history(plan: Plan) -> Iterator[Sample]:
@@ -251,6 +260,7 @@ RUN: dict[str, Callable[[Plan], Iterator[Sample]]] = {
     "million": run_million,
     "versions": run_versions,
     "listings": run_listings,
+    "pauses": run_pauses,
     "history": run_history,
     "replication": run_replication,
     "auth": run_auth,
@@ -263,6 +273,7 @@ RUN: dict[str, Callable[[Plan], Iterator[Sample]]] = {
 LOADED_BY = {
     "failover": "",
     "listings": "",
+    "pauses": "",
     "starts": "",
     "calls": "h2load",
     "events": "h2load",

@@ -23,6 +23,7 @@ PARTS = (
     "million",
     "versions",
     "listings",
+    "pauses",
     "history",
     "replication",
     "auth",
@@ -35,7 +36,7 @@ CONNECTIONS = (1, 64, 256)
 ROUNDS = 5
 ROUNDS_MIN = 3
 SECONDS_MAX = 10
-MINUTES = 60.0
+MINUTES = 65.0
 #: What a run of wrk takes beside its own time, in seconds.
 OVERHEAD_S = 0.2
 
@@ -168,13 +169,14 @@ def waits_s(plan: Plan) -> float:
         "throughput": 3.0,
         "values": 3.0,
         "calls": 40.0,
-        "events": 30 + plan.watchers / 500,
+        "events": 90 + plan.watchers / 500,
         "growth": 60 + 0.08 * thousands,
         "starts": 10.0,
         "watchers": 5 + plan.watchers / 400,
         "million": 60 + 0.12 * thousands,
         "versions": 30 + 0.07 * thousands,
         "listings": 5 + 0.05 * thousands,
+        "pauses": 10 + 0.05 * thousands,
         "history": 40 + 0.25 * thousands,
         "replication": 15.0,
         "auth": 5.0,
