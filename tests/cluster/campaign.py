@@ -1,4 +1,4 @@
-"""A round of mixed faults under load, from one seed: found, harm, bring back, stop, judge.
+"""A round of mixed faults under load, from one seed: found, harm, bring back, stop, judge, restore.
 
 The seed decides what is drawn, not the timing.  `Tally` is what a round has shown, and rounds add
 up.
@@ -17,6 +17,7 @@ from typing import Any, Self
 
 from etcdpy.settings.flags.member import DEFAULT_CATCH_UP_COUNT
 from tests.cluster import judge, nemesis, recovered, revisions
+from tests.cluster.ending import Ending, Sizes
 from tests.cluster.flood import Flood
 from tests.cluster.nemesis import INSTALLED, Fault, Nemesis
 from tests.cluster.record import Record
@@ -38,6 +39,8 @@ from tests.harness.client import Answer
 from tests.harness.cluster import Cluster, ClusterMember
 from tests.harness.process import Kind, wait_until
 from tests.simulation.history import Ask, Seen
+from tests.sizes.draws import NO_PADDING, Padding
+from tests.sizes.writes import Reach
 
 FAST = ("--heartbeat-interval", "50", "--election-timeout", "500")
 SETTLE_DEADLINE_S = 60.0
@@ -47,6 +50,10 @@ REST_S = 0.5
 TRACEBACK = "Traceback (most recent call last)"
 TRACE_LINES = 40
 END_KEY = b"/k/end"
+#: Two such values fit in one request: a pair of v3, or a value and its `prevValue` in v2.
+PADDING = Padding(0.02, 512 * 1024)
+#: The largest total that a round of the campaign draws; few can afford the large ones.
+TOTALS_BYTES = (4 << 20, 16 << 20, 16 << 20, 128 << 20)
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,6 +79,8 @@ class Plan:
     has_leases: bool = True
     pause_s: float = PAUSE_S  # the longest between two requests of a session
     tail_count: int = DEFAULT_CATCH_UP_COUNT  # what of the log its options keep behind a snapshot
+    padding: Padding = NO_PADDING  # of the sessions' values, during the faults
+    sizes: Sizes | None = None  # of the writes before a final restart and restore; etcdpy only
 
 
 @dataclass(slots=True)
@@ -91,6 +100,7 @@ class Tally:
     installs: int = 0  # snapshots that running members took over from others
     digests: int = 0  # rounds whose members' directories recovered to one digest
     keys: int = 0  # whose histories were found linearizable
+    restores: int = 0  # rounds whose members restarted, and whose backup restored, unchanged
     lost: int = 0
 
     def add(self, other: "Tally") -> None:
@@ -110,7 +120,8 @@ class Tally:
             f"leases: {self.leases:,}, none ended early\n"
             f"elections: {self.terms} terms; snapshots received: {self.installs}\n"
             f"lost: {self.lost}; linearizable: {self.keys:,} of {self.keys:,} keys;"
-            f" digests equal: {self.digests} of {self.rounds} rounds"
+            f" digests equal: {self.digests} of {self.rounds} rounds;"
+            f" restarted and restored unchanged: {self.restores}"
         )
 
 
@@ -134,6 +145,10 @@ def draw_plan(label: str, strikes: int, kind: Kind = Kind.ETCDPY) -> Plan:
         sessions=source.randrange(4, 11),
         strikes=tuple(_draw_strike(source, kind) for _ in range(strikes)),
         awaits_v3=source.choice([True, True, False]),
+        padding=PADDING,
+        sizes=Sizes(8, Reach(total_bytes=source.choice(TOTALS_BYTES), key_count=16_384))
+        if kind is Kind.ETCDPY
+        else None,
     )
 
 
@@ -185,7 +200,7 @@ class Clients:
         """Begin to ask the members at `targets`; one watch stays at each of `names`."""
         self.watches += start_watches(self.record, targets, names, plan.label)
         self.sessions += start_sessions(
-            self.record, targets, plan.sessions, plan.label, plan.pause_s
+            self.record, targets, plan.sessions, plan.label, plan.pause_s, padding=plan.padding
         )
         self.sessions += start_keys_sessions(
             self.revisions,
@@ -194,6 +209,7 @@ class Clients:
             -(-plan.sessions // 2),
             plan.label,
             pause_s=plan.pause_s,
+            padding=plan.padding,
         )
         self.keys_watches += start_keys_watches(self.revisions, targets, 2, plan.label)
         if plan.has_leases:
@@ -269,7 +285,15 @@ class Round:
         term = rest(self._cluster)
         judge.read_back(self._record.history, index, found)
         read_all(clients.revisions, self._cluster.leader().client_url)
-        return self._judge(clients.watches, term)
+        if self._plan.sizes is None:
+            return self._judge(clients.watches, term)
+        ending = Ending(self._cluster, self._plan.sizes, self._plan.label)
+        ending.write()
+        tally = self._judge(clients.watches, rest(self._cluster))
+        if faults := ending.find_faults():
+            raise Broken("\n".join(faults))
+        tally.restores, tally.seconds = 1, time.monotonic() - self._began_s
+        return tally
 
     def _targets(self) -> Sequence[Target]:
         return [Target(member.name, member.client_url) for member in self._cluster.members]

@@ -15,6 +15,7 @@ from tests.cluster.record import LocalRead, Record
 from tests.harness.client import Answer as HttpAnswer
 from tests.harness.client import Connection, NotSentError
 from tests.simulation.history import Answer, Ask, Operation, Seen
+from tests.sizes.draws import NO_PADDING, Padding
 
 QUEUE = b"/q"
 #: How long a client waits, and how often: shorter and longer than members do.
@@ -49,13 +50,21 @@ class Session(threading.Thread):
     """One client: one request at a time, most of them to the same member."""
 
     def __init__(
-        self, name: str, record: Record, targets: Targets, seed: str, pause_s: float
+        self,
+        name: str,
+        record: Record,
+        targets: Targets,
+        seed: str,
+        pause_s: float,
+        *,
+        padding: Padding = NO_PADDING,
     ) -> None:
         super().__init__(name=name, daemon=True)
         self._record = record
         self._targets = targets
         self._random = random.Random(seed)
         self._pause_s = pause_s
+        self._padding = padding
         self._count = 0
         self._target: Target | None = None
         self._connection: Connection | None = None
@@ -95,7 +104,7 @@ class Session(threading.Thread):
 
     def _unique(self) -> bytes:
         self._count += 1
-        return f"{self.name}.{self._count}".encode()
+        return self._padding.apply(self._random, f"{self.name}.{self._count}".encode())
 
     # What the cluster orders
 
@@ -213,10 +222,19 @@ def parse(operation: Operation, answer: HttpAnswer) -> Answer | None:
 
 
 def start_sessions(
-    record: Record, targets: Targets, count: int, seed: str, pause_s: float = PAUSE_S
+    record: Record,
+    targets: Targets,
+    count: int,
+    seed: str,
+    pause_s: float = PAUSE_S,
+    *,
+    padding: Padding = NO_PADDING,
 ) -> list[Session]:
     """Start clients whose choices follow from `seed`."""
-    sessions = [Session(f"s{i}", record, targets, f"{seed}.s{i}", pause_s) for i in range(count)]
+    sessions = [
+        Session(f"s{i}", record, targets, f"{seed}.s{i}", pause_s, padding=padding)
+        for i in range(count)
+    ]
     for session in sessions:
         session.start()
     return sessions

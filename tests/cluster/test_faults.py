@@ -16,11 +16,13 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster.campaign import FAST, Clients, Plan, Strike, Tally, draw_plan, run_round
+from tests.cluster.campaign import FAST, PADDING, Clients, Plan, Strike, Tally, draw_plan, run_round
+from tests.cluster.ending import Sizes
 from tests.cluster.nemesis import Fault
 from tests.cluster.sessions import Target
 from tests.harness.ports import free_port
 from tests.harness.process import Kind, wait_until
+from tests.sizes.writes import Reach
 
 SOAK_S = float(os.environ.get("ETCDPY_SOAK_S", "1800"))
 STRIKES = 6  # in one round
@@ -31,6 +33,7 @@ HOLD_S = 0.8
 SHORT_PAUSE_S = 0.15
 SNAPSHOT_COUNT, TAIL_COUNT = 150, 150
 OPTIONS = (*FAST, "--strict-reconfig-check=false", "--snapshot-count", str(SNAPSHOT_COUNT))
+SHORT_SIZES = Sizes(2, Reach(256 * 1024, 2 << 20, key_count=1_024, request_count=64))
 
 ENDS = [Fault.KILL_ALL, Fault.KILL_BUSY, Fault.FLAP]
 ONE_WAY = [Fault.ONE_WAY, Fault.ONE_WAY_FROM_LEADER, Fault.ONE_WAY_TO_LEADER]
@@ -90,11 +93,12 @@ def test_promises_are_kept(tmp_path: Path, group: str) -> None:
     seed = draw_seed()
     with again(seed):
         plan = with_short_tail(short_plan(seed, *GROUPS[group]))
-        tally = run_round(Kind.ETCDPY, tmp_path, plan)
+        tally = run_round(Kind.ETCDPY, tmp_path, replace(plan, padding=PADDING, sizes=SHORT_SIZES))
         assert tally.outcomes["acknowledged"] > 10, tally
         assert tally.outcomes["v3 acknowledged"] > 10, tally
         assert min(tally.events, tally.v3_events) > 10, tally
         assert tally.leases > 0, tally
+        assert tally.restores == 1, tally
 
 
 def test_the_clients_of_a_failed_round_end_with_it() -> None:

@@ -17,6 +17,7 @@ from tests.cluster.revisions import HALVES, Ask, Call, History
 from tests.cluster.sessions import PATIENCE_S, PAUSE_S, Target, Targets
 from tests.cluster.v3_calls import note_answer, request_of
 from tests.harness.process import ServerError
+from tests.sizes.draws import NO_PADDING, Padding
 
 FOLDER = b"k/"
 #: Few keys at a time, so that clients meet on them, and not for long, so that a deletion of which
@@ -61,6 +62,7 @@ class KeysSession(threading.Thread):
         seed: str,
         *,
         pause_s: float,
+        padding: Padding = NO_PADDING,
     ) -> None:
         super().__init__(name=name, daemon=True)
         self._history = history
@@ -68,6 +70,7 @@ class KeysSession(threading.Thread):
         self._ending = ending
         self._random = random.Random(seed)
         self._pause_s = pause_s
+        self._padding = padding
         self._count = 0
         self._target = Target("", "")
         self._client: BlockingClient | None = None
@@ -106,6 +109,7 @@ class KeysSession(threading.Thread):
         if ask in (Ask.PUT, Ask.SWAP, Ask.PAIR):
             self._count += 1
             value = f"{self.name}.{self._count}".encode()
+            value = self._padding.apply(source, value)
         if ask is Ask.PAIR:
             assert value is not None
             value += HALVES[0]
@@ -150,11 +154,13 @@ def start_keys_sessions(
     seed: str,
     *,
     pause_s: float = PAUSE_S,
+    padding: Padding = NO_PADDING,
 ) -> Sequence[KeysSession]:
     """Start clients whose choices follow from `seed`, and whose values are unique for one."""
     names = [f"{seed}.v{i}" for i in range(count)]
     sessions = [
-        KeysSession(name, history, targets, ending, name, pause_s=pause_s) for name in names
+        KeysSession(name, history, targets, ending, name, pause_s=pause_s, padding=padding)
+        for name in names
     ]
     for session in sessions:
         session.start()

@@ -56,6 +56,8 @@ class KeysWatch(threading.Thread):
         )
         stream.send(rpc.WatchRequest(create_request=everything).SerializeToString())
         while not self.ending.is_set() and (message := stream.receive()) is not None:
+            if self.ending.is_set():
+                return  # the history does not know what is written after the end
             try:
                 if not self._take(rpc.WatchResponse.FromString(message)):
                     return

@@ -4,7 +4,7 @@ A failure names its seed: `run(seed)` is exactly it again.
 """
 
 import os
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Any, TypeVar
 
 import pytest
@@ -29,6 +29,7 @@ from tests.mvcc.listeners import Listeners
 from tests.mvcc.model import Model
 from tests.mvcc.session import READERS, Session
 from tests.mvcc.shelf import Archivist
+from tests.sizes.round_trips import check_round_trips
 
 T = TypeVar("T")
 
@@ -72,9 +73,9 @@ def few_are_recent(monkeypatch: pytest.MonkeyPatch) -> None:
 class Twins:
     """The machine and its model, given the same requests."""
 
-    def __init__(self, seed: int) -> None:
+    def __init__(self, seed: int, slice_sizes: Sequence[int] = (1, 2, 500)) -> None:
         self.chance = Chance(seed)
-        self.session = Session(slice_keys=self.chance.random.choice([1, 2, 500]))
+        self.session = Session(slice_keys=self.chance.random.choice(slice_sizes))
         self.session.meanwhile = self.look_about
         self.model = Model()
         limits = Limits(0, recent_revisions()) if self.chance.is_so(0.5) else Limits(1 << 40)
@@ -181,6 +182,9 @@ class Twins:
             self.rows += [row for _, row in zip(range(3), self.moving, strict=False)]
         else:
             self.rows += [*self.moving, *self.capture.moving_rows(), *self.capture.last_rows()]
+            verifier = self.capture.verifier()
+            verifier.check(self.rows)
+            verifier.finish()
             self.capture.close()
             self.capture = None
             restorer = keys.restorer()
@@ -225,6 +229,7 @@ def compare_all(twins: Twins) -> None:
     assert again.keys.digest() == twins.session.keys.digest()
     revision = twins.session.keys.store.revision
     assert entries_of(again, revision) == entries_of(twins.session, revision)
+    check_round_trips(twins.session.keys)
 
 
 @pytest.mark.parametrize("first", range(0, SEEDS, SEEDS_AT_ONCE))

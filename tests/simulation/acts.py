@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Sequence
 
-from tests.simulation import faults, operators
+from tests.simulation import faults, operators, sized
 from tests.simulation.plan import V3_ACTS, Act, Action
 from tests.simulation.world import World
 
@@ -28,6 +28,7 @@ HANDLERS: dict[Act, Callable[[World, Action], None]] = {
     Act.WIPE: operators.wipe,
     Act.TRANSFER: operators.transfer,
     Act.SNAPSHOT: operators.snapshot,
+    Act.SIZED: sized.write,
 }
 
 

@@ -4,7 +4,7 @@ Start-up is that of `etcdpy.startup.bootstrap` without its settings; the streami
 that of the transport without its sockets.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from itertools import groupby, islice
 from operator import itemgetter
 from typing import Any, NamedTuple
@@ -21,6 +21,7 @@ from etcdpy.replica.snapshot_restore import Restorers, restore
 from etcdpy.store.datadir import DataDir
 from etcdpy.store.files import Files
 from etcdpy.store.snapshot_file import PackedRows
+from etcdpy.store.snapshot_reader import SnapshotReader
 from etcdpy.store.storage import Storage
 from etcdpy.store.wal import Limits
 from etcdpy.tree import machine as tree
@@ -80,7 +81,8 @@ def open_store(
     if recovered.metadata != name:
         raise FatalError(f"the data is of member {recovered.metadata!r}")
     _, meta = recovered.storage.initial_state()
-    states = {**_new_states(), **restore(recovered.rows, RESTORERS)}
+    rows = list(recovered.rows)  # the file is closed even if its rows are rejected
+    states = {**_new_states(), **restore(rows, RESTORERS)}
     return Opened(data_dir, recovered.storage, states, recovered.level, meta)
 
 
@@ -111,12 +113,23 @@ def receive_snapshot(storage: Storage, meta: SnapshotMeta, sent: Sent) -> None:
 
 
 def save_snapshot(
-    storage: Storage, meta: SnapshotMeta, rows: Iterable[tuple[int, Row]], level: int = V2
+    storage: Storage,
+    meta: SnapshotMeta,
+    rows: Iterable[tuple[int, Row]],
+    level: int = V2,
+    *,
+    last_blocks: Iterable[PackedRows] = (),
+    verify: Callable[[SnapshotReader], None] = SnapshotReader.verify,
 ) -> None:
-    """Write a snapshot of rows, each with its machine.  Raises: FatalError if the disk refused."""
+    """Write a snapshot of rows, each with its machine, and of blocks that are already packed.
+
+    Raises: FatalError if the disk refused.
+    """
     writer = storage.begin_snapshot(meta if level == V2 else None)
     for machine, some in groupby(rows, key=itemgetter(0)):
         left = (row for _, row in some)
         while block := list(islice(left, BLOCK_ROWS)):
             write_rows(writer, machine, block)
-    writer.finish(meta, level)
+    for packed in last_blocks:
+        writer.write_packed(packed)
+    writer.finish(meta, level, verify)

@@ -46,12 +46,15 @@ from etcdpy.mvcc.machine import NUMBER as KEYS
 from etcdpy.mvcc.machine import Keys
 from etcdpy.mvcc.slices import SLICE_KEYS
 from etcdpy.replica import level as levels
+from etcdpy.replica import snapshot_taking
 from etcdpy.replica.apply import Applications
 from etcdpy.replica.apply import Outcome as Waiter
 from etcdpy.replica.level import Level
 from etcdpy.replica.level_raising import find_raise
 from etcdpy.replica.snapshot_restore import restore
 from etcdpy.store.files import Files
+from etcdpy.store.snapshot_file import PackedRows
+from etcdpy.store.snapshot_reader import SnapshotReader
 from etcdpy.store.wal import Limits
 from etcdpy.tree import members
 from etcdpy.tree.command import Command, CommandKind, encode
@@ -151,7 +154,9 @@ class SimulatedMember:
         self._captures: Captures = {}  # of the next snapshot's rows
         self._level_then = self.level.current  # when their taking began
         self._moving_rows: Iterator[MachineRow] = iter(())
-        self._rows: list[MachineRow] = []  # those taken so far; all of them while `saving`
+        self._rows: list[MachineRow] = []  # the moving rows taken so far
+        self._last_blocks: list[PackedRows] = []  # what follows them, while `saving`
+        self._verify: Callable[[SnapshotReader], None] = SnapshotReader.verify  # that file
         self._snapshot_after = meta.index + profile.snapshot_count  # the next one's earliest place
         self._actions: Sequence[Action] = ()
         self._position = 0
@@ -596,8 +601,8 @@ class SimulatedMember:
         if meta is None or is_void or self._level_then != self.level.current:
             self._host.snapshot_given_up()
             return
-        for number, capture in captures.items():
-            self._rows += [(number, row) for row in capture.last_rows()]
+        self._last_blocks = snapshot_taking._pack_last_rows(captures)
+        self._verify = snapshot_taking._verification_of(captures)
         self.saving = meta
         self._snapshot_after = meta.index + self._host.profile.snapshot_count
         self._host.scheduler.after(self.draw_disk_time() * 3, self._saved, None)
@@ -614,7 +619,14 @@ class SimulatedMember:
 
     def _save(self, meta: SnapshotMeta) -> None:
         """Write the snapshot, and let go of what it stands for."""
-        save_snapshot(self.storage, meta, self._rows, self._level_then)
+        save_snapshot(
+            self.storage,
+            meta,
+            self._rows,
+            self._level_then,
+            last_blocks=self._last_blocks,
+            verify=self._verify,
+        )
         if meta.index > self.storage.snapshot_meta().index:
             self.storage.snapshot_saved(meta)
             index = meta.index - self._host.profile.tail_count

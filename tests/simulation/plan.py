@@ -13,8 +13,10 @@ from random import Random
 from typing import NamedTuple
 
 from etcdpy.base.levels import LATEST, V2
+from etcdpy.store.snapshot_file import BLOCK_BYTES
 from tests.simulation.network import LinkFaults
 from tests.simulation.scheduler import MS, US
+from tests.sizes.draws import NO_PADDING, Padding
 
 
 class Act(IntEnum):
@@ -38,6 +40,7 @@ class Act(IntEnum):
     LISTEN = 16  # b: which keys, c: kind; as WATCH, or a client asks how far it was told
     LEASE = 17  # b: which client, c: what it does with its lease
     ADMINISTER = 18  # b: what is done to users, roles and rights, c: to which
+    SIZED = 19  # a: slot, b: seed of writes near a size threshold, c: of v2 if a multiple of 3
     CRASH = 20  # a: slot, b: duration in ms, c: when 1, in the midst of a write
     STOP = 21  # as CRASH, but the process ends orderly: nothing unsynced is lost
     PARTITION = 22  # a: bit set of slots on one side, b: duration in ms
@@ -125,6 +128,14 @@ FAULT_GROUPS: dict[str, dict[Act, int]] = {
 }
 FAULT_CHANCE = 0.6
 
+#: In many seeds a snapshot's block is this small, so that ordinary values can fill one.
+SMALL_BLOCK_BYTES = 512
+SMALL_PADDING = Padding(0.25, 4_096)
+#: Real sizes cost time at every later digest and snapshot, so few seeds have them, near their end.
+SIZED_CHANCE = 0.2
+SIZED_COUNT = 4
+SIZED_FROM = 0.9  # as a part of the run
+
 ACTIONS_MIN = 2_000
 SLOT_COUNT = 9  # above the largest cluster, so that members can be added
 
@@ -159,6 +170,8 @@ class Profile:
     slice_keys: int = 0  # v3's keys that are done in one turn; 0: v3 has no clients
     memory_bytes: int = 1 << 26  # for the log's entries; the others are on disk alone
     checkpoint_s: float = 0.0  # how often what is left of a lease is kept in the log; 0: never
+    block_bytes: int = BLOCK_BYTES  # of a snapshot file
+    padding: Padding = NO_PADDING  # of the values of v3's ordinary writes
 
 
 class Plan(NamedTuple):
@@ -199,7 +212,20 @@ def draw_plan(seed: int, action_count: int = ACTIONS_MIN, voter_count: int = 0) 
         count = apart.choice((0, action_count // V3_SHARE // USERS_SHARE))
         changes = _draw_v3_actions(apart, {Act.ADMINISTER: 1}, count, now, profile)
         actions = list(merge(actions, theirs, changes, key=lambda action: action.at))
-    return Plan(seed, profile, tuple(actions))
+    return _with_sizes(Plan(seed, profile, tuple(actions)), now)
+
+
+def _with_sizes(plan: Plan, end: int) -> Plan:
+    """Add writes whose sizes and counts are near the thresholds in `tests.sizes`."""
+    random = Random(f"{plan.seed}/sizes")
+    seed, profile, actions = plan
+    if random.random() < SIZED_CHANCE:
+        times = sorted(random.randint(int(end * SIZED_FROM), end) for _ in range(SIZED_COUNT))
+        sized = [_draw_action(random, Act.SIZED, at, profile) for at in times]
+        actions = tuple(merge(actions, sized, key=lambda action: action.at))
+    elif random.random() < 0.5:
+        profile = replace(profile, block_bytes=SMALL_BLOCK_BYTES, padding=SMALL_PADDING)
+    return Plan(seed, profile, actions)
 
 
 def _draw_v3_actions(

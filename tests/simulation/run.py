@@ -9,12 +9,14 @@ from dataclasses import dataclass, field
 from etcdpy.mvcc import catching_up
 from etcdpy.mvcc import digest as keys_digest
 from etcdpy.mvcc import snapshot_content as keys_capture
+from etcdpy.store import snapshot_file
 from etcdpy.tree import history as tree_history
 from etcdpy.tree import snapshot_content as tree_capture
 from etcdpy.tree import snapshot_restore as tree_snapshot
 from etcdpy.tree.command import Command, CommandKind
 from tests.simulation.acts import carry_out
 from tests.simulation.agreement import MACHINE_SAFETY
+from tests.simulation.ending import restart_and_restore
 from tests.simulation.host import Outcome
 from tests.simulation.linearizability import Undecided, check_indexes, check_key
 from tests.simulation.member import SimulatedMember
@@ -56,7 +58,7 @@ class Result:
 def run(plan: Plan, actions: Sequence[Action] | None = None, *, is_kept: bool = False) -> Result:
     """Carry out `plan`, or only `actions` of it; `is_kept` keeps the lines of the trace."""
     trace = Trace(is_kept=is_kept)
-    with tree_of(plan.profile.history_count):
+    with tree_of(plan.profile.history_count, plan.profile.block_bytes):
         world = None
         violation = None
         try:
@@ -64,6 +66,7 @@ def run(plan: Plan, actions: Sequence[Action] | None = None, *, is_kept: bool = 
             carry_out(world, plan.actions if actions is None else actions)
             _finish(world)
             _judge(world)
+            restart_and_restore(world, [m for m in world.alive() if _is_member(world, m)])
         except Violation as found:
             violation = found
         except Undecided as undecided:
@@ -223,11 +226,12 @@ def _check_watchers(world: World) -> None:
 
 
 @contextmanager
-def tree_of(history_count: int) -> Iterator[None]:
+def tree_of(history_count: int, block_bytes: int) -> Iterator[None]:
     """Have trees keep fewer events than etcd's thousand, snapshots leave fewer changes to the last
     slice of their rows, watches hear less at once: a run is too short to pass the real bounds.
     """
     smaller = (
+        (vars(snapshot_file), "BLOCK_BYTES", block_bytes),
         (vars(tree_history), "EVENTS_MAX", history_count),
         (vars(tree_snapshot), "EVENTS_MAX", history_count),
         (vars(tree_capture), "CHANGES_LEFT_MAX", CHANGES_LEFT_MAX),

@@ -5,6 +5,8 @@ Here those that a few seeds catch; `python -m tests.simulation.mutants` hunts al
 
 import pytest
 
+from etcdpy.base.errors import ContentError, FatalError
+from tests.mvcc import test_sizes
 from tests.simulation.mutants.harness import MUTANTS, sabotaged
 from tests.simulation.mutants.hunt import (
     HUNT_ACTIONS,
@@ -14,6 +16,8 @@ from tests.simulation.mutants.hunt import (
 )
 from tests.simulation.plan import draw_plan
 from tests.simulation.run import run
+
+LARGE_ROW = "snapshot drops the first of its last rows if it fills a block"
 
 #: Caught by the first seeds, in the table that the hunt prints.
 QUICK = (
@@ -32,6 +36,7 @@ QUICK = (
     "own match counted before the fsync",
     "proposal sent twice: a forward is kept and sent again",
     "proposal taken twice: a second delivery is not recognised",
+    LARGE_ROW,
     "snapshot keeps what was removed while its rows were taken",
     "snapshot lacks what changed while its rows were taken",
     "stale append response moves match back",
@@ -107,6 +112,15 @@ def test_a_transcript_catches(name: str) -> None:
 def test_a_history_of_keys_catches(name: str) -> None:
     with sabotaged(MUTANTS[name]):
         assert failing_history(HISTORIES)
+
+
+def test_a_history_with_real_sizes_catches_a_dropped_row() -> None:
+    def run_all() -> None:
+        for seed in range(test_sizes.SEEDS):
+            test_sizes.run(seed)
+
+    with sabotaged(MUTANTS[LARGE_ROW]), pytest.raises((ContentError, FatalError)):
+        run_all()
 
 
 def test_without_a_mutant_transcripts_and_seeds_pass() -> None:

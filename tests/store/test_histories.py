@@ -7,13 +7,16 @@ hold what was acknowledged, or in addition, whole, the one operation that was go
 import errno
 import os
 from contextlib import suppress
+from random import Random
 
+import pytest
 from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, rule
 
 from etcdpy.base.errors import FatalError
 from etcdpy.store.wal import Limits
+from tests.sizes.draws import draw_bytes, draw_count
 from tests.store.helpers import Member, simulated
 from tests.store.simulated_files import SimulatedCrash
 
@@ -119,6 +122,51 @@ class Lives(RuleBasedStateMachine):
     def reboot(self) -> None:
         self.member.files = self.member.files.crash()
         self.member.start()
+
+    def teardown(self) -> None:
+        if hasattr(self, "member"):
+            restart_from_a_new_snapshot(self.member)
+
+
+def restart_from_a_new_snapshot(member: Member) -> None:
+    member.extend(1)
+    member.snapshot()
+    member.purge()
+    index = member.storage.snapshot_meta().index
+    member.files = member.files.crash()
+    member.start()
+    assert member.storage.snapshot_meta().index == index
+
+
+@pytest.mark.parametrize(
+    "seed", [*range(8), *(pytest.param(n, marks=pytest.mark.soak) for n in range(8, 200))]
+)
+def test_entries_near_the_size_thresholds_survive(seed: int) -> None:
+    """The limits are the real ones, except for segments that a few large entries fill."""
+    random = Random(seed)
+    limits = Limits(
+        draw_bytes(random, 4 << 20),
+        wals_max=1,
+        snapshots_max=1,
+        memory_bytes=draw_bytes(random, 4 << 20),
+    )
+    member = Member(simulated(seed, page_bytes=4096), limits)
+    member.start()
+    for _ in range(5):
+        if random.random() < 0.7:
+            member.extend(random.randint(1, 2), draw_bytes(random, 2 << 20))
+        else:
+            member.extend(draw_count(random, 2_000))
+        step = random.choice(["rewrite", "install", "snapshot", "power loss"])
+        if step == "power loss":
+            member.files = member.files.crash()
+            member.start()
+        elif step == "snapshot":
+            member.snapshot()
+            member.purge()
+        else:
+            getattr(member, step)(1)
+    restart_from_a_new_snapshot(member)
 
 
 TestLives = Lives.TestCase

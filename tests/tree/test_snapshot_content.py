@@ -73,6 +73,9 @@ def capture_while_changing(tree: Tree, source: random.Random) -> list[tuple[obje
             if budget > 0:
                 change(tree, source)
     last = [*taken, *capture.last_rows()]
+    verifier = capture.verifier()
+    verifier.check(last)
+    verifier.finish()
     capture.close()
     return last
 

@@ -2,6 +2,7 @@
 
 import os
 from collections.abc import Callable
+from random import Random
 from typing import Any
 
 import pytest
@@ -20,14 +21,21 @@ from etcdpy.base.errors import EtcdError
 from etcdpy.tree import removal, usage
 from etcdpy.tree.command import Command, CommandKind, decode, encode
 from etcdpy.tree.event import NodeView
+from etcdpy.tree.machine import TreeMachine as ReplicatedTree
 from etcdpy.tree.stats import STAT_NAMES
 from etcdpy.tree.tree import Tree, apply
 from etcdpy.tree.watch import Watcher
+from tests.sizes.draws import draw_bytes, draw_count, filled
+from tests.sizes.round_trips import restarted
 from tests.tree.model import Model, ModelWatcher, Record, parts, text
 from tests.tree.rows import restore, rows
 
 SOAK_FACTOR = int(os.environ.get("ETCDPY_SOAK_EXAMPLES", "1"))
 START_NS = 1_790_000_000 * 10**9
+#: The largest thresholds that are drawn.  The model is slow with many nodes.
+VALUE_BYTES_MAX = 1 << 20
+NAME_BYTES_MAX = 1 << 18
+NODES_MAX = 256 if SOAK_FACTOR == 1 else 1_024
 
 NAMES = [b"a", b"b", b"ab", b"_h", b"_", b"a_b", b"\xff"]
 # A path is chosen among those that exist or are watched, by number, and may go on below it.
@@ -53,6 +61,7 @@ class TreeMachine(RuleBasedStateMachine):
         self.now_ns = START_NS
         self.log: list[bytes] = []
         self.pairs: list[Pair] = []
+        self.sized_left = 1 if SOAK_FACTOR == 1 else 3  # every later step pays for them
 
     def path(self, where: Where) -> bytes:
         number, names = where
@@ -206,6 +215,25 @@ class TreeMachine(RuleBasedStateMachine):
             if not self.command(CommandKind.SET, path=path, value=b"burst"):
                 break
 
+    @precondition(lambda self: self.sized_left)
+    @rule(where=WHERE, seed=st.integers(0, 2**32), ttl_s=TTLS)
+    def set_near_a_threshold(self, where: Where, seed: int, ttl_s: int | None) -> None:
+        """Write a large value, a long name, or a directory of many nodes."""
+        self.sized_left -= 1
+        random, path = Random(seed), self.path(where).rstrip(b"/")
+        names, value = [b"large"], b"x"
+        shape = random.choice(["value", "value", "name", "nodes"])
+        if shape == "value":
+            value = filled(random, draw_bytes(random, VALUE_BYTES_MAX))
+        elif shape == "name":
+            names = [filled(random, draw_bytes(random, NAME_BYTES_MAX))]
+        else:
+            names = [b"many/%d" % number for number in range(draw_count(random, NODES_MAX))]
+        fields = {"value": value, "expiration_ns": self.expiration(ttl_s)}
+        for name in names:
+            if not self.command(CommandKind.SET, path=path + b"/" + name, **fields):
+                break
+
     # Reads and watches
 
     @rule(where=WHERE, is_recursive=st.booleans(), is_sorted=st.booleans())
@@ -327,6 +355,9 @@ class TreeMachine(RuleBasedStateMachine):
                 continue
         assert replayed.digest() == self.tree.digest()
         assert list(replayed.history) == list(self.tree.history)
+        after_restart = restarted(ReplicatedTree(self.tree, lambda: None))
+        assert after_restart.digest() == self.tree.digest()
+        assert list(after_restart.history) == list(self.tree.history)
 
 
 def outcome_of(run: Callable[[], Any]) -> tuple[Any, EtcdError | None]:

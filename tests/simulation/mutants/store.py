@@ -6,16 +6,18 @@ from typing import Any
 
 from etcdpy.base.machine import Row
 from etcdpy.consensus.messages import ConfState, EntryTuple, SnapshotMeta
+from etcdpy.replica import snapshot_taking
 from etcdpy.store import segments, wal
 from etcdpy.store.record import HardStateTuple
 from etcdpy.store.segments import Tail
+from etcdpy.store.snapshot_file import PackedRows, Packer
 from etcdpy.store.snapshot_writer import SnapshotWriter
 from etcdpy.store.storage import Storage
 from etcdpy.store.wal import Wal
 from etcdpy.tree import snapshot_content
 from etcdpy.tree.snapshot_content import Capture
 from tests.simulation.member import Captures, SimulatedMember
-from tests.simulation.mutants.harness import Patches, mutant
+from tests.simulation.mutants.harness import Patches, keys_mutant, mutant
 
 
 class _WithoutSync:
@@ -138,11 +140,11 @@ def failed_sync_ignored(patches: Patches) -> None:
 def snapshot_not_synced(patches: Patches) -> None:
     before = SnapshotWriter.finish
 
-    def finish(self: SnapshotWriter, meta: SnapshotMeta, level: int) -> None:
+    def finish(self: SnapshotWriter, meta: SnapshotMeta, *rest: Any) -> None:
         files = self._files
         self._files = _WithoutSync(files, ("fdatasync",))
         try:
-            before(self, meta, level)
+            before(self, meta, *rest)
         finally:
             self._files = files
 
@@ -153,11 +155,11 @@ def snapshot_not_synced(patches: Patches) -> None:
 def snapshot_name_not_synced(patches: Patches) -> None:
     before = SnapshotWriter.finish
 
-    def finish(self: SnapshotWriter, meta: SnapshotMeta, level: int) -> None:
+    def finish(self: SnapshotWriter, meta: SnapshotMeta, *rest: Any) -> None:
         files = self._files
         self._files = _WithoutSync(files, ("fsync_dir",))
         try:
-            before(self, meta, level)
+            before(self, meta, *rest)
         finally:
             self._files = files
 
@@ -193,9 +195,9 @@ def purge_too_much(patches: Patches) -> None:
 def conf_not_in_file(patches: Patches) -> None:
     before = SnapshotWriter.finish
 
-    def finish(self: SnapshotWriter, meta: SnapshotMeta, level: int) -> None:
+    def finish(self: SnapshotWriter, meta: SnapshotMeta, *rest: Any) -> None:
         conf = ConfState(meta.conf.voters[:1], ())
-        before(self, meta._replace(conf=conf), level)
+        before(self, meta._replace(conf=conf), *rest)
 
     patches.replace(SnapshotWriter, "finish", finish)
 
@@ -216,6 +218,21 @@ def changes_left_out(patches: Patches) -> None:
         return iter(())
 
     patches.replace(Capture, "_changes", changes)
+
+
+@keys_mutant("snapshot drops the first of its last rows if it fills a block")
+def large_row_dropped(patches: Patches) -> None:
+    def pack_last_rows(captures: Captures) -> list[PackedRows]:
+        blocks: list[PackedRows] = []
+        for number, capture in captures.items():
+            packer, rows = Packer(number), capture.last_rows()
+            packer.add(next(rows))
+            blocks.append(packer.end())
+            blocks += filter(None, map(packer.add, rows))
+            blocks.append(packer.end())
+        return blocks
+
+    patches.replace(snapshot_taking, "_pack_last_rows", pack_last_rows)
 
 
 @mutant("snapshot keeps what was removed while its rows were taken")

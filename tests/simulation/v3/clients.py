@@ -5,6 +5,7 @@ question.
 """
 
 from collections.abc import Callable, Iterator, Sequence
+from random import Random
 from typing import Any, NamedTuple
 
 from etcdpy.base.errors import EtcdError
@@ -14,6 +15,7 @@ from etcdpy.mvcc.checks import check_request
 from etcdpy.mvcc.command import Command
 from etcdpy.mvcc.reading import Reading
 from etcdpy.mvcc.results import RangeResult, Result, TxnResult
+from etcdpy.mvcc.users import ROOT
 from etcdpy.mvcc.version import read_version
 from etcdpy.pb import rpc_pb2
 from etcdpy.pb.refusals import COMPACTED, FUTURE_REVISION, Refusal, RefusedError
@@ -28,6 +30,7 @@ from etcdpy.pb.requests import (
     TxnRequest,
 )
 from tests.mvcc.answers import plain
+from tests.mvcc.session import READERS
 from tests.simulation.host import Promise
 from tests.simulation.member import APPLY_SLICE, SimulatedMember
 from tests.simulation.plan import Act, Action, Profile
@@ -38,6 +41,7 @@ from tests.simulation.v3.leasing import Tenants
 from tests.simulation.v3.truth import KeysTruth
 from tests.simulation.v3.watching import WatchingClients
 from tests.simulation.violation import Violation
+from tests.sizes.writes import Write
 
 OPERATIONS_MAX = 128
 
@@ -67,6 +71,7 @@ class KeysClients:
         self._truth = truth
         self._key_count = profile.key_count
         self._slice_keys = profile.slice_keys
+        self._padding = profile.padding
         self._count = 0
         self._answers: list[tuple[int, Any]] = []  # of writes: index of the entry, what came back
         self.tenants = Tenants(scheduler, truth, self._write)
@@ -105,7 +110,8 @@ class KeysClients:
 
     def _new_value(self) -> bytes:
         self._count += 1
-        return b"%d" % self._count
+        value = b"%d" % self._count
+        return self._padding.apply(Random(self._count + self._scheduler.now), value)
 
     def _deletion(self, b: int, c: int) -> DeleteRangeRequest:
         ranges = ((self._key(b), b""), (self._key(b), KEYS + b"9"), (PAIR[0], b"p0"), ALL_BUT_LOCK)
@@ -141,12 +147,19 @@ class KeysClients:
 
     # Writes
 
+    def write_as_root(self, member: SimulatedMember, write: Write) -> None:
+        """Send a write to keys that the model of permissions does not know."""
+        request = READERS[write.kind](write.request.SerializeToString())
+        self._write(member, write.kind, request, is_root=True)
+
     def _write(
         self,
         member: SimulatedMember,
         kind: int,
         request: Request,
         then: Callable[[Result], None] = lambda _: None,
+        *,
+        is_root: bool = False,
     ) -> None:
         try:
             check_request(request, OPERATIONS_MAX)
@@ -164,6 +177,8 @@ class KeysClients:
             self._answers.append((index, outcome))
 
         user, auth_revision = asker_of(member, self._count)
+        if is_root and user:
+            user, auth_revision = ROOT, 0
         command = Command(kind, request, None, user, auth_revision)
         member.propose_for_keys(command, Promise(answered))
 

@@ -1,0 +1,53 @@
+"""The end of every run: all members restart from their newest snapshots; a backup is restored."""
+
+from collections.abc import Sequence
+
+from tests.simulation.member import SimulatedMember
+from tests.simulation.violation import Violation
+from tests.simulation.world import World
+from tests.sizes.round_trips import contents, differences, restored_from_backup
+
+RESTARTS = "a member restarts from its newest snapshot"
+RESTORES = "a restored backup has all keys, history, leases and users"
+#: Ticks until a snapshot holds all that a member has applied; expirations may still be applied.
+SNAPSHOT_TICKS_MAX = 1_000
+
+
+def restart_and_restore(world: World, members: Sequence[SimulatedMember]) -> None:
+    """One member takes a snapshot of its final state first; the others use the one they have."""
+    chosen = members[world.plan.seed % len(members)]
+    _take_snapshot(world, chosen)
+    world.agreement.compare_digest(chosen, chosen.applied)
+    expected = contents(chosen.keys.store)
+    for member in members:
+        again = _restart(world, member)
+        if member is chosen:
+            _compare(RESTARTS, differences(contents(again.keys.store), expected))
+            _compare(RESTORES, differences(contents(restored_from_backup(again.keys)), expected))
+
+
+def _take_snapshot(world: World, member: SimulatedMember) -> None:
+    for _ in range(SNAPSHOT_TICKS_MAX):
+        is_whole = member.storage.snapshot_meta().index == member.applied
+        if is_whole and not member.pump.is_amid_entry:
+            return
+        member.want_snapshot()
+        world.scheduler.run_until(world.scheduler.now + world.profile.tick)
+    raise Violation(RESTARTS, f"{member.id} takes no snapshot at {member.applied}")
+
+
+def _restart(world: World, member: SimulatedMember) -> SimulatedMember:
+    """Cut the power and start again; `World.boot` compares v3's history with the model."""
+    machine, newest = world.by_id[member.id], member.storage.snapshot_meta().index
+    world.end(machine, is_power_lost=True, is_in_write=False)
+    world.boot(machine)
+    again = machine.member
+    if again is None or again.storage.snapshot_meta().index < newest:
+        raise Violation(RESTARTS, f"{member.id} did not start from its snapshot at {newest}")
+    world.agreement.compare_digest(again, again.applied)
+    return again
+
+
+def _compare(promise: str, parts: Sequence[str]) -> None:
+    if parts:
+        raise Violation(promise, f"these differ: {', '.join(parts)}")

@@ -1,0 +1,45 @@
+"""Writes of both APIs whose sizes and counts are near the real thresholds."""
+
+from random import Random
+
+from etcdpy.base.levels import V3
+from etcdpy.mvcc.slices import SLICE_KEYS
+from etcdpy.tree.command import Command, CommandKind
+from tests.simulation.member import SimulatedMember
+from tests.simulation.plan import Action
+from tests.simulation.world import World
+from tests.sizes.draws import draw_bytes, draw_count, filled
+from tests.sizes.writes import KEY_SHAPES, Reach
+
+REACH = Reach(total_bytes=2 << 20, key_count=1_024, request_count=256)
+#: Where a member applies only a few keys in each turn, many would take longer than clients wait.
+SLOW_REACH = REACH._replace(key_count=128)
+TREE_FOLDER = b"/1/d/0/"  # the rarer v2 commands remove it, or let it expire
+
+
+def write(world: World, action: Action) -> None:
+    """Send one series of writes to a member, all at once."""
+    member = world.member_at(action.a)
+    if member is None:
+        return
+    world.count("writes near a size threshold")
+    random, slice_keys = Random(action.b), world.profile.slice_keys
+    if action.c % 3 and slice_keys and member.level.has(V3):
+        reach = REACH if slice_keys >= SLICE_KEYS else SLOW_REACH
+        for each in random.choice(KEY_SHAPES)(random, reach):
+            if not member.is_dead:
+                world.keys_clients.write_as_root(member, each)
+    else:
+        _write_to_tree(member, random)
+
+
+def _write_to_tree(member: SimulatedMember, random: Random) -> None:
+    """Members compare what these do, as with the rarer v2 commands."""
+    if random.random() < 0.7:
+        nodes = [(b"large", filled(random, draw_bytes(random, REACH.value_bytes)))]
+    else:
+        nodes = [(b"%d" % n, b"v") for n in range(draw_count(random, REACH.request_count))]
+    for name, value in nodes:
+        if not member.is_dead:
+            command = Command(CommandKind.SET, member.now_ns, TREE_FOLDER + name, value)
+            member.propose(command, lambda _: None)

@@ -1,0 +1,121 @@
+"""The end of a random run: a restart from a snapshot file, and a backup that is restored.
+
+Both use the code that a member uses, so that rows cross real blocks and pages.
+"""
+
+from collections.abc import Sequence
+from pathlib import Path
+from random import Random
+from tempfile import NamedTemporaryFile
+from types import SimpleNamespace
+from typing import Any
+
+from etcdpy.base.bolt.reader import BoltFile
+from etcdpy.base.bolt.writer import measure, pages_of
+from etcdpy.base.levels import LATEST
+from etcdpy.consensus.messages import ConfState, Entry, HardState, SnapshotMeta
+from etcdpy.mvcc.fetching import changes_of, page_of
+from etcdpy.mvcc.machine import Keys
+from etcdpy.mvcc.store import Store
+from etcdpy.mvcc.version import is_deletion, key_of
+from etcdpy.replica.snapshot_restore import restore
+from etcdpy.replica.snapshot_taking import write_at_once
+from etcdpy.startup.from_backup import rows_of
+from etcdpy.store.datadir import DataDir
+from etcdpy.store.storage import Storage
+from etcdpy.store.wal import Limits
+from etcdpy.v3.backup import buckets_of
+from tests.store.simulated_files import SimulatedFiles
+
+_LIMITS = Limits(ahead_bytes=0)
+
+
+def finished(work: Any) -> Any:
+    """Run a generator to its end and return its result."""
+    while True:
+        try:
+            next(work)
+        except StopIteration as end:
+            return end.value
+
+
+def restarted(machine: Any) -> Any:
+    """Return the state that a restart reads from a new snapshot of `machine`."""
+    files = SimulatedFiles(Random(0), page_bytes=1 << 16)
+    data_dir = DataDir.open(files, "/data")
+    storage = Storage.create(data_dir, b"member", _LIMITS)
+    storage.write(HardState(1, 0, 1), [Entry(1, 1, 0, b"")])
+    data_dir.raise_format(LATEST)
+    write_at_once(storage, [machine], SnapshotMeta(1, 1, ConfState((1,))), LATEST)
+    files.kill()
+    recovered = Storage.recover(DataDir.open(files, "/data"), _LIMITS)
+    assert not recovered.findings
+    return restore(recovered.rows, {machine.number: machine.restorer})[machine.number]
+
+
+def restored_from_backup(keys: Keys) -> Store:
+    """Return the store that is restored from a backup of `keys`."""
+    raft = SimpleNamespace(applied=1, term=1)
+    backend: Any = SimpleNamespace(keys=keys, raft=raft, members=tuple, cluster_version="3.5.0")
+    finished(keys.end_sweep())
+    pinned = keys.store.pin_changes()
+    buckets = buckets_of(backend)
+    with NamedTemporaryFile() as backup:
+        backup.writelines(pages_of(buckets, finished(measure(buckets))))
+        backup.flush()
+        keys.store.unpin(pinned)
+        return _store_in_backup(Path(backup.name))
+
+
+def _store_in_backup(path: Path) -> Store:
+    restorer = Keys().restorer()
+    with BoltFile(path) as file:
+        for row in rows_of(file, 1):
+            restorer.feed(row)
+    return restorer.finish()
+
+
+def contents(store: Store) -> dict[str, Any]:
+    """Return everything that clients can read from a store, with its whole history."""
+    first = max(store.compacted, 1)
+
+    def keys_at(revision: int) -> Sequence[bytes]:
+        return list(finished(page_of(store, b"", None, revision, 1 << 30)).versions)
+
+    def changes_at(revision: int) -> Sequence[bytes]:
+        changes = list(finished(changes_of(store, revision)))
+        if revision != store.compacted:
+            return changes
+        # As in etcd, a compaction may drop a put that its own revision has deleted again.
+        last = {key_of(version): version for version in changes}
+        return [one for one in changes if is_deletion(one) or last[key_of(one)] == one]
+
+    users = store.users
+    return {
+        "revisions": (store.compacted, store.revision),
+        "oldest keys": keys_at(first),
+        "newest keys": keys_at(store.revision),
+        "changes": [changes_at(revision) for revision in range(max(first, 2), store.revision + 1)],
+        "leases": sorted((lease.id, lease.ttl_s) for lease in store.leases),
+        "authentication": (users.is_enabled, users.revision),
+        "roles": {
+            name: [(each.key, each.range_end, each.grant) for each in permissions]
+            for name, permissions in users.roles.items()
+        },
+        "users": {name: (user.hashed, list(user.roles)) for name, user in users.by_name.items()},
+        "alarms": sorted(store.alarms.find()),
+    }
+
+
+def differences(found: dict[str, Any], expected: dict[str, Any]) -> list[str]:
+    """Return the names of the parts that differ; the parts are too large to be printed."""
+    return [name for name in expected if found[name] != expected[name]]
+
+
+def check_round_trips(keys: Keys) -> None:
+    """Assert that both a restart and a restored backup have everything that `keys` has."""
+    expected = contents(keys.store)
+    after_restart = differences(contents(restarted(keys)), expected)
+    assert not after_restart, f"a restart changed {after_restart}"
+    after_restore = differences(contents(restored_from_backup(keys)), expected)
+    assert not after_restore, f"a backup and its restore changed {after_restore}"

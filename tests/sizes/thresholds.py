@@ -1,0 +1,263 @@
+"""Every size threshold in the source, by module.  The values are read from the source.
+
+A new constant needs one word here: add its name to its module's line in BYTES or COUNTS, and the
+random tests, the simulator and the fault campaign draw sizes around it.  If the amount of stored
+data cannot reach it, add it under a reason in EXEMPT.
+`tests/style/test_thresholds.py` checks the lists.
+"""
+
+from collections.abc import Mapping
+
+from tests.sizes.scan import value_of
+
+#: Names separated by spaces, by module under `etcdpy`.  A field's default is `Class.field`.
+Table = Mapping[str, str]
+
+#: Reached by the size of a key, a value or a request, or by the total size of several.
+BYTES: Table = {
+    "base.bolt.writer": "PAGE_BYTES",
+    "consensus.codec": "ENTRY_BYTES_MAX MESSAGES_BYTES_MAX _BUFFER_BYTES",
+    "consensus.state": "RaftConfig.append_bytes_max RaftConfig.inflight_bytes_max"
+    " RaftConfig.uncommitted_bytes_max RaftConfig.kept_bytes_max RaftConfig.held_bytes_max"
+    " RaftConfig.apply_bytes_max",
+    "http.body_buffer": "HELD_BYTES_MAX",
+    "http.connection": "_AHEAD_BYTES_MAX _SHORT_BYTES_MAX",
+    "http.exchange": "_UNREAD_BYTES_MAX",
+    "http.form": "_PIECE_BYTES",
+    "http.http2.blocking_client": "_PORTION_BYTES",
+    "http.http2.calls": "STREAM_WINDOW _REOPEN_AT PACKED_BYTES_MAX UNREAD_BYTES_MAX _SHORT_MAX",
+    "http.http2.client_connection": "STREAM_WINDOW CONNECTION_WINDOW",
+    "http.http2.connection": "UNSENT_BYTES_MAX",
+    "http.http2.frames": "FRAME_BYTES_MAX WINDOW_DEFAULT",
+    "http.http2.reader": "CONNECTION_WINDOW KEPT_BYTES_MAX _UPDATE_AT",
+    "http.http2.sender": "_TURN_BYTES_MAX",
+    "http.http2.server": "GrpcLimits.message_bytes_max",
+    "http.limit_tracking": "Limits.body_bytes_max",
+    "http.outgoing": "HELD_BYTES_MAX",
+    "http.wire": "UNCHUNKED_BYTES_MAX",
+    "mvcc.archiving": "HISTORY_BYTES_MAX PIECE_BYTES",
+    "mvcc.catching_up": "SIZE_MAX_BYTES",
+    "mvcc.snapshot_content": "ROW_BYTES_MAX",
+    "peers.protocol": "PeerLimits.queue_bytes_max PeerLimits.write_bytes_max"
+    " PeerLimits.batch_bytes_max PeerLimits.frame_bytes_max",
+    "replica.snapshot_taking": "LOG_BYTES_MAX",
+    "settings.flags.grpc": "MESSAGE_OVERHEAD_BYTES GrpcSettings.max_request_bytes",
+    "settings.flags.limits": "BODY_BYTES_MAX LimitSettings.body_bytes_max",
+    "startup.from_backup": "_PAGE_UNIT",
+    "startup.history_file": "FETCH_BYTES",
+    "startup.repair.snapshot": "_VERSION_BYTES_MIN",
+    "store.snapshot_file": "BLOCK_BYTES",
+    "store.snapshot_writer": "UNSYNCED_BYTES_MAX",
+    "store.spans": "SPAN_BYTES",
+    "store.wal": "Limits.segment_bytes Limits.ahead_bytes Limits.memory_bytes",
+    "tree.old_values": "OLD_BYTES_MAX",
+    "v2.keys_api": "_SHORT_FORM_BYTES_MAX",
+    "v2.listing": "SLICE_BYTES",
+    "v3.answers": "PIECE_BYTES",
+    "v3.archiving": "OUTRUN_BYTES",
+    "v3.backend": "RequestLimits.write_bytes RequestLimits.message_bytes",
+    "v3.blocked_watches": "WAITING_BYTES_MAX HELD_BYTES_MAX",
+    "v3.gateway.texts": "SHORT_BYTES",
+    "v3.gateway.websocket": "_WAITING_BYTES_MAX",
+    "v3.quota": "_PAGE_BYTES",
+    "v3.snapshot": "MESSAGE_BYTES",
+    "v3.subscriptions": "WAITING_BYTES_MAX",
+    "v3.watch_events": "JOINED_BYTES_MAX",
+}
+
+#: Reached by the number of keys, revisions, entries, operations, leases or permissions.
+COUNTS: Table = {
+    "consensus.codec": "MESSAGES_COUNT_MAX",
+    "consensus.driver": "MESSAGES_COUNT_MAX",
+    "consensus.inbox": "BATCH_PROPOSALS_MAX",
+    "consensus.proposals": "FORWARDS_TAKEN_MAX",
+    "consensus.state": "RaftConfig.inflight_count_max RaftConfig.held_count_max"
+    " RaftConfig.apply_count_max",
+    "http.http2.calls": "MESSAGES_AT_ONCE_MAX",
+    "http.http2.sender": "_PARTS_MAX",
+    "mvcc.archiving": "PART_VERSIONS",
+    "mvcc.catching_up": "REVISIONS_MAX PIECE_REVISIONS",
+    "mvcc.changes": "BLOCK_REVISIONS",
+    "mvcc.digest": "_PAGE_KEYS",
+    "mvcc.growing_dict": "PART_COUNT",
+    "mvcc.keys": "_PART_KEYS",
+    "mvcc.slices": "SLICE_KEYS",
+    "mvcc.snapshot_content": "ROW_VERSIONS_MAX REVISIONS_LEFT_MAX CHANGES_LEFT_MAX"
+    " REVISIONS_AT_ONCE",
+    "mvcc.store": "RECENT_REVISIONS",
+    "peers.protocol": "PeerLimits.queue_count_max",
+    "settings.flags.grpc": "GrpcSettings.max_txn_ops",
+    "settings.flags.member": "DEFAULT_SNAPSHOT_COUNT DEFAULT_CATCH_UP_COUNT"
+    " MemberSettings.snapshot_count MemberSettings.catch_up_count",
+    "startup.repair.timeline": "PREVIOUS_REVISIONS_MAX",
+    "store.view": "RELEASE_COUNT PLAIN_COUNT_MAX",
+    "tree.frozen_listing": "_RUN_MAX",
+    "tree.history": "EVENTS_MAX",
+    "tree.node": "NODES_AT_ONCE_MAX",
+    "tree.removal": "WALKED_NODES_MIN",
+    "tree.snapshot_content": "CHANGES_LEFT_MAX CHANGES_AT_ONCE_MAX",
+    "tree.usage": "SWEPT_AT_ONCE",
+    "tree.watch": "PENDING_MAX",
+    "v2.expirer": "SYNC_LIMIT",
+    "v2.listing": "PIECES_PER_LOOK",
+    "v2.sweeper": "SLICE_NODES",
+    "v3.answers": "MEASURED_AT_ONCE",
+    "v3.archiving": "SLICE_KEYS",
+    "v3.blocked_watches": "NEAR_REVISIONS FAR_REVISIONS",
+    "v3.lessor": "PROPOSED_AT_ONCE LOOKED_AT_ONCE",
+    "v3.sweeping": "SLICE_CHANGES",
+    "v3.watch_events": "WAITING_MAX NEWS_MAX",
+}
+
+#: Numbers that are not drawn, by the reason.  "*" stands for a whole module or package.
+EXEMPT: Mapping[str, Table] = {
+    "It belongs to a client or a proxy, which stores nothing.": {
+        "ctl": "*",
+        "proxy": "*",
+        "run.grpc_proxy": "*",
+        "run.v2_proxy": "*",
+    },
+    "It is a code, a tag, a mask, a unit or the fixed size of a field.": {
+        "base.bolt.pages": "MAGIC",
+        "base.bolt.writer": "_NO_FREELIST",
+        "base.error_texts": "*",
+        "base.srv": "DNS_PORT",
+        "http.http2.fields": "_ENTRY_BYTES _STATIC_COUNT",
+        "http.http2.frames": "PRIORITISED",
+        "http.http2.huffman": "_LONG_BITS_MAX",
+        "mvcc.changes": "_MASK",
+        "mvcc.digest": "DIGEST_BYTES",
+        "mvcc.version": "_VALUE",
+        "peers.stream": "_ALL_ONES",
+        "run.log_outputs": "_FILE_MODE _FILE_FLAGS",
+        "settings.flags.rotation": "_MB",
+        "startup.exposure": "_PRIVATE",
+        "startup.from_backup": "_DIGEST_BYTES",
+        "store.files": "DIRECTORY_MODE FILE_MODE",
+        "tls.certificates": "_SEQUENCE",
+        "tree.digest": "DIGEST_BYTES",
+        "v2.keys": "_AMPERSAND _SEMICOLON _PLUS _PERCENT",
+    },
+    "It is the range of a number, or stands for no limit.": {
+        "base.addresses": "PORT_MAX",
+        "base.durations": "_DIGITS_MAX",
+        "base.strconv": "*",
+        "consensus.codec": "NUMBER_MAX PLACE_MAX",
+        "consensus.state": "_CONTEXT_START_MAX",
+        "credentials.signed_tokens": "_REVISION_MAX",
+        "credentials.simple_tokens": "_DIGITS_MAX",
+        "http.http2.client_connection": "MESSAGE_BYTES_MAX",
+        "http.http2.frames": "WINDOW_MAX",
+        "mvcc.machine": "_OPERATIONS_MAX",
+        "mvcc.snapshot_restore": "_REVISION_MAX",
+        "ops.handlers": "_REVISION_DIGITS_MAX",
+        "ops.process_figures": "_INFINITE",
+        "pb.wire": "_TWO_63 _TWO_64 _FIELD_MAX",
+        "peers.admission": "TERM_AHEAD_MAX INDEX_AHEAD_MAX",
+        "run.restoring": "_BUMP_MAX",
+        "settings.flags.ignored": "_TRACES_MAX",
+        "settings.flags.timing": "HEARTBEATS_PER_ELECTION_MIN",
+        "settings.flags.tokens": "_COST_MIN _COST_MAX",
+        "startup.recovering": "_ALL_BYTES",
+        "startup.repair.commands": "_ALL_KEYS",
+        "tree.snapshot_restore": "_COUNT_MAX",
+        "tree.usage": "_UNTIL_NONE_IS_OPEN",
+        "v2.params": "_UINT64_DIGITS_MAX",
+    },
+    "It is an estimate of overhead that is added to a size; nothing is compared with it.": {
+        "consensus.messages": "ENTRY_MEMORY_BYTES",
+        "mvcc.history": "VERSION_BYTES",
+        "peers.outbox": "_MESSAGE_BYTES _ENTRY_BYTES",
+        "tree.old_values": "OLD_VALUE_BYTES",
+        "v3.quota": "EMPTY_BYTES PUT_BYTES LEASE_BYTES",
+    },
+    "It counts attempts, rounds or steps in time.": {
+        "clustering.early_election": "ATTEMPTS_MAX _STEPS",
+        "clustering.first_election": "LOOKS_MAX",
+        "consensus.retention": "SILENT_CHECKS_MAX",
+        "http.busy_wait": "MISSES_MAX",
+        "http.http2.pings": "STRIKES_MAX",
+        "replica.snapshot_taking": "SLICES_MAX",
+        "startup.discovery": "BACKOFF_POWER_MAX",
+        "startup.registry": "REDIRECTS_MAX",
+        "v3.blocked_watches": "GATHER_ROUNDS_MAX",
+        "v3.leaderless": "LOOKS_MAX",
+    },
+    "It counts connections, watchers, concurrent requests or members, not stored data.": {
+        "base.system": "RESERVED_DESCRIPTORS THREADS_MAX",
+        "consensus.codec": "MEMBERS_COUNT_MAX",
+        "consensus.membership": "HELD_CHANGES_MAX",
+        "consensus.state": "RaftConfig.reads_count_max",
+        "consensus.waiting": "READS_COUNT_MAX OPEN_READS_MAX",
+        "credentials.passwords": "WAITING_MAX",
+        "http.acceptor": "ACCEPTS_PER_TURN_MAX",
+        "http.http2.connection": "CUT_AT_ONCE_MAX",
+        "http.http2.server": "STREAMS_MAX GrpcLimits.streams_max",
+        "http.listeners": "BACKLOG",
+        "http.server": "CONNECTIONS_MAX",
+        "peers.peer": "_INCOMING_MAX",
+        "peers.protocol": "PEER_URLS_COUNT_MAX",
+        "settings.flags.limits": "PROPOSALS_MAX LimitSettings.proposals_max",
+        "startup.joining": "MEMBERS_COUNT_MAX",
+        "store.flusher": "_OPEN_MAX",
+        "v2.discovery_service": "SIZE_MAX",
+        "v2.notifier": "AT_ONCE_MAX",
+        "v3.blocked_watches": "SLICE_WATCHES",
+        "v3.lease": "RENEWALS_MAX",
+        "v3.watch_events": "TOLD_AT_ONCE",
+    },
+    "It limits headers, framing, nesting or an administrative message, not keys or values.": {
+        "base.bolt.reader": "_DEPTH_MAX",
+        "base.gojson.reader": "DEPTH_MAX",
+        "credentials.passwords": "PASSWORD_BYTES_MAX",
+        "http.chunks": "LINE_BYTES_MAX _DIGITS_MAX",
+        "http.http2.fields": "FIELDS_BYTES_MAX _SHORT_BYTES _SHORT_TEXT_MAX",
+        "http.http2.frames": "TABLE_BYTES_DEFAULT",
+        "http.http2.header_blocks": "CONTINUATIONS_MAX",
+        "http.http2.patience": "FRAMES_MAX SETTINGS_COST UPDATE_BYTES_MIN",
+        "http.limit_tracking": "Limits.head_bytes_max",
+        "http.receiver": "_STRAY_BYTES_MAX",
+        "pb.readers": "NESTING_MAX",
+        "peers.dialer": "_REFUSAL_BYTES_MAX",
+        "peers.frames": "ANSWER_BYTES_MAX",
+        "peers.stream": "_UNREAD_ANSWERS_MAX",
+        "settings.flags.limits": "HEAD_BYTES_MAX AUTH_BODY_BYTES_MAX ADMIN_BODY_BYTES_MAX"
+        " LimitSettings.head_bytes_max",
+        "startup.joining": "ANSWER_BYTES_MAX",
+        "startup.registry": "ANSWER_BYTES_MAX",
+        "v3.comparing": "_ANSWER_BYTES_MAX",
+    },
+    "It bounds a cache, statistics or log output, which hold no keys or values.": {
+        "base.background": "WAITING_BYTES_MAX BATCH_BYTES",
+        "http.heads": "_BLOCKS_MAX _BLOCK_BYTES_MAX",
+        "http.http2.fields": "_TEXTS_KNOWN_MAX",
+        "http.http2.heads": "_HEADS_KNOWN_MAX _KNOWN_BYTES_MAX",
+        "peers.logged_once": "LOGGED_COUNT_MAX",
+        "peers.stats": "RATE_SAMPLES_MAX AWAITED_COUNT_MAX",
+        "settings.flags.rotation": "Rotation.size_bytes_max",
+        "tls.sessions": "SESSIONS_MAX",
+        "v2.auth.access": "REMEMBERED_MAX",
+        "v2.auth.store": "_READ_MAX _NAME_KEPT_MAX",
+        "v2.keys": "_STARTS_MAX",
+    },
+    "It is free disk space or a quota, which the tests of full disks and of quotas reach.": {
+        "replica.snapshot_receiving": "ROOM_BYTES_MIN",
+        "settings.flags.history": "_QUOTA_BYTES",
+        "store.scratch": "ROOM_BYTES_MIN",
+        "v3.backend": "RequestLimits.keys_bytes",
+    },
+}
+
+
+def entries(table: Table) -> list[tuple[str, str]]:
+    """Return the module and name of each constant in a table."""
+    return [(module, name) for module, names in table.items() for name in names.split()]
+
+
+def _values(table: Table) -> tuple[int, ...]:
+    """Return the distinct values, ascending.  A name that is gone fails only the style test."""
+    return tuple(sorted({value_of(*entry) for entry in entries(table)} - {None}))
+
+
+BYTE_THRESHOLDS = _values(BYTES)
+COUNT_THRESHOLDS = _values(COUNTS)
