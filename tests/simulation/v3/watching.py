@@ -46,6 +46,7 @@ class Connection:
     certificate_names = ("root",)
 
     def __init__(self, watching: "Watching", services: "Services") -> None:
+        self.is_over = False
         self.waiting_bytes = 0
         self.method = self
         self.services = services
@@ -99,6 +100,7 @@ class Watching:
         connection, self.connection = self.connection, None
         if connection is not None:
             del connection.services.watching[self.number]
+            connection.is_over = True
             connection.stream.close()
 
     def ask_progress(self) -> None:
