@@ -56,7 +56,9 @@ def restarted(machine: Any) -> Any:
 def restored_from_backup(keys: Keys) -> Store:
     """Return the store that is restored from a backup of `keys`."""
     raft = SimpleNamespace(applied=1, term=1)
-    backend: Any = SimpleNamespace(keys=keys, raft=raft, members=tuple, cluster_version="3.5.0")
+    backend: Any = SimpleNamespace(
+        keys=keys, raft=raft, members=tuple, cluster_version="3.5.0", bumped_revision=0
+    )
     finished(keys.end_sweep())
     pinned = keys.store.pin_changes()
     buckets = buckets_of(backend)
