@@ -16,7 +16,7 @@ from etcdpy.mvcc.audience import Audience, Watcher
 from etcdpy.mvcc.fetching import changes_of
 from etcdpy.mvcc.intervals import AudienceIndex
 from etcdpy.mvcc.news import News, spread
-from etcdpy.mvcc.slices import Slice, Work
+from etcdpy.mvcc.slices import Slice, Work, weight_of
 from etcdpy.mvcc.store import Store
 
 #: So many revisions with events are told at once: the API's number.
@@ -177,7 +177,8 @@ class CatchingUp:
                     yield
                 for audience in audiences:
                     told[audience] = None
-                if slice_.spend(1):
+                # An event is a copy of its value, and of the previous one.
+                if slice_.spend(weight_of(audiences[0].events[-1]) if audiences else 1):
                     yield
             for audience in told:
                 audience.revisions += 1

@@ -7,6 +7,7 @@ import pytest
 
 from etcdpy.base.machine import Place, Progress
 from etcdpy.mvcc import command
+from etcdpy.mvcc.audience import Watcher
 from etcdpy.mvcc.command import Command
 from etcdpy.mvcc.etcd_layout import hashed_entries, stored_entries
 from etcdpy.mvcc.lease_requests import LeaseRevoke
@@ -17,6 +18,7 @@ from etcdpy.mvcc.slices import SLICE_KEYS, Slice, sort_by_content
 from etcdpy.mvcc.user_requests import Action, UserRequest
 from etcdpy.pb import readers
 from etcdpy.pb import rpc_pb2 as rpc
+from etcdpy.pb.interval import KeyInterval
 from etcdpy.pb.refusals import PERMISSION_DENIED, RefusedError
 from tests.mvcc.session import READERS, Session
 from tests.mvcc.test_users import Rig
@@ -117,6 +119,16 @@ def test_a_write_replaces_one_large_value_per_step(session: Session, kind: int, 
     session.meanwhile = lambda: counts.append(len(store.writes))
     session.write(kind, message.SerializeToString())
     assert sorted(set(counts)) == list(range(1, COUNT + 1))
+
+
+def test_a_watch_catches_up_on_one_large_value_per_step(session: Session) -> None:
+    hub, store, steps = session.keys.hub, session.keys.store, 0
+    hub.watch(Watcher(KeyInterval(b"k", b"l"), since=1), store)
+    while hub.is_behind:
+        hub.catch_up(store)
+        steps += 1
+    assert sum(len(news.events) for news in hub.take_news()) == COUNT
+    assert steps >= COUNT
 
 
 LEASED = 3000
