@@ -49,6 +49,12 @@ UNREACHED = {
     *(("endpoint", step) for step in (28, 32, 33, 35, 36, 37, 38, 40)),
     *(("global_flags", step) for step in (13, 14, 38)),
 }
+#: The errors of steps that etcd 3.5.16 accepted, and that need a permission since 3.5.28.
+REJECTED = {
+    **{("auth", step): "etcdserver: user name is empty" for step in (129, 133, 137)},
+    ("auth", 132): "failed to grant lease (etcdserver: user name is empty)",
+    ("auth", 138): "etcdserver: permission denied",
+}
 COMMAND = shlex.join([sys.executable, "-m", "etcdpy.ctl"])
 UTL = "etcdutl"
 STEPS = read_steps()
@@ -87,6 +93,8 @@ def play(session: str, endpoints: list[str]) -> None:
                 wanted |= {"rc": 0, "stderr": "", "stdout": result["stdout"]}
             if (session, step["step"]) == ("auth", 101):  # `auth enable`; etcd does not serve v2
                 wanted["stderr"] = f"Warning: {V2_IS_OPEN}.\n"
+            if error := REJECTED.get((session, step["step"])):
+                wanted |= {"rc": 1, "stdout": "", "stderr": f"Error: {error}\n"}
             lines = differences(wanted, result)
             if lines and "defect" not in step and (session, step["step"]) not in KNOWN:
                 found += [f"{step['step']}: {shlex.join(step.get('args', []))}", *lines]

@@ -19,7 +19,7 @@ from etcdpy.http.http2.client_connection import Answer
 from etcdpy.http.http2.methods import RpcError
 from etcdpy.pb import rpc_pb2
 from etcdpy.proxy.grpc.members import Cluster
-from etcdpy.proxy.grpc.passing import AUTH_ERRORS, error_of, fields_of, message_of
+from etcdpy.proxy.grpc.passing import Passing, message_of
 from etcdpy.v3.task_methods import Lengthy
 
 log = logging.getLogger("etcdpy.grpcproxy")
@@ -28,8 +28,6 @@ log = logging.getLogger("etcdpy.grpcproxy")
 PAUSE_S: Final = 1.0
 #: How many times a lease is renewed in its life.
 RENEWALS: Final = 3
-#: How long MemberList waits for a member to authenticate its caller.
-AUTHENTICATE_S: Final = 1.0
 
 
 class Registry:
@@ -61,14 +59,8 @@ class Registry:
                         await self._ask("Lease/LeaseRevoke", request)
 
     async def check_caller(self, call: Call) -> None:
-        """Reject a caller that a member rejects.  Raises: RpcError.
-
-        If no member responds, the caller passes: it can then only learn this proxy's own address.
-        """
-        path, fields = "/etcdserverpb.Cluster/MemberList", fields_of(call)
-        answer = await self._cluster.call(path, b"", fields=fields, timeout_s=AUTHENTICATE_S)
-        if answer.status.code in AUTH_ERRORS:
-            raise error_of(answer.status)
+        """Accept a caller only if a member gives it the member list.  Raises: RpcError."""
+        await Passing(self._cluster, "/etcdserverpb.Cluster/MemberList").ask(call, b"")
 
     async def list(self) -> list[rpc_pb2.Member]:
         """Return the proxies as members.  Raises: RpcError."""

@@ -24,6 +24,7 @@ from etcdpy.http.wire import Response
 from etcdpy.ops.handlers import show_metrics
 from etcdpy.ops.metrics.exposition import CONTENT_TYPE
 from etcdpy.pb import rpc_pb2
+from etcdpy.pb.refusals import USER_EMPTY
 from etcdpy.peers.client import PeerClient
 from etcdpy.tls.contexts import ClientTls
 from etcdpy.tls.settings import TlsError
@@ -120,7 +121,8 @@ class GrpcProxy(Server):
                 status = answer.status
         except TimeoutError:
             pass
-        if status.is_ok or status.code == Code.PERMISSION_DENIED:
+        # The read has no token.  A member rejects it only after its quorum has responded.
+        if status.is_ok or status.code == Code.PERMISSION_DENIED or status.text == USER_EMPTY.text:
             return ""
         return f"GET ERROR:{status.text}"
 

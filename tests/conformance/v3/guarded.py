@@ -29,7 +29,7 @@ class Nameless(Player):
         """Keys are denied to it in other words than to who has none: spec/v3/auth.md section 6."""
         text = json.dumps(step["answer"])
         if step.get("method") == "Cluster/MemberList":
-            return [json.loads(text.replace("1 items", "3 items"))]
+            return [json.loads(text.replace("1 items", "3 items")), *step.get("or", ())]
         if step.get("method") == "Maintenance/MoveLeader":  # asked of a follower
             text = text.replace("bad leader transferee", "not leader")
         if "user name is empty" in text:
