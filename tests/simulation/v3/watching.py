@@ -62,6 +62,8 @@ class Connection:
         """See Call: no error is expected, and what `hear` raises is a finding."""
         raise error
 
+    abort_by = fail_by
+
     def rest(self) -> None:
         """Take nothing for a while."""
         if not self.waiting_bytes:
