@@ -24,10 +24,12 @@ from benchmarks.probe import PAUSE_S
 from benchmarks.samples import Sample
 from benchmarks.starts import UsualMember
 from benchmarks.units import cpu_us
+from benchmarks.v3.bare import PORTION_BYTES, BareConnection
 from benchmarks.v3.caller import DEADLINE_S, pour
 from benchmarks.v3.versions import PREFIX, transactions
 from etcdpy.http.http2.blocking_client import BlockingClient, BlockingStream
 from etcdpy.http.http2.fields import Field
+from etcdpy.http.http2.messages import pack
 from etcdpy.pb import rpc_pb2 as rpc
 from etcdpy.pb.requests import PutRequest
 from tests.harness.process import Kind, Member, ServerError
@@ -39,7 +41,7 @@ CLOSING_S = 2.0
 VALUE = bytes(range(250)) * 4000
 #: At full size; `measure` multiplies them by its `scale`.
 VALUES, JSON_VALUES, KEYS, LEASED_KEYS, WATCHERS = 500, 165, 100_000, 20_000, 100_000
-FEW_VALUES = 20
+FEW_VALUES = 10
 LEASE = 1
 _PROBE = rpc.RangeRequest(key=b"probe", serializable=True)
 
@@ -110,7 +112,11 @@ def _measure_one(client: Client, case: str, run: Callable[[], object]) -> Iterat
     try:
         near.recv()
         began_s = time.perf_counter()
-        run()
+        try:
+            run()
+        except ServerError as error:  # etcd may time out; the pause counts nevertheless
+            print(f"  {error}", file=sys.stderr, flush=True)
+            yield Sample(case, "errors", member.kind, 1)
         took_s = time.perf_counter() - began_s
         time.sleep(AFTERWARDS_S)
         near.send("stop")
@@ -144,12 +150,16 @@ def _large_values(client: Client, scale: float) -> Cases:
     member, count, shown = client.member, int(VALUES * scale), int(JSON_VALUES * scale)
     pour(member, "Put", (PutRequest(b"v%04d" % number, VALUE) for number in range(count)))
     _wait_until_idle(member)
+
+    def download(method: str, request: Message) -> Callable[[], object]:
+        return lambda: _download(member, method, request, count * len(VALUE))
+
     some, megabytes = _json_range(b"v", b"v%04d" % shown), shown * 4 // 3
     yield f"JSON range of {megabytes} MB", lambda: _fetch(member, "/v3/kv/range", some)
     yield f"WebSocket range of {megabytes} MB", lambda: _range_by_websocket(member, some)
     yield f"JSON watch of {megabytes} MB", lambda: _watch_by_json(member, some, shown)
     values, every = f"{count} values of 1 MB", {"key": b"v", "range_end": b"w"}
-    yield f"Range of {values}", client.case("KV/Range", rpc.RangeRequest(**every))
+    yield f"Range of {values}", download("KV/Range", rpc.RangeRequest(**every))
     for target in ("VALUE", "CREATE"):
         first = rpc.RangeRequest(**every, limit=1, sort_order="DESCEND", sort_target=target)
         yield f"sorting {values} by {target.lower()}", client.case("KV/Range", first)
@@ -157,11 +167,11 @@ def _large_values(client: Client, scale: float) -> Cases:
     yield f"comparing {values}", client.case("KV/Txn", compare)
     yield f"HashKV of {values}", client.case("Maintenance/HashKV", rpc.HashKVRequest())
     yield f"Hash of {values}", client.case("Maintenance/Hash", rpc.HashRequest())
-    yield f"backup of {values}", client.case("Maintenance/Snapshot", rpc.SnapshotRequest())
+    yield f"backup of {values}", download("Maintenance/Snapshot", rpc.SnapshotRequest())
     watch = client.start("Watch/Watch", rpc.WatchRequest(create_request={**every, "prev_kv": True}))
     watch.receive()
     delete = rpc.DeleteRangeRequest(**every, prev_kv=True)
-    yield f"watched DeleteRange of {values}, prev_kv", client.case("KV/DeleteRange", delete)
+    yield f"watched DeleteRange of {values}, prev_kv", download("KV/DeleteRange", delete)
     watch.cancel()
     put = rpc.PutResponse.FromString(client.ask("KV/Put", rpc.PutRequest(key=b"last")))
     compaction = rpc.CompactionRequest(revision=put.header.revision, physical=True)
@@ -194,7 +204,7 @@ def _many_keys(client: Client, scale: float) -> Cases:
 
         yield f"closing {watchers:,} watches", close
     document = json.dumps(["<a>" + "a" * 93] * 10_000)
-    for number in range(listed := int(100 * scale)):
+    for number in range(listed := max(1, int(FEW_VALUES * scale))):
         assert member.request("PUT", f"/v2/keys/large/{number}", {"value": document}).status == 201
     _wait_until_idle(member)
     yield f"v2 listing of {listed} values of 1 MB", lambda: _fetch(member, "/v2/keys/large")
@@ -244,6 +254,20 @@ def _wait_until_idle(member: Member) -> None:
         time.sleep(AFTERWARDS_S)
         if cpu_us(member) - before_us < AFTERWARDS_S * 100_000:
             return
+
+
+def _download(member: Member, method: str, request: Message, bytes_min: int) -> None:
+    """Make a call and discard its response as it comes.  Raises: ServerError if it is too short."""
+    connection = BareConnection(member.client_port, f"/etcdserverpb.{method}")
+    with connection.socket:
+        connection.call(pack(request.SerializeToString()))
+        size, has_ended = 0, False
+        while not has_ended:
+            has_ended = connection.take(connection.socket.recv(PORTION_BYTES))
+            size += sum(map(len, connection.data))
+            connection.data.clear()
+    if size < bytes_min:
+        raise ServerError(f"{method}: only {size:,} bytes")
 
 
 def _json_range(key: bytes, range_end: bytes) -> dict[str, str]:
