@@ -7,7 +7,7 @@ missing.
 Source: spec/v3/watch.md, and "Watches" in spec/v3/lessons.md.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from random import Random
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, cast
@@ -57,6 +57,12 @@ class Connection:
     def send(self, message: bytes) -> None:
         """See Call."""
         self._watching.hear(self, rpc_pb2.WatchResponse.FromString(message))
+
+    def send_parts(self, size: int, parts: Iterable[bytes]) -> None:
+        """See Call: a large message, which is made in pieces."""
+        message = b"".join(parts)
+        assert len(message) == size
+        self.send(message)
 
     def fail_by(self, error: Exception) -> None:
         """See Call: no error is expected, and what `hear` raises is a finding."""
