@@ -85,7 +85,9 @@ class Member:
         self.cluster = OwnCluster(config, start, self.replica, self._clock, self._stats)
         self.removed = self.cluster.members.removed
         self._v2_bytes_max = choose_bytes_max(config, has_default=start.has_v2_quota)
-        self._quota = Quota(start.tree, config.quota_keys, self._v2_bytes_max)
+        self._quota = Quota(
+            start.tree, config.quota_keys, self._v2_bytes_max, is_default=config.quota_bytes < 0
+        )
         self.v2 = self._make_v2(start)
         self.v2.monitor = self.monitor = self._make_telemetry(disk or DiskFigures())
         self._versions = self._make_version_monitor()

@@ -57,7 +57,11 @@ def choose_bytes_max(config: Config, *, has_default: bool) -> int:
 class Quota:
     """Whether clients may add to a tree; `keys_max` and `bytes_max` bound nothing if 0."""
 
-    def __init__(self, tree: Tree, keys_max: int, bytes_max: int) -> None:
+    def __init__(
+        self, tree: Tree, keys_max: int, bytes_max: int, *, is_default: bool = False
+    ) -> None:
+        """`is_default` says that the operator has not set `bytes_max`."""
+        self._is_default = is_default
         self._tree = tree
         self._keys_max = keys_max
         self._bytes_max = bytes_max
@@ -103,7 +107,9 @@ class Quota:
         parts = []
         if self._keys_max:
             parts.append(f"{usage.keys} keys of {self._keys_max}")
-        if self._bytes_max:
+        # With only --quota-keys set, the text stays what it was before there was a default size.
+        is_omitted = self._is_default and self._keys_max and Limit.QUOTA_BYTES not in self.exceeded
+        if self._bytes_max and not is_omitted:
             parts.append(f"{usage.size_bytes} bytes of {self._bytes_max}")
         return ", ".join(parts)
 
