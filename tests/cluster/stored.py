@@ -85,9 +85,11 @@ class StoredMember(Member):
         """Make a call of `Service/Method`, again until the cluster's level is raised."""
         path, message = f"/etcdserverpb.{method}", request.SerializeToString()
         answers: list[bytes] = []
+        # With v2's authentication on, v3's users and alarms need its root.
+        fields = [(b"authorization", b"Basic " + base64.b64encode(ROOT.encode()))]
 
         def is_answered() -> bool:
-            answer = client.call(path, message, timeout_s=10.0)
+            answer = client.call(path, message, fields=fields, timeout_s=10.0)
             assert answer.status.is_ok or answer.status == NOT_CAPABLE, answer
             answers.append(answer.message)
             return answer.status.is_ok

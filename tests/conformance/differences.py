@@ -46,8 +46,9 @@ def _with_raft_index(step: Step, shift: int) -> Step:
     return {**step, "response": {**response, "headers": headers}}
 
 
-# What /members of the peer port has beside etcd's headers: who joins must know whom it has asked.
-JOINERS_MARK = f"X-Etcdpy-Protocol: {PROTOCOL_VERSION}\r\n"
+# What /members of the peer port has beside etcd's headers: who joins must know whom it has asked,
+# and inherits the default quota of v2.
+JOINERS_MARK = f"X-Etcdpy-Protocol: {PROTOCOL_VERSION}\r\nX-Etcdpy-V2-Quota: default\r\n"
 
 
 @dataclass(frozen=True, slots=True)

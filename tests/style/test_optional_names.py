@@ -14,7 +14,7 @@ from tests.style.files import name_of, nodes_of, python_files
 
 #: What Python always defines, and what POSIX.1-2008 (with XSI and IPv6) requires of the system.
 ALWAYS = {
-    "errno": "EAGAIN EBADF EIO EMFILE ENFILE ENOBUFS ENOMEM ENOSPC EOPNOTSUPP",
+    "errno": "EAGAIN EBADF EINVAL EIO EMFILE ENFILE ENOBUFS ENOMEM ENOSPC ENOTSUP EOPNOTSUPP",
     "fcntl": "LOCK_EX LOCK_NB flock",
     "mmap": "ACCESS_READ mmap",
     "os": """
