@@ -241,6 +241,20 @@ def test_a_change_that_is_nowhere_is_named_and_nothing_is_touched():
     assert member.snapshot_names() == names
 
 
+def test_a_write_that_may_have_failed_does_not_stand_in_for_a_purged_one():
+    member = OldMember()
+    member.put(b"key")
+    for _ in range(60):
+        member.put(b"no such key", b"", ignore_value=True)
+    member.put(b"key", LARGE + b"rejected", lease=7)
+    member.call(command.LEASE_GRANT, rpc.LeaseGrantRequest(ID=7, TTL=60))
+    member.put(b"key", b"small")
+    member.snapshot()
+    member.purge(30)
+    with pytest.raises(FatalError, match="left revision 2 out"):
+        member.restart()
+
+
 def write_randomly(member, chance):
     chance.revision, chance.compacted = member.keys.store.revision, member.keys.store.compacted
     draw = chance.random.random()

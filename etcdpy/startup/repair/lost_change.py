@@ -17,7 +17,7 @@ from etcdpy.mvcc.version import (
 )
 from etcdpy.pb.requests import DeleteRangeRequest, PutRequest, Request
 from etcdpy.startup.repair.commands import Write, effect_of, writes_of
-from etcdpy.startup.repair.timeline import Timeline
+from etcdpy.startup.repair.timeline import PREVIOUS_REVISIONS_MAX, Timeline
 
 
 def find_lost_change(
@@ -73,6 +73,7 @@ def _explains_revisions(timeline: Timeline, writes: Sequence[Write]) -> bool:
     gap, goal = timeline.gap, min(timeline.changes) - 1
     parsed = {number: list(map(read_version, each)) for number, each in timeline.changes.items()}
     revisions = {timeline.newest}  # at which the store can have been after the current write
+    has_reached_goal = False
     for write in reversed(writes):
         before: set[int] = set()
         for revision in sorted(revisions):
@@ -83,10 +84,16 @@ def _explains_revisions(timeline: Timeline, writes: Sequence[Write]) -> bool:
         revisions = before
         if len(revisions) > 1 and timeline.oldest == gap:
             return False  # the real change may not be among the hypotheses, so allow no doubt
-        if not revisions or goal in revisions:
-            return bool(revisions)
-    # The kept log starts here.  The gap's command must not be able to lie before it.
-    return min(revisions) < gap - 1 or max(revisions) < gap
+        if goal in revisions:
+            if gap - goal > PREVIOUS_REVISIONS_MAX:
+                return True
+            has_reached_goal = True
+            revisions.remove(goal)
+        if not revisions:
+            return has_reached_goal
+    # The kept log starts here.  Too few earlier revisions were matched to rule out a coincidence,
+    # so the gap's command must not be able to lie before it.
+    return max(revisions) < gap
 
 
 def _makes(timeline: Timeline, write: Write, revision: int) -> bool:
