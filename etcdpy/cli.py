@@ -25,6 +25,7 @@ from etcdpy.settings.config import FIELDS, Config
 from etcdpy.settings.flags.ignored import WITHOUT_EFFECT
 from etcdpy.settings.flags.rotation import parse_rotation
 from etcdpy.settings.kinds import Setting, flag_to_env
+from etcdpy.settings.renamed import NEW_NAMES
 from etcdpy.startup.discovery import DiscoveryError, explain
 
 log = logging.getLogger("etcdpy.etcdmain")
@@ -205,6 +206,8 @@ def render_flags() -> str:
     lines: list[str] = []
     for section, rows in groupby(FIELDS, lambda row: row.section):
         lines += ["", f"{section}:", *map(_render_flag, rows)]
+    lines += ["", "Names from etcd 3.6 on:"]
+    lines += [f"  --{flag}\n    {row.help}" for flag, row in NEW_NAMES.items()]
     lines += ["", "Without effect, taken so that a unit file of etcd's works:"]
     lines += [f"  --{flag}\n    No effect: {row.help}." for flag, row in WITHOUT_EFFECT.items()]
     lines += ["", "Commands:", "  --config-file ''", "    Path to a YAML file with the settings."]

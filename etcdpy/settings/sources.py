@@ -28,6 +28,7 @@ from etcdpy.settings.flags.ignored import (
 from etcdpy.settings.flags.member import DEFAULT_CLIENT_URL, DEFAULT_PEER_URL
 from etcdpy.settings.flags.proxy import OFF
 from etcdpy.settings.kinds import BOOLEAN, TEXT, URLS, Kind, flag_to_env
+from etcdpy.settings.renamed import GATES_FLAG, NEW_NAMES, parse_gates, resolve
 
 HELP = frozenset({"h", "help"})
 VERSION_FLAG = "version"
@@ -56,7 +57,7 @@ log = logging.getLogger("etcdpy.etcdmain")
 
 _BY_FLAG = {row.flag: row for row in FIELDS}
 _KINDS: dict[str, Kind[object]] = {
-    **{flag: row.kind for flag, row in (_BY_FLAG | WITHOUT_EFFECT).items()},
+    **{flag: row.kind for flag, row in (_BY_FLAG | WITHOUT_EFFECT | NEW_NAMES).items()},
     **dict.fromkeys(IGNORED_FLAGS, Kind("ignored", "bool", str)),
     VERSION_FLAG: BOOLEAN,
     CONFIG_FILE_FLAG: TEXT,
@@ -95,6 +96,10 @@ class CommandLine:
         kind = _KINDS[flag]
         if flag in IGNORED_FLAGS:
             pkg_flags_log.warning('flag "-%s" is no longer supported - ignoring.', flag)
+        elif flag == GATES_FLAG:  # a repeated flag adds to the gates before it
+            earlier = self.values.get(flag, {})
+            assert isinstance(earlier, dict)
+            self.values[flag] = earlier | parse_gates(text)
         elif not (kind is URLS and text == ""):  # an empty list leaves the default
             self.values[flag] = kind.parse(text)
         if flag in WITHOUT_EFFECT and flag not in self.given:
@@ -197,13 +202,20 @@ def read_variable(env: str, environ: Mapping[str, str]) -> str:
     return value
 
 
-def values_of_command_line(line: CommandLine) -> dict[str, object]:
-    """Return settings by field name from flags and environment.
+def settings_by_name(by_flag: Mapping[str, object]) -> dict[str, object]:
+    """Return the values that have an effect, by field name.
 
-    Raises: ConfigError for what etcd refuses of flags without effect.
+    Raises: ConfigError for what etcd refuses of flags without effect, and for a setting that is
+        given under two names.
     """
-    check_unused(line.values)
-    values = {_BY_FLAG[flag].name: value for flag, value in line.values.items() if flag in _BY_FLAG}
+    resolved = resolve(by_flag)
+    check_unused(resolved)
+    return {_BY_FLAG[flag].name: value for flag, value in resolved.items() if flag in _BY_FLAG}
+
+
+def values_of_command_line(line: CommandLine) -> dict[str, object]:
+    """Return settings by field name from flags and environment.  Raises: ConfigError."""
+    values = settings_by_name(line.values)
     # Who may become a proxy advertises nothing then.
     falls_back = values.get("discovery") and values.get("discovery_fallback") != "exit"
     may_be_proxy = values.get("proxy", OFF) != OFF or falls_back

@@ -22,12 +22,12 @@ from etcdpy.settings.config import FIELDS
 from etcdpy.settings.flags.clustering import DEFAULT_INITIAL_CLUSTER
 from etcdpy.settings.flags.ignored import (
     WITHOUT_EFFECT,
-    check_unused,
     explain_old,
     warn_of_no_effect,
 )
 from etcdpy.settings.kinds import BOOLEAN, DURATION, LISTS_IN_TEXT, TEXT, TEXTS, Kind, Setting
-from etcdpy.settings.sources import BareRefusalError
+from etcdpy.settings.renamed import GATES_FLAG, NEW_NAMES
+from etcdpy.settings.sources import BareRefusalError, settings_by_name
 from etcdpy.settings.yaml_encoding import NO_YAML, WRONG_TYPE, FileProblem, decode
 from etcdpy.settings.yaml_nodes import FLOAT, json_type, line_of, parse, tag_of
 
@@ -50,8 +50,8 @@ _ALIASES = {
     "peer-transport-security.allowed-hostname": "peer-cert-allowed-hostname",
 }
 #: Texts with commas that may be written as lists.
-_LISTS = ("initial-cluster", *_ALIASES.values())
-_BY_KEY = {row.key: row for row in FIELDS}
+_LISTS = ("initial-cluster", GATES_FLAG, *_ALIASES.values())
+_BY_KEY = {row.key: row for row in (*FIELDS, *NEW_NAMES.values())}
 #: A text between quotes that were copied from a page that sets them prettily.
 _PRETTY_QUOTED = re.compile(
     "[\u201c-\u201f\u2018-\u201b](.*)[\u201c-\u201f\u2018-\u201b\"']", re.DOTALL
@@ -93,21 +93,20 @@ def _values_of(root: yaml.MappingNode, path: str) -> dict[str, object]:
             words = 'the configuration file sets "%s" twice: line %d counts, line %d does not'
             log.warning(words, key, line_of(node), line_of(former))
         given[name] = key, node
-    values: dict[str, object] = {}
-    unused: dict[str, object] = {}
+    by_flag: dict[str, object] = {}
     for name, (key, node) in sorted(given.items()):
         if tag_of(node) == "null":
             continue
         row = _BY_KEY.get(name)
         if name in WITHOUT_EFFECT:
-            unused[name] = _read(WITHOUT_EFFECT[name], node, path)
+            by_flag[name] = _read(WITHOUT_EFFECT[name], node, path)
             warn_of_no_effect(key, name)
         elif row is None:
             hint = _explain_unknown(name)
             log.warning('the configuration file sets "%s", which is ignored%s', key, hint)
         elif not _is_left_out(row, node):
-            values[row.name] = _read(row, node, path)
-    check_unused(unused)
+            by_flag[row.flag] = _read(row, node, path)
+    values = settings_by_name(by_flag)
     if values.get("initial_cluster") == DEFAULT_INITIAL_CLUSTER and (
         values.get("discovery") or values.get("discovery_srv")
     ):
@@ -174,7 +173,9 @@ def _read(setting: Setting[object], node: yaml.Node, path: str) -> object:
     except UrlError as refusal:
         name = MISNAMED_URL_LIST.get(setting.flag, setting.flag)
         cause, etcds = str(refusal), f"unexpected error setting up {name}: {refusal}"
-    except ValueError:
+    except ValueError as error:
+        if setting.flag == GATES_FLAG and not isinstance(node, yaml.MappingNode):
+            raise FileProblem(line_of(node), f"{GATES_FLAG} is invalid", str(error)) from None
         if setting.flag not in CHOICES or not isinstance(node, yaml.ScalarNode):
             raise _refuse_type(setting, node) from None
         shown = go_quote(node.value)

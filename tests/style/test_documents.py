@@ -15,6 +15,7 @@ from etcdpy.settings import sources, yaml_file
 from etcdpy.settings.config import FIELDS, Config
 from etcdpy.settings.flags.ignored import WITHOUT_EFFECT
 from etcdpy.settings.kinds import BOOLEAN, NUMBER, NUMBER64, SIGNED64, TEXTS, UINT32, URLS, Setting
+from etcdpy.settings.renamed import GATES, NEW_NAMES
 from tests.conformance import differences
 from tests.harness.together import together
 from tests.style.files import ROOT, name_of, prose_files, text_files
@@ -76,6 +77,12 @@ def test_every_flag_without_effect_is_documented() -> None:
     assert [flag for flag in WITHOUT_EFFECT if f"`--{flag}`" not in text] == []
 
 
+def test_every_new_name_and_feature_gate_is_documented() -> None:
+    text = CONFIGURATION.read_text()
+    names = [*(f"--{flag}" for flag in NEW_NAMES), *GATES]
+    assert [name for name in names if f"`{name}`" not in text] == []
+
+
 def test_the_example_file_is_read_as_the_defaults(caplog: pytest.LogCaptureFixture) -> None:
     assert vars(Config(**yaml_file.values_of_file(str(EXAMPLE)))) == vars(Config())
     assert not caplog.messages
@@ -106,7 +113,7 @@ def test_the_example_file_has_values_of_the_right_kind() -> None:
 
 @pytest.mark.parametrize("path", prose_files(), ids=name_of)
 def test_a_document_names_only_flags_that_exist(path: Path) -> None:
-    known = {field.flag for field in FIELDS} | OTHER_FLAGS | set(WITHOUT_EFFECT)
+    known = {field.flag for field in FIELDS} | OTHER_FLAGS | {*WITHOUT_EFFECT, *NEW_NAMES}
     known |= set(gateway.FLAGS) | set(grpc_proxy_command.FLAGS)
     known |= {flag.name for command in COMMANDS for flag in flags_of(command)}
     known |= {flag.name for command in (OLD_ROOT, *OLD_COMMANDS) for flag in command.flags}
