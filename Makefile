@@ -8,6 +8,7 @@
 #   make simulate SEEDS=10000 TIME=600  so many seeds, but none begun after so many seconds
 #   make simulate ARGS='--seed 42 --trace'
 #   make bench COMPILED=1           run, test, soak or bench with the hot modules compiled (setup.py)
+#   make reference                  etcd 3.5 from Debian sid, for tests and benchmarks to compare with
 #   make wheel                      wheels in dist/ for each Python on the PATH, compiled; run uses them
 
 PYTHON ?= python3
@@ -60,7 +61,12 @@ export ETCDPY_COMPILE_LEVEL ?= 1
 # all sources, whatever the shell that `make` was called from wishes.
 unexport PYTHONDONTWRITEBYTECODE
 
+# The real etcd that `make reference` unpacks takes precedence over an installed one.
+REFERENCE := build/reference
+test quick bench soak acceptance: export PATH := $(abspath $(REFERENCE)):$(PATH)
+
 .PHONY: run cluster test others quick check bench soak acceptance simulate mutants wheel clean
+.PHONY: reference
 
 run: $(RUN_STAMP) $(RUN_FROM:%=%/.ready)
 	@echo 'for etcdctl in another shell: export PATH="$(abspath $(BIN)):$$PATH"'
@@ -90,6 +96,9 @@ others:
 
 quick: $(DEV_STAMP)
 	$(PYTEST) -n $(JOBS) --dist worksteal -m "not soak and not live" $(QUICK)
+
+reference:
+	tests/harness/fetch_etcd.sh $(REFERENCE)
 
 check: $(DEV_STAMP)
 	$(BIN)/ruff format --check .

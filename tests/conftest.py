@@ -109,6 +109,15 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
                 item.add_marker(compiled)
 
 
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_protocol(item: pytest.Item) -> Generator[None, object, object]:
+    """Compare with etcd 3.4 in the tests that ask for it, including their fixtures."""
+    from tests.harness.originals import preferring  # only now are helpers' asserts rewritten
+
+    with preferring("3.4" if item.get_closest_marker("etcd_3_4") else ""):
+        return (yield)
+
+
 @pytest.fixture
 def kept_logging() -> Iterator[None]:
     """Put logging back as it was after a test that sets it up or runs the command in place."""

@@ -16,6 +16,7 @@ from tests.harness.process import ROOT, Kind, Launcher, Member
 from tests.harness.reference import Trait, lacks
 
 pytest_plugins = ("tests.harness.plugin",)
+pytestmark = pytest.mark.etcd_3_4
 
 PAGE = ROOT / "docs" / "operating.md"
 DEADLINE_S = 30

@@ -18,6 +18,7 @@ SOAK_STEPS = 4000
 
 pytestmark = [
     pytest.mark.live,
+    pytest.mark.etcd_3_4,
     pytest.mark.skipif(not Kind.ETCD.is_present(), reason="the real etcd is not on PATH"),
 ]
 

@@ -21,6 +21,8 @@ from tests.harness.process import Kind, Member
 from tests.harness.reference import Trait, lacks
 from tests.http.server import ServerThread
 
+pytestmark = pytest.mark.etcd_3_4
+
 SCENARIOS = transcript.load()
 #: Those that only fit on a member of their own; the others are in `test_cluster_golden` as well.
 FRESH_ONLY = {"auth_guest_denied", "index_accounting", "response_framing"}

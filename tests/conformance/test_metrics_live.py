@@ -22,6 +22,7 @@ from tests.http.rawsocket import request
 from tests.ops.metrics.test_etcd_3_5 import THEIRS
 
 pytestmark = [
+    pytest.mark.etcd_3_4,
     pytest.mark.live,
     pytest.mark.skipif(not Kind.ETCD.is_present(), reason="the real etcd is not on PATH"),
 ]
@@ -217,7 +218,13 @@ def test_metrics_have_the_same_head(pair: Pair, method: str) -> None:
     assert bool(ours.partition("\r\n\r\n")[2]) == bool(theirs.partition("\r\n\r\n")[2])
 
 
-with_levels = pytest.mark.skipif(lacks(Trait.PLAIN_LOG), reason="no /config/local/log in this etcd")
+@pytest.fixture
+def log_level_route() -> None:
+    if lacks(Trait.PLAIN_LOG):
+        pytest.skip("no /config/local/log in this etcd")
+
+
+with_levels = pytest.mark.usefixtures("log_level_route")
 LEVELS = (
     b'{"Level":"DEBUG"}',
     b'{"level":"d"}',

@@ -1,16 +1,15 @@
 """Which release the etcd on the PATH is, and what comparisons with it have to allow for.
 
-etcdpy answers as 3.5 does, and keeps what 3.4 had and 3.5 has lost (docs/differences.md).  Tests
-ask for a trait, not for a release.
+The reference is 3.5. etcdpy also keeps the v2 behaviour that 3.5 lost (docs/differences.md), so
+tests marked `etcd_3_4` use a 3.4 if the PATH has one as well. Either may be missing, so tests ask
+for a trait, not for a release.
 """
 
 import json
 import re
-import subprocess
 from enum import StrEnum
-from functools import cache
 
-from tests.harness.originals import find_original
+from tests.harness.originals import find_original, version_of
 
 
 class Trait(StrEnum):
@@ -31,13 +30,10 @@ _TRAITS = {
 }
 
 
-@cache
 def version() -> str:
-    """Return the version of the etcd on the PATH, as 3.5.16; nothing where there is none."""
+    """Return the version of the real etcd that tests start, such as 3.5.30, or "" without one."""
     program = find_original("etcd")
-    if program is None:
-        return ""
-    return subprocess.check_output([program, "--version"], env={}, text=True).split()[2]
+    return version_of(program) if program else ""
 
 
 def lacks(trait: Trait) -> bool:
