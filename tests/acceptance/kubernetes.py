@@ -2,8 +2,6 @@
 
 import asyncio
 import json
-import os
-import shutil
 import subprocess
 import time
 from collections.abc import Sequence
@@ -18,8 +16,8 @@ from tests.harness.certificates import write_key
 from tests.harness.ports import free_port
 from tests.harness.process import ROOT, wait_until
 
-BUILT = ROOT / "build" / "kubernetes"
-BUILD_DEADLINE_S = 3600.0
+VERSION = "1.34"
+INSTALLED = ROOT / "build" / f"kubernetes-{VERSION}"
 READY_DEADLINE_S = 120.0
 TOKEN = "secret"
 
@@ -29,26 +27,24 @@ COMPACTION_S = 20
 EVENT_TTL_S = 10
 
 
-def programs() -> tuple[str, str]:
-    """Return the API server and kubectl, from the PATH or built from Debian's source package."""
-    names = ("kube-apiserver", "kubectl")
-    path = f"{os.environ['PATH']}{os.pathsep}{BUILT}"
-    if not all(shutil.which(name, path=path) for name in names):
-        script = Path(__file__).parent / "build_kubernetes.sh"
-        run_or_skip(["sh", str(script), str(BUILT)], ROOT, BUILD_DEADLINE_S)
-    server, client = (shutil.which(name, path=path) for name in names)
-    assert server is not None
-    assert client is not None
-    return server, client
+def program(name: str) -> str:
+    """Return a Kubernetes program. They are installed from conda-forge once."""
+    path = INSTALLED / "bin" / name
+    if not path.exists():
+        packages = [f"kubernetes-{part}={VERSION}" for part in ("server", "client")]
+        create = ["micromamba", "create", "--yes", "--quiet", "--prefix", str(INSTALLED)]
+        run_or_skip([*create, "--override-channels", "--channel", "conda-forge", *packages], ROOT)
+    return str(path)
 
 
 class ApiServer:
     """One API server, whose user may do everything."""
 
-    def __init__(self, directory: Path, store_urls: Sequence[str]) -> None:
+    def __init__(self, directory: Path, store_urls: Sequence[str], *flags: str) -> None:
         directory.mkdir()
         self._directory = directory
-        self._server, self._kubectl = programs()
+        self._server, self._kubectl = program("kube-apiserver"), program("kubectl")
+        self._flags = flags
         self._store_urls = store_urls
         self._log = directory / "log"
         self._process: subprocess.Popen[bytes] | None = None
@@ -65,6 +61,7 @@ class ApiServer:
             "event-ttl": f"{EVENT_TTL_S}s",
             "bind-address": "127.0.0.1",
             "advertise-address": "127.0.0.1",
+            "endpoint-reconciler-type": "none",  # it rejects a loopback address
             "secure-port": self.url.rpartition(":")[2],
             "cert-dir": str(self._directory / "certificates"),
             "token-auth-file": str(tokens),
@@ -74,9 +71,10 @@ class ApiServer:
             "service-cluster-ip-range": "10.0.0.0/24",
             "disable-admission-plugins": "ServiceAccount",  # there is nobody who makes accounts
         }
+        flags = [f"--{name}={value}" for name, value in options.items()]
         with self._log.open("ab") as log:
             self._process = subprocess.Popen(
-                [self._server, *(f"--{name}={value}" for name, value in options.items())],
+                [self._server, *flags, *self._flags],
                 stdout=log,
                 stderr=log,
                 env=plain_environment(),
