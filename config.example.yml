@@ -319,6 +319,10 @@ bcrypt-cost: 10
 # (host is an IP address or localhost)
 listen-metrics-urls: ''
 
+# The etcd version that clients see in Status, `/version` and metrics. Not an etcd flag.
+# (3.MINOR.PATCH)
+reported-version: '3.7.1'
+
 # --- Logging ---
 
 # The form of log lines: `capnslog` (plain text) or `zap` (JSON); `zap` where --log-outputs has what

@@ -121,6 +121,7 @@ _PATTERNS = (
     "v3/maintenance",
     "v3/own_member",
     "v3/quota",
+    "v3/range_stream",
     "v3/reads",
     "v3/subscriptions",
     "v3/watch_events",

@@ -16,13 +16,15 @@ from collections.abc import Mapping, Sequence
 from importlib import import_module
 from itertools import groupby
 
-from etcdpy import ETCD_VERSION, __version__
+from etcdpy import __version__
 from etcdpy.base import logs, system
 from etcdpy.base.errors import ConfigError, FatalError, StartRefusedError
+from etcdpy.base.reported_version import ReportedVersion
 from etcdpy.run import log_outputs, member_process, restoring
 from etcdpy.settings import sources
 from etcdpy.settings.config import FIELDS, Config
 from etcdpy.settings.flags.ignored import WITHOUT_EFFECT
+from etcdpy.settings.flags.monitoring import MonitoringSettings
 from etcdpy.settings.flags.rotation import parse_rotation
 from etcdpy.settings.kinds import Setting, flag_to_env
 from etcdpy.settings.renamed import NEW_NAMES
@@ -104,7 +106,7 @@ def _run(arguments: Sequence[str], environ: Mapping[str, str]) -> int:
         if line.extra:
             raise ConfigError(f"'{line.extra[0]}' is not a valid flag")
         if line.values.get(sources.VERSION_FLAG):
-            return _show("\n".join(version_lines()))
+            return _show("\n".join(version_lines(_find_reported_version(line, environ))))
         config = _load(line, environ)
     except ConfigError as refusal:
         return _refuse(refusal)
@@ -157,7 +159,7 @@ def _load(line: sources.CommandLine, environ: Mapping[str, str]) -> Config:
 
 def _start(config: Config, backup: restoring.Backup | None) -> int:
     """Run the member, or make one of a backup; return the exit code."""
-    for text in version_lines():
+    for text in version_lines(config.reported_version):
         log.info("%s", text)
     try:
         return member_process.run(config) if backup is None else restoring.run(config, backup)
@@ -189,11 +191,22 @@ def _refuse(refusal: ConfigError) -> int:
     return refusal.exit_code
 
 
-def version_lines() -> list[str]:
+def _find_reported_version(line: sources.CommandLine, environ: Mapping[str, str]) -> str:
+    """Return the version for `--version`, without reading other settings.  Raises: ConfigError."""
+    setting = vars(MonitoringSettings)["reported_version"]
+    name = flag_to_env(setting.flag)
+    text = line.values.get(setting.flag) or sources.read_variable(name, environ) or setting.default
+    try:
+        return ReportedVersion(str(text)).text
+    except ValueError as error:
+        raise ConfigError(f'invalid value "{text}" for {name}: {error}') from None
+
+
+def version_lines(reported: str) -> list[str]:
     """Return etcd's four lines, which clients parse, then our own."""
     machine = {"x86_64": "amd64", "aarch64": "arm64"}.get(platform.machine(), platform.machine())
     return [
-        f"etcd Version: {ETCD_VERSION}",
+        f"etcd Version: {reported}",
         "Git SHA: Not provided",
         f"Go Version: none ({platform.python_implementation()} {platform.python_version()})",
         f"Go OS/Arch: {platform.system().lower()}/{machine}",

@@ -9,7 +9,7 @@ Source: spec/v2/members.md section 5.
 import asyncio
 from collections.abc import Sequence
 
-from etcdpy import ETCD_VERSION
+from etcdpy import PEER_VERSION
 from etcdpy.clustering.conf_changes import apply_change, peer_urls_of
 from etcdpy.consensus.messages import ConfChange, ConfChangeKind
 from etcdpy.peers.transport import PeerTransport
@@ -76,7 +76,7 @@ class Cluster:
     def releases(self) -> list[str]:
         """Return the releases of all members, empty where a peer has not said its yet."""
         peers = {peer.member_id: peer.version for peer in self._transport.peers}
-        peers[self._member_id] = ETCD_VERSION
+        peers[self._member_id] = PEER_VERSION
         return [peers.get(member.id, "") for member in self.members]
 
     def levels(self) -> list[int]:

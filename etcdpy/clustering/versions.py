@@ -10,7 +10,7 @@ import logging
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 
-from etcdpy import ETCD_VERSION
+from etcdpy import PEER_VERSION
 from etcdpy.base.errors import EtcdError, FatalError
 from etcdpy.base.logs import NOTICE
 from etcdpy.base.releases import MIN_CLUSTER_VERSION, parse_release, without_patch
@@ -113,10 +113,10 @@ class VersionMonitor:
 
     def _enable(self, version: str) -> None:
         """Say what the members can do by now, unless this one is older than all of them."""
-        if _is_newer(version, ETCD_VERSION):
+        if _is_newer(version, PEER_VERSION):
             self.on_fatal(
                 FatalError(
-                    f"cluster cannot be downgraded (current version: {ETCD_VERSION} is lower"
+                    f"cluster cannot be downgraded (current version: {PEER_VERSION} is lower"
                     f" than determined cluster version: {without_patch(version)})."
                 )
             )

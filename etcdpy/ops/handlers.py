@@ -8,7 +8,7 @@ Source: spec/v2/observability.md sections 1, 2 and 4 to 6, spec/v2/members.md se
 import gzip
 import logging
 
-from etcdpy import ETCD_VERSION
+from etcdpy import PEER_VERSION
 from etcdpy.base.errors import EtcdError
 from etcdpy.base.gojson import reader as gojson_reader
 from etcdpy.base.gojson import writer as gojson
@@ -102,9 +102,21 @@ async def get_checksum(backend: Backend, exchange: Exchange) -> Response:
 
 
 async def get_version(backend: Backend, exchange: Exchange) -> Response:
-    """Answer GET /version: the server's, and the one that the cluster has agreed on."""
+    """Answer GET /version on a client port, with the version that the member reports."""
+    reported, agreed = backend.reported, backend.cluster_version
+    versions = {
+        "etcdserver": reported.text,
+        "etcdcluster": reported.cluster_version(agreed) if agreed else "not_decided",
+    }
+    if reported.has_3_6:
+        versions["storage"] = reported.line
+    return Response(200, JSON_TYPE, gojson.dumps(versions))
+
+
+async def get_peer_version(backend: Backend, exchange: Exchange) -> Response:
+    """Answer GET /version on the peer port, where a joining member checks its compatibility."""
     cluster_version = backend.cluster_version or "not_decided"
-    versions = {"etcdserver": ETCD_VERSION, "etcdcluster": cluster_version}
+    versions = {"etcdserver": PEER_VERSION, "etcdcluster": cluster_version}
     return Response(200, JSON_TYPE, gojson.dumps(versions))
 
 

@@ -26,6 +26,7 @@ TOO_MANY_OPERATIONS: Final = Refusal(
 DUPLICATE_KEY: Final = Refusal(
     Code.INVALID_ARGUMENT, "etcdserver: duplicate key given in txn request"
 )
+INVALID_SORT: Final = Refusal(Code.INVALID_ARGUMENT, "etcdserver: invalid sort option")
 REQUEST_TOO_LARGE: Final = Refusal(Code.INVALID_ARGUMENT, "etcdserver: request is too large")
 COMPACTED: Final = Refusal(
     Code.OUT_OF_RANGE, "etcdserver: mvcc: required revision has been compacted"

@@ -11,6 +11,7 @@ from functools import partial
 
 from etcdpy.base.api_warnings import API_STATUS_PATH
 from etcdpy.base.errors import FatalError
+from etcdpy.base.reported_version import ReportedVersion
 from etcdpy.base.spare_time import SpareTime
 from etcdpy.base.timers import Timers
 from etcdpy.clustering.clocks import WallClock
@@ -75,6 +76,7 @@ class Member:
         """`client_connections_max` are held at once; `disk` is what is measured of the files."""
         self._config = config
         self._tls = tls
+        self._reported = ReportedVersion(config.reported_version)
         self.member_id = start.member_id
         self.failed: asyncio.Future[FatalError] = asyncio.get_running_loop().create_future()
         self._clock = WallClock()
@@ -116,6 +118,7 @@ class Member:
             self._stats,
             self._config.watchers_max,
             start.has_v2_quota,
+            self._reported,
         )
         return v2.OwnMember(start.cluster_id, parts)
 
@@ -162,6 +165,7 @@ class Member:
                 config.lease_checkpoint_s,
             ),
             retention=Retention(config.retained_ns, config.retained_revisions),
+            reported=self._reported,
         )
         self._comparison = Comparison(own, replica.transport, self._tls.dialing)
         methods = methods_of(own, asyncio.get_running_loop())
@@ -174,6 +178,7 @@ class Member:
         replica, config = self.replica, self._config
         parts = Parts(
             member_id=self.member_id,
+            reported=self._reported,
             driver=replica.driver,
             storage=replica.storage,
             transport=replica.transport,

@@ -14,7 +14,6 @@ from contextlib import ExitStack, nullcontext
 from importlib import import_module
 from typing import Any
 
-from etcdpy import ETCD_VERSION
 from etcdpy.base.collector import collect_seldom
 from etcdpy.base.logs import NOTICE
 from etcdpy.base.readiness import notify_systemd
@@ -125,7 +124,7 @@ async def _serve(
         last_term = start.storage.term(last_index)
         server_log.info("the log ends at index %d of term %d", last_index, last_term)
     server_log.info(
-        "starting server... [version: %s, cluster version: to_be_decided]", ETCD_VERSION
+        "starting server... [version: %s, cluster version: to_be_decided]", config.reported_version
     )
     member = Member(config, start, clients_max, tls, disk)
     try:

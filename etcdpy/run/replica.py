@@ -12,7 +12,7 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any, NamedTuple
 
-from etcdpy import ETCD_VERSION
+from etcdpy import PEER_VERSION
 from etcdpy.base.error_texts import STOPPED
 from etcdpy.base.errors import FatalError
 from etcdpy.base.levels import LATEST
@@ -127,7 +127,7 @@ class Replica:
     ) -> PeerTransport:
         urls, level = config.initial_advertise_peer_urls, self.level.current
         return PeerTransport(
-            Identity(start.cluster_id, start.member_id, ETCD_VERSION, urls, LATEST, level),
+            Identity(start.cluster_id, start.member_id, PEER_VERSION, urls, LATEST, level),
             start.storage.open_snapshot,
             checks=self.applications.entry_checks(conf_changes.check_data),
             removed=partial(members.removed_ids, start.tree),

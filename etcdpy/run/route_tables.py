@@ -37,7 +37,7 @@ _CLIENT_SUBTREES = {
 _GATEWAY = {prefix: Route(Others.GATEWAY, b"") for prefix in GATEWAY_PREFIXES}
 _DISCOVERY = {discovery_service.PATH: Route(discovery_service.make_token, b"GET")}
 _FOR_PEERS = {
-    b"/version": Route(ops.get_version, b"GET"),
+    b"/version": Route(ops.get_peer_version, b"GET"),
     b"/members": Route(members.get_peer_members, b"GET"),
     HASH_PATH.encode(): Route(ops.get_checksum, b"GET"),
     b"/raft": Route(Others.PEERS, b"POST"),

@@ -3,6 +3,7 @@
 from collections.abc import Collection, Mapping
 from typing import Any, NamedTuple, Protocol
 
+from etcdpy.base.reported_version import ReportedVersion
 from etcdpy.http.traffic import Traffic
 from etcdpy.replica.apply import Outcome
 from etcdpy.tree.command import Command
@@ -66,6 +67,7 @@ class Backend(Storage, Protocol):
     cluster_id: int
     #: Whether the cluster was created with a default limit on v2's data; joiners inherit this.
     has_default_quota: bool
+    reported: ReportedVersion
     authority: Authority
     monitor: Monitor
 

@@ -9,6 +9,7 @@ from typing import Any, NamedTuple
 
 from etcdpy.base.error_texts import TOO_MANY_REQUESTS
 from etcdpy.base.errors import EtcdError
+from etcdpy.base.reported_version import ReportedVersion
 from etcdpy.clustering.clocks import WallClock
 from etcdpy.clustering.members import Cluster
 from etcdpy.clustering.reconfiguration import Reconfiguration
@@ -48,6 +49,7 @@ class Parts(NamedTuple):
     stats: ServerStats
     watchers_max: int  # 0 is no bound
     has_default_quota: bool
+    reported: ReportedVersion
 
 
 class OwnMember:
@@ -58,6 +60,7 @@ class OwnMember:
     def __init__(self, cluster_id: int, parts: Parts) -> None:
         self.cluster_id = cluster_id
         self.has_default_quota = parts.has_default_quota
+        self.reported = parts.reported
         self.now_ns = parts.clock.now_ns
         self.linearized = parts.linearizer.read
         self.add_member = parts.reconfiguration.add

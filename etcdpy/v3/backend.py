@@ -3,6 +3,7 @@
 from collections.abc import Awaitable, Callable, Sequence
 from typing import NamedTuple, Protocol
 
+from etcdpy.base.reported_version import ReportedVersion
 from etcdpy.clustering.reconfiguration import Reconfiguration
 from etcdpy.consensus.interfaces import Standing
 from etcdpy.credentials.secrets import Waiter as PasswordWaiter
@@ -152,6 +153,10 @@ class Backend(Protocol):
     @property
     def cluster_version(self) -> str:
         """The version that all members have agreed on, empty before they have."""
+
+    @property
+    def reported(self) -> ReportedVersion:
+        """The etcd version that clients see."""
 
     @property
     def bumped_revision(self) -> int:

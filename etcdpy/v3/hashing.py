@@ -127,6 +127,8 @@ def _hash_keys(desk: Desk, call: Call, asked: int) -> _Work:
         raise RefusedError(COMPACTED)
     checksum = yield from hash_history(store, asked or now, desk.backend.bumped_revision)
     answer = rpc_pb2.HashKVResponse(hash=checksum, compact_revision=compacted)
+    if desk.backend.reported.has_3_6:
+        answer.hash_revision = asked or now
     call.reply(desk.headers.at(now) + answer.SerializeToString())
 
 

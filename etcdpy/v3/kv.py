@@ -19,13 +19,15 @@ from etcdpy.pb.readers import (
 )
 from etcdpy.pb.requests import RangeRequest, TxnRequest
 from etcdpy.v3.calls import Desk, Proposal, Unary
-from etcdpy.v3.reads import LinearizableRead, read
+from etcdpy.v3.range_stream import RangeStream
+from etcdpy.v3.reads import LinearizableRead, check_sorting, read
 
 
 def kv_methods(desk: Desk) -> dict[bytes, Method]:
     """Return the service's methods by their paths."""
     return {
         b"/etcdserverpb.KV/Range": Range(desk),
+        b"/etcdserverpb.KV/RangeStream": RangeStream(desk),
         b"/etcdserverpb.KV/Put": Put(desk),
         b"/etcdserverpb.KV/DeleteRange": DeleteRange(desk),
         b"/etcdserverpb.KV/Txn": Txn(desk),
@@ -41,6 +43,8 @@ class Range(Unary):
         request, desk = read_range(message), self._desk
         desk.admit(call, is_for_learners=request.serializable)
         check_request(request, 0)
+        if (request.sort_order or request.sort_target) and desk.backend.reported.has_3_6:
+            check_sorting(request)
         if request.serializable:
             read(desk, call, request)
         else:
@@ -83,6 +87,8 @@ class Txn(Unary):
         if not desk.has_room(call, request):
             return
         check_request(request, desk.backend.limits.operations)
+        if desk.backend.reported.has_3_6:
+            check_sorting(request)
         ranges = _find_ranges(request)
         if ranges is None:
             desk.propose(call, Command(TXN, request, message))

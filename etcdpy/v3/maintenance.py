@@ -8,7 +8,6 @@ from functools import partial
 from time import perf_counter_ns
 from typing import Final
 
-from etcdpy import ETCD_VERSION
 from etcdpy.base.grpc_codes import Code
 from etcdpy.http.http2.calls import Call
 from etcdpy.http.http2.methods import Method, RpcError
@@ -57,7 +56,7 @@ class Status(Unary):
         raft, errors = backend.raft, [] if backend.raft.leader_id else [NO_LEADER]
         errors += map(name_alarm, backend.keys.store.alarms.find())
         answer = rpc_pb2.StatusResponse(
-            version=ETCD_VERSION,
+            version=backend.reported.text,
             dbSize=backend.size.look(),
             leader=raft.leader_id,
             raftIndex=raft.commit,
@@ -67,6 +66,10 @@ class Status(Unary):
             dbSizeInUse=backend.size.in_use,
             isLearner=backend.is_learner,
         )
+        if backend.reported.has_3_6:
+            answer.storageVersion = backend.reported.line
+            answer.dbSizeQuota = backend.limits.keys_bytes
+            answer.downgradeInfo.SetInParent()  # clients of 3.6 read it without a check for nil
         header = desk.headers.at(backend.keys.store.revision)
         call.reply(header + answer.SerializeToString())
 

@@ -7,6 +7,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import Final, NamedTuple
 
 from etcdpy.base.levels import V3, V3_ALARMS, V3_USERS
+from etcdpy.base.reported_version import ReportedVersion
 from etcdpy.base.timers import Timers
 from etcdpy.clustering.members import Cluster
 from etcdpy.clustering.reconfiguration import Reconfiguration
@@ -59,12 +60,14 @@ class OwnMember:
         times: Times,
         *,
         retention: Retention,
+        reported: ReportedVersion,
     ) -> None:
         self.cluster_id = cluster_id
         self.member_id = member_id
         self.limits = limits
         self.times = times
         self.retention = retention
+        self.reported = reported
         self.keys = parts.keys
         self.raft = parts.raft
         self.tokens = parts.tokens

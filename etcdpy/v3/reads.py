@@ -10,12 +10,38 @@ from typing import Final
 from etcdpy.base.errors import EtcdError
 from etcdpy.http.http2.calls import Call
 from etcdpy.mvcc.reading import Reading
-from etcdpy.pb.requests import RangeRequest, Request
+from etcdpy.pb.refusals import INVALID_SORT, RefusedError
+from etcdpy.pb.requests import (
+    BY_KEY,
+    BY_VALUE,
+    SORT_DESCEND,
+    SORT_NONE,
+    PutRequest,
+    RangeRequest,
+    Request,
+    TxnRequest,
+)
 from etcdpy.v3.answers import PIECE_BYTES
 from etcdpy.v3.calls import Desk, Waiting
 from etcdpy.v3.failures import failure_of
 
 _COUNT_ONE: Final = b"\x20\x01"
+
+
+def check_sorting(request: Request | None) -> None:
+    """Reject an unknown sort order or target, also inside a transaction.  Raises: RefusedError.
+
+    This is not in `check_request`, which also validates log entries: older members propose
+    transactions with such ranges, and these must still be accepted.
+    """
+    if isinstance(request, RangeRequest):
+        order, target = request.sort_order, request.sort_target
+        if not (SORT_NONE <= order <= SORT_DESCEND and BY_KEY <= target <= BY_VALUE):
+            raise RefusedError(INVALID_SORT)
+    elif isinstance(request, TxnRequest):
+        for operation in request.success + request.failure:
+            if not isinstance(operation, PutRequest):
+                check_sorting(operation)
 
 
 def read(desk: Desk, call: Call, request: Request) -> None:

@@ -65,6 +65,8 @@ class _Sending:
 
     def __init__(self, desk: Desk, call: Call) -> None:
         self._call = call
+        reported = desk.backend.reported
+        self._version = reported.line if reported.has_3_6 else ""  # not in the file itself
         self._store: Store | None = None  # whose changes are pinned
         self._pinned = 0
         self._began_ns = perf_counter_ns()
@@ -118,5 +120,7 @@ class _Sending:
         desk.keys.figures.backups.observe(perf_counter_ns() - self._began_ns)
 
     def _send(self, blob: bytes | bytearray, left_bytes: int) -> None:
-        answer = rpc_pb2.SnapshotResponse(remaining_bytes=left_bytes, blob=bytes(blob))
+        answer = rpc_pb2.SnapshotResponse(
+            remaining_bytes=left_bytes, blob=bytes(blob), version=self._version
+        )
         self._call.send(answer.SerializeToString())

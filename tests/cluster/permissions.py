@@ -36,6 +36,7 @@ _ABSENT = "absent"
 
 _ETCD = {
     "KV/Range": [Rpc(Needs.V3_KEYS, {"key": KEY})],
+    "KV/RangeStream": [Rpc(Needs.V3_KEYS, {"key": KEY})],
     "KV/Put": [Rpc(Needs.V3_KEYS, {"key": "y"})],
     "KV/DeleteRange": [Rpc(Needs.V3_KEYS, {"key": "y"})],
     "KV/Txn": [Rpc(Needs.V3_KEYS, {"success": [{"request_put": {"key": "y"}}]})],

@@ -17,6 +17,7 @@ from google.protobuf import json_format
 from google.protobuf.message import Message
 
 from etcdpy import CLUSTER_VERSION
+from etcdpy.base.reported_version import ReportedVersion
 from etcdpy.http.http2.blocking_client import BlockingClient
 from etcdpy.pb import rpc_pb2 as rpc
 from tests.cluster.v3_sessions import NOT_CAPABLE
@@ -63,7 +64,11 @@ class StoredMember(Member):
 
     def knows_version(self) -> bool:
         """Tell whether the cluster has agreed on the version of today's release."""
-        return bool(self.ask("GET", "/version").json()["etcdcluster"] == CLUSTER_VERSION)
+        shown = self.ask("GET", "/version").json()
+        return bool(
+            shown["etcdcluster"]
+            == ReportedVersion(shown["etcdserver"]).cluster_version(CLUSTER_VERSION)
+        )
 
     def ask(self, method: str, path: str, body: Any = None, login: str = ROOT) -> Answer:
         """Send one request as `login`; a `body` that is no form becomes JSON."""

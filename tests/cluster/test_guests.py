@@ -16,7 +16,7 @@ from zlib import crc32
 import msgpack
 import pytest
 
-from etcdpy import ETCD_VERSION
+from etcdpy import PEER_VERSION
 from etcdpy.base.levels import LATEST
 from etcdpy.consensus.codec import encode_messages
 from etcdpy.consensus.messages import (
@@ -58,7 +58,7 @@ class Guest:
         self.index = int(answer.headers["x-raft-index"])
         cluster_id = int(answer.headers["x-etcd-cluster-id"], 16)
         port = f"http://127.0.0.1:{member.peer_port}"
-        self.identity = Identity(cluster_id, GUEST_ID, ETCD_VERSION, (port,), LATEST)
+        self.identity = Identity(cluster_id, GUEST_ID, PEER_VERSION, (port,), LATEST)
         self._open()
 
     def _open(self) -> None:

@@ -43,7 +43,9 @@ ACCEPTED = {
     "v2": {Needs.V2_KEYS: [PERMITTED, ROOT], Needs.CLUSTER: [ROOT], Needs.PEER: []},
 }
 REJECTION = re.compile("user name is empty|permission denied|invalid auth token|needs the root")
+RANGE_STREAM = "/etcdserverpb.KV/RangeStream"  # neither the JSON gateway nor the gRPC proxy has it
 REQUESTS = {target.path: target.request for target in TARGETS.values()}
+REQUESTS[RANGE_STREAM] = rpc_pb2.RangeRequest
 
 
 class Guarded:
@@ -136,7 +138,7 @@ def guarded(request, tmp_path_factory) -> Iterator[Guarded]:
         yield Guarded(request.param, member, metrics_url, player)
 
 
-def grpc_mismatches(guarded: Guarded, url: str) -> list[tuple[object, ...]]:
+def grpc_mismatches(guarded: Guarded, url: str, paths=RPCS) -> list[tuple[object, ...]]:
     with grpc.insecure_channel(url.partition("://")[2]) as channel:
 
         def call(path, request, headers) -> str:
@@ -152,7 +154,7 @@ def grpc_mismatches(guarded: Guarded, url: str) -> list[tuple[object, ...]]:
             is_watch = path == "/etcdserverpb.Watch/Watch"
             return rpc_pb2.WatchResponse.FromString(first).cancel_reason if is_watch else ""
 
-        return guarded.mismatches(RPCS, call)
+        return guarded.mismatches(paths, call)
 
 
 def test_every_http_route_has_a_declared_permission() -> None:
@@ -200,8 +202,9 @@ def test_rpcs_need_what_is_declared(guarded: Guarded) -> None:
 
 def test_rpcs_need_the_same_through_the_grpc_proxy(guarded: Guarded, tmp_path) -> None:
     """The harness waits for the proxy's `/health`, which therefore has to work without a token."""
+    served = [path for path in RPCS if path != RANGE_STREAM]
     with GrpcProxy(Kind.ETCDPY, tmp_path, [guarded.member]) as proxy:
-        assert not grpc_mismatches(guarded, proxy.start().client_url)
+        assert not grpc_mismatches(guarded, proxy.start().client_url, served)
 
 
 @pytest.mark.parametrize("prefix", ["/v3", pytest.param("/v3beta", marks=pytest.mark.soak)])

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 import pytest
 
-from etcdpy import ETCD_VERSION
+from etcdpy import PEER_VERSION
 from etcdpy.clustering.conf_changes import (
     apply_change,
     change_to_add,
@@ -40,7 +40,7 @@ class Rig:
     def __init__(self, tree: Tree, remotes: Sequence[Member] = ()) -> None:
         self.tree = tree
         self.transport = PeerTransport(
-            Identity(CLUSTER_ID, ME.id, ETCD_VERSION, ME.peer_urls),
+            Identity(CLUSTER_ID, ME.id, PEER_VERSION, ME.peer_urls),
             lambda: None,  # nothing is sent
             checks={},
             removed=set,
@@ -179,8 +179,8 @@ def test_learners_do_not_vote_and_releases_are_as_said_last() -> None:
         learner = Member(3, THREE.peer_urls, is_learner=True)
         rig = Rig(tree_of(change_to_add(ME), change_to_add(TWO), change_to_add(learner)))
         assert rig.cluster.voter_ids == [1, 2]
-        assert rig.cluster.releases() == [ETCD_VERSION, "", ""]
+        assert rig.cluster.releases() == [PEER_VERSION, "", ""]
         rig.transport.peers[1].version = "3.5.0"
-        assert rig.cluster.releases() == [ETCD_VERSION, "", "3.5.0"]
+        assert rig.cluster.releases() == [PEER_VERSION, "", "3.5.0"]
 
     run_virtual(test)

@@ -378,7 +378,10 @@ class TestCluster:
 
     def test_version(self, client: Any, member: Member) -> None:
         shown = member.request("GET", "/version").json()
-        assert (client.version, client.cluster_version) == tuple(shown.values())
+        assert (client.version, client.cluster_version) == (
+            shown["etcdserver"],
+            shown["etcdcluster"],
+        )
 
     def test_stats(self, client: Any, member: Member) -> None:
         stats = client.stats

@@ -32,6 +32,8 @@ POLL_MIN_S, POLL_MAX_S = 0.01, 0.1
 #: Before it votes for itself an etcd waits for others to do so, up to this time-out, which is a
 #: second by itself.  Its shortest leases go by it too.
 ALONE = ("--heartbeat-interval=20", "--election-timeout=100")
+#: For comparisons with etcd 3.5 or its recordings.  The real etcd is started without it.
+AS_3_5 = "--reported-version=3.5.30"
 
 
 class Kind(StrEnum):
@@ -167,7 +169,7 @@ class Member:
             "--initial-cluster",
             self.initial_cluster,
             *(ALONE if self.kind is Kind.ETCD and self.is_alone else ()),
-            *self.options,
+            *(one for one in self.options if self.kind is Kind.ETCDPY or one != AS_3_5),
         ]
 
     def environment(self) -> dict[str, str]:

@@ -13,6 +13,7 @@ from etcdpy import CLUSTER_VERSION
 from etcdpy.base.errors import EtcdError, ReconfigurationError
 from etcdpy.base.gojson.writer import format_time
 from etcdpy.base.logs import find_level
+from etcdpy.base.reported_version import ReportedVersion
 from etcdpy.clustering.identity import derive_member_id
 from etcdpy.http.traffic import Traffic
 from etcdpy.replica.apply import Outcome
@@ -97,6 +98,8 @@ class TreeBackend:
     @property
     def cluster_id(self) -> int:
         return CLUSTER_ID
+
+    reported = ReportedVersion()
 
     @property
     def cluster_version(self) -> str | None:

@@ -96,7 +96,7 @@ def test_a_leader_is_seen_once(tmp_path: Path) -> None:
             assert seen["etcd_server_is_learner", ""] == 0
             assert seen["etcd_server_leader_changes_seen_total", ""] == 1
             assert seen["etcd_server_id", f"server_id={member.member_id:x}"] == 1
-            assert seen["etcd_cluster_version", "cluster_version=3.5"] == 1
+            assert seen["etcd_cluster_version", "cluster_version=3.7"] == 1
 
     run(test)
 

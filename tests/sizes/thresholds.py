@@ -37,6 +37,7 @@ BYTES: Table = {
     "http.wire": "UNCHUNKED_BYTES_MAX",
     "mvcc.archiving": "HISTORY_BYTES_MAX PIECE_BYTES",
     "mvcc.catching_up": "SIZE_MAX_BYTES",
+    "mvcc.range_cursor": "PART_BYTES",
     "mvcc.slices": "BYTES_PER_KEY _MERGED_BYTES_MAX",
     "mvcc.snapshot_content": "ROW_BYTES_MAX",
     "peers.protocol": "PeerLimits.queue_bytes_max PeerLimits.write_bytes_max"
@@ -71,6 +72,7 @@ BYTES: Table = {
 
 #: Reached by the number of keys, revisions, entries, operations, leases or permissions.
 COUNTS: Table = {
+    "mvcc.range_cursor": "FIRST_PAGE_KEYS",
     "consensus.codec": "MESSAGES_COUNT_MAX",
     "consensus.driver": "MESSAGES_COUNT_MAX",
     "consensus.inbox": "BATCH_PROPOSALS_MAX",

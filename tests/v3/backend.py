@@ -9,6 +9,7 @@ from collections.abc import Callable, Sequence
 from etcdpy import CLUSTER_VERSION
 from etcdpy.base.errors import EtcdError
 from etcdpy.base.machine import Place, Progress
+from etcdpy.base.reported_version import ReportedVersion
 from etcdpy.credentials.secrets import Waiter as PasswordWaiter
 from etcdpy.credentials.simple_tokens import SimpleTokens
 from etcdpy.credentials.tokens import Tokens
@@ -76,6 +77,7 @@ class SmallBackend:
         self.is_learner = False
         self.is_serving = True
         self.cluster_version = CLUSTER_VERSION
+        self.reported = ReportedVersion()
         self.size = KeysSize(self.keys)
         self.refusal: EtcdError | None = None
         self.is_held = False  # commands and reads wait

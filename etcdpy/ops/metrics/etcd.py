@@ -6,7 +6,6 @@ Source: spec/v2/observability.md section 4, and the `/metrics` of the real etcd.
 
 from collections.abc import Callable
 
-from etcdpy import ETCD_VERSION
 from etcdpy.base.histograms import DISK_BUCKETS, HTTP_BUCKETS, ROUND_TRIP_BUCKETS
 from etcdpy.base.releases import without_patch
 from etcdpy.consensus.messages import Role
@@ -19,7 +18,7 @@ from etcdpy.tree import members
 
 def _cluster_version(member: Parts) -> Values:
     version = members.cluster_version(member.tree)
-    return {} if version is None else {without_patch(version): 1}
+    return {} if version is None else {without_patch(member.reported.cluster_version(version)): 1}
 
 
 def _reads(member: Parts) -> Values:
@@ -109,7 +108,7 @@ ETCD: tuple[Metric[Parts], ...] = (
     gauge(
         "etcd_server_version",
         "Which version is running. 1 for 'server_version' label with current version.",
-        lambda _: {ETCD_VERSION: 1},
+        lambda m: {m.reported.text: 1},
         "server_version",
     ),
     gauge(

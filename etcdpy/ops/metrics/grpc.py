@@ -19,6 +19,7 @@ S = TypeVar("S")
 _STREAMS: Final = {
     "Watch": "bidi_stream",
     "LeaseKeepAlive": "bidi_stream",
+    "RangeStream": "server_stream",
     "Snapshot": "server_stream",
     "Observe": "server_stream",
 }

@@ -5,6 +5,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 
 from etcdpy.base.histograms import Histogram
+from etcdpy.base.reported_version import ReportedVersion
 from etcdpy.clustering.clocks import ClockWatch
 from etcdpy.consensus.driver import Driver
 from etcdpy.consensus.status import Status
@@ -47,6 +48,7 @@ class Parts:
     """What of a member is shown.  Those with a default are of no other use."""
 
     member_id: int
+    reported: ReportedVersion
     driver: Driver
     storage: Storage
     transport: PeerTransport

@@ -5,7 +5,9 @@ namespace too, and who waits shares a watch.
 """
 
 from etcdpy.base.api_warnings import API_STATUS_PATH
-from etcdpy.http.http2.methods import Method
+from etcdpy.base.grpc_codes import Code
+from etcdpy.http.http2.calls import Call
+from etcdpy.http.http2.methods import Method, RpcError
 from etcdpy.proxy.grpc.cache import AnswerCache
 from etcdpy.proxy.grpc.cluster import MemberList, Registry
 from etcdpy.proxy.grpc.keep_alives import KeepAlive, KeepAlives
@@ -29,6 +31,14 @@ class Shared:
         self.keep_alives = KeepAlives(cluster)
 
 
+class _NoRangeStream(Method):
+    """Rejects RangeStream as etcd's proxy does; clients then fall back to Range."""
+
+    def take(self, call: Call, message: bytes) -> None:
+        """Raises: RpcError."""
+        raise RpcError(Code.UNIMPLEMENTED, "RangeStream is not supported by the gRPC proxy")
+
+
 def methods_of(shared: Shared, registry: Registry | None) -> dict[bytes, Method]:
     """Return the methods of all services but locks and elections, by their paths.
 
@@ -41,6 +51,7 @@ def methods_of(shared: Shared, registry: Registry | None) -> dict[bytes, Method]
             handed_on[target.path.encode()] = kind(shared.cluster, target.path)
     handed_on[API_STATUS_PATH.encode()] = Passing(shared.cluster, API_STATUS_PATH)
     own = kv_methods(shared.cluster, shared.cache, shared.watches.note)
+    own[b"/etcdserverpb.KV/RangeStream"] = _NoRangeStream()
     own[b"/etcdserverpb.Watch/Watch"] = Watch(shared.watches)
     own[b"/etcdserverpb.Lease/LeaseKeepAlive"] = KeepAlive(shared.keep_alives)
     if registry is not None:

@@ -1,9 +1,13 @@
-"""Settings of where a member's metrics and health are served.
+"""Settings of where a member's metrics and health are served, and which version it reports.
 
 Source: spec/v2/config.md section 2.
 """
 
-from etcdpy.settings.kinds import MONITORING, URLS, Setting
+from etcdpy import ETCD_VERSION
+from etcdpy.base.reported_version import ReportedVersion
+from etcdpy.settings.kinds import MONITORING, URLS, Kind, Setting
+
+_VERSION = Kind("text", "string", lambda text: ReportedVersion(text).text)
 
 
 class MonitoringSettings:
@@ -16,4 +20,10 @@ class MonitoringSettings:
         "Where `/metrics` and the health pages are served as well, beside the clients' URLs.",
         URLS,
         bound="host is an IP address or localhost",
+    )
+    reported_version = Setting(
+        ETCD_VERSION,
+        "The etcd version that clients see in Status, `/version` and metrics. Not an etcd flag.",
+        _VERSION,
+        bound="3.MINOR.PATCH",
     )

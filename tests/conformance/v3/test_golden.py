@@ -15,7 +15,7 @@ import pytest
 from tests.conformance.v3.player import Player, start
 from tests.conformance.v3.recordings import HERE, scenarios
 from tests.harness.cluster import Cluster
-from tests.harness.process import Kind, Launcher, Member
+from tests.harness.process import AS_3_5, Kind, Launcher, Member
 
 pytest_plugins = ("tests.harness.plugin",)
 
@@ -113,7 +113,7 @@ LARGE = Setting(("fresh_revision", "watch_fragment_size"), ("--max-request-bytes
 #: With little space; the first needs a server on which nothing was compacted.
 FULL = Setting(
     ("watch_never_compacted", "maintenance_quota", "nospace", "kv_auth_alarm"),
-    ("--quota-backend-bytes=200000", "--bcrypt-cost=4"),
+    ("--quota-backend-bytes=200000", "--bcrypt-cost=4", AS_3_5),
 )
 SPECIAL = SMALL.names + LARGE.names + FULL.names
 #: Without flags; the first needs a new server.
@@ -126,7 +126,7 @@ USUAL = Setting(
             )
         )
     ),
-    ("--bcrypt-cost=4",),
+    ("--bcrypt-cost=4", AS_3_5),
     alone=4,
 )
 #: With these, and not with those of the harness, etcd gives leases the time that was recorded.

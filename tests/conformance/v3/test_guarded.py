@@ -14,7 +14,7 @@ import pytest
 from tests.conformance.v3.guarded import Nameless, Root, credentials
 from tests.conformance.v3.player import DEADLINE_S, serves
 from tests.conformance.v3.test_golden import SETTINGS, Setting, differing
-from tests.harness.process import Kind, wait_until
+from tests.harness.process import AS_3_5, Kind, wait_until
 from tests.harness.secure import Files, SecureCluster, SecureMember
 
 #: What only a member that is alone answers so: who the members are, and who leads.
@@ -44,7 +44,7 @@ def is_about_users(name: str) -> bool:
 @contextmanager
 def follower(directory: Path, files: Files, *flags: str) -> Iterator[SecureMember]:
     """Run three members that know each other and their clients by certificates; return one."""
-    flags = (*files.flags(), *files.flags("peer-"), *COMPARING, *flags)
+    flags = (*files.flags(), *files.flags("peer-"), *COMPARING, AS_3_5, *flags)
     with SecureCluster(Kind.ETCDPY, directory, 3, *flags, tls=files.context()) as cluster:
         for member in cluster.start().members:
             shown = credentials(files, files.client)

@@ -10,6 +10,7 @@ from random import Random
 from typing import TYPE_CHECKING
 
 from etcdpy.base.levels import V3
+from etcdpy.base.reported_version import ReportedVersion
 from etcdpy.consensus.status import Status
 from etcdpy.mvcc.archiving import Limits
 from etcdpy.mvcc.command import Command
@@ -40,6 +41,7 @@ class MemberBackend:
 
     cluster_id = 1
     limits = RequestLimits()
+    reported = ReportedVersion()
     size_bytes = 0
     is_serving = True
 

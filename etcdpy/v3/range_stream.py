@@ -1,0 +1,124 @@
+"""RangeStream: the response of Range as a stream of messages, with backpressure.
+
+Kubernetes 1.37 fills its caches this way.
+Source: spec/v3/newer-releases.md, "RangeStream".
+"""
+
+from functools import partial
+from itertools import chain
+from typing import Final
+
+from etcdpy.base.errors import EtcdError
+from etcdpy.base.grpc_codes import Code
+from etcdpy.http.http2.calls import Call
+from etcdpy.http.http2.methods import RpcError
+from etcdpy.mvcc.checks import check_request
+from etcdpy.mvcc.range_cursor import RangeCursor
+from etcdpy.pb.readers import read_range
+from etcdpy.pb.requests import BY_KEY, SORT_ASCEND, SORT_NONE, RangeRequest
+from etcdpy.pb.wire import number_field, varint
+from etcdpy.v3.answers import PIECE_BYTES, Body, Versions
+from etcdpy.v3.calls import Desk, Unary
+from etcdpy.v3.failures import failure_of
+from etcdpy.v3.reads import check_sorting
+
+_NO_SORTING: Final = "RangeStream does not support custom sort orders"
+_NO_FILTERS: Final = "RangeStream does not support revision filters"
+_RANGE_RESPONSE_TAG: Final = b"\x0a"
+_MORE_TAG: Final = b"\x18"
+_COUNT_TAG: Final = b"\x20"
+
+
+class RangeStream(Unary):
+    """Streams the keys of a range at one revision.  Learners reject it, as in etcd."""
+
+    is_endless = True  # a slow client does not delay a shutdown, and is no slow request
+
+    def answer(self, call: Call, message: bytes) -> None:
+        """Handle a RangeRequest."""
+        request, desk = read_range(message), self._desk
+        desk.admit(call)
+        check_request(request, 0)
+        check_sorting(request)
+        _check_supported(request)
+        if request.serializable:
+            self._begin(call, request)
+        else:
+            desk.when_current(call, partial(self._begin, call, request))
+
+    def _begin(self, call: Call, request: RangeRequest) -> None:
+        desk = self._desk
+        desk.keys.range_count += 1
+        desk.judge(call, request)
+        call.state = stream = _Stream(desk, call, RangeCursor(desk.keys.store, request))
+        desk.turns.add(stream)
+
+    def resume(self, call: Call) -> None:
+        """Continue, because the client has read everything that was sent."""
+        stream = call.state
+        if isinstance(stream, _Stream) and stream.is_blocked:
+            stream.is_blocked = False
+            self._desk.turns.add(stream)
+
+
+def _check_supported(request: RangeRequest) -> None:
+    """Reject what needs the whole range at once.  Raises: RpcError."""
+    # Range also sorts when the order is NONE and the target is not the key.
+    if request.sort_target != BY_KEY or request.sort_order not in (SORT_NONE, SORT_ASCEND):
+        raise RpcError(Code.UNIMPLEMENTED, _NO_SORTING)
+    if (
+        request.min_mod_revision
+        or request.max_mod_revision
+        or request.min_create_revision
+        or request.max_create_revision
+    ):
+        raise RpcError(Code.UNIMPLEMENTED, _NO_FILTERS)
+
+
+class _Stream:
+    """One response in progress.  While `is_blocked` it waits for its client and gets no slices."""
+
+    __slots__ = ("_call", "_cursor", "_desk", "is_blocked")
+
+    def __init__(self, desk: Desk, call: Call, cursor: RangeCursor) -> None:
+        self._desk = desk
+        self._call = call
+        self._cursor = cursor
+        self.is_blocked = False
+
+    def step(self) -> bool:
+        """Do a slice, and return whether another one can follow at once."""
+        call = self._call
+        if call.is_over:
+            return False
+        try:
+            return self._send_next()
+        except EtcdError as error:
+            call.fail_by(failure_of(error))
+        except Exception as error:
+            call.fail_by(error)
+        return False
+
+    def _send_next(self) -> bool:
+        call, cursor = self._call, self._cursor
+        versions = cursor.next_part(self._desk.keys.store)
+        if cursor.is_done:
+            totals = number_field(_MORE_TAG, cursor.more) + number_field(_COUNT_TAG, cursor.count)
+            self._send(versions, self._desk.headers.at(cursor.header_revision) + totals)
+            call.finish()
+            return False
+        if versions:
+            self._send(versions, b"")
+        self.is_blocked = call.waiting_bytes > 0
+        return not self.is_blocked
+
+    def _send(self, versions: list[bytes], fields: bytes) -> None:
+        """Send a RangeStreamResponse; a large one is copied only as the client reads it."""
+        size = sum(map(len, versions)) + len(fields)
+        head = _RANGE_RESPONSE_TAG + varint(size)
+        if size <= PIECE_BYTES:
+            self._call.send(b"".join(chain((head, fields), versions)))
+            return
+        body = Body()
+        body.parts = [head + fields, Versions(versions)]
+        self._call.send_parts(len(head) + size, body.pieces())
