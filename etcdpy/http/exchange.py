@@ -3,7 +3,7 @@
 This is all that those who answer know of a client.  Each exchange is ended once, by whoever has it:
 with a whole answer (`respond`, `finish`), with words to what is no request (`refuse`), or in the
 middle (`cut`).  Until then no other request of that connection is looked at.  Once the client is
-gone nothing of it does anything.
+gone nothing of it does anything.  Over HTTP/2 a `stream.HttpStream` stands for the connection.
 Source: RFC 9112.
 """
 
@@ -19,6 +19,7 @@ from etcdpy.http.wire import Caller, Framing, Response
 
 if TYPE_CHECKING:
     from etcdpy.http.connection import Connection
+    from etcdpy.http.stream import HttpStream
 
 #: A body that nobody reads is waited for if it is smaller; a larger one ends the connection.
 _UNREAD_BYTES_MAX = 256 * 1024
@@ -62,7 +63,7 @@ class Exchange:
 
     def __init__(
         self,
-        connection: "Connection",
+        connection: "Connection | HttpStream",
         head: Head,
         framing: Framing,
         data: bytes = b"",

@@ -17,9 +17,13 @@ from etcdpy.http.exchange import Exchange
 from etcdpy.http.front import Front
 from etcdpy.http.heads import HeadReader
 from etcdpy.http.http2.connection import Connection as Http2Connection
+from etcdpy.http.http2.heads import Head as Http2Head
+from etcdpy.http.http2.http_call import HttpCall
+from etcdpy.http.http2.sender import Sender
 from etcdpy.http.http2.server import Grpc, GrpcServer
 from etcdpy.http.limit_tracking import Limits, Reached
 from etcdpy.http.outgoing import Outgoing
+from etcdpy.http.stream import HttpStream, StreamEvents
 from etcdpy.http.wire import DateLine
 from etcdpy.tls.contexts import ServerTls
 
@@ -52,8 +56,8 @@ class Server:
     ) -> None:
         """`connections_max` are held at once, more of them wait to be accepted.
 
-        Without `grpc` HTTP/2 is not understood.  `is_muxed`: without TLS the first line tells gRPC
-        and HTTP/1 apart, as on etcd's port for clients.
+        Without `grpc`, HTTP/2 is served only where TLS has negotiated it.  `is_muxed`: without TLS
+        the first line tells gRPC and HTTP/1 apart, as on etcd's port for clients.
         """
         self.loop = asyncio.get_running_loop()
         self.outgoing = Outgoing(self.loop, spare_time or SpareTime())
@@ -68,9 +72,11 @@ class Server:
         self._heads = {
             is_tls: HeadReader(is_muxed=is_muxed and not is_tls) for is_tls in (False, True)
         }
-        self.grpc: GrpcServer | None = None
-        if grpc is not None:
-            self.grpc = GrpcServer(self, grpc, self.loop, self.outgoing.busy_wait)
+        self._stream_events = StreamEvents()
+        self._http2 = GrpcServer(
+            self, grpc, self.loop, self.outgoing.busy_wait, serve_http=self._serve_stream
+        )
+        self.grpc = None if grpc is None else self._http2
         self._early: dict[Front, bytes] = {}  # speak HTTP/2, and came before `set_ready`
         self._tasks: set[asyncio.Task[None]] = set()  # of exchanges that take their time
         self._acceptor: Acceptor | None = None
@@ -170,8 +176,7 @@ class Server:
             return
         successor: Connection | Http2Connection
         if is_http2:
-            assert self.grpc is not None
-            successor = Http2Connection(self.grpc, connection.arrival)
+            successor = Http2Connection(self._http2, connection.arrival)
         else:
             successor = self._make_http1(connection.arrival)
         self._connections.discard(connection)
@@ -193,12 +198,22 @@ class Server:
 
     def _make_connection(self, arrival: Arrival) -> Connection | Front:
         """Return the protocol of a connection that was just accepted."""
-        if self.grpc is not None and arrival.is_tls == arrival.is_http2:
+        if arrival.is_http2 or (self.grpc is not None and not arrival.is_tls):
             return Front(self, self.loop, arrival)
         return self._make_http1(arrival)
 
     def _make_http1(self, arrival: Arrival) -> Connection:
         return Connection(self, arrival, self._heads[arrival.is_tls])
+
+    def _serve_stream(self, sender: Sender, stream: bytes, head: Http2Head, is_last: bool) -> None:
+        """Serve an ordinary HTTP request that has arrived over HTTP/2."""
+        call = HttpCall(self._http2, sender, stream, head, self._stream_events)
+        call.is_input_over = is_last
+        sender.calls[stream] = call
+        try:
+            HttpStream(self, call).start(self._heads[True])
+        except Exception as error:  # the other streams of the connection continue
+            call.abort_by(error)
 
     # Requests that take their time
 

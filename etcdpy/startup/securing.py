@@ -124,7 +124,8 @@ def secure_proxy(config: Config) -> ProxyTls:
     for settings, made in ((dialing, to_clients), (peers, to_peers)):
         if not settings.is_empty:
             made.check()
-    return ProxyTls(ServerTls(clients) if is_needed else None, to_clients, to_peers)
+    listening = ServerTls(clients, has_http2=True) if is_needed else None
+    return ProxyTls(listening, to_clients, to_peers)
 
 
 def _files_for_clients(config: Config) -> TlsSettings:

@@ -66,8 +66,8 @@ class ServerTls(_Tls):
 
     def __init__(self, settings: TlsSettings, *, has_http2: bool = False) -> None:
         """Raises: TlsError for files that can't be used, with etcd's text."""
-        # Who offers both is no client of gRPC's.
-        protocols = [HTTP1, HTTP2] if has_http2 else [HTTP1]
+        # In the order of preference.  A client that offers both may need gRPC, and so HTTP/2.
+        protocols = [HTTP2, HTTP1] if has_http2 else [HTTP1]
         super().__init__(settings, lambda: _server_context(settings, protocols))
         self.check()
         #: Returns a client's common names, where these are users.  Raises: NotAdmittedError.

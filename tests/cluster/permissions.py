@@ -105,6 +105,7 @@ RPCS = {
     "/v3lockpb.Lock/Lock": [Rpc(Needs.V3_KEYS, {"name": ELECTION, "lease": _NO_LEASE})],
     "/v3lockpb.Lock/Unlock": [Rpc(Needs.V3_KEYS, {"key": "z/9"})],
     "/grpc.health.v1.Health/Check": [Rpc(Needs.NOTHING, {})],
+    "/grpc.health.v1.Health/List": [Rpc(Needs.NOTHING, {})],
     "/grpc.health.v1.Health/Watch": [Rpc(Needs.NOTHING, {})],
     "/etcdpy.Maintenance/ApiStatus": [Rpc(Needs.NOTHING, {})],
 }

@@ -34,6 +34,7 @@ BYTES: Table = {
     "http.http2.server": "GrpcLimits.message_bytes_max",
     "http.limit_tracking": "Limits.body_bytes_max",
     "http.outgoing": "HELD_BYTES_MAX",
+    "http.stream": "QUEUED_BYTES_MAX CONNECTION_QUEUED_BYTES_MAX",
     "http.wire": "UNCHUNKED_BYTES_MAX",
     "mvcc.archiving": "HISTORY_BYTES_MAX PIECE_BYTES",
     "mvcc.catching_up": "SIZE_MAX_BYTES",

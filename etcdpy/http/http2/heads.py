@@ -59,6 +59,7 @@ class Head:
         "encoding",
         "fields",
         "has_leader",
+        "http_fields",
         "is_usual",
         "is_valid",
         "method",
@@ -81,14 +82,18 @@ class Head:
         self.is_usual = True  # the answer begins as most do
         self.begin_block = b""  # else it begins with these fields
         self.refusal: Refusal | None = None
+        self.http_fields: list[Field] | None = None  # all fields, if the request is not for gRPC
 
 
 class HeadReader:
     """Reads the heads of one connection's requests."""
 
-    __slots__ = ("_fields", "_known")
+    __slots__ = ("_fields", "_has_grpc", "_has_http", "_known")
 
-    def __init__(self) -> None:
+    def __init__(self, *, has_grpc: bool = True, has_http: bool = False) -> None:
+        """Where a connection serves both gRPC and ordinary HTTP, the content type decides."""
+        self._has_grpc = has_grpc
+        self._has_http = has_http
         self._fields = FieldReader()
         self._known: dict[bytes, Head] = {}
 
@@ -104,8 +109,10 @@ class HeadReader:
             head = Head()
             head.refusal = Refusal(b"", 0, "", FRAME_SIZE_ERROR)
             head.is_valid = False
+        elif self._has_grpc:
+            head = read_head(fields, self._has_http)
         else:
-            head = read_head(fields)
+            head = _http_head(fields)
         if reader.is_changed:
             self._known.clear()
         elif len(self._known) < _HEADS_KNOWN_MAX and len(block) <= _KNOWN_BYTES_MAX:
@@ -113,8 +120,14 @@ class HeadReader:
         return head
 
 
-def read_head(fields: list[Field]) -> Head:
-    """Return what fields say."""
+def _http_head(fields: list[Field]) -> Head:
+    head = Head()
+    head.http_fields = fields
+    return head
+
+
+def read_head(fields: list[Field], has_http: bool = False) -> Head:
+    """Return what fields say; without `has_http` a request that is not gRPC is rejected."""
     head = Head()
     content_type = b""
     for field in fields:
@@ -132,6 +145,8 @@ def read_head(fields: list[Field]) -> Head:
         elif name not in _OWN_FIELDS:
             _take_other(head, field)
     if content_type != GRPC or head.method != b"POST" or head.encoding:
+        if has_http and GRPC not in content_type:
+            return _http_head(fields)
         _judge(head, content_type)
     head.is_valid = head.refusal is None and head.encoding in (b"", GZIP)
     return head

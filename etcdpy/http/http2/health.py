@@ -1,7 +1,7 @@
 """Health: gRPC's standard service by which balancers and kubelets ask whether a server serves.
 
-Its two messages have one field each, so they are read and written here.  Like etcd's, the server
-as a whole is known by the empty name and serves from its first answer on; nothing else is known.
+Its messages have at most one field each, so they are read and written here.  As in etcd, the only
+known service is the server as a whole, under the empty name, and it is always SERVING.
 Source: grpc.health.v1, spec/v3/rpc.md section 2.
 """
 
@@ -14,6 +14,8 @@ from etcdpy.http.http2.methods import Method, RpcError
 # `status` of a HealthCheckResponse.
 _SERVING: Final = b"\x08\x01"
 _UNKNOWN: Final = b"\x08\x03"
+# `statuses` of a HealthListResponse: one map entry, from the empty name to SERVING.
+_ALL_SERVING: Final = b"\x0a\x06\x0a\x00\x12\x02" + _SERVING
 # A `service` of a HealthCheckRequest that is empty, written out.
 _EMPTY: Final = (b"", b"\x0a\x00")
 
@@ -28,6 +30,14 @@ class Check(Method):
         call.reply(_SERVING)
 
 
+class List(Method):
+    """Returns the status of every known service."""
+
+    def take(self, call: Call, message: bytes) -> None:
+        """Respond at once."""
+        call.reply(_ALL_SERVING)
+
+
 class Watch(Method):
     """Tells how a service is, and then each time that this changes, which it does not."""
 
@@ -40,4 +50,8 @@ class Watch(Method):
 
 def health_methods() -> dict[bytes, Method]:
     """Return the service's methods by their paths."""
-    return {b"/grpc.health.v1.Health/Check": Check(), b"/grpc.health.v1.Health/Watch": Watch()}
+    return {
+        b"/grpc.health.v1.Health/Check": Check(),
+        b"/grpc.health.v1.Health/List": List(),
+        b"/grpc.health.v1.Health/Watch": Watch(),
+    }

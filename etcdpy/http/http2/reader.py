@@ -13,7 +13,7 @@ from etcdpy.http.http2.deadlines import end_late
 from etcdpy.http.http2.figures import CallFigures
 from etcdpy.http.http2.frames import FRAME_BYTES_MAX, NO_STREAM, ConnectionFault, unpad
 from etcdpy.http.http2.header_blocks import OpenBlock, strip
-from etcdpy.http.http2.heads import HeadReader
+from etcdpy.http.http2.heads import Head, HeadReader
 from etcdpy.http.http2.methods import Method
 from etcdpy.http.http2.patience import SETTINGS_COST, UPDATE_BYTES_MIN, Patience
 from etcdpy.http.http2.pings import PingPolicy
@@ -58,7 +58,9 @@ class FrameReader:
         self._server = server
         self._methods = server.methods
         self._sender = sender
-        self._heads = HeadReader()
+        # As in etcd, HTTP/2 without TLS carries only gRPC.
+        has_http = sender.is_tls and server.serve_http is not None
+        self._heads = HeadReader(has_grpc=server.has_grpc, has_http=has_http)
         self._patience = Patience(server.clock)
         self._pings = PingPolicy(server.limits.ping_min_s)
         self.last = NO_STREAM  # the highest stream that the client has opened
@@ -130,6 +132,9 @@ class FrameReader:
         if not stream[3] & 1:
             raise ConnectionFault(frames.PROTOCOL_ERROR, "not a client's stream")
         self.last = stream
+        if head.http_fields is not None:
+            self._open_http(stream, flags, head)
+            return
         figures = self._server.figures.get(head.path, _NO_FIGURES)
         figures.started += 1
         call = Call(sender, stream, head, self._methods.get(head.path, _NO_METHOD), figures)
@@ -146,6 +151,16 @@ class FrameReader:
                 self._timed.append(call)
             if call.is_input_over:
                 call.end_input()
+
+    def _open_http(self, stream: bytes, flags: int, head: Head) -> None:
+        """Begin an ordinary HTTP request."""
+        sender, serve = self._sender, self._server.serve_http
+        assert serve is not None
+        if self._is_full():
+            sender.put(frames.reset(stream, frames.REFUSED_STREAM))
+        else:
+            sender.taken_count += 1
+            serve(sender, stream, head, flags & frames.END_STREAM != 0)
 
     def _is_full(self) -> bool:
         """Tell whether no more calls are taken; who makes one can make it again elsewhere."""

@@ -119,10 +119,14 @@ class Sender:
 
     @property
     def owes_answer(self) -> bool:
-        """Whether a client has sent all of a call that is not answered, or may have."""
+        """Whether a client has sent all of a call that is not answered, or may have.
+
+        An ordinary HTTP request counts from its head on, as it does over HTTP/1.
+        """
         calls = self.calls.values()
         return self.has_rest or any(
-            call.is_input_over and not call.method.is_endless for call in calls
+            (call.is_input_over and not call.method.is_endless) or call.head.http_fields is not None
+            for call in calls
         )
 
     def write_gathered(self) -> None:

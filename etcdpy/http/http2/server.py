@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Final, Protocol
 from etcdpy.http.busy_wait import BusyWait
 from etcdpy.http.http2.deadlines import Deadlines
 from etcdpy.http.http2.figures import CallFigures
+from etcdpy.http.http2.heads import Head
 from etcdpy.http.http2.methods import Method
 from etcdpy.http.http2.sender import Sender
 from etcdpy.http.limit_tracking import Limit, Limits, Reached
@@ -76,30 +77,44 @@ class GrpcServer:
     __slots__ = (
         "_connections",
         "_due",
+        "_grpc_received_bytes",
+        "_grpc_sent_bytes",
         "_is_look_due",
         "_is_part_look_due",
         "busy_wait",
         "clock",
         "deadlines",
         "figures",
+        "has_grpc",
+        "http_received_bytes",
+        "http_sent_bytes",
         "limits",
         "loop",
         "methods",
         "owner",
         "received_bytes",
         "sent_bytes",
+        "serve_http",
         "soon",
     )
 
     def __init__(
         self,
         owner: Owner,
-        grpc: Grpc,
+        grpc: Grpc | None,
         loop: asyncio.AbstractEventLoop,
         busy_wait: BusyWait,
         *,
         clock: Callable[[], float] = monotonic,
+        serve_http: Callable[[Sender, bytes, Head, bool], None] | None = None,
     ) -> None:
+        """`serve_http` gets the requests that are not gRPC, and without `grpc` all of them.
+
+        It is called with the stream's number, its head, and whether the request ends there.
+        """
+        self.has_grpc = grpc is not None
+        grpc = grpc or Grpc({})
+        self.serve_http = serve_http
         self.owner = owner
         self.methods = grpc.methods
         self.loop = loop
@@ -113,6 +128,10 @@ class GrpcServer:
         }
         self.received_bytes = 0
         self.sent_bytes = 0
+        self.http_received_bytes = 0  # the part of these two that is not gRPC
+        self.http_sent_bytes = 0
+        self._grpc_received_bytes = 0  # as last reported
+        self._grpc_sent_bytes = 0
         self.clock = clock
         self.deadlines = Deadlines(loop.call_later, clock)
         self._connections: set[Connection] = set()
@@ -130,6 +149,18 @@ class GrpcServer:
         """Take note that a connection has ended."""
         self._connections.discard(connection)
         self.owner.connection_lost(connection)
+
+    def count_grpc_received_bytes(self) -> int:
+        """Return the bytes received, less the bodies of ordinary HTTP requests."""
+        # The two terms are counted at different moments, and a counter must never decrease.
+        size = self.received_bytes - self.http_received_bytes
+        self._grpc_received_bytes = max(self._grpc_received_bytes, size)
+        return self._grpc_received_bytes
+
+    def count_grpc_sent_bytes(self) -> int:
+        """Return the bytes sent, less ordinary HTTP responses."""
+        self._grpc_sent_bytes = max(self._grpc_sent_bytes, self.sent_bytes - self.http_sent_bytes)
+        return self._grpc_sent_bytes
 
     def flush_soon(self, sender: Sender) -> None:
         """Have a sender flushed at the end of the loop's turn, in a row with all others.

@@ -79,12 +79,12 @@ def grpc_metrics(find: Callable[[S], GrpcServer | None]) -> tuple[Metric[S], ...
         counter(
             "etcd_network_client_grpc_received_bytes_total",
             "The total number of bytes received from grpc clients.",
-            lambda source: server.received_bytes if (server := find(source)) else 0,
+            lambda source: server.count_grpc_received_bytes() if (server := find(source)) else 0,
         ),
         counter(
             "etcd_network_client_grpc_sent_bytes_total",
             "The total number of bytes sent to grpc clients.",
-            lambda source: server.sent_bytes if (server := find(source)) else 0,
+            lambda source: server.count_grpc_sent_bytes() if (server := find(source)) else 0,
         ),
         replace(durations, is_extensive=True),
     )

@@ -11,6 +11,7 @@ from typing import NamedTuple
 from urllib.parse import quote_from_bytes
 
 from etcdpy.http.exchange import Exchange
+from etcdpy.http.wire import Framing
 from etcdpy.proxy.v2.answers import AnswerHead
 from etcdpy.proxy.v2.failover import Endpoint, Members
 from etcdpy.proxy.v2.headers import Outgoing, answer_head
@@ -66,11 +67,11 @@ class Admission:
         self.connection = connection
         self.at_s = at_s
         self._answer = answer
-        self._heads: dict[tuple[int, bool, bytes], bytes] = {}
+        self._heads: dict[tuple[int, Framing, bytes], bytes] = {}
 
     def head_for(self, exchange: Exchange, index: int) -> bytes:
         """Return the head of an answer that shows `index`; the same ones are made once."""
-        key = (index, exchange.framing.is_keep_alive, exchange.cors)
+        key = (index, exchange.framing, exchange.cors)
         head = self._heads.get(key)
         if head is None:
             shown = tuple(

@@ -37,11 +37,13 @@ class ClientWatch:
 
     def tell(self, events: Sequence[Told]) -> None:
         """Send events; the only one of a watch that is no stream ends the answer."""
+        is_chunked = not self._exchange.framing.is_http10
         if self.is_stream:
-            self._exchange.write(b"".join(event.chunk for event in events))
+            parts = [event.chunk if is_chunked else event.body for event in events]
+            self._exchange.write(b"".join(parts))
             return
         self.is_gone = True
-        self._exchange.write(events[0].last)
+        self._exchange.write(events[0].last if is_chunked else events[0].body)
         self._exchange.finish(is_kept=self._exchange.framing.is_keep_alive)
 
     def cut(self) -> None:

@@ -21,10 +21,11 @@ HISTORY_BYTES_MAX = 256 * 1024
 class Told:
     """One event as it stands in a body, made once for all watchers."""
 
-    __slots__ = ("chunk", "index", "last")
+    __slots__ = ("body", "chunk", "index", "last")
 
     def __init__(self, index: int, body: bytes) -> None:
         self.index = index
+        self.body = body  # for HTTP/2, which has no chunks
         self.chunk = wire.chunk(body)
         self.last = self.chunk + wire.LAST_CHUNK  # where the body ends with it
 

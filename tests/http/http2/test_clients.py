@@ -166,9 +166,15 @@ def test_tls_with_the_clients_certificate(tmp_path: Path, pair: Pair) -> None:
 
 @pytest.mark.parametrize(
     ("offered", "agreed"),
-    [(["h2", "http/1.1"], "http/1.1"), (["h2"], "h2"), (["http/1.1"], "http/1.1"), ([], None)],
+    [
+        (["h2", "http/1.1"], "h2"),
+        (["http/1.1", "h2"], "h2"),
+        (["h2"], "h2"),
+        (["http/1.1"], "http/1.1"),
+        ([], None),
+    ],
 )
-def test_http_1_is_preferred_where_a_client_offers_both(
+def test_http_2_is_preferred_where_a_client_offers_both(
     pair: Pair, offered: list[str], agreed: str | None
 ) -> None:
     context = ssl.create_default_context()

@@ -1,0 +1,184 @@
+"""HttpStream: presents one HTTP/2 stream to handlers as a connection with a single request.
+
+Handlers are the same for both versions of HTTP.  On a stream they get the framing of HTTP/1.0: they
+write a head and then the plain body, which ends with the exchange.  The head becomes a header
+block, and the body DATA frames.  A reset looks like a closed connection to the handler, and an
+exhausted flow-control window like a full socket buffer.
+Source: RFC 9113 section 8.
+"""
+
+import asyncio
+from typing import TYPE_CHECKING, Final
+
+from etcdpy.http import wire
+from etcdpy.http.acceptor import Arrival, host_of
+from etcdpy.http.exchange import Exchange
+from etcdpy.http.heads import Head, HeadReader
+from etcdpy.http.http2 import frames
+from etcdpy.http.http2.calls import Call
+from etcdpy.http.http2.http_call import HttpCall
+from etcdpy.http.http2.methods import Method
+from etcdpy.http.http2.translation import encode_response, format_request
+from etcdpy.http.limit_tracking import Limit
+from etcdpy.http.wire import Framing
+
+if TYPE_CHECKING:
+    from etcdpy.http.server import Server
+
+#: A handler is paused when more of its response is queued; asyncio's limit for a socket.
+QUEUED_BYTES_MAX: Final = 64 * 1024
+#: When a connection has more queued on all streams together, any queued byte pauses a handler.
+CONNECTION_QUEUED_BYTES_MAX: Final = 4 * 1024 * 1024
+
+_FRAMING: Final = Framing(is_head=False, is_http10=True, is_keep_alive=False)
+_HEAD_FRAMING: Final = Framing(is_head=True, is_http10=True, is_keep_alive=False)
+
+
+class HttpStream:
+    """The counterpart of `connection.Connection` for one request over HTTP/2."""
+
+    __slots__ = (
+        "_call",
+        "_exchange",
+        "_has_response_body",
+        "_is_head_sent",
+        "arrival",
+        "is_half_closed",
+        "is_writing_paused",
+        "server",
+    )
+
+    def __init__(self, server: "Server", call: HttpCall) -> None:
+        self.server = server
+        self._call = call
+        self._exchange: Exchange | None = None
+        self._is_head_sent = False
+        self._has_response_body = True
+        self.arrival = Arrival(call.sender.is_tls, True, call.certificate_names)
+        self.is_half_closed = False  # always: a client that leaves resets the stream
+        self.is_writing_paused = False
+        call.state = self
+
+    @property
+    def transport(self) -> asyncio.Transport | None:
+        """The transport that all streams share: for its addresses only, never to be written to."""
+        return self._call.sender.transport
+
+    @property
+    def client_host(self) -> str:
+        """The address that the request comes from, empty for a unix socket."""
+        transport = self.transport
+        return "" if transport is None else host_of(transport.get_extra_info("peername"))
+
+    def start(self, heads: HeadReader) -> None:
+        """Validate the request and pass it to the server."""
+        call = self._call
+        fields = call.head.http_fields
+        assert fields is not None
+        text = format_request(fields, has_body=not call.is_input_over)
+        if text is None:
+            call.reset(frames.PROTOCOL_ERROR)
+            return
+        if len(text) > self.server.limits.head_bytes_max:
+            self.server.reached[Limit.HEAD_BYTES] += 1
+            self.refuse(wire.refusal(431))
+            return
+        head = heads.read(text, is_first=False)
+        if isinstance(head, bytes):
+            self.refuse(head)
+        elif call.is_input_over and head.fields.body_size:
+            call.reset(frames.PROTOCOL_ERROR)
+        else:
+            self._serve(head)
+
+    def _serve(self, head: Head) -> None:
+        body = None
+        if not self._call.is_input_over:
+            is_asked_for = head.fields.headers.get("Expect", "").lower() == "100-continue"
+            body = self._call.open_body(head.fields.body_size, is_asked_for=is_asked_for)
+        self._has_response_body = head.method != "HEAD"
+        framing = _FRAMING if self._has_response_body else _HEAD_FRAMING
+        self._exchange = exchange = Exchange(self, head, framing, b"", body)
+        self.server.serving_count += 1
+        self.server.serve(exchange)
+
+    # What exchanges call
+
+    def write(self, data: bytes) -> None:
+        """Send bytes of the response.  A head must not be split between two calls."""
+        call = self._call
+        if data and not self._is_head_sent:
+            head, _, data = data.partition(b"\r\n\r\n")
+            self._is_head_sent = not wire.CONTINUE.startswith(head)
+            call.send_head(encode_response(head))
+        if self._has_response_body:
+            call.send_body(data)
+        is_crowded = call.sender.kept_bytes > CONNECTION_QUEUED_BYTES_MAX
+        if call.waiting_bytes > (0 if is_crowded else QUEUED_BYTES_MAX):
+            self._pause()
+
+    def answer_soon(self, exchange: Exchange, data: bytes) -> None:
+        """Send a whole response, and end its exchange."""
+        exchange.write(data)
+        exchange.finish(is_kept=True)
+
+    def exchange_done(self, exchange: Exchange, is_kept: bool) -> None:
+        """End the stream after the response; the connection stays open in any case."""
+        self._exchange = None
+        self.server.serving_count -= 1
+        self._call.finish()
+
+    def refuse(self, words: bytes) -> None:
+        """Send the error response to an invalid request, and end the stream."""
+        self.leave_exchange()
+        self.write(words)
+        self._call.finish()
+
+    def cut(self) -> None:
+        """Reset the stream, so that the client does not take half a response for all of it."""
+        self._call.reset(frames.INTERNAL_ERROR)
+
+    def read_on(self) -> None:
+        """Do nothing: no request waits behind this one."""
+
+    def _pause(self) -> None:
+        if not self.is_writing_paused:
+            self.is_writing_paused = True
+            if self._exchange is not None and self._exchange.holder is not None:
+                self._exchange.holder.pause()
+
+    # What the call reports
+
+    def resume_writing(self) -> None:
+        """Resume the handler because all of the queued response has been sent."""
+        if self.is_writing_paused:
+            self.is_writing_paused = False
+            if self._exchange is not None and self._exchange.holder is not None:
+                self._exchange.holder.resume()
+
+    def leave_exchange(self) -> None:
+        """Notify the handler that no client reads its response any more."""
+        exchange, self._exchange = self._exchange, None
+        if exchange is None:
+            return
+        self.server.serving_count -= 1
+        exchange.is_done = True
+        holder, exchange.holder = exchange.holder, None
+        if holder is not None:
+            holder.leave()
+
+
+class StreamEvents(Method):
+    """Passes the events of an `HttpCall` to its `HttpStream`."""
+
+    def resume(self, call: Call) -> None:
+        """Resume the handler."""
+        stream = call.state
+        if isinstance(stream, HttpStream):
+            stream.resume_writing()
+
+    def cut(self, call: Call) -> None:
+        """Cancel the handler."""
+        stream = call.state
+        if isinstance(stream, HttpStream):
+            stream.leave_exchange()
