@@ -104,6 +104,36 @@ class AlarmsAnswer(Answer):
     )
 
 
+class DowngradeRequest(Message):
+    """A request to validate (0), enable (1) or cancel (2) a downgrade."""
+
+    fields = (
+        (1, "action", INT),
+        (2, "version", TEXT),
+    )
+
+
+class DowngradeResponse(Answer):
+    """The current version of the cluster."""
+
+    version: str = ""
+    fields = (
+        (1, "header", Header),
+        (2, "version", TEXT),
+    )
+
+
+class DowngradeInfo(Message):
+    """Whether a downgrade is in progress, and to which version."""
+
+    enabled: bool = False
+    targetVersion: str = ""
+    fields = (
+        (1, "enabled", BOOL),
+        (2, "targetVersion", TEXT),
+    )
+
+
 class StatusAnswer(Answer):
     """How a member is."""
 
@@ -116,6 +146,9 @@ class StatusAnswer(Answer):
     errors: Sequence[str] = ()
     dbSizeInUse: int = 0
     isLearner: bool = False
+    storageVersion: str = ""  # this field and the next two are sent from etcd 3.6 on
+    dbSizeQuota: int = 0
+    downgradeInfo: DowngradeInfo = DowngradeInfo()
     fields = (
         (1, "header", Header),
         (2, "version", TEXT),
@@ -127,6 +160,9 @@ class StatusAnswer(Answer):
         (8, "errors", (TEXT,)),
         (9, "dbSizeInUse", INT),
         (10, "isLearner", BOOL),
+        (11, "storageVersion", TEXT),
+        (12, "dbSizeQuota", INT),
+        (13, "downgradeInfo", DowngradeInfo),
     )
 
 
@@ -141,10 +177,12 @@ class HashAnswer(Answer):
 
     hash: int = 0
     compact_revision: int = 0
+    hash_revision: int = 0  # sent from etcd 3.6 on
     fields = (
         (1, "header", Header),
         (2, "hash", UINT),
         (3, "compact_revision", INT),
+        (4, "hash_revision", INT),
     )
 
 

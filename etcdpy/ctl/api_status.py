@@ -56,6 +56,11 @@ def warn_of_omitted_v2_data(client: Client) -> None:
         )
 
 
+def is_etcdpy(client: Client) -> bool:
+    """Return whether the server is etcdpy, which alone serves the status call."""
+    return client.transport.call(API_STATUS_PATH, b"", timeout_s=_TIMEOUT_S).status.is_ok
+
+
 def _fetch(client: Client) -> ApiStatusResponse:
     """Return the server's state, with every field false if it does not report one."""
     response = client.transport.call(API_STATUS_PATH, b"", timeout_s=_TIMEOUT_S)

@@ -17,12 +17,18 @@ HELP: Final = Flag("help", False, "show this help", "h")
 CONTEXT: Final = Flag("context", "", "cluster of the file etcdctl/contexts.yml")
 
 GLOBAL_FLAGS: Final = (
+    Flag("auth-jwt-token", "", "JWT to authenticate with, instead of --user and --password"),
     Flag("cacert", "", "file of the authorities that servers' certificates are checked with"),
     Flag("cert", "", "file of our certificate"),
     Flag("command-timeout", 5 * NS_PER_S, "how long a short command may take", is_duration=True),
     CONTEXT,
     Flag("debug", False, "show all settings"),
-    Flag("dial-timeout", 2 * NS_PER_S, "how long one try to connect may take", is_duration=True),
+    Flag(
+        "dial-timeout",
+        2 * NS_PER_S,
+        "time limit of one connection attempt; 0 means 20s",
+        is_duration=True,
+    ),
     Flag("discovery-srv", "", "domain whose SRV records name the endpoints", "d"),
     Flag("discovery-srv-name", "", "what those records' service name ends in"),
     Flag("endpoints", ("127.0.0.1:2379",), "servers, separated by commas"),
@@ -32,10 +38,20 @@ GLOBAL_FLAGS: Final = (
     Flag("insecure-skip-tls-verify", False, "believe any certificate; for tests only"),
     Flag("insecure-transport", True, "no TLS where an endpoint does not say"),
     Flag(
-        "keepalive-time", 2 * NS_PER_S, "how often an idle connection is checked", is_duration=True
+        "keepalive-time",
+        2 * NS_PER_S,
+        "ping a silent server after this time (at least 10s); 0 disables pings",
+        is_duration=True,
     ),
-    Flag("keepalive-timeout", 6 * NS_PER_S, "how long such a check may take", is_duration=True),
+    Flag(
+        "keepalive-timeout",
+        6 * NS_PER_S,
+        "switch endpoints if a ping gets no response within this time",
+        is_duration=True,
+    ),
     Flag("key", "", "file of our certificate's key"),
+    Flag("max-recv-bytes", 0, "largest response to accept, in bytes; 0 means 2 GiB - 1"),
+    Flag("max-request-bytes", 0, "largest request to send, in bytes; 0 means 2 MiB"),
     Flag("password", "", "the user's password; --user is then the name alone"),
     Flag("user", "", "name:password; asks for a password that is not given"),
     Flag(
@@ -50,6 +66,9 @@ GLOBAL_FLAGS: Final = (
 _PREFIX: Final = Flag("prefix", False, "all keys that begin with the given one")
 _FROM_KEY: Final = Flag("from-key", False, "the given key and all that sort behind it")
 _PREV_KV: Final = Flag("prev-kv", False, "show what was there before")
+_CONSISTENCY: Final = Flag(
+    "consistency", "l", "l(inearizable), or s(erializable): what this member has"
+)
 _RANGE: Final = "[options] <key> [range_end]"
 _ASKING: Final = Flag("interactive", True, "ask for the password; else it is read from stdin")
 _PEER_URLS: Final = Flag("peer-urls", "", "URLs for the other members, separated by commas")
@@ -62,16 +81,21 @@ _COMPLETION_FLAGS: Final = (Flag("no-descriptions", False, "names alone"),)
 
 COMMANDS: Final = (
     Command("get", _RANGE, "Show keys and their values", "keys.get", (
-        Flag("consistency", "l", "l(inearizable), or s(erializable): what this member has"),
+        _CONSISTENCY,
         Flag("count-only", False, "only how many there are"),
         _FROM_KEY,
         Flag("keys-only", False, "no values"),
         Flag("limit", 0, "as many at most"),
+        Flag("max-create-rev", 0, "only keys created at or before this revision"),
+        Flag("max-mod-rev", 0, "only keys last modified at or before this revision"),
+        Flag("min-create-rev", 0, "only keys created at or after this revision"),
+        Flag("min-mod-rev", 0, "only keys last modified at or after this revision"),
         Flag("order", "", "ASCEND or DESCEND"),
         _PREFIX,
         Flag("print-value-only", False, "values alone, in the simple format"),
         Flag("rev", 0, "as they were at this revision"),
         Flag("sort-by", "", "CREATE, KEY, MODIFY, VALUE or VERSION"),
+        Flag("stream", False, "read the keys with RangeStream, which needs the API of etcd 3.7"),
         *GET_FLAGS,
     )),
     Command("put", "[options] <key> <value>", "Store a value; without one, all of stdin",
@@ -103,6 +127,12 @@ COMMANDS: Final = (
         Flag("cluster", False, "all members of the cluster"),
         Flag("data-dir", "", "a data directory that no server uses"),
     )),
+    Command("downgrade", "<subcommand>", "Downgrade an etcd cluster; does not apply to etcdpy"),
+    Command("downgrade cancel", "", "Cancel the downgrade in progress", "downgrade.downgrade"),
+    Command("downgrade enable", "<TARGET_VERSION>", "Start a downgrade of an etcd cluster",
+            "downgrade.downgrade"),
+    Command("downgrade validate", "<TARGET_VERSION>",
+            "Check whether an etcd cluster can be downgraded to a version", "downgrade.downgrade"),
     Command("endpoint", "<subcommand>", "Servers, one by one", shared_flags=(
         Flag("cluster", False, "all members of the cluster"),
     )),
@@ -138,7 +168,7 @@ COMMANDS: Final = (
         Flag("learner", False, "one that does not vote yet"),
         _PEER_URLS,
     )),
-    Command("member list", "", "Show all members", "member.list_members"),
+    Command("member list", "", "Show all members", "member.list_members", (_CONSISTENCY,)),
     Command("member promote", "<member-id>", "Let a learner vote", "member.promote"),
     Command("member remove", "<member-id>", "Remove a member", "member.remove"),
     Command("member update", "<member-id> [options]", "Give a member other URLs", "member.update", (
@@ -152,7 +182,7 @@ COMMANDS: Final = (
         Flag("initial-advertise-peer-urls", "http://localhost:2380", "its URLs for others"),
         Flag("initial-cluster", "default=http://localhost:2380", "all members that begin so"),
         Flag("initial-cluster-token", "etcd-cluster", "what makes the cluster another one"),
-        Flag("initial-memory-map-size", 0, "taken, and of no effect"),
+        Flag("initial-memory-map-size", 0, "has no effect: etcdpy does not map its data"),
         Flag("mark-compacted", False, "what is older than the raise counts as compacted"),
         Flag("name", "default", "the member's name"),
         Flag("skip-hash-check", False, "take a file without a hash"),
@@ -169,6 +199,7 @@ COMMANDS: Final = (
         Flag("dest-password", "", "as --password"),
         Flag("dest-prefix", "", "what --prefix becomes there"),
         Flag("dest-user", "", "as --user"),
+        Flag("max-txn-ops", 128, "maximum number of operations in one destination transaction"),
         Flag("no-dest-prefix", False, "leave the prefix out there"),
         Flag("prefix", "", "keys that begin so"),
         *STATE_FLAGS,
@@ -227,6 +258,7 @@ COMMANDS: Final = (
     Command("completion words", "-- [words]", "What may follow words, for these scripts",
             "candidates.show", _COMPLETION_FLAGS),
     Command("completion zsh", "", "For zsh", "completion.write", _COMPLETION_FLAGS),
+    Command("options", "", "Show the global flags", "help.show_options"),
     *BROWSING,
     *EDITING,
     Command("help", "[command]", "Show the help of a command", "help.help_on"),

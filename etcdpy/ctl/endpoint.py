@@ -183,6 +183,13 @@ def _status_fields(found: list[tuple[str, StatusAnswer]]) -> Lines:
         yield b'"RaftAppliedIndex" : %d' % answer.raftAppliedIndex
         yield f'"Errors" : [{" ".join(map(go_quote, answer.errors))}]'.encode()
         yield f'"Endpoint" : {go_quote(endpoint)}'.encode()
+        if answer.storageVersion:  # etcd 3.6 or later; last, so that the lines above stay in place
+            downgrade = answer.downgradeInfo
+            yield f'"StorageVersion" : {go_quote(answer.storageVersion)}'.encode()
+            yield b'"DBSizeInUse" : %d' % answer.dbSizeInUse
+            yield b'"DBSizeQuota" : %d' % answer.dbSizeQuota
+            yield f'"DowngradeTargetVersion" : {go_quote(downgrade.targetVersion)}'.encode()
+            yield b'"DowngradeEnabled" : ' + to_json(downgrade.enabled)
         yield b""
 
 
@@ -217,4 +224,6 @@ def _hash_fields(found: list[tuple[str, HashAnswer]]) -> Lines:
         yield from header_fields(answer.header)
         yield f'"Endpoint" : {go_quote(endpoint)}'.encode()
         yield b'"Hash" : %d' % answer.hash
+        if answer.hash_revision:
+            yield b'"HashRevision" : %d' % answer.hash_revision
         yield b""

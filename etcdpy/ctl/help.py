@@ -40,6 +40,13 @@ def help_on(call: Invocation) -> None:
     show(command)
 
 
+def show_options(call: Invocation) -> None:
+    """Print the flags that every command accepts."""
+    call.take(0, 0, "options command does not accept any arguments")
+    flags = [flag for flag in GLOBAL_FLAGS if flag is not HELP]
+    print("The following options can be passed to any command:\n", *_flag_lines(flags), sep="\n")
+
+
 def usage(command: Command) -> str:
     """Return the short help that stands beside an error."""
     own = "\n".join(_flag_lines(_own_flags(command)))

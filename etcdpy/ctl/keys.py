@@ -11,7 +11,6 @@ from typing import Final
 
 from etcdpy.base.gotext import go_quote
 from etcdpy.base.strconv import parse_int
-from etcdpy.ctl.connection import Client
 from etcdpy.ctl.errors import BAD_FEATURE, ArgumentsError, CtlError
 from etcdpy.ctl.flags import Options
 from etcdpy.ctl.formats import Lines, Output, header_fields, pair_fields, readable_lines
@@ -35,6 +34,8 @@ _TARGETS: Final = {
     "VERSION": requests.BY_VERSION,
 }
 _ALL_FROM: Final = b"\0"
+#: Output formats that can print a range part by part.
+_INCREMENTAL: Final = ("simple", "jsonl", "k8s")
 #: The exit code of `get --must-exist` for what is not there.
 NOT_FOUND: Final = 6
 
@@ -55,8 +56,9 @@ def get(call: Invocation) -> None:
         raise ArgumentsError("tree is only for keys in their order")
     has_keys = False
     show = _display(call, request)
-    for answer in _answers(call.client, request, output):
-        has_keys = has_keys or answer.count > 0
+    for answer in _answers(call, request):
+        # The count is that of the whole range, whatever the revision filters have left of it.
+        has_keys = has_keys or bool(answer.count if request.count_only else answer.kvs)
         show(answer)
     if not has_keys and sys.stdout.isatty() and sys.stderr.isatty():
         import_module("etcdpy.ctl.older").look_for(call, call.arguments[0])
@@ -64,11 +66,29 @@ def get(call: Invocation) -> None:
         raise CtlError(f"there is no key {go_quote(call.arguments[0])}", NOT_FOUND)
 
 
-def _answers(client: Client, request: RangeRequest, output: Output) -> Iterable[RangeAnswer]:
+def _answers(call: Invocation, request: RangeRequest) -> Iterable[RangeAnswer]:
     """Return pages where keys can be shown so, else one answer with all.  Raises: CallError."""
-    if output.form in ("simple", "jsonl", "k8s") and _is_by_key(request):
-        return pages(client, request, is_for_json=output.form == "jsonl")
-    return [ask(client, request)]
+    options, form = call.options, call.output.form
+    # A tree looks beyond the end of a page with a plain Range, which would find other keys.
+    is_whole = form not in _INCREMENTAL or (
+        options.is_on("tree") and (options.is_on("stream") or _has_filter(request))
+    )
+    if options.is_on("stream"):
+        range_stream = import_module("etcdpy.ctl.range_stream")
+        parts: Iterable[RangeAnswer] = range_stream.parts(call, request)
+        return [range_stream.merge(parts)] if is_whole else parts
+    if is_whole or not _is_by_key(request):
+        return [ask(call.client, request)]
+    return pages(call.client, request, is_for_json=form == "jsonl")
+
+
+def _has_filter(request: RangeRequest) -> bool:
+    return bool(
+        request.min_mod_revision
+        or request.max_mod_revision
+        or request.min_create_revision
+        or request.max_create_revision
+    )
 
 
 def _is_by_key(request: RangeRequest) -> bool:
@@ -160,15 +180,12 @@ def range_request(arguments: list[str], options: Options) -> RangeRequest:
         )
     key, end = interval(arguments, options)
     request = RangeRequest(key, end)
-    consistency = options.text("consistency")
-    if consistency not in ("l", "s"):
-        raise CtlError(f"unknown consistency flag {go_quote(consistency)}", BAD_FEATURE)
+    request.serializable = is_serializable(options)
     order, target = options.text("order").upper(), options.text("sort-by").upper()
     if order not in _ORDERS:
         raise CtlError(f"bad sort order {options.text('order')}", BAD_FEATURE)
     if target not in _TARGETS:
         raise CtlError(f"bad sort target {options.text('sort-by')}", BAD_FEATURE)
-    request.serializable = consistency == "s"
     request.sort_order = _ORDERS[order]
     request.sort_target = _TARGETS[target]
     if target and not order:
@@ -177,7 +194,26 @@ def range_request(arguments: list[str], options: Options) -> RangeRequest:
     request.revision = max(0, options.number("rev"))
     request.keys_only = options.is_on("keys-only")
     request.count_only = options.is_on("count-only")
+    request.min_mod_revision, request.max_mod_revision = _revision_filter(options, "mod")
+    request.min_create_revision, request.max_create_revision = _revision_filter(options, "create")
     return request
+
+
+def is_serializable(options: Options) -> bool:
+    """Return whether `--consistency` allows a stale read.  Raises: CtlError."""
+    consistency = options.text("consistency")
+    if consistency not in ("l", "s"):
+        raise CtlError(f"unknown consistency flag {go_quote(consistency)}", BAD_FEATURE)
+    return consistency == "s"
+
+
+def _revision_filter(options: Options, kind: str) -> tuple[int, int]:
+    """Return the lowest and the highest revision of a filter, 0 for none.  Raises: CtlError."""
+    low, high = (max(0, options.number(f"{end}-{kind}-rev")) for end in ("min", "max"))
+    if high and low > high:
+        text = f"--min-{kind}-rev={low} is greater than --max-{kind}-rev={high}"
+        raise CtlError(text, BAD_FEATURE)
+    return low, high
 
 
 def put_request(arguments: list[str], options: Options, read: Callable[[], bytes]) -> PutRequest:

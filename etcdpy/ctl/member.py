@@ -22,6 +22,7 @@ from etcdpy.ctl.admin_messages import (
 from etcdpy.ctl.errors import ArgumentsError, CallError, CtlError
 from etcdpy.ctl.formats import Lines, header_fields, table, to_json
 from etcdpy.ctl.invocation import Invocation
+from etcdpy.ctl.keys import is_serializable
 from etcdpy.ctl.messages import Answer, Message
 
 _COLUMNS: Final = ("ID", "STATUS", "NAME", "PEER ADDRS", "CLIENT ADDRS", "IS LEARNER")
@@ -29,7 +30,8 @@ _COLUMNS: Final = ("ID", "STATUS", "NAME", "PEER ADDRS", "CLIENT ADDRS", "IS LEA
 
 def list_members(call: Invocation) -> None:
     """Show all members."""
-    answer = call.client.call("Cluster/MemberList", MemberList(linearizable=True), MembersAnswer)
+    request = MemberList(linearizable=not is_serializable(call.options))
+    answer = call.client.call("Cluster/MemberList", request, MembersAnswer)
     rows = [_row(member) for member in answer.members]
     json = _with_hex_ids(answer) if call.output.is_hex else None
     call.output.show(

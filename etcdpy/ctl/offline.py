@@ -2,8 +2,11 @@
 
 backup   a copy, which a member starts from as from the directory itself
 defrag   nothing: there is no database file that could have holes
+migrate  nothing: the data format does not depend on the etcd version
 """
 
+import re
+import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from os.path import join, normpath
@@ -11,15 +14,20 @@ from pathlib import Path
 from typing import Final
 
 from etcdpy.base.errors import ConfigError, FatalError
-from etcdpy.ctl.errors import CtlError
+from etcdpy.base.gotext import go_quote
+from etcdpy.ctl.errors import ArgumentsError, CtlError
+from etcdpy.ctl.flags import Options
+from etcdpy.ctl.locking import attempts
 from etcdpy.store.datadir import (
     FORMAT_NAME,
     SNAPSHOTS_NAME,
     WAL_NAME,
     DataDir,
+    DataDirInUseError,
     make_dirs,
     mark_incomplete,
 )
+from etcdpy.store.etcd_files import find_member_file
 from etcdpy.store.files import Files, OsFiles, attempt, opened, read_whole, write_whole
 from etcdpy.store.segments import SEGMENT_SUFFIX
 from etcdpy.store.snapshots import RECEIVED_SUFFIX
@@ -29,7 +37,18 @@ from etcdpy.store.snapshots import SUFFIX as SNAPSHOT_SUFFIX
 _PIECE_BYTES: Final = 1 << 20
 
 
-def copy(data_dir: str, wal_dir: str, backup_dir: str, backup_wal_dir: str) -> None:
+def backup(options: Options, timeout_s: float | None = 0.0) -> None:
+    """Run the `backup` command of etcdutl or of the v2 API.  Raises: CtlError."""
+    if options.given.get("with-v3") is False:
+        text = "--with-v3=false has no effect: both APIs share one log, so v3 data is copied too"
+        print(f"Warning: {text}.", file=sys.stderr)
+    source = options.text("data-dir"), options.text("wal-dir")
+    copy(*source, options.text("backup-dir"), options.text("backup-wal-dir"), timeout_s)
+
+
+def copy(
+    data_dir: str, wal_dir: str, backup_dir: str, backup_wal_dir: str, timeout_s: float | None = 0.0
+) -> None:
     """Copy a data directory; `wal_dir` and `backup_wal_dir` are empty if the log lies in them.
 
     Raises: CtlError.
@@ -37,7 +56,7 @@ def copy(data_dir: str, wal_dir: str, backup_dir: str, backup_wal_dir: str) -> N
     if not data_dir or not backup_dir:
         raise CtlError("backup needs --data-dir and --backup-dir")
     target = Path(backup_dir)
-    with _stopped(data_dir, wal_dir) as found:
+    with stopped(data_dir, wal_dir, timeout_s) as found:
         if target.exists() and any(target.iterdir()):
             raise CtlError(f"{target} is not empty")
         copy_store(found, normpath(backup_dir), normpath(backup_wal_dir or target / WAL_NAME))
@@ -60,25 +79,62 @@ def copy_store(source: DataDir, path: str, wal_path: str) -> None:
         write_whole(files, join(path, FORMAT_NAME), content)
 
 
-def defragment(data_dir: str) -> None:
+def defragment(data_dir: str, timeout_s: float | None = 0.0) -> None:
     """Say that there is nothing to win.  Raises: CtlError."""
-    with _stopped(data_dir):
+    with stopped(data_dir, "", timeout_s):
         print(f"Nothing to defragment in {data_dir}: what was compacted is not written again")
 
 
+def migrate(data_dir: str, target_version: str, *, is_forced: bool) -> None:
+    """Explain why a data directory cannot be migrated.  Raises: CtlError, always."""
+    if not re.fullmatch(r"[0-9]+\.[0-9]+", target_version):
+        shown = go_quote(target_version)
+        raise ArgumentsError(f'wrong target version format, expected "X.Y", got {shown}')
+    _require_etcdpy(data_dir)
+    raise CtlError(
+        f"migrate does not apply to {data_dir}{', even with --force' if is_forced else ''}: the"
+        " data format of etcdpy does not depend on the etcd version. Nothing was changed.\n"
+        "A newer release of etcdpy upgrades the directory by itself.\n"
+        f"To move to etcd {target_version}, run `etcdctl snapshot save` and restore the file with"
+        " the `etcdutl snapshot restore` of that release."
+    )
+
+
 @contextmanager
-def _stopped(path: str, wal_path: str = "") -> Iterator[DataDir]:
-    """Have a data directory that no member uses meanwhile.  Raises: CtlError."""
-    if not Path(path, FORMAT_NAME).is_file():
-        raise CtlError(f"{path} is no data directory of etcdpy")
+def stopped(path: str, wal_path: str, timeout_s: float | None) -> Iterator[DataDir]:
+    """Lock a data directory, waiting up to `timeout_s` for its member to stop; None is no limit.
+
+    Raises: CtlError.
+    """
+    _require_etcdpy(path)
     try:
-        found = DataDir.open(OsFiles(), path, wal_path)
+        found = _open(path, wal_path, timeout_s)
         try:
             yield found
         finally:
             found.close()
     except (ConfigError, FatalError) as error:
         raise CtlError(str(error)) from error
+
+
+def _require_etcdpy(path: str) -> None:
+    """Raise CtlError unless `path` is a data directory of etcdpy."""
+    if Path(path, FORMAT_NAME).is_file():
+        return
+    text = f"{path} is no data directory of etcdpy"
+    if Path(path).is_dir() and find_member_file(OsFiles(), path):
+        text += ": it belongs to etcd, so use the etcdutl that comes with etcd"
+    raise CtlError(text)
+
+
+def _open(path: str, wal_path: str, timeout_s: float | None) -> DataDir:
+    """Raises: as `DataDir.open`."""
+    for _ in attempts(timeout_s):
+        try:
+            return DataDir.open(OsFiles(), path, wal_path)
+        except DataDirInUseError as error:
+            in_use = error
+    raise in_use
 
 
 def _copy_files(files: Files, source: str, target: str, suffixes: tuple[str, ...]) -> None:

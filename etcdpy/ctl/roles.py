@@ -20,6 +20,7 @@ from etcdpy.ctl.formats import Lines, header_fields
 from etcdpy.ctl.invocation import Invocation
 from etcdpy.ctl.keys import end_of
 from etcdpy.ctl.messages import Answer, Message
+from etcdpy.ctl.timeouts import has_timeout
 
 _TYPES: Final = ("READ", "WRITE", "READWRITE")
 _READ, _WRITE = 0, 1
@@ -41,14 +42,16 @@ def delete(call: Invocation) -> None:
 def get(call: Invocation) -> None:
     """Show what a role may do."""
     (role,) = call.take(1, 1, "role get command requires role name as its argument")
-    answer = call.client.call("Auth/RoleGet", RoleRequest(role=role), RoleAnswer, has_limit=False)
+    answer = call.client.call(
+        "Auth/RoleGet", RoleRequest(role=role), RoleAnswer, has_limit=has_timeout(call)
+    )
     call.output.show(answer, role_lines(role, answer), _fields(answer))
 
 
 def list_roles(call: Invocation) -> None:
     """Show all roles."""
     call.take(0, 0, "role list command requires no arguments")
-    answer = call.client.call("Auth/RoleList", b"", RolesAnswer, has_limit=False)
+    answer = call.client.call("Auth/RoleList", b"", RolesAnswer, has_limit=has_timeout(call))
     names = "".join(f" {go_quote(role)}" for role in answer.roles)
     fields = [*header_fields(answer.header), f'"Roles" :{names}'.encode()]
     call.output.show(answer, [role.encode() for role in answer.roles], fields)
@@ -94,7 +97,7 @@ def role_lines(role: str, answer: RoleAnswer) -> Lines:
 
 def _do(call: Invocation, method: str, request: Message, done: str) -> None:
     """Make a change that is told in one line."""
-    answer = call.client.call(f"Auth/{method}", request, Answer, has_limit=False)
+    answer = call.client.call(f"Auth/{method}", request, Answer, has_limit=has_timeout(call))
     line = done.encode("utf-8", "surrogateescape")
     call.output.show(answer, [line], header_fields(answer.header))
 

@@ -6,6 +6,7 @@ Source: spec/v3/etcdctl3.md section 12, spec/v3/snapshot-file.md section 4.
 import errno
 import os
 import sys
+from contextlib import AbstractContextManager, nullcontext
 from importlib import import_module
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -13,16 +14,16 @@ from typing import Final, NamedTuple
 import google_crc32c
 
 from etcdpy.base.bolt.reader import BoltFile
+from etcdpy.base.gotext import go_quote
 from etcdpy.base.os_errors import reason_of
 from etcdpy.ctl.admin_messages import SnapshotAnswer
 from etcdpy.ctl.api_status import warn_of_omitted_v2_data
-from etcdpy.ctl.connection import Client, error_of
 from etcdpy.ctl.errors import INTERRUPTED, ArgumentsError, CallError, CtlError
 from etcdpy.ctl.formats import size_text, table
 from etcdpy.ctl.invocation import Invocation
-from etcdpy.ctl.messages import Message
+from etcdpy.ctl.locking import shared_lock
 from etcdpy.ctl.progress import Progress
-from etcdpy.http.http2.client_connection import LATE
+from etcdpy.ctl.timeouts import stream_responses
 
 _REVISION_BYTES: Final = 8
 
@@ -35,7 +36,7 @@ def save(call: Invocation) -> None:
         text = f"snapshot must be requested to one selected node, not multiple [{shown}]"
         raise CtlError(text, INTERRUPTED)
     if name == "-":
-        _save_to_stdout(call.client)
+        _save_to_stdout(call)
         return
     # A device or a pipe takes the bytes itself: it must not be replaced by a file.
     is_file = not os.path.exists(name) or os.path.isfile(name)
@@ -48,7 +49,7 @@ def save(call: Invocation) -> None:
             f"could not open {part} (open {part}: {reason_of(error)})", INTERRUPTED
         ) from None
     try:
-        _copy(client, file)
+        _copy(call, file)
         if is_file:
             os.fsync(file)
             Path(part).rename(name)
@@ -78,28 +79,26 @@ def _sync_directory(path: Path) -> None:
         os.close(directory)
 
 
-def _save_to_stdout(client: Client) -> None:
+def _save_to_stdout(call: Invocation) -> None:
     """Raises: CtlError."""
+    client = call.client
     if sys.stdout.isatty():
         raise ArgumentsError("a snapshot is nothing for a terminal: send it to a file or a program")
     try:
-        _copy(client, sys.stdout.fileno())
+        _copy(call, sys.stdout.fileno())
     except (CallError, OSError) as error:
         raise CtlError(str(error), INTERRUPTED) from None
     warn_of_omitted_v2_data(client)
 
 
-def _copy(client: Client, file: int) -> None:
+def _copy(call: Invocation, file: int) -> None:
     """Write all data of the server.  Raises: CallError, OSError."""
     progress = Progress(size_text)
-    stream = client.open("Maintenance/Snapshot", Message(), has_limit=True)
-    while (data := stream.receive()) is not None:
+    for data in stream_responses(call, "Maintenance/Snapshot", b""):
         part = SnapshotAnswer.read(data)
         _write(file, part.blob)
         progress.add(len(part.blob), part.remaining_bytes)
     progress.end()
-    if stream.status is None or not stream.status.is_ok:
-        raise error_of(stream.status or LATE)
 
 
 def _write(file: int, data: bytes) -> None:
@@ -116,6 +115,7 @@ class _Status(NamedTuple):
     revision: int
     keys: int
     size: int
+    version: str  # the storage version; empty before etcd 3.6
 
 
 def status(call: Invocation) -> None:
@@ -128,25 +128,34 @@ def show_status(call: Invocation) -> None:
     """Do so for etcdutl, whose command it is now."""
     (name,) = call.take(1, 1, "snapshot status requires exactly one argument")
     output = call.output
+    lock: AbstractContextManager[None] = nullcontext()
+    if "timeout" in call.options.flags:  # etcdutl's
+        lock = shared_lock(name, call.options)
     try:
-        found = _look_at(Path(name))
+        with lock:
+            found = _look_at(Path(name))
     except OSError as error:
         raise CtlError(f"stat {name}: {reason_of(error)}") from None
     except ValueError as error:
         raise CtlError(f"{name}: {error}") from None
     row = (f"{found.hash:x}", str(found.revision), str(found.keys), size_text(found.size))
     names = ("Hash", "Revision", "Keys", "Size")
+    fields = [f'"{name}" : {value}' for name, value in zip(names, found, strict=False)]
+    json: dict[str, object] = {
+        "hash": found.hash,
+        "revision": found.revision,
+        "totalKey": found.keys,
+        "totalSize": found.size,
+    }
+    if found.version:
+        fields.append(f'"Version" : {go_quote(found.version)}')
+        json["version"] = found.version
     output.show(
         None,
         [", ".join(row).encode()],
-        (f'"{name}" : {value}'.encode() for name, value in zip(names, found, strict=True)),
+        (line.encode() for line in fields),
         table(("HASH", "REVISION", "TOTAL KEYS", "TOTAL SIZE"), [row]),
-        json={
-            "hash": found.hash,
-            "revision": found.revision,
-            "totalKey": found.keys,
-            "totalSize": found.size,
-        },
+        json=json,
     )
 
 
@@ -161,7 +170,8 @@ def _look_at(path: Path) -> _Status:
                 count += 1
                 if bucket == b"key":
                     revision = int.from_bytes(key[:_REVISION_BYTES], "big")
-        return _Status(checksum, revision, count, file.size_bytes)
+        version = dict(file.items(b"meta")).get(b"storageVersion", b"").decode(errors="replace")
+        return _Status(checksum, revision, count, file.size_bytes, version)
 
 
 def restore(call: Invocation) -> None:
@@ -177,6 +187,9 @@ def make_directory(call: Invocation) -> None:
     is_raised, is_marked = options.number("bump-revision") > 0, options.is_on("mark-compacted")
     if is_raised != is_marked:
         raise ArgumentsError("--mark-compacted required if --revision-bump > 0")
+    if "initial-memory-map-size" in options.given:
+        text = "--initial-memory-map-size has no effect: etcdpy does not map its data into memory"
+        print(f"Warning: {text}.", file=sys.stderr)
     # Loaded here: the parts of a server take longer than all other commands.
     import_module("etcdpy.ctl.restoring").restore(Path(name), options)
 

@@ -20,6 +20,7 @@ from etcdpy.ctl.formats import Lines, Output, header_fields
 from etcdpy.ctl.help import usage
 from etcdpy.ctl.invocation import Invocation
 from etcdpy.ctl.messages import OneAnswer, TxnAnswer
+from etcdpy.ctl.timeouts import has_timeout
 from etcdpy.ctl.words import split_words, unquote
 from etcdpy.pb import requests
 from etcdpy.pb.requests import Compare, Request, TxnRequest
@@ -57,7 +58,7 @@ def txn(call: Invocation) -> None:
     _ask(is_asking, "failure requests (get, put, del):")
     request.failure = [_request_of(line) for line in _read_part(given)]
     client = call.client
-    answer = client.call("KV/Txn", request.encode(), TxnAnswer, has_limit=False)
+    answer = client.call("KV/Txn", request.encode(), TxnAnswer, has_limit=has_timeout(call))
     call.output.show(answer, _lines(answer, call.output), _fields(answer))
 
 
@@ -132,7 +133,7 @@ def _request_of(line: str) -> Request:
     command = next(one for one in COMMANDS if one.name == words[0])
     # What is done around a request by `get`, `put` and `del` is nothing for a transaction.
     more = MORE_FLAGS[command.name]
-    flags = [flag for flag in flags_of(command) if flag not in more]
+    flags = [flag for flag in flags_of(command) if flag not in more and flag.name != "stream"]
     try:
         options, arguments = parse_flags(words[1:], flags)
     except FlagError:

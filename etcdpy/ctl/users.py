@@ -25,6 +25,7 @@ from etcdpy.ctl.invocation import Invocation
 from etcdpy.ctl.messages import Answer, Login, Message
 from etcdpy.ctl.prompts import ask_for_new
 from etcdpy.ctl.roles import role_lines
+from etcdpy.ctl.timeouts import has_timeout
 from etcdpy.pb.refusals import NO_ROOT_ROLE
 
 _ROOT = "root"
@@ -106,12 +107,12 @@ def get(call: Invocation) -> None:
     """Show a user's roles, perhaps with what these may do."""
     (user,) = call.take(1, 1, "user get command requires user name as its argument")
     client = call.client
-    answer = client.call("Auth/UserGet", Name(name=user), RolesAnswer, has_limit=False)
+    answer = client.call("Auth/UserGet", Name(name=user), RolesAnswer, has_limit=has_timeout(call))
     if call.options.is_on("detail"):
         call.output.write([f"User: {user}".encode()])
         for role in answer.roles:
             request = RoleRequest(role=role)
-            rights = client.call("Auth/RoleGet", request, RoleAnswer, has_limit=False)
+            rights = client.call("Auth/RoleGet", request, RoleAnswer, has_limit=has_timeout(call))
             call.output.write([b"", *role_lines(role, rights)])
         return
     roles = "".join(f" {role}" for role in answer.roles)
@@ -121,7 +122,7 @@ def get(call: Invocation) -> None:
 def list_users(call: Invocation) -> None:
     """Show all users."""
     call.take(0, 0, "user list command requires no arguments")
-    answer = call.client.call("Auth/UserList", b"", UsersAnswer, has_limit=False)
+    answer = call.client.call("Auth/UserList", b"", UsersAnswer, has_limit=has_timeout(call))
     call.output.show(answer, [user.encode() for user in answer.users])
 
 
@@ -145,7 +146,7 @@ def revoke_role(call: Invocation) -> None:
 
 def _do(call: Invocation, method: str, request: Message, done: str, client: Client) -> None:
     """Make a change that is told in one line."""
-    answer = client.call(f"Auth/{method}", request, Answer, has_limit=False)
+    answer = client.call(f"Auth/{method}", request, Answer, has_limit=has_timeout(call))
     call.output.show(answer, [done.encode()], header_fields(answer.header))
 
 

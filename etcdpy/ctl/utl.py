@@ -11,6 +11,7 @@ from functools import cached_property
 from importlib import import_module
 from typing import Final
 
+from etcdpy.base.durations import NS_PER_S
 from etcdpy.base.gotext import go_quote
 from etcdpy.ctl.command import Command
 from etcdpy.ctl.commands import COMMANDS as CTL_COMMANDS
@@ -20,26 +21,43 @@ from etcdpy.ctl.errors import ArgumentsError, CtlError
 from etcdpy.ctl.flags import Flag, FlagError, parse_flags, without_flags
 from etcdpy.ctl.formats import Output
 from etcdpy.ctl.invocation import Invocation
+from etcdpy.ctl.locking import lock_timeout_s
 from etcdpy.ctl.version import API_VERSION, VERSION
 
 _OF_CTL: Final = {command.name: command for command in CTL_COMMANDS}
 _FORMAT: Final = Flag("write-out", "simple", "format: fields, json, simple or table", "w")
 _DATA_DIR: Final = Flag("data-dir", "", "the data directory, which no member uses")
+_WAL_DIR: Final = Flag("wal-dir", "", "the directory of its log, if that is elsewhere")
+_TIMEOUT: Final = Flag(
+    "timeout", 10 * NS_PER_S, "how long to wait for a file lock; 0 is no limit", is_duration=True
+)
 
 COMMANDS: Final = (
     Command("backup", "", "Copy a data directory", "utl.backup", (
         Flag("backup-dir", "", "where the copy is made"),
         Flag("backup-wal-dir", "", "where the copy of the log is made, if elsewhere"),
         _DATA_DIR,
-        Flag("wal-dir", "", "the directory of its log, if that is elsewhere"),
-        Flag("with-v3", True, "taken, and of no effect: the keys of both APIs are copied"),
+        _WAL_DIR,
+        Flag("with-v3", True, "copy v3 data too; it cannot be left out"),
     )),
+    Command("check", "", "Check properties of a data directory"),
+    Command("check v2store", "", "Fail if the v2 store holds keys, users or roles",
+            "v2_store_check.check", (_DATA_DIR, _WAL_DIR)),
     *(
         one._replace(run="utl.complete" if one.run else "")
         for one in CTL_COMMANDS
         if one.name == "completion" or one.run == "completion.write"
     ),
     Command("defrag", "", "Tell what there is to defragment", "utl.defragment", (_DATA_DIR,)),
+    Command("hashkv", "<filename>", "Print the hash of the key-value history in a snapshot",
+            "snapshot_hash.hashkv", (
+        Flag("rev", 0, "the last revision to hash; 0 is the latest"),
+    )),
+    Command("migrate", "", "Explain why the data of etcdpy needs no migration", "utl.migrate", (
+        _DATA_DIR,
+        Flag("force", False, "has no effect: there is no storage version to override"),
+        Flag("target-version", "", "the etcd version to migrate to, as X.Y"),
+    )),
     Command("snapshot", "", "Copies of all data"),
     _OF_CTL["snapshot restore"]._replace(run="snapshot.make_directory"),
     Command("snapshot save", "<filename>", "Is done by etcdctl", "utl.refuse_to_save"),
@@ -47,12 +65,17 @@ COMMANDS: Final = (
     Command("version", "", "Show the version of this command", "utl.show_version"),
 )  # fmt: skip
 ROOT: Final = Command(
-    "", "", "Work on files of etcd without a server", shared_flags=(HELP, _FORMAT)
+    "", "", "Work on files of etcd without a server", shared_flags=(HELP, _FORMAT, _TIMEOUT)
 )
 _NAME: Final = "etcdutl"
 _SAVED_ELSEWHERE: Final = "Use `etcdctl snapshot save` to download snapshot"
-#: Commands that go nowhere without this flag.
-_NEEDS_DATA_DIR: Final = ("defrag", "snapshot restore")
+#: The required flags, by command.
+_REQUIRED: Final = {
+    "check v2store": ("data-dir",),
+    "defrag": ("data-dir",),
+    "migrate": ("data-dir", "target-version"),
+    "snapshot restore": ("data-dir",),
+}
 
 
 class OfflineCall(Invocation):
@@ -92,8 +115,8 @@ def run(words: Sequence[str]) -> int:
     if options.is_on("help") or not command.run:
         print(_usage(command))
         return 0
-    if command.name in _NEEDS_DATA_DIR and "data-dir" not in options.given:
-        raise _usage_error(command, 'required flag(s) "data-dir" not set')
+    if missing := [name for name in _REQUIRED.get(command.name, ()) if name not in options.given]:
+        raise _usage_error(command, f"required flag(s) {', '.join(map(go_quote, missing))} not set")
     file, _, name = command.run.partition(".")
     function = getattr(import_module(f"etcdpy.ctl.{file}"), name)
     function(OfflineCall(command, options, arguments, left))
@@ -132,18 +155,29 @@ def _usage(command: Command) -> str:
 
 
 def _kind(flag: Flag) -> str:
+    if flag.is_duration:
+        return " duration"
     return "" if flag.is_switch else " uint" if isinstance(flag.default, int) else " string"
 
 
 def backup(call: Invocation) -> None:
     """Copy a data directory."""
-    texts = map(call.options.text, ("data-dir", "wal-dir", "backup-dir", "backup-wal-dir"))
-    import_module("etcdpy.ctl.offline").copy(*texts)
+    import_module("etcdpy.ctl.offline").backup(call.options, lock_timeout_s(call.options))
 
 
 def defragment(call: Invocation) -> None:
     """Tell what there is to defragment."""
-    import_module("etcdpy.ctl.offline").defragment(call.options.text("data-dir"))
+    import_module("etcdpy.ctl.offline").defragment(
+        call.options.text("data-dir"), lock_timeout_s(call.options)
+    )
+
+
+def migrate(call: Invocation) -> None:
+    """Explain why a data directory cannot be migrated.  Raises: CtlError, always."""
+    options = call.options
+    import_module("etcdpy.ctl.offline").migrate(
+        options.text("data-dir"), options.text("target-version"), is_forced=options.is_on("force")
+    )
 
 
 def complete(call: Invocation) -> None:

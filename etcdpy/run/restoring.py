@@ -11,6 +11,7 @@ from importlib import import_module
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from etcdpy.base.errors import ConfigError
 from etcdpy.base.strconv import parse_bool, parse_uint
 from etcdpy.settings.config import Config
 from etcdpy.settings.sources import UsageError
@@ -70,6 +71,8 @@ def split(arguments: Sequence[str]) -> tuple[Backup | None, Sequence[str]]:
 
 def run(config: Config, backup: Backup) -> int:
     """Restore; return the exit code.  Raises: ConfigError, FatalError."""
+    if not 0 <= backup.bump <= _BUMP_MAX:
+        raise ConfigError(f"{_BUMP} must be from 0 to {_BUMP_MAX}, got {backup.bump}")
     restore = import_module("etcdpy.startup.from_backup").restore  # no other start needs it
     data_dir = DataDir.open(OsFiles(), config.data_dir, config.wal_dir, is_for_restore=True)
     try:

@@ -41,6 +41,8 @@ KNOWN = {
     *(("alarm_defrag_snapshot", step) for step in (54, 55, 62)),
     # So we say that there is nothing to defragment.
     ("alarm_defrag_snapshot", 63),
+    # `etcdutl hashkv` came with etcd 3.6.
+    ("alarm_defrag_snapshot", 66),
 }
 #: Where a flag and its variable are both set: that was refused, and ours goes by the flag.
 SHADOWED = {("global_flags", 15), ("global_flags", 17), ("auth", 148)}

@@ -22,6 +22,7 @@ OWNED = {
     "base/tasks.py": (3, "the supervision itself"),
     "consensus/recall.py": (1, "`_end` reads the result in a supervised callback"),
     "credentials/passwords.py": (1, "each request awaits the check"),
+    "ctl/v2/importing.py": (1, "`import_snapshot` reads the result of each writer"),
     "http/server.py": (1, "`_served` logs it and responds with 500"),
     "peers/snapshot_stream.py": (1, "the transfer awaits the job"),
     "proxy/grpc/watch.py": (1, "`_run` awaits the permission check and fails the call"),

@@ -51,7 +51,7 @@ COMMANDS: Final = (
         Flag("wal-dir", "", "the directory of its log, if that is elsewhere"),
         Flag("backup-dir", "", "where the copy is made"),
         Flag("backup-wal-dir", "", "where the copy of the log is made, if elsewhere"),
-        Flag("with-v3", False, "taken, and of no effect: the keys of both APIs are copied"),
+        Flag("with-v3", False, "copy v3 data too; it cannot be left out"),
     )),
     Command("cluster-health", "", "tell whether each member is well", "members.health", (
         Flag("forever", False, "look again every 10 seconds", "f"),
@@ -59,7 +59,7 @@ COMMANDS: Final = (
     Command("import", "", "write the keys of a snapshot of etcd 0.4", "importing.import_snapshot", (
         Flag("snap", "", "the snapshot's file"),
         Flag("hidden", (), "a hidden directory to take along; can be given several times"),
-        Flag("c", 10, "taken, and of no effect: how many keys are written at once"),
+        Flag("c", 10, "how many keys are written concurrently"),
     )),
     Command("mk", "<key> <value>", "make a key that is not there yet", "keys.make", (
         Flag("in-order", False, "make a key of the next number in the directory <key>"), _TTL,

@@ -4,24 +4,29 @@ A snapshot is the saved tree as JSON.  Servers of 0.4 have it in base64, behind 
 Source: spec/v2/etcdctl2.md section 8.
 """
 
+import copy
 import json
 import math
 import time
 from base64 import b64decode
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime
 from pathlib import Path
+from threading import Event
 from typing import Any, Final, NamedTuple
 
 from etcdpy.ctl.errors import CtlError
 from etcdpy.ctl.v2.call import Call
-from etcdpy.ctl.v2.client import Request
+from etcdpy.ctl.v2.client import Client, Request
 from etcdpy.ctl.v2.keys import ask, form_of, target_of
 
 #: What would end sooner lives as long: whoever renews it has to find the new cluster first.
 _TTL_S_MIN: Final = 300
 _FOR_EVER: Final = "0001-01-01T00:00:00Z"
 _CHECKSUM_DIGITS: Final = 8
+#: Each writer is a thread with a connection; a larger `-c` would only exhaust descriptors.
+_WRITERS_MAX: Final = 100
 
 Node = dict[str, Any]
 
@@ -34,7 +39,9 @@ class _Key(NamedTuple):
 
 def import_snapshot(call: Call) -> None:
     """Write all keys, but hidden ones only where they are named."""
-    name = call.options.text("snap")
+    name, writer_count = call.options.text("snap"), call.options.number("c")
+    if writer_count < 1:
+        raise CtlError(f"-c must be at least 1, got {writer_count}")
     if not name:
         raise CtlError("no snapshot file provided (use --snap)")
     try:
@@ -46,13 +53,29 @@ def import_snapshot(call: Call) -> None:
     hidden = call.options.value("hidden")
     assert isinstance(hidden, tuple)
     nodes = [root, *(_find(root, path) for path in hidden)]
-    client, count = call.client, 0
+    keys = [key for node in nodes for key in _keys_in(node)]
+    client = call.client
     client.deadline_s = None  # it takes as long as there are keys
-    for node in nodes:
-        for key in _keys_in(node):
-            ask(client, Request("PUT", target_of(key.name, {}), form_of(key.value, key.ttl_s)))
-            count += 1
-    print(f"finished importing {count} keys")
+    writer_count, failed = min(writer_count, _WRITERS_MAX), Event()
+    with ThreadPoolExecutor(writer_count) as pool:
+        shares = [keys[first::writer_count] for first in range(writer_count)]
+        writers = [pool.submit(_write, client, share, failed) for share in shares if share]
+    for writer in writers:
+        writer.result()
+    print(f"finished importing {len(keys)} keys")
+
+
+def _write(shared: Client, keys: list[_Key], failed: Event) -> None:
+    """Write keys until all are done or any writer has failed.  Raises: RequestError."""
+    client = copy.copy(shared)
+    client.endpoints = list(shared.endpoints)  # each request reorders them
+    try:
+        for key in keys:
+            if not failed.is_set():
+                ask(client, Request("PUT", target_of(key.name, {}), form_of(key.value, key.ttl_s)))
+    except Exception:
+        failed.set()
+        raise
 
 
 def _read(data: bytes) -> Node:

@@ -165,5 +165,4 @@ def _is_well(client: Client, member: Member) -> bool:
 
 def backup(call: Call) -> None:
     """Copy the data directory of a member that is stopped."""
-    texts = map(call.options.text, ("data-dir", "wal-dir", "backup-dir", "backup-wal-dir"))
-    import_module("etcdpy.ctl.offline").copy(*texts)
+    import_module("etcdpy.ctl.offline").backup(call.options)
