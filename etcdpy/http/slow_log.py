@@ -1,36 +1,58 @@
-"""SlowLog: says which requests took too long, but not each of those that waited for the same."""
+"""Logs slow requests, at most one per second, because many usually wait for the same cause."""
 
 import logging
 import time
+from collections.abc import Mapping
 from typing import Final
 
 from etcdpy.base.durations import format_duration
+from etcdpy.base.gotext import go_quote_bytes
+from etcdpy.base.logs import fields
 
 log = logging.getLogger("etcdpy.etcdserver")
 
 SAID_AGAIN_S: Final = 1.0
+#: A key can be megabytes long; its beginning identifies it well enough.
+SHOWN_BYTES_MAX: Final = 256
 
 
 class SlowLog:
-    """What is said of one kind of requests, at most once a second."""
+    """The slow-request log of one API."""
 
     def __init__(self, limit_ns: int) -> None:
-        """A request that takes longer than `limit_ns` is worth a line."""
+        """A request is slow if it takes longer than `limit_ns`."""
         self.limit_ns = limit_ns
-        self._said_s = -SAID_AGAIN_S
-        self._unsaid_count = 0
+        self._logged_s = -SAID_AGAIN_S
+        self._skipped_count = 0
 
-    def say(self, request: str, took_ns: int) -> None:
-        """Say that a request was slow, or count it for the next line."""
+    def is_due(self) -> bool:
+        """Return whether to `log` a slow request now; otherwise count it for the next line."""
         now_s = time.monotonic()
-        if now_s - self._said_s < SAID_AGAIN_S:
-            self._unsaid_count += 1
-            return
-        unsaid, self._unsaid_count = self._unsaid_count, 0
-        self._said_s = now_s
+        if now_s - self._logged_s < SAID_AGAIN_S:
+            self._skipped_count += 1
+            return False
+        self._logged_s = now_s
+        return True
+
+    def log(self, request: str, took_ns: int, details: Mapping[str, bytes | int]) -> None:
+        """Log a slow request.  `details` must not contain values, passwords or tokens."""
+        skipped, self._skipped_count = self._skipped_count, 0
+        shown = {name: _quote(v) if isinstance(v, bytes) else v for name, v in details.items()}
+        suffix = f", and {skipped} others before it" if skipped else ""
+        if shown:
+            suffix += "; " + " ".join(f"{name}:{value}" for name, value in shown.items())
+        took = format_duration(took_ns)
+        unquoted = {name: v[1:-1] if isinstance(v, str) else v for name, v in shown.items()}
         log.warning(
             'request "%s" took too long (%s) to execute%s',
             request,
-            format_duration(took_ns),
-            f", and {unsaid} others before it" if unsaid else "",
+            took,
+            suffix,
+            extra=fields("", took=took, **unquoted),
         )
+
+
+def _quote(text: bytes) -> str:
+    """Return bytes from a client as a quoted string that cannot break the line."""
+    quoted = go_quote_bytes(text[:SHOWN_BYTES_MAX]).decode("utf-8", "replace")
+    return quoted if len(text) <= SHOWN_BYTES_MAX else f'{quoted[:-1]}..."'

@@ -37,5 +37,5 @@ class Traffic:
     def succeeded(self, method: str, path: bytes, took_ns: int) -> None:
         """Count a request that was answered with what it asked for."""
         self.durations[method].observe(took_ns)
-        if took_ns > SLOW_NS:
-            self._slow.say(f"method:{method} path:{path.decode('utf-8', 'replace')}", took_ns)
+        if took_ns > SLOW_NS and self._slow.is_due():
+            self._slow.log(f"method:{method} path:{path.decode('utf-8', 'replace')}", took_ns, {})

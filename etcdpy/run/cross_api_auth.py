@@ -93,6 +93,10 @@ class _NeedsV2Root(Method):
         else:
             call.state = _Checking(spawn(self._check(call, message), "v2 root check"))
 
+    def describe(self, call: Call) -> dict[str, bytes]:
+        """Return the wrapped method's description of a slow call."""
+        return self._method.describe(call)
+
     def resume(self, call: Call) -> None:
         """Notify the wrapped method that the client has read everything."""
         if not isinstance(call.state, _Checking):

@@ -35,6 +35,7 @@ from etcdpy.v3.backend import Backend
 from etcdpy.v3.failures import NO_LEADER, NOT_CAPABLE, NOT_FOR_LEARNER, failure_of, failure_to_read
 from etcdpy.v3.headers import Headers
 from etcdpy.v3.quota import cost_of
+from etcdpy.v3.request_keys import find_keys
 from etcdpy.v3.turns import Turns
 
 #: What etcd's log adds to a client's message, which counts as a part of it.
@@ -80,6 +81,17 @@ class Desk:
             return NOBODY
         # One without a name is somebody all the same.
         return Bearer(names[0].encode(), 0 if names[0] else self.users.revision)
+
+    def describe(self, call: Call) -> dict[str, bytes]:
+        """Return the key and the user of a slow call, for the log."""
+        details = find_keys(call.head.path, call.request)
+        try:
+            user = self.identify(call).user if self.users.is_enabled else b""
+        except RefusedError:  # the token has expired meanwhile, or was never valid
+            user = b""
+        if user:
+            details["user"] = user
+        return details
 
     @property
     def users(self) -> Users:
@@ -210,6 +222,10 @@ class Unary(Method):
     def answer(self, call: Call, message: bytes) -> None:
         """Answer now or later.  Raises: EtcdError, MalformedError, RpcError."""
         raise NotImplementedError
+
+    def describe(self, call: Call) -> dict[str, bytes]:
+        """Return the key and the user of a slow call."""
+        return self._desk.describe(call)
 
 
 class Proposal:

@@ -49,31 +49,22 @@ class Call:
     """One call.  Services read `head`, `state`, `is_over` and `waiting_bytes`, and answer it."""
 
     __slots__ = (
-        "_backlog",
-        "_ending",
-        "_reader",
-        "began_ns",
-        "figures",
-        "has_message",
-        "head",
-        "is_begun",
-        "is_input_over",
-        "is_over",
-        "method",
-        "received_bytes",
-        "sender",
-        "state",
-        "stream",
-        "waiting_bytes",
-        "window",
-    )
+        "_backlog", "_ending", "_reader", "began_ns", "figures", "has_message", "head", "is_begun",
+        "is_input_over", "is_over", "is_read_only", "method", "received_bytes", "request",
+        "response_bytes", "sender", "state", "stream", "waiting_bytes", "window",
+    )  # fmt: skip
 
     def __init__(
         self, sender: Sender, stream: bytes, head: Head, method: Method, figures: CallFigures
     ) -> None:
         """`stream` is the number's four bytes, as they go into frames."""
         self.figures = figures
+        if head.fields:
+            figures.count_version(head.fields)
         self.began_ns = perf_counter_ns()
+        self.request = b""  # kept for the slow-request log until the call ends
+        self.response_bytes = 0
+        self.is_read_only = False  # set by a method whose reads are measured apart from its writes
         self.sender = sender
         self.stream = stream
         self.head = head
@@ -105,6 +96,7 @@ class Call:
     def take_whole(self, message: bytes) -> None:
         """Take the one message of a client that sends no more."""
         self.has_message = self.is_input_over = True
+        self.request = message
         self.sender.taken_count += 1
         self.figures.received += 1
         try:
@@ -150,6 +142,8 @@ class Call:
                     break
                 if not self.has_message or self.method.is_stream:
                     self.has_message = True
+                    if self.figures.slow_log is not None:
+                        self.request = message
                     sender.taken_count += 1
                     self.figures.received += 1
                     self.method.take(self, message)
@@ -202,8 +196,9 @@ class Call:
             return
         self.is_over = True
         self.state = None
+        self.response_bytes = size
         self.figures.sent += 1
-        self.figures.finish(self.began_ns)
+        self.figures.finish(self)
         sender.window -= size + 5
         sender.sent_count += 1
         stream = self.stream
@@ -225,7 +220,7 @@ class Call:
             return
         self.figures.sent += 1
         self.begin()
-        size = len(message)
+        size = self.response_bytes = len(message)
         if size < _SHORT_MAX and self.head.is_usual and self._take_room(size + 5):
             self.sender.put(b"".join([_DATA[size], self.stream, _PREFIXES[size], message]))
             return
@@ -241,6 +236,7 @@ class Call:
             return
         self.figures.sent += 1
         self.begin()
+        self.response_bytes = size
         self._keep(b"\x00" + size.to_bytes(4, "big"))
         assert self._backlog is not None
         self._backlog.add_parts(size, parts)
@@ -255,14 +251,14 @@ class Call:
     def finish(self) -> None:
         """End an answer well."""
         if not self.is_over and self._ending is None:
-            self.figures.finish(self.began_ns)
+            self.figures.finish(self)
         self.begin()
         self._end(b"")
 
     def fail(self, code: int, text: str) -> None:
         """End a call with an error; if nothing was sent yet, that is the whole answer."""
         if not self.is_over and self._ending is None:
-            self.figures.fail(code, self.began_ns)
+            self.figures.fail(self, code)
         self._end(status_block(code, text))
 
     def fail_with(self, block: bytes) -> None:
@@ -405,7 +401,7 @@ class Call:
         if not self.is_over:
             self.is_over = True
             if self._ending is None:
-                self.figures.fail(Code.CANCELED, self.began_ns)
+                self.figures.fail(self, Code.CANCELED)
             self.sender.calls.pop(self.stream, None)
             self._forget()
             self._tell_method(self.state)

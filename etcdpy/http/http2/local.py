@@ -36,6 +36,7 @@ class LocalPort:
         busy_wait = BusyWait(loop, SpareTime(), clock=count().__next__)
         self._loop = loop
         self._server = GrpcServer(self, Grpc(methods, limits), loop, busy_wait)
+        self.figures = self._server.figures
 
     def connect(self, certificate_names: tuple[str, ...] = ()) -> "LocalClient":
         """Return a client on a connection of its own; the names are those of whom it acts for."""

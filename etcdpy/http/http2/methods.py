@@ -36,6 +36,13 @@ class Method:
         """Take a client's message, and answer now or later."""
         raise NotImplementedError
 
+    def describe(self, _call: "Call") -> dict[str, bytes]:
+        """Return what identifies a slow call in the log, such as its key and user.
+
+        It must not raise, and never returns values, passwords or tokens.
+        """
+        return {}
+
     def end(self, call: "Call") -> None:
         """Hear that the client of a stream sends no more."""
         call.finish()
