@@ -16,6 +16,7 @@ from etcdpy.base import logs
 from etcdpy.base.collector import collect_seldom
 from etcdpy.base.errors import ConfigError
 from etcdpy.base.readiness import notify_systemd
+from etcdpy.base.strconv import INT32_MAX
 from etcdpy.base.system import catch_signals, client_descriptors, end_by, log_signal, run_on_loop
 from etcdpy.base.tasks import spawn_restarting
 from etcdpy.http.acceptor import Listener
@@ -26,6 +27,7 @@ from etcdpy.ops.metrics.exposition import render
 from etcdpy.pb import rpc_pb2
 from etcdpy.pb.refusals import USER_EMPTY
 from etcdpy.proxy.domain import find_proven
+from etcdpy.proxy.grpc.call_log import logged
 from etcdpy.proxy.grpc.cluster import Registry
 from etcdpy.proxy.grpc.members import Cluster, Members
 from etcdpy.proxy.grpc.metrics import GRPC_PROXY, Parts
@@ -44,6 +46,8 @@ log = logging.getLogger("etcdpy.grpcproxy")
 MESSAGE_BYTES_MAX: Final = 4 * 1024 * 1024
 #: Members are asked for a sign of life no more often, as by every client of grpc-go.
 PING_INTERVAL_MIN_S: Final = 10.0
+#: What `--max-send-bytes 0` stands for: the default of etcd's client.
+_SENT_BYTES_DEFAULT: Final = 2 * 1024 * 1024
 
 
 def run(settings: Settings) -> int:
@@ -76,16 +80,7 @@ async def _live(
 ) -> signal.Signals:
     """Serve until a signal comes; return it.  Raises: ConfigError."""
     endpoints = await find_endpoints(settings)
-    try:
-        members = Members(
-            endpoints,
-            None if dialing is None else dialing.context,
-            sent_bytes_max=settings.max_send_bytes,
-            received_bytes_max=settings.max_recv_bytes,
-            pings=pings_of(settings),
-        )
-    except ValueError as error:
-        raise ConfigError(str(error)) from None
+    members = _members_of(settings, endpoints, dialing)
     cluster: Cluster = Ordered(members) if settings.experimental_serializable_ordering else members
     if settings.namespace:
         cluster = Namespace(cluster, settings.namespace.encode("utf-8", "surrogateescape"))
@@ -95,6 +90,8 @@ async def _live(
     parts = Parts(Shared(cluster))
     grpc, port = complete_services(methods_of(parts.shared, registry), limits_of(settings))
     caller = port.connect()
+    if settings.experimental_enable_grpc_logging:
+        grpc = Grpc(logged(grpc.methods, port), grpc.limits)
 
     def make_server(served: Grpc | None) -> GrpcProxy:
         return GrpcProxy(
@@ -135,6 +132,20 @@ async def _live(
             await server.stop()
         caller.close()
         await members.close()
+
+
+def _members_of(settings: Settings, endpoints: Sequence[str], tls: ClientTls | None) -> Members:
+    """Return the proxy's connection to the cluster.  Raises: ConfigError."""
+    try:
+        return Members(
+            endpoints,
+            None if tls is None else tls.context,
+            sent_bytes_max=max(0, settings.max_send_bytes) or _SENT_BYTES_DEFAULT,
+            received_bytes_max=max(0, settings.max_recv_bytes) or INT32_MAX,
+            pings=pings_of(settings),
+        )
+    except ValueError as error:
+        raise ConfigError(str(error)) from None
 
 
 def limits_of(settings: Settings) -> GrpcLimits:
@@ -204,6 +215,7 @@ def secure_clients(settings: Settings) -> ServerTls | None:
     cert_file, key_file = settings.cert_file, settings.key_file
     if not (cert_file or key_file or settings.trusted_ca_file):
         if not settings.auto_tls:
+            _warn_of_unused_tls_flags(settings)
             return None
         # Only who asks for it waits for the large package that it needs.
         from etcdpy.tls.self_signed import make_self_signed  # noqa: PLC0415
@@ -219,9 +231,23 @@ def secure_clients(settings: Settings) -> ServerTls | None:
         trusted_ca_file=settings.trusted_ca_file,
         crl_file=settings.client_crl_file,
         cipher_suites=settings.listen_cipher_suites,
+        min_version=settings.tls_min_version,
+        max_version=settings.tls_max_version,
     )
     log.info("gRPC proxy server TLS", extra=logs.fields(tls_info=str(files)))
     return ServerTls(files, has_http2=True)
+
+
+def _warn_of_unused_tls_flags(settings: Settings) -> None:
+    """Warn of each flag that suggests TLS on a listener which has none."""
+    given = {
+        "--client-crl-file": settings.client_crl_file,
+        "--listen-cipher-suites": settings.listen_cipher_suites,
+        "--tls-min-version": settings.tls_min_version != Settings().tls_min_version,
+        "--tls-max-version": settings.tls_max_version,
+    }
+    for flag in filter(given.get, given):
+        log.warning("%s has no effect without --cert-file and --key-file, or --auto-tls", flag)
 
 
 def _secure_members(settings: Settings) -> ClientTls | None:

@@ -32,6 +32,7 @@ _START_FLAGS = """\
       --enable-pprof                            Enable runtime profiling data via HTTP server. Address is at client URL + "/debug/pprof/"
       --endpoints strings                       comma separated etcd cluster endpoints (default [127.0.0.1:2379])
       --endpoints-auto-sync-interval duration   etcd endpoints auto sync interval (disabled by default)
+      --experimental-enable-grpc-logging        log every gRPC request and response, including keys and values
       --experimental-leasing-prefix string      leasing metadata prefix for disconnected linearized reads.
       --experimental-serializable-ordering      Ensure serializable reads have monotonically increasing store revisions across endpoints.
       --grpc-keepalive-interval duration        Frequency duration of server-to-client ping to check if a connection is alive (0 to disable). (default 2h0m0s)
@@ -53,6 +54,8 @@ _START_FLAGS = """\
       --resolver-prefix string                  prefix to use for registering proxy (must be shared with other grpc-proxy members)
       --resolver-ttl int                        specify TTL, in seconds, when registering proxy endpoints
       --self-signed-cert-validity uint          The validity period of the proxy certificates, unit is year (default 1)
+      --tls-max-version string                  Maximum TLS version for clients of the proxy: TLS1.2 or TLS1.3; the newest if empty.
+      --tls-min-version string                  Minimum TLS version for clients of the proxy: TLS1.2 or TLS1.3. (default "TLS1.2")
       --trusted-ca-file string                  verify certificates of TLS-enabled secure proxy using this CA bundle
 """  # noqa: E501 - etcd's lines
 

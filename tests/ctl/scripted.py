@@ -27,7 +27,7 @@ class Scripted(grpc.GenericRpcHandler):
         self._responses = responses
         self.requests: dict[str, list[bytes]] = {name: [] for name in responses}
         self.metadata: dict[str, dict[str, str]] = {}  # of the last call of each method
-        self.address = ""
+        self.address = self.client_url = ""
 
     def service(self, details: grpc.HandlerCallDetails) -> grpc.RpcMethodHandler | None:
         name = details.method.removeprefix("/etcdserverpb.")
@@ -73,6 +73,7 @@ def scripted(
             credentials = grpc.ssl_server_credentials([pair], roots, needs_certificate)
             port = server.add_secure_port("127.0.0.1:0", credentials)
         handler.address = f"127.0.0.1:{port}"
+        handler.client_url = f"{'http' if tls is None else 'https'}://{handler.address}"
         server.start()
         try:
             yield handler

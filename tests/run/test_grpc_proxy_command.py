@@ -66,6 +66,10 @@ REFUSED = [
     "--resolver-ttl 3",
     "--resolver-prefix a --resolver-ttl 3 --advertise-client-url=",
     "--listen-addr 127.0.0.1:99999",
+    "--tls-min-version TLS1.1",
+    "--tls-max-version TLS1.4",
+    "--tls-min-version TLS1.3 --tls-max-version TLS1.2",
+    "--tls-min-version TLS1.3 --listen-cipher-suites TLS_RSA_WITH_AES_128_CBC_SHA",
 ]
 
 
@@ -90,6 +94,8 @@ def test_refusals_are_etcds(words: str, capsys: pytest.CaptureFixture[str], tmp_
     [
         ("--experimental-leasing-prefix l", "--experimental-leasing-prefix is not supported"),
         ("--auto-tls --self-signed-cert-validity 0", "selfSignedCertValidity is invalid"),
+        ("--tls-min-version TLS1.1", "tls-min-version is invalid: unexpected TLS version"),
+        ("--tls-min-version TLS1.3 --tls-max-version TLS1.2", "is greater than max version"),
         ("--endpoints nowhere --listen-addr 127.0.0.1:0", "missing port in address nowhere"),
     ],
 )

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from etcdpy.base.errors import ConfigError
 from etcdpy.base.gotext import go_quote
 from etcdpy.base.strconv import INT32_MAX, UINT32_MAX
+from etcdpy.base.tls_versions import check_tls_range, check_tls_version
 
 
 @dataclass(frozen=True, slots=True)
@@ -19,6 +20,7 @@ class Settings:
     data_dir: str = "default.proxy"
     debug: bool = False
     enable_pprof: bool = False  # without effect
+    experimental_enable_grpc_logging: bool = False
 
     # The members
     endpoints: tuple[str, ...] = ("127.0.0.1:2379",)
@@ -42,6 +44,8 @@ class Settings:
     trusted_ca_file: str = ""
     client_crl_file: str = ""
     listen_cipher_suites: tuple[str, ...] = ()
+    tls_min_version: str = "TLS1.2"
+    tls_max_version: str = ""
     auto_tls: bool = False
     self_signed_cert_validity: int = 1
     max_concurrent_streams: int = UINT32_MAX
@@ -68,6 +72,9 @@ class Settings:
             raise ConfigError(f"invalid advertise-client-url {url}")
         if self.auto_tls and self.self_signed_cert_validity < 1:
             raise ConfigError("selfSignedCertValidity is invalid,it should be greater than 0")
+        check_tls_version(self.tls_min_version, "tls-min-version is invalid: ")
+        check_tls_version(self.tls_max_version, "tls-max-version is invalid: ")
+        check_tls_range(self.tls_min_version, self.tls_max_version, self.listen_cipher_suites)
         if self.experimental_leasing_prefix:
             raise ConfigError(
                 "--experimental-leasing-prefix is not supported: reads that must be current are"

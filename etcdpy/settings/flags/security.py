@@ -5,11 +5,8 @@ the others have no place there in etcd, and have one here.
 Source: spec/v2/config.md section 2, spec/v2/tls.md section 1.
 """
 
-from etcdpy.base.errors import ConfigError
-from etcdpy.base.gotext import go_quote
+from etcdpy.base.tls_versions import check_tls_range, check_tls_version
 from etcdpy.settings.kinds import HOSTS, ORIGINS, SECURITY, TEXTS, Setting
-
-TLS_VERSIONS = ("TLS1.2", "TLS1.3")
 
 _CLIENT = "client-transport-security"
 _PEER = "peer-transport-security"
@@ -133,13 +130,6 @@ class SecuritySettings:
     def check_tls_versions(self) -> None:
         """Refuse versions that there are not.  Raises: ConfigError in etcd's words."""
         lowest, highest = self.tls_min_version, self.tls_max_version
-        for version in (lowest, highest):
-            if version and version not in TLS_VERSIONS:
-                raise ConfigError(
-                    f"unexpected TLS version {go_quote(version)}"
-                    f" (must be one of: {', '.join(TLS_VERSIONS)})"
-                )
-        if highest and lowest > highest:
-            raise ConfigError(f"min version ({lowest}) is greater than max version ({highest})")
-        if lowest == TLS_VERSIONS[-1] and self.cipher_suites:
-            raise ConfigError("cipher suites cannot be configured when only TLS1.3 is enabled")
+        check_tls_version(lowest)
+        check_tls_version(highest)
+        check_tls_range(lowest, highest, self.cipher_suites)
