@@ -58,3 +58,9 @@ class Histogram:
         slot = ((value - 1) // self._first).bit_length()
         self.counts[min(slot, self._last)] += 1
         self.total += value
+
+    def observe_many(self, value: int, count: int) -> None:
+        """Count a value that is not negative `count` times."""
+        slot = 0 if value <= self._first else ((value - 1) // self._first).bit_length()
+        self.counts[min(slot, self._last)] += count
+        self.total += value * count

@@ -179,6 +179,13 @@ class Driver:
             self._reads.add(reader)
             self._schedule()
 
+    def confirm_leader(self, reader: Reader) -> None:
+        """Like `tell_index`, but without waiting until the committed entries are applied."""
+        if self._reads.is_full or self._is_over or self._loop is None:
+            raise self._refusal()
+        self._reads.add_confirmation(reader)
+        self._schedule()
+
     def step(self, message: Message) -> None:
         """Take a validated message of a peer; one too many is dropped, as a network would."""
         if len(self._inbox.messages) < MESSAGES_COUNT_MAX and not self._is_over:

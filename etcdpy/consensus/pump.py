@@ -201,9 +201,9 @@ class Pump:
             self._release_reads(actions)
 
     def _release_reads(self, actions: list[Action]) -> None:
-        """Let those go whose index is applied."""
+        """Release the reads whose index is applied, and confirmations (see `WaitingReads`)."""
         applied = self.core.state.log.applied
-        ripe = [read.token for read in self._reads if read.index <= applied]
+        ripe = [read.token for read in self._reads if read.index <= applied or read.token < 0]
         if ripe:
             actions.append(ReleaseReads(ripe))
-            self._reads = [read for read in self._reads if read.index > applied]
+            self._reads = [read for read in self._reads if read.index > applied and read.token >= 0]

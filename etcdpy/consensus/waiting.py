@@ -31,21 +31,24 @@ class Reader(Protocol):
 class WaitingReads:
     """The reads of one member that are not served yet.
 
-    Invariant: `count` is how many are in `_asked` and in `_new`.
+    A question with a negative token only confirms leadership: the pump releases it without waiting
+    for its index to be applied.
+    Invariant: `count` is how many are in `_asked`, `_new` and `_new_confirmations`.
     """
 
-    __slots__ = ("_asked", "_last_token", "_new", "count")
+    __slots__ = ("_asked", "_last_token", "_new", "_new_confirmations", "count")
 
     def __init__(self) -> None:
         self.count = 0
         self._asked: dict[int, list[Reader]] = {}  # token -> who waits
         self._new: list[Reader] = []  # in no question yet
+        self._new_confirmations: list[Reader] = []
         self._last_token = 0
 
     @property
     def new_count(self) -> int:
         """How many are in no question yet."""
-        return len(self._new)
+        return len(self._new) + len(self._new_confirmations)
 
     @property
     def is_full(self) -> bool:
@@ -57,21 +60,31 @@ class WaitingReads:
     @property
     def may_ask(self) -> bool:
         """Whether `ask` would."""
-        return bool(self._new) and len(self._asked) < OPEN_READS_MAX
+        return bool(self._new or self._new_confirmations) and len(self._asked) < OPEN_READS_MAX
 
     def add(self, reader: Reader) -> None:
         """Let one more wait."""
         self._new.append(reader)
         self.count += 1
 
+    def add_confirmation(self, reader: Reader) -> None:
+        """Add a reader that needs only the proof of leadership."""
+        self._new_confirmations.append(reader)
+        self.count += 1
+
     def ask(self) -> tuple[int, ...]:
-        """Return the token of a question for all that are in none, nothing if there is none."""
+        """Return the tokens of new questions for the readers that are not part of one yet."""
         if not self.may_ask:
             return ()
         self._last_token += 1
-        self._asked[self._last_token] = self._new
-        self._new = []
-        return (self._last_token,)
+        token = self._last_token
+        tokens: tuple[int, ...] = ()
+        if self._new:
+            self._asked[token], self._new, tokens = self._new, [], (token,)
+        if self._new_confirmations:
+            self._asked[-token], self._new_confirmations = self._new_confirmations, []
+            tokens += (-token,)
+        return tokens
 
     def release(self, tokens: Sequence[int], index: int) -> None:
         """Let go who waits for these questions: their reads are current at `index`."""
@@ -84,15 +97,17 @@ class WaitingReads:
 
     def fail(self, error: EtcdError) -> None:
         """Let all go with `error`."""
-        waiting = [reader for readers in (*self._asked.values(), self._new) for reader in readers]
+        groups = (*self._asked.values(), self._new, self._new_confirmations)
+        waiting = [reader for readers in groups for reader in readers]
         self._asked = {}
         self._new = []
+        self._new_confirmations = []
         self.count = 0
         for reader in waiting:
             if not reader.done():
                 reader.set_exception(EtcdError(error.code, error.cause))
 
     def _forget_given_up(self) -> None:
-        for readers in (self._new, *self._asked.values()):
+        for readers in (self._new, self._new_confirmations, *self._asked.values()):
             readers[:] = [reader for reader in readers if not reader.done()]
-        self.count = len(self._new) + sum(map(len, self._asked.values()))
+        self.count = self.new_count + sum(map(len, self._asked.values()))

@@ -16,6 +16,9 @@ DEFRAGMENTATION_BUCKETS: Final = Buckets(0.1, 13)
 PAUSE_BUCKETS_MS: Final = Buckets(1, 13)
 COMPACTION_BUCKETS_MS: Final = Buckets(100, 14)
 TTL_BUCKETS: Final = Buckets(1, 24)
+#: In seconds: reading a range from the store, and queueing responses on watch streams.
+RANGE_BUCKETS: Final = Buckets(0.0001, 20)
+WATCH_SEND_BUCKETS: Final = Buckets(0.001, 14)
 
 
 class Figures:
@@ -30,15 +33,21 @@ class Figures:
         "defragmenting_count",
         "events_count",
         "expired_count",
+        "failed_ranges",
         "granted_count",
         "hashes",
         "history_hashes",
         "pauses",
+        "ranges",
         "renewed_count",
         "resting_count",
         "revoked_count",
         "ttls",
         "waiting_count",
+        "watch_controls",
+        "watch_progress",
+        "watch_sends",
+        "watch_sends_per_event",
         "watches_count",
     )
 
@@ -61,3 +70,16 @@ class Figures:
         self.backups = Histogram.of_durations(BACKUP_BUCKETS)
         self.defragmentations = Histogram.of_durations(DEFRAGMENTATION_BUCKETS)
         self.defragmenting_count = 0  # that wait now
+        self.ranges = Histogram.of_durations(RANGE_BUCKETS)
+        self.failed_ranges = Histogram.of_durations(RANGE_BUCKETS)
+        self.watch_sends = Histogram.of_durations(WATCH_SEND_BUCKETS)
+        self.watch_sends_per_event = Histogram.of_durations(WATCH_SEND_BUCKETS)
+        self.watch_controls = Histogram.of_durations(WATCH_SEND_BUCKETS)
+        self.watch_progress = Histogram.of_durations(WATCH_SEND_BUCKETS)
+
+    def observe_sends(self, took_ns: int, watcher_count: int, event_count: int) -> None:
+        """Count the same events sent to several watchers, each with the mean of the time."""
+        if watcher_count and event_count:
+            each_ns = took_ns // watcher_count
+            self.watch_sends.observe_many(each_ns, watcher_count)
+            self.watch_sends_per_event.observe_many(each_ns // event_count, watcher_count)

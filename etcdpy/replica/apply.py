@@ -88,11 +88,14 @@ class Applications:
         on_conf_change: Callable[[ConfChange], bool],
         pending_max: int,
         slow_ns: int = SLOW_APPLY_NS,
+        has_priority: Callable[[Any], bool] | None = None,
     ) -> None:
         """`pending_max` proposals wait at once; the driver bounds their bytes.
 
-        Applying entries for longer than `slow_ns` is worth a line.
+        Applying entries for longer than `slow_ns` is worth a line.  A command for which
+        `has_priority` is true is accepted until twice `pending_max` wait.
         """
+        self._has_priority = has_priority
         self._slow_ns = slow_ns
         self._machines = {machine.number: machine for machine in machines}
         self._table = envelopes.table_of([level, *machines])
@@ -125,12 +128,17 @@ class Applications:
         Raises: EtcdError 121 when as many wait as may, 300 before the machine's level is in force.
         """
         self._check_level(machine)
-        if len(self._pending) >= self._pending_max:
+        if len(self._pending) >= self._pending_max and not self._may_exceed(command):
             self.refused_count += 1
             raise EtcdError(TOO_MANY_REQUESTS, TOO_MANY)
         self._counter = counter = self._counter + 1
         self._pending[counter] = _Pending(command, result, deadline_s)
         return envelopes.HEAD.pack(self._origin, counter, machine) + data
+
+    def _may_exceed(self, command: Any) -> bool:
+        if self._has_priority is None or len(self._pending) >= 2 * self._pending_max:
+            return False
+        return self._has_priority(command)
 
     def wrap(self, machine: int, data: bytes) -> bytes:
         """Return the entry for an encoded command that nobody waits for.

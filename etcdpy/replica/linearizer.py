@@ -31,6 +31,9 @@ class Reads(Protocol):
     def tell_index(self, reader: Reader) -> None:
         """Tell `reader` that index.  Raises: EtcdError 121 when too much waits already."""
 
+    def confirm_leader(self, reader: Reader) -> None:
+        """Notify `reader` once a quorum has confirmed the leader.  Raises: EtcdError 121."""
+
 
 class Linearizer:
     """The quorum reads of one member, on its loop."""
@@ -59,6 +62,11 @@ class Linearizer:
         self._driver.tell_index(reader)
         if not reader.done():
             self._reads.append(_Read(self._loop.time() + self._timeout_s, reader))
+
+    def confirm_leader(self, reader: Reader) -> None:
+        """Like `tell`, but committed entries may still be unapplied when `reader` is notified."""
+        self._driver.confirm_leader(reader)
+        self._reads.append(_Read(self._loop.time() + self._timeout_s, reader))
 
     def withdraw(self, now_s: float, explain: Callable[[float], bytes]) -> None:
         """Fail the reads whose time is up; `explain` returns the cause for when one began."""

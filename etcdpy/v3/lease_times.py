@@ -19,6 +19,7 @@ from typing import Final
 
 from etcdpy.base.error_texts import RAFT_INTERNAL, TIMED_OUT
 from etcdpy.base.errors import EtcdError, PeerError
+from etcdpy.consensus.waiting import Reader
 from etcdpy.replica.apply import Outcome
 from etcdpy.v3.backend import Backend
 from etcdpy.v3.failures import NO_LEADER
@@ -84,11 +85,22 @@ class _Confirmation:
 class LeaseTimes:
     """The questions of one member, and those that others ask it."""
 
-    def __init__(self, backend: Backend, lessor: Lessor, loop: Loop, *, boot: int) -> None:
+    def __init__(
+        self,
+        backend: Backend,
+        lessor: Lessor,
+        loop: Loop,
+        *,
+        boot: int,
+        confirm_leader: Callable[[Reader], None] | None = None,
+    ) -> None:
         """Questions are numbered from `boot` on, 63 bits that are drawn at each start.
 
         The leader may still answer what an earlier start has asked, about another lease.
+        With `confirm_leader` (the gate FastLeaseKeepAlive) the renewal of a known lease waits only
+        for that, and not until the committed entries are applied.
         """
+        self._confirm_leader = confirm_leader
         self._backend = backend
         self._lessor = lessor
         self._loop = loop
@@ -115,7 +127,19 @@ class LeaseTimes:
 
     def _renew_all(self) -> None:
         renewals, self._renewals = self._renewals, []
-        self._confirm(partial(self._extend_all, renewals, self._loop.time()))
+        if self._confirm_leader is not None:
+            known = [each for each in renewals if self._is_fast(each[0])]
+            if known:
+                self._confirm(partial(self._extend_all, known, self._loop.time()), is_fast=True)
+                renewals = [each for each in renewals if not self._is_fast(each[0])]
+        if renewals:
+            self._confirm(partial(self._extend_all, renewals, self._loop.time()))
+
+    def _is_fast(self, lease_id: int) -> bool:
+        """Return whether a renewal may skip the wait: an unknown lease may be about to exist."""
+        if self._confirm_leader is None or not self._backend.raft.has_applied_term_start:
+            return False
+        return self._backend.keys.store.leases.find(lease_id) is not None
 
     def _extend_all(
         self, renewals: list[tuple[int, Outcome]], came_s: float, is_sure: bool
@@ -164,12 +188,16 @@ class LeaseTimes:
     def _answer(self, kind: Kind, lease_id: int, answer: Answer) -> None:
         """Answer as the leader."""
         self._confirm(
-            lambda is_sure: self._asks[kind](lease_id, answer) if is_sure else answer(None)
+            lambda is_sure: self._asks[kind](lease_id, answer) if is_sure else answer(None),
+            is_fast=kind is Kind.RENEW and self._is_fast(lease_id),
         )
 
-    def _confirm(self, go_on: Callable[[bool], None]) -> None:
+    def _confirm(self, go_on: Callable[[bool], None], *, is_fast: bool = False) -> None:
         try:
-            self._backend.linearize(_Confirmation(go_on))
+            if is_fast and self._confirm_leader is not None:
+                self._confirm_leader(_Confirmation(go_on))
+            else:
+                self._backend.linearize(_Confirmation(go_on))
         except EtcdError:
             go_on(False)
 

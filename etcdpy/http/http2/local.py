@@ -35,13 +35,12 @@ class LocalPort:
         # Nobody here takes time to ask again: this clock says at once that it was waited for.
         busy_wait = BusyWait(loop, SpareTime(), clock=count().__next__)
         self._loop = loop
-        self._server = GrpcServer(self, Grpc(methods, limits), loop, busy_wait)
-        self.figures = self._server.figures
+        self.server = GrpcServer(self, Grpc(methods, limits), loop, busy_wait)
 
     def connect(self, certificate_names: tuple[str, ...] = ()) -> "LocalClient":
         """Return a client on a connection of its own; the names are those of whom it acts for."""
         link = Link(ClientConnection("localhost", is_tls=False))
-        connection = Connection(self._server, Arrival(certificate_names=certificate_names))
+        connection = Connection(self.server, Arrival(certificate_names=certificate_names))
         near, far = _Half(self._loop, link), _Half(self._loop, connection)
         near.other, far.other = far, near
         connection.connection_made(far)
