@@ -11,6 +11,6 @@ def context_of(cert: str, key: str, cacert: str, *, is_trusting: bool) -> ssl.SS
     """Return it; `is_trusting` believes any server.  Raises: ArgumentsError."""
     settings = TlsSettings(cert, key, cacert, is_self_signed=is_trusting)
     try:
-        return ClientTls(settings).context()
+        return ClientTls(settings, is_blocking=True).context()
     except TlsError as error:
         raise ArgumentsError(str(error)) from error

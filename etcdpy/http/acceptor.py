@@ -12,6 +12,7 @@ Source: spec/v2/config.md section 5, spec/v2/tls.md section 3.
 
 import asyncio
 import errno
+import logging
 import socket
 from collections.abc import Callable, Sequence
 from contextlib import suppress
@@ -20,16 +21,19 @@ from typing import cast
 
 from etcdpy.base.addresses import join_host_port, plain_ip
 from etcdpy.base.tasks import report, spawn
+from etcdpy.http.handshakes import HandshakeQueue
 from etcdpy.tls.contexts import HTTP2, ServerTls
-from etcdpy.tls.farewells import say_goodbye, send_alerts_by
-from etcdpy.tls.verification import NotAdmittedError, log_refusal
+from etcdpy.tls.farewells import send_alerts_by
+from etcdpy.tls.verification import NotAdmittedError, describe_refusal, log_refusal
 
 #: Connections taken in one turn of the loop, so that a flood of them does not starve the others.
 ACCEPTS_PER_TURN_MAX = 64
 #: How long to wait when the system has no descriptor or memory left for one more.
 STARVED_S = 0.5
-#: How long a client may take from connecting to the end of the handshake.
-HANDSHAKE_S = 60.0
+#: How long a client may take from connecting to the end of the TLS handshake, as in etcd.
+HANDSHAKE_S = 10.0
+#: How long a client may stay silent on a socket that also serves plain HTTP.
+FIRST_BYTE_S = 60.0
 #: After how long a silent client is asked for a sign of life, and how often; Go's number.
 KEEPALIVE_S = 30
 #: For a Python that lacks these names: Linux's numbers, the same on every architecture.
@@ -70,6 +74,10 @@ class NoTlsError(Exception):
     """Something else than a handshake came to a socket that serves TLS only."""
 
 
+class ProbeError(Exception):
+    """A connection ended before its first byte, as the TCP checks of load balancers do."""
+
+
 class Acceptor:
     """Accepts from `listeners`, which are its own from now on, while fewer than `connections_max`.
 
@@ -90,6 +98,7 @@ class Acceptor:
         self._make_protocol = make_protocol
         self._connections_max = connections_max
         self._tls = tls
+        self._handshakes = HandshakeQueue()
         self._open_count = 0  # accepted and not yet closed
         self.full_count = 0  # how often as many were open as may be
         self._arriving: dict[asyncio.Task[None], socket.socket] = {}
@@ -172,10 +181,15 @@ class Acceptor:
         try:
             accepted.setblocking(False)
             _keep_alive(accepted)
+            began_s = self._loop.time()
             if listener.is_tls and await self._speaks_tls(accepted, listener):
-                is_protocol_told = await self._connect_tls(accepted, host_of(address))
+                silent_s = 0.0 if listener.is_plain else self._loop.time() - began_s
+                is_protocol_told = await self._connect_tls(accepted, host_of(address), silent_s)
             else:
                 is_protocol_told = await self._connect_plain(accepted)
+        except ProbeError as error:
+            accepted.close()
+            log_refusal(show_source(address), error, logging.DEBUG)
         except (OSError, NoTlsError, NotAdmittedError) as error:
             accepted.close()
             if listener.is_tls:
@@ -188,11 +202,14 @@ class Acceptor:
                 self.connection_closed()
 
     async def _speaks_tls(self, accepted: socket.socket, listener: Listener) -> bool:
-        """Tell it by a client's first byte.  Raises: OSError, NoTlsError."""
-        async with asyncio.timeout(HANDSHAKE_S):
-            first = await self._peek(accepted)
+        """Tell it by a client's first byte.  Raises: ProbeError, NoTlsError."""
+        try:
+            async with asyncio.timeout(FIRST_BYTE_S if listener.is_plain else HANDSHAKE_S):
+                first = await self._peek(accepted)
+        except OSError as error:  # a reset, or the timeout
+            raise ProbeError(describe_refusal(error)) from None
         if not first:
-            raise NoTlsError("EOF")
+            raise ProbeError("EOF")
         if first != _HANDSHAKE_RECORD and not listener.is_plain:
             raise NoTlsError("tls: first record does not look like a TLS handshake")
         return first == _HANDSHAKE_RECORD
@@ -209,19 +226,23 @@ class Acceptor:
             self._connecting.discard(task)
         return True
 
-    async def _connect_tls(self, accepted: socket.socket, host: str) -> bool:
-        """Connect a client; return if its protocol knows.  Raises: OSError, NotAdmittedError."""
+    async def _connect_tls(self, accepted: socket.socket, host: str, silent_s: float) -> bool:
+        """Connect a client; return if its protocol knows.  Raises: OSError, NotAdmittedError.
+
+        The `silent_s` before its first byte count against its time; the wait in our queue does not.
+        """
         assert self._tls is not None
+        await self._handshakes.wait()
         gate = _Gate()
         send_alerts_by(accepted)
+        left_s = max(HANDSHAKE_S - silent_s, 0.001)  # the loop wants a positive number
         transport, _ = await self._loop.connect_accepted_socket(
-            lambda: gate, accepted, ssl=self._tls.context(), ssl_handshake_timeout=HANDSHAKE_S
+            lambda: gate, accepted, ssl=self._tls.context(), ssl_handshake_timeout=left_s
         )
         session = transport.get_extra_info("ssl_object")
         try:
             names = await self._tls.admit(session, host)
         except BaseException:
-            say_goodbye(session)
             transport.abort()
             raise
         if gate.is_lost or self._is_closed:

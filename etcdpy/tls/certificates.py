@@ -1,4 +1,4 @@
-"""What we read out of certificates ourselves, after OpenSSL has verified them.
+"""Host names in verified certificates, and revocation lists.
 
 All of it is rules on plain values: which names a certificate has, whether one of them is a host's,
 which serial numbers a revocation list holds.  Go's rules, for these decide who gets in: a host is
@@ -9,17 +9,16 @@ Source: spec/v2/tls.md sections 3 and 4; RFC 5280 section 5.1, RFC 6125 section 
 
 import base64
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
-from typing import Any
 
 from etcdpy.base.addresses import is_ip, plain_ip
+from etcdpy.tls.der import Tag, expect, single
 
 _PEM = re.compile(rb"-----BEGIN X509 CRL-----(.*?)-----END X509 CRL-----", re.DOTALL)
 _HOST = re.compile(r"[a-z0-9_](?:[a-z0-9_.-]*[a-z0-9_.])?")
 
-_INTEGER, _SEQUENCE = 0x02, 0x30
-_TIMES = (0x17, 0x18)  # UTCTime, GeneralizedTime
+_TIMES = (Tag.UTC_TIME, Tag.GENERALIZED_TIME)
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,18 +29,6 @@ class CertificateNames:
     ips: tuple[str, ...] = ()
     hosts: tuple[str, ...] = ()
     serial: int = 0
-
-
-def names_of(fields: Mapping[str, Any]) -> CertificateNames:
-    """Return the names in what `ssl` tells of a certificate; of several common names the last."""
-    subject = dict(pair for relative in fields.get("subject", ()) for pair in relative)
-    alternatives = fields.get("subjectAltName", ())
-    return CertificateNames(
-        subject.get("commonName", ""),
-        tuple(_plain_ip(value) for kind, value in alternatives if kind == "IP Address"),
-        tuple(value for kind, value in alternatives if kind == "DNS"),
-        int(fields.get("serialNumber", "0"), 16),
-    )
 
 
 def find_host_mismatch(names: CertificateNames, host: str) -> str:
@@ -87,45 +74,18 @@ def parse_revoked(content: bytes) -> frozenset[int]:
 
 def _revoked_serials(content: bytes) -> Iterator[int]:
     """Yield the serials.  Raises: IndexError or ValueError for another structure."""
-    [(outer, listed)] = list(_elements(content))
-    _expect(outer == _SEQUENCE)
-    parts = list(_elements(listed))
-    _expect(len(parts) == 3 and parts[0][0] == _SEQUENCE)
-    fields = list(_elements(parts[0][1]))
-    at = 1 if fields[0][0] == _INTEGER else 0  # the version may be left out
-    _expect(fields[at][0] == fields[at + 1][0] == _SEQUENCE)  # algorithm, issuer
-    _expect(fields[at + 2][0] in _TIMES)
+    signed, _, _ = single(content).children()
+    fields = signed.children()
+    at = 1 if fields[0].tag == Tag.INTEGER else 0  # the version may be left out
+    expect(fields[at].tag == fields[at + 1].tag == Tag.SEQUENCE)  # algorithm, issuer
+    expect(fields[at + 2].tag in _TIMES)
     at += 3
-    if at < len(fields) and fields[at][0] in _TIMES:  # the next update
+    if at < len(fields) and fields[at].tag in _TIMES:  # the next update
         at += 1
-    if at == len(fields) or fields[at][0] != _SEQUENCE:  # nothing is revoked
+    if at == len(fields) or fields[at].tag != Tag.SEQUENCE:  # nothing is revoked
         return
-    for kind, entry in _elements(fields[at][1]):
-        _expect(kind == _SEQUENCE)
-        serial_kind, serial = next(_elements(entry), (0, b""))
-        _expect(serial_kind == _INTEGER and bool(serial))
-        yield int.from_bytes(serial, "big", signed=True)
-
-
-def _elements(content: bytes) -> Iterator[tuple[int, bytes]]:
-    """Yield tag and content of each DER element.  Raises: IndexError, ValueError."""
-    at = 0
-    while at < len(content):
-        tag, size = content[at], content[at + 1]
-        at += 2
-        if size & 0x80:
-            count = size & 0x7F
-            _expect(0 < count <= 4)
-            size = int.from_bytes(content[at : at + count], "big")
-            at += count
-        _expect(at + size <= len(content))
-        yield tag, content[at : at + size]
-        at += size
-
-
-def _expect(is_so: bool) -> None:
-    if not is_so:
-        raise ValueError
+    for entry in fields[at].children():
+        yield entry.children()[0].integer()
 
 
 def _plain_ip(text: str) -> str:

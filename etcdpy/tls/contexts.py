@@ -10,26 +10,32 @@ Source: spec/v2/tls.md sections 1 to 4.
 import logging
 import ssl
 from collections.abc import Callable
+from dataclasses import replace
+from functools import partial
 
 from etcdpy.base.gotext import go_strings
 from etcdpy.tls.ciphers import bound_versions, to_openssl
 from etcdpy.tls.farewells import AlertingContext
 from etcdpy.tls.pem import (
+    decode_authorities,
     describe_no_authority,
     describe_pair_refusal,
     find_authorities,
     find_certificate_fault,
     find_key_fault,
 )
-from etcdpy.tls.reloading import FromFiles, read
+from etcdpy.tls.reloading import FromFiles, read, read_system_authorities
 from etcdpy.tls.settings import NO_SETTINGS, TlsError, TlsSettings
 from etcdpy.tls.verification import Verification
+from etcdpy.tls.verifying import VerifyingContext
 
 log = logging.getLogger("etcdpy.embed")
 
 #: What may be spoken behind the handshake, by the names that are agreed on there.
 HTTP1 = "http/1.1"
 HTTP2 = "h2"
+#: OpenSSL's X509_V_FLAG_POLICY_CHECK, for which `ssl` has no name.  Go always checks policies.
+_POLICY_CHECK = 0x80
 
 
 class _Tls:
@@ -77,10 +83,13 @@ class ServerTls(_Tls):
 class ClientTls(_Tls):
     """TLS of outgoing connections; nothing is read before `check`, or a dial that needs it."""
 
-    def __init__(self, settings: TlsSettings = NO_SETTINGS) -> None:
-        super().__init__(settings, lambda: _client_context(settings))
+    def __init__(self, settings: TlsSettings = NO_SETTINGS, *, is_blocking: bool = False) -> None:
+        """`is_blocking` is for blocking sockets, which seldom need pyOpenSSL: it loads later."""
+        super().__init__(settings, lambda: _client_context(settings, is_blocking=is_blocking))
         #: The name for which a peer must be certified, None for that of its URL.
         self.server_name = settings.server_name or None
+        #: The local IP address from which peers are dialled; empty if the system chooses it.
+        self.source_address = ""
 
 
 def _check_pair(settings: TlsSettings) -> None:
@@ -101,30 +110,33 @@ def _check_pair(settings: TlsSettings) -> None:
 def _server_context(settings: TlsSettings, protocols: list[str]) -> ssl.SSLContext:
     """Raises: TlsError."""
     _check_pair(settings)
-    context = AlertingContext(ssl.PROTOCOL_TLS_SERVER)
+    is_verifying = bool(settings.trusted_ca_file) or settings.client_cert_auth
+    context = (VerifyingContext if is_verifying else AlertingContext)(ssl.PROTOCOL_TLS_SERVER)
     _set_up(context, settings)
     context.set_alpn_protocols(protocols)
-    if settings.trusted_ca_file or settings.client_cert_auth:
+    if isinstance(context, VerifyingContext):
         context.verify_mode = ssl.CERT_REQUIRED
-        _trust(context, settings.trusted_ca_file)
-        # A resumed session would not show the certificates between the client's and the root.
-        context.num_tickets = 0
-        context.options |= ssl.OP_NO_TICKET
+        _trust(context, settings)
+        context.load_engine()
     return context
 
 
-def _client_context(settings: TlsSettings) -> ssl.SSLContext:
+def _client_context(settings: TlsSettings, *, is_blocking: bool = False) -> ssl.SSLContext:
     """Raises: TlsError."""
     if not settings.is_empty:
         _check_pair(settings)
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    kind = ssl.SSLContext if settings.is_self_signed else VerifyingContext
+    context = kind(ssl.PROTOCOL_TLS_CLIENT)
     _set_up(context, settings)
     context.hostname_checks_common_name = False
-    if settings.is_self_signed:
+    if not isinstance(context, VerifyingContext):
         context.check_hostname = False
         context.verify_mode = ssl.CERT_NONE
-    else:
-        _trust(context, settings.trusted_ca_file)
+        return context
+    _trust(context, settings)
+    context.make_unverified = partial(_client_context, replace(settings, is_self_signed=True))
+    if not is_blocking:
+        context.load_engine()
     return context
 
 
@@ -157,17 +169,21 @@ def _no_password() -> str:
     raise ValueError("the key is encrypted")
 
 
-def _trust(context: ssl.SSLContext, path: str) -> None:
+def _trust(context: VerifyingContext, settings: TlsSettings) -> None:
     """Verify the other side by the authorities in a file, or by the system's.  Raises: TlsError."""
     # As with Go, whatever stands in the file is trusted, be it a root or not.
-    context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
+    context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN | _POLICY_CHECK
+    context.settings = settings
+    path = settings.trusted_ca_file
     if not path:
         context.set_default_verify_paths()
+        context.load_authorities = lambda: decode_authorities(read_system_authorities())
         return
     content = read(path)
     authorities = find_authorities(content)
     if not authorities:
         raise TlsError(describe_no_authority(path, content))
+    context.load_authorities = partial(decode_authorities, content)
     try:
         context.load_verify_locations(cadata=authorities)
     except (ssl.SSLError, ValueError) as error:

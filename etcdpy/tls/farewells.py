@@ -25,6 +25,20 @@ def send_alerts_by(connection: socket.socket) -> None:
     _route.set(connection)
 
 
+def find_route() -> socket.socket | None:
+    """Return the socket that `send_alerts_by` has named in this task."""
+    return _route.get()
+
+
+def send_alert(route: socket.socket | None, alert: bytes, reason: str = "") -> None:
+    """Send the bytes that the event loop would drop; `reason` is OpenSSL's for the failure."""
+    if reason == "PEER_DID_NOT_RETURN_A_CERTIFICATE":
+        alert = alert.replace(_NOTHING_IN_COMMON, _BAD_CERTIFICATE)
+    if route is not None:
+        with contextlib.suppress(OSError):  # the other side may be gone
+            route.send(alert)
+
+
 class AlertingContext(ssl.SSLContext):
     """A context whose handshakes tell the other side why they fail."""
 
@@ -57,27 +71,6 @@ class _AlertingObject(ssl.SSLObject):
             super().do_handshake()
         except (ssl.SSLWantReadError, ssl.SSLWantWriteError):
             raise
-        except ssl.SSLError as error:
-            alert = self.outgoing.read()
-            if error.reason == "PEER_DID_NOT_RETURN_A_CERTIFICATE":
-                alert = alert.replace(_NOTHING_IN_COMMON, _BAD_CERTIFICATE)
-            self.send(alert)
+        except ssl.SSLError:
+            send_alert(self.route, self.outgoing.read())
             raise
-
-    def send(self, rest: bytes) -> None:
-        """Send what the event loop would drop; who has gone does not miss it."""
-        if self.route is not None:
-            with contextlib.suppress(OSError):
-                self.route.send(rest)
-
-
-def say_goodbye(session: ssl.SSLObject) -> None:
-    """Tell the other side that the connection ends in order, just before it is aborted.
-
-    Not one that resumes a session: OpenSSL forgets the session of a connection that ends without
-    this word, so that the next handshake is a whole one, and its alert names the cause.
-    """
-    if isinstance(session, _AlertingObject) and not session.session_reused:
-        with contextlib.suppress(ssl.SSLError):  # it would wait for an answer, which nobody needs
-            session.unwrap()
-        session.send(session.outgoing.read())

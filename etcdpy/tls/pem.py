@@ -5,6 +5,8 @@ behind them stand the file and the cause.
 Source: Go's crypto/tls.X509KeyPair; recorded from etcd 3.5.16; SSL_CTX_set_security_level(3).
 """
 
+import base64
+import contextlib
 import re
 
 _BLOCK = re.compile(
@@ -97,6 +99,16 @@ def find_authorities(content: bytes) -> str:
     whole = _BLOCK.finditer(content.removeprefix(_BYTE_ORDER_MARK))
     blocks = [block[0].decode("ascii", "ignore") for block in whole if block[1] in _AUTHORITIES]
     return "".join(f"{block}\n" for block in blocks)
+
+
+def decode_authorities(content: bytes) -> list[bytes]:
+    """Return the distinct certificates in a PEM file as DER, without blocks that are damaged."""
+    found: dict[bytes, None] = {}
+    for block in _BLOCK.finditer(content.removeprefix(_BYTE_ORDER_MARK)):
+        if block[1] in _AUTHORITIES:
+            with contextlib.suppress(ValueError):
+                found[base64.b64decode(block[0].split(b"-----")[2])] = None
+    return list(found)
 
 
 def describe_no_authority(path: str, content: bytes) -> str:

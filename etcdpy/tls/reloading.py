@@ -1,6 +1,9 @@
 """What is made of an operator's files, and made anew when they change."""
 
+import contextlib
+import glob
 import os
+import ssl
 import time
 from collections.abc import Callable, Sequence
 from typing import Generic, TypeVar
@@ -49,6 +52,20 @@ class FromFiles(Generic[_T]):
 def _is_settled(stamp: tuple[tuple[int, int, int], ...]) -> bool:
     youngest_ns = max((changed_ns for _, _, changed_ns in stamp), default=0)
     return time.time_ns() - youngest_ns > _SETTLED_S * NS_PER_S
+
+
+def read_system_authorities() -> bytes:
+    """Return the PEM files of the CAs that the system's OpenSSL trusts, one after the other."""
+    defaults = ssl.get_default_verify_paths()
+    paths = [defaults.cafile] if defaults.cafile else []
+    if defaults.capath:
+        # OpenSSL only looks at files that are named by the hash of their subject.
+        paths += glob.glob(os.path.join(glob.escape(defaults.capath), "[0-9a-f]" * 8 + ".[0-9]*"))
+    contents = []
+    for path in paths:
+        with contextlib.suppress(TlsError):
+            contents.append(read(path))
+    return b"\n".join(contents)
 
 
 def read(path: str) -> bytes:

@@ -1,8 +1,8 @@
 """The check of a certificate that a client or a peer has shown: who gets in, and who does not.
 
-OpenSSL has verified the chain by then.  Here are allowed names, the address that it comes from,
-revocation, and what has expired since a session began.  A revocation list that can't be read lets
-nobody in.
+The handshake has verified the chain by then.  This module checks allowed names, the address that
+the connection comes from, and revocation.  If the revocation list can't be read, every
+certificate is rejected.
 Source: spec/v2/tls.md sections 2 to 4.
 """
 
@@ -10,21 +10,23 @@ import asyncio
 import logging
 import socket
 import ssl
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
-from typing import Any
+from typing import TYPE_CHECKING
 
 from etcdpy.base.gotext import go_quote, go_strings
 from etcdpy.tls.certificates import (
     CertificateNames,
     find_host_mismatch,
     is_peer_name,
-    names_of,
     parse_revoked,
 )
 from etcdpy.tls.reloading import FromFiles, read
-from etcdpy.tls.sessions import Sessions, chain_of
 from etcdpy.tls.settings import TlsSettings
+
+if TYPE_CHECKING:
+    from etcdpy.tls.chains import Chain
+    from etcdpy.tls.engine import Session
 
 log = logging.getLogger("etcdpy.embed")
 
@@ -37,22 +39,15 @@ _GO_REASONS = {
     "UNSUPPORTED_PROTOCOL": "tls: client offered only unsupported versions",
     "NO_SHARED_CIPHER": "tls: no cipher suite supported by both client and server",
     "DECRYPTION_FAILED_OR_BAD_RECORD_MAC": "local error: tls: bad record MAC",
-    "SSLV3_ALERT_BAD_CERTIFICATE": "remote error: tls: bad certificate",
-    "TLSV1_ALERT_UNKNOWN_CA": "remote error: tls: unknown certificate authority",
-    "SSLV3_ALERT_CERTIFICATE_UNKNOWN": "remote error: tls: unknown certificate",
-    "SSLV3_ALERT_CERTIFICATE_EXPIRED": "remote error: tls: expired certificate",
-    "SSLV3_ALERT_HANDSHAKE_FAILURE": "remote error: tls: handshake failure",
-    "TLSV13_ALERT_CERTIFICATE_REQUIRED": "remote error: tls: certificate required",
 }
-_UNKNOWN_AUTHORITY = "x509: certificate signed by unknown authority"
-_GO_VERDICTS = {
-    9: "x509: certificate has expired or is not yet valid",
-    10: "x509: certificate has expired or is not yet valid",
-    18: _UNKNOWN_AUTHORITY,
-    19: _UNKNOWN_AUTHORITY,
-    20: _UNKNOWN_AUTHORITY,
-    21: _UNKNOWN_AUTHORITY,
-    26: "x509: certificate specifies an incompatible key usage",
+#: The same for alerts of the other side, by what follows `ALERT_`: the prefix varies by version.
+_GO_ALERTS = {
+    "BAD_CERTIFICATE": "bad certificate",
+    "UNKNOWN_CA": "unknown certificate authority",
+    "CERTIFICATE_UNKNOWN": "unknown certificate",
+    "CERTIFICATE_EXPIRED": "expired certificate",
+    "HANDSHAKE_FAILURE": "handshake failure",
+    "CERTIFICATE_REQUIRED": "certificate required",
 }
 
 
@@ -71,30 +66,27 @@ class Verification:
         self._settings = settings
         path = settings.crl_file
         self._revoked = FromFiles([path], lambda: parse_revoked(read(path)))
-        self._sessions = Sessions()
 
-    async def admit(self, session: ssl.SSLObject, source: str) -> tuple[str, ...]:
+    async def admit(self, session: "Session | ssl.SSLObject", source: str) -> tuple[str, ...]:
         """Return the common names of a client's verified certificates, its own first.
 
         Nothing is returned where these do not stand for users.  `source` is the address that the
         connection comes from, empty if it has none.  Raises: NotAdmittedError.
         """
         settings = self._settings
-        fields = session.getpeercert()
-        if not fields:
+        if isinstance(session, ssl.SSLObject):  # no certificate was asked for
             return ()
-        leaf = names_of(fields)
+        presented, chain = session.verified
+        leaf = chain[0].names
         complaint = self._find_complaint(leaf)
         if not complaint and settings.has_source_check and source:
             complaint = await _find_source_mismatch(leaf, source)
         if not complaint and settings.crl_file:
-            complaint = self._find_revoked(fields, session)
-        verified = self._sessions.look(session, fields)
-        if not complaint and verified.is_expired:
-            complaint = f"tls: failed to verify certificate: {_GO_VERDICTS[10]}"
+            complaint = self._find_revoked(presented)
         if complaint:
+            session.say_goodbye()
             raise NotAdmittedError(complaint, leaf)
-        return verified.common_names if settings.client_cert_auth else ()
+        return tuple(each.names.common_name for each in chain) if settings.client_cert_auth else ()
 
     def _find_complaint(self, leaf: CertificateNames) -> str:
         settings = self._settings
@@ -106,14 +98,14 @@ class Verification:
             is_refused = all(find_host_mismatch(leaf, host) for host in hosts)
         return "client certificate authentication failed" if is_refused else ""
 
-    def _find_revoked(self, leaf: Mapping[str, Any], session: ssl.SSLObject) -> str:
+    def _find_revoked(self, presented: "Chain") -> str:
         """Return why one of the presented certificates does not count, or that nobody can know."""
         try:
             revoked = self._revoked.get()
         except ValueError as error:
             return str(error)
-        for certificate in chain_of(session, "get_unverified_chain", leaf):
-            serial = names_of(certificate).serial
+        for certificate in presented:
+            serial = certificate.names.serial
             if serial in revoked:
                 digits = f"{serial:x}"
                 shown = digits if len(digits) % 2 == 0 else f"0{digits}"
@@ -126,21 +118,26 @@ def describe_refusal(error: BaseException) -> str:
     if isinstance(error, NotAdmittedError):
         return str(error)
     if isinstance(error, ssl.SSLCertVerificationError):
-        verdict = _GO_VERDICTS.get(error.verify_code, f"x509: {error.verify_message}")
-        return f"tls: failed to verify certificate: {verdict}"
+        return f"tls: failed to verify certificate: x509: {error.verify_message}"
     if isinstance(error, ssl.SSLError):
-        return _GO_REASONS.get(error.reason or "", f"tls: {error.reason or error}")
+        reason = error.reason or ""
+        alert = _GO_ALERTS.get(reason.partition("ALERT_")[2])
+        if alert:
+            return f"remote error: tls: {alert}"
+        return _GO_REASONS.get(reason, f"tls: {reason or error}")
+    if isinstance(error, TimeoutError | ConnectionAbortedError):  # the loop aborts a slow one
+        return "i/o timeout"
     return "EOF" if isinstance(error, ConnectionError) else str(error) or type(error).__name__
 
 
-def log_refusal(remote: str, error: BaseException) -> None:
+def log_refusal(remote: str, error: BaseException, level: int = logging.INFO) -> None:
     """Say who was not let in, and why, in etcd's line."""
     line = f'rejected connection from "{remote}" (error {go_quote(describe_refusal(error))}'
     line += ', ServerName ""'
     if isinstance(error, NotAdmittedError):
         names = error.names
         line += f", IPAddresses {go_strings(names.ips)}, DNSNames {go_strings(names.hosts)}"
-    log.info("%s)", line)
+    log.log(level, "%s)", line)
 
 
 async def _find_source_mismatch(names: CertificateNames, source: str) -> str:

@@ -6,6 +6,7 @@ Source: spec/v2/tls.md sections 3 and 4.
 from pathlib import Path
 
 import pytest
+from cryptography.x509.oid import NameOID
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -13,9 +14,10 @@ from etcdpy.tls.certificates import (
     CertificateNames,
     find_host_mismatch,
     is_peer_name,
-    names_of,
     parse_revoked,
 )
+from etcdpy.tls.pem import decode_authorities
+from etcdpy.tls.x509 import parse_certificate
 from tests.harness.certificates import Authority
 
 NAMES = CertificateNames("cn", ("10.9.9.9", "2001:db8::1"), ("a.example.com", "*.b.example.com"))
@@ -93,14 +95,17 @@ def test_a_star_in_a_peers_certificate_stands_for_any_depth() -> None:
     assert not is_peer_name(["a.example.com"], "b.a.example.com.")
 
 
-def test_of_several_common_names_the_last_counts() -> None:
-    fields = {
-        "subject": ((("commonName", "root"),), (("organizationName", "o"), ("commonName", "bob"))),
-        "subjectAltName": (("DNS", "d"), ("IP Address", "2001:DB8:0:0:0:0:0:1"), ("URI", "u")),
-        "serialNumber": "0B05",
-    }
-    assert names_of(fields) == CertificateNames("bob", ("2001:db8::1",), ("d",), 0x0B05)
-    assert names_of({}) == CertificateNames()
+def test_of_several_common_names_the_last_counts(tmp_path: Path) -> None:
+    common, organization = NameOID.COMMON_NAME, NameOID.ORGANIZATION_NAME
+    subject = [(common, "root"), (organization, "o"), (common, "bob")]
+    authority = Authority(tmp_path)
+    named = authority.issue("a", subject=subject, dns=("d",), ips=("2001:DB8::1",), serial=0x0B05)
+    bare = authority.issue("b", ips=(), serial=1)
+    found = decode_authorities(named.cert.read_bytes() + bare.cert.read_bytes())
+    assert [parse_certificate(der).names for der in found] == [
+        CertificateNames("bob", ("2001:db8::1",), ("d",), 0x0B05),
+        CertificateNames(serial=1),
+    ]
 
 
 @pytest.mark.parametrize("is_der", [False, True])

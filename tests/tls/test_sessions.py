@@ -1,4 +1,4 @@
-"""Who resumes a session is let in as long as what it was begun with holds."""
+"""Sessions are not resumed, so every connection of a client is verified at its own time."""
 
 import contextlib
 import os
@@ -10,7 +10,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from etcdpy.tls import sessions as remembered
+from etcdpy.tls import engine
 from etcdpy.tls.contexts import ServerTls
 from etcdpy.tls.settings import TlsSettings
 from tests.harness.certificates import Authority, Pair, client_context
@@ -29,7 +29,9 @@ def authority(tmp_path: Path) -> Authority:
 def tls(authority: Authority) -> ServerTls:
     pair = authority.issue("server", "server")
     files = str(pair.cert), str(pair.key), str(authority.path)
-    for path in files:  # of young files a context is made for each handshake, without sessions
+    for (
+        path
+    ) in files:  # of young files a context is made for each handshake, which remembers nothing
         os.utime(path, (1, 1))
     return ServerTls(TlsSettings(*files, client_cert_auth=True))
 
@@ -37,91 +39,56 @@ def tls(authority: Authority) -> ServerTls:
 def pass_days(monkeypatch: pytest.MonkeyPatch, days: float) -> None:
     """Let our own look at the time be later; OpenSSL's stays as it is."""
     later = SimpleNamespace(time=lambda: time.time() + days * DAY_S)
-    monkeypatch.setattr(remembered, "time", later)
+    monkeypatch.setattr(engine, "time", later)
 
 
 class Resumer:
-    """A client of TLS 1.2 that resumes its last session."""
+    """A client that offers to resume its last session."""
 
-    def __init__(self, port: int, authority: Authority, pair: Pair) -> None:
+    def __init__(
+        self, port: int, authority: Authority, pair: Pair, version: ssl.TLSVersion
+    ) -> None:
         self.port = port
         self.context = client_context(authority, pair)
-        self.context.maximum_version = ssl.TLSVersion.TLSv1_2
+        self.context.maximum_version = version
         self.session: ssl.SSLSession | None = None
 
-    def ask(self) -> tuple[bool, bytes]:
-        """Return whether the session was an earlier one, and how the answer begins."""
+    def ask(self) -> bytes:
+        """Return how the response begins; nothing if the client is rejected."""
+        answer = b""
         with (
+            contextlib.suppress(ssl.SSLError, ConnectionError),
             socket.create_connection(("127.0.0.1", self.port), DEADLINE_S) as sock,
             self.context.wrap_socket(
                 sock, server_hostname="127.0.0.1", session=self.session
             ) as wrapped,
         ):
-            self.session = wrapped.session
-            assert wrapped.session_reused is not None
+            assert wrapped.session_reused is False
             wrapped.sendall(b"GET /version HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n")
-            answer = b""
-            with contextlib.suppress(ssl.SSLEOFError, ConnectionError):
-                while part := wrapped.recv(4096):  # to its end: what is cut off is not resumed
-                    answer += part
-            return wrapped.session_reused, answer[:12]
+            while part := wrapped.recv(4096):  # to its end: what is cut off is not resumed
+                answer += part
+                self.session = wrapped.session
+        return answer[:12]
 
 
-ANSWERED = b"HTTP/1.1 200"
-
-
-def test_a_certificate_that_has_expired_ends_its_sessions(
-    authority: Authority, tls: ServerTls, monkeypatch: pytest.MonkeyPatch
+@pytest.mark.parametrize("version", [ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3])
+@pytest.mark.parametrize(("leaf_days", "intermediate_days"), [(10, 100), (100, 10)])
+def test_a_client_that_was_accepted_is_rejected_once_a_part_of_its_chain_has_expired(
+    *,
+    authority: Authority,
+    tls: ServerTls,
+    monkeypatch: pytest.MonkeyPatch,
+    version: ssl.TLSVersion,
+    leaf_days: int,
+    intermediate_days: int,
 ) -> None:
-    with ServerThread(tls=tls) as server:
-        client = Resumer(server.port, authority, authority.issue("bob", "bob", days=10))
-        assert client.ask() == (False, ANSWERED)
-        assert client.ask() == (True, ANSWERED)
-        pass_days(monkeypatch, 11)
-        assert client.ask() == (True, b"")
-        # The session is gone: what OpenSSL itself verifies anew names the cause.
-        assert client.ask()[0] is False
-
-
-def test_so_does_one_between_it_and_the_root(
-    tmp_path: Path, authority: Authority, tls: ServerTls, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    between = Authority(tmp_path, "between", issuer=authority, days=10)
-    bob = between.issue("bob", "bob")
+    between = Authority(authority.directory, "between", issuer=authority, days=intermediate_days)
+    bob = between.issue("bob", "bob", days=leaf_days)
     bob.cert.write_bytes(bob.cert.read_bytes() + between.path.read_bytes())
     with ServerThread(tls=tls) as server:
-        client = Resumer(server.port, authority, bob)
-        assert client.ask() == (False, ANSWERED)
+        client = Resumer(server.port, authority, bob, version)
+        assert client.ask() == b"HTTP/1.1 200"
         pass_days(monkeypatch, 9)
-        assert client.ask() == (True, ANSWERED)
+        assert client.ask() == b"HTTP/1.1 200"
         pass_days(monkeypatch, 11)
-        assert client.ask() == (True, b"")
-
-
-def test_the_chain_of_a_resumed_session_is_known(authority: Authority, tls: ServerTls) -> None:
-    seen: list[tuple[str, ...]] = []
-    admit = tls.admit
-
-    async def record(session: ssl.SSLObject, source: str) -> tuple[str, ...]:
-        seen.append(await admit(session, source))
-        return seen[-1]
-
-    tls.admit = record  # type: ignore[method-assign]
-    with ServerThread(tls=tls) as server:
-        client = Resumer(server.port, authority, authority.issue("bob", "bob"))
-        assert [client.ask(), client.ask()] == [(False, ANSWERED), (True, ANSWERED)]
-    assert seen == [("bob", "test ca")] * 2
-
-
-def test_only_so_many_sessions_are_remembered(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(remembered, "SESSIONS_MAX", 2)
-    leaf = {"notAfter": "Jan  1 00:00:00 2100 GMT", "subject": ((("commonName", "a"),),)}
-    sessions = remembered.Sessions()
-    for number in range(5):
-        session = SimpleNamespace(
-            session=SimpleNamespace(id=bytes([number])),
-            session_reused=False,
-            version=lambda: "TLSv1.2",
-        )
-        assert sessions.look(session, leaf).common_names == ("a",)  # type: ignore[arg-type]
-    assert list(sessions._begun) == [b"\x03", b"\x04"]
+        assert client.ask() == b""

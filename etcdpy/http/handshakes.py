@@ -1,0 +1,35 @@
+"""Limits how many TLS handshakes start in one event loop iteration.
+
+A handshake takes a millisecond or two of processor time.  Thousands of clients that reconnect at
+once would otherwise hold the loop for seconds, and the followers would elect another leader.
+"""
+
+import asyncio
+from collections import deque
+
+#: With an RSA key of 4096 bits these take about 30 ms, a third of the default heartbeat interval.
+HANDSHAKES_PER_TURN_MAX = 4
+
+
+class HandshakeQueue:
+    """Lets handshakes start in the order of arrival; the limit on connections bounds its length."""
+
+    def __init__(self) -> None:
+        self._loop = asyncio.get_running_loop()
+        self._waiting: deque[asyncio.Future[None]] = deque()  # not empty while a release is due
+
+    async def wait(self) -> None:
+        """Return when the caller may start its handshake."""
+        if not self._waiting:
+            self._loop.call_soon(self._release)
+        turn = self._loop.create_future()
+        self._waiting.append(turn)
+        await turn
+
+    def _release(self) -> None:
+        for _ in range(min(len(self._waiting), HANDSHAKES_PER_TURN_MAX)):
+            turn = self._waiting.popleft()
+            if not turn.cancelled():
+                turn.set_result(None)
+        if self._waiting:
+            self._loop.call_soon(self._release)

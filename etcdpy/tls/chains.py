@@ -1,0 +1,147 @@
+"""Certificate chain verification by Go's rules, which decide whom etcd accepts.
+
+OpenSSL builds a single chain, guided by key identifiers, and also checks the leaf's key usage and
+Netscape type.  Go tries every issuer with the right name and checks only the extended key usage.
+A change here must never accept a chain that Go rejects: `tests/tls/kinds.py` lists the cases that
+are compared with etcd.
+Source: the documentation of Go's crypto/x509.Certificate.Verify; RFC 5280 section 6.1.
+"""
+
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from etcdpy.tls.constraints import has_permitted_names, has_valid_policies
+from etcdpy.tls.signatures import find_key, is_signed_by
+from etcdpy.tls.verdicts import Verdict, rejection
+from etcdpy.tls.x509 import Certificate, Usage, parse_certificate
+
+#: Issuers that are tried for one chain, as in Go.  It bounds the work that a stranger can cause.
+SIGNATURE_CHECKS_MAX = 100
+#: Verified chains that are remembered, so that a client that reconnects costs no signature check.
+REMEMBERED_MAX = 1024
+#: A client chooses what it presents, so larger lists of certificates are not remembered.
+REMEMBERED_BYTES_MAX = 8192
+
+Chain = tuple[Certificate, ...]
+
+
+class Verified(NamedTuple):
+    """What the other side presented, and a valid chain for it; both start with the leaf."""
+
+    presented: Chain
+    chain: Chain
+
+
+class TrustStore:
+    """The trusted certificates, and the use that the other side's certificate must allow."""
+
+    def __init__(self, roots: Iterable[Certificate], usage: Usage) -> None:
+        self.usage = usage
+        self._roots: dict[bytes, list[Certificate]] = {}  # by subject
+        for root in roots:
+            self._roots.setdefault(root.subject, []).append(root)
+        self._remembered: dict[tuple[bytes, ...], Verified] = {}  # the oldest first
+
+    def knows(self, certificate: Certificate) -> bool:
+        """Return whether a certificate is trusted, or was signed with a trusted key."""
+        roots = self._roots.get(certificate.issuer, ())
+        return self._has(certificate) or any(is_signed_by(certificate, root) for root in roots)
+
+    def _has(self, certificate: Certificate) -> bool:
+        return certificate in self._roots.get(certificate.subject, ())
+
+    def verify(self, presented: tuple[bytes, ...], now_s: float) -> Verified:
+        """Verify the DER certificates that the other side sent, of which the first is its own.
+
+        Raises: ssl.SSLCertVerificationError.
+        """
+        known = self._remembered.get(presented)
+        if known is not None and all(_is_current(each, now_s) for each in known.chain):
+            return known
+        try:
+            certificates = tuple(map(parse_certificate, presented))
+        except ValueError:
+            raise rejection(Verdict.MALFORMED) from None
+        verified = Verified(certificates, self._find_chain(certificates, now_s))
+        if sum(map(len, presented)) <= REMEMBERED_BYTES_MAX:
+            self._remembered[presented] = verified
+            if len(self._remembered) > REMEMBERED_MAX:
+                del self._remembered[next(iter(self._remembered))]
+        return verified
+
+    def _find_chain(self, presented: Chain, now_s: float) -> Chain:
+        """Return the first valid chain.  Raises: ssl.SSLCertVerificationError."""
+        leaf = presented[0]
+        if find_key(leaf) is None:
+            raise rejection(Verdict.UNSUPPORTED_KEY)
+        verdict = _find_own_fault(leaf, now_s)
+        if verdict is not None:
+            raise rejection(verdict)
+        search = _Search(self._roots, presented[1:], now_s)
+        for chain in [(leaf,)] if self._has(leaf) else search.extend((leaf,)):
+            if not has_valid_policies(chain):
+                verdict = Verdict.POLICY
+            elif not all(each.allows(self.usage) for each in chain):
+                verdict = Verdict.USAGE
+            elif not has_permitted_names(chain):
+                verdict = Verdict.NAME_CONSTRAINT
+            else:
+                return chain
+        raise rejection(verdict or search.verdict)
+
+
+@dataclass(slots=True)
+class _Search:
+    """The search for chains from one leaf; `verdict` is why the last issuer was not accepted."""
+
+    roots: dict[bytes, list[Certificate]]
+    intermediates: Sequence[Certificate]
+    now_s: float
+    verdict: Verdict = Verdict.UNKNOWN_AUTHORITY
+    checks_count: int = 0
+
+    def extend(self, chain: Chain) -> Iterator[Chain]:
+        """Yield each continuation of a chain that ends with a trusted certificate."""
+        name = chain[-1].issuer
+        for root in self.roots.get(name, ()):
+            if self._is_issuer(root, chain):
+                yield (*chain, root)
+        for each in self.intermediates:
+            if each.subject == name and each.is_ca and self._is_issuer(each, chain):
+                yield from self.extend((*chain, each))
+
+    def _is_issuer(self, issuer: Certificate, chain: Chain) -> bool:
+        """Return whether a certificate is a valid issuer of the last one in a chain."""
+        self.checks_count += 1
+        if self.checks_count > SIGNATURE_CHECKS_MAX or any(_is_same(issuer, one) for one in chain):
+            return False
+        if not issuer.can_sign or not is_signed_by(chain[-1], issuer):
+            return False
+        verdict = _find_own_fault(issuer, self.now_s)
+        if issuer.path_length_max is not None and len(chain) - 1 > issuer.path_length_max:
+            verdict = verdict or Verdict.PATH_LENGTH
+        self.verdict = verdict or self.verdict
+        return verdict is None
+
+
+def _is_same(one: Certificate, other: Certificate) -> bool:
+    """Return whether two certificates are of one entity, which may appear only once in a chain."""
+    return (
+        one.subject == other.subject
+        and one.public_key == other.public_key
+        and one.alternative_names == other.alternative_names
+    )
+
+
+def _is_current(certificate: Certificate, now_s: float) -> bool:
+    return certificate.not_before_s <= now_s <= certificate.not_after_s
+
+
+def _find_own_fault(certificate: Certificate, now_s: float) -> Verdict | None:
+    """Return what makes a certificate invalid in any chain."""
+    if certificate.has_unhandled_extension:
+        return Verdict.CRITICAL_EXTENSION
+    if now_s < certificate.not_before_s:
+        return Verdict.NOT_YET_VALID
+    return Verdict.EXPIRED if now_s > certificate.not_after_s else None

@@ -1,0 +1,112 @@
+"""The name constraints and policy constraints that the CAs of a chain place on it.
+
+A chain starts with the leaf and ends with the trusted certificate.
+Source: RFC 5280 sections 4.2.1.10 and 6.1, as Go's crypto/x509 applies them: to alternative
+names only, never to the subject.
+"""
+
+import re
+from collections.abc import Sequence
+from urllib.parse import urlsplit
+
+from etcdpy.base.addresses import is_ip
+from etcdpy.tls.x509 import Certificate, Name, NameKind
+
+_ANY_POLICY = "2.5.29.32.0"
+_DOMAIN = re.compile(rb"[!-\-/-~]+(?:\.[!-\-/-~]+)*")
+#: Quoted local parts are left out: they have several spellings, which could evade an exclusion.
+_MAILBOX = re.compile(rb"[\w!#$%&'*+/=?^`{|}~.-]+@([^@]+)")
+
+
+def has_permitted_names(chain: Sequence[Certificate]) -> bool:
+    """Return whether each alternative name satisfies the constraints of all CAs above it."""
+    return all(
+        _is_permitted(name, authority)
+        for at, authority in enumerate(chain)
+        if authority.permitted or authority.excluded
+        for certificate in chain[:at]
+        for name in certificate.alternative_names
+    )
+
+
+def _is_permitted(name: Name, authority: Certificate) -> bool:
+    if name.kind != NameKind.IP and not _DOMAIN.fullmatch(_domain_of(name)):
+        return False
+    permitted = [each.value for each in authority.permitted if each.kind == name.kind]
+    excluded = [each.value for each in authority.excluded if each.kind == name.kind]
+    if permitted and not any(_is_within(name, constraint) for constraint in permitted):
+        return False
+    return not any(_is_within(name, each) or _covers(name, each) for each in excluded)
+
+
+def _domain_of(name: Name) -> bytes:
+    """Return the domain of a name in lower case; empty if it has none."""
+    if name.kind == NameKind.EMAIL:
+        mailbox = _MAILBOX.fullmatch(name.value)
+        return mailbox[1].lower() if mailbox else b""
+    if name.kind == NameKind.URI:
+        try:
+            host = urlsplit(name.value.decode()).hostname or ""
+        except ValueError:
+            return b""
+        return b"" if is_ip(host) or "%" in host else host.encode()
+    return name.value.lower()
+
+
+def _is_within(name: Name, constraint: bytes) -> bool:
+    if name.kind == NameKind.IP:
+        size = len(name.value)
+        network, mask = int.from_bytes(constraint[:size]), int.from_bytes(constraint[size:])
+        return len(constraint) == 2 * size and (int.from_bytes(name.value) ^ network) & mask == 0
+    domain = _domain_of(name)
+    if name.kind == NameKind.EMAIL and b"@" in constraint:
+        local, _, host = constraint.rpartition(b"@")
+        return name.value.rpartition(b"@")[0] == local and domain == host.lower()
+    suffix = constraint.lower()
+    if not suffix or suffix.startswith(b"."):
+        return domain.endswith(suffix)
+    return domain == suffix or domain.endswith(b"." + suffix)
+
+
+def _covers(name: Name, constraint: bytes) -> bool:
+    """Return whether a wildcard name could stand for the name in a constraint."""
+    if name.kind == NameKind.IP:
+        return False
+    first, _, parent = _domain_of(name).partition(b".")
+    return first.startswith(b"*") and constraint.lower().partition(b".")[2] == parent
+
+
+def has_valid_policies(chain: Sequence[Certificate]) -> bool:
+    """Return whether some policy holds along the whole chain, if a CA in it requires that.
+
+    The caller asks for no particular policy, so only the deepest level of the RFC's tree matters.
+    """
+    explicit = mapping = inhibit_any = len(chain)  # certificates until each constraint applies
+    valid = {_ANY_POLICY}
+    for at in reversed(range(len(chain) - 1)):
+        policies = chain[at].policies
+        is_self_issued = at > 0 and chain[at].issuer == chain[at].subject
+        named = policies.asserted - {_ANY_POLICY}
+        kept = set(named) if _ANY_POLICY in valid else valid & named
+        takes_any = _ANY_POLICY in policies.asserted and (inhibit_any > 0 or is_self_issued)
+        valid = kept | valid if takes_any else kept
+        if not is_self_issued:
+            explicit -= 1
+        if at == 0:
+            return bool(valid) or (explicit > 0 and policies.require_explicit != 0)
+        if any(_ANY_POLICY in pair for pair in policies.mappings):
+            return False
+        mapped = {new for old, new in policies.mappings if valid & {old, _ANY_POLICY}}
+        valid -= {old for old, _ in policies.mappings}
+        if mapping > 0:
+            valid |= mapped
+        if not is_self_issued:
+            mapping, inhibit_any = mapping - 1, inhibit_any - 1
+        explicit = _lowered(explicit, policies.require_explicit)
+        mapping = _lowered(mapping, policies.inhibit_mapping)
+        inhibit_any = _lowered(inhibit_any, policies.inhibit_any)
+    return True
+
+
+def _lowered(count: int, limit: int | None) -> int:
+    return count if limit is None else min(count, limit)

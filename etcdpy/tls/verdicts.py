@@ -1,0 +1,80 @@
+"""Why a certificate is rejected: OpenSSL's error numbers, Go's words, and the remedy.
+
+Source: X509_STORE_CTX_get_error(3); the error texts of Go's crypto/x509.
+"""
+
+import ssl
+from enum import IntEnum
+
+
+class Verdict(IntEnum):
+    """A reason to reject a certificate, with the number that OpenSSL has for it."""
+
+    MALFORMED = 1
+    ISSUER_MISSING = 2
+    UNSUPPORTED_KEY = 6
+    BAD_SIGNATURE = 7
+    NOT_YET_VALID = 9
+    EXPIRED = 10
+    SELF_SIGNED = 18
+    UNKNOWN_ROOT = 19
+    UNKNOWN_AUTHORITY = 20
+    UNVERIFIED_LEAF = 21
+    PATH_LENGTH = 25
+    USAGE = 26
+    CRITICAL_EXTENSION = 34
+    POLICY = 43
+    NAME_CONSTRAINT = 47
+    NAME_EXCLUDED = 48
+    OTHER_HOST = 62
+    OTHER_ADDRESS = 64
+    WEAK_KEY = 66
+    WEAK_CA_KEY = 67
+    WEAK_SIGNATURE = 68
+    NOT_A_CA = 79
+
+
+#: OpenSSL found no way to a trusted certificate.
+NO_ISSUER = frozenset(
+    (Verdict.ISSUER_MISSING, Verdict.SELF_SIGNED, Verdict.UNKNOWN_ROOT, Verdict.UNKNOWN_AUTHORITY)
+)
+#: OpenSSL reports these for chains that Go may accept, so `chains` decides.  All others are final.
+DISPUTED = NO_ISSUER | {
+    Verdict.BAD_SIGNATURE,
+    Verdict.NOT_YET_VALID,
+    Verdict.EXPIRED,
+    Verdict.UNVERIFIED_LEAF,
+    Verdict.USAGE,
+    Verdict.POLICY,
+}
+
+_UNKNOWN = "certificate signed by unknown authority"
+_NOT_FOR_NAME = (
+    "a root or intermediate certificate is not authorized to sign for this name (the CA's name"
+    " constraints also apply to the subject; reissue the certificate with names that they permit)"
+)
+_TEXTS: dict[int, str] = {
+    **dict.fromkeys((*NO_ISSUER, Verdict.BAD_SIGNATURE, Verdict.UNVERIFIED_LEAF), _UNKNOWN),
+    Verdict.MALFORMED: "malformed certificate",
+    Verdict.UNSUPPORTED_KEY: "unsupported public key (use RSA, ECDSA on a NIST curve or Ed25519)",
+    Verdict.NOT_YET_VALID: "certificate has expired or is not yet valid",
+    Verdict.EXPIRED: "certificate has expired or is not yet valid",
+    Verdict.PATH_LENGTH: "too many intermediates for path length constraint",
+    Verdict.USAGE: "certificate specifies an incompatible key usage",
+    Verdict.CRITICAL_EXTENSION: "unhandled critical extension",
+    Verdict.POLICY: "no valid chains built: invalid policies",
+    Verdict.NAME_CONSTRAINT: _NOT_FOR_NAME,
+    Verdict.NAME_EXCLUDED: _NOT_FOR_NAME,
+    Verdict.WEAK_KEY: "certificate key is too weak (reissue it with RSA of 2048 bits or more)",
+    Verdict.WEAK_CA_KEY: "CA key is too weak (use a CA with RSA of 2048 bits or more)",
+    Verdict.WEAK_SIGNATURE: "insecure signature algorithm (reissue the certificate with SHA-256)",
+    Verdict.NOT_A_CA: "certificate is not authorized to sign other certificates",
+}
+
+
+def rejection(code: int, text: str = "") -> ssl.SSLCertVerificationError:
+    """Return the error that `ssl` raises for a rejected certificate; `text` replaces the usual."""
+    text = text or _TEXTS.get(code, f"rejected by OpenSSL with verification error {code}")
+    error = ssl.SSLCertVerificationError(ssl.SSL_ERROR_SSL, f"x509: {text}")
+    error.reason, error.verify_code, error.verify_message = "CERTIFICATE_VERIFY_FAILED", code, text
+    return error

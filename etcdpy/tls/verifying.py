@@ -1,0 +1,130 @@
+"""The `ssl` contexts that verify the other side by Go's rules.
+
+Event loops call `wrap_bio` and get a session of `engine`.  etcdctl calls `wrap_socket`, and must
+start quickly: it uses `ssl` alone, and loads `engine` only if OpenSSL rejects the server.
+"""
+
+import socket
+import ssl
+from collections.abc import Callable, Iterable
+from typing import TYPE_CHECKING, Any, cast
+
+from etcdpy.tls.farewells import find_route
+from etcdpy.tls.settings import TlsSettings
+from etcdpy.tls.verdicts import DISPUTED
+
+if TYPE_CHECKING:
+    from etcdpy.tls.engine import Engine, Session
+
+_READ_BYTES = 16 * 1024
+
+
+class VerifyingContext(ssl.SSLContext):
+    """A context that accepts the certificates that Go accepts.  Set its three fields first."""
+
+    settings: TlsSettings
+    #: Returns the trusted certificates as DER.
+    load_authorities: Callable[[], list[bytes]]
+    #: Returns a context like this one that verifies nothing; only a client needs it.
+    make_unverified: Callable[[], ssl.SSLContext]
+    _protocols: tuple[str, ...] = ()
+    _engine: "Engine | None" = None
+
+    def set_alpn_protocols(self, alpn_protocols: Iterable[str]) -> None:
+        """Set the protocols to offer, in the order of preference."""
+        self._protocols = tuple(alpn_protocols)
+        super().set_alpn_protocols(self._protocols)
+
+    def load_engine(self) -> "Engine":
+        """Return the pyOpenSSL context, which the first call makes.  Raises: TlsError."""
+        if self._engine is None:
+            from etcdpy.tls.engine import Engine  # noqa: PLC0415
+
+            self._engine = Engine(self, self.settings, self.load_authorities(), self._protocols)
+        return self._engine
+
+    def wrap_bio(
+        self,
+        incoming: ssl.MemoryBIO,
+        outgoing: ssl.MemoryBIO,
+        server_side: bool = False,
+        server_hostname: str | bytes | None = None,
+        session: ssl.SSLSession | None = None,
+    ) -> ssl.SSLObject:
+        """Return one end of a connection for an event loop."""
+        assert server_side == (self.protocol == ssl.PROTOCOL_TLS_SERVER)
+        made = self._open(incoming, outgoing, server_hostname)
+        if server_side:
+            made.route = find_route()
+        return cast(ssl.SSLObject, made)
+
+    def _open(
+        self, incoming: ssl.MemoryBIO, outgoing: ssl.MemoryBIO, host: str | bytes | None
+    ) -> "Session":
+        from etcdpy.tls.engine import Session  # noqa: PLC0415
+
+        return Session(self.load_engine(), incoming, outgoing, _ascii(host), self._protocols)
+
+    def wrap_socket(  # type: ignore[override]
+        self, sock: socket.socket, *, server_hostname: str, **options: Any
+    ) -> ssl.SSLSocket:
+        """Secure a connected, blocking socket as a client.  Raises: OSError.
+
+        If OpenSSL rejects the server for a reason that Go may not share, the result is a new
+        connection to the same address.
+        """
+        family, address, timeout_s = sock.family, sock.getpeername(), sock.gettimeout()
+        try:
+            return super().wrap_socket(sock, server_hostname=server_hostname, **options)
+        except ssl.SSLCertVerificationError as error:
+            if error.verify_code not in DISPUTED:
+                raise
+        # Before Python 3.13 `ssl` does not show the intermediates that a server sends.
+        with _connect(family, address, timeout_s) as probe:
+            intermediates = self._fetch_chain(probe, server_hostname)[1:]
+        unverified = self.make_unverified()
+        unverified.set_alpn_protocols(self._protocols)
+        with _connect(family, address, timeout_s) as plain:
+            secured = unverified.wrap_socket(plain, server_hostname=server_hostname, **options)
+        try:
+            leaf = secured.getpeercert(binary_form=True) or b""
+            self.load_engine().verify((leaf, *intermediates), _ascii(server_hostname))
+        except BaseException:
+            secured.close()
+            raise
+        return secured
+
+    def _fetch_chain(self, sock: socket.socket, host: str) -> list[bytes]:
+        """Return the certificates of a server, if they are valid.  Raises: OSError."""
+        incoming, outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
+        session = self._open(incoming, outgoing, host)
+        while True:
+            try:
+                session.do_handshake()
+            except ssl.SSLWantReadError:
+                sock.sendall(outgoing.read())
+            else:
+                sock.sendall(outgoing.read())
+                return [certificate.der for certificate in session.verified.presented]
+            if not incoming.write(sock.recv(_READ_BYTES)):
+                raise ConnectionResetError("the server closed the connection in the handshake")
+
+
+def _ascii(host: str | bytes | None) -> str | None:
+    """Return a host name as it is written in certificates."""
+    encoded = host.encode("idna") if isinstance(host, str) else host
+    return None if encoded is None else encoded.decode()
+
+
+def _connect(family: socket.AddressFamily, address: Any, timeout_s: float | None) -> socket.socket:
+    """Raises: OSError."""
+    sock = socket.socket(family)
+    try:
+        sock.settimeout(timeout_s)
+        sock.connect(address)
+        if family != socket.AF_UNIX:
+            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    except BaseException:
+        sock.close()
+        raise
+    return sock
