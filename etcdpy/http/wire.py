@@ -78,7 +78,9 @@ class Framing(NamedTuple):
 
 PLAIN = Framing()
 
-_REASONS = {status.value: status.phrase for status in HTTPStatus}
+#: The JSON gateway's status for a cancelled call.  It is in no RFC, so Go has no phrase for it.
+_CLIENT_CLOSED = {499: "status code 499"}
+_REASONS = {status.value: status.phrase for status in HTTPStatus} | _CLIENT_CLOSED
 _STATUS_LINES = {
     (status, is_http10): f"HTTP/1.{0 if is_http10 else 1} {status} {phrase}\r\n".encode()
     for status, phrase in _REASONS.items()

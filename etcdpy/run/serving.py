@@ -62,6 +62,9 @@ class Servers:
         self._tls = tls
         limits = Limits.of(config)
         grpc, port = complete_services(services, _grpc_limits_of(config))
+        gateway = Gateway(
+            port, calls_max=grpc.limits.streams_max, operations_max=config.max_txn_ops
+        )
         others_max = config.peer_connections_max or CONNECTIONS_MAX
         self.clients = HttpServer(
             backend,
@@ -71,7 +74,7 @@ class Servers:
             access=make_access(config.cors, config.host_whitelist),
             spare_time=spare_time,
             grpc=grpc,
-            others={Others.GATEWAY: Gateway(port)} if config.enable_grpc_gateway else None,
+            others={Others.GATEWAY: gateway} if config.enable_grpc_gateway else None,
         )
         self.peers = HttpServer(
             backend,

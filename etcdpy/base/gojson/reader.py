@@ -62,13 +62,10 @@ def parse_first(data: bytes) -> Value:
     return _Reader(data).read(is_all=False)
 
 
-def parse_each(data: bytes) -> list[Value]:
-    """Return the values that stand one behind the other in `data`.  Raises: JsonError."""
+def parse_prefix(data: bytes) -> tuple[Value, int]:
+    """Return the value that `data` begins with, and the offset of its end.  Raises: JsonError."""
     reader = _Reader(data)
-    values = []
-    while reader.has_more:
-        values.append(reader.read(is_all=False))
-    return values
+    return reader.read(is_all=False), reader.offset
 
 
 def kind_of(value: Value) -> str:
@@ -90,6 +87,11 @@ class _Reader:
     def __init__(self, data: bytes) -> None:
         self._data = data
         self._at = 0  # the next byte
+
+    @property
+    def offset(self) -> int:
+        """How many bytes have been read."""
+        return self._at
 
     @property
     def has_more(self) -> bool:

@@ -4,6 +4,8 @@ Source: spec/v3/gateway.md.
 """
 
 import asyncio
+import math
+import re
 from contextlib import suppress
 from importlib import import_module
 from typing import Final
@@ -14,13 +16,16 @@ from etcdpy.base.grpc_codes import Code
 from etcdpy.http import wire
 from etcdpy.http.body_buffer import BodyError
 from etcdpy.http.exchange import Exchange
+from etcdpy.http.http2.client import Stream
 from etcdpy.http.http2.client_connection import LATE, Answer, Status
 from etcdpy.http.http2.fields import Field
 from etcdpy.http.http2.local import LocalClient, LocalPort
 from etcdpy.http.wire import Response
+from etcdpy.pb.rpc_pb2 import AuthStatusResponse
 from etcdpy.v3.gateway import websocket
 from etcdpy.v3.gateway.paths import Target, find_target
 from etcdpy.v3.gateway.responses import Responses, TruncatedError
+from etcdpy.v3.gateway.slots import CallSlots
 from etcdpy.v3.gateway.talk import HttpClient, HttpOutput, talk
 from etcdpy.v3.gateway.texts import HEADERS, BadBodyError, failure, read_aside
 
@@ -29,6 +34,10 @@ _BODY_BYTES_PER_MESSAGE: Final = 2
 
 _METADATA: Final = "grpc-metadata-"
 _TIMEOUT: Final = "Grpc-Timeout"
+_DURATION: Final = re.compile(r"([+-]?[0-9]{1,18})([HMSmun])")
+_UNITS_S: Final = {"H": 3600.0, "M": 60.0, "S": 1.0, "m": 1e-3, "u": 1e-6, "n": 1e-9}
+#: gRPC's own header has eight digits at most.
+_TIMEOUT_COUNT_MAX: Final = 99_999_999
 
 _NOT_FOUND: Final = Status(Code.NOT_FOUND, "Not Found")
 _BAD_METHOD: Final = Status(Code.UNIMPLEMENTED, "Method Not Allowed")
@@ -44,8 +53,11 @@ _WITH_NAME: Final = Response(
 class Gateway:
     """Serves the paths of `PREFIXES`."""
 
-    def __init__(self, port: LocalPort) -> None:
+    def __init__(self, port: LocalPort, *, calls_max: int, operations_max: int) -> None:
+        """`calls_max` limits the calls of all clients together, `operations_max` a transaction."""
         self._port = port
+        self._slots = CallSlots(calls_max)
+        self._operations_max = operations_max
         self._body_bytes_max = port.message_bytes_max * _BODY_BYTES_PER_MESSAGE
         self._turn = asyncio.Lock()  # long responses take their slices in the order of arrival
         self._is_websocket_loaded = False
@@ -74,28 +86,35 @@ class Gateway:
             with suppress(ImportError):  # `websocket.accept` reports it
                 await asyncio.to_thread(import_module, "websockets.server")  # takes about 70 ms
             self._is_websocket_loaded = True
-        if has_socket or target.is_stream:
-            stream = client.open_raw(target.path, fields=_metadata_of(exchange))
-            accept = websocket.accept if has_socket else HttpClient
-            speaker = accept(exchange, stream, self._body_bytes_max)
-            if speaker is not None:
-                await talk(speaker, stream, target, self._turn)
-            return
+        is_stream = has_socket or target.is_stream
         try:
-            message = await self._read(exchange, target.request)
+            deadline_s = _deadline_of(exchange)
+            message = b"" if is_stream else await self._read(exchange, target.request)
         except (BadBodyError, BodyError) as error:
             exchange.respond(failure(Status(Code.INVALID_ARGUMENT, str(error))))
             return
         if message is None:
             exchange.respond(failure(_TOO_LARGE))
             return
-        await self._call(exchange, client, target, message)
+        if refusal := await self._slots.acquire(exchange, deadline_s):
+            exchange.respond(failure(refusal))
+            return
+        try:
+            stream = client.open_raw(target.path, fields=_metadata_of(exchange, deadline_s))
+            if is_stream:
+                accept = websocket.accept if has_socket else HttpClient
+                speaker = accept(exchange, stream, self._body_bytes_max)
+                if speaker is not None:
+                    await talk(speaker, stream, target, self._turn)
+            else:
+                await self._call(exchange, stream, target, message)
+        finally:
+            self._slots.release()
 
     async def _call(
-        self, exchange: Exchange, client: LocalClient, target: Target, message: bytes
+        self, exchange: Exchange, stream: Stream, target: Target, message: bytes
     ) -> None:
         """Make a unary call and send its response."""
-        stream = client.open_raw(target.path, fields=_metadata_of(exchange))
         output = HttpOutput(exchange, stream)
         responses = Responses(stream, output, self._turn)
         stream.send(message, is_last=True)
@@ -118,19 +137,32 @@ class Gateway:
         body = await exchange.read_body(self._body_bytes_max)
         if len(body) > self._body_bytes_max:
             return None
-        return (await read_aside(kind, body, is_stream=False))[0]
+        limit = self._operations_max
+        return (await read_aside(kind, body, is_stream=False, operations_max=limit))[0]
 
 
 async def _has_users(client: LocalClient) -> bool:
-    """Tell whether it matters who asks: then a certificate would seem to say it.
-
-    Where it does, nobody is refused even the question.
-    """
+    """Return whether authentication is enabled."""
     answer = await client.call("/etcdserverpb.Auth/AuthStatus", b"")
-    return answer.status.code == Code.INVALID_ARGUMENT
+    if answer.status.is_ok:
+        return AuthStatusResponse.FromString(answer.message).enabled
+    return answer.status.code == Code.INVALID_ARGUMENT  # rejected for being anonymous
 
 
-def _metadata_of(exchange: Exchange) -> list[Field]:
+def _deadline_of(exchange: Exchange) -> float | None:
+    """Return the deadline on the event loop's clock, if there is one.  Raises: BadBodyError."""
+    text = exchange.header(_TIMEOUT)
+    if not text:
+        return None
+    found = _DURATION.fullmatch(text)
+    if found is None:
+        shown = text.encode("utf-8", "replace").decode()
+        raise BadBodyError(f"invalid grpc-timeout: {shown}")
+    timeout_s = min(int(found[1]) * _UNITS_S[found[2]], _TIMEOUT_COUNT_MAX)
+    return asyncio.get_running_loop().time() + timeout_s if timeout_s else None
+
+
+def _metadata_of(exchange: Exchange, deadline_s: float | None) -> list[Field]:
     """Return what a client's headers mean to gRPC."""
     fields: list[Field] = []
     headers = exchange.head.fields.headers
@@ -141,7 +173,8 @@ def _metadata_of(exchange: Exchange) -> list[Field]:
         if name.lower().startswith(_METADATA):
             text = value.encode("utf-8", "surrogateescape")
             fields.append((name[len(_METADATA) :].lower().encode(), text))
-    timeout = headers.get(_TIMEOUT)
-    if timeout:
-        fields.append((b"grpc-timeout", timeout.encode("utf-8", "surrogateescape")))
+    if deadline_s is not None:
+        left_ms = max(0, math.ceil((deadline_s - asyncio.get_running_loop().time()) * 1000))
+        timeout = b"%dm" % left_ms if left_ms <= _TIMEOUT_COUNT_MAX else b"%dS" % (left_ms // 1000)
+        fields.append((b"grpc-timeout", timeout))
     return fields

@@ -13,7 +13,7 @@ from base64 import b64encode
 from typing import Final, Protocol, cast
 
 from google.protobuf.descriptor import Descriptor, FieldDescriptor
-from google.protobuf.message import Message
+from google.protobuf.message import DecodeError, Message
 from google.protobuf.message_factory import GetMessageClass
 
 from etcdpy.http.http2.client import Stream
@@ -78,7 +78,9 @@ class Responses:
             reader.feed(prefix + self._take(size))
             data = reader.next() or b""
             await self._spend(len(data))
-            return (write_result if is_stream else write_message)(kind.FromString(data))
+            if (message := _maybe_parse(kind, data)) is not None:
+                return (write_result if is_stream else write_message)(message)
+            self._input[:0], size = data, len(data)
         self._parts.append(b'{"result":' if is_stream else b"")
         await self._convert_message(kind, size)
         self._parts.append(b"}\n" if is_stream else b"")
@@ -90,19 +92,23 @@ class Responses:
         while left_bytes:
             await self._fill(min(left_bytes, SHORT_BYTES + _FIELD_HEAD_BYTES_MAX))
             size = _measure_batch(self._input, left_bytes)
-            if size:
-                await self._convert_batch(kind, size, members)
-            else:
+            if not size or not await self._convert_batch(kind, size, members):
                 size = await self._convert_long_field(kind, members)
             left_bytes -= size
         members.close()
 
-    async def _convert_batch(self, kind: type[Message], size: int, members: "_Members") -> None:
+    async def _convert_batch(self, kind: type[Message], size: int, members: "_Members") -> bool:
+        """Convert `size` bytes of whole fields, or return False if they nest too deeply."""
         await self._spend(size)
-        for name, text in write_fields(kind.FromString(self._take(size))):
+        message = _maybe_parse(kind, bytes(self._input[:size]))
+        if message is None:
+            return False
+        del self._input[:size]
+        for name, text in write_fields(message):
             is_list = text.startswith(b"[")
             members.begin(name, is_list=is_list)
             self._parts.append(text[1:-1] if is_list else text)
+        return True
 
     async def _convert_long_field(self, kind: type[Message], members: "_Members") -> int:
         """Convert the field at the start of the input, and return its size."""
@@ -183,6 +189,14 @@ class _Members:
     def close(self) -> None:
         """End the object."""
         self._parts.append(self._closing + b"}")
+
+
+def _maybe_parse(kind: type[Message], data: bytes) -> Message | None:
+    """Return None beyond protobuf's limit of 100 levels, which nested transactions can pass."""
+    try:
+        return kind.FromString(data)
+    except DecodeError:
+        return None
 
 
 def _measure_batch(data: bytearray, left_bytes: int) -> int:

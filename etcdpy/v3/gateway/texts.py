@@ -5,26 +5,21 @@ Source: spec/v3/gateway.md sections 1 to 3.
 
 import asyncio
 import json
-from typing import Any, Final
+import sys
+from functools import partial
+from http import HTTPStatus
+from typing import Final, cast
 
-from google.protobuf.json_format import MessageToDict, ParseDict, ParseError
+from google.protobuf.descriptor import Descriptor
+from google.protobuf.json_format import MessageToDict
 from google.protobuf.message import Message
 
-from etcdpy.base.gojson.reader import (
-    JsonError,
-    Number,
-    Object,
-    Value,
-    kind_of,
-    parse_each,
-    parse_first,
-)
+from etcdpy.base.gojson.reader import JsonError
 from etcdpy.base.grpc_codes import Code
 from etcdpy.http.http2.client_connection import Status
 from etcdpy.http.wire import JSON_TYPE, Response
-
-#: What etcd's decoder says of a text that breaks off, and what our reader does.
-_BROKEN_OFF: Final = "unexpected end of JSON input", "unexpected EOF"
+from etcdpy.v3.gateway.documents import parse_values
+from etcdpy.v3.gateway.mapping import MappingError, encode_message
 
 #: Of every answer that is no error.
 HEADERS: Final = JSON_TYPE + b"Grpc-Metadata-Content-Type: application/grpc\r\n"
@@ -48,6 +43,8 @@ STATUS_BY_CODE: Final = {
     Code.UNAUTHENTICATED: 401,
 }
 
+_PHRASES: Final = {one.value: one.phrase for one in HTTPStatus} | {499: "Client Closed Request"}
+
 #: A longer request is read in a thread, and a longer response is written in slices.  This much
 #: takes a few milliseconds if it consists of the shortest keys.
 SHORT_BYTES: Final = 8 * 1024
@@ -57,49 +54,28 @@ class BadBodyError(ValueError):
     """A body is no message; the text is for the client."""
 
 
-async def read_aside(kind: type[Message], body: bytes, *, is_stream: bool) -> list[bytes]:
+async def read_aside(
+    kind: type[Message], body: bytes, *, is_stream: bool, operations_max: int = sys.maxsize
+) -> list[bytes]:
     """Return the same as `read_messages`; others are served while a long body is read."""
-    if len(body) <= SHORT_BYTES:
-        return read_messages(kind, body, is_stream=is_stream)
-    return await asyncio.to_thread(read_messages, kind, body, is_stream=is_stream)
+    read = partial(read_messages, kind, body, is_stream=is_stream, operations_max=operations_max)
+    return read() if len(body) <= SHORT_BYTES else await asyncio.to_thread(read)
 
 
-def read_messages(kind: type[Message], body: bytes, *, is_stream: bool) -> list[bytes]:
+def read_messages(
+    kind: type[Message], body: bytes, *, is_stream: bool, operations_max: int = sys.maxsize
+) -> list[bytes]:
     """Return the messages of a body, as gRPC has them: one, unless the client may send more.
 
-    Raises: BadBodyError.
+    `operations_max` is the limit for transactions.  Raises: BadBodyError.
     """
-    if not is_stream and not body.strip():
-        return [b""]
+    descriptor = cast(Descriptor, kind.DESCRIPTOR)
     try:
-        values = parse_each(body) if is_stream else [parse_first(body)]
-    except JsonError as error:
-        text = str(error)
-        raise BadBodyError(_BROKEN_OFF[1] if text == _BROKEN_OFF[0] else text) from None
-    return [_read(kind, value) for value in values]
-
-
-def _read(kind: type[Message], value: Value) -> bytes:
-    if not isinstance(value, Object):
-        raise BadBodyError(f"json: cannot unmarshal {kind_of(value)} into a message")
-    try:
-        message = ParseDict(_plain(value), kind(), ignore_unknown_fields=True)
-    except ParseError as error:
+        values = parse_values(body, is_stream=is_stream)
+        messages = [encode_message(descriptor, value, operations_max) for value in values]
+    except (JsonError, MappingError) as error:
         raise BadBodyError(str(error)) from None
-    except RecursionError:
-        raise BadBodyError("exceeded maximum recursion depth") from None
-    return message.SerializeToString()
-
-
-def _plain(value: Value) -> Any:
-    """Return a value as protobuf's reader of JSON wants it."""
-    if isinstance(value, Object):
-        return {name: _plain(one) for name, one in zip(value.names, value.values, strict=True)}
-    if isinstance(value, list):
-        return [_plain(one) for one in value]
-    if isinstance(value, Number):
-        return json.loads(value.text)
-    return value
+    return messages if messages or is_stream else [b""]
 
 
 def write_fields(message: Message) -> list[tuple[str, bytes]]:
@@ -125,8 +101,14 @@ def write_error(status: Status) -> bytes:
 
 
 def write_broken_result(status: Status) -> bytes:
-    """Return the line with which a stream ends that has failed."""
-    return _write({"error": _describe(status)}) + b"\n"
+    """Return the last line of a failed stream, with the fields of both gateway generations."""
+    http_code = STATUS_BY_CODE.get(status.code, 500)
+    older: dict[str, str | int] = {
+        "grpc_code": status.code,
+        "http_code": http_code,
+        "http_status": _PHRASES[http_code],
+    }
+    return _write({"error": _describe(status) | older}) + b"\n"
 
 
 def failure(status: Status, *, is_stream: bool = False) -> Response:

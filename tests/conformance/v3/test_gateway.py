@@ -20,7 +20,7 @@ from websockets.exceptions import ConnectionClosed
 from websockets.sync.client import connect
 
 from tests.conformance.v3.recordings import Scenario, scenarios
-from tests.harness.process import Kind, Member
+from tests.harness.process import AS_3_5, Kind, Member
 
 _IDS = {"cluster_id", "member_id", "raft_term"}
 _DEADLINE_S = 20.0
@@ -81,7 +81,7 @@ def differences(url: str, scenario: Scenario) -> Iterator[tuple[Any, Any]]:
     "name", [one.name for one in scenarios("gateway-kv", "gateway-services")], ids=str
 )
 def test_a_member_answers_json_as_etcd_does(name: str, tmp_path: Path) -> None:
-    with Member(Kind.ETCDPY, tmp_path) as member:
+    with Member(Kind.ETCDPY, tmp_path, AS_3_5) as member:
         assert not list(differences(member.start().client_url, scenario_of(name)))
 
 
@@ -170,7 +170,7 @@ def test_a_watch_ends_when_its_client_hangs_up_or_says_no_more(tmp_path: Path) -
 
 
 @pytest.mark.parametrize(
-    "body", ['{"create_request":{"key":5}}', "}", '{"a":' * 2000 + "1" + "}" * 2000]
+    "body", ['{"create_request":{"key":5}}', "}", '{"a":' * 10_001 + "1" + "}" * 10_001]
 )
 def test_what_is_no_message_of_a_stream_is_refused(body: str, tmp_path: Path) -> None:
     with Member(Kind.ETCDPY, tmp_path) as member:

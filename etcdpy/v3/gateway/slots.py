@@ -1,0 +1,49 @@
+"""Limits the gateway's concurrent calls to `--max-concurrent-streams`.
+
+etcd's gateway sends the requests of all its clients over one gRPC connection, so the limit applies
+to their sum, and further requests wait for a free stream.
+Source: spec/v3/gateway.md section 4.
+"""
+
+import asyncio
+from functools import partial
+
+from etcdpy.base.grpc_codes import Code
+from etcdpy.http.exchange import Exchange
+from etcdpy.http.http2.client_connection import LATE, Status
+from etcdpy.http.pace import Pace
+
+
+class CallSlots:
+    """Grants slots in the order of arrival.  The connection limit bounds the waiting requests."""
+
+    def __init__(self, count: int) -> None:
+        self._free = asyncio.Semaphore(count)
+
+    async def acquire(self, exchange: Exchange, deadline_s: float | None) -> Status | None:
+        """Take a slot, or return the error if the client leaves or the deadline passes first.
+
+        `deadline_s` is a time on the event loop's clock.
+        """
+        if not self._free.locked():
+            await self._free.acquire()
+            return None
+        try:
+            async with asyncio.timeout_at(deadline_s) as timeout:
+                Pace(exchange, on_leave=partial(_expire, timeout))
+                await self._free.acquire()
+        except TimeoutError:
+            has_left = timeout.when() != deadline_s
+            return Status(Code.CANCELED, "context canceled") if has_left else LATE
+        finally:
+            exchange.holder = None
+        return None
+
+    def release(self) -> None:
+        """Return a slot when its call has ended."""
+        self._free.release()
+
+
+def _expire(timeout: asyncio.Timeout) -> None:
+    if not timeout.expired():
+        timeout.reschedule(0)
