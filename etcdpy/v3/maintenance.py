@@ -3,12 +3,15 @@
 Source: spec/v3/cluster-maintenance.md section 2.
 """
 
+import logging
 from collections.abc import Iterable
 from functools import partial
 from time import perf_counter_ns
 from typing import Final
 
+from etcdpy.base.durations import format_duration
 from etcdpy.base.grpc_codes import Code
+from etcdpy.base.logs import fields
 from etcdpy.http.http2.calls import Call
 from etcdpy.http.http2.methods import Method, RpcError
 from etcdpy.mvcc.alarms import AlarmRequest, name_alarm
@@ -23,6 +26,8 @@ from etcdpy.v3.loop import Loop
 from etcdpy.v3.messages import parse
 from etcdpy.v3.operators import as_operator
 from etcdpy.v3.snapshot import Snapshot
+
+log = logging.getLogger("etcdpy.v3rpc")
 
 #: How often a defragmentation looks whether the readers of compacted revisions have ended.
 READERS_LOOK_S: Final = 0.05
@@ -142,6 +147,7 @@ class Defragment(Unary):
         as_operator(self._desk, call, partial(self._begin, call))
 
     def _begin(self, call: Call) -> None:
+        log.info("starting defragment")
         self._desk.keys.figures.defragmenting_count += 1
         self._wait(call, self._desk.keys.store.compacted, perf_counter_ns())
 
@@ -154,7 +160,19 @@ class Defragment(Unary):
 
     def _finish(self, call: Call, began_ns: int) -> None:
         backend = self._desk.backend
+        before_bytes, took_ns = backend.size.look(), perf_counter_ns() - began_ns
         backend.size.defragment()
         backend.keys.figures.defragmenting_count -= 1
-        backend.keys.figures.defragmentations.observe(perf_counter_ns() - began_ns)
+        backend.keys.figures.defragmentations.observe(took_ns)
+        event, size_bytes = "finished defragmenting directory", backend.size.in_use
+        took = format_duration(took_ns)
+        extra = fields(
+            event,
+            current_db_size_bytes_diff=size_bytes - before_bytes,
+            current_db_size_bytes=size_bytes,
+            current_db_size_in_use_bytes=size_bytes,
+            took=took,
+        )
+        log.info("%s: %d to %d bytes (took %s)", event, before_bytes, size_bytes, took, extra=extra)
+        log.info("finished defragment")
         call.reply(b"")

@@ -2,10 +2,12 @@
 
 There is no database file: the size is the most that all versions have taken since the member was
 defragmented, in etcd's pages, so that the way out is etcd's too: compact, defragment, turn the
-alarm off.  The member that is asked judges; only the alarm is for all.
+alarm off.  A member checks its own quota before it proposes a write (`calls`) and after it has
+applied one (`quota_alarm`); only the alarm is replicated.
 Source: spec/v3/cluster-maintenance.md section 2, "Quota".
 """
 
+from collections.abc import Callable
 from typing import Final
 
 from etcdpy.mvcc.lease_requests import LeaseGrant
@@ -29,6 +31,8 @@ class KeysSize:
         self._most = EMPTY_BYTES
         self._store: Store | None = None  # at which `may_take` has looked
         self._free_until = 0  # so much may be written in it without another look
+        #: Called after entries were applied, which may have changed the size.
+        self.on_applied: Callable[[], None] | None = None
 
     @property
     def in_use(self) -> int:

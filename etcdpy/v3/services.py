@@ -20,6 +20,7 @@ from etcdpy.v3.lease_times import LeaseTimes
 from etcdpy.v3.lessor import Lessor
 from etcdpy.v3.loop import Loop
 from etcdpy.v3.maintenance import maintenance_methods
+from etcdpy.v3.quota_alarm import QuotaAlarm
 from etcdpy.v3.turns import Turns
 from etcdpy.v3.watch import watch_methods
 from etcdpy.v3.watch_events import Teller
@@ -38,6 +39,7 @@ def methods_of(
     lessor = Lessor(backend, loop)
     times = LeaseTimes(backend, lessor, loop, boot=secrets.randbits(63))
     start_compactor(backend, loop)
+    backend.size.on_applied = QuotaAlarm(backend).check
     return {
         **kv_methods(desk),
         **watch_methods(desk, teller, guard, loop),

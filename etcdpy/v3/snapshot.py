@@ -6,13 +6,16 @@ Source: spec/v3/cluster-maintenance.md, "Snapshot"; spec/v3/snapshot-file.md.
 """
 
 import hashlib
+import logging
 from collections.abc import Generator
 from functools import partial
 from time import perf_counter_ns
 from typing import Final
 
 from etcdpy.base.bolt.writer import measure, pages_of
+from etcdpy.base.durations import format_duration
 from etcdpy.base.errors import EtcdError
+from etcdpy.base.logs import fields
 from etcdpy.http.http2.calls import Call
 from etcdpy.http.http2.methods import Method
 from etcdpy.mvcc.store import Store
@@ -23,6 +26,8 @@ from etcdpy.v3.calls import Desk
 from etcdpy.v3.failures import failure_of, failure_to_read
 from etcdpy.v3.messages import parse
 from etcdpy.v3.operators import as_operator
+
+log = logging.getLogger("etcdpy.v3rpc")
 
 #: As etcd cuts the file.
 MESSAGE_BYTES: Final = 32 * 1024
@@ -102,6 +107,7 @@ class _Sending:
         self._pinned = keys.store.pin_changes()
         buckets = buckets_of(desk.backend)
         layout = yield from measure(buckets)
+        _log_step("sending database snapshot to client", layout.size)
         digest, unsent, left = hashlib.sha256(), bytearray(), layout.size
         for piece in pages_of(buckets, layout):
             digest.update(piece)
@@ -115,12 +121,21 @@ class _Sending:
             yield
         if unsent:
             self._send(unsent, 0)
+        _log_step("sending database sha256 checksum to client", layout.size)
         self._send(digest.digest(), 0)
         self._call.finish()
-        desk.keys.figures.backups.observe(perf_counter_ns() - self._began_ns)
+        took_ns = perf_counter_ns() - self._began_ns
+        desk.keys.figures.backups.observe(took_ns)
+        event = "successfully sent database snapshot to client"
+        _log_step(event, layout.size, took=format_duration(took_ns))
 
     def _send(self, blob: bytes | bytearray, left_bytes: int) -> None:
         answer = rpc_pb2.SnapshotResponse(
             remaining_bytes=left_bytes, blob=bytes(blob), version=self._version
         )
         self._call.send(answer.SerializeToString())
+
+
+def _log_step(event: str, size_bytes: int, **more: object) -> None:
+    extra = fields(event, total_bytes=size_bytes, **more)
+    log.info("%s (%d bytes)", event, size_bytes, extra=extra)

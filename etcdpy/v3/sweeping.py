@@ -3,13 +3,18 @@
 The state machine has no clock: how long others have in between is decided here.
 """
 
+import logging
 from collections.abc import Callable
 from time import perf_counter_ns, time
 from typing import Final
 
+from etcdpy.base.durations import format_duration
+from etcdpy.base.logs import fields
 from etcdpy.mvcc.machine import Keys
 from etcdpy.v3.loop import Timer
 from etcdpy.v3.quota import KeysSize
+
+log = logging.getLogger("etcdpy.mvcc")
 
 #: Changes in one slice: about a millisecond.
 SLICE_CHANGES: Final = 500
@@ -28,9 +33,21 @@ class KeysSweeper:
         self._timer: Timer | None = None
         self._waiting: list[Callable[[], None]] = []
         self._began_ns = 0  # with what is being swept, 0 while nothing is
+        self._compacted = keys.store.compacted  # the last compaction that was logged
 
     def look(self) -> None:
-        """Begin, if there is something to sweep and nothing begun."""
+        """React to entries that were applied: sweep what they compacted, and check the size."""
+        revision = self._keys.store.compacted
+        if revision != self._compacted:
+            self._compacted, event = revision, "compact tree index"
+            log.info("%s at %d", event, revision, extra=fields(event, revision=revision))
+            if self._timer is None and self._keys.sweeper.is_done:  # it has nothing to remove
+                self._log_end(0)
+        self._schedule()
+        if self.size.on_applied is not None:
+            self.size.on_applied()
+
+    def _schedule(self) -> None:
         if self._timer is None and not self._keys.sweeper.is_done:
             self._timer = self._later(PAUSE_S, self._sweep)
 
@@ -40,7 +57,7 @@ class KeysSweeper:
             call_back()
         else:
             self._waiting.append(call_back)
-            self.look()
+            self._schedule()
 
     def stop(self) -> None:
         """Leave the rest to the next start."""
@@ -58,8 +75,21 @@ class KeysSweeper:
         if self._keys.sweeper.is_done:
             figures.compactions.observe(now_ns - self._began_ns)
             figures.compacted_s = time()
+            self._log_end(now_ns - self._began_ns)
             self._began_ns = 0
             waiting, self._waiting = self._waiting, []
             for call_back in waiting:
                 call_back()
-        self.look()
+        self._schedule()
+
+    def _log_end(self, took_ns: int) -> None:
+        event, took = "finished scheduled compaction", format_duration(took_ns)
+        revision = self._keys.store.compacted
+        extra = fields(
+            event,
+            compact_revision=revision,
+            took=took,
+            current_db_size_bytes=self.size.look(),
+            current_db_size_in_use_bytes=self.size.in_use,
+        )
+        log.info("%s at %d (took %s)", event, revision, took, extra=extra)

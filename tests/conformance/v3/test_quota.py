@@ -1,0 +1,54 @@
+"""A member raises NOSPACE for its own quota, whichever member the writes arrive at."""
+
+from pathlib import Path
+
+import pytest
+
+from etcdpy.pb import rpc_pb2 as rpc
+from tests.conformance.v3.player import Player
+from tests.conformance.v3.rights import NOBODY, Asker
+from tests.conformance.v3.test_snapshot import keys_of
+from tests.harness.cluster import Cluster
+from tests.harness.process import Kind, wait_until
+
+LARGE = {"key": "large", "value": "v" * 100_000}
+NO_SPACE = "8 etcdserver: mvcc: database space exceeded"
+
+
+def alarms(asker: Asker) -> list[tuple[str, int]]:
+    response = rpc.AlarmResponse.FromString(asker.ask("Maintenance/Alarm", {}))
+    return [(f"{one.memberID:x}", one.alarm) for one in response.alarms]
+
+
+@pytest.mark.parametrize("kind", [Kind.ETCDPY, pytest.param(Kind.ETCD, marks=pytest.mark.live)])
+def test_the_smallest_quota_raises_the_alarm(kind: Kind, tmp_path: Path) -> None:
+    if not kind.is_present():
+        pytest.skip("the real etcd is not on PATH")
+    with Cluster(kind, tmp_path, 2, "--heartbeat-interval=50", "--election-timeout=500") as cluster:
+        roomy, small = cluster.members
+        small.options = (*small.options, "--quota-backend-bytes=500000")
+        cluster.start()
+        with Player(roomy.client_url) as player:
+            asker = Asker(player)
+            wait_until(lambda: asker.end("KV/Put", LARGE, NOBODY) == NO_SPACE, 30, "the alarm")
+            assert alarms(asker) == [(small.id, rpc.NOSPACE)]
+            assert "message exceeded backend quota; raising alarm" in small.log_text()
+            with Player(small.client_url) as other:
+                assert keys_of(other).kvs == keys_of(player).kvs
+
+            disarm = {"action": "DEACTIVATE", "memberID": int(small.id, 16), "alarm": "NOSPACE"}
+            asker.ask("Maintenance/Alarm", disarm)
+            asker.ask("KV/DeleteRange", {"key": "large"})
+            asker.ask("KV/Compact", {"revision": keys_of(player).header.revision, "physical": True})
+            with Player(small.client_url) as other:
+                keys_of(other)  # it has applied the compaction
+                Asker(other).ask("Maintenance/Defragment", {})
+            assert alarms(asker) == [], "freeing space has raised it again"
+
+        small.stop()
+        cluster.restart([small])  # its log still has the large values
+        for member in (roomy, small, roomy):
+            with Player(member.client_url) as player:
+                asker = Asker(player)
+                assert asker.end("KV/Put", {"key": "a"}, NOBODY) == ""
+                assert alarms(asker) == []
