@@ -5,11 +5,13 @@ from importlib import import_module
 
 from etcdpy.base import signals
 from etcdpy.base.collector import collector_at_rest
+from etcdpy.base.process_title import show_as_etcd
 
 
 def main() -> int:
     """Run the command; return the exit code."""
     signals.begin()
+    show_as_etcd(sys.argv)
     # Not at the top: a signal that comes during these imports must find us ready.
     with collector_at_rest():
         cli = import_module("etcdpy.cli")

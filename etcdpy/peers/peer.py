@@ -16,6 +16,7 @@ from contextlib import suppress
 from typing import Any, Protocol
 
 from etcdpy.base.histograms import ROUND_TRIP_BUCKETS, Histogram
+from etcdpy.base.logs import fields
 from etcdpy.base.tasks import spawn
 from etcdpy.consensus.interfaces import RandomSource
 from etcdpy.consensus.messages import Message
@@ -220,6 +221,9 @@ class Peer:
     def proven(self, stream: PeerStream) -> None:
         """Note that the peer has been heard on a stream; one of ours replaces older ones."""
         self._streams_changed()
+        if not self.is_guest:
+            event, peer_id = "established TCP streaming connection with remote peer", self.member_id
+            log.info("%s %x", event, peer_id, extra=fields(event, remote_peer_id=f"{peer_id:x}"))
         if not isinstance(stream, OutgoingStream):
             return
         self._said &= _REFUSALS
@@ -350,7 +354,17 @@ class Peer:
             level = logging.WARNING if cause in _ABSENCES else logging.ERROR
             if self._may_say(f"dialled: {cause}"):
                 log.log(level, "peer %x at %s: %s", self.member_id, self.current_url, message)
+            if cause is Cause.CLUSTER_ID and not self.is_guest:
+                self._log_cluster_mismatch()
         self._owner.dial_failed(self, cause)
+
+    def _log_cluster_mismatch(self) -> None:
+        """Log etcd's line.  Bitnami's script looks for its JSON field, so plain text has it too."""
+        event = "request sent was ignored by remote peer due to cluster ID mismatch"
+        peer_id = f"{self.member_id:x}"
+        extra = fields(event, remote_peer_id=peer_id, error="cluster ID mismatch")
+        text = '%s {"remote-peer-id":"%s","error":"cluster ID mismatch"}'
+        log.warning(text, event, peer_id, extra=extra)
 
     async def _back_off(self) -> None:
         """Wait before the next attempt: longer each time, less when the peer is heard of."""

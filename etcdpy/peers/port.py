@@ -14,6 +14,7 @@ from functools import partial
 
 from etcdpy.base.errors import FatalError, PeerError
 from etcdpy.base.gojson import writer as gojson
+from etcdpy.base.logs import fields
 from etcdpy.http import wire
 from etcdpy.http.body_buffer import BodyError
 from etcdpy.http.exchange import Exchange
@@ -21,6 +22,7 @@ from etcdpy.http.wire import Response
 from etcdpy.peers.logged_once import LoggedOnce
 from etcdpy.peers.peer import Peer
 from etcdpy.peers.protocol import (
+    ADDRESSEE,
     CLUSTER_ID,
     LEVEL,
     PROTOCOL,
@@ -71,6 +73,8 @@ class PeerPort:
             sender, cause = _sender(exchange), error.cause
             if cause is not Cause.STOPPED and self.transport.logged_once.is_new(sender, cause):
                 log.error("%s from %s refused", error, sender)
+                if cause is Cause.MEMBER_ID and path.startswith(stream_path):
+                    self._log_id_mismatch(sender, exchange.header(ADDRESSEE)[:16])
             exchange.respond(self._refusal(cause, str(error)))
             return
         if not peer.is_guest:
@@ -84,6 +88,21 @@ class PeerPort:
             self.transport.served(peer)
 
     # Streams
+
+    def _log_id_mismatch(self, sender: str, addressee: str) -> None:
+        """Log etcd's line, from which Bitnami's script concludes that this member was replaced.
+
+        So, as in etcd, only a known member can cause it.
+        """
+        if any(f"{one.member_id:x}" == sender and not one.is_guest for one in self.transport.peers):
+            event = "ignored streaming request; ID mismatch"
+            extra = fields(
+                event,
+                local_member_id=f"{self.transport.identity.member_id:x}",
+                remote_peer_id_header=addressee,
+                remote_peer_id_from=sender,
+            )
+            log.warning("%s (from %s, for %s)", event, sender, addressee, extra=extra)
 
     async def _serve_stream(self, greeting: Greeting, peer: Peer, exchange: Exchange) -> None:
         """Accept a stream, which takes the connection over, and wait until it ends."""
