@@ -59,7 +59,7 @@ class Passwords:
 
     async def hash(self, password: str) -> str:
         """Return the hash of a new password.  Raises: EtcdError 300 when too many wait."""
-        secret = password.encode()[:PASSWORD_BYTES_MAX]
+        secret = password.encode("utf-8", "surrogateescape")[:PASSWORD_BYTES_MAX]
         return (await self._run(_hash, secret, self._cost)).decode()
 
     async def check(self, hashed: str, password: bytes) -> bool:

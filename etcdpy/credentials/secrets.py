@@ -21,7 +21,10 @@ class Waiter(Protocol):
 
 
 class Secrets:
-    """Hashes and checks passwords for the services of one member, off its loop."""
+    """Hashes and checks passwords for the services of one member, off its loop.
+
+    A password may be any bytes: those that are not UTF-8 are given as surrogate escapes.
+    """
 
     def __init__(self, cost: int) -> None:
         self._passwords = Passwords(cost)
@@ -33,7 +36,8 @@ class Secrets:
 
     def check(self, hashed: bytes, password: str, waiter: Waiter) -> None:
         """Tell what `Passwords.check` finds."""
-        self._begin(self._passwords.check(hashed.decode(), password.encode()), waiter)
+        secret = password.encode("utf-8", "surrogateescape")
+        self._begin(self._passwords.check(hashed.decode(), secret), waiter)
 
     def _begin(self, work: Coroutine[Any, Any, object], waiter: Waiter) -> None:
         task = spawn(_tell(work, waiter), "password check")

@@ -1,9 +1,14 @@
 """`snapshot restore`: a member's data directory, made as `etcdpy snapshot restore` makes it."""
 
+import logging
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 from etcdpy.base.errors import ConfigError, FatalError
 from etcdpy.base.gotext import go_quote
+from etcdpy.base.logs import CapnslogFormatter
 from etcdpy.base.os_errors import reason_of
 from etcdpy.base.urls import UrlError, parse_initial_cluster, parse_urls
 from etcdpy.ctl.errors import CtlError
@@ -39,6 +44,21 @@ def restore(backup: Path, options: Options) -> None:
             raise CtlError(text)
         urls = parse_urls(options.text("initial-advertise-peer-urls").split(","))
         config = Config(**values, initial_advertise_peer_urls=urls)
-        restoring.run(config, restoring.Backup(backup, is_checked, raised_by))
+        with _logging_to_stderr():
+            restoring.run(config, restoring.Backup(backup, is_checked, raised_by))
     except (ConfigError, FatalError, UrlError) as error:
         raise CtlError(str(error)) from error
+
+
+@contextmanager
+def _logging_to_stderr() -> Iterator[None]:
+    """Show the restore's log lines on stderr, as etcdutl does."""
+    log, handler = logging.getLogger("etcdpy.snapshot"), logging.StreamHandler(sys.stderr)
+    handler.setFormatter(CapnslogFormatter())
+    log.addHandler(handler)
+    log.setLevel(logging.INFO)
+    try:
+        yield
+    finally:
+        log.setLevel(logging.NOTSET)
+        log.removeHandler(handler)

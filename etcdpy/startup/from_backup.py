@@ -7,6 +7,7 @@ Source: spec/v3/snapshot-file.md sections 3 and 5.
 """
 
 import hashlib
+import logging
 import struct
 from collections.abc import Iterable, Iterator
 from contextlib import closing
@@ -18,7 +19,9 @@ from google.protobuf.message import DecodeError
 
 from etcdpy.base.bolt.reader import BoltFile
 from etcdpy.base.errors import ConfigError, ContentError
+from etcdpy.base.gotext import go_quote_bytes
 from etcdpy.base.levels import LATEST
+from etcdpy.base.logs import fields
 from etcdpy.base.machine import Machine, Row
 from etcdpy.clustering.conf_changes import apply_change, change_to_add
 from etcdpy.consensus.messages import ConfState, SnapshotMeta
@@ -28,7 +31,7 @@ from etcdpy.mvcc.machine import Keys
 from etcdpy.mvcc.rights import Permission
 from etcdpy.mvcc.store import FIRST_REVISION, NEVER
 from etcdpy.mvcc.users import User, Users
-from etcdpy.mvcc.version import is_deletion, key_of, new_deletion
+from etcdpy.mvcc.version import is_deletion, key_of, lease_of, new_deletion, without_head
 from etcdpy.pb import auth_pb2
 from etcdpy.pb.kv_pb2 import KeyValue
 from etcdpy.pb.wire import Reader, sized
@@ -40,6 +43,8 @@ from etcdpy.store.storage import Storage
 from etcdpy.tree.machine import TreeMachine
 from etcdpy.tree.members import record_bumped_revision
 from etcdpy.tree.tree import Tree
+
+log = logging.getLogger("etcdpy.snapshot")
 
 _REVISION: Final = struct.Struct(">qxq")
 _DIGEST_BYTES: Final = 32
@@ -67,6 +72,7 @@ async def restore(
     if not data_dir.is_fresh:
         raise ConfigError(f'data-dir "{data_dir.path}" not empty or could not be read')
     plan = await plan_founding(config)
+    _log_step("restoring snapshot", config, backup)
     data_dir.begin_restore()  # first: reading the backup takes longest, and can fail
     index = len(plan.founders)
     keys = Keys()
@@ -93,7 +99,14 @@ async def restore(
         storage.begin_log_after(meta)
         write_at_once(storage, machines, meta, LATEST)
     data_dir.finish_restore(LATEST)
+    _log_step("restored snapshot", config, backup)
     return keys.store.revision
+
+
+def _log_step(event: str, config: Config, backup: Path) -> None:
+    """Log one of etcdutl's lines, which scripts look for."""
+    extra = fields(event, path=backup, wal_dir=config.wal_dir, data_dir=config.data_dir)
+    log.info("%s %s (data-dir %s)", event, backup, config.data_dir, extra=extra)
 
 
 def _check_digest(backup: Path) -> None:
@@ -125,7 +138,10 @@ def rows_of(file: BoltFile, index: int, bump: int = 0) -> Iterator[Row]:
     """
     compacted = _last_in(file) + bump if bump else _compacted_in(file)
     older: dict[bytes, tuple[int, bytes]] = {}  # what lives, by key
+    leases = [_lease_of(value, index) for _, value in file.items(b"lease")]
     changes = _changes_in(file)
+    if orphans := _find_orphans(file, {lease[0] for lease in leases}):
+        changes = _detach(changes, orphans)
     first = max(compacted, FIRST_REVISION) + 1
     rest: Iterable[_Changes] = ()
     for revision, found in changes:
@@ -143,7 +159,6 @@ def rows_of(file: BoltFile, index: int, bump: int = 0) -> Iterator[Row]:
         last = revision
         count += len(found)
         yield (rows.CHANGES, [version for _, version in found])
-    leases = [_lease_of(value, index) for _, value in file.items(b"lease")]
     yield (rows.LEASES, leases)
     yield (rows.USERS, _users_of(file, index).records())
     yield (rows.ALARMS, [_alarm_of(key) for key, _ in file.items(b"alarm")])
@@ -195,6 +210,39 @@ def _changes_in(file: BoltFile) -> Iterator[_Changes]:
                 found.append((place, new_deletion(KeyValue.FromString(value).key, revision)))
             elif value:
                 found.append((place, sized(b"\x12", value)))
+        yield revision, found
+
+
+def _find_orphans(file: BoltFile, lease_ids: set[int]) -> dict[bytes, int]:
+    """Return the live keys whose lease is not in the backup, with their last revisions."""
+    orphans: dict[bytes, int] = {}
+    for revision, found in _changes_in(file):
+        for _, version in found:
+            lease = lease_of(version)
+            if lease and lease not in lease_ids:
+                orphans[key_of(version)] = revision
+            elif orphans:
+                orphans.pop(key_of(version), None)
+    return orphans
+
+
+def _detach(changes: Iterator[_Changes], orphans: dict[bytes, int]) -> Iterator[_Changes]:
+    """Yield `changes` with the missing leases removed from their keys.
+
+    As in etcd, such a key stays until it is deleted.  etcd also keeps showing the lease's id, but
+    a store here never refers to a lease that it lacks.
+    """
+    for revision, found in changes:
+        for at, (place, version) in enumerate(found):
+            if orphans.get(key_of(version)) == revision:
+                pair = KeyValue.FromString(without_head(version))
+                event, lease = "failed to attach a lease", f"{pair.lease % 2**64:016x}"
+                key = go_quote_bytes(pair.key).decode("utf-8", "replace")
+                extra = fields(event, lease_id=lease, key=key, error="lease not found")
+                text = "%s: lease %s is not in the backup, so key %s is restored without a lease"
+                log.warning(text, event, lease, key, extra=extra)
+                pair.lease = 0
+                found[at] = place, sized(b"\x12", pair.SerializeToString())
         yield revision, found
 
 

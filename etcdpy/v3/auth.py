@@ -32,7 +32,7 @@ from etcdpy.pb.refusals import (
 )
 from etcdpy.v3.calls import Desk, Proposal, Unary
 from etcdpy.v3.failures import NOT_CAPABLE, failure_of
-from etcdpy.v3.messages import parse
+from etcdpy.v3.messages import parse, parse_with_password
 
 _TOO_LONG: Final = "bcrypt: password length exceeds 72 bytes"
 _NO_PASSWORD: Final = "auth: authentication failed, password was given for no password user"
@@ -86,17 +86,17 @@ class PasswordChange(Change):
 
     def answer(self, call: Call, message: bytes) -> None:
         """Answer a message of the method's kind."""
-        asked = parse(self._kind, message)
+        asked, password = parse_with_password(self._kind, message)
+        if password:
+            asked.ClearField("hashedPassword")  # it only counts where there is no password
         request, desk = self._make(asked), self._desk
         _admit(desk, call)
-        if request.has_no_password or (
-            request.action == Action.SET_PASSWORD and not asked.password
-        ):
+        if request.has_no_password or (request.action == Action.SET_PASSWORD and not password):
             desk.propose(call, Command(USERS, request))
             return
-        if len(asked.password.encode()) > PASSWORD_BYTES_MAX:
+        if len(password.encode("utf-8", "surrogateescape")) > PASSWORD_BYTES_MAX:
             raise RpcError(Code.UNKNOWN, _TOO_LONG)
-        desk.when_current(call, partial(self._hash, call, request, asked.password))
+        desk.when_current(call, partial(self._hash, call, request, password))
 
     def _hash(self, call: Call, request: UserRequest, password: str) -> None:
         """Have it hashed, which takes long: only for who may change it.  Raises: RefusedError."""
@@ -140,7 +140,7 @@ def _add_user(asked: Any) -> UserRequest:
 
 def _set_password(asked: Any) -> UserRequest:
     """Take a hash where no password comes.  Raises: RpcError for one that is no text in base64."""
-    encoded = "" if asked.password else "".join(asked.hashedPassword.splitlines())
+    encoded = "".join(asked.hashedPassword.splitlines())
     try:
         hashed = b64decode(encoded, validate=True).decode()
     except ValueError:
@@ -279,10 +279,10 @@ class Authenticate(Unary):
 
     def answer(self, call: Call, message: bytes) -> None:
         """Answer an AuthenticateRequest."""
-        request = parse(rpc_pb2.AuthenticateRequest, message)
+        request, password = parse_with_password(rpc_pb2.AuthenticateRequest, message)
         _admit(self._desk, call)
         name = request.name.encode()
-        self._desk.when_current(call, partial(self._check, call, name, request.password))
+        self._desk.when_current(call, partial(self._check, call, name, password))
 
     def _check(self, call: Call, name: bytes, password: str) -> None:
         """Have the password checked.  Raises: RefusedError, RpcError."""

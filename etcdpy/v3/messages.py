@@ -1,12 +1,15 @@
 """Messages that are read by protobuf: all but the hot ones."""
 
-from typing import TypeVar
+from typing import Final, TypeVar
 
 from google.protobuf.message import DecodeError, Message
 
-from etcdpy.pb.wire import MalformedError
+from etcdpy.pb.wire import SIZED, MalformedError, Reader, sized, varint
 
 M = TypeVar("M", bound=Message)
+
+#: The number of the field `password` in every request that has one.
+_PASSWORD: Final = 2
 
 
 def parse(kind: type[M], data: bytes) -> M:
@@ -17,3 +20,23 @@ def parse(kind: type[M], data: bytes) -> M:
     except DecodeError:
         raise MalformedError("unexpected EOF") from None
     return message
+
+
+def parse_with_password(kind: type[M], data: bytes) -> tuple[M, str]:
+    """Return a request without its password, and the password, with surrogate escapes.
+
+    The field is a string, which protobuf rejects unless it is UTF-8, but etcd accepts any bytes.
+    All fields of `kind` must be length-delimited.  Raises: MalformedError.
+    """
+    reader, password, others = Reader(data, kind.DESCRIPTOR.name), b"", []
+    while reader.next():
+        field = kind.DESCRIPTOR.fields_by_number.get(reader.field)
+        if field is None:
+            reader.skip()
+            continue
+        content = reader.bytes(field.name[0].upper() + field.name[1:])
+        if field.number == _PASSWORD:
+            password = content
+        else:
+            others.append(sized(varint(field.number << 3 | SIZED), content))
+    return parse(kind, b"".join(others)), password.decode("utf-8", "surrogateescape")

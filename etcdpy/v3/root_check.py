@@ -27,10 +27,7 @@ class RootCheck:
 
         Raises: EtcdError if too many password checks are waiting.
         """
-        try:
-            text = password.decode()
-        except UnicodeDecodeError:  # v3 passwords are protobuf strings
-            return False
+        text = password.decode("utf-8", "surrogateescape")
         hashed = self._find_hash(name)
         matches: asyncio.Future[bool] = asyncio.get_running_loop().create_future()
         # Unknown users are checked too, so that the response time does not reveal who exists.

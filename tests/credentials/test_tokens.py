@@ -1,8 +1,8 @@
 """Tokens: whose they are, how long they count, and what is none."""
 
 import asyncio
-import builtins
-import importlib
+import subprocess
+import sys
 import time
 from pathlib import Path
 from typing import Any
@@ -19,7 +19,7 @@ from cryptography.hazmat.primitives.serialization import (
 
 from etcdpy.base.error_texts import RAFT_INTERNAL
 from etcdpy.base.errors import ConfigError, EtcdError
-from etcdpy.credentials import passwords, signed_tokens
+from etcdpy.credentials import passwords
 from etcdpy.credentials.secrets import Secrets
 from etcdpy.credentials.signed_tokens import SignedTokens, VerifyOnlyError
 from etcdpy.credentials.simple_tokens import Bearer, SimpleTokens, digest_of
@@ -162,14 +162,22 @@ def test_keys_that_are_none_are_refused() -> None:
         SignedTokens("ES256", b"", RSA[1], None)
 
 
-def test_the_extra_is_named_where_it_is_missing(monkeypatch: pytest.MonkeyPatch) -> None:
-    def fail(name: str) -> None:
-        raise builtins.ImportError(name)
+def test_pyjwt_is_not_loaded_until_it_is_used() -> None:
+    code = "import sys, etcdpy.credentials.tokens; sys.exit('jwt' in sys.modules)"
+    assert subprocess.run([sys.executable, "-c", code], check=False).returncode == 0
 
-    monkeypatch.setattr(signed_tokens, "import_module", fail)
-    with pytest.raises(ConfigError, match="extra `jwt`"):
-        SignedTokens("HS256", *SECRET, None)
-    assert importlib.import_module("jwt")
+
+def test_a_token_is_valid_only_between_its_times() -> None:
+    tokens, now_s = SignedTokens("HS256", *SECRET, None), int(time.time())
+
+    def is_valid(**times: object) -> bool:
+        token = jwt.encode({"username": "bob", "revision": 3, **times}, SECRET[0], "HS256")
+        return tokens.find(token.encode()) is not None
+
+    assert is_valid()
+    assert is_valid(exp=now_s + 600, nbf=now_s, iat=now_s)
+    for name, value in (("exp", now_s), ("nbf", now_s + 600), ("iat", now_s + 600), ("exp", None)):
+        assert not is_valid(**{name: value}), name
 
 
 def opened(options: TokenOptions) -> Tokens:
