@@ -146,6 +146,11 @@ EXEMPT: Mapping[str, Table] = {
         "v2.keys": "_AMPERSAND _SEMICOLON _PLUS _PERCENT",
         "v3.gateway.responses": "_FIELD_HEAD_BYTES_MAX",
     },
+    "It limits how the JSON gateway reads a request or words an error, not what is stored.": {
+        "v3.gateway.documents": "_EXPLAINED_CHARS_MAX",
+        "v3.gateway.gateway": "_TIMEOUT_COUNT_MAX",
+        "v3.gateway.mapping": "_DEPTH_MAX _DIGITS_MAX _SHOWN_CHARS_MAX",
+    },
     "It is the range of a number, or stands for no limit.": {
         "base.addresses": "PORT_MAX",
         "base.durations": "_DIGITS_MAX",
