@@ -18,6 +18,8 @@ _BAD_DIGIT = b"invalid byte in chunk length"
 _TOO_LARGE = b"http chunk length too large"
 _TOO_LONG = b"header line too long"
 _MALFORMED = b"malformed chunked encoding"
+_BARE_LF = b"chunked line ends with bare LF"
+_STRAY_CR = b"invalid CR in chunked line"
 _LONG_TRAILER = b"http: suspiciously long trailer after chunked body"
 
 # Go's read buffer: a line of a size, and a whole trailer, must fit.
@@ -118,6 +120,10 @@ class ChunkReader:
         newline = data.find(b"\n", position, position + LINE_BYTES_MAX - 1)
         if newline < 0:
             return self._need(data, position, _TOO_LONG)
+        # A proxy in front may split such a line differently, which allows request smuggling.
+        carriage_return = data.find(b"\r", position, newline)
+        if carriage_return != newline - 1 or carriage_return < 0:
+            return self._break(_BARE_LF if carriage_return < 0 else _STRAY_CR)
         digits = data[position:newline].rstrip(_SPACE).partition(b";")[0]
         if not digits:
             return self._break(_NO_DIGITS)

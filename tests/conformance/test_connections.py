@@ -8,13 +8,17 @@ import pytest
 from tests.conformance import connections, differences
 from tests.conformance.side_by_side import Pair, running_pair
 from tests.harness.process import Kind
-from tests.harness.reference import Trait, lacks
+from tests.harness.reference import Trait, is_at_least, lacks
 from tests.harness.together import together
 from tests.http.rawsocket import put
 
 pytestmark = pytest.mark.live
 
 LEFT_OUT = ("empty name", "empty size", "vertical tab") if lacks(Trait.NEW_GO) else ()
+if not is_at_least("3.5.30"):  # older builds accept a bare line feed after a chunk size
+    LEFT_OUT += ("line feeds after sizes", "line feed after data")
+else:  # its Go quotes the line in the error text
+    LEFT_OUT += ("folded trailer",)
 _RESPONSE = re.compile(r"(?=HTTP/1\.[01] \d{3} )")
 
 

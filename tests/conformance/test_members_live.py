@@ -12,11 +12,11 @@ import pytest
 
 from tests.conformance.side_by_side import Pair, normal, running_pair
 from tests.harness.process import Kind, Member
-from tests.harness.reference import Trait, lacks
+from tests.harness.reference import Trait, is_at_least, lacks
 from tests.harness.together import together
 from tests.http.rawsocket import exchange, request
 
-pytestmark = pytest.mark.live
+pytestmark = [pytest.mark.live, pytest.mark.etcd_3_4]
 
 MEMBERS = b"/v2/members"
 OWN = MEMBERS + b"/@id"
@@ -286,6 +286,8 @@ def test_changes_move_counters_and_index_alike(asker: Asker, ask: Ask) -> None:
         {name: new[name] - old[name] for name in new}
         for old, new in zip(before, after, strict=True)
     )
+    if is_at_least("3.5.30"):  # it reads the v2 store more often for a membership change
+        ours, theirs = (counts | {"getsSuccess": 0, "getsFail": 0} for counts in (ours, theirs))
     assert ours == theirs
 
 
@@ -361,6 +363,8 @@ def test_mutated_bodies_are_judged_alike(asker: Asker, seed: int) -> None:
         ours, theirs = asker(Ask(b"PUT", OWN, body=body))
         if SOCKET_REFUSED.search(ours) and not lacks(Trait.SOCKET_PATHS):
             continue
+        if is_at_least("3.5.30") and re.search("invalid (host: ParseAddr|IP-literal)", theirs):
+            continue  # its Go also checks the address between brackets
         assert ours == theirs, f"seed {seed}, step {step}: {body!r}"
         if theirs.startswith("HTTP/1.1 204 "):
             taken += 1

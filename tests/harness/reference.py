@@ -36,6 +36,12 @@ def version() -> str:
     return version_of(program) if program else ""
 
 
+def is_at_least(release: str) -> bool:
+    """Return whether the real etcd is this release or newer, for what changed within 3.5."""
+    found, wanted = ([int(n) for n in text.split(".") if n] for text in (version(), release))
+    return found >= wanted
+
+
 def lacks(trait: Trait) -> bool:
     """Tell whether there is an etcd on the PATH that has not got `trait`."""
     return bool(version()) and trait not in _TRAITS[version().rpartition(".")[0]]

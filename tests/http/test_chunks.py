@@ -27,7 +27,7 @@ def feed_all(data: bytes, portion: int) -> tuple[ChunkReader, bytes, bytes]:
     ("data", "body"),
     [
         (b"0\r\n\r\n", b""),
-        (b"3\r\nabc\r\nA;x\n0123456789\r\n00;y\r\n\r\n", b"abc0123456789"),
+        (b"3\r\nabc\r\nA;x\r\n0123456789\r\n00;y\r\n\r\n", b"abc0123456789"),
         (b"1 \t\r\na\r\n0\r\nX: y\r\nZ: \r\n\r\n", b"a"),
     ],
 )
@@ -51,7 +51,11 @@ def test_a_trailer_ends_with_its_first_empty_line() -> None:
         (b"f" * 17 + b"z\r\n", b"http chunk length too large"),
         (b"1;" + b"x" * LINE_BYTES_MAX + b"\r\n", b"header line too long"),
         (b"1\r\naXX0\r\n", b"malformed chunked encoding"),
-        (b"1\na\n0\n", b"malformed chunked encoding"),
+        (b"1\r\na\n0\n", b"malformed chunked encoding"),
+        (b"\n", b"chunked line ends with bare LF"),
+        (b"1\na\r\n", b"chunked line ends with bare LF"),
+        (b"1;a\rb\r\n", b"invalid CR in chunked line"),
+        (b"1\r \n", b"invalid CR in chunked line"),
         (b"0\r\nX y\r\n\r\n", b'malformed MIME header: missing colon: "X y"'),
         (
             b"0\r\nX: " + b"y" * LINE_BYTES_MAX + b"\r\n\r\n",

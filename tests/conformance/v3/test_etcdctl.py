@@ -91,7 +91,7 @@ def test_the_state_of_the_member(member: Member) -> None:
     (status,) = json.loads(ctl(member, "endpoint", "status", "-w", "json"))
     own = status["Status"]["header"]["member_id"]
     table = ctl(member, "endpoint", "status", "-w", "table")
-    assert f"| {member.client_url} | {own:x} | " in re.sub(" +", " ", table)
+    assert f"| {member.client_url} | {own:x} | " in re.sub(" +", " ", table.replace("│", "|"))
     urls = re.escape(f"{member.peer_url}, {member.client_url}")
     assert re.search(f"^{own:x}, started, {member.name}, {urls}, false$", _members(member), re.M)
 

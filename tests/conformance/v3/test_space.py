@@ -24,6 +24,8 @@ etcdctl defrag
 etcdctl alarm disarm
 etcdctl put newkey 123
 """
+#: Newer builds of etcdctl draw tables with box characters.
+ASCII_BORDERS = str.maketrans("│─┌┬┐├┼┤└┴┘", "|-+++++++++")
 PRINTED = re.compile(
     r"(OK\n){5,20}"
     r"(\+.*\n(\|.*\n)+)+\+.*\n"
@@ -53,5 +55,5 @@ def test_the_way_out_of_a_full_store(kind: Kind, tmp_path: Path) -> None:
             timeout=60,
         )
         assert "etcdserver: mvcc: database space exceeded" in done.stderr
-        assert PRINTED.fullmatch(done.stdout), done.stdout
+        assert PRINTED.fullmatch(done.stdout.translate(ASCII_BORDERS)), done.stdout
         assert member.request("GET", "/health").status == 200
