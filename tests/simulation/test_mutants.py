@@ -96,7 +96,11 @@ def test_there_are_enough_mutants() -> None:
     assert sum(mutant.is_of_keys for mutant in all_mutants()) >= 20
 
 
-@pytest.mark.parametrize("name", QUICK)
+# These test the simulator, not the product, and take seconds each: most run only in `make soak`.
+@pytest.mark.parametrize(
+    "name",
+    [pytest.param(n, marks=[pytest.mark.soak] if i % 4 else []) for i, n in enumerate(QUICK)],
+)
 def test_the_simulator_catches(name: str) -> None:
     with sabotaged(MUTANTS[name]):
         assert any(run(draw_plan(seed, HUNT_ACTIONS)).violation for seed in range(QUICK_SEEDS))
