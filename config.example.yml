@@ -51,6 +51,10 @@ experimental-snapshot-catch-up-entries: 5000
 # Serve the v2 API; without it `/v2` is not found.
 enable-v2: true
 
+# How many learners the cluster may have when this member is asked to add one.
+# (members)
+max-learners: 1
+
 # How often the leader tells the others that it is there.
 # (ms, > 0)
 heartbeat-interval: 100

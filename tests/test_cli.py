@@ -250,6 +250,21 @@ def test_version_is_parsed_as_etcds(run: Run, started: list[Config]) -> None:
     assert not started
 
 
+@pytest.mark.parametrize(
+    ("arguments", "variable", "code", "expected"),
+    [
+        (["--reported-version=3.6.5"], "", 0, "etcd Version: 3.6.5\n"),
+        ([], "3.5.30", 0, "etcd Version: 3.5.30\n"),
+        (["--reported-version=3.7"], "", 2, "expected a version of etcd 3 with three numbers"),
+        ([], "v3.7.0", 1, 'invalid value "v3.7.0" for ETCD_REPORTED_VERSION'),
+    ],
+)
+def test_version_follows_the_reported_one(run: Run, arguments, variable, code, expected) -> None:
+    outcome = run("--version", *arguments, ETCD_REPORTED_VERSION=variable)
+    assert outcome.code == code
+    assert expected in (outcome.err if code else outcome.out)
+
+
 @pytest.mark.parametrize("flag", ["-h", "--help", "-help"])
 def test_help_lists_every_flag_on_stdout(flag: str, run: Run) -> None:
     outcome = run(flag)

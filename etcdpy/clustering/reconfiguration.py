@@ -51,8 +51,10 @@ class Reconfiguration:
     explain_timeout: Callable[[float], bytes]  # of a request that began at this loop time
     timeout_s: float
     is_strict: bool
+    learners_max: int = 1
     # By token: changes that are proposed and not applied.
     _waiting: dict[bytes, asyncio.Future[MemberRefusal | None]] = field(default_factory=dict)
+    _proposed_learners: set[int] = field(default_factory=set)  # they count against the limit
 
     async def add(self, peer_urls: Sequence[str], *, is_learner: bool = False) -> Member:
         """Add a member that will be reached at `peer_urls`, and return it.
@@ -65,7 +67,12 @@ class Reconfiguration:
             self._check_learner(member)
         if self.is_strict:
             self._check_addition(member)
-        await self._propose(change_to_add(member, secrets.token_bytes(_TOKEN_BYTES)))
+        if is_learner:
+            self._proposed_learners.add(member_id)
+        try:
+            await self._propose(change_to_add(member, secrets.token_bytes(_TOKEN_BYTES)))
+        finally:
+            self._proposed_learners.discard(member_id)
         return member
 
     async def update(self, member_id: int, peer_urls: Sequence[str]) -> None:
@@ -124,10 +131,15 @@ class Reconfiguration:
             raise ReconfigurationError(refusal.value, change.member_id)
 
     def _check_learner(self, member: Member) -> None:
-        """Refuse a second learner; one whose URLs are in use is refused when that is applied."""
+        """Reject a learner above the limit; one whose URLs are in use is rejected when applied.
+
+        The limit is checked only here.  Members may have different limits, so a check when the
+        entry is applied would make them disagree about who is a member.
+        """
         known = members.list_members(self.tree)
         used = {url for one in known for url in one.peer_urls}
-        if any(one.is_learner for one in known) and used.isdisjoint(member.peer_urls):
+        count = len({one.id for one in known if one.is_learner} | self._proposed_learners)
+        if count >= self.learners_max and used.isdisjoint(member.peer_urls):
             raise ReconfigurationError(TOO_MANY_LEARNERS, member.id)
 
     # The strict check
@@ -141,7 +153,8 @@ class Reconfiguration:
         if not member.is_learner and not is_second and started < majority(len(voters) + 1):
             log.warning("not enough started members, rejecting member add %s", show_member(member))
             raise ReconfigurationError(NOT_ENOUGH_STARTED, member.id)
-        if self._count_healthy(voters) < len(voters):
+        # The healthy members must be a quorum on their own once the new one counts.
+        if len(voters) > 1 and self._count_healthy(voters) < majority(len(voters) + 1):
             log.warning("not healthy for reconfigure, rejecting member add %s", show_member(member))
             raise ReconfigurationError(UNHEALTHY, member.id)
 

@@ -2,7 +2,7 @@
 
 `/health` is one question with one reason; `/livez` and `/readyz` are lists of checks.  A check that
 fails says so once in the log, for who restarts a member wants to know why.
-Source: the `/health`, `/livez` and `/readyz` of etcd 3.5.16.
+Source: the `/health`, `/livez` and `/readyz` of etcd 3.5.30.
 """
 
 import asyncio
@@ -81,6 +81,8 @@ class Health:
         trouble = ""
         if name == "data_corruption" and self._parts.keys.store.alarms.find(CORRUPT):
             trouble = "alarm activated: CORRUPT"
+        elif name == "non_learner" and self._parts.raft.is_learner:
+            trouble = "not supported for learner"
         elif name == "linearizable_read":
             try:
                 await self._parts.linearizer.read()
@@ -95,5 +97,5 @@ class Health:
 #: The checks of each page.  That a local read works is shown by the answer.
 CHECKS: Final = {
     "livez": ("serializable_read",),
-    "readyz": ("data_corruption", "serializable_read", "linearizable_read"),
+    "readyz": ("data_corruption", "serializable_read", "linearizable_read", "non_learner"),
 }

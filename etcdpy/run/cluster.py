@@ -56,6 +56,7 @@ class OwnCluster:
             explain_timeout=self._causes.explain,
             timeout_s=config.request_timeout_s,
             is_strict=config.strict_reconfig_check,
+            learners_max=config.max_learners,
         )
         self._early_election = EarlyElection(
             driver,

@@ -36,6 +36,7 @@ from etcdpy.v3.failures import NO_LEADER, NOT_CAPABLE, NOT_FOR_LEARNER, failure_
 from etcdpy.v3.headers import Headers
 from etcdpy.v3.quota import cost_of
 from etcdpy.v3.request_keys import find_keys
+from etcdpy.v3.token_log import TokenLog
 from etcdpy.v3.turns import Turns
 
 #: What etcd's log adds to a client's message, which counts as a part of it.
@@ -45,13 +46,14 @@ ENVELOPE_BYTES: Final = 16
 class Desk:
     """Lets calls in, hands their commands on, and sends results back."""
 
-    __slots__ = ("backend", "headers", "keys", "turns")
+    __slots__ = ("_token_log", "backend", "headers", "keys", "turns")
 
     def __init__(self, backend: Backend, turns: Turns) -> None:
         self.backend = backend
         self.headers = Headers(backend)
         self.keys = backend.keys
         self.turns = turns
+        self._token_log = TokenLog()
 
     def admit(self, call: Call, *, is_for_learners: bool = False) -> None:
         """Refuse a call that the member can't serve as it stands.  Raises: RpcError."""
@@ -74,6 +76,8 @@ class Desk:
         if token is not None:
             bearer = self.backend.tokens.find(token)
             if bearer is None:
+                if not self.may_come(call):  # otherwise it is checked again after a read index
+                    self._token_log.reject(token)
                 raise RefusedError(INVALID_TOKEN)
             return bearer
         names = call.certificate_names

@@ -1,7 +1,7 @@
-"""Downgrade: what is asked before a cluster goes back to the release before.
+"""Downgrade: etcd's way back to its previous minor version, which does not apply to etcdpy.
 
-It can be asked whether a version would do; to go back is not possible here, since members of an
-older release refuse what is in the log.
+etcdpy's data does not depend on etcd's releases, so the request is rejected with an explanation.
+A member that reports 3.5 still validates a target as etcd 3.5 does.
 Source: spec/v3/cluster-maintenance.md, "MoveLeader, Defragment, Downgrade".
 """
 
@@ -19,11 +19,14 @@ from etcdpy.v3.messages import parse
 _VERSION: Final = re.compile(r"([0-9]+)\.([0-9]+)(?:\.[0-9]+)?").fullmatch
 _BAD_FORMAT: Final = "etcdserver: wrong downgrade target version format"
 _BAD_TARGET: Final = "etcdserver: invalid downgrade target version"
-_NOT_POSSIBLE: Final = "etcdserver: a cluster can't be downgraded"
+_NOT_POSSIBLE: Final = (
+    "etcdserver: a cluster can't be downgraded: this is etcdpy, whose data does not depend on an"
+    " etcd version; to report an older version to clients, use --reported-version"
+)
 
 
 class Downgrade(Unary):
-    """Tells whether a version is the one before."""
+    """Rejects a downgrade, after the checks that etcd makes."""
 
     def answer(self, call: Call, message: bytes) -> None:
         """Answer a DowngradeRequest."""
@@ -46,11 +49,14 @@ class Downgrade(Unary):
         backend, target = self._desk.backend, _VERSION(request.version)
         if target is None:
             raise RpcError(Code.INVALID_ARGUMENT, _BAD_FORMAT)
-        major, minor, *_ = map(int, backend.cluster_version.split("."))
+        if backend.reported.has_3_6:
+            raise RpcError(Code.FAILED_PRECONDITION, _NOT_POSSIBLE)
+        version = backend.reported.cluster_version(backend.cluster_version)
+        major, minor, *_ = map(int, version.split("."))
         if (int(target[1]), int(target[2])) != (major, minor - 1):
             raise RpcError(Code.INVALID_ARGUMENT, _BAD_TARGET)
         if request.action == rpc_pb2.DowngradeRequest.ENABLE:
             raise RpcError(Code.FAILED_PRECONDITION, _NOT_POSSIBLE)
         header = self._desk.headers.at(backend.keys.store.revision)
-        answer = rpc_pb2.DowngradeResponse(version=backend.cluster_version)
+        answer = rpc_pb2.DowngradeResponse(version=version)
         call.reply(header + answer.SerializeToString())

@@ -13,6 +13,7 @@ from etcdpy.base.grpc_codes import Code
 from etcdpy.credentials.simple_tokens import Bearer
 from etcdpy.http.http2.calls import Call
 from etcdpy.http.http2.methods import Method, RpcError
+from etcdpy.http.http2.stream_method import StreamMethod
 from etcdpy.mvcc.command import LEASE_GRANT, LEASE_REVOKE, Command
 from etcdpy.mvcc.lease_requests import TTL_MAX_S, LeaseGrant, LeaseRevoke
 from etcdpy.mvcc.leases import Lease
@@ -121,15 +122,18 @@ class Revoke(Unary):
         self._desk.propose(call, Command(LEASE_REVOKE, LeaseRevoke(request.ID)))
 
 
-class KeepAlive(Method):
+class KeepAlive(StreamMethod):
     """Begins the time of leases anew, one after the other as they come on a stream."""
-
-    is_stream = True
 
     def __init__(self, desk: Desk, times: LeaseTimes, guard: Guard) -> None:
         self._desk = desk
         self._times = times
         self._guard = guard
+
+    def open(self, call: Call) -> None:
+        """Accept a stream, before its first request.  Raises: RpcError."""
+        self._desk.admit(call)
+        self._guard.add(call, partial(call.fail, Code.UNAVAILABLE, NO_LEADER))
 
     def take(self, call: Call, message: bytes) -> None:
         """Take a LeaseKeepAliveRequest."""
@@ -148,12 +152,10 @@ class KeepAlive(Method):
             renewals.held.append((id_, renewal))
 
     def _begin(self, call: Call) -> None:
-        """Accept a stream.  If its login is not applied here yet, its renewals wait for that."""
+        """Start with the first request.  If its login is not applied here yet, renewals wait."""
         desk = self._desk
-        desk.admit(call)
         renewals = _Renewals(call)
         call.state = renewals
-        self._guard.add(call, partial(call.fail, Code.UNAVAILABLE, NO_LEADER))
         if desk.users.is_enabled and desk.may_come(call):
             renewals.held = []
             try:

@@ -15,10 +15,12 @@ from google.protobuf.message import Message
 from etcdpy.base.grpc_codes import Code
 from etcdpy.http.http2.calls import Call
 from etcdpy.http.http2.client import Stream
+from etcdpy.http.http2.fields import Field
 from etcdpy.http.http2.local import LocalClient, LocalPort
 from etcdpy.http.http2.methods import RpcError
 from etcdpy.pb import kv_pb2, rpc_pb2
 from etcdpy.pb.refusals import COMPACTED
+from etcdpy.v3.failures import NO_LEADER, NOT_CAPABLE, NOT_FOR_LEARNER
 from etcdpy.v3.messages import parse
 from etcdpy.v3.task_methods import Lengthy
 
@@ -49,7 +51,7 @@ class Recipe(Lengthy):
 
     async def run(self, call: Call, message: bytes) -> None:
         """Answer a call."""
-        caller = Caller(self._port.connect(call.certificate_names), call.head.token)
+        caller = Caller(self._port.connect(call.certificate_names), call, self.is_endless)
         try:
             await self._answer(caller, call, message)
         finally:
@@ -65,9 +67,16 @@ class EndlessRecipe(Recipe):
 class Caller:
     """Makes calls with the rights of whoever has called us."""
 
-    def __init__(self, client: LocalClient, token: bytes | None) -> None:
+    def __init__(self, client: LocalClient, call: Call, is_stream: bool) -> None:
+        """A stream that requires a leader does so until it ends, a unary call only at its start."""
+        token = call.head.token
         self._client = client
-        self._fields = () if token is None else ((b"token", token),)
+        self._fields: list[Field] = [] if token is None else [(b"token", token)]
+        self._later_fields = self._fields
+        if call.head.has_leader:
+            self._fields = [*self._fields, (b"hasleader", b"true")]
+            if is_stream:
+                self._later_fields = self._fields
 
     def close(self) -> None:
         """End what is under way."""
@@ -75,11 +84,12 @@ class Caller:
 
     async def ask(self, path: str, request: Message, kind: type[A]) -> A:
         """Return the answer to a call.  Raises: RpcError, with the code that recipes have."""
-        answer = await self._client.call(path, request.SerializeToString(), fields=self._fields)
+        fields, self._fields = self._fields, self._later_fields
+        answer = await self._client.call(path, request.SerializeToString(), fields=fields)
         status = answer.status
         if not status.is_ok:
             is_late = status.code == Code.DEADLINE_EXCEEDED
-            raise RpcError(status.code if is_late else Code.UNKNOWN, status.text)
+            raise RpcError(status.code if is_late else _code_of(status.text), status.text)
         return parse(kind, answer.message)
 
     async def read(self, request: RangeRequest) -> rpc_pb2.RangeResponse:
@@ -119,7 +129,8 @@ class Caller:
                 yield response
         finally:
             stream.cancel()
-        raise RpcError(Code.UNKNOWN, _text_of(stream))
+        text = _text_of(stream)
+        raise RpcError(_code_of(text), text)
 
     async def wait_for_older(self, name: bytes, revision: int) -> None:
         """Wait until no candidate is left that came before `revision`.
@@ -177,6 +188,12 @@ def if_created_at(key: bytes, revision: int) -> rpc_pb2.Compare:
         key=key,
         create_revision=revision,
     )
+
+
+def _code_of(text: str) -> int:
+    """Return the code for a failed internal call; on UNAVAILABLE a client tries another member."""
+    is_unavailable = text in (NO_LEADER, NOT_CAPABLE, NOT_FOR_LEARNER)
+    return Code.UNAVAILABLE if is_unavailable else Code.UNKNOWN
 
 
 def _reason_of(response: rpc_pb2.WatchResponse) -> str:

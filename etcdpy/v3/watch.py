@@ -12,6 +12,7 @@ from etcdpy.base.errors import EtcdError
 from etcdpy.base.grpc_codes import Code, describe_status
 from etcdpy.http.http2.calls import Call
 from etcdpy.http.http2.methods import Method
+from etcdpy.http.http2.stream_method import StreamMethod
 from etcdpy.mvcc.audience import Watcher
 from etcdpy.pb import rpc_pb2
 from etcdpy.pb.refusals import RefusedError
@@ -40,10 +41,9 @@ def watch_methods(desk: Desk, teller: Teller, guard: Guard, loop: Loop) -> dict[
     return {b"/etcdserverpb.Watch/Watch": Watch(desk, teller, guard, loop)}
 
 
-class Watch(Method):
+class Watch(StreamMethod):
     """Takes the requests of streams, each of which has its own `WatchStream`."""
 
-    is_stream = True
     is_endless = True  # also when the client sends no more
 
     def __init__(self, desk: Desk, teller: Teller, guard: Guard, loop: Loop) -> None:
@@ -52,13 +52,16 @@ class Watch(Method):
         self._guard = guard
         self._loop = loop
 
+    def open(self, call: Call) -> None:
+        """Accept a stream, before its first request.  Raises: RpcError."""
+        self._desk.admit(call)
+        self._guard.add(call, partial(call.give_up, Code.UNAVAILABLE, NO_LEADER))
+
     def take(self, call: Call, message: bytes) -> None:
         """Take a WatchRequest."""
         if call.state is None:
-            self._desk.admit(call)
             stream = WatchStream(call, self._desk, self._teller, self._loop)
             call.state = stream
-            self._guard.add(call, partial(call.give_up, Code.UNAVAILABLE, NO_LEADER))
             if self._desk.users.is_enabled and self._desk.may_come(call):
                 stream.wait()
         try:

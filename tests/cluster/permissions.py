@@ -121,6 +121,7 @@ _METRICS = {
     "/readyz": _GET,
     "/readyz/data_corruption": _GET,
     "/readyz/linearizable_read": _GET,
+    "/readyz/non_learner": _GET,
     "/readyz/serializable_read": _GET,
 }
 

@@ -101,7 +101,12 @@ ADDITIONS = [
     ({2: DOWN}, (2,), NOT_ENOUGH_STARTED),  # the second add, before the first has started
     ({2: WELL, 3: WELL}, (3,), NOT_ENOUGH_STARTED),
     ({2: WELL, 3: WELL, 4: WELL}, (4,), ""),
-    ({2: WELL, 3: WELL, 4: DOWN}, (4,), UNHEALTHY),
+    ({2: WELL, 3: WELL, 4: DOWN}, (4,), ""),
+    ({2: WELL, 3: WELL, 4: DOWN}, (), ""),
+    ({2: WELL, 3: NEW, 4: DOWN}, (), UNHEALTHY),
+    ({2: WELL, 3: WELL, 4: WELL, 5: DOWN}, (), ""),
+    ({2: WELL, 3: WELL, 4: DOWN, 5: DOWN}, (), UNHEALTHY),
+    ({2: DOWN}, (), UNHEALTHY),
 ]
 
 
@@ -328,6 +333,19 @@ def test_one_learner_at_a_time_is_added_and_it_needs_no_started_majority() -> No
         assert await refusal_of(changes.add((url_of(5),), is_learner=True)) == TOO_MANY_LEARNERS
         known = await refusal_of(changes.add((url_of(2),), is_learner=True))
         assert known == MemberRefusal.PEER_URL_EXISTS.value
+
+    run_virtual(main)
+
+
+@pytest.mark.parametrize("limit", [0, 1, 3])
+def test_learners_are_added_up_to_the_limit_even_at_the_same_time(limit: int) -> None:
+    async def main() -> None:
+        changes = Rig({}).reconfiguration
+        changes.learners_max = limit
+        additions = [changes.add((url_of(10 + each),), is_learner=True) for each in range(4)]
+        refusals = await asyncio.gather(*map(refusal_of, additions))
+        assert refusals == [""] * limit + [TOO_MANY_LEARNERS] * (4 - limit)
+        assert await refusal_of(changes.add(URL, is_learner=True)) == TOO_MANY_LEARNERS
 
     run_virtual(main)
 

@@ -41,7 +41,9 @@ PLACEHOLDERS = {
     "X-Raft-Term": "<raft-term>",
 }
 _EXPIRATION = re.compile(r"(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d)(\.\d{0,8}[1-9])?Z")
-_RELEASE = re.compile(r'"etcdserver": ?"[\d.]+", ?"etcdcluster": ?"[\d.]+"(,"storage":"[\d.]+")?')
+_RELEASE = re.compile(
+    r'"etcdserver": ?"[\d.]+", ?"etcdcluster": ?"[\d.]+"(, ?"storage": ?"[\d.]+")?'
+)
 _REASON = re.compile(r'("health": ?"\w+"), ?"reason": ?"[^"]*"')
 # A loaded machine may be this late between the server's clock and ours.
 _SLACK_S = 1.0

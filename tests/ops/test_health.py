@@ -1,4 +1,4 @@
-"""/health, /livez and /readyz: as etcd 3.5.16 answers, and as a member finds it."""
+"""/health, /livez and /readyz: as etcd 3.5.30 answers, and as a member finds it."""
 
 import asyncio
 from functools import partial
@@ -63,7 +63,10 @@ def test_who_asks_for_the_member_alone_says_so(query: bytes, is_local: bool) -> 
     assert backend.monitor.health.is_local == is_local
 
 
-READY = b"[+]data_corruption ok\n[+]serializable_read ok\n[+]linearizable_read ok\nok\n"
+READY = (
+    b"[+]data_corruption ok\n[+]serializable_read ok\n[+]linearizable_read ok\n"
+    b"[+]non_learner ok\nok\n"
+)
 
 
 @pytest.mark.parametrize(
@@ -93,7 +96,7 @@ def test_a_check_that_fails_is_shown_with_the_others() -> None:
     assert (response.status, response.headers) == (503, TEXT + NOSNIFF)
     assert response.body == (
         b"[-]data_corruption failed: alarm activated: CORRUPT\n"
-        b"[+]serializable_read ok\n[+]linearizable_read ok\n\n"
+        b"[+]serializable_read ok\n[+]linearizable_read ok\n[+]non_learner ok\n\n"
     )
     assert ask(b"/readyz?exclude=data_corruption", backend).body == b"ok\n"
     assert ask(b"/livez", backend).status == 200

@@ -5,6 +5,7 @@ from typing import Any
 import pytest
 
 from etcdpy import CLUSTER_VERSION, ETCD_VERSION
+from etcdpy.base.reported_version import ReportedVersion
 from etcdpy.pb import rpc_pb2 as rpc
 from tests.v3.backend import MEMBER_ID, SmallBackend
 from tests.v3.caller import Caller
@@ -142,6 +143,19 @@ def test_the_checksum_of_the_history_is_etcds() -> None:
     assert not backend.keys.store._pins
 
 
+NO_DOWNGRADE = (
+    9,
+    "etcdserver: a cluster can't be downgraded: this is etcdpy, whose data does not depend on an"
+    " etcd version; to report an older version to clients, use --reported-version",
+)
+
+
+@pytest.mark.parametrize("action", ["VALIDATE", "ENABLE"])
+def test_a_downgrade_is_rejected_with_an_explanation(action: Any) -> None:
+    request = rpc.DowngradeRequest(action=action, version="3.6")
+    assert Caller(SmallBackend()).refusal("Maintenance/Downgrade", request) == NO_DOWNGRADE
+
+
 @pytest.mark.parametrize(
     ("action", "version", "refusal"),
     [
@@ -149,7 +163,7 @@ def test_the_checksum_of_the_history_is_etcds() -> None:
         ("VALIDATE", "3.4.0", None),
         ("VALIDATE", "3.5", (3, "etcdserver: invalid downgrade target version")),
         ("VALIDATE", "x", (3, "etcdserver: wrong downgrade target version format")),
-        ("ENABLE", "3.4", (9, "etcdserver: a cluster can't be downgraded")),
+        ("ENABLE", "3.4", NO_DOWNGRADE),
         ("CANCEL", "", (9, "etcdserver: no inflight downgrade job")),
         (7, "3.4", (2, "etcdserver: unknown method")),
     ],
@@ -157,7 +171,9 @@ def test_the_checksum_of_the_history_is_etcds() -> None:
 def test_it_can_be_asked_what_the_release_before_is(
     action: Any, version: str, refusal: tuple[int, str] | None
 ) -> None:
-    caller = Caller(SmallBackend())
+    backend = SmallBackend()
+    backend.reported = ReportedVersion("3.5.30")
+    caller = Caller(backend)
     request = rpc.DowngradeRequest(action=action, version=version)
     if refusal is None:
         answer = caller.call("Maintenance/Downgrade", request, rpc.DowngradeResponse)

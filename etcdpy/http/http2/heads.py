@@ -161,7 +161,7 @@ def _take_other(head: Head, field: Field) -> None:
         head.refusal = Refusal(b"", 0, "", PROTOCOL_ERROR)
     else:
         if name == b"token" or (name == b"authorization" and head.token is None):
-            head.token = value
+            head.token = value.removeprefix(b"Bearer ")
         elif name == b"hasleader":
             head.has_leader = value == b"true"
         elif name.endswith(b"-bin") and not _BASE64(value):

@@ -20,6 +20,7 @@ from etcdpy.http.http2.pings import PingPolicy
 from etcdpy.http.http2.refusals import refuse
 from etcdpy.http.http2.sender import Sender
 from etcdpy.http.http2.server import GrpcServer
+from etcdpy.http.http2.stream_method import StreamMethod
 
 #: What a client may send on all streams before we have said more.  It is opened again when half of
 #: it is used: seldom.
@@ -33,6 +34,17 @@ _UPDATE_AT: Final = CONNECTION_WINDOW // 2
 _PING_ACK: Final = b"\x00\x00\x08\x06\x01\x00\x00\x00\x00"
 _NO_METHOD: Final = Method()
 _NO_FIGURES: Final = CallFigures()
+
+
+def _accept_stream(call: Call) -> bool:
+    """Let the method check a stream that has just opened; return whether it continues."""
+    method = call.method
+    if isinstance(method, StreamMethod):
+        try:
+            method.open(call)
+        except Exception as error:
+            call.fail_by(error)
+    return not call.is_over
 
 
 class FrameReader:
@@ -149,6 +161,8 @@ class FrameReader:
             sender.calls[stream] = call
             if head.timeout_ns is not None:
                 self._timed.append(call)
+            if call.method.is_stream and not _accept_stream(call):
+                return
             if call.is_input_over:
                 call.end_input()
 

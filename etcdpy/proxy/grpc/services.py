@@ -12,6 +12,7 @@ from etcdpy.proxy.grpc.cache import AnswerCache
 from etcdpy.proxy.grpc.cluster import MemberList, Registry
 from etcdpy.proxy.grpc.keep_alives import KeepAlive, KeepAlives
 from etcdpy.proxy.grpc.kv import kv_methods
+from etcdpy.proxy.grpc.leader_monitor import LeaderMonitor, Monitored
 from etcdpy.proxy.grpc.members import Cluster
 from etcdpy.proxy.grpc.passing import Passing, PassingStream
 from etcdpy.proxy.grpc.shared_watches import SharedWatches
@@ -50,10 +51,11 @@ def methods_of(shared: Shared, registry: Registry | None) -> dict[bytes, Method]
             kind = PassingStream if target.is_stream else Passing
             handed_on[target.path.encode()] = kind(shared.cluster, target.path)
     handed_on[API_STATUS_PATH.encode()] = Passing(shared.cluster, API_STATUS_PATH)
+    monitor = LeaderMonitor(shared.cluster)
     own = kv_methods(shared.cluster, shared.cache, shared.watches.note)
     own[b"/etcdserverpb.KV/RangeStream"] = _NoRangeStream()
-    own[b"/etcdserverpb.Watch/Watch"] = Watch(shared.watches)
-    own[b"/etcdserverpb.Lease/LeaseKeepAlive"] = KeepAlive(shared.keep_alives)
+    own[b"/etcdserverpb.Watch/Watch"] = Monitored(Watch(shared.watches), monitor)
+    own[b"/etcdserverpb.Lease/LeaseKeepAlive"] = Monitored(KeepAlive(shared.keep_alives), monitor)
     if registry is not None:
         own[b"/etcdserverpb.Cluster/MemberList"] = MemberList(registry)
     return handed_on | own

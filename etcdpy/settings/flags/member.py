@@ -73,3 +73,8 @@ class MemberSettings:
         yaml="experimental-snapshot-catch-up-entries",
     )
     enable_v2 = Setting(True, "Serve the v2 API; without it `/v2` is not found.")
+    max_learners = Setting(
+        1,
+        "How many learners the cluster may have when this member is asked to add one.",
+        unit="members",
+    )

@@ -1,0 +1,99 @@
+"""Ends the proxy's streams that require a leader (`hasleader`) when the cluster has none.
+
+A stream without a watch or a pending renewal has no call to a member that could fail.  So while
+such streams are open, the proxy polls a member, once for all of them.
+Source: spec/v3/rpc.md section 5.
+"""
+
+import asyncio
+from typing import Final
+
+from etcdpy.base.grpc_codes import Code
+from etcdpy.base.tasks import spawn
+from etcdpy.http.http2.calls import Call
+from etcdpy.http.http2.methods import Method, RpcError
+from etcdpy.http.http2.stream_method import StreamMethod
+from etcdpy.proxy.grpc.members import Cluster
+from etcdpy.v3.failures import NO_LEADER
+
+POLL_INTERVAL_S: Final = 1.0
+#: Long enough to move on from a member that does not respond.
+POLL_TIMEOUT_S: Final = 5.0
+#: As on a member, an election does not end streams: only an outage of this length does.
+OUTAGE_MAX_S: Final = 3.0
+
+_STATUS: Final = "/etcdserverpb.Maintenance/Status"
+
+
+class LeaderMonitor:
+    """The streams that require a leader; it polls only while there are any."""
+
+    def __init__(self, cluster: Cluster) -> None:
+        self._cluster = cluster
+        self._calls: list[Call] = []
+        self._is_polling = False
+        self._lost_s: float | None = None  # since when polls have failed
+
+    def add(self, call: Call) -> None:
+        """Monitor a new stream.  Raises: RpcError if the last poll found no leader."""
+        if self._lost_s is not None:
+            raise RpcError(Code.UNAVAILABLE, NO_LEADER)
+        self._calls.append(call)
+        if not self._is_polling:
+            self._is_polling = True
+            spawn(self._run(), "leader monitor")
+
+    async def _run(self) -> None:
+        now_s = asyncio.get_running_loop().time
+        has_seen_leader = False  # until then, the streams were opened without one
+        try:
+            while self._calls:
+                if await self._has_leader():
+                    has_seen_leader, self._lost_s = True, None
+                elif self._lost_s is None and has_seen_leader:
+                    self._lost_s = now_s()
+                elif self._lost_s is None or now_s() - self._lost_s >= OUTAGE_MAX_S:
+                    calls, self._calls = self._calls, []
+                    for call in calls:
+                        call.give_up(Code.UNAVAILABLE, NO_LEADER)
+                    return
+                await asyncio.sleep(POLL_INTERVAL_S)
+                self._calls = [call for call in self._calls if not call.is_over]
+        finally:
+            self._is_polling, self._lost_s = False, None
+
+    async def _has_leader(self) -> bool:
+        """A member checks the leader first, so an authentication error means that there is one."""
+        fields = [(b"hasleader", b"true")]
+        answer = await self._cluster.call(_STATUS, b"", fields=fields, timeout_s=POLL_TIMEOUT_S)
+        return answer.status.code not in (Code.UNAVAILABLE, Code.DEADLINE_EXCEEDED)
+
+
+class Monitored(StreamMethod):
+    """Wraps a streaming method of the proxy, and has its streams monitored from their start."""
+
+    def __init__(self, method: Method, monitor: LeaderMonitor) -> None:
+        self._method = method
+        self._monitor = monitor
+        self.is_endless = method.is_endless
+
+    def open(self, call: Call) -> None:
+        """Monitor the stream if its client requires a leader.  Raises: RpcError."""
+        if call.head.has_leader:
+            self._monitor.add(call)
+
+    def take(self, call: Call, message: bytes) -> None:
+        """Pass a request to the wrapped method."""
+        self._method.take(call, message)
+
+    def end(self, call: Call) -> None:
+        """Notify the wrapped method that the client sends no more."""
+        self._method.end(call)
+
+    def resume(self, call: Call) -> None:
+        """Notify the wrapped method that the client has read everything."""
+        self._method.resume(call)
+
+    def cut(self, call: Call) -> None:
+        """Notify the wrapped method that the stream has ended."""
+        self._method.cut(call)

@@ -1,0 +1,33 @@
+"""Logs rejected tokens by their fingerprint, so that the log never contains a credential.
+
+Source: spec/v3/newer-releases.md section 1.
+"""
+
+import logging
+from hashlib import sha256
+from time import monotonic
+from typing import Final
+
+from etcdpy.base import logs
+
+log = logging.getLogger("etcdpy.auth")
+
+#: Any client can send invalid tokens, so it must not be able to fill the log with them.
+LINE_INTERVAL_S: Final = 1.0
+_FINGERPRINT_DIGITS: Final = 12
+
+
+class TokenLog:
+    """Logs at most one rejected token per interval."""
+
+    def __init__(self) -> None:
+        self._next_s = 0.0
+
+    def reject(self, token: bytes) -> None:
+        """Log that a token is invalid or has expired."""
+        now_s = monotonic()
+        if now_s >= self._next_s:
+            self._next_s = now_s + LINE_INTERVAL_S
+            fingerprint = sha256(token).hexdigest()[:_FINGERPRINT_DIGITS]
+            fields = logs.fields("invalid auth token", token_fingerprint=fingerprint)
+            log.warning("invalid auth token (token-fingerprint %s)", fingerprint, extra=fields)
