@@ -28,6 +28,7 @@ from etcdpy.mvcc.machine import Keys
 from etcdpy.mvcc.users import Login, User
 from etcdpy.pb.refusals import RefusedError
 from etcdpy.settings.flags.tokens import TokenOptions
+from tests.harness.certificates import Authority
 
 BOB = Bearer(b"bob", 0)
 SINCE = 5
@@ -160,6 +161,16 @@ def test_keys_that_are_none_are_refused() -> None:
         SignedTokens("RS256", b"x", b"", None)
     with pytest.raises(ConfigError, match="none for ES256"):
         SignedTokens("ES256", b"", RSA[1], None)
+
+
+def test_a_certificate_alone_verifies_tokens(tmp_path: Path) -> None:
+    ours, other = (Authority(tmp_path).issue(name) for name in ("ours", "other"))
+    verifier = SignedTokens("ES256", b"", ours.cert.read_bytes(), None)
+    for pair, expected in ((ours, Bearer(b"bob", 3)), (other, None)):
+        token = SignedTokens("ES256", pair.key.read_bytes(), b"", None).sign(b"bob", 3)
+        assert verifier.find(token.encode()) == expected
+    forged = SignedTokens("HS256", ours.cert.read_bytes(), b"", None).sign(b"bob", 3)
+    assert verifier.find(forged.encode()) is None
 
 
 def test_pyjwt_is_not_loaded_until_it_is_used() -> None:

@@ -100,6 +100,8 @@ class Gateway:
             exchange.respond(failure(refusal))
             return
         try:
+            if exchange.is_done:  # the client has just left, and nothing would cancel its call
+                return
             stream = client.open_raw(target.path, fields=_metadata_of(exchange, deadline_s))
             if is_stream:
                 accept = websocket.accept if has_socket else HttpClient

@@ -59,7 +59,7 @@ def encode_message(kind: Descriptor, value: Value, operations_max: int, depth: i
     them.  Raises: MappingError.
     """
     if not isinstance(value, Object):
-        raise MappingError(f"json: cannot unmarshal {kind_of(value)} into {kind.full_name}")
+        raise MappingError(f"json: cannot unmarshal {kind_of(value)} into {kind.name}")
     if depth > _DEPTH_MAX:
         raise MappingError(TOO_MANY_OPERATIONS.text)
     fields = _fields_of(kind)
@@ -212,7 +212,7 @@ def _fields_of(kind: Descriptor) -> Mapping[str, _Field]:
             varint(field.number << 3 | (SIZED if field.type in _SIZED_TYPES else VARINT)),
             type_name,
             field.is_repeated,
-            "" if oneof is None else oneof.full_name,
+            "" if oneof is None else oneof.name,
             message,
             None if enum is None else {one.name: one.number for one in enum.values},
             read,
