@@ -1,7 +1,7 @@
 """`downgrade`: prepares a cluster of etcd 3.6 or later for the previous minor version.
 
 An etcdpy cluster has no such step, so the command explains what to do instead.
-Source: spec/v3/etcdctl3.md section 10.
+Source: spec/v3/etcdctl3.md section 15.
 """
 
 from typing import Final

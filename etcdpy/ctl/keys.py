@@ -194,8 +194,10 @@ def range_request(arguments: list[str], options: Options) -> RangeRequest:
     request.revision = max(0, options.number("rev"))
     request.keys_only = options.is_on("keys-only")
     request.count_only = options.is_on("count-only")
-    request.min_mod_revision, request.max_mod_revision = _revision_filter(options, "mod")
-    request.min_create_revision, request.max_create_revision = _revision_filter(options, "create")
+    modified = _revision_filter(options, "min-mod-rev", "max-mod-rev")
+    created = _revision_filter(options, "min-create-rev", "max-create-rev")
+    request.min_mod_revision, request.max_mod_revision = modified
+    request.min_create_revision, request.max_create_revision = created
     return request
 
 
@@ -207,12 +209,11 @@ def is_serializable(options: Options) -> bool:
     return consistency == "s"
 
 
-def _revision_filter(options: Options, kind: str) -> tuple[int, int]:
+def _revision_filter(options: Options, low_flag: str, high_flag: str) -> tuple[int, int]:
     """Return the lowest and the highest revision of a filter, 0 for none.  Raises: CtlError."""
-    low, high = (max(0, options.number(f"{end}-{kind}-rev")) for end in ("min", "max"))
+    low, high = max(0, options.number(low_flag)), max(0, options.number(high_flag))
     if high and low > high:
-        text = f"--min-{kind}-rev={low} is greater than --max-{kind}-rev={high}"
-        raise CtlError(text, BAD_FEATURE)
+        raise CtlError(f"--{low_flag}={low} is greater than --{high_flag}={high}", BAD_FEATURE)
     return low, high
 
 

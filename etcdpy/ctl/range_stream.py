@@ -1,6 +1,6 @@
 """`get --stream`: reads a range with the RangeStream call of etcd 3.7.
 
-Source: spec/v3/etcdctl3.md section 8.
+Source: spec/v3/etcdctl3.md section 15.
 """
 
 from collections.abc import Iterable, Iterator

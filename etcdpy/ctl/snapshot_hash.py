@@ -1,6 +1,6 @@
 """`etcdutl hashkv`: the HashKV checksum of a snapshot file, computed by the server's own code.
 
-Source: spec/v3/etcdctl3.md section 12.
+Source: spec/v3/etcdctl3.md section 15.
 """
 
 from pathlib import Path

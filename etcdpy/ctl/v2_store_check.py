@@ -1,7 +1,7 @@
 """`etcdutl check v2store`: whether a stopped member holds v2 data, which no v3 snapshot contains.
 
 The v2 store is rebuilt in memory from the newest snapshot and the whole log after it.  Neither is
-modified.  Source: spec/v3/etcdctl3.md section 12.
+modified.  Source: spec/v3/etcdctl3.md section 15.
 """
 
 from contextlib import suppress

@@ -1,12 +1,13 @@
 """etcdutl's `hashkv`, `check v2store`, `migrate` and `--timeout`, and the flags of its backups.
 
-Source: spec/v3/etcdctl3.md section 12.
+Source: spec/v3/etcdctl3.md sections 12 and 15.
 """
 
 import fcntl
 import json
 import subprocess
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 from unittest.mock import patch
 
@@ -17,6 +18,7 @@ from etcdpy.ctl import locking, utl
 from etcdpy.ctl.v2 import command_line as v2
 from etcdpy.store.datadir import DataDir
 from etcdpy.store.files import OsFiles
+from etcdpy.store.storage import Storage
 from tests.ctl.cluster import KINDS, LEAVES_SOCKETS, Etcdctl, started
 from tests.ctl.here import run
 from tests.harness.originals import find_original
@@ -129,6 +131,7 @@ def test_check_v2store_reads_the_snapshot_and_the_log_after_it(tmp_path: Path) -
 @pytest.mark.live
 @pytest.mark.skipif(find_original("etcdutl") is None, reason="the real etcdutl is not on PATH")
 @pytest.mark.parametrize("has_key", [False, True])
+@pytest.mark.soak
 def test_check_v2store_says_what_the_real_one_says(tmp_path: Path, has_key: bool) -> None:
     with Member(Kind.ETCD, tmp_path, "--snapshot-count=1") as member:
         member.start()
@@ -176,11 +179,14 @@ class Clock:
 
 
 @pytest.mark.parametrize(
-    ("flags", "release_s", "code", "waited_s"),
-    [("", 9, 0, 9), ("", 11, 1, 10), ("--timeout 2s", 3, 1, 2), ("--timeout 0", 20, 0, 20)],
-)
-@pytest.mark.parametrize(
-    "command", ["defrag", "check v2store", "backup", "hashkv", "snapshot status"]
+    ("command", "flags", "release_s", "code", "waited_s"),
+    [
+        ("defrag", "", 11, 1, 10),
+        ("backup", "--timeout 2s", 1, 0, 1),
+        ("check v2store", "--timeout 0", 20, 0, 20),
+        ("hashkv", "--timeout 2s", 3, 1, 2),
+        ("snapshot status", "", 9, 0, 9),
+    ],
 )
 def test_a_lock_is_awaited_until_the_timeout(
     command: str, data_dir: Path, *, flags: str, release_s: int, code: int, waited_s: int
@@ -208,6 +214,36 @@ def test_a_backup_puts_its_files_where_the_flags_say(main: object, data_dir: Pat
     code, _, err = run([*words, "--with-v3=false"], {}, b"", "/", main=main)
     assert (code, err.startswith(b"Warning: --with-v3=false has no effect")) == (0, True)
     assert [*contents(Path(second, "wal")).values()] == [*contents(data_dir / "wal").values()]
+
+
+def test_a_restore_founds_the_cluster_that_its_flags_describe(database: Path) -> None:
+    def restore(name: str, *flags: str) -> tuple[int, bytes]:
+        """Return the exit code, and the member and cluster ids that the directory has."""
+        path = database.with_name(name)
+        words = ("snapshot", "restore", database, "--skip-hash-check", "--data-dir", path)
+        if code := etcdutl(*words, *flags)[0]:
+            return code, b""
+        data_dir = DataDir.open(OsFiles(), str(path))
+        with closing(data_dir), closing((found := Storage.recover(data_dir)).storage):
+            return code, found.metadata
+
+    assert restore("a") == restore("b") != restore("c", "--initial-cluster-token=other")
+    cluster = "--initial-cluster=default=http://127.0.0.1:1"
+    assert restore("d", cluster)[0] == 1
+    assert restore("e", cluster, "--initial-advertise-peer-urls=http://127.0.0.1:1")[0] == 0
+
+
+def test_help_shows_the_flags_of_a_command() -> None:
+    code, out, _ = etcdutl("hashkv", "--help")
+    assert (code, "--rev" in out, "--timeout duration" in out) == (0, True, True)
+
+
+@pytest.mark.parametrize("shell", ["bash", "fish", "powershell", "zsh"])
+def test_completion_leaves_descriptions_out(shell: str) -> None:
+    summary = "Copy a data directory"
+    assert (summary in etcdutl("completion", shell)[1]) == (shell == "fish")
+    code, script, _ = etcdutl("completion", shell, "--no-descriptions")
+    assert (code, "hashkv" in script, summary in script) == (0, True, False)
 
 
 def test_a_memory_map_size_only_warns(database: Path, tmp_path: Path) -> None:

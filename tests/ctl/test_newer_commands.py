@@ -1,6 +1,6 @@
 """The commands and flags that etcdctl has gained in etcd 3.6 and 3.7.
 
-Source: spec/v3/etcdctl3.md sections 8, 10 and 12.
+Source: spec/v3/etcdctl3.md section 15.
 """
 
 import json

@@ -159,12 +159,14 @@ def test_a_size_limit_of_zero_is_the_default(kind: Kind, member: Member, tmp_pat
         assert Etcdctl(launched(proxy))("put", "k", "v") == "OK\n"
 
 
+@pytest.mark.soak
 def test_a_silent_client_is_pinged_and_disconnected(member: Member, tmp_path: Path) -> None:
     flags = ("--grpc-keepalive-interval=200ms", "--grpc-keepalive-timeout=200ms")
     with GrpcProxy(Kind.ETCDPY, tmp_path, [member], *flags) as proxy:
         assert PING in [kind for kind, _ in frames_until_closed(launched(proxy))]
 
 
+@pytest.mark.soak
 def test_endpoints_follow_the_member_list(member: Member, tmp_path: Path) -> None:
     """The first endpoint has a certificate that nothing vouches for, and serves no keys."""
     listed = rpc_pb2.MemberListResponse(members=[rpc_pb2.Member(clientURLs=[member.client_url])])
