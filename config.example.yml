@@ -80,6 +80,14 @@ auto-compaction-mode: 'periodic'
 # (hours, or a duration, or revisions; 0 keeps all)
 auto-compaction-retention: '0'
 
+# Revisions that a compaction removes before it lets other requests run.
+# (revisions, 0 means 500; 50000 at most)
+experimental-compaction-batch-limit: 0
+
+# Pause between two batches of a compaction.
+# (0s means 4ms)
+experimental-compaction-sleep-interval: '0s'
+
 # Size of v3's keys with their history from which on they can only be read and deleted.
 # (bytes, 0 means 2147483648; negative: no quota)
 quota-backend-bytes: 0
@@ -129,14 +137,22 @@ enable-grpc-gateway: true
 # (100ms at least, 0s means 10m)
 experimental-watch-progress-notify-interval: '10m'
 
-# After how long a request of the v3 API, or changing the keys, is said to be slow.
+# Log a warning when applying log entries takes longer than this.
 experimental-warning-apply-duration: '100ms'
+
+# Log a warning when a unary request of the v3 API takes longer than this.
+# (0s means --experimental-warning-apply-duration)
+experimental-warning-unary-request-duration: '0s'
 
 # Keep what is left of leases of more than five minutes, so that a new leader knows.
 experimental-enable-lease-checkpoint: false
 
 # Accepted for etcd's sake, with the flag before it; that is always kept on disk too.
 experimental-enable-lease-checkpoint-persist: false
+
+# Enable or disable optional features, as `Name=true,Name=false`.
+# (all are disabled by default)
+feature-gates: ''
 
 # --- Clustering ---
 
@@ -183,8 +199,57 @@ strict-reconfig-check: true
 # Hold the first election after a start as soon as a majority is connected.
 initial-election-tick-advance: true
 
-# Accepted for etcd's sake; a pre-vote round is always held.
+# Hold a pre-vote before each election; always on, `false` warns.
 pre-vote: true
+
+discovery-config:
+  # Name under which the members of a new cluster register at --discovery-endpoints; replaces
+  # --initial-cluster.
+  token: ''
+
+  client:
+    # Client URLs of the v3 cluster that serves as the discovery registry.
+    endpoints: []
+
+    # Timeout for connecting to a discovery endpoint.
+    # (0s means 20s)
+    dial-timeout: '2s'
+
+    # Timeout for one request to the discovery registry.
+    # (0s means no timeout)
+    request-timeout: '5s'
+
+    # Idle time after which a discovery endpoint is pinged.
+    # (raised to 10s as in gRPC, 0s means never)
+    keepalive-time: '2s'
+
+    # How long to wait for the response to a ping before leaving a discovery endpoint.
+    # (0s means 20s)
+    keepalive-timeout: '6s'
+
+    secure:
+      # Client certificate for the discovery registry, PEM.
+      cert: ''
+
+      # Key of --discovery-cert, PEM, without a password.
+      key: ''
+
+      # CA certificates that verify the discovery registry, PEM; the system's if empty.
+      cacert: ''
+
+      # Connect without TLS to discovery endpoints that have no scheme, unless another discovery TLS
+      # flag is set.
+      insecure-transport: true
+
+      # Do not verify the certificate of the discovery registry.
+      insecure-skip-tls-verify: false
+
+    auth:
+      # User at the discovery registry, `name` or `name:password`.
+      username: ''
+
+      # Password of --discovery-user.
+      password: ''
 
 # --- Proxy ---
 
@@ -333,6 +398,11 @@ reported-version: '3.7.1'
 # needs it.
 # (capnslog, zap)
 logger: 'capnslog'
+
+# Format of the `zap` logger: `json`, or `console` for tab-separated text. Setting it selects `zap`
+# unless --logger is set.
+# (json, console)
+log-format: 'json'
 
 # The least serious lines that are written.
 # (debug, info, warn, error, panic, fatal)

@@ -145,13 +145,20 @@ def _load(line: sources.CommandLine, environ: Mapping[str, str]) -> Config:
     values = sources.advertise_default_host(values, find_default_host)
     # Refusals below this line already have the form that the operator asked for.
     if values.get("logger") == "zap":
-        logs.setup("zap")
+        logs.setup("zap", log_format=values.get("log_format", "json"))
     config = Config(**values)
     level = "debug" if config.debug else config.log_level
     rotation = (
         parse_rotation(config.log_rotation_config_json) if config.enable_log_rotation else None
     )
-    log_outputs.setup(config.logger, level, config.log_outputs, config.log_package_levels, rotation)
+    log_outputs.setup(
+        config.logger,
+        level,
+        config.log_outputs,
+        config.log_package_levels,
+        rotation,
+        log_format=config.log_format,
+    )
     if not values.get("data_dir"):
         log.warning("no data-dir provided, using default data-dir ./%s", config.data_dir)
     return config

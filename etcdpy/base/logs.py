@@ -50,6 +50,9 @@ _LEVEL_NAMES: Mapping[str, str] = {
 }
 
 
+#: The value of `--log-format` for tab-separated text.
+CONSOLE = "console"
+
 #: The logger above all of ours.
 _OURS = "etcdpy"
 
@@ -139,17 +142,21 @@ class LogHandler(logging.Handler):
 
 
 def setup(
-    logger: str = "capnslog", level: str = "info", outputs: Sequence[Output] | None = None
+    logger: str = "capnslog",
+    level: str = "info",
+    outputs: Sequence[Output] | None = None,
+    log_format: str = "json",
 ) -> None:
     """Send all log lines to `outputs` (stderr) in the form of `logger`, from `level` upwards.
 
     May be called again: once before the settings are known, once when they are.  Other libraries
-    are heard from warning upwards.
+    are heard from warning upwards.  `log_format` applies to zap only.
     """
     logging.addLevelName(NOTICE, "NOTICE")
     stderr = Output(sys.stderr)
     if logger == "zap":
-        handler = LogHandler(ZapFormatter(), outputs or [stderr], None)
+        formatter = ConsoleFormatter() if log_format == CONSOLE else ZapFormatter()
+        handler = LogHandler(formatter, outputs or [stderr], None)
     else:
         handler = LogHandler(CapnslogFormatter(), outputs or [stderr], stderr)
     install(handler, LEVELS[level])
@@ -297,6 +304,9 @@ class ZapFormatter(logging.Formatter):
 
     def format(self, record: logging.LogRecord) -> str:
         """Return one line."""
+        return _to_json(self._collect(record))
+
+    def _collect(self, record: logging.LogRecord) -> dict[str, Any]:
         line: dict[str, Any] = {
             "level": _ZAP_LEVELS.get(record.levelno, "info"),
             "ts": record.created if self._has_epoch else _iso_time(record.created),
@@ -306,8 +316,24 @@ class ZapFormatter(logging.Formatter):
         line |= getattr(record, _FIELDS_ATTRIBUTE, {})
         if record.exc_info:
             line["stacktrace"] = self.formatException(record.exc_info)
-        text = json.dumps(line, ensure_ascii=False, separators=(",", ":"), default=str)
-        return text.encode("utf-8", "replace").decode()
+        return line
+
+
+class ConsoleFormatter(ZapFormatter):
+    """Time, level, caller, message and the other fields as JSON, separated by tabs."""
+
+    def format(self, record: logging.LogRecord) -> str:
+        """Return one line."""
+        line = self._collect(record)
+        columns = [line.pop(name).translate(_CONTROL) for name in ("ts", "level", "caller", "msg")]
+        if line:
+            columns.append(_to_json(line, (", ", ": ")))
+        return "\t".join(columns).encode("utf-8", "backslashreplace").decode()
+
+
+def _to_json(line: Mapping[str, Any], separators: tuple[str, str] = (",", ":")) -> str:
+    text = json.dumps(line, ensure_ascii=False, separators=separators, default=str)
+    return text.encode("utf-8", "replace").decode()
 
 
 def _iso_time(seconds: float) -> str:

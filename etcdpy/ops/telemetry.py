@@ -14,6 +14,7 @@ from etcdpy.base import logs
 from etcdpy.base.durations import NS_PER_S, format_duration
 from etcdpy.consensus.messages import Role
 from etcdpy.consensus.progress import ProgressState
+from etcdpy.http.http2.server import GrpcServer
 from etcdpy.http.server import Server
 from etcdpy.ops import process_figures
 from etcdpy.ops.health import Health
@@ -22,14 +23,16 @@ from etcdpy.ops.metrics.exposition import render
 from etcdpy.ops.metrics.keys import KEYS
 from etcdpy.ops.metrics.own import OWN
 from etcdpy.ops.metrics.parts import Parts
+from etcdpy.ops.metrics.requests import REQUESTS
 from etcdpy.ops.metrics.v3 import V3
+from etcdpy.settings.flags.discovery import redact_command_line
 from etcdpy.v3.comparing import sum_up
 
 log = logging.getLogger("etcdpy.etcdserver.api.etcdhttp")
 server_log = logging.getLogger("etcdpy.etcdserver")
 
 #: Every metric of a member.  Dashboards and alerts name these.
-METRICS = (*ETCD, *V3, *KEYS, *OWN)
+METRICS = (*ETCD, *V3, *KEYS, *REQUESTS, *OWN)
 
 
 class Telemetry:
@@ -46,8 +49,13 @@ class Telemetry:
         self._is_extensive = is_extensive
         self._late_beats_said = 0
 
-    def start(self, **servers: Server) -> None:
-        """Begin to watch loop and collector, and the servers, by who comes there."""
+    def start(self, local: GrpcServer | None = None, **servers: Server) -> None:
+        """Start monitoring the event loop, the collector and the servers, by their names.
+
+        `local` serves the calls that the process makes to itself.
+        """
+        all_grpc = (local, *(server.grpc for server in servers.values()))
+        self._parts.grpc_servers.extend(filter(None, all_grpc))
         self._parts.servers.update(servers)
         self._parts.loop.start(self._heartbeat_s, self._look)
         self._parts.collector.start()
@@ -63,7 +71,7 @@ class Telemetry:
     def variables(self) -> Mapping[str, Any]:
         parts = self._parts
         return {
-            "cmdline": sys.orig_argv,
+            "cmdline": redact_command_line(sys.orig_argv),
             "file_descriptor_limit": process_figures.descriptors_max(),
             "memstats": _memory_figures(parts),
             "raft.status": _raft_status(parts),

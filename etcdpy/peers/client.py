@@ -19,14 +19,18 @@ class TooLongError(ValueError):
     """An answer is longer than what is believed of a stranger."""
 
 
-def open_session(connect_s: float | None, *, is_unix: bool = False) -> "aiohttp.ClientSession":
+def open_session(
+    connect_s: float | None, *, is_unix: bool = False, source_address: str = ""
+) -> "aiohttp.ClientSession":
     """Return a client that keeps nothing: no connection, no cookie, no bound on a whole request.
 
-    `connect_s` bounds what it takes to connect.
+    `connect_s` bounds what it takes to connect.  TCP sockets are bound to `source_address`.
     """
     options: dict[str, Any] = {}
     if is_unix:
         options = {"resolver": _FileNames(), "use_dns_cache": False, "socket_factory": _FileSocket}
+    elif source_address:
+        options = {"local_addr": (source_address, 0)}
     return aiohttp.ClientSession(
         connector=aiohttp.TCPConnector(limit=0, force_close=True, **options),
         cookie_jar=aiohttp.DummyCookieJar(),
@@ -64,7 +68,9 @@ class PeerClient:
         scheme, _, rest = url.partition("://")
         is_tls, is_unix = scheme in TLS_SCHEMES, scheme.startswith("unix")
         if is_unix not in self._sessions:
-            self._sessions[is_unix] = open_session(self._connect_s, is_unix=is_unix)
+            self._sessions[is_unix] = open_session(
+                self._connect_s, is_unix=is_unix, source_address=self._tls.source_address
+            )
         if is_unix:
             url = f"{'https' if is_tls else 'http'}://{rest}"
         return await self._sessions[is_unix].request(

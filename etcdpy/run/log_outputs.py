@@ -32,6 +32,8 @@ from etcdpy.base.os_errors import reason_of
 from etcdpy.settings.flags.logs import STREAMS
 from etcdpy.settings.flags.rotation import Rotation
 
+log = logging.getLogger("etcdpy.embed")
+
 DEFAULT, STDERR, STDOUT = STREAMS
 JOURNAL = "systemd/journal"
 
@@ -177,6 +179,8 @@ def setup(
     names: Sequence[str],
     part_levels: str = "",
     rotation: Rotation | None = None,
+    *,
+    log_format: str = "json",
 ) -> None:
     """Send log lines where `names` say, in the form of `logger`, from `level` upwards.
 
@@ -190,7 +194,9 @@ def setup(
             raise ConfigError(
                 "--log-outputs requires a single file path when --log-rotate-config-json is defined"
             )
-        logs.setup(logger, level, [_open(name, rotation) for name in names])
+        logs.setup(logger, level, [_open(name, rotation) for name in names], log_format)
+        if part_levels:
+            log.warning('"--log-package-levels" has no effect with --logger=zap')
         return
     name = _check_capnslog(names)
     journal = _find_journal() if name == DEFAULT and os.getppid() == 1 else None
@@ -199,10 +205,12 @@ def setup(
         logs.install(logs.LogHandler(logs.BareFormatter(), [journal], stderr), logs.LEVELS[level])
     else:
         logs.setup(logger, level, [_open(name)])
+    if rotation:
+        log.warning('"--enable-log-rotation" has no effect: --log-outputs names no file')
+    if log_format == logs.CONSOLE:
+        log.warning('"--log-format" has no effect with --logger=capnslog')
     if part_levels and (refusal := logs.set_part_levels(part_levels)):
-        logging.getLogger("etcdpy.embed").warning(
-            "couldn't parse log level string: %s, continuing with default levels", refusal
-        )
+        log.warning("couldn't parse log level string: %s, continuing with default levels", refusal)
 
 
 def _check_capnslog(names: Sequence[str]) -> str:

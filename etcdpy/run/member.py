@@ -32,6 +32,7 @@ from etcdpy.run.cross_api_auth import guard_both_apis
 from etcdpy.run.replica import Replica
 from etcdpy.run.serving import Listeners, Servers
 from etcdpy.settings.config import Config
+from etcdpy.settings.flags.gates import GATES
 from etcdpy.startup.bootstrap import StartUp
 from etcdpy.startup.securing import NO_TLS, MemberTls
 from etcdpy.tree import members
@@ -168,7 +169,9 @@ class Member:
             reported=self._reported,
         )
         self._comparison = Comparison(own, replica.transport, self._tls.dialing)
-        methods = methods_of(own, asyncio.get_running_loop())
+        is_fast = config.is_enabled("FastLeaseKeepAlive")
+        confirm_leader = replica.linearizer.confirm_leader if is_fast else None
+        methods = methods_of(own, asyncio.get_running_loop(), confirm_leader=confirm_leader)
         v3_root = RootCheck(own)
         guard_both_apis(self.v2, v3_root, methods)
         self._api_status = ApiStatus(self.v2, v3_root, serves_v2=config.enable_v2)
@@ -195,6 +198,7 @@ class Member:
             quota=self._quota,
             authority=self.v2.authority,
             limits=config.limits(self._v2_bytes_max),
+            features=frozenset(filter(config.is_enabled, GATES)),
         )
         heartbeat_s = config.heartbeat_interval_ms / 1000
         return Telemetry(parts, heartbeat_s=heartbeat_s, is_extensive=config.metrics == "extensive")
@@ -220,7 +224,7 @@ class Member:
         """
         await self._servers.start(listeners)
         self.cluster.start()
-        self.monitor.start(**self._servers.by_name)
+        self.monitor.start(self._servers.local, **self._servers.by_name)
         self._timers.repeat(WITHDRAW_INTERVAL_S, self.cluster.withdraw)
         self._timers.repeat(QUOTA_INTERVAL_S, self._quota.look)
         self._timers.repeat(CLOCKS_INTERVAL_S, self.cluster.clocks.look)

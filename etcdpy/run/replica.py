@@ -13,6 +13,7 @@ from functools import partial
 from typing import Any, NamedTuple
 
 from etcdpy import PEER_VERSION
+from etcdpy.base.durations import parse_duration_s
 from etcdpy.base.error_texts import STOPPED
 from etcdpy.base.errors import FatalError
 from etcdpy.base.levels import LATEST
@@ -24,6 +25,7 @@ from etcdpy.consensus.driver import Driver
 from etcdpy.consensus.interfaces import Applied
 from etcdpy.consensus.messages import ConfChange, Entry, SoftState
 from etcdpy.consensus.state import RaftConfig
+from etcdpy.mvcc.command import LEASE_REVOKE, Command
 from etcdpy.mvcc.machine import Keys
 from etcdpy.peers.protocol import Identity, PeerLimits
 from etcdpy.peers.transport import PeerTransport
@@ -53,6 +55,10 @@ class Followers(NamedTuple):
     apply_conf_change: Callable[[ConfChange], bool]  # tells whether it took effect
     snapshot_installed: Callable[[], None]
     soft_state_changed: Callable[[SoftState], None]
+
+
+def _is_lease_revoke(command: object) -> bool:
+    return isinstance(command, Command) and command.kind == LEASE_REVOKE
 
 
 class Replica:
@@ -100,7 +106,12 @@ class Replica:
             level=lambda: self.level.current,
             fail=fail,
         )
-        self.keys_sweeper = KeysSweeper(self.keys, loop.call_later)
+        self.keys_sweeper = KeysSweeper(
+            self.keys,
+            loop.call_later,
+            config.experimental_compaction_batch_limit,
+            parse_duration_s(config.experimental_compaction_sleep_interval),
+        )
         self._sweeper = Sweeper(start.tree)
         shelf, held_s_max = partial(new_shelf, start.data_dir), config.election_timeout_ms / 5000
         self._archiver = KeysArchiver(self.keys, shelf, fail, held_s_max)
@@ -118,6 +129,7 @@ class Replica:
             on_conf_change=self._apply_conf_change,
             pending_max=config.proposals_max,
             slow_ns=config.slow_ns,
+            has_priority=_is_lease_revoke if config.is_enabled("PriorityRequest") else None,
         )
         applications.replace(start.states, applied, start.level)
         return applications

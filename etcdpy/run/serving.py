@@ -62,6 +62,7 @@ class Servers:
         self._tls = tls
         limits = Limits.of(config)
         grpc, port = complete_services(services, _grpc_limits_of(config))
+        self.local = port.server
         gateway = Gateway(
             port, calls_max=grpc.limits.streams_max, operations_max=config.max_txn_ops
         )
@@ -125,5 +126,5 @@ def _grpc_limits_of(config: Config) -> GrpcLimits:
         ping_min_s=config.ping_min_s,
         idle_s=config.client_idle_s,
         answer_s=config.client_answer_s,
-        slow_ns=config.slow_ns,
+        slow_ns=config.slow_request_ns,
     )

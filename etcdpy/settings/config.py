@@ -15,6 +15,8 @@ from etcdpy.base.errors import ConfigError
 from etcdpy.base.urls import UrlError, can_bind, parse_initial_cluster, parse_url
 from etcdpy.settings.flags.clustering import DEFAULT_INITIAL_CLUSTER, ClusteringSettings
 from etcdpy.settings.flags.comparing import ComparingSettings
+from etcdpy.settings.flags.discovery import DiscoverySettings
+from etcdpy.settings.flags.gates import GateSettings, is_source_address
 from etcdpy.settings.flags.grpc import GrpcSettings
 from etcdpy.settings.flags.history import HistorySettings
 from etcdpy.settings.flags.limits import LimitSettings
@@ -35,7 +37,7 @@ from etcdpy.settings.flags.unsafe import UnsafeSettings
 from etcdpy.settings.kinds import settings_of
 
 #: Settings that stand in place of the default of `initial_cluster`.
-OTHER_WAYS_TO_MEET = ("discovery", "discovery_srv", "discovery_srv_name")
+OTHER_WAYS_TO_MEET = ("discovery", "discovery_srv", "discovery_srv_name", "discovery_token")
 
 
 class Config(
@@ -44,7 +46,9 @@ class Config(
     HistorySettings,
     ComparingSettings,
     GrpcSettings,
+    GateSettings,
     ClusteringSettings,
+    DiscoverySettings,
     ProxySettings,
     SecuritySettings,
     AccessSettings,
@@ -78,9 +82,9 @@ class Config(
             derived["snapshot_count"] = DEFAULT_SNAPSHOT_COUNT
         if values.get("catch_up_count") == 0:
             derived["catch_up_count"] = DEFAULT_CATCH_UP_COUNT
-        outputs = values.get("log_outputs", STREAMS[:1])
-        if len(outputs) > 1 or not set(outputs) <= set(STREAMS):
-            # As by default in etcd 3.5, which such a list is from.
+        outputs = derived["log_outputs"] = values.get("log_outputs") or STREAMS[:1]
+        if len(outputs) > 1 or not set(outputs) <= set(STREAMS) or "log_format" in values:
+            # These settings are from etcd 3.5 or later, whose only logger is zap.
             derived.setdefault("logger", "zap")
         default = "" if any(map(values.get, OTHER_WAYS_TO_MEET)) else DEFAULT_INITIAL_CLUSTER
         cluster = derived.setdefault("initial_cluster", default)
@@ -116,7 +120,16 @@ class Config(
     def _check_start(self) -> None:
         if self.initial_cluster_state not in ("new", "existing"):
             raise ConfigError(f'unexpected clusterState "{self.initial_cluster_state}"')
-        if sum(map(bool, (self.discovery, self.initial_cluster, self.discovery_srv))) > 1:
+        self.check_discovery()
+        others = sum(map(bool, (self.discovery, self.initial_cluster, self.discovery_srv)))
+        if self.discovery_token and others:
+            raise ConfigError(
+                "multiple discovery or bootstrap flags are set. Choose one of"
+                ' "initial-cluster", "discovery", "discovery-endpoints" or "discovery-srv"'
+            )
+        if self.discovery_token and self.proxy != OFF:
+            raise ConfigError("--proxy cannot use --discovery-token; set --initial-cluster instead")
+        if others > 1:
             raise ConfigError(
                 "multiple discovery or bootstrap flags are set."
                 ' Choose one of "initial-cluster", "discovery" or "discovery-srv"'
@@ -126,6 +139,14 @@ class Config(
     def client_urls(self) -> tuple[str, ...]:
         """Where clients are served."""
         return self.listen_client_urls + self.listen_client_http_urls
+
+    @property
+    def peer_source_address(self) -> str:
+        """The IP address from which peers are dialled; empty if the system chooses it."""
+        if not self.is_enabled("SetMemberLocalAddr"):
+            return ""
+        urls = (url for url in self.initial_advertise_peer_urls if not url.startswith("unix"))
+        return next(filter(is_source_address, (host_port(url).host for url in urls)), "")
 
     def initial_cluster_urls(self) -> dict[str, tuple[str, ...]]:
         """Return the founding members' peer URLs by name.

@@ -19,6 +19,8 @@ from typing import Any
 from etcdpy.base.errors import ConfigError
 from etcdpy.base.gotext import go_quote
 from etcdpy.settings.config import FIELDS, host_port
+from etcdpy.settings.flags.discovery import SECRET_FLAGS, redact
+from etcdpy.settings.flags.gates import GATE_LIST
 from etcdpy.settings.flags.ignored import (
     WITHOUT_EFFECT,
     check_unused,
@@ -28,7 +30,7 @@ from etcdpy.settings.flags.ignored import (
 from etcdpy.settings.flags.member import DEFAULT_CLIENT_URL, DEFAULT_PEER_URL
 from etcdpy.settings.flags.proxy import OFF
 from etcdpy.settings.kinds import BOOLEAN, TEXT, URLS, Kind, flag_to_env
-from etcdpy.settings.renamed import GATES_FLAG, NEW_NAMES, parse_gates, resolve
+from etcdpy.settings.renamed import GATES_FLAG, NEW_NAMES, resolve
 
 HELP = frozenset({"h", "help"})
 VERSION_FLAG = "version"
@@ -97,9 +99,9 @@ class CommandLine:
         if flag in IGNORED_FLAGS:
             pkg_flags_log.warning('flag "-%s" is no longer supported - ignoring.', flag)
         elif flag == GATES_FLAG:  # a repeated flag adds to the gates before it
-            earlier = self.values.get(flag, {})
-            assert isinstance(earlier, dict)
-            self.values[flag] = earlier | parse_gates(text)
+            earlier = self.values.get(flag, ())
+            assert isinstance(earlier, tuple)
+            self.values[flag] = earlier + GATE_LIST.parse(text)
         elif not (kind is URLS and text == ""):  # an empty list leaves the default
             self.values[flag] = kind.parse(text)
         if flag in WITHOUT_EFFECT and flag not in self.given:
@@ -171,7 +173,8 @@ def read_environment(line: CommandLine, environ: Mapping[str, str]) -> None:
         except ValueError as reason:
             refusal = ConfigError(f"invalid value {go_quote(text)} for {env}: {reason}")
         else:
-            pkg_flags_log.info("recognized and used environment variable %s=%s", env, text)
+            shown = redact(flag, text)
+            pkg_flags_log.info("recognized and used environment variable %s=%s", env, shown)
     for env in (env for env in environ if env not in used):
         if env in on_line:
             raise EnvironmentConflictError(
@@ -196,6 +199,8 @@ def read_variable(env: str, environ: Mapping[str, str]) -> str:
     value = text.strip()
     if len(value) > 1 and value[0] == value[-1] and value[0] in "'\"":
         value = value[1:-1]
+    if env in map(flag_to_env, SECRET_FLAGS):  # a password may begin or end with anything
+        return text
     if value == text or os.path.exists(text) or os.path.exists(f"{text}.etcd"):
         return text
     pkg_flags_log.warning("%s=%s is read without what stands around it: %s", env, text, value)
@@ -210,6 +215,8 @@ def settings_by_name(by_flag: Mapping[str, object]) -> dict[str, object]:
     """
     resolved = resolve(by_flag)
     check_unused(resolved)
+    if resolved.get("pre-vote") is False:
+        log.warning('"--pre-vote=false" has no effect: every election begins with a pre-vote')
     return {_BY_FLAG[flag].name: value for flag, value in resolved.items() if flag in _BY_FLAG}
 
 

@@ -32,7 +32,12 @@ from etcdpy.settings.yaml_encoding import NO_YAML, WRONG_TYPE, FileProblem, deco
 from etcdpy.settings.yaml_nodes import FLOAT, json_type, line_of, parse, tag_of
 
 #: Maps in the file: what stands in them are settings of their own.
-MAPS = frozenset(row.key.partition(".")[0] for row in FIELDS if "." in row.key)
+MAPS = frozenset(row.key[:at] for row in FIELDS for at, char in enumerate(row.key) if char == ".")
+#: The Go types that etcd names when such a map is something else.
+_STRUCTS = {
+    "discovery-config": "v3discovery.DiscoveryConfig",
+    "socket-options": "transport.SocketOpts",
+}
 #: Settings of a few words, and how etcd refuses others.
 CHOICES = {
     "discovery-fallback": "unexpected error setting up discovery-fallback flag: invalid value",
@@ -108,23 +113,23 @@ def _values_of(root: yaml.MappingNode, path: str) -> dict[str, object]:
             by_flag[row.flag] = _read(row, node, path)
     values = settings_by_name(by_flag)
     if values.get("initial_cluster") == DEFAULT_INITIAL_CLUSTER and (
-        values.get("discovery") or values.get("discovery_srv")
+        values.get("discovery") or values.get("discovery_srv") or values.get("discovery_token")
     ):
         del values["initial_cluster"]  # etcd cannot tell whether it was written
     return values
 
 
-def _entries(root: yaml.MappingNode) -> Iterator[tuple[str, yaml.Node]]:
+def _entries(root: yaml.MappingNode, prefix: str = "") -> Iterator[tuple[str, yaml.Node]]:
     """Yield each key as it is written, `map.key` in a map, with its value.  Raises: FileProblem."""
     for key, node in root.value:
-        name = _read_key(key)
+        name = prefix + _read_key(key)
         if name.lower() not in MAPS or tag_of(node) == "null":
             yield name, node
         elif isinstance(node, yaml.MappingNode):
-            yield from ((f"{name}.{_read_key(inner)}", value) for inner, value in node.value)
+            yield from _entries(node, f"{name}.")
         else:
             cause = f"{name} has settings of its own: they stand below it, indented"
-            struct = "transport.SocketOpts" if name == "socket-options" else "embed.securityConfig"
+            struct = _STRUCTS.get(name.partition(".")[0], "embed.securityConfig")
             etcds = _cannot_unmarshal(json_type(node), f"configYAML.{name}", struct)
             raise FileProblem(line_of(node), cause, etcds)
 

@@ -39,6 +39,7 @@ from etcdpy.startup.joining import (
 from etcdpy.startup.loading import load
 from etcdpy.startup.recovering import force_new_cluster
 from etcdpy.startup.resolving import find_difference, resolve_deadline
+from etcdpy.startup.v3_discovery import join_v3_cluster
 from etcdpy.store.datadir import DataDir
 from etcdpy.store.findings import Finding
 from etcdpy.store.storage import Storage
@@ -179,6 +180,9 @@ async def start_up(config: Config, data_dir: DataDir, tls: ClientTls | None = No
     if config.initial_cluster_state == "existing":
         return await _join(config, data_dir, limits, tls)
     plan = await plan_founding(config)
+    if config.discovery_token:
+        # Before the check below: the registry also accepts a member that has lost its data.
+        plan = await _meet(config, plan)
     others = _peer_urls_but_of(config.name, plan.founders)
     if await is_bootstrapped(plan.local_id, others, tls):
         raise ConfigError(f"member {plan.local_id:x} has already been bootstrapped")
@@ -227,7 +231,7 @@ async def _initial_cluster(config: Config) -> Mapping[str, Sequence[str]]:
     Raises: ConfigError.
     """
     own = config.initial_advertise_peer_urls
-    if config.discovery:
+    if config.discovery or config.discovery_token:
         return {config.name: own}
     if config.discovery_srv:
         name = config.discovery_srv_name
@@ -236,14 +240,17 @@ async def _initial_cluster(config: Config) -> Mapping[str, Sequence[str]]:
 
 
 def _token(config: Config) -> str:
-    return config.discovery or config.initial_cluster_token
+    return config.discovery or config.discovery_token or config.initial_cluster_token
 
 
 async def _meet(config: Config, alone: NewCluster) -> NewCluster:
-    """Return the cluster of all that meet under the discovery URL.  Raises: ConfigError."""
+    """Register with the discovery service and return the whole cluster.  Raises: ConfigError."""
     pairs = sorted(f"{m.name}={url}" for m in alone.founders for url in m.peer_urls)
-    url, proxy = config.discovery, config.discovery_proxy
-    met = await join_cluster(url, proxy, alone.local_id, ",".join(pairs))
+    own = ",".join(pairs)
+    if config.discovery_token:
+        met = await join_v3_cluster(config, alone.local_id, own)
+    else:
+        met = await join_cluster(config.discovery, config.discovery_proxy, alone.local_id, own)
     return _plan_of_met(config, alone, met)
 
 
@@ -275,7 +282,7 @@ async def _join(
     initial_cluster = await _initial_cluster(config)
     _check_own_name(config.name, initial_cluster)
     _check_distinct_urls(initial_cluster)
-    if config.discovery:
+    if config.discovery or config.discovery_token:
         raise ConfigError("discovery URL should not be set when joining existing initial cluster")
     listed = derive_members(initial_cluster, config.initial_cluster_token)
     running = await find_running_cluster(_peer_urls_but_of(config.name, listed), tls)
@@ -294,7 +301,7 @@ async def _join(
 
 
 async def _restart(config: Config, data_dir: DataDir, limits: Limits) -> StartUp:
-    if config.discovery:
+    if config.discovery or config.discovery_token:
         log.warning(
             "discovery token ignored since a cluster has already been initialized."
             ' Valid log found at "%s"',
@@ -335,6 +342,8 @@ async def _plan_again(config: Config, found: "Identity", data_dir: DataDir) -> N
     if config.discovery:  # where it has registered already
         met = await find_cluster(config.discovery, config.discovery_proxy)
         plan = _plan_of_met(config, plan, met)
+    elif config.discovery_token and plan.local_id == found.member_id:
+        plan = await _meet(config, plan)
     if (plan.local_id, plan.cluster_id) != (found.member_id, found.cluster_id):
         raise ConfigError(
             f"{data_dir.path} was created for member {found.member_id:x} of cluster"

@@ -61,6 +61,7 @@ def secure_peers(config: Config) -> tuple[ServerTls | None, ClientTls]:
     _check_certificate_for(urls, settings)
     own = settings, config.peer_client_cert_file, config.peer_client_key_file
     dialing = ClientTls(_shown_by_dialler(*own))
+    dialing.source_address = config.peer_source_address
     if settings.is_empty:
         return None, dialing
     dialing.check()
@@ -73,6 +74,8 @@ def secure_clients(config: Config) -> ServerTls | None:
     Raises: ConfigError.
     """
     settings = _files_for_clients(config)
+    if config.client_cert_file or config.client_key_file:
+        log.warning('"--client-cert-file" has no effect on a member: only a proxy presents it')
     urls = config.client_urls
     if config.auto_tls:
         settings = _sign_ourselves(config, _fixtures(config, "client"), settings, "client")

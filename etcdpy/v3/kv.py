@@ -90,6 +90,7 @@ class Txn(Unary):
         if desk.backend.reported.has_3_6:
             check_sorting(request)
         ranges = _find_ranges(request)
+        call.is_read_only = ranges is not None
         if ranges is None:
             desk.propose(call, Command(TXN, request, message))
         elif (ranges or not request.compare) and all(each.serializable for each in ranges):

@@ -5,9 +5,11 @@ One key is looked up and answered in place: that is what nearly every call is.  
 Source: spec/v3/kv.md sections 3 and 6.
 """
 
+from time import perf_counter_ns
 from typing import Final
 
 from etcdpy.base.errors import EtcdError
+from etcdpy.base.histograms import Histogram
 from etcdpy.http.http2.calls import Call
 from etcdpy.mvcc.reading import Reading
 from etcdpy.pb.refusals import INVALID_SORT, RefusedError
@@ -56,7 +58,9 @@ def read(desk: Desk, call: Call, request: Request) -> None:
         desk.turns.add(_SlicedRead(desk, call, request))
         return
     revision = keys.store.revision
+    began_ns = perf_counter_ns()
     version = keys.store.find(request.key, revision)
+    keys.figures.ranges.observe(perf_counter_ns() - began_ns)
     header = desk.headers.at(revision)
     if version is None:
         call.reply(header)
@@ -84,13 +88,14 @@ class LinearizableRead(Waiting):
 class _SlicedRead:
     """A read that takes turns with others."""
 
-    __slots__ = ("_reading", "_request", "call", "desk")
+    __slots__ = ("_began_ns", "_reading", "_request", "call", "desk")
 
     def __init__(self, desk: Desk, call: Call, request: Request) -> None:
         self.desk = desk
         self.call = call
         self._request = request
         self._reading: Reading | None = None
+        self._began_ns = perf_counter_ns()
 
     def step(self) -> bool:
         """Do a slice, and tell whether there is more."""
@@ -104,7 +109,12 @@ class _SlicedRead:
             self.call.fail_by(failure_of(error))
         except Exception as error:
             self.call.fail_by(error)
+        self._observe(self.desk.keys.figures.failed_ranges)
         return False
+
+    def _observe(self, durations: Histogram) -> None:
+        if isinstance(self._request, RangeRequest):
+            durations.observe(perf_counter_ns() - self._began_ns)
 
     def _read_on(self) -> bool:
         """Do a slice, and answer if it was the last; tell whether there is more."""
@@ -112,7 +122,9 @@ class _SlicedRead:
             self._reading = Reading(self.desk.keys.store, self._request)
         if not self._reading.step():
             return True
-        self.desk.answer(self.call, self._reading.result)
+        result = self._reading.result
+        self._observe(self.desk.keys.figures.ranges)
+        self.desk.answer(self.call, result)
         return False
 
 

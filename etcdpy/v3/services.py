@@ -7,6 +7,7 @@ import secrets
 from collections.abc import Callable
 from time import perf_counter
 
+from etcdpy.consensus.waiting import Reader
 from etcdpy.http.http2.methods import Method
 from etcdpy.v3.auth import auth_methods
 from etcdpy.v3.backend import Backend
@@ -27,17 +28,24 @@ from etcdpy.v3.watch_events import Teller
 
 
 def methods_of(
-    backend: Backend, loop: Loop, clock: Callable[[], float] = perf_counter
+    backend: Backend,
+    loop: Loop,
+    clock: Callable[[], float] = perf_counter,
+    *,
+    confirm_leader: Callable[[Reader], None] | None = None,
 ) -> dict[bytes, Method]:
     """Return the methods of all services, by their paths.
 
-    `clock` tells how long they have kept the loop from others.
+    `clock` tells how long they have kept the loop from others.  `confirm_leader` enables the fast
+    renewals of `LeaseTimes`.
     """
     desk = Desk(backend, Turns(loop.call_soon, clock))
     teller = Teller(backend.keys, Turns(loop.call_soon, clock))
     guard = Guard(backend, loop)
     lessor = Lessor(backend, loop)
-    times = LeaseTimes(backend, lessor, loop, boot=secrets.randbits(63))
+    times = LeaseTimes(
+        backend, lessor, loop, boot=secrets.randbits(63), confirm_leader=confirm_leader
+    )
     start_compactor(backend, loop)
     backend.size.on_applied = QuotaAlarm(backend).check
     return {

@@ -16,7 +16,8 @@ from etcdpy.v3.quota import KeysSize
 
 log = logging.getLogger("etcdpy.mvcc")
 
-#: Changes in one slice: about a millisecond.
+#: Changes in one slice: about a millisecond.  An operator may set up to 100 times as many, which
+#: holds the event loop for about one heartbeat interval.
 SLICE_CHANGES: Final = 500
 #: How long the loop is left to others between two slices.
 PAUSE_S: Final = 0.004
@@ -25,8 +26,17 @@ PAUSE_S: Final = 0.004
 class KeysSweeper:
     """Sweeps the keys of one member; on its loop."""
 
-    def __init__(self, keys: Keys, later: Callable[[float, Callable[[], None]], Timer]) -> None:
-        """`later` calls back after so many seconds."""
+    def __init__(
+        self,
+        keys: Keys,
+        later: Callable[[float, Callable[[], None]], Timer],
+        slice_changes: int = 0,
+        pause_s: float = 0.0,
+    ) -> None:
+        """`later` calls back after so many seconds.  A pace that is not positive is the default."""
+        is_set = slice_changes > 0
+        self._slice_changes = min(slice_changes, 100 * SLICE_CHANGES) if is_set else SLICE_CHANGES
+        self._pause_s = pause_s if pause_s > 0 else PAUSE_S
         self._keys = keys
         self._later = later
         self.size = KeysSize(keys)
@@ -49,7 +59,7 @@ class KeysSweeper:
 
     def _schedule(self) -> None:
         if self._timer is None and not self._keys.sweeper.is_done:
-            self._timer = self._later(PAUSE_S, self._sweep)
+            self._timer = self._later(self._pause_s, self._sweep)
 
     def when_done(self, call_back: Callable[[], None]) -> None:
         """Call back once nothing is left that could go now."""
@@ -69,7 +79,7 @@ class KeysSweeper:
         self.size.look()
         figures, began_ns = self._keys.figures, perf_counter_ns()
         self._began_ns = self._began_ns or began_ns
-        figures.compacted_count += self._keys.sweeper.sweep(SLICE_CHANGES)
+        figures.compacted_count += self._keys.sweeper.sweep(self._slice_changes)
         now_ns = perf_counter_ns()
         figures.pauses.observe(now_ns - began_ns)
         if self._keys.sweeper.is_done:

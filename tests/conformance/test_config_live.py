@@ -16,19 +16,27 @@ import pytest
 from etcdpy import cli
 from etcdpy.run import member_process
 from etcdpy.settings.config import FIELDS, Config
+from etcdpy.settings.flags.discovery import DiscoverySettings
 from etcdpy.settings.flags.ignored import WITHOUT_EFFECT
-from etcdpy.settings.kinds import LIMITS
+from etcdpy.settings.kinds import LIMITS, settings_of
 from etcdpy.settings.sources import IGNORED_FLAGS
 from tests.conformance.normal import of_any_release
 from tests.harness.client import Connection
 from tests.harness.ports import free_port
-from tests.harness.process import ROOT, Kind, Launcher, Member, run_to_end, tied, wait_until
+from tests.harness.process import AS_3_5, ROOT, Kind, Launcher, Member, run_to_end, tied, wait_until
 from tests.harness.reference import Trait, as_plain, comparable, lacks
 
 DEADLINE_S = 30.0
 SPEC = ROOT / "docs" / "spec" / "v2" / "config.md"
 #: What etcdpy has and etcd has not.
 OWN = {"client-cert-allowed-cn", "discovery-service", "proxy-coalesce"}
+#: What came with etcd 3.6, which is not available to compare with.
+FROM_3_6 = {
+    "experimental-warning-unary-request-duration",
+    "feature-gates",
+    "max-learners",
+    *(setting.flag for setting in settings_of(DiscoverySettings)),
+}
 #: What came with etcd 3.5.
 NEWER = {
     "enable-log-rotation",
@@ -106,7 +114,15 @@ def test_etcds_defaults_are_taken_and_are_ours(
     assert len(flags) > 45
     assert cli.main(flags) == 0
     # These have defaults of their own here; docs/differences.md says why.
-    wanted = Config(enable_v2=False, pre_vote=given["pre-vote"] == "true", logger=given["logger"])
+    wanted = Config(
+        enable_v2=False,
+        pre_vote=given["pre-vote"] == "true",
+        logger=given["logger"],
+        experimental_compaction_batch_limit=1000,
+        experimental_compaction_sleep_interval=given.get(
+            "experimental-compaction-sleep-interval", "0s"
+        ),
+    )
     assert [vars(config) for config in taken] == [vars(wanted)]
 
 
@@ -124,7 +140,7 @@ def nonsense() -> list[list[str]]:
     texts = {"list", "text", "list of hosts"}
     settings = [field for field in FIELDS if field.section != LIMITS]  # etcd's
     kinds = {setting.flag: setting.kind.name for setting in settings}
-    unknown = OWN | (NEWER if lacks(Trait.NEW_FLAGS) else {"debug"})
+    unknown = OWN | FROM_3_6 | (NEWER if lacks(Trait.NEW_FLAGS) else {"debug"})
     lines = [
         [f"--{flag}=\tx"]
         for flag, kind in kinds.items()
@@ -302,6 +318,7 @@ def test_origins_hosts_and_metrics_are_as_etcds(tmp_path: Path) -> None:
             "--cors=http://a:1,http://b:2",
             "--host-whitelist=127.0.0.1,good",
             f"--listen-metrics-urls=http://127.0.0.1:{port}",
+            *([AS_3_5] if kind is Kind.ETCDPY else []),
         )
         with member:
             member.start()

@@ -14,6 +14,7 @@ from prometheus_client import Metric
 from prometheus_client.parser import text_string_to_metric_families
 
 from etcdpy.ops.metrics.etcd import ETCD
+from etcdpy.ops.metrics.requests import REQUESTS
 from tests.conformance.side_by_side import Pair, running_pair
 from tests.harness.cluster import Cluster
 from tests.harness.process import Kind, Member, wait_until
@@ -108,7 +109,7 @@ def both(sides: Sides) -> list[str]:
 
 def test_what_has_etcds_name_is_etcds(sides: Sides) -> None:
     named = {name for name in sides.ours if not name.startswith("etcdpy_")}
-    assert named - RARE <= {*sides.theirs, *THEIRS, *KEPT}
+    assert named - RARE <= {*sides.theirs, *THEIRS, *KEPT, *(family.name for family in REQUESTS)}
     assert {family.name for family in ETCD} - RARE <= set(both(sides))
 
 

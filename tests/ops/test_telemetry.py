@@ -20,6 +20,9 @@ FAMILIES = {metric.name: metric for metric in METRICS}
 NEEDS_MORE = {
     *(name for name in FAMILIES if name.startswith(("etcd_network_", "etcdpy_peer_"))),
     *(name for name in FAMILIES if name.startswith("etcd_http_")),
+    "etcd_debugging_server_alarms",
+    "etcd_server_client_requests_total",
+    "etcd_server_request_duration_seconds",
     "etcd_server_healthcheck",
     "etcd_server_healthchecks_total",
     "etcdpy_clock_difference_seconds",

@@ -29,6 +29,7 @@ WITH_EFFECT: list[tuple[str, str, dict[str, object]]] = [
         for flag, value, read in (
             ("experimental-compact-hash-check-enabled", "true", True),
             ("experimental-compact-hash-check-time", "5s", "5s"),
+            ("experimental-compaction-sleep-interval", "10ms", "10ms"),
             ("experimental-corrupt-check-time", "5s", "5s"),
             ("experimental-initial-corrupt-check", "true", True),
         )
@@ -44,7 +45,6 @@ WITH_EFFECT: list[tuple[str, str, dict[str, object]]] = [
 WITHOUT = {
     "backend-bbolt-freelist-type": "map",
     "experimental-bootstrap-defrag-threshold-megabytes": "5",
-    "experimental-compaction-sleep-interval": "10ms",
     "experimental-distributed-tracing-address": "localhost:4317",
     "experimental-distributed-tracing-instance-id": "a",
     "experimental-distributed-tracing-sampling-rate": "5",

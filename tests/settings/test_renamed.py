@@ -39,7 +39,11 @@ def test_a_new_name_sets_the_same_or_warns_once(flag, tmp_path, caplog):
 @pytest.mark.parametrize("name", GATES)
 def test_a_gate_sets_its_flag_or_warns_once(name, tmp_path, caplog):
     needed = ["--feature-gates=LeaseCheckpoint=true"] * (name == "LeaseCheckpointPersist")
-    expected = from_flags(*needed, f"--{GATES[name].flag}") if GATES[name].flag else {}
+    expected = (
+        from_flags(*needed, f"--{GATES[name].flag}")
+        if GATES[name].flag
+        else {"feature_gates": (f"{name}=true",)}
+    )
     caplog.clear()
     assert from_flags(*needed, f"--feature-gates={name}=true") == expected
     assert caplog.text.count(f'"{name}" has no effect') == (0 if expected else 1)
@@ -54,6 +58,7 @@ def test_a_stage_sets_the_gates_that_are_not_named():
         "experimental_initial_corrupt_check": True,
         "experimental_enable_lease_checkpoint": True,
         "experimental_enable_lease_checkpoint_persist": True,
+        "feature_gates": ("PriorityRequest=true", "SetMemberLocalAddr=true"),
     }
 
 

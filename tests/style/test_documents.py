@@ -1,6 +1,8 @@
 """What the documents say of flags, targets and paths is true of the project."""
 
 import re
+from functools import reduce
+from operator import getitem
 from pathlib import Path
 
 import pytest
@@ -14,7 +16,17 @@ from etcdpy.run import gateway, grpc_proxy_command
 from etcdpy.settings import sources, yaml_file
 from etcdpy.settings.config import FIELDS, Config
 from etcdpy.settings.flags.ignored import WITHOUT_EFFECT
-from etcdpy.settings.kinds import BOOLEAN, NUMBER, NUMBER64, SIGNED64, TEXTS, UINT32, URLS, Setting
+from etcdpy.settings.kinds import (
+    BOOLEAN,
+    NUMBER,
+    NUMBER64,
+    SIGNED,
+    SIGNED64,
+    TEXTS,
+    UINT32,
+    URLS,
+    Setting,
+)
 from etcdpy.settings.renamed import GATES, NEW_NAMES
 from tests.conformance import differences
 from tests.harness.together import together
@@ -89,9 +101,10 @@ def test_the_example_file_is_read_as_the_defaults(caplog: pytest.LogCaptureFixtu
 
 
 def test_the_example_file_shows_every_setting() -> None:
-    shown = re.findall(r"^(?:# ?|  )?([a-z0-9-]+):", EXAMPLE.read_text(), re.MULTILINE)
+    shown = re.findall(r"^(?:# ?| +)?([a-z0-9-]+):", EXAMPLE.read_text(), re.MULTILINE)
+    maps = {name.rpartition(".")[2] for name in yaml_file.MAPS}
     keys = [field.key.rpartition(".")[2] for field in FIELDS]
-    assert [key for key in shown if key not in yaml_file.MAPS] == keys
+    assert [key for key in shown if key not in maps] == keys
 
 
 def test_the_example_file_says_what_the_documentation_says() -> None:
@@ -102,10 +115,17 @@ def test_the_example_file_says_what_the_documentation_says() -> None:
 def test_the_example_file_has_values_of_the_right_kind() -> None:
     commented_out = re.sub(r"^# ?([a-z0-9-]+:)", r"\1", EXAMPLE.read_text(), flags=re.MULTILINE)
     values = yaml.safe_load(commented_out)
-    wanted = {NUMBER: int, NUMBER64: int, SIGNED64: int, UINT32: int, BOOLEAN: bool, TEXTS: list}
+    wanted = {
+        NUMBER: int,
+        NUMBER64: int,
+        SIGNED: int,
+        SIGNED64: int,
+        UINT32: int,
+        BOOLEAN: bool,
+        TEXTS: list,
+    }
     for field in FIELDS:
-        outer, _, inner = field.key.partition(".")
-        value = values[outer][inner] if inner else values[outer]
+        value = reduce(getitem, field.key.split("."), values)
         assert isinstance(value, wanted.get(field.kind, str))
         if field.kind is URLS and value:
             assert field.kind.parse(str(value))

@@ -9,6 +9,7 @@ from etcdpy.base.reported_version import ReportedVersion
 from etcdpy.clustering.clocks import ClockWatch
 from etcdpy.consensus.driver import Driver
 from etcdpy.consensus.status import Status
+from etcdpy.http.http2.server import GrpcServer
 from etcdpy.http.server import Server
 from etcdpy.http.traffic import Traffic
 from etcdpy.mvcc.machine import Keys
@@ -65,6 +66,9 @@ class Parts:
     quota: Quota
     authority: Authority
     limits: Mapping[str, int]  # by flag
+    features: frozenset[str] = frozenset()  # the feature gates that are in effect
+    # The client port's, and the one behind the JSON gateway, locks and elections.
+    grpc_servers: list[GrpcServer] = field(default_factory=list)
     servers: dict[str, Server] = field(default_factory=dict)  # by who comes there
     traffic: Traffic = field(default_factory=Traffic)
     probes: Probes = field(default_factory=Probes)

@@ -62,4 +62,4 @@ class ClusteringSettings:
     initial_election_tick_advance = Setting(
         True, "Hold the first election after a start as soon as a majority is connected."
     )
-    pre_vote = Setting(True, "Accepted for etcd's sake; a pre-vote round is always held.")
+    pre_vote = Setting(True, "Hold a pre-vote before each election; always on, `false` warns.")

@@ -64,8 +64,14 @@ class GrpcSettings:
 
     experimental_warning_apply_duration = Setting(
         "100ms",
-        "After how long a request of the v3 API, or changing the keys, is said to be slow.",
+        "Log a warning when applying log entries takes longer than this.",
         DURATION,
+    )
+    experimental_warning_unary_request_duration = Setting(
+        "0s",
+        "Log a warning when a unary request of the v3 API takes longer than this.",
+        DURATION,
+        bound="0s means --experimental-warning-apply-duration",
     )
 
     experimental_enable_lease_checkpoint = Setting(
@@ -91,6 +97,12 @@ class GrpcSettings:
     def slow_ns(self) -> int:
         """What takes longer is worth a line of the log."""
         return max(0, parse_duration_ns(self.experimental_warning_apply_duration))
+
+    @property
+    def slow_request_ns(self) -> int:
+        """The duration above which a unary request is logged."""
+        given_ns = parse_duration_ns(self.experimental_warning_unary_request_duration)
+        return given_ns if given_ns > 0 else self.slow_ns
 
     @property
     def message_bytes_max(self) -> int:

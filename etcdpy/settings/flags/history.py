@@ -10,7 +10,7 @@ from etcdpy.base.durations import NS_PER_S, parse_duration_ns
 from etcdpy.base.errors import ConfigError, StartRefusedError
 from etcdpy.base.gotext import go_quote
 from etcdpy.base.strconv import INT64_MAX
-from etcdpy.settings.kinds import MEMBER, SIGNED64, Setting
+from etcdpy.settings.kinds import DURATION, MEMBER, SIGNED, SIGNED64, Setting
 
 PERIODIC = "periodic"
 REVISION = "revision"
@@ -34,6 +34,17 @@ class HistorySettings:
         "History of v3's keys that stays where nobody compacts.",
         unit="hours, or a duration, or revisions",
         bound="0 keeps all",
+    )
+
+    experimental_compaction_batch_limit = Setting(
+        0,
+        "Revisions that a compaction removes before it lets other requests run.",
+        SIGNED,
+        unit="revisions",
+        bound="0 means 500; 50000 at most",
+    )
+    experimental_compaction_sleep_interval = Setting(
+        "0s", "Pause between two batches of a compaction.", DURATION, bound="0s means 4ms"
     )
 
     quota_backend_bytes = Setting(

@@ -18,17 +18,22 @@ log = logging.getLogger("etcdpy.etcdmain")
 
 def parse_v2_phase(text: str) -> str:
     """Read how far the v2 API is on its way out.  Raises: ValueError in etcd's words."""
-    if text not in ("not-yet", "write-only", "write-only-drop-data", "gone"):
+    if text not in (
+        "not-yet",
+        "write-only",
+        "write-only-skip-check",
+        "write-only-drop-data",
+        "gone",
+    ):
         raise ValueError(f"invalid value {go_quote(text)}")
     return text
 
 
-V2_PHASE = Kind("one of its four phases", "string", parse_v2_phase)
+V2_PHASE = Kind("one of its phases", "string", parse_v2_phase)
 
 #: Of a million.
 _TRACES_MAX = 1_000_000
 _NO_FILE = "there is no database file"
-_NO_WAITING = "nobody waits for it"
 _NO_TRACES = "requests are not traced"
 
 _FLAGS: dict[str, tuple[Kind[object], str]] = {
@@ -38,8 +43,6 @@ _FLAGS: dict[str, tuple[Kind[object], str]] = {
     "enable-pprof": (BOOLEAN, "it profiles programs that are written in Go"),
     "experimental-backend-bbolt-freelist-type": (TEXT, _NO_FILE),
     "experimental-bootstrap-defrag-threshold-megabytes": (NUMBER, _NO_FILE),
-    "experimental-compaction-batch-limit": (SIGNED, _NO_WAITING),
-    "experimental-compaction-sleep-interval": (DURATION, _NO_WAITING),
     "experimental-distributed-tracing-address": (TEXT, _NO_TRACES),
     "experimental-distributed-tracing-instance-id": (TEXT, _NO_TRACES),
     "experimental-distributed-tracing-sampling-rate": (SIGNED, _NO_TRACES),
@@ -51,7 +54,7 @@ _FLAGS: dict[str, tuple[Kind[object], str]] = {
         BOOLEAN,
         f"{_NO_FILE}; MemorySwapMax=0 in the unit keeps a process in memory",
     ),
-    "experimental-stop-grpc-service-on-defrag": (BOOLEAN, _NO_WAITING),
+    "experimental-stop-grpc-service-on-defrag": (BOOLEAN, "defragmentation blocks no request"),
     "experimental-txn-mode-write-with-shared-buffer": (BOOLEAN, _NO_FILE),
     "log-output": (TEXT, "use --log-outputs"),
     "v2-deprecation": (V2_PHASE, "the v2 API stays; --enable-v2=false turns it off"),

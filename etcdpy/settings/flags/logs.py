@@ -24,6 +24,12 @@ class LoggingSettings:
         " `zap` where --log-outputs has what needs it.",
         bound="capnslog, zap",
     )
+    log_format = Setting(
+        "json",
+        "Format of the `zap` logger: `json`, or `console` for tab-separated text."
+        " Setting it selects `zap` unless --logger is set.",
+        bound="json, console",
+    )
     log_level = Setting(
         "info", "The least serious lines that are written.", bound=", ".join(logs.LEVELS)
     )
@@ -54,6 +60,10 @@ class LoggingSettings:
         """Refuse a form or a level that there is not.  Raises: ConfigError in etcd's words."""
         if self.logger not in LOGGERS:
             raise ConfigError(f'unknown logger option "{self.logger}"')
+        if self.log_format not in ("", "json", logs.CONSOLE):
+            raise ConfigError(
+                f"unknown log format: {self.log_format}, supported values json, console"
+            )
         if self.log_level not in logs.LEVELS:
             raise ConfigError(f'unknown level "{self.log_level}"', exit_code=2)
 

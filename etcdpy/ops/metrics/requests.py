@@ -1,0 +1,143 @@
+"""The metrics that etcd 3.6 and 3.7 added, and the count of requests by client version.
+
+Source: spec/v3/flags-and-metrics.md.
+"""
+
+from collections import Counter
+from collections.abc import Callable, Iterator
+from typing import Final
+
+from etcdpy.base.histograms import Histogram
+from etcdpy.http.http2.figures import REQUEST_BUCKETS, CallFigures
+from etcdpy.mvcc.alarms import ALARM_NAMES
+from etcdpy.mvcc.figures import RANGE_BUCKETS, WATCH_SEND_BUCKETS
+from etcdpy.ops.metrics.exposition import Metric, Values, counter, gauge, histogram
+from etcdpy.ops.metrics.grpc import methods_of
+from etcdpy.ops.metrics.parts import Parts
+from etcdpy.settings.flags.gates import GATES
+
+#: The label `type` of the methods that read or write the replicated state, outside `Auth`.
+_TYPES: Final = {
+    "Alarm": "Alarm",
+    "Compact": "Compaction",
+    "DeleteRange": "DeleteRange",
+    "LeaseGrant": "LeaseGrant",
+    "LeaseRevoke": "LeaseRevoke",
+    "Put": "Put",
+    "Range": "Range",
+    "RangeStream": "RangeStream",
+    "Txn": "Txn",
+}
+_WATCH_LOOP: Final = "etcd_debugging_server_watch_send_loop"
+
+
+def _methods(member: Parts) -> Iterator[tuple[tuple[str, ...], CallFigures]]:
+    """Yield the counters of each method, for gRPC clients and for calls within the process."""
+    for server in member.grpc_servers:
+        yield from methods_of(server)
+
+
+def _client_requests(member: Parts) -> Values:
+    counts: Counter[tuple[str, ...]] = Counter()
+    for (_, _, call_type), figures in _methods(member):
+        kind = "unary" if call_type == "unary" else "stream"
+        for version, count in figures.by_version.items():
+            counts[version.decode(errors="replace"), kind] += count
+        counts["unknown", kind] += figures.started - sum(figures.by_version.values())
+    return +counts
+
+
+def _request_durations(member: Parts) -> Values:
+    found: dict[tuple[str, ...], Histogram] = {}
+    for (method, service, _), figures in _methods(member):
+        is_auth = service.endswith(".Auth")
+        kind = f"Auth{method.removeprefix('Auth')}" if is_auth else _TYPES.get(method)
+        if kind is None:
+            continue
+        for success, pair in (("true", figures.successes), ("false", figures.failures)):
+            for name, latencies in zip((kind, f"Readonly{kind}"), pair, strict=True):
+                if any(latencies.counts):
+                    empty = Histogram.of_durations(REQUEST_BUCKETS)
+                    latencies.add_to(found.setdefault((success, name), empty), REQUEST_BUCKETS)
+    return found
+
+
+def _known_peers(member: Parts) -> Values:
+    others = (f"{peer.member_id:x}" for peer in member.transport.peers if not peer.is_guest)
+    return {(member.id, remote): 1 for remote in (member.id, *others)}
+
+
+def _alarms(member: Parts) -> Values:
+    alarms = member.keys.store.alarms.find()
+    return {(ALARM_NAMES.get(kind, str(kind)), f"{owner:x}"): 1 for kind, owner in alarms}
+
+
+def _watch_loop(name: str, text: str, read: Callable[[Parts], Histogram]) -> Metric[Parts]:
+    return histogram(f"{_WATCH_LOOP}_{name}_seconds", text, read, WATCH_SEND_BUCKETS)
+
+
+REQUESTS: tuple[Metric[Parts], ...] = (
+    counter(
+        "etcd_server_client_requests_total",
+        "The total number of client requests per client version.",
+        _client_requests,
+        "client_api_version",
+        "type",
+    ),
+    histogram(
+        "etcd_server_request_duration_seconds",
+        "Time from the arrival of a v3 request to its response, by request type.",
+        _request_durations,
+        REQUEST_BUCKETS,
+        "success",
+        "type",
+    ),
+    histogram(
+        "etcd_server_range_duration_seconds",
+        "Time that Range requests spend reading the store, without waiting for the read index.",
+        lambda m: {"true": m.keys.figures.ranges, "false": m.keys.figures.failed_ranges},
+        RANGE_BUCKETS,
+        "success",
+    ),
+    gauge(
+        "etcd_server_feature_enabled",
+        "Whether a feature gate is in effect on this member: 1 or 0.",
+        lambda m: {(name, gate.stage): int(name in m.features) for name, gate in GATES.items()},
+        "name",
+        "stage",
+    ),
+    gauge(
+        "etcd_network_known_peers",
+        "1 for each member that this member knows, including itself.",
+        _known_peers,
+        "Local",
+        "Remote",
+    ),
+    gauge(
+        "etcd_debugging_server_alarms",
+        "1 for each active alarm, with the member that it is about.",
+        _alarms,
+        "alarm_type",
+        "server_id",
+    ),
+    _watch_loop(
+        "watch_stream_duration",
+        "Time to queue one response with events on a watch stream.",
+        lambda m: m.keys.figures.watch_sends,
+    ),
+    _watch_loop(
+        "watch_stream_duration_per_event",
+        "Time to queue one response with events on a watch stream, divided by its events.",
+        lambda m: m.keys.figures.watch_sends_per_event,
+    ),
+    _watch_loop(
+        "control_stream_duration",
+        "Time to handle a request that creates or cancels a watch or asks for progress.",
+        lambda m: m.keys.figures.watch_controls,
+    ),
+    _watch_loop(
+        "progress_duration",
+        "Time to send the periodic progress notifications of one watch stream.",
+        lambda m: m.keys.figures.watch_progress,
+    ),
+)
