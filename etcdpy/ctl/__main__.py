@@ -5,7 +5,7 @@ import os
 import signal
 import sys
 from importlib import import_module
-from io import FileIO
+from io import FileIO, TextIOWrapper
 from typing import NoReturn
 
 
@@ -21,8 +21,13 @@ def etcdutl() -> NoReturn:
 
 
 def _run(module: str) -> NoReturn:
-    signal.signal(signal.SIGINT, signal.SIG_DFL)  # as any program that takes no care of it
+    # Both end a command, even if its parent ignores or blocks them, as a shell does for `&`.
+    for number in (signal.SIGINT, signal.SIGTERM):
+        signal.signal(number, signal.SIG_DFL)
+    signal.pthread_sigmask(signal.SIG_UNBLOCK, (signal.SIGINT, signal.SIGTERM))
     _open_closed()
+    if isinstance(sys.stdin, TextIOWrapper):
+        sys.stdin.reconfigure(errors="surrogateescape")  # passwords and keys need not be UTF-8
     if isinstance(sys.stdout.buffer, FileIO):  # PYTHONUNBUFFERED: each line would be a system call
         sys.stdout = os.fdopen(sys.stdout.fileno(), "w", closefd=False)
     gc.disable()  # what is loaded stays

@@ -4,9 +4,11 @@ Source: spec/v3/etcdctl3.md section 12.
 """
 
 import os
+import signal
 import statistics
 import time
 from collections.abc import Callable
+from contextlib import closing
 from http.client import HTTPConnection, HTTPException, HTTPSConnection
 from typing import Final, NamedTuple
 
@@ -15,6 +17,7 @@ from etcdpy.ctl.invocation import Invocation
 from etcdpy.ctl.keys import end_of
 from etcdpy.ctl.load import Load
 from etcdpy.ctl.messages import Answer, DeleteAnswer, RangeAnswer
+from etcdpy.ctl.signals import Signals
 from etcdpy.http.http2.endpoints import Endpoint
 from etcdpy.pb.requests import CompactionRequest, DeleteRangeRequest, RangeRequest
 
@@ -49,13 +52,21 @@ def perf(call: Invocation) -> None:
     size, prefix = _prepare(call, "'etcdctl del --prefix {}'")
     load = Load(call.client, prefix, size.clients)
     begin_s = time.monotonic()
-    for second in range(1, _SECONDS + 1):
-        load.write(size.rate, begin_s + second - 1, 1.0)
-        _show_progress(second, _SECONDS)
-    load.finish()
+    # Ctrl-C ends the load early; the keys are still deleted and the results shown.
+    with closing(Signals((signal.SIGINT,))) as signals:
+        call.client.transport.cancellation = signals.wakeup
+        for second in range(1, _SECONDS + 1):
+            load.write(size.rate, begin_s + second - 1, 1.0)
+            if signals.received:
+                break
+            _show_progress(second, _SECONDS)
+        seconds = time.monotonic() - begin_s if signals.received else _SECONDS
+        load.finish()
+    call.client.transport.cancellation = None
+    signal.signal(signal.SIGINT, signal.SIG_DFL)  # the clean-up has no time limit
     print()
     took_s = load.took_s or [0.0]
-    rate = len(load.took_s) / _SECONDS
+    rate = len(load.took_s) / seconds
     slowest_s, stddev_s = max(took_s), statistics.pstdev(took_s)
     checks = (
         (not load.errors, f"{len(load.errors)} requests failed: {next(iter(load.errors), '')}"),

@@ -1,7 +1,5 @@
-"""Client: calls to a cluster, until one of its servers answers or time is over.
+"""A command's connection to its cluster: the client core with etcdctl's errors and hints.
 
-A server that cannot be reached is passed over, and tried again: it may be starting.  A call whose
-request has reached a server is made again only where it changes nothing.
 Source: spec/v3/etcdctl3.md sections 3 to 5.
 """
 
@@ -12,36 +10,21 @@ from binascii import b2a_base64
 from importlib import import_module
 from typing import Final, NamedTuple, TypeVar
 
-from etcdpy.base.error_texts import NOT_CAPABLE
 from etcdpy.base.grpc_codes import Code, describe_status
 from etcdpy.base.later import ssl
+from etcdpy.client.blocking import CANCELED, BlockingChannel, BlockingStream
+from etcdpy.client.credentials import Credentials
+from etcdpy.client.options import ChannelOptions
 from etcdpy.ctl.errors import NO_CONNECTION, CallError
-from etcdpy.ctl.messages import Login, LoginAnswer, Message
-from etcdpy.http.http2.blocking_client import BlockingClient, BlockingStream
+from etcdpy.ctl.messages import Message
 from etcdpy.http.http2.client_connection import LATE, Status
 from etcdpy.http.http2.endpoints import Endpoint
-from etcdpy.http.http2.fields import Field
-from etcdpy.pb.refusals import AUTH_DISABLED, INVALID_TOKEN, OLD_AUTH_REVISION, V2_ROOT_NEEDED
+from etcdpy.pb.refusals import V2_ROOT_NEEDED
 
 _M = TypeVar("_M", bound=Message)
 
-#: What a client may send in one message; etcd's clients have this bound.
-_REQUEST_BYTES_MAX: Final = 2 * 1024 * 1024
-_PAUSE_S: Final = 0.02
-_PAUSE_S_MAX: Final = 1.0
-#: Calls that change nothing.
-_REPEATABLE: Final = (
-    "KV/Range",
-    "Cluster/MemberList",
-    "Maintenance/Status",
-    "Maintenance/HashKV",
-    "Lease/LeaseLeases",
-    "Lease/LeaseTimeToLive",
-)
-#: What is said of a token that counts no longer, before anything is done.
-_OVER: Final = (INVALID_TOKEN.text, OLD_AUTH_REVISION.text)
-#: What a member says until its cluster has agreed on a version, a moment after its start.
-_STARTING: Final = NOT_CAPABLE.decode()
+#: A command without a time limit says after this long why it is still waiting for a server.
+_EXPLAIN_AFTER_S: Final = 2.0
 
 
 class Security(NamedTuple):
@@ -51,6 +34,7 @@ class Security(NamedTuple):
     tls: "ssl.SSLContext | None"
     user: str
     password: str
+    token: str = ""  # replaces the user and password
 
     @staticmethod
     def of(
@@ -62,13 +46,16 @@ class Security(NamedTuple):
         is_trusting: bool,
         user: str,
         password: str,
+        token: str = "",
     ) -> "Security":
         """Return it from what was given.  Raises: ArgumentsError for files that can't be used."""
         context = None
         has_tls = bool(cert or key or cacert or not is_plain)
-        if has_tls:
+        if has_tls or is_trusting:
             make = import_module("etcdpy.ctl.certificates").context_of
             context = make(cert, key, cacert, is_trusting=is_trusting)
+        if token:
+            return Security(has_tls, context, "", "", token)
         if user and not password:
             user, colon, password = user.partition(":")
             if not colon:
@@ -77,33 +64,35 @@ class Security(NamedTuple):
 
 
 class Client:
-    """The cluster, or one server, to who asks."""
+    """The cluster, or one server."""
 
     def __init__(
         self,
         endpoints: list[str],
         security: Security,
         timeout_s: float | None,
-        dial_s: float,
+        options: ChannelOptions,
         *,
         is_patient: bool = False,
     ) -> None:
-        """`timeout_s`: how long a short call may take, None: for ever; `dial_s`: to connect once.
+        """`timeout_s` limits a short call and the wait for the first server; None is no limit.
 
-        `is_patient`: servers may still be starting; else a call ends at once if all refuse.
+        `is_patient`: keep dialling even after errors that waiting rarely cures, such as TLS errors.
         """
         self.timeout_s = timeout_s
-        self.is_patient = is_patient
-        #: Whether a server was ever reached; None until one was asked.
+        #: Whether a server was ever reached; None until one was dialled.
         self.was_reached: bool | None = None
+        self._is_patient = is_patient
         self._endpoints = endpoints
+        self._dial_s = options.dial_s
         self._is_explained = False
         self._security = security
-        self._fields: tuple[Field, ...] = ()
-        self._is_known = not (security.user and security.password)
+        login = map(os.fsencode, (security.user, security.password, security.token))
         usable = [one for one in map(_full, endpoints) if _is_usable(one)]
         self._transport = (
-            BlockingClient(usable, security.tls, has_tls=security.has_tls, connect_s=dial_s)
+            BlockingChannel(
+                usable, security.tls, options, Credentials(*login), has_tls=security.has_tls
+            )
             if usable
             else None
         )
@@ -115,141 +104,108 @@ class Client:
         answer: type[_M],
         *,
         has_limit: bool = True,
+        is_idempotent: bool = False,
     ) -> _M:
-        """Make a call, as `KV/Range`; without a limit it waits for a server.  Raises: CallError."""
-        self._log_in()
-        limit_s = self.timeout_s if has_limit else None
-        path, is_repeatable = _path(method), method in _REPEATABLE
-        try:
-            return answer.read(self._call(path, request, limit_s, is_repeatable))
-        except CallError as error:
-            needs_v2_root = str(error) == V2_ROOT_NEEDED.text and bool(self._security.password)
-            if not needs_v2_root and (not self._fields or str(error) not in _OVER):
-                raise
-        if needs_v2_root:
-            return answer.read(self._call_as_v2_user(path, request, limit_s))
-        self._is_known = False
-        self._log_in()
-        return answer.read(self._call(path, request, limit_s, is_repeatable))
+        """Make a call such as `KV/Range`.  Raises: CallError.
 
-    def _call_as_v2_user(self, path: str, request: Message | bytes, limit_s: float | None) -> bytes:
-        """Make one call with `--user` as v2 credentials.  Raises: CallError."""
-        login = os.fsencode(f"{self._security.user}:{self._security.password}")
-        former = self._fields
-        self._fields = ((b"authorization", b"Basic " + b2a_base64(login, newline=False)),)
-        try:
-            return self._call(path, request, limit_s, False)
-        finally:
-            self._fields = former
+        Without a limit, only the wait for the first server is limited.  `is_idempotent` allows
+        a write to be retried like a read.
+        """
+        message = request.encode() if isinstance(request, Message) else request
+        if error := self.transport.options.find_size_error(message):
+            raise error_of(error)
+        began_s = time.monotonic()
+        limit_s = self.timeout_s if has_limit else None
+        if not self.transport.credentials.needs_login:  # a login has a time limit of its own
+            self._reach(self.timeout_s)
+            limit_s = None if limit_s is None else limit_s - (time.monotonic() - began_s)
+        channel, path = self.connect(), _path(method)
+        response = channel.call(path, message, timeout_s=limit_s, is_idempotent=is_idempotent)
+        if response.status.text == V2_ROOT_NEEDED.text and self._security.password:
+            login = os.fsencode(f"{self._security.user}:{self._security.password}")
+            basic = (b"authorization", b"Basic " + b2a_base64(login, newline=False))
+            response = channel.call(path, message, timeout_s=limit_s, fields=(basic,))
+        if response.status.code == Code.DEADLINE_EXCEEDED:
+            self._explain()
+        if not response.status.is_ok:
+            raise error_of(response.status)
+        return answer.read(response.message)
 
     def open(
         self, method: str, request: Message | None = None, *, has_limit: bool = False
     ) -> BlockingStream:
-        """Begin a call of several messages, however long it takes.
-
-        With a limit it ends at once if all servers refuse.  Raises: CallError.
-        """
-        self._log_in()
-        pause_s = _PAUSE_S
-        while True:
-            stream = self.transport.open(_path(method), fields=self._fields)
-            is_refused = stream.status is not None and stream.is_untouched
-            self.was_reached = self.was_reached or not is_refused
-            if not is_refused:
-                break
-            if self._is_hopeless() and has_limit:
-                raise error_of(LATE)
-            time.sleep(pause_s)
-            pause_s = min(pause_s * 2, _PAUSE_S_MAX)
+        """Open a stream; `has_limit` applies to the wait for a server.  Raises: CallError."""
+        stream = self.connect(has_limit=has_limit).open(_path(method))
         if request is not None:
             stream.send(request.encode(), is_last=True)
         return stream
 
+    def connect(self, *, has_limit: bool = True) -> BlockingChannel:
+        """Wait for the first server and log in; return the channel.  Raises: CallError."""
+        if not self.transport.credentials.needs_login:
+            self._reach(self.timeout_s if has_limit else None)
+            return self.transport
+        # etcd's etcdctl limits the login by --dial-timeout, so scripts may have raised that one.
+        limit_s = None if self.timeout_s is None else max(self.timeout_s, self._dial_s)
+        deadline_s = None if limit_s is None else time.monotonic() + limit_s
+        self._reach(limit_s)
+        if status := self.transport.log_in(deadline_s):
+            if status.code == Code.DEADLINE_EXCEEDED:
+                self._explain()
+            raise CallError(str(error_of(status)), status.code, NO_CONNECTION)
+        return self.transport
+
     @property
-    def transport(self) -> BlockingClient:
-        """What carries the calls.  Raises: CallError."""
+    def transport(self) -> BlockingChannel:
+        """The channel, which may not be connected yet.  Raises: CallError."""
         if self._transport is None:
             self.was_reached = False
             self._explain()
             raise error_of(LATE)
         return self._transport
 
-    def expire_token(self, status: Status) -> bool:
-        """Return whether a stream ended because its token expired; the next call logs in again."""
-        if not self._fields or status.text not in _OVER:
-            return False
-        self._is_known = False
-        return True
-
     def close(self) -> None:
-        """Leave the server."""
+        """Close the connections."""
         if self._transport is not None:
             self._transport.close()
 
-    def _call(
-        self, path: str, request: Message | bytes, limit_s: float | None, is_repeatable: bool
-    ) -> bytes:
-        """Raises: CallError."""
-        message = request.encode() if isinstance(request, Message) else request
-        if len(message) > _REQUEST_BYTES_MAX:
-            text = (
-                f"trying to send message larger than max ({len(message)} vs. {_REQUEST_BYTES_MAX})"
-            )
-            raise error_of(Status(Code.RESOURCE_EXHAUSTED, text))
-        end_s = None if limit_s is None else time.monotonic() + limit_s
-        pause_s = _PAUSE_S
-        while True:
-            left_s = None if end_s is None else end_s - time.monotonic()
-            answer = self.transport.call(path, message, fields=self._fields, timeout_s=left_s)
-            if left_s is None or left_s > 0:  # else nobody was asked
-                self.was_reached = self.was_reached or not answer.is_untouched
-            if answer.status.is_ok:
-                return answer.message
-            is_again = answer.status.code == Code.UNAVAILABLE and (
-                answer.is_untouched
-                or answer.status.text == _STARTING
-                or (is_repeatable and not _is_refusal(answer.status))
-            )
-            if answer.status.code == Code.DEADLINE_EXCEEDED:
-                self._explain()
-            if not is_again:
-                raise error_of(answer.status)
-            if self._is_hopeless():
-                raise error_of(LATE)
-            time.sleep(pause_s if left_s is None else max(0.0, min(pause_s, left_s)))
-            pause_s = min(pause_s * 2, _PAUSE_S_MAX)
+    def _reach(self, limit_s: float | None) -> None:
+        """Dial until a server responds, because it may be starting.  Raises: CallError."""
+        if self.was_reached:
+            return
+        if limit_s is not None and limit_s <= 0:
+            raise error_of(LATE)
+        channel = self.transport
+        end_s = time.monotonic() + (_EXPLAIN_AFTER_S if limit_s is None else limit_s)
+        error = channel.connect(end_s, tries_once=True)
+        if error and error.code == Code.UNAVAILABLE and not self._is_hopeless():
+            error = channel.connect(end_s)
+        if error and error != CANCELED:
+            self._explain()
+            error = channel.connect(None) if limit_s is None else LATE
+        self.was_reached = None if error == CANCELED else error is None
+        if error:
+            raise error_of(error)
 
     def _is_hopeless(self) -> bool:
-        """Tell whether to give up, now that one try has failed, and say why it has.
-
-        Who is patient hears it at the end, if there is one.
-        """
-        if self.was_reached or (self.is_patient and self.timeout_s is not None):
+        """Return whether each endpoint fails in a way that waiting does not cure."""
+        if self._is_patient:
             return False
-        return self._explain() and not self.is_patient
+        security, reasons = self._security, import_module("etcdpy.ctl.reasons")
+        return bool(reasons.are_final(self._endpoints, security.tls, has_tls=security.has_tls))
 
-    def _explain(self) -> bool:
-        """Say once why no server answers; tell whether waiting is of no use."""
+    def _explain(self) -> None:
+        """Say once why no server responds."""
         if self._is_explained or (self.timeout_s is not None and self.timeout_s <= 0):
-            return False
+            return
         self._is_explained = True
         sys.stdout.flush()
-        security, explain = self._security, import_module("etcdpy.ctl.reasons").explain
-        return bool(explain(self._endpoints, security.tls, has_tls=security.has_tls))
-
-    def _log_in(self) -> None:
-        """Be who the user is, once.  Raises: CallError."""
-        if self._is_known:
-            return
-        self._is_known, self._fields = True, ()
-        login = Login(name=self._security.user, password=self._security.password)
-        try:
-            data = self._call(_path("Auth/Authenticate"), login, self.timeout_s, True)
-        except CallError as error:
-            if str(error) != AUTH_DISABLED.text:
-                raise CallError(str(error), error.status, NO_CONNECTION) from None
-        else:
-            self._fields = ((b"token", LoginAnswer.read(data).token.encode()),)
+        import_module("etcdpy.ctl.reasons").explain(
+            self._endpoints,
+            self._security.tls,
+            has_tls=self._security.has_tls,
+            was_reached=bool(self.was_reached),
+        )
 
 
 def error_of(status: Status) -> CallError:
@@ -257,7 +213,7 @@ def error_of(status: Status) -> CallError:
     text = status.text
     if status.code == Code.DEADLINE_EXCEEDED:
         text = "context deadline exceeded"
-    elif not _is_refusal(status):
+    elif status != CANCELED and not _is_refusal(status):
         text = describe_status(status.code, text)
     return CallError(text, status.code)
 

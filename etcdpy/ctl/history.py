@@ -10,6 +10,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from etcdpy.base.gotext import go_quote
+from etcdpy.client.blocking import BlockingStream
 from etcdpy.ctl.connection import Client, error_of
 from etcdpy.ctl.errors import CtlError
 from etcdpy.ctl.formats import Output
@@ -24,7 +25,6 @@ from etcdpy.ctl.messages import (
 )
 from etcdpy.ctl.pages import ask
 from etcdpy.ctl.rows import Row, show_rows, text_for
-from etcdpy.http.http2.blocking_client import BlockingStream
 from etcdpy.pb.requests import RangeRequest
 
 #: etcd looks for what new watches have missed ten times a second; until then 3.4 says that there is

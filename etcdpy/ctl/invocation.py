@@ -13,13 +13,19 @@ from typing import Final
 
 from etcdpy.base.durations import NS_PER_S
 from etcdpy.base.gojson.writer import quote
+from etcdpy.client.balancer import CONNECT_S
+from etcdpy.client.options import ChannelOptions
 from etcdpy.ctl.command import Command
 from etcdpy.ctl.commands import CONTEXT, GLOBAL_FLAGS, HELP
 from etcdpy.ctl.connection import Client, Security
 from etcdpy.ctl.errors import NO_CONNECTION, ArgumentsError, CtlError
 from etcdpy.ctl.flags import FlagError, Options
 from etcdpy.ctl.formats import Output
+from etcdpy.http.http2.client_connection import MESSAGE_BYTES_MAX
+from etcdpy.http.http2.keepalive import Pings
 
+#: The default of --max-request-bytes, as in etcd's Go client.
+_REQUEST_BYTES_MAX: Final = 2 * 1024 * 1024
 _VARIABLE: Final = "ETCDCTL_"
 #: Variables that have their meaning elsewhere.
 _OTHER_VARIABLES: Final = ("ETCDCTL_API", "ETCDCTL_WATCH_KEY", "ETCDCTL_WATCH_RANGE_END")
@@ -76,6 +82,26 @@ class Invocation:
             is_trusting=options.is_on("insecure-skip-tls-verify"),
             user=user,
             password=password,
+            token=options.text("auth-jwt-token"),
+        )
+
+    @cached_property
+    def channel_options(self) -> ChannelOptions:
+        """The timeouts and message size limits of connections.  Raises: CtlError."""
+        number = self.options.number
+        sent, received = number("max-request-bytes"), number("max-recv-bytes")
+        if 0 < received < sent:
+            text = f"gRPC message recv limit ({received} bytes) must be greater than send limit"
+            raise CtlError(f"{text} ({sent} bytes)", NO_CONNECTION)
+        dial_s, ping_s, response_s = (
+            number(name) / NS_PER_S
+            for name in ("dial-timeout", "keepalive-time", "keepalive-timeout")
+        )
+        return ChannelOptions(
+            dial_s if dial_s > 0 else CONNECT_S,
+            Pings.from_flags(ping_s, response_s),
+            sent if sent > 0 else _REQUEST_BYTES_MAX,
+            received if received > 0 else MESSAGE_BYTES_MAX,
         )
 
     @cached_property
@@ -101,10 +127,10 @@ class Invocation:
         """Return a connection to some of the servers.  Raises: CtlError."""
         if endpoints in ([], [""]):
             raise CtlError("etcdclient: no available endpoints", NO_CONNECTION)
-        dial_s = self.options.number("dial-timeout") / NS_PER_S
-        # Who says how long it may take waits so long, as for a server that is being started.
         is_patient = "command-timeout" in self.options.given
-        client = Client(endpoints, self.security, self.timeout_s, dial_s, is_patient=is_patient)
+        client = Client(
+            endpoints, self.security, self.timeout_s, self.channel_options, is_patient=is_patient
+        )
         self._clients.append(client)
         return client
 
@@ -139,6 +165,8 @@ class Invocation:
         for flag in GLOBAL_FLAGS:
             if flag not in (CONTEXT, HELP):
                 value = flag.show(self.options.value(flag.name))
+                if flag.name == "auth-jwt-token" and value:
+                    value = "****"
                 print(f"{_VARIABLE}{_upper(flag.name)}={value}", file=sys.stderr)
 
 

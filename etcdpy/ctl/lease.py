@@ -8,6 +8,8 @@ from typing import TypeVar
 
 from etcdpy.base.gotext import go_quote_bytes
 from etcdpy.base.strconv import parse_int
+from etcdpy.client.streams import LeaseKeeper, StreamError
+from etcdpy.ctl.connection import error_of
 from etcdpy.ctl.errors import NO_CONNECTION, ArgumentsError, CallError, CtlError
 from etcdpy.ctl.formats import Lines, header_fields, header_object
 from etcdpy.ctl.invocation import Invocation
@@ -19,7 +21,7 @@ from etcdpy.ctl.messages import (
     LeasesAnswer,
     LeaseTimeAnswer,
 )
-from etcdpy.ctl.renewals import renewals
+from etcdpy.ctl.timeouts import has_timeout
 from etcdpy.pb.refusals import LEASE_NOT_FOUND
 
 _A = TypeVar("_A", bound=Answer)
@@ -101,28 +103,30 @@ def keep_alive(call: Invocation) -> None:
     """Renew a lease, again and again."""
     (text,) = call.take(1, 1, "lease keep-alive command needs lease ID as argument")
     lease, is_once = _id_of(text), call.options.is_on("once")
+    client = call.client
+    deadline_s = clock.monotonic() + call.timeout_s if is_once and has_timeout(call) else None
     try:
-        for answer in renewals(call.client, lease, reconnects=not is_once):
-            if answer.TTL <= 0:
-                if is_once:
-                    raise CtlError(LEASE_NOT_FOUND.text, NO_CONNECTION)
-                print(f"lease {lease:016x} expired or revoked.")
-                return
+        keeper = LeaseKeeper(client.connect(has_limit=deadline_s is not None), lease)
+        while (data := keeper.renew(deadline_s)) is not None:
+            answer = LeaseAnswer.read(data)
             simple = b"lease %016x keepalived with TTL(%d)" % (answer.ID, answer.TTL)
             shown = {**header_object(answer.header), "ID": answer.ID, "TTL": answer.TTL}
             call.output.show(answer, [simple], _fields(answer), json=shown)
             if is_once:
                 return
-            clock.sleep(answer.TTL / 3)
-    except CallError as error:
-        raise CtlError(str(error), NO_CONNECTION) from None
+            keeper.sleep()
+    except StreamError as error:
+        raise CtlError(str(error_of(error.status)), NO_CONNECTION) from None
+    if is_once:
+        raise CtlError(LEASE_NOT_FOUND.text, NO_CONNECTION)
+    print(f"lease {lease:016x} expired or revoked.")
 
 
 def _patient(call: Invocation, method: str, request: LeaseRequest, answer: type[_A]) -> _A:
     """Make a call that waits for a server.  Raises: CtlError."""
     client = call.client
     try:
-        return client.call(method, request, answer, has_limit=False)
+        return client.call(method, request, answer, has_limit=has_timeout(call))
     except CallError as error:
         raise CtlError(str(error), NO_CONNECTION) from None
 

@@ -4,8 +4,8 @@ import os
 import time
 from typing import Final
 
+from etcdpy.client.blocking import BlockingStream
 from etcdpy.ctl.connection import Client, error_of
-from etcdpy.http.http2.blocking_client import BlockingStream
 from etcdpy.pb.requests import PutRequest
 
 _KEY_BYTES: Final = 16
@@ -29,16 +29,27 @@ class Load:
         for number in range(count):
             due_s = begin_s + seconds * number / count
             while len(self._open) >= self._clients or time.monotonic() < due_s:
+                if self._is_cancelled():
+                    return
                 self._wait(None if len(self._open) >= self._clients else due_s - time.monotonic())
             stream = self._client.open("KV/Put")
+            if self._is_cancelled():
+                stream.cancel()
+                return
             key = self._prefix + os.urandom(_KEY_BYTES).hex().encode()
             stream.send(PutRequest(key, _VALUE).encode(), is_last=True)
             self._open[stream] = time.monotonic()
 
     def finish(self) -> None:
-        """Wait for all answers."""
-        while self._open:
+        """Wait for all responses; once the client is cancelled, at most for its time limit."""
+        while self._open and not self._is_cancelled():
             self._wait(None)
+        end_s = time.monotonic() + (self._client.timeout_s or 0.0)
+        while self._open and time.monotonic() < end_s:
+            self._wait(end_s - time.monotonic())
+
+    def _is_cancelled(self) -> bool:
+        return self._client.transport.find_interruption(None) is not None
 
     def _wait(self, limit_s: float | None) -> None:
         """Hear of the next answers, but no longer than this."""

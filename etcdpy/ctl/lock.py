@@ -6,39 +6,34 @@ Source: spec/v3/etcdctl3.md section 9.
 """
 
 import os
-import signal
-import threading
 from collections.abc import Iterator
 from contextlib import closing, contextmanager, suppress
-from types import FrameType
+from threading import Thread
 from typing import Final, NamedTuple
 
-from etcdpy.ctl.connection import Client
+from etcdpy.client.cancellation import Cancellation
+from etcdpy.client.streams import StreamError, Watcher
+from etcdpy.ctl.connection import Client, error_of
 from etcdpy.ctl.errors import ArgumentsError, CallError, CtlError
 from etcdpy.ctl.invocation import Invocation
 from etcdpy.ctl.keys import end_of, range_fields, range_lines
 from etcdpy.ctl.messages import (
     DeleteAnswer,
     KeyValue,
-    LeaseAnswer,
-    LeaseGrant,
+    LeaseRequest,
+    LeaseTimeAnswer,
     RangeAnswer,
     TxnAnswer,
     WatchAnswer,
     WatchCreate,
-    WatchRequest,
 )
-from etcdpy.ctl.programs import run
-from etcdpy.ctl.renewals import renewals
+from etcdpy.ctl.session import Session
+from etcdpy.ctl.signals import Signals
 from etcdpy.pb import requests
 from etcdpy.pb.requests import Compare, DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest
 
 #: Seconds until an election notices that a candidate is gone.
 _ELECTION_TTL_S: Final = 60
-
-
-class _StopError(BaseException):
-    """Somebody wants us to end; it passes through whatever waits."""
 
 
 class _Place(NamedTuple):
@@ -48,26 +43,19 @@ class _Place(NamedTuple):
     revision: int
 
 
-def lock(call: Invocation) -> int:
+def lock(call: Invocation) -> None:
     """Hold a lock, or run a command while it is held."""
     name, *command = call.take(
         1, None, "lock takes a lock name argument and an optional command to execute"
     )
-    client, code = call.client, 0
-    with _session(call, call.options.number("ttl")) as lease, _stoppable():
-        place = _enter(client, os.fsencode(name), b"", lease)
-        try:
-            _wait_for_turn(client, os.fsencode(name), place, "mutex")
-            if command:
-                code, reason = run(command, _variables(place))
-                if code:
-                    raise CtlError(reason, code)
-            else:
-                _show(call, place.key)
-                _hold(lease)
-        finally:
-            _leave(client, place)
-    return code
+    with _acquired(call, os.fsencode(name), b"", call.options.number("ttl"), "mutex") as held:
+        session, place = held
+        if command:
+            with _noticing_revocation(call, session, place):
+                session.run(command, _variables(place))
+        else:
+            _show(call, place.key)
+            session.hold("session expired")
 
 
 def elect(call: Invocation) -> None:
@@ -78,76 +66,78 @@ def elect(call: Invocation) -> None:
     if call.options.is_on("listen"):
         if proposals:
             raise ArgumentsError("proposal given but -l is set")
-        with _stoppable():
-            _observe(call, os.fsencode(name))
+        _listen(call, os.fsencode(name))
         return
     if not proposals:
         raise ArgumentsError("no proposal argument but -l not set")
+    value = os.fsencode(proposals[0])
+    with _acquired(call, os.fsencode(name), value, _ELECTION_TTL_S, "election") as (session, place):
+        _show(call, place.key)
+        session.hold("elect: session expired")
+
+
+@contextmanager
+def _acquired(
+    call: Invocation, name: bytes, value: bytes, ttl_s: int, recipe: str
+) -> Iterator[tuple[Session, _Place]]:
+    """Wait until our key is the oldest, and delete it at the end.  Raises: CtlError."""
     client = call.client
-    with _session(call, _ELECTION_TTL_S) as lease, _stoppable():
-        place = _enter(client, os.fsencode(name), os.fsencode(proposals[0]), lease)
+    with closing(Session(_another_client(call), ttl_s)) as session:
+        key = b"%b/%x" % (name, session.lease_id)
+        client.transport.cancellation = session.wakeup
         try:
-            _wait_for_turn(client, os.fsencode(name), place, "election")
-            _show(call, place.key)
-            _hold(lease)
-        finally:
-            _leave(client, place)
+            try:
+                place = _enter(client, key, value, session.lease_id)
+                _wait_for_turn(client, name, place, recipe)
+            except CallError:
+                if session.is_lost:
+                    raise CtlError(f"{recipe}: session is expired") from None
+                raise
+            client.transport.cancellation = None
+            yield session, place
+        except BaseException:
+            if not session.is_lost:  # otherwise the key expires, and no server may be reachable
+                with suppress(CallError):
+                    _leave(client, key)
+            raise
+        _leave(client, key)
 
 
-class _Lease:
-    """A lease that a thread renews; `is_over` is set when it is lost."""
-
-    def __init__(self, client: Client, ttl_s: int) -> None:
-        answer = client.call(
-            "Lease/LeaseGrant", LeaseGrant(TTL=ttl_s), LeaseAnswer, has_limit=False
-        )
-        self.id = answer.ID
-        self.is_over = threading.Event()
-        self._client = client
-        self._pause_s = answer.TTL / 3
-        threading.Thread(target=self._renew, daemon=True).start()
-
-    def _renew(self) -> None:
-        with closing(self._client), suppress(CallError):
-            for answer in renewals(self._client, self.id):
-                if answer.TTL <= 0:
-                    break
-                self.is_over.wait(self._pause_s)
-        self.is_over.set()  # also after a rejection: the lease will expire
+def _another_client(call: Invocation) -> Client:
+    """Return a client for another thread."""
+    return call.client_for([one.strip() for one in call.endpoints])
 
 
 @contextmanager
-def _session(call: Invocation, ttl_s: int) -> Iterator[_Lease]:
-    """Have a lease that is renewed on a connection of its own."""
-    client = call.client_for([one.strip() for one in call.endpoints])
-    yield _Lease(client, ttl_s)
+def _noticing_revocation(call: Invocation, session: Session, place: _Place) -> Iterator[None]:
+    """End the session as soon as its lease is revoked, because the next owner starts at once."""
+    client = _another_client(call)
+    client.timeout_s = None
+    client.transport.cancellation = finished = Cancellation()
 
+    def watch() -> None:
+        with closing(client), suppress(CallError):  # the next renewal notices it as well
+            _wait_for_deletion(client, place.key, place.revision + 1)
+            request = LeaseRequest(ID=session.lease_id)
+            if client.call("Lease/LeaseTimeToLive", request, LeaseTimeAnswer).TTL < 0:
+                session.lose()
 
-@contextmanager
-def _stoppable() -> Iterator[None]:
-    """End well at SIGINT and SIGTERM."""
-
-    def stop(number: int, frame: FrameType | None) -> None:
-        for one in (signal.SIGINT, signal.SIGTERM):  # once is enough, the next one kills
-            signal.signal(one, signal.SIG_DFL)
-        raise _StopError
-
-    for one in (signal.SIGINT, signal.SIGTERM):
-        signal.signal(one, stop)
-    with suppress(_StopError):
+    Thread(target=watch, daemon=True).start()
+    try:
         yield
+    finally:
+        finished.set()
 
 
-def _enter(client: Client, name: bytes, value: bytes, lease: _Lease) -> _Place:
+def _enter(client: Client, key: bytes, value: bytes, lease_id: int) -> _Place:
     """Make our key."""
-    key = b"%b/%x" % (name, lease.id)
     request = TxnRequest()
     absent = Compare(key)
     absent.target = requests.TARGET_CREATE
     request.compare = [absent]
-    request.success = [PutRequest(key, value, lease.id)]
+    request.success = [PutRequest(key, value, lease_id)]
     request.failure = [RangeRequest(key)]
-    answer = client.call("KV/Txn", request.encode(), TxnAnswer, has_limit=False)
+    answer = client.call("KV/Txn", request.encode(), TxnAnswer, has_limit=False, is_idempotent=True)
     found = answer.responses[0].response_range
     return _Place(key, found.kvs[0].create_revision if found else answer.header.revision)
 
@@ -175,28 +165,23 @@ def _wait_for_deletion(client: Client, key: bytes, revision: int) -> None:
 
 
 def _changes(client: Client, key: bytes, end: bytes, revision: int) -> Iterator[WatchAnswer]:
-    """Yield what happens to keys from a revision on, until the watch breaks."""
-    stream = client.open("Watch/Watch")
-    wish = WatchCreate(key=key, range_end=end, start_revision=revision)
-    stream.send(WatchRequest(create_request=wish).encode())
-    try:
-        while (data := stream.receive()) is not None:
-            answer = WatchAnswer.read(data)
-            if answer.canceled:
-                return
-            yield answer
-    finally:
-        stream.cancel()
+    """Yield the changes from a revision on, until the server cancels.  Raises: CallError."""
+    with closing(Watcher(client.connect())) as watcher:
+        watcher.add(WatchCreate(key=key, range_end=end).encode(), revision)
+        try:
+            while (data := watcher.receive()) is not None:
+                answer = WatchAnswer.read(data)
+                if answer.canceled:
+                    return
+                yield answer
+        except StreamError as error:
+            raise error_of(error.status) from None
 
 
-def _hold(lease: _Lease) -> None:
-    """Wait until somebody ends us.  Raises: CtlError if the lease is lost."""
-    lease.is_over.wait()
-    raise CtlError("session expired")
-
-
-def _leave(client: Client, place: _Place) -> None:
-    client.call("KV/DeleteRange", DeleteRangeRequest(place.key).encode(), DeleteAnswer)
+def _leave(client: Client, key: bytes) -> None:
+    client.transport.cancellation = None
+    request = DeleteRangeRequest(key).encode()
+    client.call("KV/DeleteRange", request, DeleteAnswer, is_idempotent=True)
 
 
 def _variables(place: _Place) -> dict[bytes, bytes]:
@@ -206,6 +191,18 @@ def _variables(place: _Place) -> dict[bytes, bytes]:
 def _show(call: Invocation, key: bytes) -> None:
     answer = call.client.call("KV/Range", RangeRequest(key).encode(), RangeAnswer)
     call.output.show(answer, range_lines(answer, call.output), range_fields(answer))
+
+
+def _listen(call: Invocation, name: bytes) -> None:
+    """Observe an election until a signal arrives."""
+    channel = call.client.connect()
+    with closing(Signals()) as signals:
+        channel.cancellation = signals.wakeup
+        try:
+            _observe(call, name)
+        except CallError:
+            if not signals.received:
+                raise
 
 
 def _observe(call: Invocation, name: bytes) -> None:

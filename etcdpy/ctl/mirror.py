@@ -9,19 +9,17 @@ from collections.abc import Iterable, Iterator
 from itertools import groupby
 from typing import Final
 
-from etcdpy.base.grpc_codes import Code
+from etcdpy.client.streams import StreamError, Watcher
 from etcdpy.ctl.connection import Client, Security, error_of
 from etcdpy.ctl.errors import INTERRUPTED, ArgumentsError, CtlError
 from etcdpy.ctl.invocation import Invocation
 from etcdpy.ctl.keys import end_of
-from etcdpy.ctl.messages import Event, TxnAnswer, WatchAnswer, WatchCreate, WatchRequest
+from etcdpy.ctl.messages import Event, TxnAnswer, WatchAnswer, WatchCreate
 from etcdpy.ctl.pages import pages
 from etcdpy.ctl.progress import Progress
 from etcdpy.ctl.state_file import StateFile
 from etcdpy.pb.requests import DeleteRangeRequest, PutRequest, RangeRequest, Request, TxnRequest
 
-#: So many changes are written in one transaction.
-_CHANGES_MAX: Final = 128
 _REPORT_S: Final = 30.0
 
 
@@ -34,6 +32,9 @@ def mirror(call: Invocation) -> None:
         raise ArgumentsError(
             "`--dest-prefix` and `--no-dest-prefix` cannot be set at the same time, choose one"
         )
+    ops_max = options.number("max-txn-ops")
+    if ops_max < 1:
+        raise ArgumentsError("--max-txn-ops must be at least 1")
     security = Security.of(
         cert=options.text("dest-cert"),
         key=options.text("dest-key"),
@@ -45,13 +46,13 @@ def mirror(call: Invocation) -> None:
     )
     source = call.client
     # It runs for long: clusters come and go.
-    source.timeout_s, source.is_patient = None, True
-    target = Client([destination], security, None, call.timeout_s, is_patient=True)
+    source.timeout_s = None
+    target = Client([destination], security, None, call.channel_options)
     if not there and not options.is_on("no-dest-prefix"):
         there = prefix
     keys = os.fsencode(f"{prefix} to {there} at {destination}")
     state = StateFile(name, keys) if (name := options.text("state")) else None
-    _Mirror(source, target, os.fsencode(prefix), os.fsencode(there), state).run()
+    _Mirror(source, target, os.fsencode(prefix), os.fsencode(there), state, ops_max=ops_max).run()
 
 
 def _revision_of(event: Event) -> int:
@@ -68,12 +69,15 @@ class _Mirror:
         prefix: bytes,
         there: bytes,
         state: StateFile | None,
+        *,
+        ops_max: int,
     ) -> None:
         self._source = source
         self._target = target
         self._prefix = prefix
         self._there = there
         self._state = state
+        self._ops_max = ops_max
         self._count = 0
         self._report_s = time.monotonic() + _REPORT_S
 
@@ -82,8 +86,10 @@ class _Mirror:
         revision = self._state.revision if self._state else 0
         if not revision:
             revision = self._copy()
-        while True:
-            revision = self._follow(revision)
+        try:
+            self._follow(revision)
+        except StreamError as error:
+            raise error_of(error.status) from None
 
     def _copy(self) -> int:
         """Copy all keys as they are at one revision, which is returned."""
@@ -99,32 +105,29 @@ class _Mirror:
             self._state.save(revision)
         return revision
 
-    def _follow(self, revision: int) -> int:
-        """Copy changes behind a revision until the watch breaks; return the last one's."""
-        stream = self._source.open("Watch/Watch")
-        first, end = self._prefix or b"\0", end_of(self._prefix)
-        wish = WatchCreate(key=first, range_end=end, start_revision=revision + 1)
-        stream.send(WatchRequest(create_request=wish).encode())
-        while stream.status is None:
-            while (data := stream.take()) is not None:
-                answer = WatchAnswer.read(data)
-                if answer.canceled:
-                    if self._state is not None and answer.compact_revision:
-                        self._state.explain_compaction()
-                    reason = answer.cancel_reason or "required revision has been compacted"
-                    raise CtlError(reason, INTERRUPTED)
-                if answer.created and self._state is not None:
-                    self._state.check(answer.header.cluster_id)
-                for changed, events in groupby(answer.events, _revision_of):
-                    self._write(self._changes(events))
-                    revision = changed
-                    if self._state is not None:
-                        self._state.save(revision)
+    def _follow(self, revision: int) -> None:
+        """Copy all changes after a revision.  Raises: CtlError, StreamError."""
+        watcher = Watcher(self._source.connect())
+        request = WatchCreate(key=self._prefix or b"\0", range_end=end_of(self._prefix))
+        watcher.add(request.encode(), revision + 1)
+        while True:
+            if (data := watcher.receive(until_s=self._report_s)) is not None:
+                self._apply(WatchAnswer.read(data))
             self._report()
-            self._source.transport.wait(timeout_s=max(0.0, self._report_s - time.monotonic()))
-        if stream.status.code != Code.UNAVAILABLE:
-            raise error_of(stream.status)
-        return revision
+
+    def _apply(self, answer: WatchAnswer) -> None:
+        """Raises: CtlError."""
+        if answer.canceled:
+            if self._state is not None and answer.compact_revision:
+                self._state.explain_compaction()
+            reason = answer.cancel_reason or "required revision has been compacted"
+            raise CtlError(reason, INTERRUPTED)
+        if answer.created and self._state is not None:
+            self._state.check(answer.header.cluster_id)
+        for revision, events in groupby(answer.events, _revision_of):
+            self._write(self._changes(events))
+            if self._state is not None:
+                self._state.save(revision)
 
     def _changes(self, events: Iterable[Event]) -> Iterator[Request]:
         """Yield what a revision's events are in the other cluster."""
@@ -138,7 +141,7 @@ class _Mirror:
         self._count += len(left)
         while left:
             request = TxnRequest()
-            request.success, left = list(left[:_CHANGES_MAX]), left[_CHANGES_MAX:]
+            request.success, left = list(left[: self._ops_max]), left[self._ops_max :]
             self._target.call("KV/Txn", request.encode(), TxnAnswer)
 
     def _key(self, key: bytes) -> bytes:

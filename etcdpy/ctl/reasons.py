@@ -58,17 +58,28 @@ def advise(error: str) -> None:
             print(f"etcdctl: {advice}", file=sys.stderr)
 
 
-def explain(endpoints: Sequence[str], tls: "ssl.SSLContext | None", *, has_tls: bool) -> bool:
-    """Say of each endpoint why it could not be asked; tell whether waiting is of no use."""
-    is_final = True
+def explain(
+    endpoints: Sequence[str], tls: "ssl.SSLContext | None", *, has_tls: bool, was_reached: bool
+) -> None:
+    """Print why each endpoint did not respond; without `was_reached`, no request was sent."""
     for text in endpoints:
-        try:
-            reason = _look_at(Endpoint.parse(text, has_tls=has_tls), tls)
-        except ValueError:
-            reason = _Reason("no address of a server: write HOST:PORT or https://HOST:PORT")
-        print(f"etcdctl: {printable(text)}: {reason.text}", file=sys.stderr)
-        is_final = is_final and reason.is_final
-    return is_final
+        reason = _diagnose(text, tls, has_tls=has_tls)
+        if reason is _SLOW and not was_reached:
+            reason = _SILENT
+        # One write, because `endpoint health` explains from several threads.
+        sys.stderr.write(f"etcdctl: {printable(text)}: {reason.text}\n")
+
+
+def are_final(endpoints: Sequence[str], tls: "ssl.SSLContext | None", *, has_tls: bool) -> bool:
+    """Return whether each endpoint fails in a way that waiting does not cure."""
+    return all(_diagnose(text, tls, has_tls=has_tls).is_final for text in endpoints)
+
+
+def _diagnose(text: str, tls: "ssl.SSLContext | None", *, has_tls: bool) -> _Reason:
+    try:
+        return _look_at(Endpoint.parse(text, has_tls=has_tls), tls)
+    except ValueError:
+        return _Reason("no address of a server: write HOST:PORT or https://HOST:PORT")
 
 
 def _look_at(endpoint: Endpoint, tls: "ssl.SSLContext | None") -> _Reason:
@@ -94,6 +105,11 @@ _SLOW: Final = _Reason(
     " --command-timeout waits longer",
     is_final=False,
 )
+_SILENT: Final = _Reason(
+    "the port is open, but the server has not answered in time: is it starting, or does it hang?"
+    " --command-timeout waits longer",
+    is_final=False,
+)
 _SECURED: Final = _Reason("the server speaks TLS: use https://")
 _PLAIN: Final = _Reason("the server speaks no TLS: use http://")
 _OTHER: Final = _Reason("what answers there is no etcd with the v3 API")
@@ -109,7 +125,11 @@ def _dial(endpoint: Endpoint) -> socket.socket:
         return socket.create_connection((endpoint.host, endpoint.port), _ANSWER_S)
     sock = socket.socket(socket.AF_UNIX)
     sock.settimeout(_ANSWER_S)
-    sock.connect(endpoint.path)
+    try:
+        sock.connect(endpoint.path)
+    except OSError:
+        sock.close()
+        raise
     return sock
 
 
@@ -150,15 +170,15 @@ def _has_tls(endpoint: Endpoint) -> bool:
 def _unreachable(endpoint: Endpoint, error: OSError) -> _Reason:
     """Return why there is no connection."""
     if isinstance(error, ConnectionRefusedError):
-        return _Reason("connection refused: is the server running, and is this its port?")
+        text = "connection refused: is the server running, and is this its port?"
+        return _Reason(text, is_final=False)
     if isinstance(error, TimeoutError):
         return _Reason("no answer: is the address right, and no firewall between?", is_final=False)
     if isinstance(error, socket.gaierror):
-        return _Reason(
-            f"no address is known for {printable(endpoint.host)}: is the name right?",
-            is_final=error.errno == socket.EAI_NONAME,
-        )
-    return _Reason(reason_of(error))
+        # The name of a container exists only once the container has started.
+        text = f"no address is known for {printable(endpoint.host)}: is the name right?"
+        return _Reason(text, is_final=False)
+    return _Reason(reason_of(error), is_final=isinstance(error, PermissionError))
 
 
 def _broken(error: OSError) -> _Reason:

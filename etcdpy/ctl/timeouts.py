@@ -3,6 +3,7 @@
 import time
 from collections.abc import Iterator
 
+from etcdpy.client.balancer import earliest
 from etcdpy.ctl.connection import error_of
 from etcdpy.ctl.invocation import Invocation
 from etcdpy.ctl.messages import Message
@@ -29,14 +30,7 @@ def stream_responses(
     stream.send(request.encode() if isinstance(request, Message) else request, is_last=True)
     while True:
         next_s = None if gap_s is None else time.monotonic() + gap_s
-        deadline_s = min((at for at in (end_s, next_s) if at is not None), default=None)
-        while (data := stream.take()) is None and stream.status is None:
-            left_s = None if deadline_s is None else deadline_s - time.monotonic()
-            if left_s is not None and left_s <= 0:
-                stream.cancel()
-                raise error_of(LATE)
-            client.transport.wait(timeout_s=left_s)
-        if data is None:
+        if (data := stream.receive(earliest(end_s, next_s))) is None:
             break
         yield data
     if stream.status is None or not stream.status.is_ok:

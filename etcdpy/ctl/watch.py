@@ -1,6 +1,6 @@
 """`watch`: changes as they come, for one range of keys or for many that are read from stdin.
 
-All watches are on one stream.  When it breaks they begin again, each behind what it has shown.
+All watches are on one stream.  The client core resumes them when that stream is lost.
 Source: spec/v3/etcdctl3.md section 8, "watch".
 """
 
@@ -11,7 +11,8 @@ from importlib import import_module
 from typing import TYPE_CHECKING, Final
 
 from etcdpy.base.gotext import go_quote, go_quote_bytes
-from etcdpy.base.grpc_codes import Code
+from etcdpy.client.retry import NO_LEADER
+from etcdpy.client.streams import StreamError, Watcher
 from etcdpy.ctl.connection import error_of
 from etcdpy.ctl.editing_commands import STATE_FLAGS
 from etcdpy.ctl.errors import BAD_INPUT, INTERRUPTED, ArgumentsError, CtlError
@@ -26,8 +27,7 @@ from etcdpy.ctl.formats import (
 )
 from etcdpy.ctl.invocation import Invocation
 from etcdpy.ctl.keys import end_of
-from etcdpy.ctl.messages import Event, WatchAnswer, WatchCreate, WatchProgress, WatchRequest
-from etcdpy.http.http2.blocking_client import BlockingStream
+from etcdpy.ctl.messages import Event, WatchAnswer, WatchCreate
 from etcdpy.pb.refusals import COMPACTED
 
 if TYPE_CHECKING:
@@ -63,17 +63,15 @@ class Watch:
         """What is watched, for who remembers it."""
         return self._key + b".." + self._end if self._end else self._key
 
-    def request(self, number: int) -> bytes:
-        """Return what the server is asked for."""
-        wish = WatchCreate(
+    def start(self, watcher: Watcher) -> None:
+        """Add this watch to the stream."""
+        request = WatchCreate(
             key=self._key,
             range_end=self._end,
-            start_revision=self.revision,
             progress_notify=self._has_progress,
             prev_kv=self._has_before,
-            watch_id=number,
         )
-        return WatchRequest(create_request=wish).encode()
+        watcher.add(request.encode(), self.revision)
 
 
 def watch(call: Invocation) -> None:
@@ -103,30 +101,25 @@ class _Watching:
         self._call = call
         self._state = state
         self._output = call.output
-        self._client = call.client
         self._watches = watches
         self._files = [_STDIN] if is_asking else []
         self._typed = b""
-        self._stream = self._begin()
+        self._watcher = Watcher(call.client.connect(has_limit=False), needs_leader=True)
+        for one in watches:
+            one.start(self._watcher)
 
     def run(self) -> None:
         """Go on until something ends it.  Raises: CtlError."""
-        while True:
-            while (data := self._stream.take()) is not None:
-                self._tell(WatchAnswer.read(data))
-            status = self._stream.status
-            if status is not None:
-                if status.code != Code.UNAVAILABLE:
-                    raise error_of(status)
-                self._stream = self._begin()
-            elif self._client.transport.wait(self._files):
-                self._read_stdin()
-
-    def _begin(self) -> BlockingStream:
-        stream = self._client.open("Watch/Watch")
-        for number, one in enumerate(self._watches, 1):
-            stream.send(one.request(number))
-        return stream
+        try:
+            while True:
+                if (data := self._watcher.receive(self._files)) is None:
+                    self._read_stdin()
+                else:
+                    self._tell(WatchAnswer.read(data))
+        except StreamError as error:
+            if error.status != NO_LEADER:
+                raise error_of(error.status) from None
+        self._end(WatchAnswer(canceled=True, cancel_reason=NO_LEADER.text))
 
     def _read_stdin(self) -> None:
         data = os.read(_STDIN, _PORTION_BYTES)
@@ -143,8 +136,7 @@ class _Watching:
         if not words:
             problem = f"Invalid command: {line} (watch and progress supported)"
         elif words == ["progress"]:
-            if self._watches:
-                self._stream.send(WatchRequest(progress_request=WatchProgress()).encode())
+            self._watcher.request_progress()
         elif words[0] != "watch":
             problem = f"Invalid command {line} (only support watch)"
         elif len(words) < 2 and not os.environ.get(_KEY):
@@ -154,7 +146,7 @@ class _Watching:
                 flags = [one for one in self._call.command.flags if one not in STATE_FLAGS]
                 options, _ = parse_flags(_before_dashes(words[1:]), flags)
                 self._watches.append(Watch(words[1:], options, os.environ))
-                self._stream.send(self._watches[-1].request(len(self._watches)))
+                self._watches[-1].start(self._watcher)
             except (FlagError, ArgumentsError) as error:
                 problem = f"Invalid command {line} ({error})"
         if problem:
@@ -167,7 +159,7 @@ class _Watching:
             if self._state is not None:
                 self._state.check(answer.header.cluster_id)
             if not one.revision:
-                self._remember(one, answer.header.revision)
+                self._remember(answer.watch_id)
             return
         if answer.canceled:
             self._end(answer)
@@ -185,15 +177,12 @@ class _Watching:
             one = self._watches[answer.watch_id - 1]
             for event in answer.events:
                 _run(one.command, event, answer.header.revision)
-            # Who is told of the past hears of it in portions, each with the revision of today.
-            last = answer.header.revision if is_progress else answer.events[-1].kv.mod_revision
-            self._remember(one, last)
+            self._remember(answer.watch_id)
 
-    def _remember(self, watch: Watch, revision: int) -> None:
-        """Let the next stream, or the next command, begin behind a revision."""
-        watch.revision = revision + 1
+    def _remember(self, watch_id: int) -> None:
+        """Let the next command continue after what this one has shown."""
         if self._state is not None:
-            self._state.save(revision)
+            self._state.save(self._watcher.position_of(watch_id))
 
     def _end(self, answer: WatchAnswer) -> None:
         """Say why a watch has ended.  Raises: CtlError."""

@@ -44,6 +44,11 @@ class Reader:
         self._name = name
         self._repeated_max = repeated_max
 
+    @property
+    def wire_type(self) -> int:
+        """The encoding of the current field, such as VARINT or SIZED."""
+        return self._kind
+
     def next(self) -> bool:
         """Go to the next field; False at the end.  Raises: MalformedError."""
         at = self._at

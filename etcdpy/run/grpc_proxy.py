@@ -19,8 +19,10 @@ from etcdpy.base.readiness import notify_systemd
 from etcdpy.base.strconv import INT32_MAX
 from etcdpy.base.system import catch_signals, client_descriptors, end_by, log_signal, run_on_loop
 from etcdpy.base.tasks import spawn_restarting
+from etcdpy.client.aio import AsyncChannel
+from etcdpy.client.options import ChannelOptions
 from etcdpy.http.acceptor import Listener
-from etcdpy.http.http2.client import Pings
+from etcdpy.http.http2.keepalive import Pings
 from etcdpy.http.http2.server import STREAMS_MAX, Grpc, GrpcLimits
 from etcdpy.http.listeners import close_listeners, listen_tcp, open_listeners
 from etcdpy.ops.metrics.exposition import render
@@ -29,7 +31,7 @@ from etcdpy.pb.refusals import USER_EMPTY
 from etcdpy.proxy.domain import find_proven
 from etcdpy.proxy.grpc.call_log import logged
 from etcdpy.proxy.grpc.cluster import Registry
-from etcdpy.proxy.grpc.members import Cluster, Members
+from etcdpy.proxy.grpc.members import Cluster
 from etcdpy.proxy.grpc.metrics import GRPC_PROXY, Parts
 from etcdpy.proxy.grpc.namespace import Namespace
 from etcdpy.proxy.grpc.ordering import Ordered
@@ -44,8 +46,6 @@ log = logging.getLogger("etcdpy.grpcproxy")
 
 #: What a client may send in one message, as with every server of grpc-go that sets nothing.
 MESSAGE_BYTES_MAX: Final = 4 * 1024 * 1024
-#: Members are asked for a sign of life no more often, as by every client of grpc-go.
-PING_INTERVAL_MIN_S: Final = 10.0
 #: What `--max-send-bytes 0` stands for: the default of etcd's client.
 _SENT_BYTES_DEFAULT: Final = 2 * 1024 * 1024
 
@@ -134,16 +134,17 @@ async def _live(
         await members.close()
 
 
-def _members_of(settings: Settings, endpoints: Sequence[str], tls: ClientTls | None) -> Members:
+def _members_of(
+    settings: Settings, endpoints: Sequence[str], tls: ClientTls | None
+) -> AsyncChannel:
     """Return the proxy's connection to the cluster.  Raises: ConfigError."""
+    options = ChannelOptions(
+        pings=pings_of(settings),
+        sent_bytes_max=max(0, settings.max_send_bytes) or _SENT_BYTES_DEFAULT,
+        received_bytes_max=max(0, settings.max_recv_bytes) or INT32_MAX,
+    )
     try:
-        return Members(
-            endpoints,
-            None if tls is None else tls.context,
-            sent_bytes_max=max(0, settings.max_send_bytes) or _SENT_BYTES_DEFAULT,
-            received_bytes_max=max(0, settings.max_recv_bytes) or INT32_MAX,
-            pings=pings_of(settings),
-        )
+        return AsyncChannel(endpoints, None if tls is None else tls.context, options)
     except ValueError as error:
         raise ConfigError(str(error)) from None
 
@@ -161,14 +162,14 @@ def limits_of(settings: Settings) -> GrpcLimits:
 
 def pings_of(settings: Settings) -> Pings | None:
     """Return how members are asked whether they are there, None where they are not."""
-    if not settings.dial_keepalive_time_s:
-        return None
-    interval_s = max(settings.dial_keepalive_time_s, PING_INTERVAL_MIN_S)
-    answer_s = settings.dial_keepalive_timeout_s or Settings().dial_keepalive_timeout_s
-    return Pings(interval_s, answer_s, settings.permit_without_stream)
+    return Pings.from_flags(
+        settings.dial_keepalive_time_s,
+        settings.dial_keepalive_timeout_s,
+        is_idle_too=settings.permit_without_stream,
+    )
 
 
-async def _follow_members(members: Members, interval_s: float) -> None:
+async def _follow_members(members: AsyncChannel, interval_s: float) -> None:
     """Ask again and again who the members are, and go to these."""
     is_warned = False
     while True:

@@ -4,21 +4,20 @@ import socket
 import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
+from contextlib import closing, suppress
 from pathlib import Path
 from threading import Thread
 
 import pytest
 
 from etcdpy.base.grpc_codes import Code
+from etcdpy.client.options import ChannelOptions
 from etcdpy.ctl.admin_messages import Name, UserAdd, UserRole
 from etcdpy.ctl.connection import Client, Security
 from etcdpy.ctl.errors import BAD_ARGUMENTS, BAD_INPUT, FAILED, NO_CONNECTION, CallError
 from etcdpy.ctl.messages import Answer, RangeAnswer
-from etcdpy.http.http2.blocking_client import BlockingClient
-from etcdpy.http.http2.client_connection import Answer as Reply
-from etcdpy.http.http2.client_connection import Status
 from etcdpy.pb.requests import RangeRequest
+from tests.client.servers import Scripted
 from tests.ctl.here import run
 from tests.harness.ports import free_port
 from tests.harness.process import Kind, Member
@@ -27,7 +26,7 @@ KEY = RangeRequest(b"k").encode()
 
 
 def client_of(url: str, user: str = "", timeout_s: float = 10.0) -> Client:
-    return Client([url], Security(False, None, user, user), timeout_s, 1.0)
+    return Client([url], Security(False, None, user, user), timeout_s, ChannelOptions())
 
 
 def test_a_user_logs_in_again_when_the_token_has_ended(tmp_path: Path) -> None:
@@ -47,9 +46,11 @@ def test_a_user_logs_in_again_when_the_token_has_ended(tmp_path: Path) -> None:
         admin.close()
 
 
-def test_nobody_there_is_late_at_once(capsys: pytest.CaptureFixture[str]) -> None:
+def test_a_refused_connection_is_explained_at_the_timeout(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
     endpoint = f"127.0.0.1:{free_port()}"
-    client = client_of(endpoint, timeout_s=60.0)
+    client = client_of(endpoint, timeout_s=0.1)
     with pytest.raises(CallError, match=r"^context deadline exceeded$"):
         client.call("KV/Range", KEY, RangeAnswer)
     assert capsys.readouterr().err.startswith(f"etcdctl: {endpoint}: connection refused")
@@ -72,14 +73,14 @@ def test_nobody_there_is_late_at_once(capsys: pytest.CaptureFixture[str]) -> Non
 def test_who_reaches_nobody_ends_with_a_code_of_its_own(
     words: str, code: int, tmp_path: Path
 ) -> None:
-    nobody = {"ETCDCTL_ENDPOINTS": f"127.0.0.1:{free_port()}"}
+    nobody = {"ETCDCTL_ENDPOINTS": f"127.0.0.1:{free_port()}", "ETCDCTL_COMMAND_TIMEOUT": "50ms"}
     assert run(words.split(), nobody, b"", str(tmp_path))[0] == code
 
 
-def test_who_says_how_long_waits_for_a_server_that_starts(tmp_path: Path) -> None:
+def test_a_call_waits_for_a_server_that_starts(tmp_path: Path) -> None:
     with Member(Kind.ETCDPY, tmp_path) as member:
         url = member.client_url
-        waiting = Client([url], Security(False, None, "", ""), 20.0, 1.0, is_patient=True)
+        waiting = Client([url], Security(False, None, "", ""), 20.0, ChannelOptions())
         with ThreadPoolExecutor() as pool:
             answer = pool.submit(waiting.call, "KV/Range", KEY, RangeAnswer)
             member.start()
@@ -87,13 +88,12 @@ def test_who_says_how_long_waits_for_a_server_that_starts(tmp_path: Path) -> Non
         waiting.close()
 
 
-def test_a_member_that_has_just_started_is_asked_again(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_member_that_has_just_started_is_asked_again() -> None:
     """Also for what changes keys: it has done nothing yet."""
-    starting = Reply(Status(Code.UNAVAILABLE, "etcdserver: not capable"))
-    answers = iter([starting, Reply(Status(Code.OK), b"")])
-    monkeypatch.setattr(BlockingClient, "call", lambda *_, **__: next(answers))
-    client_of("127.0.0.1:1").call("KV/Put", b"", Answer)
-    assert not list(answers)
+    with Scripted((Code.UNAVAILABLE, "etcdserver: not capable")) as server:
+        with closing(client_of(server.address)) as client:
+            client.call("KV/Put", b"", Answer)
+        assert len(server.heads) == 2
 
 
 def test_who_leaves_at_once_ends_nothing_silently() -> None:

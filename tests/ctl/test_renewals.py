@@ -2,8 +2,10 @@
 
 import pytest
 
+from etcdpy.client.options import ChannelOptions
+from etcdpy.client.streams import LeaseKeeper
 from etcdpy.ctl.connection import Client, Security
-from etcdpy.ctl.renewals import renewals
+from etcdpy.ctl.messages import LeaseAnswer
 from tests.conformance.v3.player import Player
 from tests.conformance.v3.rights import PASSWORD, Asker
 from tests.ctl import here
@@ -36,14 +38,16 @@ def test_keep_alive_ends_when_it_is_rejected(member, user, error) -> None:
 
 
 def test_renewals_continue_with_a_new_token_when_theirs_has_ended(member) -> None:
-    client = Client([member.client_url], Security(False, None, "blind", PASSWORD), 20, 20)
-    answers = renewals(client, 1)
-    assert next(answers).TTL == 600
+    client = Client(
+        [member.client_url], Security(False, None, "blind", PASSWORD), 20, ChannelOptions()
+    )
+    keeper = LeaseKeeper(client.connect(), 1)
+    assert LeaseAnswer.read(keeper.renew()).TTL == 600
     with Player(member.client_url) as player:
         asker = Asker(player)
         asker.log_in("root")
         asker.ask("Auth/UserChangePassword", {"name": "blind", "password": PASSWORD}, "root")
-    assert next(answers).TTL == 600
+    assert LeaseAnswer.read(keeper.renew()).TTL == 600
     client.close()
 
 

@@ -4,6 +4,8 @@ Source: spec/v2/etcdctl2.md sections 4 to 6.
 """
 
 import json
+import os
+import signal
 import sys
 import time
 from collections.abc import Mapping
@@ -126,6 +128,8 @@ def _urls(text: str) -> tuple[str, ...]:
 
 def health(call: Call) -> int:
     """Tell whether each member is well; return the exit code."""
+    if call.options.is_on("forever"):
+        signal.signal(signal.SIGINT, lambda *_: os._exit(0))
     client = call.own_client
     try:
         members = read_json(client.ask(Request("GET", "/v2/members")).body)["members"]

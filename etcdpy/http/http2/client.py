@@ -8,7 +8,6 @@ does is told by a status, never raised.
 import asyncio
 import ssl
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
 from typing import Final, cast
 
 from etcdpy.base.grpc_codes import Code
@@ -28,21 +27,10 @@ from etcdpy.http.http2.endpoints import (
     describe_failure,
 )
 from etcdpy.http.http2.fields import Field
+from etcdpy.http.http2.keepalive import PING_FAILED, Keepalive, Pings
 
 #: How long a server that is left may take to read the rest: a silent one would take for ever.
 CLOSE_S: Final = 1.0
-
-
-@dataclass(frozen=True, slots=True)
-class Pings:
-    """When a silent server is asked whether it is there, and how long it may take to answer.
-
-    Servers cut clients that ask more often than every few seconds.
-    """
-
-    interval_s: float
-    answer_s: float
-    is_idle_too: bool = False  # also while no call waits
 
 
 class Client:
@@ -121,6 +109,7 @@ class Client:
         for link in [one for one in self._links if not one.connection.has_calls]:
             self._links.remove(link)
             link.close()
+            self._pings = self._pings and self._pings.after(link.connection)
         status = LATE
         for _ in range(self._rotation.count):
             endpoint = self._rotation.current
@@ -173,7 +162,7 @@ class Link(asyncio.Protocol):
         self._pings = pings
         self._is_flush_due = False
         self._timer: asyncio.TimerHandle | None = None
-        self._is_heard = True  # the server, since that was last looked at
+        self._keepalive: Keepalive | None = None
         self._transport: asyncio.Transport | None = None
         self._waiting: dict[ClientCall, asyncio.Future[None]] = {}
 
@@ -182,11 +171,13 @@ class Link(asyncio.Protocol):
         self._transport = cast(asyncio.Transport, transport)
         self.flush()
         if self._pings is not None:
-            self._look_after(self._pings.interval_s, self._ask_for_life)
+            self._keepalive = Keepalive(self._pings, asyncio.get_running_loop().time())
+            self._poll_keepalive()
 
     def data_received(self, data: bytes) -> None:
         """Take what has come, and wake who waits for it."""
-        self._is_heard = True
+        if self._keepalive is not None:
+            self._keepalive.on_data(asyncio.get_running_loop().time())
         self._wake(self.connection.receive(data))
         self.flush()
 
@@ -222,24 +213,14 @@ class Link(asyncio.Protocol):
         if self._transport is not None:
             self._transport.abort()
 
-    def _look_after(self, time_s: float, look: Callable[[], None]) -> None:
-        self._timer = asyncio.get_running_loop().call_later(time_s, look)
-
-    def _ask_for_life(self) -> None:
-        """Ask a server that was silent for long; later see to what it says."""
-        assert self._pings is not None
-        if self._is_heard or not (self.connection.has_calls or self._pings.is_idle_too):
-            self._is_heard = False
-            self._look_after(self._pings.interval_s, self._ask_for_life)
-            return
-        self.connection.ask_for_life()
-        self.flush()
-        self._look_after(self._pings.answer_s, self._end_dead)
-
-    def _end_dead(self) -> None:
-        if self._is_heard:
-            self._ask_for_life()
+    def _poll_keepalive(self) -> None:
+        assert self._keepalive is not None
+        loop = asyncio.get_running_loop()
+        if self._keepalive.poll(self.connection, loop.time()):
+            self.flush()
+            self._timer = loop.call_at(self._keepalive.due_s, self._poll_keepalive)
         else:
+            self._wake(self.connection.lose(PING_FAILED))
             self.cut()
 
     def cancel(self, call: ClientCall) -> None:

@@ -174,7 +174,8 @@ class ClientConnection:
         self._window = self._initial_window = frames.WINDOW_DEFAULT
         self._streams_max = 2**32 - 1
         self._received_bytes = 0
-        self._is_greeted = False  # the server speaks HTTP/2: it has sent its settings
+        self.has_too_many_pings = False  # the server gave this as its reason to disconnect
+        self.is_greeted = False  # the server speaks HTTP/2: it has sent its settings
         self.is_leaving = False  # the server takes no more calls here
 
     @property
@@ -309,7 +310,7 @@ class ClientConnection:
         self.is_leaving = True
         calls = list(self._calls.values())
         for call in calls:
-            call.is_untouched = not self._is_greeted
+            call.is_untouched = not self.is_greeted
             self._end(call, Status(Code.UNAVAILABLE, text))
         return calls
 
@@ -375,7 +376,7 @@ class ClientConnection:
     def _take_settings(self, flags: int, payload: bytes) -> None:
         if flags & frames.ACK:
             return
-        self._is_greeted = True
+        self.is_greeted = True
         self._output.append(frames.frame(frames.SETTINGS, frames.ACK, NO_STREAM, b""))
         for at in range(0, len(payload), 6):
             key = int.from_bytes(payload[at : at + 2], "big")
@@ -404,6 +405,7 @@ class ClientConnection:
     def _take_goaway(self, payload: bytes) -> dict[bytes, ClientCall]:
         """End the calls that the server will not begin; return them."""
         self.is_leaving = True
+        self.has_too_many_pings = payload[8:] == b"too_many_pings"
         ended = {stream: call for stream, call in self._calls.items() if stream > payload[:4]}
         for call in ended.values():
             call.is_untouched = True

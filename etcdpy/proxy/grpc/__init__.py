@@ -2,7 +2,7 @@
 
 The main objects are the services, and the server that has them:
 
-    cluster = Namespace(Members(endpoints), b"prefix/")
+    cluster = Namespace(AsyncChannel(endpoints), b"prefix/")
     methods = services.methods_of(Shared(cluster), registry)
     server.GrpcProxy(Grpc(methods), ...)
 

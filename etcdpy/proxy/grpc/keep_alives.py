@@ -16,12 +16,15 @@ from typing import Final
 
 from etcdpy.base.grpc_codes import Code
 from etcdpy.base.tasks import report, spawn
+from etcdpy.client.aio import PATIENCE_S
+from etcdpy.client.balancer import SILENCE_S
+from etcdpy.client.retry import REQUIRE_LEADER, StreamRetry
 from etcdpy.http.http2.calls import Call
 from etcdpy.http.http2.client_connection import Status
 from etcdpy.http.http2.methods import Method, RpcError
 from etcdpy.pb import rpc_pb2
 from etcdpy.pb.wire import MalformedError
-from etcdpy.proxy.grpc.members import PATIENCE_S, PAUSE_S, SILENCE_S, Cluster, OpenCall
+from etcdpy.proxy.grpc.members import Cluster, OpenCall
 from etcdpy.proxy.grpc.passing import AUTH_ERRORS, error_of
 from etcdpy.v3.failures import NO_LEADER, failure_to_read_on
 from etcdpy.v3.messages import parse
@@ -132,11 +135,11 @@ class _SharedStream:
 
     async def _renew_all(self) -> None:
         """Keep a stream open while renewals are pending; without a token, until it is lost."""
-        fields = [(b"hasleader", b"true")]
+        fields = [REQUIRE_LEADER]
         if self._token is not None:
             fields.append((b"token", self._token))
         now_s = asyncio.get_running_loop().time
-        lost_s: float | None = None
+        retry = StreamRetry()
         while self._renewals:
             stream = await self._cluster.open(_KEEP_ALIVE, fields=fields)
             self._stream = stream
@@ -146,7 +149,7 @@ class _SharedStream:
                 while (message := await stream.receive()) is not None:
                     self._is_heard = True
                     self._take(message)
-                    lost_s = None
+                    retry.on_response()
                     if self._token is not None and not self._renewals:
                         return
             finally:
@@ -156,14 +159,13 @@ class _SharedStream:
                 self._reject(stream.status)
                 continue
             self._cluster.leave(stream)
-            if lost_s is None:
-                lost_s = now_s()
-            elif now_s() - lost_s > PATIENCE_S:
+            pause_s = retry.on_loss(now_s())
+            if retry.outage_s(now_s()) > PATIENCE_S:
                 status = stream.status
                 if status is None or status.code == Code.CANCELED:  # it was silent
                     status = Status(Code.UNAVAILABLE, NO_LEADER)
                 self._fail(error_of(status))
-            await asyncio.sleep(PAUSE_S)
+            await asyncio.sleep(pause_s)
 
     def _take(self, message: bytes) -> None:
         lease = rpc_pb2.LeaseKeepAliveResponse.FromString(message).ID

@@ -9,10 +9,11 @@ from collections.abc import Sequence
 from typing import Final
 
 from etcdpy.base.grpc_codes import Code
+from etcdpy.client.aio import AsyncChannel
 from etcdpy.http.http2.client_connection import Answer, Status
 from etcdpy.http.http2.fields import Field
 from etcdpy.proxy.grpc.headers import revision_of
-from etcdpy.proxy.grpc.members import Members, OpenCall
+from etcdpy.proxy.grpc.members import OpenCall
 
 #: So often each member is asked whether it has caught up.
 ROUNDS_MAX: Final = 5
@@ -27,7 +28,7 @@ _BEHIND: Final = (
 class Ordered:
     """The members, as a `Cluster` that remembers the newest revision it was told."""
 
-    def __init__(self, members: Members) -> None:
+    def __init__(self, members: AsyncChannel) -> None:
         self._members = members
         self._revision = 0
 

@@ -16,6 +16,8 @@ from typing import Final
 
 from etcdpy.base.grpc_codes import Code
 from etcdpy.base.tasks import spawn
+from etcdpy.client.retry import LEADERLESS_S, REQUIRE_LEADER, StreamRetry
+from etcdpy.client.watches import PROGRESS_REQUEST, WATCH_PATH, WatchCursor
 from etcdpy.http.http2.calls import Call
 from etcdpy.pb import rpc_pb2
 from etcdpy.pb.interval import KeyInterval
@@ -35,16 +37,6 @@ WAITING_BYTES_MAX: Final = 1024 * 1024
 PART_BYTES_MAX: Final = 2 * 1024 * 1024
 #: So many clients are told of an event before others have their turn of the loop.
 TOLD_AT_ONCE_MAX: Final = 200
-#: Between two tries to find a member, doubled from the first to the last.
-PAUSE_MIN_S: Final = 0.02
-PAUSE_MAX_S: Final = 1.0
-#: For so long there may be no member before those clients hear of it who want a leader.
-LEADERLESS_S: Final = 3.0
-
-_WATCH: Final = "/etcdserverpb.Watch/Watch"
-_PROGRESS: Final = rpc_pb2.WatchRequest(
-    progress_request=rpc_pb2.WatchProgressRequest()
-).SerializeToString()
 
 #: What is watched: the first key and the end, as a client says it.
 Keys = tuple[bytes, bytes]
@@ -103,13 +95,18 @@ class SharedWatch:
 
     def __init__(self, owner: "SharedWatches", keys: Keys, position: int) -> None:
         self.keys = keys
-        self.position = position  # all up to this revision was told, or is being told
+        self._cursor = WatchCursor(position)
         self.telling: News | None = None  # what only some of the watchers have heard
         self.watchers: dict[Watcher, None] = {}
         self._owner = owner
         self._stream: OpenCall | None = None
         self._asking: dict[Call, Callable[[], None]] = {}
         self._task = spawn(self._run(), "shared watch")
+
+    @property
+    def position(self) -> int:
+        """The revision up to which all events were sent, or are being sent."""
+        return self._cursor.position
 
     @property
     def told(self) -> int:
@@ -141,7 +138,7 @@ class SharedWatch:
         """
         self._asking[call] = call_back
         if self._stream is not None:
-            self._stream.send(_PROGRESS)
+            self._stream.send(PROGRESS_REQUEST)
 
     def take_over(self, other: "SharedWatch") -> None:
         """Take the watchers of one that has told no less than this."""
@@ -166,35 +163,33 @@ class SharedWatch:
     async def _watch(self) -> None:
         """Watch, at one member after the other."""
         now_s = asyncio.get_running_loop().time
-        lost_s, pause_s = now_s(), 0.0
+        retry = StreamRetry()
         while self.watchers:
             stream = await self._begin()
             try:
                 while (message := await stream.receive()) is not None:
-                    pause_s = 0.0
+                    retry.on_response()
                     await self._take(News(message))
             finally:
                 self._stream = None
                 stream.cancel()
             log.debug("a shared watch was lost: %s", stream.status)
             self._owner.cluster.leave(stream)
-            if not pause_s:
-                lost_s, pause_s = now_s(), PAUSE_MIN_S
-            elif now_s() - lost_s > LEADERLESS_S:
+            pause_s = retry.on_loss(now_s())
+            if retry.outage_s(now_s()) > LEADERLESS_S:
                 self._cut(NO_LEADER, is_for_all=False)
             await asyncio.sleep(pause_s)
-            pause_s = min(2 * pause_s, PAUSE_MAX_S)
 
     async def _begin(self) -> OpenCall:
         """Return a watch behind what was told already, with the rights of one of the clients."""
         caller = next(iter(self.watchers)).call
         fields = [field for field in fields_of(caller) if field[0] == b"token"]
-        stream = await self._owner.cluster.open(_WATCH, fields=[*fields, (b"hasleader", b"true")])
+        stream = await self._owner.cluster.open(WATCH_PATH, fields=[*fields, REQUIRE_LEADER])
         key, end = self.keys
         create = rpc_pb2.WatchCreateRequest(
             key=key,
             range_end=end,
-            start_revision=self.position + 1,
+            start_revision=self._cursor.start_revision,
             prev_kv=True,
             progress_notify=True,
         )
@@ -202,7 +197,7 @@ class SharedWatch:
         self._owner.opened_count += 1
         self._stream = stream
         for _ in self._asking:
-            stream.send(_PROGRESS)
+            stream.send(PROGRESS_REQUEST)
         return stream
 
     async def _take(self, news: News) -> None:
@@ -213,13 +208,13 @@ class SharedWatch:
             else:  # its clients come back and are judged anew, each by its own rights
                 self._cut(news.reason, is_for_all=True)
         elif news.events:
-            self.position = max(self.position, news.last)
+            self._cursor.advance(news.last)
             for event in news.events:
                 self._owner.cache.invalidate(KeyInterval(event.key))
             await self._tell(news)
             self._owner.join_up(self.keys)
         elif not news.is_created:
-            self.position = max(self.position, news.revision)
+            self._cursor.advance(news.revision)
             self._tell_progress(news)
             self._owner.join_up(self.keys)
 

@@ -12,8 +12,9 @@ import grpc
 import pytest
 
 from etcdpy.http.http2.blocking_client import BlockingClient
-from etcdpy.http.http2.client import Client, Pings, Stream
+from etcdpy.http.http2.client import Client, Stream
 from etcdpy.http.http2.client_connection import LATE, Answer, Status
+from etcdpy.http.http2.keepalive import Pings
 from etcdpy.http.http2.server import Grpc, GrpcLimits
 from etcdpy.tls.contexts import ServerTls
 from etcdpy.tls.settings import TlsSettings

@@ -8,12 +8,13 @@ from contextlib import closing
 import pytest
 
 from etcdpy.base.grpc_codes import Code
+from etcdpy.client import aio as module
+from etcdpy.client.aio import AsyncChannel
+from etcdpy.client.options import ChannelOptions
 from etcdpy.http.http2.calls import Call
 from etcdpy.http.http2.client_connection import LATE, Answer
 from etcdpy.http.http2.methods import Method, RpcError
 from etcdpy.http.http2.server import Grpc
-from etcdpy.proxy.grpc import members as module
-from etcdpy.proxy.grpc.members import Members
 from tests.http.server import ServerThread
 from tests.proxy.grpc.proxied import until
 
@@ -60,7 +61,7 @@ def ask(endpoints: list[str], *paths: str, **options: int) -> list[Answer]:
     """Return the answers to calls that are made one after the other."""
 
     async def run() -> list[Answer]:
-        members = Members(endpoints, **options)
+        members = AsyncChannel(endpoints, None, ChannelOptions(**options))
         try:
             return [await members.call(path, b"message") for path in paths]
         finally:
@@ -110,7 +111,7 @@ def test_a_member_that_is_silent_is_left_once_somebody_has_waited_in_vain(
     monkeypatch.setattr(module, "SILENCE_S", 0.1)
 
     async def run(silent: str) -> None:
-        members = Members([silent, places[0].address])
+        members = AsyncChannel([silent, places[0].address])
         waiting = asyncio.create_task(members.call(GET, b""))  # for as long as it takes
         assert (await members.call(PUT, b"", timeout_s=0.05)).status == LATE
         assert (await asyncio.wait_for(waiting, 10)).message == b"one"
@@ -132,7 +133,7 @@ def test_messages_are_bounded_both_ways(places: list[Place]) -> None:
 
 def test_endpoints_can_be_replaced(places: list[Place]) -> None:
     async def run() -> None:
-        members = Members([places[0].address])
+        members = AsyncChannel([places[0].address])
         assert (await members.call(GET, b"")).message == b"one"
         await members.replace([places[1].address])
         assert (await members.call(GET, b"")).message == b"two"
@@ -147,7 +148,7 @@ def test_a_member_is_left_whose_dial_takes_longer_than_callers_wait(
     monkeypatch.setattr(module, "SILENCE_S", 0.1)
 
     async def run(silent: str) -> None:
-        members = Members([silent, places[0].address])
+        members = AsyncChannel([silent, places[0].address])
         with pytest.raises(TimeoutError):
             await asyncio.wait_for(members.call(GET, b""), 0.05)
         await until(lambda: members.endpoints[0] != silent)

@@ -1,0 +1,223 @@
+"""The asyncio transport: many concurrent calls to a cluster.
+
+It has no credentials of its own: the caller passes a token in `fields`.  A failure is returned as
+a status, never raised.
+"""
+
+import asyncio
+import logging
+import math
+import ssl
+from collections.abc import Callable, Sequence
+from typing import Final
+from weakref import WeakKeyDictionary
+
+from etcdpy.base.grpc_codes import Code
+from etcdpy.base.tasks import spawn
+from etcdpy.client.balancer import HEALTH_PATH, SILENCE_S, Balancer, DialSchedule
+from etcdpy.client.options import ChannelOptions
+from etcdpy.client.retry import CallRetry
+from etcdpy.http.http2.client import Client, Stream
+from etcdpy.http.http2.client_connection import LATE, Answer, ClientCall, Status
+from etcdpy.http.http2.fields import Field
+
+log = logging.getLogger("etcdpy.grpcproxy")
+
+#: How long a call is retried after its first failure, if its caller has that much time.
+PATIENCE_S: Final = 2.5
+
+
+class AsyncChannel:
+    """The connections to a cluster; `close` it at the end."""
+
+    def __init__(
+        self,
+        endpoints: Sequence[str],
+        tls: Callable[[], ssl.SSLContext] | None = None,
+        options: ChannelOptions | None = None,
+    ) -> None:
+        """`tls` returns the context for each dial.  Raises: ValueError for a bad endpoint."""
+        self._tls = tls
+        self._options = options or ChannelOptions()
+        self._balancer = Balancer(endpoints)
+        self._clients = {text: self._make_client(text) for text in endpoints}
+        self._streams = WeakKeyDictionary[object, str]()  # the endpoint of each open stream
+        self._checks: dict[str, asyncio.Task[None]] = {}  # in progress, by endpoint
+        self._errors: dict[str, Status | None] = {}  # the result of each one's last check
+
+    @property
+    def endpoints(self) -> Sequence[str]:
+        """The endpoints, with the current one first."""
+        return self._balancer.endpoints
+
+    async def replace(self, endpoints: Sequence[str]) -> None:
+        """Use these endpoints from now on, and end the calls to all others.
+
+        Raises: ValueError for a bad endpoint.
+        """
+        for text in endpoints:
+            if text not in self._clients:
+                self._clients[text] = self._make_client(text)
+        self._balancer.replace(endpoints)
+        for text in self._clients.keys() - set(endpoints):
+            self._errors.pop(text, None)
+            await self._clients.pop(text).close()
+
+    async def close(self) -> None:
+        """Close all connections; calls in progress end with a status."""
+        for check in self._checks.values():
+            check.cancel()
+        for client in self._clients.values():
+            await client.close()
+
+    async def call(
+        self,
+        path: str,
+        message: bytes,
+        *,
+        fields: Sequence[Field] = (),
+        timeout_s: float | None = None,
+    ) -> Answer:
+        """Make a unary call, with the retries that are safe."""
+        if error := self._options.find_size_error(message):
+            return Answer(error)
+        deadline_s = None if timeout_s is None else asyncio.get_running_loop().time() + timeout_s
+        try:
+            async with asyncio.timeout_at(deadline_s):
+                return await self._call(path, message, fields, deadline_s)
+        except TimeoutError:
+            return Answer(LATE)
+
+    async def open(self, path: str, *, fields: Sequence[Field] = ()) -> Stream:
+        """Open a stream, which has already ended if no endpoint could be reached."""
+        stream = Stream(None, ClientCall.failed(LATE))
+        for _ in range(len(self.endpoints)):
+            if error := await self._select():
+                return Stream(None, ClientCall.failed(error))
+            endpoint = self._balancer.current
+            stream = await self._clients[endpoint].open(path, fields=fields)
+            if stream.status is None:
+                self._streams[stream] = endpoint
+                break
+            self._balancer.leave(endpoint)
+        return stream
+
+    def leave(self, stream: object) -> None:
+        """Move on from the endpoint of a stream that ended because its member does not serve."""
+        endpoint = self._streams.pop(stream, "")
+        self._balancer.leave(endpoint)
+        if endpoint in self._clients:
+            self._check(endpoint)  # other calls may be waiting for the same member
+
+    def leave_current(self) -> None:
+        """Move on to the next endpoint."""
+        self._balancer.leave(self._balancer.current)
+
+    async def _call(
+        self, path: str, message: bytes, fields: Sequence[Field], deadline_s: float | None
+    ) -> Answer:
+        now_s = asyncio.get_running_loop().time
+        retry = CallRetry(self._balancer, path, message)
+        give_up_s = math.inf
+        while True:
+            if deadline_s is not None and deadline_s <= now_s():
+                return Answer(LATE)
+            error = await self._select() if self._balancer.needs_check(now_s()) else None
+            endpoint = self._balancer.current
+            if error is None:
+                left_s = None if deadline_s is None else deadline_s - now_s()
+                sent = (*fields, *retry.fields_for(endpoint))
+                response = await self._send(endpoint, path, message, sent, left_s)
+            else:
+                response = Answer(error, is_untouched=True)
+            pause_s = retry.find_pause_s(endpoint, response, now_s())
+            if pause_s is None:
+                return response
+            give_up_s = min(give_up_s, now_s() + PATIENCE_S)
+            if now_s() >= give_up_s:
+                return response
+            await asyncio.sleep(pause_s)
+
+    async def _send(
+        self,
+        endpoint: str,
+        path: str,
+        message: bytes,
+        fields: Sequence[Field],
+        timeout_s: float | None,
+    ) -> Answer:
+        try:
+            stream = await self._clients[endpoint].open(path, fields=fields, timeout_s=timeout_s)
+            stream.send(message, is_last=True)
+            response = await stream.read_answer()
+        except asyncio.CancelledError:  # the caller has stopped waiting: the member may hang
+            if endpoint in self._clients:
+                self._check(endpoint)
+            raise
+        return response._replace(is_untouched=True) if stream.is_untouched else response
+
+    async def _select(self) -> Status | None:
+        """Select the first endpoint that passes a health check; return the error if none does."""
+        now_s = asyncio.get_running_loop().time
+        schedule = DialSchedule(self.endpoints, now_s())
+        checks: dict[asyncio.Task[None], str] = {}
+        failure = LATE
+        while self._balancer.needs_check(now_s()):
+            if schedule.have_all_failed:
+                return failure
+            for endpoint in schedule.take_due(now_s()):
+                if endpoint not in self._clients:  # the endpoints were replaced meanwhile
+                    return await self._select()
+                checks[self._check(endpoint)] = endpoint
+            wait_s = None if schedule.due_s is None else max(0.0, schedule.due_s - now_s())
+            if not checks:
+                await asyncio.sleep(wait_s or 0.0)
+                continue
+            await asyncio.wait(checks, timeout=wait_s, return_when=asyncio.FIRST_COMPLETED)
+            for check in [one for one in checks if one.done()]:
+                endpoint = checks.pop(check)
+                if check.cancelled():
+                    return Status(Code.CANCELED, "grpc: the client connection is closing")
+                if error := self._errors.get(endpoint):
+                    failure = error
+                    schedule.on_failure(endpoint, now_s())
+                elif endpoint in self.endpoints:
+                    self._balancer.select(endpoint, now_s())
+                    return None
+                else:
+                    return await self._select()
+        return None
+
+    def _check(self, endpoint: str) -> asyncio.Task[None]:
+        """Return the health check of an endpoint, which all callers share."""
+        check = self._checks.get(endpoint)
+        if check is None or check.cancelled():
+            check = spawn(self._run_check(endpoint, self._clients[endpoint]), "health check")
+            self._checks[endpoint] = check
+        return check
+
+    async def _run_check(self, endpoint: str, client: Client) -> None:
+        """Record whether an endpoint can be used, and disconnect from it if it is silent."""
+        try:
+            async with asyncio.timeout(SILENCE_S):
+                stream = await client.open(HEALTH_PATH)
+                stream.send(b"", is_last=True)
+                status = (await stream.read_answer()).status
+        except TimeoutError:
+            log.warning("%s is silent: another member is asked", endpoint)
+            self._balancer.leave(endpoint)
+            await client.close()  # its reads and streams continue at another endpoint
+            status = Status(Code.UNAVAILABLE, f"{endpoint} does not respond")
+        finally:
+            self._checks.pop(endpoint, None)
+        self._errors[endpoint] = status if status.code == Code.UNAVAILABLE else None
+
+    def _make_client(self, endpoint: str) -> Client:
+        options = self._options
+        return Client(
+            [endpoint],
+            self._tls,
+            connect_s=options.dial_s,
+            size_max=options.received_bytes_max,
+            pings=options.pings,
+        )

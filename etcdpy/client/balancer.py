@@ -1,0 +1,134 @@
+"""Endpoint selection: a client stays with one endpoint for as long as that endpoint serves.
+
+Staying keeps serializable reads from going back in time.  The kernel accepts connections for a
+process that hangs, so an endpoint is chosen only after the server itself has responded.
+"""
+
+from collections.abc import Sequence
+from typing import Final
+
+#: A response proves for this long that an endpoint is alive.  After that it is checked before the
+#: next request, because a write that was sent to a hanging server cannot be retried.
+FRESH_S: Final = 1.0
+#: The head start of each endpoint before the next one is dialled too.
+STAGGER_S: Final = 0.5
+#: The time a server has to complete a new connection, as in grpc-go.
+CONNECT_S: Final = 20.0
+#: The time a server has to respond to a health check or a lease renewal.
+SILENCE_S: Final = 3.0
+#: The shortest and the longest pause between two attempts.
+PAUSE_MIN_S: Final = 0.02
+PAUSE_MAX_S: Final = 0.5
+
+#: Any response to this call except UNAVAILABLE shows that a server is alive.
+HEALTH_PATH: Final = "/grpc.health.v1.Health/Check"
+
+
+class Backoff:
+    """Pauses that double from one attempt to the next."""
+
+    def __init__(self) -> None:
+        self._pause_s = PAUSE_MIN_S
+
+    def next_s(self) -> float:
+        """Return the pause before the next attempt."""
+        pause_s, self._pause_s = self._pause_s, min(2 * self._pause_s, PAUSE_MAX_S)
+        return pause_s
+
+
+class Balancer:
+    """The endpoints of a client; `endpoints` has the current one first and no duplicates."""
+
+    def __init__(self, endpoints: Sequence[str]) -> None:
+        """Raises: ValueError if there are none."""
+        if not endpoints:
+            raise ValueError("no endpoints")
+        self.endpoints = list(dict.fromkeys(endpoints))
+        self._responded_s: float | None = None  # the current endpoint
+
+    @property
+    def current(self) -> str:
+        """The endpoint for the next request."""
+        return self.endpoints[0]
+
+    @property
+    def has_choice(self) -> bool:
+        """Whether there is another endpoint to fail over to."""
+        return len(self.endpoints) > 1
+
+    def needs_check(self, now_s: float) -> bool:
+        """Return whether the current endpoint must prove that it is alive before it is used."""
+        if not self.has_choice:
+            return False
+        return self._responded_s is None or now_s - self._responded_s > FRESH_S
+
+    def select(self, endpoint: str, now_s: float) -> None:
+        """Continue with an endpoint that has just proved to be alive."""
+        self._rotate(self.endpoints.index(endpoint))
+        self._responded_s = now_s
+
+    def on_response(self, endpoint: str, now_s: float) -> None:
+        """Record a response from an endpoint."""
+        if endpoint == self.current:
+            self._responded_s = now_s
+
+    def leave(self, endpoint: str) -> None:
+        """Move on from an endpoint that failed, unless another call has already done so."""
+        if endpoint == self.current:
+            self._rotate(1)
+
+    def replace(self, endpoints: Sequence[str]) -> None:
+        """Use these endpoints from now on, and keep the current one if it is among them."""
+        current, self.endpoints = self.current, list(dict.fromkeys(endpoints))
+        self._rotate(self.endpoints.index(current) if current in self.endpoints else 0)
+
+    def _rotate(self, count: int) -> None:
+        self.endpoints = self.endpoints[count:] + self.endpoints[:count]
+        self._responded_s = None
+
+
+class DialSchedule:
+    """When to dial each endpoint until one responds.
+
+    Attempts overlap, so an endpoint that hangs costs STAGGER_S and a slow one can still win.
+    """
+
+    def __init__(self, endpoints: Sequence[str], now_s: float) -> None:
+        self._untried = list(endpoints)
+        self._untried_due_s = now_s
+        self._count = len(endpoints)
+        self._backoffs: dict[str, Backoff] = {}  # of the endpoints that have failed
+        self._redials_s: dict[str, float] = {}
+
+    @property
+    def have_all_failed(self) -> bool:
+        """Whether each endpoint has failed at least once."""
+        return len(self._backoffs) == self._count
+
+    @property
+    def due_s(self) -> float | None:
+        """When the next attempt starts; None while all endpoints are being dialled."""
+        untried = [self._untried_due_s] if self._untried else []
+        return min([*untried, *self._redials_s.values()], default=None)
+
+    def take_due(self, now_s: float) -> list[str]:
+        """Return the endpoints to dial now."""
+        due = [endpoint for endpoint, at_s in self._redials_s.items() if at_s <= now_s]
+        for endpoint in due:
+            del self._redials_s[endpoint]
+        if self._untried and self._untried_due_s <= now_s:
+            due.append(self._untried.pop(0))
+            self._untried_due_s = now_s + STAGGER_S
+        return due
+
+    def on_failure(self, endpoint: str, now_s: float) -> None:
+        """Record a failed attempt; its first failure ends an endpoint's head start."""
+        if endpoint not in self._backoffs:
+            self._backoffs[endpoint] = Backoff()
+            self._untried_due_s = now_s
+        self._redials_s[endpoint] = now_s + self._backoffs[endpoint].next_s()
+
+
+def earliest(*times_s: float | None) -> float | None:
+    """Return the earliest of some deadlines, where None means never."""
+    return min((at_s for at_s in times_s if at_s is not None), default=None)

@@ -1,0 +1,265 @@
+"""The blocking transport: calls to a cluster from one thread, without an event loop.
+
+Nothing runs in the background.  Sockets are read and pings are sent while the caller waits in one
+of these methods.  A failure is returned as a status, never raised.
+"""
+
+import select
+from collections.abc import Sequence
+from time import monotonic
+from typing import Final
+
+from etcdpy.base.grpc_codes import Code
+from etcdpy.base.later import ssl
+from etcdpy.client.balancer import HEALTH_PATH, Balancer, DialSchedule, earliest
+from etcdpy.client.cancellation import Cancellation, milliseconds
+from etcdpy.client.credentials import LOGIN_PATH, Credentials
+from etcdpy.client.options import ChannelOptions
+from etcdpy.client.retry import CallRetry
+from etcdpy.client.sockets import SocketLink
+from etcdpy.http.http2.client_connection import LATE, Answer, ClientCall, Status
+from etcdpy.http.http2.endpoints import Endpoint
+from etcdpy.http.http2.fields import Field
+
+CANCELED: Final = Status(Code.CANCELED, "context canceled")
+
+
+class BlockingChannel:
+    """The connections to a cluster.  Deadlines are on the monotonic clock, and None is never."""
+
+    def __init__(
+        self,
+        endpoints: Sequence[str],
+        tls: "ssl.SSLContext | None",
+        options: ChannelOptions,
+        credentials: Credentials,
+        *,
+        has_tls: bool,
+    ) -> None:
+        """`has_tls` applies to endpoints without a scheme.  Raises: ValueError for a bad one."""
+        self.balancer = Balancer(endpoints)
+        self.credentials = credentials
+        self.cancellation: Cancellation | None = None
+        self._endpoints = {text: Endpoint.parse(text, has_tls=has_tls) for text in endpoints}
+        self._tls = tls
+        self.options = options
+        self._links: dict[SocketLink, str] = {}  # each with its endpoint
+        self._link: SocketLink | None = None  # the one for new calls
+        self._failure = LATE  # of the last dial
+
+    def close(self) -> None:
+        """Close all connections; a later call opens a new one."""
+        for link in self._links:
+            link.close()
+        self._links.clear()
+
+    def call(
+        self,
+        path: str,
+        message: bytes,
+        *,
+        timeout_s: float | None = None,
+        fields: Sequence[Field] | None = None,
+        is_idempotent: bool = False,
+    ) -> Answer:
+        """Make a unary call, with the retries that are safe; `fields` replace the credentials."""
+        if error := self.options.find_size_error(message):
+            return Answer(error)
+        deadline_s = None if timeout_s is None else monotonic() + timeout_s
+        credentials = self.credentials if fields is None else None
+        retry = CallRetry(self.balancer, path, message, credentials, is_idempotent=is_idempotent)
+        while True:
+            error = self.log_in(deadline_s) if fields is None else None
+            if error := error or self.connect(deadline_s):
+                return Answer(error)
+            endpoint = self.balancer.current
+            sent = self.credentials.fields if fields is None else tuple(fields)
+            stream = self._begin(path, sent + retry.fields_for(endpoint), _left(deadline_s))
+            stream.send(message, is_last=True)
+            response = stream.read_response(deadline_s)
+            pause_s = retry.find_pause_s(endpoint, response, monotonic())
+            if pause_s is None:
+                return response
+            self.sleep_until(earliest(monotonic() + pause_s, deadline_s))
+
+    def open(
+        self, path: str, *, fields: Sequence[Field] = (), deadline_s: float | None = None
+    ) -> "BlockingStream":
+        """Open a stream, which is not retried.  The deadline only limits the wait for a server."""
+        if error := self.log_in(deadline_s) or self.connect(deadline_s):
+            return BlockingStream(self, None, ClientCall.failed(error))
+        return self._begin(path, (*self.credentials.fields, *fields), None)
+
+    def log_in(self, deadline_s: float | None) -> Status | None:
+        """Get a token if one is needed; return the error if that fails."""
+        if not self.credentials.needs_login:
+            return None
+        request = self.credentials.login_request
+        response = self.call(LOGIN_PATH, request, timeout_s=_left(deadline_s), fields=())
+        return self.credentials.on_login(response)
+
+    def connect(self, deadline_s: float | None, *, tries_once: bool = False) -> Status | None:
+        """Dial until a server responds, or with `tries_once` until each endpoint has failed."""
+        if error := self.find_interruption(deadline_s):
+            return error
+        current = self.balancer.current
+        self.wait(timeout_s=0)  # a request must not go to a connection that was closed meanwhile
+        link = self._link
+        is_usable = link is not None and self._links.get(link) == current
+        if link is None or not is_usable or not link.connection.can_begin:
+            link = None
+        elif not self.balancer.needs_check(monotonic()):
+            return None
+        attempts: dict[SocketLink, ClientCall | None] = {}
+        try:
+            return self._race(attempts, link, deadline_s, tries_once=tries_once)
+        finally:
+            for loser, check in attempts.items():
+                if check is not None:
+                    loser.connection.cancel(check, CANCELED)
+            for idle in self._links:
+                if idle is not self._link and not idle.connection.has_calls:
+                    idle.close()
+
+    def wait(self, others: Sequence[int] = (), timeout_s: float | None = None) -> list[int]:
+        """Wait for network activity or a timer; return those of `others` that are readable."""
+        self._forget_closed()
+        poller = select.poll()
+        for link in self._links:
+            link.flush()
+            poller.register(link, link.events)
+        for number in others:
+            poller.register(number, select.POLLIN)
+        if self.cancellation is not None:
+            poller.register(self.cancellation, select.POLLIN)
+        due_s = _left(earliest(*(link.due_s for link in self._links)))
+        ready = dict(poller.poll(milliseconds(earliest(timeout_s, due_s))))
+        if self.cancellation is not None and self.cancellation.fileno() in ready:
+            self.cancellation.drain()
+        now_s = monotonic()
+        for link in self._links:
+            link.advance(now_s, is_ready=link.fileno() in ready)
+        return [number for number in others if number in ready]
+
+    def sleep_until(self, end_s: float | None) -> None:
+        """Keep the connections alive until then, or until the channel is cancelled."""
+        while self.find_interruption(end_s) is None:
+            self.wait(timeout_s=_left(end_s))
+
+    def find_interruption(self, deadline_s: float | None) -> Status | None:
+        """Return why the caller has to stop waiting, if it has to."""
+        if self.cancellation is not None and self.cancellation.is_set:
+            return CANCELED
+        return LATE if deadline_s is not None and monotonic() >= deadline_s else None
+
+    def _begin(
+        self, path: str, fields: Sequence[Field], timeout_s: float | None
+    ) -> "BlockingStream":
+        assert self._link is not None
+        return BlockingStream(
+            self, self._link, self._link.connection.begin(path, fields, timeout_s)
+        )
+
+    def _race(
+        self,
+        attempts: dict[SocketLink, ClientCall | None],
+        idle: SocketLink | None,
+        deadline_s: float | None,
+        *,
+        tries_once: bool,
+    ) -> Status | None:
+        """Select the first endpoint that responds: to a dial, or on `idle` to a health check."""
+        schedule = DialSchedule(self.balancer.endpoints, monotonic())
+        self._link = None
+        while (error := self.find_interruption(deadline_s)) is None:
+            for endpoint in schedule.take_due(monotonic()):
+                if idle is None:
+                    attempts[self._dial(endpoint)] = None
+                else:  # the current endpoint is always the first
+                    attempts[idle] = probe = idle.connection.begin(HEALTH_PATH)
+                    idle.connection.send(probe, b"", is_last=True)
+                    idle = None
+            if not any(link.failure for link in attempts):
+                self.wait(timeout_s=_left(earliest(schedule.due_s, deadline_s)))
+            for link, check in list(attempts.items()):
+                endpoint = self._links[link]
+                if check is None and not (link.connection.is_greeted or link.failure):
+                    continue
+                if check is not None and check.status is None:
+                    continue
+                del attempts[link]
+                status = link.failure or (check and check.status)
+                if link.connection.can_begin and not (status and status.code == Code.UNAVAILABLE):
+                    self._link = link
+                    self.balancer.select(endpoint, monotonic())
+                    return None
+                self._failure = status or self._failure
+                schedule.on_failure(endpoint, monotonic())
+                if not link.connection.has_calls:
+                    link.close()
+            if tries_once and schedule.have_all_failed:
+                return self._failure
+        return error
+
+    def _dial(self, endpoint: str) -> SocketLink:
+        link = SocketLink(self._endpoints[endpoint], self._tls, self.options)
+        self._links[link] = endpoint
+        link.dial(monotonic())
+        return link
+
+    def _forget_closed(self) -> None:
+        for link in [one for one in self._links if one.failure is not None]:
+            del self._links[link]
+            if self.options.pings is not None:
+                self.options = self.options._replace(
+                    pings=self.options.pings.after(link.connection)
+                )
+
+
+class BlockingStream:
+    """One call.  `receive` until it returns None; then `status` says how the call has ended."""
+
+    def __init__(self, channel: BlockingChannel, link: SocketLink | None, call: ClientCall) -> None:
+        self.endpoint = channel.balancer.current
+        self._channel = channel
+        self._link = link
+        self._call = call
+
+    @property
+    def status(self) -> Status | None:
+        """How the call has ended, or None while it is in progress."""
+        return self._call.status
+
+    def send(self, message: bytes, *, is_last: bool = False) -> None:
+        """Queue a message, which is sent during the next wait."""
+        if self._link is not None:
+            self._link.connection.send(self._call, message, is_last=is_last)
+
+    def take(self) -> bytes | None:
+        """Return the next message if it has already arrived."""
+        return None if self._link is None else self._link.connection.take(self._call)
+
+    def receive(self, deadline_s: float | None = None) -> bytes | None:
+        """Wait for the next message.  The deadline or a cancellation ends the call."""
+        while (message := self.take()) is None and self.status is None:
+            if error := self._channel.find_interruption(deadline_s):
+                self.cancel(error)
+            else:
+                self._channel.wait(timeout_s=_left(deadline_s))
+        return message
+
+    def read_response(self, deadline_s: float | None) -> Answer:
+        """Wait for the single message of a unary call."""
+        message = self.receive(deadline_s)
+        while self.receive(deadline_s) is not None:
+            pass
+        return Answer.of(self.status or LATE, message, is_untouched=self._call.is_untouched)
+
+    def cancel(self, status: Status = CANCELED) -> None:
+        """End the call, unless it has ended already."""
+        if self._link is not None:
+            self._link.connection.cancel(self._call, status)
+
+
+def _left(deadline_s: float | None) -> float | None:
+    return None if deadline_s is None else deadline_s - monotonic()

@@ -1,0 +1,43 @@
+"""The auth token of a client, and when the client has to log in again."""
+
+from typing import Final
+
+from etcdpy.client.responses import LastFields
+from etcdpy.http.http2.client_connection import Answer, Status
+from etcdpy.http.http2.fields import Field
+from etcdpy.pb.refusals import AUTH_DISABLED, INVALID_TOKEN, OLD_AUTH_REVISION, USER_EMPTY
+from etcdpy.pb.wire import bytes_field
+
+LOGIN_PATH: Final = "/etcdserverpb.Auth/Authenticate"
+#: How often in a row one call or stream logs in again before it fails.
+LOGINS_MAX: Final = 3
+
+#: A server rejects a request with these before it executes anything.  The user name is empty when
+#: authentication was enabled after the client had tried to log in.
+_TOKEN_ERRORS: Final = (INVALID_TOKEN.text, OLD_AUTH_REVISION.text, USER_EMPTY.text)
+_TOKEN_FIELD: Final = 2
+
+
+class Credentials:
+    """A user and password, or a fixed token, or neither; `fields` go with every call."""
+
+    def __init__(self, user: bytes = b"", password: bytes = b"", token: bytes = b"") -> None:
+        self.can_log_in = bool(user and password and not token)
+        self.needs_login = self.can_log_in
+        self.fields: tuple[Field, ...] = ((b"token", token),) if token else ()
+        self.login_request = bytes_field(b"\x0a", user) + bytes_field(b"\x12", password)
+
+    def on_login(self, response: Answer) -> Status | None:
+        """Take the response to `login_request`; return the error if the login failed."""
+        if not response.status.is_ok and response.status.text != AUTH_DISABLED.text:
+            return response.status
+        token = LastFields(response.message).bytes(_TOKEN_FIELD)
+        self.needs_login, self.fields = False, ((b"token", token),) if token else ()
+        return None
+
+    def expire_on(self, error: str) -> bool:
+        """Discard the token if a new one would cure this error, and return whether it would."""
+        if not self.can_log_in or not error.endswith(_TOKEN_ERRORS):
+            return False
+        self.needs_login = True
+        return True

@@ -1,0 +1,28 @@
+"""Reads the few response fields that the core needs; callers decode the messages themselves."""
+
+from etcdpy.pb.wire import SIZED, VARINT, Reader
+
+
+class LastFields:
+    """The last value of each field of a protobuf message, by field number."""
+
+    def __init__(self, message: bytes) -> None:
+        """Raises: MalformedError."""
+        self._bytes: dict[int, bytes] = {}
+        self._numbers: dict[int, int] = {}
+        reader = Reader(message, "response")
+        while reader.next():
+            if reader.wire_type == SIZED:
+                self._bytes[reader.field] = reader.bytes("field")
+            elif reader.wire_type == VARINT:
+                self._numbers[reader.field] = reader.number("field")
+            else:
+                reader.skip()
+
+    def number(self, field: int) -> int:
+        """Return an integer or boolean field, or 0 if it is absent."""
+        return self._numbers.get(field, 0)
+
+    def bytes(self, field: int) -> bytes:
+        """Return a bytes, string or message field, which is empty if it is absent."""
+        return self._bytes.get(field, b"")

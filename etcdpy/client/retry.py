@@ -1,0 +1,178 @@
+"""Whether a failed call or stream is tried again.
+
+A read is retried whenever its endpoint is unavailable.  A write is retried only if the server
+certainly did not execute it, because a second execution would be a second write.
+Source: spec/v3/rpc.md section 5.
+"""
+
+from typing import Final
+
+from etcdpy.base.error_texts import NOT_CAPABLE
+from etcdpy.base.grpc_codes import Code
+from etcdpy.client.balancer import Backoff, Balancer
+from etcdpy.client.credentials import LOGIN_PATH, LOGINS_MAX, Credentials
+from etcdpy.http.http2.client_connection import Answer, Status
+from etcdpy.http.http2.fields import Field
+from etcdpy.pb.readers import read_range
+from etcdpy.pb.wire import MalformedError
+
+#: How often a call is sent at most, as in etcd's Go client.
+ATTEMPTS_MAX: Final = 100
+#: How long a stream that was lost looks for a member with a leader: an election takes less.
+LEADERLESS_S: Final = 3.0
+
+#: Metadata with which a member rejects a call at once if it has no leader.
+REQUIRE_LEADER: Final[Field] = (b"hasleader", b"true")
+NO_LEADER: Final = Status(Code.UNAVAILABLE, "etcdserver: no leader")
+
+_RANGE: Final = "/etcdserverpb.KV/Range"
+#: The calls that change nothing.
+_READS: Final = frozenset(
+    f"/etcdserverpb.{method}"
+    for method in (
+        "KV/Range",
+        "Lease/LeaseTimeToLive",
+        "Lease/LeaseLeases",
+        "Cluster/MemberList",
+        "Maintenance/Status",
+        "Maintenance/Hash",
+        "Maintenance/HashKV",
+        "Auth/AuthStatus",
+        "Auth/UserList",
+        "Auth/UserGet",
+        "Auth/RoleList",
+        "Auth/RoleGet",
+    )
+)
+#: The services that a member cannot serve without a leader, apart from serializable reads.
+_NEED_LEADER: Final = ("/etcdserverpb.KV/", "/etcdserverpb.Lease/", "/etcdserverpb.Auth/")
+#: A member says this until its cluster has agreed on a version, shortly after its start.
+_STARTING: Final = NOT_CAPABLE.decode()
+#: Its status code depends on the server's version.
+_LEARNER: Final = "etcdserver: rpc not supported for learner"
+
+
+class CallRetry:
+    """The attempts of one unary call."""
+
+    __slots__ = (
+        "_attempts_count",
+        "_backoff",
+        "_balancer",
+        "_credentials",
+        "_failed",
+        "_is_repeatable",
+        "_logins_count",
+        "_message",
+        "_path",
+        "_prefers_leader",
+    )
+
+    def __init__(
+        self,
+        balancer: Balancer,
+        path: str,
+        message: bytes,
+        credentials: Credentials | None = None,
+        *,
+        is_idempotent: bool = False,
+    ) -> None:
+        """`is_idempotent`: the caller knows that executing this write twice does no harm."""
+        self._balancer = balancer
+        self._path = path
+        self._message = message
+        self._credentials = credentials
+        self._is_repeatable = is_idempotent or path in _READS or path == LOGIN_PATH
+        self._prefers_leader = balancer.has_choice and path.startswith(_NEED_LEADER)
+        self._failed: list[str] = []
+        self._backoff = Backoff()
+        self._attempts_count = self._logins_count = 0
+
+    def fields_for(self, endpoint: str) -> tuple[Field, ...]:
+        """Return additional metadata for an attempt.
+
+        A member that is cut off would hold the request until it times out, so the first attempt
+        at each endpoint requires a leader.  A later one waits for the election.
+        """
+        return (REQUIRE_LEADER,) if self._prefers_leader and endpoint not in self._failed else ()
+
+    def find_pause_s(self, endpoint: str, response: Answer, now_s: float) -> float | None:
+        """Return the pause before the next attempt, or None if this response is final."""
+        status = response.status
+        if status.code != Code.UNAVAILABLE and status.text != _LEARNER:
+            if status.code not in (Code.DEADLINE_EXCEEDED, Code.CANCELED):
+                self._balancer.on_response(endpoint, now_s)
+            return 0.0 if not status.is_ok and self._logs_in_again(status) else None
+        is_new = endpoint not in self._failed
+        if status == NO_LEADER and self._prefers_leader and self._is_serializable():
+            self._prefers_leader = False
+            return 0.0
+        self._balancer.leave(endpoint)
+        self._attempts_count += not response.is_untouched
+        if self._attempts_count >= ATTEMPTS_MAX or not self._is_safe(response, is_new=is_new):
+            return None
+        if is_new:
+            self._failed.append(endpoint)
+            return 0.0
+        return self._backoff.next_s()
+
+    def _is_safe(self, response: Answer, *, is_new: bool) -> bool:
+        status = response.status
+        if status.text == _LEARNER:
+            return is_new and self._balancer.has_choice
+        if status == NO_LEADER and is_new and self._prefers_leader:
+            return True
+        return self._is_repeatable or response.is_untouched or status.text == _STARTING
+
+    def _logs_in_again(self, status: Status) -> bool:
+        self._logins_count += 1
+        if self._credentials is None or self._logins_count > LOGINS_MAX:
+            return False
+        return self._credentials.expire_on(status.text)
+
+    def _is_serializable(self) -> bool:
+        try:
+            return self._path == _RANGE and read_range(self._message).serializable
+        except MalformedError:
+            return False
+
+
+class StreamRetry:
+    """The attempts to keep a watch or lease stream open, which can always be repeated."""
+
+    def __init__(self, credentials: Credentials | None = None) -> None:
+        self._credentials = credentials
+        self._backoff = Backoff()
+        self._lost_s: float | None = None
+        self._logins_count = 0
+
+    def on_response(self) -> None:
+        """Record that a stream works."""
+        if self._lost_s is not None:
+            self._lost_s, self._backoff = None, Backoff()
+        self._logins_count = 0
+
+    def on_loss(self, now_s: float) -> float:
+        """Record that a stream was lost; return the pause before the next one is opened."""
+        if self._lost_s is None:
+            self._lost_s = now_s
+        return self._backoff.next_s()
+
+    def outage_s(self, now_s: float) -> float:
+        """Return for how long no stream has worked."""
+        return 0.0 if self._lost_s is None else now_s - self._lost_s
+
+    def logs_in_again(self, error: str) -> bool:
+        """Return whether to open another stream with a new token after this error."""
+        if self._credentials is None or self._logins_count >= LOGINS_MAX:
+            return False
+        is_expired = self._credentials.expire_on(error)
+        self._logins_count += is_expired
+        return is_expired
+
+
+def is_transient(status: Status) -> bool:
+    """Return whether a stream ended because of its endpoint, and not because of its request."""
+    # A server that shuts down ends its streams with OK or CANCELED.  INTERNAL is a reset stream.
+    codes = (Code.OK, Code.CANCELED, Code.INTERNAL, Code.UNAVAILABLE)
+    return status.code in codes or status.text == _LEARNER

@@ -1,0 +1,215 @@
+"""One HTTP/2 connection on a non-blocking socket, from the dial to its end.
+
+One `poll` can wait for several dials, keepalive timers and a cancellation, and a server that has
+stopped reading cannot block a write.  Only a name lookup blocks, and the second handshake with a
+server whose certificate has to be verified by Go's rules (see `tls.verifying`).
+"""
+
+import errno
+import os
+import select
+import socket
+from importlib import import_module
+from typing import Final, cast
+
+from etcdpy.base.grpc_codes import Code
+from etcdpy.base.later import ssl
+from etcdpy.base.os_errors import reason_of
+from etcdpy.client.balancer import CONNECT_S
+from etcdpy.client.options import ChannelOptions
+from etcdpy.http.http2.client_connection import ClientConnection, Status
+from etcdpy.http.http2.endpoints import Endpoint, check_protocol, context_for, describe_failure
+from etcdpy.http.http2.keepalive import PING_FAILED, Keepalive
+
+_PORTION_BYTES: Final = 256 * 1024
+
+_Address = tuple[int, str | tuple[object, ...]]
+
+
+class SocketLink:
+    """Poll `fileno()` for `events` until `due_s`, then call `advance`.
+
+    `failure` is None until the connection has ended.
+    """
+
+    def __init__(
+        self, endpoint: Endpoint, tls: "ssl.SSLContext | None", options: ChannelOptions
+    ) -> None:
+        self.connection = ClientConnection(
+            endpoint.authority, is_tls=endpoint.is_tls, size_max=options.received_bytes_max
+        )
+        self.failure: Status | None = None
+        self.events = select.POLLOUT
+        self._endpoint = endpoint
+        self._tls = tls
+        self._options = options
+        self._addresses: list[_Address] = []  # the current one, then those not tried yet
+        self._is_disputed = False  # OpenSSL has rejected a certificate that Go may accept
+        self._socket: socket.socket | None = None
+        self._is_connected = self._is_open = False  # TCP; TLS too, where it is used
+        self._limit_s = 0.0  # for the current step of the dial
+        self._keepalive: Keepalive | None = None
+        self._unsent = bytearray()
+
+    @property
+    def due_s(self) -> float | None:
+        """When `advance` has to be called even if the socket is not ready."""
+        if not self.connection.is_greeted:
+            return self._limit_s
+        return None if self._keepalive is None else self._keepalive.due_s
+
+    def fileno(self) -> int:
+        """Return the socket's descriptor."""
+        assert self._socket is not None
+        return self._socket.fileno()
+
+    def dial(self, now_s: float) -> None:
+        """Start connecting."""
+        endpoint = self._endpoint
+        try:
+            if endpoint.path:
+                self._addresses = [(socket.AF_UNIX, endpoint.path)]
+            else:
+                found = socket.getaddrinfo(endpoint.host, endpoint.port, type=socket.SOCK_STREAM)
+                self._addresses = [(one[0], one[4]) for one in found]
+        except OSError as error:
+            self.close(describe_failure(endpoint, error))
+        else:
+            self._start_dial(now_s)
+
+    def advance(self, now_s: float, *, is_ready: bool) -> None:
+        """Do what the socket and the timers allow now."""
+        if not self._is_open:
+            self._advance_dial(now_s, is_ready=is_ready)
+            return
+        if is_ready:
+            self._receive(now_s)
+        if not self.connection.is_greeted:
+            if now_s >= self._limit_s:
+                self.close(describe_failure(self._endpoint, TimeoutError()))
+        elif self._keepalive is not None and not self._keepalive.poll(self.connection, now_s):
+            self.close(PING_FAILED)
+
+    def flush(self) -> None:
+        """Send as much as the socket takes."""
+        if not self._is_open or self._socket is None:
+            return
+        self._unsent += self.connection.take_output()
+        try:
+            while self._unsent:
+                del self._unsent[: self._socket.send(self._unsent[:_PORTION_BYTES])]
+        except OSError as error:
+            if not self._would_block(error):
+                self._unsent.clear()  # the next read fails too, after what the server has sent
+        self.events = select.POLLIN | (select.POLLOUT if self._unsent else 0)
+
+    def close(self, reason: str = "grpc: the client connection is closing") -> None:
+        """Close the socket and end its calls."""
+        self._drop_socket()
+        if self.failure is None:
+            self.failure = Status(Code.UNAVAILABLE, reason)
+            self.connection.lose(reason)
+
+    def _drop_socket(self) -> None:
+        if self._socket is not None:
+            self._socket.close()
+        self._socket, self._is_connected = None, False
+
+    def _start_dial(self, now_s: float) -> None:
+        self._drop_socket()
+        family, address = self._addresses[0]
+        self._limit_s, self.events = now_s + self._options.dial_s, select.POLLOUT
+        try:
+            self._socket = socket.socket(family)
+            self._socket.setblocking(False)
+            if family != socket.AF_UNIX:
+                self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            _check(self._socket.connect_ex(address))
+        except OSError as error:
+            self._dial_next(error, now_s)
+
+    def _dial_next(self, failure: OSError, now_s: float) -> None:
+        """Try the host's next address, or fail with the error of the last one."""
+        if not self._is_disputed and _is_disputed(failure):
+            self._is_disputed = True
+        else:
+            del self._addresses[0]
+        if self._addresses:
+            self._start_dial(now_s)
+        else:
+            self.close(describe_failure(self._endpoint, failure))
+
+    def _advance_dial(self, now_s: float, *, is_ready: bool) -> None:
+        try:
+            self._is_open = is_ready and self._shake_hands()
+        except OSError as error:
+            self._dial_next(error, now_s)
+            return
+        if self._is_open:
+            self._limit_s = now_s + CONNECT_S
+            if self._options.pings is not None:
+                self._keepalive = Keepalive(self._options.pings, now_s)
+        elif now_s >= self._limit_s:
+            self._dial_next(TimeoutError(), now_s)
+
+    def _shake_hands(self) -> bool:
+        """Continue the TCP and TLS handshakes; return whether they are done.  Raises: OSError."""
+        assert self._socket is not None
+        if not self._is_connected:
+            _check(self._socket.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR))
+            self._is_connected = True
+            context = context_for(self._endpoint, self._tls)
+            if context is None:
+                return True
+            self._socket.settimeout(self._options.dial_s if self._is_disputed else 0)
+            self._socket = context.wrap_socket(
+                self._socket,
+                server_hostname=self._endpoint.host,
+                do_handshake_on_connect=self._is_disputed,
+            )
+            self._socket.setblocking(False)
+        secured = cast("ssl.SSLSocket", self._socket)
+        try:
+            secured.do_handshake()
+        except (ssl.SSLWantReadError, ssl.SSLWantWriteError) as error:
+            is_reading = isinstance(error, ssl.SSLWantReadError)
+            self.events = select.POLLIN if is_reading else select.POLLOUT
+            return False
+        check_protocol(secured.selected_alpn_protocol())
+        return True
+
+    def _receive(self, now_s: float) -> None:
+        assert self._socket is not None
+        try:
+            # This is larger than a TLS record, so TLS keeps nothing that `poll` would miss.
+            data = self._socket.recv(_PORTION_BYTES)
+        except OSError as error:
+            if not self._would_block(error):
+                self.close(f"error reading from server: {reason_of(error)}")
+            return
+        if not data:
+            self.close("error reading from server: EOF")
+            return
+        if self._keepalive is not None:
+            self._keepalive.on_data(now_s)
+        self.connection.receive(data)
+        if self.connection.is_leaving and not self.connection.has_calls:
+            self.close("the connection is draining")
+
+    def _would_block(self, error: OSError) -> bool:
+        if isinstance(error, BlockingIOError):
+            return True
+        is_tls = self._endpoint.is_tls  # otherwise the ssl module is not loaded
+        return is_tls and isinstance(error, ssl.SSLWantReadError | ssl.SSLWantWriteError)
+
+
+def _is_disputed(error: OSError) -> bool:
+    """Return whether OpenSSL has rejected a certificate that Go may accept."""
+    code = getattr(error, "verify_code", None)
+    return code is not None and code in import_module("etcdpy.tls.verdicts").DISPUTED
+
+
+def _check(code: int) -> None:
+    """Raises: OSError unless a connect has succeeded or is in progress."""
+    if code not in (0, errno.EINPROGRESS):
+        raise OSError(code, os.strerror(code))

@@ -1,0 +1,154 @@
+"""Watches and lease renewals on a blocking channel, which continue when their stream is lost.
+
+Both require a leader, so that a member which is cut off from its cluster ends the stream.
+"""
+
+from collections.abc import Sequence
+from time import monotonic
+from typing import Final
+
+from etcdpy.base.grpc_codes import Code
+from etcdpy.client.balancer import SILENCE_S, earliest
+from etcdpy.client.blocking import BlockingChannel, BlockingStream
+from etcdpy.client.leases import LeaseTimer
+from etcdpy.client.responses import LastFields
+from etcdpy.client.retry import REQUIRE_LEADER, StreamRetry, is_transient
+from etcdpy.client.watches import PROGRESS_REQUEST, WATCH_PATH, Watches
+from etcdpy.http.http2.client_connection import LATE, Status
+from etcdpy.pb.wire import number_field
+
+_KEEP_ALIVE_PATH: Final = "/etcdserverpb.Lease/LeaseKeepAlive"
+_TTL_FIELD: Final = 3
+
+
+class StreamError(Exception):
+    """A stream has ended and is not opened again."""
+
+    def __init__(self, status: Status) -> None:
+        super().__init__(status.text)
+        self.status = status
+
+
+class Watcher:
+    """Any number of watches on one stream."""
+
+    def __init__(self, channel: BlockingChannel, *, needs_leader: bool = False) -> None:
+        """With `needs_leader` the watches end when no endpoint has a leader; else they wait."""
+        self._channel = channel
+        self._needs_leader = needs_leader
+        self._watches = Watches(channel.credentials)
+        self._stream: BlockingStream | None = None
+
+    def add(self, options: bytes, start_revision: int) -> None:
+        """Add a WatchCreateRequest that has no start revision or ID.  IDs count from 1."""
+        request = self._watches.add(options, start_revision)
+        if self._stream is not None:
+            self._stream.send(request)
+
+    def position_of(self, watch_id: int) -> int:
+        """Return the revision up to which a watch's events have been returned."""
+        return self._watches.cursors[watch_id].position
+
+    def request_progress(self) -> None:
+        """Ask the server for a progress notification, if there is a watch."""
+        if self._watches.cursors:
+            self._open().send(PROGRESS_REQUEST)
+
+    def close(self) -> None:
+        """Cancel the stream."""
+        if self._stream is not None:
+            self._stream.cancel()
+        self._stream = None
+
+    def receive(self, others: Sequence[int] = (), until_s: float | None = None) -> bytes | None:
+        """Return the next WatchResponse; None once one of `others` is readable, or at `until_s`.
+
+        Neither interrupts the wait for a server.  Raises: StreamError.
+        """
+        channel = self._channel
+        while True:
+            if error := channel.find_interruption(None):
+                raise StreamError(error)
+            if self._watches.cursors:
+                stream = self._open()
+                if (message := stream.take()) is not None:
+                    if self._watches.on_response(message):
+                        return message
+                    self.close()
+                    continue
+                if stream.status is not None:
+                    self._recover(stream.endpoint, stream.status)
+                    continue
+            left_s = None if until_s is None else until_s - monotonic()
+            if (left_s is not None and left_s <= 0) or channel.wait(others, left_s):
+                return None
+
+    def _open(self) -> BlockingStream:
+        if self._stream is None:
+            self._stream = self._channel.open(WATCH_PATH, fields=(REQUIRE_LEADER,))
+            for request in self._watches.resume():
+                self._stream.send(request)
+        return self._stream
+
+    def _recover(self, endpoint: str, status: Status) -> None:
+        """Raises: StreamError."""
+        self._stream, now_s = None, monotonic()
+        pause_s = self._watches.find_pause_s(
+            endpoint, status, now_s, needs_leader=self._needs_leader
+        )
+        if pause_s is None:
+            raise StreamError(status)
+        self._channel.balancer.leave(endpoint)
+        self._channel.sleep_until(now_s + pause_s)
+
+
+class LeaseKeeper:
+    """Renews one lease; `timer` is None until its TTL is known."""
+
+    def __init__(
+        self, channel: BlockingChannel, lease_id: int, timer: LeaseTimer | None = None
+    ) -> None:
+        self.timer = timer
+        self._channel = channel
+        self._request = number_field(b"\x08", lease_id)
+        self._retry = StreamRetry(channel.credentials)
+        self._stream: BlockingStream | None = None
+
+    def sleep(self) -> None:
+        """Wait until the next renewal is due."""
+        if self.timer is not None:
+            self._channel.sleep_until(self.timer.renew_s)
+
+    def renew(self, deadline_s: float | None = None) -> bytes | None:
+        """Return a LeaseKeepAliveResponse, or None if the lease is gone or may have expired.
+
+        Raises: StreamError if the server rejects the caller, at the deadline, or when cancelled.
+        """
+        channel = self._channel
+        end_s = earliest(deadline_s, self.timer.expires_s if self.timer else None)
+        while channel.find_interruption(end_s) is None:
+            if self._stream is None:
+                self._stream = channel.open(
+                    _KEEP_ALIVE_PATH, fields=(REQUIRE_LEADER,), deadline_s=end_s
+                )
+            stream, sent_s = self._stream, monotonic()
+            stream.send(self._request)
+            response_s = self.timer.response_s if self.timer else SILENCE_S
+            switch_s = sent_s + response_s if channel.balancer.has_choice else None
+            if (message := stream.receive(earliest(end_s, switch_s))) is not None:
+                self._retry.on_response()
+                ttl_s = LastFields(message).number(_TTL_FIELD)
+                if ttl_s <= 0:
+                    return None
+                self.timer = LeaseTimer(sent_s, ttl_s)
+                return message
+            self._stream, status = None, stream.status or LATE
+            if self._retry.logs_in_again(status.text):
+                continue
+            if not is_transient(status) and status.code != Code.DEADLINE_EXCEEDED:
+                raise StreamError(status)
+            channel.balancer.leave(stream.endpoint)
+            channel.sleep_until(earliest(end_s, monotonic() + self._retry.on_loss(monotonic())))
+        if error := channel.find_interruption(deadline_s):
+            raise StreamError(error)
+        return None

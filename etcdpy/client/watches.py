@@ -1,0 +1,147 @@
+"""Where each watch resumes on a new stream, so that no event is lost or delivered twice.
+
+Source: spec/v3/watch.md.
+"""
+
+from typing import Final, NamedTuple
+
+from etcdpy.base.grpc_codes import Code
+from etcdpy.client.credentials import Credentials
+from etcdpy.client.responses import LastFields
+from etcdpy.client.retry import LEADERLESS_S, NO_LEADER, StreamRetry, is_transient
+from etcdpy.http.http2.client_connection import Status
+from etcdpy.pb.refusals import INVALID_TOKEN, PERMISSION_DENIED
+from etcdpy.pb.wire import number_field, sized
+
+WATCH_PATH: Final = "/etcdserverpb.Watch/Watch"
+PROGRESS_REQUEST: Final = b"\x1a\x00"
+
+# The field numbers of WatchResponse, ResponseHeader, Event and KeyValue.
+_HEADER, _WATCH_ID, _CREATED, _CANCELED, _CANCEL_REASON, _EVENTS = 1, 2, 3, 4, 6, 11
+_REVISION, _KV, _MOD_REVISION = 3, 2, 3
+
+
+class _WatchResponse(NamedTuple):
+    """The fields that resuming depends on; `revision` is the last event's, else the header's."""
+
+    watch_id: int
+    created: bool
+    canceled: bool
+    cancel_reason: str
+    revision: int
+
+    @staticmethod
+    def read(message: bytes) -> "_WatchResponse":
+        """Raises: MalformedError."""
+        fields = LastFields(message)
+        # History arrives in batches, each with the server's current revision in its header.
+        if event := fields.bytes(_EVENTS):
+            revision = LastFields(LastFields(event).bytes(_KV)).number(_MOD_REVISION)
+        else:
+            revision = LastFields(fields.bytes(_HEADER)).number(_REVISION)
+        return _WatchResponse(
+            fields.number(_WATCH_ID),
+            bool(fields.number(_CREATED)),
+            bool(fields.number(_CANCELED)),
+            fields.bytes(_CANCEL_REASON).decode("utf-8", "replace"),
+            revision,
+        )
+
+
+class WatchCursor:
+    """The progress of one watch: all events up to `position` have been delivered."""
+
+    __slots__ = ("position",)
+
+    def __init__(self, position: int) -> None:
+        self.position = position
+
+    @property
+    def start_revision(self) -> int:
+        """The revision at which the watch resumes; 0 asks for the server's current one."""
+        return self.position + 1
+
+    def on_created(self, revision: int) -> None:
+        """Record the server's revision, which is where a watch without a start revision begins."""
+        if not self.start_revision:
+            self.position = revision
+
+    def advance(self, revision: int) -> None:
+        """Record the last event of a response, or a progress notification.
+
+        A member that lags may report progress below the position, which must not move back.
+        """
+        self.position = max(self.position, revision)
+
+
+class Watches:
+    """The watches of one stream, numbered from 1.  They must not ask for fragments."""
+
+    def __init__(self, credentials: Credentials) -> None:
+        self.cursors: dict[int, WatchCursor] = {}
+        self._options: dict[int, bytes] = {}
+        self._retry = StreamRetry(credentials)
+        self._uncreated: set[int] = set()  # on the current stream
+        self._was_created = False  # any watch, on any stream
+        self._leaderless: list[str] = []  # endpoints, since a stream last worked
+        self._leaderless_s = 0.0  # when the first of them said so
+
+    def add(self, options: bytes, start_revision: int) -> bytes:
+        """Add a WatchCreateRequest that has no start revision or ID; return the request to send."""
+        watch_id = len(self.cursors) + 1
+        self.cursors[watch_id] = WatchCursor(start_revision - 1)
+        self._options[watch_id] = options
+        return self._request(watch_id)
+
+    def resume(self) -> list[bytes]:
+        """Return the requests that continue all watches on a new stream."""
+        return [self._request(watch_id) for watch_id in self.cursors]
+
+    def on_response(self, message: bytes) -> bool:
+        """Record a WatchResponse; return False if it only calls for a new token and stream.
+
+        Raises: MalformedError.
+        """
+        response = _WatchResponse.read(message)
+        if response.canceled:
+            reason = response.cancel_reason
+            if self._was_created and reason.endswith(PERMISSION_DENIED.text):
+                reason = INVALID_TOKEN.text  # etcd 3.4 does not tell the two apart
+            return not self._retry.logs_in_again(reason)
+        if cursor := self.cursors.get(response.watch_id):
+            if response.created:
+                self._uncreated.discard(response.watch_id)
+                self._was_created = True
+                cursor.on_created(response.revision)
+            else:
+                cursor.advance(response.revision)
+        if not self._uncreated:
+            self._retry.on_response()
+            self._leaderless.clear()
+        return True
+
+    def find_pause_s(
+        self, endpoint: str, status: Status, now_s: float, *, needs_leader: bool
+    ) -> float | None:
+        """Return the pause before a stream that has ended is replaced, or None if it is not.
+
+        With `needs_leader`, the watches end once no reachable endpoint has a leader.
+        """
+        if self._retry.logs_in_again(status.text):
+            return 0.0
+        if not is_transient(status) or (status.code != Code.UNAVAILABLE and not self._was_created):
+            return None
+        if status == NO_LEADER and needs_leader:
+            if not self._leaderless:
+                self._leaderless_s = now_s
+            may_be_election = self._was_created and now_s - self._leaderless_s < LEADERLESS_S
+            if endpoint not in self._leaderless:
+                self._leaderless.append(endpoint)
+            elif not may_be_election:
+                return None
+        return self._retry.on_loss(now_s)
+
+    def _request(self, watch_id: int) -> bytes:
+        self._uncreated.add(watch_id)
+        start = number_field(b"\x18", self.cursors[watch_id].start_revision)
+        return sized(b"\x0a", self._options[watch_id] + start + number_field(b"\x38", watch_id))

@@ -1,0 +1,78 @@
+"""The global flags that configure the connection have their effect."""
+
+import socket
+from contextlib import ExitStack
+
+import pytest
+
+from etcdpy.base.grpc_codes import Code
+from etcdpy.ctl.errors import FAILED, NO_CONNECTION
+from etcdpy.ctl.messages import KeyValue, RangeAnswer
+from tests.client.servers import Scripted, silent_address
+from tests.ctl import here
+from tests.ctl.cluster import LEAVES_SOCKETS
+from tests.ctl.running import BOTH, DEADLINE_S, OURS, Running
+from tests.harness.process import Kind, Member
+
+pytestmark = LEAVES_SOCKETS
+
+
+def ctl(address, *words):
+    code, _, err = here.run([f"--endpoints={address}", *words], {}, b"", "/")
+    return code, err.decode()
+
+
+@BOTH
+def test_a_command_waits_for_a_server_that_is_starting(program, tmp_path):
+    with Member(Kind.ETCDPY, tmp_path) as member:
+        # A raised --dial-timeout also covers the login, which a busy machine may need.
+        words = ("--dial-timeout=40s", "--user=a:b", "put", "a", "b")
+        with Running(program, [member.client_url], *words) as put:
+            member.start()
+            assert (*put.end(), put.out) == (0, "", "OK\n")
+
+
+@BOTH
+def test_a_dial_timeout_of_0_is_no_limit(program):
+    words = ("--dial-timeout=0", "put", "a", "b")
+    with Scripted() as server, Running(program, [server.address], *words) as put:
+        assert put.end() == (0, "")
+
+
+def test_the_dial_timeout_ends_an_attempt_and_another_follows():
+    with socket.create_server(("127.0.0.1", 0)) as silent, ExitStack() as stack:
+        silent.settimeout(DEADLINE_S / 4)  # less than an attempt takes with --dial-timeout=0
+        url = f"https://127.0.0.1:{silent.getsockname()[1]}"
+        words = ("--dial-timeout=50ms", "--command-timeout=1m", "get", "a")
+        with Running(OURS, [url], *words) as get:
+            for _ in range(4):
+                stack.enter_context(silent.accept()[0])
+            assert get.process.poll() is None
+
+
+def test_nothing_is_sent_to_a_server_that_never_responds():
+    with silent_address() as address:
+        code, error = ctl(address, "--command-timeout=50ms", "put", "a", "b")
+    assert (code, "does it hang?" in error) == (NO_CONNECTION, True)
+
+
+def test_message_sizes_are_limited():
+    large = RangeAnswer(kvs=[KeyValue(key=b"k", value=bytes(2000))]).encode()
+    with Scripted(response=large) as server:
+        code, error = ctl(server.address, "--max-request-bytes=100", "put", "k", "v" * 100)
+        assert (code, server.heads) == (FAILED, [])
+        assert "trying to send message larger than max (105 vs. 100)" in error
+        code, error = ctl(server.address, "--max-recv-bytes=1000", "get", "k")
+        assert (code, f"larger than max ({len(large)} vs. 1000)" in error) == (FAILED, True)
+        assert ctl(server.address, "--max-recv-bytes=3000", "get", "k") == (0, "")
+        code, error = ctl(server.address, "--max-recv-bytes=1", "--max-request-bytes=2", "get", "k")
+        assert (code, "must be greater than send limit" in error) == (NO_CONNECTION, True)
+
+
+@pytest.mark.parametrize("user", [[], ["--user=ignored"]])
+def test_a_jwt_is_sent_as_it_is_and_never_replaced(user):
+    with Scripted((Code.UNAUTHENTICATED, "etcdserver: invalid auth token")) as server:
+        words = ("--auth-jwt-token=a.b.c", *user, "get", "k")
+        assert ctl(server.address, *words) == (FAILED, "Error: etcdserver: invalid auth token\n")
+        assert ctl(server.address, *words) == (0, "")
+        assert [head.token for head in server.heads] == [b"a.b.c"] * 2
