@@ -252,6 +252,7 @@ EXEMPT: Mapping[str, Table] = {
         "http.heads": "_BLOCKS_MAX _BLOCK_BYTES_MAX",
         "http.http2.fields": "_TEXTS_KNOWN_MAX",
         "http.http2.heads": "_HEADS_KNOWN_MAX _KNOWN_BYTES_MAX",
+        "http.http2.translation": "_LINES_MAX",
         "peers.logged_once": "LOGGED_COUNT_MAX",
         "peers.stats": "RATE_SAMPLES_MAX AWAITED_COUNT_MAX",
         "settings.flags.rotation": "Rotation.size_bytes_max",

@@ -7,6 +7,7 @@ Source: RFC 9113 sections 8.2 and 8.3.
 """
 
 import re
+from functools import lru_cache
 from typing import Final
 
 from etcdpy.http.http2.fields import Field, literal, sized
@@ -22,6 +23,8 @@ _CONNECTION_NAMES: Final = frozenset(
 )
 # A field whose name is ":status", by its index in the static table.
 _STATUS: Final = b"\x08"
+#: Most header lines repeat from response to response, so this many are cached.
+_LINES_MAX: Final = 64
 
 
 def format_request(fields: list[Field], *, has_body: bool) -> bytes | None:
@@ -62,10 +65,12 @@ def format_request(fields: list[Field], *, has_body: bool) -> bytes | None:
 def encode_response(head: bytes) -> bytes:
     """Return the header block for an HTTP/1 response head, given without its empty line."""
     lines = head.split(b"\r\n")
-    parts = [_STATUS, sized(lines[0].split(b" ", 2)[1])]
-    for line in lines[1:]:
-        name, _, value = line.partition(b":")
-        name = name.lower()
-        if name not in _CONNECTION_NAMES:
-            parts.append(literal(name, value.strip()))
-    return b"".join(parts)
+    status = _STATUS + sized(lines[0].split(b" ", 2)[1])
+    return status + b"".join(map(_encode_line, lines[1:]))
+
+
+@lru_cache(_LINES_MAX)
+def _encode_line(line: bytes) -> bytes:
+    name, _, value = line.partition(b":")
+    name = name.lower()
+    return b"" if name in _CONNECTION_NAMES else literal(name, value.strip())

@@ -216,6 +216,21 @@ def test_a_slow_watcher_is_paused_and_misses_nothing(start: Start) -> None:
     assert [event["node"]["value"].encode() for event in slow.lines()] == values
 
 
+def test_many_slow_watchers_share_a_limit_for_the_connection(start: Start) -> None:
+    setup = start(streams_max=1000)
+    setup.client.h2.update_settings({frames.INITIAL_WINDOW_SIZE: 0})
+    watchers_count, event_bytes = 200, 10_200
+    for _ in range(watchers_count):
+        setup.watch(is_read=False)
+    for _ in range(8):  # together 16 MB, of which the limit for each stream allows 14
+        put = setup.client.open("PUT", "/v2/keys/k?noValueOnSuccess=true", FORM, is_last=False)
+        setup.client.h2.increment_flow_control_window(1000, put.stream)
+        setup.client.send(put, b"value=" + b"v" * 5000)  # an event has two values
+        setup.client.finish(put)
+    kept_bytes = setup.sender().kept_bytes
+    assert 0 < kept_bytes - stream.CONNECTION_QUEUED_BYTES_MAX <= watchers_count * event_bytes * 1.1
+
+
 def test_a_response_that_is_not_read_times_out(start: Start) -> None:
     setup = start(send_s=0.05)
     setup.put(b"v" * 100_000)
