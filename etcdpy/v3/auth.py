@@ -52,6 +52,8 @@ def auth_methods(desk: Desk) -> dict[bytes, Method]:
         methods[name] = Change(desk, kind, make)
     for name, kind, show in _QUESTIONS:
         methods[name] = Question(desk, kind, show)
+    if desk.backend.reported.has_3_7:  # a client may ask whether it has to log in
+        methods["AuthStatus"] = Question(desk, rpc_pb2.AuthStatusRequest, _show_status_to_all)
     return {b"/etcdserverpb.Auth/" + name.encode(): each for name, each in methods.items()}
 
 
@@ -222,6 +224,10 @@ class Question(Unary):
 
 def _show_status(users: Users, _asked: Any, bearer: Bearer) -> Any:
     users.check_root(bearer.user)
+    return _show_status_to_all(users, _asked, bearer)
+
+
+def _show_status_to_all(users: Users, _asked: Any, _bearer: Bearer) -> Any:
     return rpc_pb2.AuthStatusResponse(enabled=users.is_enabled, authRevision=users.revision)
 
 

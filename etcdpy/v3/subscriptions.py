@@ -49,6 +49,7 @@ class Subscription:
         "id_field",
         "interval",
         "is_in_parts",
+        "start_revision",
         "wants_progress",
         "watcher",
         "wishes",
@@ -65,6 +66,7 @@ class Subscription:
         self.id_field = number_field(b"\x10", id_)
         self.interval = interval_of(request)
         self.wishes = wishes_of(request)
+        self.start_revision = request.start_revision
         self.wants_progress = request.progress_notify
         self.is_in_parts = request.fragment
         self.has_heard = False
@@ -82,6 +84,14 @@ class Subscription:
     def is_current(self) -> bool:
         """Whether it has no history to hear, and no end."""
         return self.watcher is not None and self.watcher.is_in_step
+
+    def may_report(self, revision: int) -> bool:
+        """Return whether a progress notification with this revision is true and safe to send.
+
+        Clients resume after the last revision that they were sent, so one below the start
+        revision would make them receive events that they did not ask for.
+        """
+        return self.is_current and revision >= self.start_revision
 
     def start(self, since: int) -> None:
         """Start a new watch at a revision; 0 is the next one."""

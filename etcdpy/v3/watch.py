@@ -6,6 +6,7 @@ Source: spec/v3/watch.md.
 import random
 from collections.abc import Callable
 from functools import partial
+from time import perf_counter_ns
 from typing import Final
 
 from etcdpy.base.errors import EtcdError
@@ -15,7 +16,7 @@ from etcdpy.http.http2.methods import Method
 from etcdpy.http.http2.stream_method import StreamMethod
 from etcdpy.mvcc.audience import Watcher
 from etcdpy.pb import rpc_pb2
-from etcdpy.pb.refusals import RefusedError
+from etcdpy.pb.refusals import COMPACTED, RefusedError
 from etcdpy.pb.requests import RangeRequest
 from etcdpy.pb.wire import MalformedError, number_field, sized
 from etcdpy.v3.blocked_watches import SLICE_WATCHES, BlockedWatches
@@ -105,13 +106,14 @@ class WatchStream:
         if self._held is not None:
             self._held.append(request)
             return
-        kind = request.WhichOneof("request_union")
+        kind, began_ns = request.WhichOneof("request_union"), perf_counter_ns()
         if kind == "create_request":
             self._create(request.create_request)
         elif kind == "cancel_request":
             self._cancel(request.cancel_request.watch_id)
         elif kind == "progress_request":
             self._when_told(self._tell_progress)
+        self._desk.keys.figures.watch_controls.observe(perf_counter_ns() - began_ns)
 
     def go_on(self) -> None:
         """Have the watches that rest go on."""
@@ -150,6 +152,9 @@ class WatchStream:
         return self._desk.keys.store.revision
 
     def _create(self, request: rpc_pb2.WatchCreateRequest) -> None:
+        if request.start_revision < 0:
+            self._refuse(COMPACTED.text)
+            return
         try:
             self._desk.judge(self._call, RangeRequest(request.key or b"\0", request.range_end))
         except RefusedError as error:
@@ -214,7 +219,7 @@ class WatchStream:
     def _tell_progress(self, revision: int) -> None:
         """Say that all up to a revision was told, if that is so of each watch."""
         subscriptions = self._subscriptions.values()
-        if subscriptions and all(each.is_current for each in subscriptions):
+        if subscriptions and all(each.may_report(revision) for each in subscriptions):
             self._answer(revision)
 
     def _look_later(self) -> None:
@@ -227,11 +232,13 @@ class WatchStream:
         self._when_told(self._tell_each)
 
     def _tell_each(self, revision: int) -> None:
+        began_ns = perf_counter_ns()
         for subscription in self._subscriptions.values():
             if subscription.wants_progress:
-                if subscription.is_current and not subscription.has_heard:
+                if subscription.may_report(revision) and not subscription.has_heard:
                     subscription.send(revision)
                 subscription.has_heard = False
+        self._desk.keys.figures.watch_progress.observe(perf_counter_ns() - began_ns)
 
 
 class _Closing:

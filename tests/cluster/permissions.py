@@ -70,7 +70,7 @@ _ETCD = {
         Rpc(Needs.CLUSTER, {"action": action}) for action in ("VALIDATE", "ENABLE", "CANCEL")
     ],
     "Auth/Authenticate": [Rpc(Needs.NOTHING, {"name": _ABSENT})],
-    "Auth/AuthStatus": [Rpc(Needs.V3_ROOT, {})],
+    "Auth/AuthStatus": [Rpc(Needs.NOTHING, {})],
     "Auth/AuthEnable": [Rpc(Needs.CLUSTER, {})],
     "Auth/AuthDisable": [Rpc(Needs.CLUSTER, {})],
     "Auth/UserAdd": [Rpc(Needs.CLUSTER, {"name": "added", "password": "p"})],

@@ -150,6 +150,9 @@ RPCS = {
     "observe": _election("Observe", election.LeaderRequest(name=b"taken"), waits=True),
 }
 
+#: Only a member's gRPC port serves it.
+RANGE_STREAM = _kv("RangeStream", "", rpc.RangeRequest(**_ALL_LARGE))
+
 
 class Servers(NamedTuple):
     member: Census
@@ -255,7 +258,7 @@ def _by_grpc(server: Member, kind: Rpc, ending: str) -> None:
 
 
 def _is_large(kind: Rpc) -> bool:
-    return kind in (RPCS["large range"], RPCS["backup"], RPCS["watch of history"])
+    return kind in (RANGE_STREAM, RPCS["large range"], RPCS["backup"], RPCS["watch of history"])
 
 
 def _wait_for_bytes(sock: socket.socket) -> None:
@@ -285,6 +288,12 @@ def _is_usual(name: str, ending: str) -> bool:
 def test_grpc(servers: Servers, via: str, name: str, ending: str) -> None:
     _by_grpc(getattr(servers, via), RPCS[name], ending)
     servers.proxy.check_nothing_left()
+    servers.member.check_nothing_left()
+
+
+@pytest.mark.parametrize("ending", ["completed", "cancelled", "reset"])
+def test_range_stream(servers: Servers, ending: str) -> None:
+    _by_grpc(servers.member, RANGE_STREAM, ending)
     servers.member.check_nothing_left()
 
 

@@ -50,12 +50,17 @@ def check_reports(member: Member, version: str, line: str, storage: str) -> None
             {"request_txn": {"failure": [{"request_range": odd}]}},
         ]
         assert failure(player, "KV/Txn", success=nested) == rejection
+        request = rpc.RangeRequest(key=b"a").SerializeToString()  # served whatever the version
+        part = player.ask("/etcdserverpb.KV/RangeStream", request)
+        assert rpc.RangeStreamResponse.FromString(part).range_response.count == 1
     parts = backup(member)
     assert {part.version for part in parts} == {storage}
     file = b"".join(part.blob for part in parts)
     assert b"clusterVersion3.5.0" in file  # or etcd 3.5 would refuse to start on it
     assert b"storageVersion" not in file
     metrics = member.request("GET", "/metrics").body.decode()
+    labels = 'grpc_method="RangeStream",grpc_service="etcdserverpb.KV",grpc_type="server_stream"'
+    assert f"grpc_server_started_total{{{labels}}} 1" in metrics
     assert f'etcd_server_version{{server_version="{version}"}} 1' in metrics
     assert f'etcd_cluster_version{{cluster_version="{line}"}} 1' in metrics
 

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from tests.conformance.normal import of_any_release
 from tests.conformance.record import start_fresh
-from tests.harness.process import Kind, Member
+from tests.harness.process import AS_3_5, Kind, Member
 from tests.harness.reference import in_new_words
 from tests.http.rawsocket import exchange
 
@@ -77,7 +77,7 @@ class Pair:
 def running_pair(directory: Path) -> Iterator[Pair]:
     """Run a fresh member of each kind."""
     with (
-        Member(Kind.ETCDPY, directory / "etcdpy", name="default") as ours,
+        Member(Kind.ETCDPY, directory / "etcdpy", AS_3_5, name="default") as ours,
         Member(Kind.ETCD, directory / "etcd", name="default") as theirs,
     ):
         yield Pair(start_fresh(ours), start_fresh(theirs))

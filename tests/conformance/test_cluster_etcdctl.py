@@ -29,6 +29,7 @@ from tests.conformance.test_etcdctl import (
 )
 from tests.harness.cluster import Cluster, ClusterMember
 from tests.harness.process import Kind
+from tests.harness.reference import is_at_least
 
 __all__ = ["TestDirectories", "TestKeys", "TestOutput", "TestWatch"]
 
@@ -76,7 +77,8 @@ def test_members_are_managed_alike(sides: Sides) -> None:
     assert ours == theirs
     assert manage(sides, "cluster-health").code == 5
     assert "[unstarted]" in manage(sides, "member", "list").out
-    assert manage(sides, "member", "add", "x", "http://127.0.0.1:1").code == 1
+    if is_at_least("3.5.30"):  # the strict check lets it through, but the URL is in use
+        assert manage(sides, "member", "add", "x", "@a").code == 1
     for peer_url in ("http://127.0.0.1:1", "@new"):
         assert manage(sides, "member", "update", "@new", peer_url).code == 0
     assert manage(sides, "member", "update", "@new", "bogus").code == 1
@@ -106,7 +108,7 @@ def manage(sides: Sides, *words: str) -> Outcome:
 
 def _run(side: Side, *words: str) -> Outcome:
     *others, last = (_known(side, word) for word in words)
-    if words[:2] == ("member", "update") and words[3].startswith("@"):
+    if words[:2] in (("member", "update"), ("member", "add")) and words[3].startswith("@"):
         last = side[words[3][1:]].peer_url
     return Ctl(side["a"]).run(*others, last)
 

@@ -31,6 +31,7 @@ from tests.conformance.cluster_side_by_side import (
 from tests.harness.client import Connection
 from tests.harness.link_proxy import Cut
 from tests.harness.process import Kind, wait_until
+from tests.harness.reference import is_at_least
 from tests.http.rawsocket import request
 
 pytestmark = [
@@ -273,8 +274,8 @@ def test_a_member_is_added_moves_joins_and_is_removed(sides: Sides) -> None:
     for side in sides:
         assert f'"minimum":{NEVER_MS}' in side["leader"].request("GET", STATS).body.decode()
     sides.assert_faces_alike()
-    for peers in (ELSEWHERE, ["@a"]):  # a known URL too: the strict check comes first
-        assert sides.ask("leader", "POST", MEMBERS, peers=peers).startswith("500 ")
+    if is_at_least("3.5.30"):  # three healthy members of four pass the strict check
+        assert sides.ask("leader", "POST", MEMBERS, peers=["@a"]).startswith("409 ")
     _assert_updates_alike(sides)
     _assert_index(sides, FRESH_INDEX + 4)
     sides.each(lambda side: side["new"].launch())

@@ -4,15 +4,18 @@ Source: spec/v3/newer-releases.md.  No etcd that has it is available to compare 
 """
 
 from itertools import count, product
+from random import Random
 
 import pytest
 
+from etcdpy.mvcc.archiving import Limits
 from etcdpy.mvcc.compaction import compact
 from etcdpy.mvcc.range_cursor import PART_BYTES, RangeCursor
 from etcdpy.mvcc.slices import SLICE_KEYS
-from etcdpy.mvcc.store import Store
+from etcdpy.mvcc.store import RECENT_REVISIONS, Store
 from etcdpy.pb import rpc_pb2 as rpc
 from etcdpy.pb.requests import RangeRequest
+from tests.mvcc.shelf import Archivist
 from tests.v3.backend import SmallBackend
 from tests.v3.caller import Caller
 
@@ -142,6 +145,23 @@ def test_the_stream_continues_in_a_received_snapshot() -> None:
     backend.keys.replace(received)
     caller.turn()
     assert [kv.value for kv in merged(caller, stream).kvs] == [b"old"] * 1500
+
+
+def test_versions_on_disk_are_waited_for() -> None:
+    backend = SmallBackend()
+    store, caller = backend.keys.store, Caller(backend)
+    old = fill(store, 200, b"old")
+    for _ in range(2 * RECENT_REVISIONS):
+        fill(store, 1, b"new")
+    fill(store, 200, b"new")
+    for _ in range(2 * RECENT_REVISIONS):
+        fill(store, 1, b"newer")
+    archivist = Archivist(backend.keys, Random(0), Limits(1), SLICE_KEYS)
+    while archivist.step():
+        pass
+    assert store.archives
+    whole = merged(caller, caller.open(METHOD, rpc.RangeRequest(**ALL, revision=old)))
+    assert (whole.count, [kv.value for kv in whole.kvs]) == (200, [b"old"] * 200)
 
 
 def test_a_slice_reads_a_bounded_number_of_keys_also_when_it_only_counts() -> None:

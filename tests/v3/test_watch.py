@@ -178,7 +178,7 @@ def test_progress_is_told_after_all_before_it() -> None:
     stream = Watching(caller)
     stream.ask_progress()
     assert not stream.hear()  # there is no watch
-    stream.create(start_revision=100)
+    stream.create(key=b"other")
     others = Watching(caller)
     for number in range(watch_events.TOLD_AT_ONCE * 3):
         others.create(watch_id=number + 1)

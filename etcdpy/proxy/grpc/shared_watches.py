@@ -55,6 +55,7 @@ class Watcher:
         "keys",
         "shared",
         "since",
+        "start_revision",
         "wants_progress",
         "wishes",
     )
@@ -63,7 +64,7 @@ class Watcher:
         self.call = call
         self.id_field = number_field(b"\x10", id_)
         self.keys: Keys = (request.key or b"\0", request.range_end)
-        self.since = request.start_revision
+        self.since = self.start_revision = request.start_revision
         self.wishes = wishes_of(request)
         self.wants_progress = request.progress_notify
         self.is_in_parts = request.fragment
@@ -165,14 +166,13 @@ class SharedWatch:
         now_s = asyncio.get_running_loop().time
         retry = StreamRetry()
         while self.watchers:
-            stream = await self._begin()
-            try:
-                while (message := await stream.receive()) is not None:
-                    retry.on_response()
-                    await self._take(News(message))
-            finally:
-                self._stream = None
-                stream.cancel()
+            # A member reports no progress for a start revision that it has not reached, which on
+            # an idle cluster would last until the next write.  So try without one first.
+            is_current = self.position >= self._owner.revision
+            stream = await self._follow(0, retry) if is_current else None
+            if stream is None:
+                stream = await self._follow(self._cursor.start_revision, retry)
+            assert stream is not None
             log.debug("a shared watch was lost: %s", stream.status)
             self._owner.cluster.leave(stream)
             pause_s = retry.on_loss(now_s())
@@ -180,8 +180,26 @@ class SharedWatch:
                 self._cut(NO_LEADER, is_for_all=False)
             await asyncio.sleep(pause_s)
 
-    async def _begin(self) -> OpenCall:
-        """Return a watch behind what was told already, with the rights of one of the clients."""
+    async def _follow(self, start_revision: int, retry: StreamRetry) -> OpenCall | None:
+        """Deliver the responses of one watch, and return its stream once that has ended.
+
+        Returns None if a watch without a start revision did not begin at the position.
+        """
+        stream = await self._begin(start_revision)
+        try:
+            while (message := await stream.receive()) is not None:
+                retry.on_response()
+                news = News(message)
+                if not start_revision and news.is_created and news.revision != self.position:
+                    return None
+                await self._take(news)
+        finally:
+            self._stream = None
+            stream.cancel()
+        return stream
+
+    async def _begin(self, start_revision: int) -> OpenCall:
+        """Open a watch at a member, with the permissions of one of the clients."""
         caller = next(iter(self.watchers)).call
         fields = [field for field in fields_of(caller) if field[0] == b"token"]
         stream = await self._owner.cluster.open(WATCH_PATH, fields=[*fields, REQUIRE_LEADER])
@@ -189,7 +207,7 @@ class SharedWatch:
         create = rpc_pb2.WatchCreateRequest(
             key=key,
             range_end=end,
-            start_revision=self._cursor.start_revision,
+            start_revision=start_revision,
             prev_kv=True,
             progress_notify=True,
         )
@@ -240,7 +258,7 @@ class SharedWatch:
             self._call_back()
             return
         for watcher in self.watchers:
-            if watcher.wants_progress:
+            if watcher.wants_progress and news.revision >= watcher.start_revision:
                 watcher.send(news.header)
 
     def _call_back(self) -> None:
@@ -319,7 +337,7 @@ class SharedWatches:
         """Have a watcher told of everything from its revision on."""
         group = self._by_keys.setdefault(watcher.keys, [])
         for shared in group:
-            if 0 <= shared.position < watcher.since:  # from a negative one no history is told
+            if shared.position < watcher.since:
                 shared.add(watcher)
                 return
         position = min(watcher.since - 1, self.revision)
@@ -330,7 +348,7 @@ class SharedWatches:
         """Make one watch of those that have told the same."""
         group = self._by_keys.get(keys, [])
         for other in group[1:]:
-            if other.telling is None and 0 <= group[0].position <= other.position:
+            if other.telling is None and group[0].position <= other.position:
                 group[0].take_over(other)
 
     def forget(self, shared: SharedWatch) -> None:

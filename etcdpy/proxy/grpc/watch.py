@@ -15,6 +15,7 @@ from etcdpy.base.tasks import spawn
 from etcdpy.http.http2.calls import Call
 from etcdpy.http.http2.methods import Method, RpcError
 from etcdpy.pb import rpc_pb2
+from etcdpy.pb.refusals import COMPACTED
 from etcdpy.pb.wire import MalformedError, number_field, sized
 from etcdpy.proxy.grpc.passing import Passing
 from etcdpy.proxy.grpc.shared_watches import SharedWatch, SharedWatches, Watcher
@@ -150,6 +151,11 @@ class WatchStream:
         self, request: rpc_pb2.WatchCreateRequest, judging: "asyncio.Task[None]"
     ) -> None:
         """Raises: RpcError where no member could say whether the client may watch."""
+        if request.start_revision < 0:  # as on a member, this comes before the permission check
+            with suppress(RpcError):
+                await judging  # for the revision in the header
+            self._refuse(COMPACTED.text)
+            return
         try:
             await judging
         except RpcError as error:
@@ -213,9 +219,13 @@ class WatchStream:
     def _tell_progress(self) -> None:
         found = self._find_shared()
         count, self._progress_count = self._progress_count, 0
-        if found and not any(watcher.is_resting for watcher in self._watchers.values()):
+        if not found:
+            return
+        revision = min(shared.told for shared in found)
+        watchers = self._watchers.values()
+        if all(not one.is_resting and revision >= one.start_revision for one in watchers):
             for _ in range(count):
-                self._answer(min(shared.told for shared in found))
+                self._answer(revision)
 
     def _find_shared(self) -> set[SharedWatch]:
         return {one.shared for one in self._watchers.values() if one.shared is not None}

@@ -16,6 +16,7 @@ from tests.conformance.v3.player import Player, start
 from tests.conformance.v3.recordings import HERE, scenarios
 from tests.harness.cluster import Cluster
 from tests.harness.process import AS_3_5, Kind, Launcher, Member
+from tests.harness.reference import is_at_least
 
 pytest_plugins = ("tests.harness.plugin",)
 
@@ -77,8 +78,14 @@ NEWER = {
 #: Where what etcd answers depends on a moment.
 BY_CHANCE = {
     "lock_given_up": "the client's deadline or the server's may be first",
-    "watch_never_compacted": "a change soon after the beginning may not be told",
 }
+#: Recorded as etcd 3.5.30 responds.
+SINCE_3_5_24 = (
+    "watch_future_progress",
+    "watch_compacted",
+    "watch_progress_notify_future",
+    "watch_never_compacted",
+)
 FOUND = {each.name: each for each in scenarios(*FILES)}
 
 
@@ -220,7 +227,8 @@ def test_the_original(setting: Setting, launch_etcdpy: Launcher) -> None:
     members = start_alone(launch_etcdpy, Kind.ETCD, setting, *USUAL_TIMERS)
     version = json.loads(members[0].request("GET", "/version").body)["etcdserver"]
     left_out = {**BY_CHANCE, **(NEWER if version.startswith("3.4.") else {})}
-    names = [name for name in setting.names if name not in left_out]
+    too_new = () if is_at_least("3.5.24") else SINCE_3_5_24
+    names = [name for name in setting.names if name not in (*left_out, *too_new)]
     assert not differences_side_by_side(names, members), version
 
 

@@ -13,7 +13,7 @@ from tests.conformance.v3 import rights
 from tests.conformance.v3.player import Player, messages_of, path_of
 from tests.conformance.v3.recordings import Script, scenarios
 from tests.conformance.v3.test_gateway import ask
-from tests.harness.process import Kind, Member
+from tests.harness.process import AS_3_5, Kind, Member
 from tests.harness.proxy import GrpcProxy
 
 STATUS = "Maintenance/Status"
@@ -43,14 +43,14 @@ def test_there_are_many() -> None:
 
 
 def test_each_call_as_each_kind_of_user(tmp_path: Path) -> None:
-    with Member(Kind.ETCDPY, tmp_path, "--bcrypt-cost=4") as member:
+    with Member(Kind.ETCDPY, tmp_path, "--bcrypt-cost=4", AS_3_5) as member:
         assert not differences(member.start().client_url)
 
 
 @pytest.mark.soak
 def test_the_grpc_proxy_allows_and_refuses_the_same(tmp_path: Path) -> None:
     with (
-        Member(Kind.ETCDPY, tmp_path / "member", "--bcrypt-cost=4") as member,
+        Member(Kind.ETCDPY, tmp_path / "member", "--bcrypt-cost=4", AS_3_5) as member,
         GrpcProxy(Kind.ETCDPY, tmp_path / "proxy", [member.start()]) as proxy,
     ):
         assert not differences(proxy.start().client_url)

@@ -300,11 +300,42 @@ def test_a_watch_from_a_negative_revision_costs_nobody_the_history() -> None:
         proxied = Proxied()
         revision = await proxied.put(b"a", b"1")
         odd, past = Watching(proxied.client), Watching(proxied.client)
-        await odd.begin(b"a", start_revision=-1)
+        assert (await odd.begin(b"a", start_revision=-1)).canceled
         await past.begin(b"a", start_revision=revision)
         await proxied.put(b"a", b"2")
         assert await past.events(2) == ["a=1", "a=2"]
-        assert await odd.events(1) == ["a=2"]
+
+    run(test)
+
+
+def test_progress_is_reported_on_an_idle_cluster() -> None:
+    """A member would not respond if the shared watch started at a revision that is yet to come."""
+
+    async def test() -> None:
+        proxied = Proxied()
+        revision = await proxied.put(b"a")
+        watching = Watching(proxied.client)
+        await watching.begin(b"a")
+        for _ in range(2):
+            watching.send(progress_request={})
+            assert (await watching.hear()).header.revision == revision
+            proxied.member.lose()
+
+    run(test)
+
+
+def test_a_write_just_before_the_shared_watch_opens_is_not_lost() -> None:
+    async def test() -> None:
+        proxied = Proxied()
+        watching = Watching(proxied.client)
+        await watching.begin(b"a")
+        await until(lambda: proxied.shared.watches.opened_count == 1)
+        proxied.member.is_gone = True
+        proxied.member.lose()
+        await proxied.put_behind(b"a", b"1")
+        proxied.member.is_gone = False
+        await proxied.put_behind(b"a", b"2")
+        assert await watching.events(2) == ["a=1", "a=2"]
 
     run(test)
 
