@@ -5,17 +5,20 @@ Source: spec/v3/flags-and-metrics.md.
 
 import os
 from collections import deque
-from typing import Final, TypeVar
+from typing import TypeVar
 
 from google.protobuf.message import DecodeError, Message
 
 from etcdpy.base.durations import parse_duration_s
 from etcdpy.base.errors import ConfigError
 from etcdpy.base.grpc_codes import Code, describe_status
-from etcdpy.http.http2.client import Client, Pings
+from etcdpy.client.balancer import CONNECT_S
+from etcdpy.client.retry import REQUIRE_LEADER
+from etcdpy.http.http2.client import Client
 from etcdpy.http.http2.client_connection import LATE, Status
 from etcdpy.http.http2.endpoints import Endpoint
 from etcdpy.http.http2.fields import Field
+from etcdpy.http.http2.keepalive import Pings
 from etcdpy.pb import rpc_pb2
 from etcdpy.pb.wire import bytes_field
 from etcdpy.settings.config import Config
@@ -23,14 +26,6 @@ from etcdpy.tls.contexts import ClientTls
 from etcdpy.tls.settings import TlsSettings
 
 M = TypeVar("M", bound=Message)
-
-#: gRPC's minimum: servers disconnect a client that pings more often than every few seconds.
-PING_INTERVAL_MIN_S: Final = 10.0
-#: gRPC's default for a connection attempt and for the response to a ping.
-DEFAULT_TIMEOUT_S: Final = 20.0
-
-#: Makes a registry member that has lost its quorum end the call instead of staying silent.
-_REQUIRE_LEADER: Final = (b"hasleader", b"true")
 
 
 class RequestFailedError(Exception):
@@ -57,7 +52,7 @@ class V3Registry:
                 Endpoint.parse(endpoint)
         except ValueError as error:
             raise ConfigError(f"invalid --discovery-endpoints: {error}") from None
-        self._dial_s = _positive_s(config.discovery_dial_timeout) or DEFAULT_TIMEOUT_S
+        self._dial_s = _positive_s(config.discovery_dial_timeout) or CONNECT_S
         self._request_s = _positive_s(config.discovery_request_timeout)
         self._pings = _pings_of(config)
         self._credentials = config.discovery_credentials
@@ -72,7 +67,7 @@ class V3Registry:
         tls = None if self._tls is None else self._tls.context
         self._client = Client([*self._endpoints], tls, connect_s=self._dial_s, pings=self._pings)
         self._endpoints.rotate(-1)
-        self._metadata = [_REQUIRE_LEADER]
+        self._metadata = [REQUIRE_LEADER]  # a member without a quorum would stay silent
         name, password = map(os.fsencode, self._credentials)
         if not name:
             return
@@ -156,11 +151,10 @@ def _positive_s(duration: str) -> float | None:
 
 
 def _pings_of(config: Config) -> Pings | None:
-    interval_s = _positive_s(config.discovery_keepalive_time)
-    if interval_s is None:
-        return None
-    timeout_s = _positive_s(config.discovery_keepalive_timeout) or DEFAULT_TIMEOUT_S
-    return Pings(max(interval_s, PING_INTERVAL_MIN_S), timeout_s)
+    return Pings.from_flags(
+        parse_duration_s(config.discovery_keepalive_time),
+        parse_duration_s(config.discovery_keepalive_timeout),
+    )
 
 
 def _tls_of(config: Config) -> ClientTls | None:

@@ -12,10 +12,11 @@ import grpc
 import pytest
 
 from etcdpy.base.errors import ConfigError
+from etcdpy.http.http2 import keepalive
 from etcdpy.pb import rpc_pb2 as rpc
 from etcdpy.settings import sources
 from etcdpy.settings.config import Config
-from etcdpy.startup import v3_discovery, v3_registry
+from etcdpy.startup import v3_discovery
 from etcdpy.startup.v3_discovery import join_v3_cluster
 from tests.conformance.v3.player import Player, path_of
 from tests.harness.certificates import Authority, client_context
@@ -157,7 +158,7 @@ def test_endpoints_that_are_closed_or_silent_are_passed_over(member, caplog):
 def test_a_member_keeps_waiting_while_the_registry_hangs_and_restarts(
     kind, tmp_path, caplog, monkeypatch
 ):
-    monkeypatch.setattr(v3_registry, "PING_INTERVAL_MIN_S", 0.0)
+    monkeypatch.setattr(keepalive, "INTERVAL_MIN_S", 0.0)
     flags = ("--discovery-keepalive-time=300ms", "--discovery-keepalive-timeout=300ms")
 
     async def wait_through_faults(registry):
