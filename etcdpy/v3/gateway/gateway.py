@@ -93,10 +93,8 @@ class Gateway:
         except (BadBodyError, BodyError) as error:
             exchange.respond(failure(Status(Code.INVALID_ARGUMENT, str(error))))
             return
-        if message is None:
-            exchange.respond(failure(_TOO_LARGE))
-            return
-        if refusal := await self._slots.acquire(exchange, deadline_s):
+        refusal = _TOO_LARGE if message is None else await self._slots.acquire(exchange, deadline_s)
+        if refusal is not None:
             exchange.respond(failure(refusal))
             return
         try:
@@ -109,6 +107,7 @@ class Gateway:
                 if speaker is not None:
                     await talk(speaker, stream, target, self._turn)
             else:
+                assert message is not None
                 await self._call(exchange, stream, target, message)
         finally:
             self._slots.release()
