@@ -50,6 +50,8 @@ _PATTERNS = (
     "http/http2/health",
     "http/http2/http_call",
     "http/http2/huffman",
+    "http/http2/inflow",
+    "http/http2/intake",
     "http/http2/messages",
     "http/http2/patience",
     "http/http2/pings",

@@ -25,10 +25,12 @@ BYTES: Table = {
     "http.exchange": "_UNREAD_BYTES_MAX",
     "http.form": "_PIECE_BYTES",
     "http.http2.blocking_client": "_PORTION_BYTES",
-    "http.http2.calls": "STREAM_WINDOW _REOPEN_AT PACKED_BYTES_MAX UNREAD_BYTES_MAX _SHORT_MAX",
+    "http.http2.calls": "PACKED_BYTES_MAX _SHORT_MAX",
     "http.http2.client_connection": "STREAM_WINDOW CONNECTION_WINDOW",
     "http.http2.connection": "UNSENT_BYTES_MAX",
     "http.http2.frames": "FRAME_BYTES_MAX WINDOW_DEFAULT",
+    "http.http2.intake": "STREAM_WINDOW ACTIVE_BYTES_MAX CALL_BYTES THROTTLE_BYTES"
+    " _UNTHROTTLE_BYTES THROTTLED_WINDOW _STREAMING_WINDOW GRANTED_BYTES_MAX UNREAD_BYTES_MAX",
     "http.http2.reader": "CONNECTION_WINDOW KEPT_BYTES_MAX _UPDATE_AT",
     "http.http2.sender": "_TURN_BYTES_MAX",
     "http.http2.server": "GrpcLimits.message_bytes_max",
@@ -80,7 +82,7 @@ COUNTS: Table = {
     "consensus.proposals": "FORWARDS_TAKEN_MAX",
     "consensus.state": "RaftConfig.inflight_count_max RaftConfig.held_count_max"
     " RaftConfig.apply_count_max",
-    "http.http2.calls": "MESSAGES_AT_ONCE_MAX",
+    "http.http2.intake": "MESSAGES_AT_ONCE_MAX",
     "http.http2.sender": "_PARTS_MAX",
     "mvcc.archiving": "PART_VERSIONS",
     "mvcc.catching_up": "REVISIONS_MAX PIECE_REVISIONS",

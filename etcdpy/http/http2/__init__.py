@@ -9,6 +9,7 @@ The main object is `connection.Connection`, a protocol for asyncio's transports,
 later: no task, future or timer is made for it.  `sender` is the way out that a connection's calls
 share.  `frames`, `fields`, `huffman`, `heads`, `header_blocks` and `messages` turn bytes into
 values and back, without I/O; `patience`, `pings` and `deadlines` bound what a client may take.
+`inflow` buffers the requests of a call, and `intake` applies backpressure to those of a connection.
 `http_call` and `translation` carry the requests that are not gRPC.
 
 The other side is `client_connection`, without I/O as well; `client` carries its bytes on a loop and

@@ -15,7 +15,9 @@ from etcdpy.http.http2.backlog import Backlog
 from etcdpy.http.http2.figures import CallFigures
 from etcdpy.http.http2.frames import FRAME_BYTES_MAX, WINDOW_MAX, ConnectionFault
 from etcdpy.http.http2.heads import GZIP, Head
-from etcdpy.http.http2.messages import MessageReader, pack
+from etcdpy.http.http2.inflow import Inflow
+from etcdpy.http.http2.intake import CALL_BYTES, may_be_delayed
+from etcdpy.http.http2.messages import pack
 from etcdpy.http.http2.methods import Method, RpcError
 from etcdpy.http.http2.patience import UPDATE_BYTES_MIN
 from etcdpy.http.http2.sender import HEAD_KNOWN, OK_KNOWN, Sender
@@ -23,18 +25,9 @@ from etcdpy.http.http2.trailers import status_block
 
 log = logging.getLogger("etcdpy.etcdserver.api.v2http")
 
-#: What a client may send on one stream before we have said more: a whole message of any size.
-STREAM_WINDOW: Final = 4 * 1024 * 1024
-_REOPEN_AT: Final = STREAM_WINDOW // 2
 #: A longer answer is sent as it is to a client that would take it compressed: to compress a
 #: megabyte stops the loop for thirty milliseconds.
 PACKED_BYTES_MAX: Final = 64 * 1024
-#: What one connection may have sent of messages that are not whole, or not taken: as much as 32 of
-#: the largest.  A call that brings more is refused, since all others could wait for its rest.
-UNREAD_BYTES_MAX: Final = 64 * 1024 * 1024
-#: Messages of one client that are taken in a turn of the loop, before others have theirs: some
-#: milliseconds of work.
-MESSAGES_AT_ONCE_MAX: Final = 100
 
 # A short answer's constant bytes: each piece goes before the stream's four.
 _BEGIN: Final = b"\x00\x00\x02\x01\x04"
@@ -49,9 +42,10 @@ class Call:
     """One call.  Services read `head`, `state`, `is_over` and `waiting_bytes`, and answer it."""
 
     __slots__ = (
-        "_backlog", "_ending", "_reader", "began_ns", "figures", "has_message", "head", "is_begun",
-        "is_input_over", "is_over", "is_read_only", "method", "received_bytes", "request",
-        "response_bytes", "sender", "state", "stream", "waiting_bytes", "window",
+        "_backlog", "_ending", "_inflow", "began_ns", "charged_bytes", "figures", "has_message",
+        "head", "is_begun", "is_input_over", "is_over", "is_read_only", "method", "opened_bytes",
+        "received_bytes", "request", "response_bytes", "sender", "state", "stream", "waiting_bytes",
+        "window",
     )  # fmt: skip
 
     def __init__(
@@ -71,13 +65,15 @@ class Call:
         self.method = method
         self.state: object = None  # the service's own; dropped at the end, as it refers back here
         self.window = sender.initial_window
-        self.received_bytes = 0  # since the stream's window was opened last
+        self.received_bytes = 0  # of DATA frames, except a whole request in one frame
+        self.opened_bytes = 0  # the sum of the stream's window updates
+        self.charged_bytes = 0  # to the connection's `intake`
         self.has_message = False
         self.is_input_over = False
         self.is_begun = False
         self.is_over = False
         self.waiting_bytes = 0  # were sent, and the client has not taken them
-        self._reader: MessageReader | None = None
+        self._inflow: Inflow | None = None
         self._backlog: Backlog | None = None
         self._ending: bytes | None = None  # goes behind it
 
@@ -89,86 +85,77 @@ class Call:
     @property
     def is_incomplete(self) -> bool:
         """Whether a message has begun that is not whole, and nothing here keeps it from coming."""
-        return self._reader is not None and self._reader.unread_bytes > 0 and not self.waiting_bytes
+        return self._inflow is not None and self._inflow.is_incomplete
+
+    @property
+    def kept_bytes(self) -> int:
+        """The part of `waiting_bytes` that is buffered, rather than produced on demand."""
+        return 0 if self._backlog is None else self._backlog.kept_bytes
 
     # What the client sends
 
     def take_whole(self, message: bytes) -> None:
         """Take the one message of a client that sends no more."""
+        sender, method = self.sender, self.method
+        if sender.intake.is_busy:
+            self.take_data(pack(message), is_last=True)
+            return
         self.has_message = self.is_input_over = True
         self.request = message
-        self.sender.taken_count += 1
+        sender.taken_count += 1
         self.figures.received += 1
         try:
-            self.method.take(self, message)
-            if self.method.is_stream and not self.is_over:
-                self.method.end(self)
+            method.take(self, message)
+            if self.is_over:
+                return
+            if may_be_delayed(method):
+                sender.intake.charge(self, CALL_BYTES + len(message) + self.kept_bytes)
+            elif method.is_stream:
+                method.end(self)
         except Exception as error:
             self.abort_by(error)
 
     def take_data(self, data: bytes, *, is_last: bool) -> None:
         """Take a part of the client's messages."""
-        reader = self._reader
-        if reader is None:
-            is_gzip = self.head.encoding == GZIP
-            reader = self._reader = MessageReader(self.sender.message_bytes_max, is_gzip=is_gzip)
-        reader.feed(data)
-        self.sender.unread_bytes += len(data)
+        if self._inflow is None:
+            self._inflow = Inflow(self)
         self.is_input_over = is_last
-        self._take_messages()
-        self._reopen()
-        if self.sender.unread_bytes > UNREAD_BYTES_MAX and not self.is_over:
-            text = "grpc: too many messages that are not whole"
-            self.give_up(Code.RESOURCE_EXHAUSTED, text)
+        self._inflow.feed(data)
 
-    def _take_messages(self) -> None:
-        """Have what is there answered, unless earlier answers wait for the client."""
-        reader = self._reader
-        if reader is None:
-            return
-        sender, before_bytes = self.sender, reader.unread_bytes
-        enough = sender.taken_count + MESSAGES_AT_ONCE_MAX
-        try:
-            while not self.is_over and not self.waiting_bytes:
-                if sender.taken_count >= enough:
-                    sender.soon(self._take_messages)
-                    break
-                message = reader.next()
-                if message is None:
-                    if self.is_input_over:
-                        left_bytes = reader.unread_bytes
-                        self._drop_reader()
-                        self._end_input(left_bytes)
-                    break
-                if not self.has_message or self.method.is_stream:
-                    self.has_message = True
-                    if self.figures.slow_log is not None:
-                        self.request = message
-                    sender.taken_count += 1
-                    self.figures.received += 1
-                    self.method.take(self, message)
-        except Exception as error:
-            self.abort_by(error)
-        sender.unread_bytes -= before_bytes - reader.unread_bytes
+    def dispatch(self) -> None:
+        """Pass a request that `intake` has delayed to its method."""
+        assert self._inflow is not None
+        self._inflow.drain(True)
 
-    def _reopen(self) -> None:
-        """Let the client send more when it has used half of its window, and takes our answers."""
-        if self.received_bytes >= _REOPEN_AT and not self.is_input_over and not self.waiting_bytes:
-            self.sender.put(frames.window_update(self.stream, self.received_bytes - 1))
-            self.received_bytes = 1  # not nought: that says that nothing has come
+    def request_window(self) -> None:
+        """Let the client send more, if the call is ready for it."""
+        if self._inflow is not None:
+            self._inflow.request_window()
+
+    def pause_input(self) -> None:
+        """Deliver no more messages of a stream; flow control then stops the client."""
+        if self._inflow is not None:
+            self._inflow.is_paused = True
+
+    def resume_input(self) -> None:
+        """Deliver messages again, from the next event loop iteration on."""
+        if self._inflow is not None and self._inflow.is_paused:
+            self._inflow.is_paused = False
+            self.sender.soon(self._inflow.drain)
 
     def end_input(self) -> None:
         """Hear that the client sends no more."""
         self.is_input_over = True
-        if self._reader is not None:
-            self._take_messages()
+        if self._inflow is not None:
+            self._inflow.drain()
             return
         try:
-            self._end_input(0)
+            self.complete_input(0)
         except Exception as error:
             self.abort_by(error)
 
-    def _end_input(self, left_bytes: int) -> None:
+    def complete_input(self, left_bytes: int) -> None:
+        """Handle the end of the messages; `left_bytes` are of an incomplete one."""
         if self.method.is_stream and not left_bytes:
             self.method.end(self)
         elif not self.has_message or self.method.is_stream:
@@ -206,8 +193,10 @@ class Call:
         data, prefix = _DATA[size], _PREFIXES[size]
         parts = [_BEGIN, stream, HEAD_KNOWN, data, stream, prefix, message, _END, stream, OK_KNOWN]
         sender.put(b"".join(parts))
-        if self._reader is not None:
-            self._forget()
+        if self.charged_bytes:
+            sender.intake.release(self)
+        if self._inflow is not None:
+            self.drop_inflow()
 
     def reply_parts(self, size: int, parts: Iterator[bytes]) -> None:
         """Answer with one message of `size` bytes, drawn from `parts` as the client takes it."""
@@ -311,6 +300,8 @@ class Call:
             self._backlog = Backlog()
         self._backlog.add(data)
         self.sender.kept_bytes += len(data)
+        if self.charged_bytes:
+            self.sender.intake.charge(self, len(data))
         self.waiting_bytes += len(data)
         if self.window > 0:
             self.sender.queue(self)
@@ -376,9 +367,8 @@ class Call:
             self.method.resume(self)
         except Exception as error:
             self.abort_by(error)
-        if self._reader is not None and not self.is_over:
-            self._take_messages()
-            self._reopen()
+        if self._inflow is not None:
+            self._inflow.drain()
 
     def open_window(self, size: int) -> None:
         """Hear that the client takes `size` bytes more of this call."""
@@ -428,14 +418,17 @@ class Call:
     def _forget(self) -> None:
         """Give back what the connection counts of this call."""
         sender = self.sender
-        sender.ready.pop(self.stream, None)
-        self._drop_reader()
+        sender.unqueue(self.stream)
+        self.drop_inflow()
+        if self.charged_bytes:
+            sender.intake.release(self)
         if self._backlog is not None:
             sender.kept_bytes -= self._backlog.kept_bytes
             self._backlog = None
         self.waiting_bytes = 0
 
-    def _drop_reader(self) -> None:
-        if self._reader is not None:
-            self.sender.unread_bytes -= self._reader.unread_bytes
-            self._reader = None
+    def drop_inflow(self) -> None:
+        """Discard what is left of the client's messages."""
+        inflow, self._inflow = self._inflow, None
+        if inflow is not None:
+            inflow.close()

@@ -14,9 +14,10 @@ from typing import Final
 
 from etcdpy.http.acceptor import Arrival
 from etcdpy.http.http2 import frames
-from etcdpy.http.http2.calls import STREAM_WINDOW, Call
+from etcdpy.http.http2.calls import Call
 from etcdpy.http.http2.fields import FIELDS_BYTES_MAX
 from etcdpy.http.http2.frames import NO_STREAM, ConnectionFault
+from etcdpy.http.http2.intake import STREAM_WINDOW
 from etcdpy.http.http2.reader import CONNECTION_WINDOW, LEAVING, FrameReader
 from etcdpy.http.http2.sender import Sender
 from etcdpy.http.http2.server import GrpcServer
@@ -203,6 +204,8 @@ class Connection:
         """Cut a client that has begun a message and sent nothing since this was last asked."""
         is_moving, self.is_part_moving = self.is_part_moving, False
         calls = self._sender.calls.values()
+        if self._is_held:  # we do not read, so its silence says nothing
+            return False
         if is_moving or not self.has_parts or not any(call.is_incomplete for call in calls):
             return False
         self.cut()
@@ -236,7 +239,7 @@ class Connection:
         self._is_ended = True
         sender = self._sender
         sender.put(frames.goaway(self._reader.last, fault.code, fault.text))
-        sender.ready.clear()
+        sender.drop_queued()
         sender.flush()
         if sender.transport is not None:
             sender.transport.close()

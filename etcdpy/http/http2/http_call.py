@@ -12,9 +12,10 @@ from typing import Final
 from etcdpy.http.body_buffer import Body
 from etcdpy.http.chunks import TRUNCATED
 from etcdpy.http.http2 import frames
-from etcdpy.http.http2.calls import UNREAD_BYTES_MAX, Call
+from etcdpy.http.http2.calls import Call
 from etcdpy.http.http2.figures import CallFigures
 from etcdpy.http.http2.heads import Head
+from etcdpy.http.http2.intake import STREAM_WINDOW, UNREAD_BYTES_MAX
 from etcdpy.http.http2.messages import pack
 from etcdpy.http.http2.methods import Method
 from etcdpy.http.http2.sender import Sender
@@ -91,8 +92,17 @@ class HttpCall(Call):
         except Exception as error:
             self.abort_by(error)
         self._on_body_change()
-        if not is_last and self.sender.unread_bytes > UNREAD_BYTES_MAX:
+        sender = self.sender
+        sender.intake.regulate(sender)
+        size_max = UNREAD_BYTES_MAX + self._server.owner.limits.body_bytes_max
+        if is_last:
+            sender.intake.forget(self)
+        elif sender.unread_bytes > size_max:  # the client ignores flow control
             self.reset(frames.ENHANCE_YOUR_CALM)
+
+    def request_window(self) -> None:
+        """Let the client send more, if the handler is ready for it."""
+        self._on_body_change()
 
     def end_input(self) -> None:
         """End the body because trailers have arrived, which are ignored."""
@@ -106,10 +116,12 @@ class HttpCall(Call):
         # A handler that wants the whole body keeps the parts that it has read.
         is_collected = body.is_wanted and not body.is_over
         self._count(self._body_bytes if is_collected else body.held_bytes)
-        if not body.is_held:
-            self._reopen()
+        intake = self.sender.intake
+        if not (body.is_held or self.is_input_over or self.waiting_bytes):
+            missing_bytes = body.left_bytes or STREAM_WINDOW  # a guess if the length is unknown
+            intake.open_window(self, missing_bytes if is_collected else 0)
         body_s = self._server.owner.limits.body_s
-        if not is_collected or body.is_held:
+        if not is_collected or body.is_held or intake.is_waiting(self):
             self._stop_body_timer()
         elif self._body_timer is None and body_s is not None:
             self._body_timer = self._server.loop.call_later(body_s, self._time_out_body)
@@ -122,6 +134,7 @@ class HttpCall(Call):
         body, self._body = self._body, None
         if body is not None:
             self._count(0)
+            self.sender.intake.forget(self)
             self._stop_body_timer()
             body.give_up(TRUNCATED)
 

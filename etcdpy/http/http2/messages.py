@@ -37,10 +37,19 @@ class MessageReader:
         self._later.append(data)
         self.unread_bytes += len(data)
 
+    @property
+    def missing_bytes(self) -> int:
+        """What is known to be missing of the next message, after `is_whole` has returned False."""
+        return self._needed_bytes - self.unread_bytes
+
     def next(self) -> bytes | None:
         """Return the next message, None until it is whole.  Raises: RpcError."""
+        return self.take() if self.is_whole() else None
+
+    def is_whole(self) -> bool:
+        """Return whether the next message has arrived completely.  Raises: RpcError."""
         if self.unread_bytes < self._needed_bytes:
-            return None
+            return False
         if len(self._data) - self._at < self._needed_bytes:
             self._data = b"".join([self._data[self._at :], *self._later])
             self._later.clear()
@@ -57,9 +66,12 @@ class MessageReader:
             raise RpcError(Code.INTERNAL, text)
         self._needed_bytes = size + PREFIX_BYTES
         if self.unread_bytes < self._needed_bytes:
-            return None
-        if len(data) - at < self._needed_bytes:
-            return self.next()
+            return False
+        return len(data) - at >= self._needed_bytes or self.is_whole()
+
+    def take(self) -> bytes:
+        """Return the next message, after `is_whole` has returned True.  Raises: RpcError."""
+        data, at = self._data, self._at
         message = data[at + PREFIX_BYTES : at + self._needed_bytes]
         self._at += self._needed_bytes
         self.unread_bytes -= self._needed_bytes

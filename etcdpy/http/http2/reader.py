@@ -5,17 +5,20 @@ further down.
 Source: RFC 9113, spec/v3/rpc.md sections 1 to 4.
 """
 
+from time import perf_counter_ns
 from typing import Final
 
+from etcdpy.base.durations import NS_PER_S
 from etcdpy.http.http2 import frames
-from etcdpy.http.http2.calls import MESSAGES_AT_ONCE_MAX, STREAM_WINDOW, Call
+from etcdpy.http.http2.calls import Call
 from etcdpy.http.http2.deadlines import end_late
 from etcdpy.http.http2.figures import CallFigures
 from etcdpy.http.http2.frames import FRAME_BYTES_MAX, NO_STREAM, ConnectionFault, unpad
 from etcdpy.http.http2.header_blocks import OpenBlock, strip
 from etcdpy.http.http2.heads import Head, HeadReader
+from etcdpy.http.http2.intake import MESSAGES_AT_ONCE_MAX, STREAM_WINDOW, may_be_delayed
 from etcdpy.http.http2.methods import Method
-from etcdpy.http.http2.patience import SETTINGS_COST, UPDATE_BYTES_MIN, Patience
+from etcdpy.http.http2.patience import RAPID_RESET_S, SETTINGS_COST, UPDATE_BYTES_MIN, Patience
 from etcdpy.http.http2.pings import PingPolicy
 from etcdpy.http.http2.refusals import refuse
 from etcdpy.http.http2.sender import Sender
@@ -25,7 +28,8 @@ from etcdpy.http.http2.stream_method import StreamMethod
 #: What a client may send on all streams before we have said more.  It is opened again when half of
 #: it is used: seldom.
 CONNECTION_WINDOW: Final = 16 * 1024 * 1024
-#: Answers that wait for one client before it can make no more calls: it has to take them first.
+#: Buffered responses of streams and HTTP requests, which cannot be delayed.  Beyond this, new ones
+#: are refused until the client reads.
 KEPT_BYTES_MAX: Final = 64 * 1024 * 1024
 #: What a ping of ours carries that asks whether all has come that was sent before our GOAWAY.
 LEAVING: Final = b"we leave"
@@ -151,7 +155,7 @@ class FrameReader:
         figures.started += 1
         call = Call(sender, stream, head, self._methods.get(head.path, _NO_METHOD), figures)
         call.is_input_over = flags & frames.END_STREAM != 0
-        if self._is_full():
+        if self._is_full(call.method):
             call.reset(frames.REFUSED_STREAM)
         elif call.method is _NO_METHOD or not head.is_valid:
             refuse(call, self._methods)
@@ -170,20 +174,27 @@ class FrameReader:
         """Begin an ordinary HTTP request."""
         sender, serve = self._sender, self._server.serve_http
         assert serve is not None
-        if self._is_full():
+        if self._is_full(None):
             sender.put(frames.reset(stream, frames.REFUSED_STREAM))
         else:
             sender.taken_count += 1
             serve(sender, stream, head, flags & frames.END_STREAM != 0)
 
-    def _is_full(self) -> bool:
+    def _is_full(self, method: Method | None) -> bool:
         """Tell whether no more calls are taken; who makes one can make it again elsewhere."""
         sender = self._sender
-        return (
-            len(sender.calls) >= self._server.limits.streams_max
-            or sender.kept_bytes > KEPT_BYTES_MAX
-            or self.is_final
-        )
+        if (
+            sender.kept_bytes
+            and sender.kept_bytes - sender.intake.active_bytes > KEPT_BYTES_MAX
+            and (method is None or not may_be_delayed(method))
+        ):
+            return True
+        count = len(sender.calls)
+        if count >= self._patience.streams_peak:
+            if count >= self._server.limits.streams_max:
+                return True
+            self._patience.raise_peak()
+        return self.is_final
 
     def _take_data(self, stream: bytes, flags: int, payload: bytes) -> None:
         """Take a part of a call's messages, or the only one as a whole."""
@@ -217,13 +228,13 @@ class FrameReader:
             return
         size = len(payload)
         call.received_bytes += size
-        if call.received_bytes > STREAM_WINDOW:
+        if call.received_bytes - call.opened_bytes > STREAM_WINDOW:
             call.reset(frames.FLOW_CONTROL_ERROR)
             return
         if flags & frames.PADDED:
             payload = unpad(payload)
         is_last = flags & frames.END_STREAM != 0
-        if not payload:
+        if not payload and not is_last:
             self._spend(1)
         call.take_data(payload, is_last=is_last)
 
@@ -301,8 +312,11 @@ class FrameReader:
             raise ConnectionFault(frames.PROTOCOL_ERROR, "reset of no stream")
         if len(payload) != 4:
             raise ConnectionFault(frames.FRAME_SIZE_ERROR, "reset of another size")
-        self._spend(1)
         call = self._sender.calls.get(stream)
+        if call is None or call.is_begun:
+            self._patience.spend_late_reset(self._sender.sent_count)
+        elif perf_counter_ns() - call.began_ns < RAPID_RESET_S * NS_PER_S:
+            self._spend(1)
         if call is not None:
             call.cut()
 
@@ -314,14 +328,14 @@ class FrameReader:
         if flags & frames.ACK:
             return
         sender = self._sender
-        # Each setting of a frame may change the windows of all open calls.
-        self._spend(SETTINGS_COST + len(payload) // 6 * len(sender.calls) // 10)
+        self._spend(SETTINGS_COST)
         # First of all: a client goes by its new settings from our acknowledgement on.
         sender.put(frames.frame(frames.SETTINGS, frames.ACK, NO_STREAM, b""))
         for at in range(0, len(payload), 6):
             key = int.from_bytes(payload[at : at + 2], "big")
             value = int.from_bytes(payload[at + 2 : at + 6], "big")
             if key == frames.INITIAL_WINDOW_SIZE:
+                self._spend(len(sender.calls) // 10)  # it changes the windows of all open calls
                 sender.change_initial_window(value)
             elif key == frames.HEADER_TABLE_SIZE and value < frames.TABLE_BYTES_DEFAULT:
                 sender.forget_table()

@@ -7,13 +7,16 @@ transport never holds much that could not be passed.
 """
 
 import asyncio
+from collections import OrderedDict
 from collections.abc import Callable
+from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from etcdpy.http.acceptor import Arrival
 from etcdpy.http.http2 import frames
 from etcdpy.http.http2.fields import literal
 from etcdpy.http.http2.frames import FRAME_BYTES_MAX, WINDOW_DEFAULT, WINDOW_MAX, ConnectionFault
+from etcdpy.http.http2.intake import Intake
 
 if TYPE_CHECKING:
     from etcdpy.http.http2.calls import Call
@@ -49,10 +52,12 @@ class Sender:
         "_parts",
         "_server",
         "_table_notice",
+        "_urgent",
         "calls",
         "certificate_names",
         "has_rest",
         "initial_window",
+        "intake",
         "is_leaving",
         "is_paused",
         "is_quick",
@@ -77,7 +82,9 @@ class Sender:
         self._is_flush_due = False
         self.transport: asyncio.Transport | None = None
         self.calls: dict[bytes, Call] = {}  # by the four bytes of the stream's number
-        self.ready: dict[bytes, Call] = {}  # have something to send and a window, by turns
+        self.ready: OrderedDict[bytes, Call] = OrderedDict()  # have data and a window, by turns
+        self._urgent: OrderedDict[bytes, None] = OrderedDict()  # those with a short stream message
+        self.intake = Intake()
         self.is_paused = False  # the client does not read
         self.is_leaving = False  # to be closed when nothing is owed any more
         self.has_rest = False  # there are frames that had to wait, maybe with calls
@@ -153,14 +160,27 @@ class Sender:
     def queue(self, call: "Call") -> None:
         """Let a call have its turns: it has something to send, and a window for it."""
         self.ready[call.stream] = call
+        if call.method.is_stream and call.waiting_bytes <= FRAME_BYTES_MAX:
+            self._urgent[call.stream] = None
         self.flush_soon()
 
+    def unqueue(self, stream: bytes) -> None:
+        """Take a call out of the send order."""
+        self.ready.pop(stream, None)
+        self._urgent.pop(stream, None)
+
     def _take_turns(self) -> None:
-        """Send a frame of each call that is ready, again and again."""
-        left_bytes = _TURN_BYTES_MAX
+        """Send a frame of each call that is ready, again and again.
+
+        Every other frame is for urgent calls: otherwise an event or a keep-alive would wait for
+        one frame of each of a thousand responses.
+        """
+        left_bytes, is_urgent = _TURN_BYTES_MAX, False
         while self.ready and self.window > 0 and not self.is_paused and left_bytes > 0:
-            stream, call = next(iter(self.ready.items()))
-            del self.ready[stream]
+            is_urgent = bool(self._urgent) and not is_urgent
+            stream = next(iter(self._urgent)) if is_urgent else next(iter(self.ready))
+            call = self.ready[stream]
+            self.unqueue(stream)
             left_bytes -= call.send_frame(min(self.window, FRAME_BYTES_MAX))
             if len(self._parts) >= _PARTS_MAX:
                 self.write_gathered()
@@ -185,7 +205,9 @@ class Sender:
         self.is_paused = False
         self.is_quick = self._ok_block is OK_KNOWN
         if self.ready:
-            self.flush_soon()
+            # Not at once: the transport would be full again before the event loop has read from
+            # it, and keep-alives and pings would wait until all responses are sent.
+            self.soon(partial(self.soon, self.flush_soon))
 
     # The client's table
 
@@ -229,6 +251,11 @@ class Sender:
             raise ConnectionFault(frames.FLOW_CONTROL_ERROR, "window too large")
         if self.ready:
             self.flush_soon()
+
+    def drop_queued(self) -> None:
+        """Send nothing more of the responses that wait."""
+        self.ready.clear()
+        self._urgent.clear()
 
     def change_initial_window(self, size: int) -> None:
         """Hear how much may be sent on a stream at first, which holds for open ones too."""

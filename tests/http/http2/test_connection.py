@@ -8,7 +8,7 @@ import h2.settings
 import pytest
 
 from etcdpy.http.http2 import frames
-from etcdpy.http.http2.calls import MESSAGES_AT_ONCE_MAX, STREAM_WINDOW, UNREAD_BYTES_MAX
+from etcdpy.http.http2.intake import MESSAGES_AT_ONCE_MAX, STREAM_WINDOW, UNREAD_BYTES_MAX
 from etcdpy.http.http2.reader import CONNECTION_WINDOW
 from etcdpy.http.http2.server import DEFAULT_GRPC_LIMITS, GrpcLimits
 from tests.http.http2.client import SLICE_BYTES, Client
@@ -136,7 +136,8 @@ def test_large_uploads_that_mix_do_not_wait_for_each_other() -> None:
 def test_messages_that_never_get_whole_are_bounded() -> None:
     client = Client()
     data = pack(b"v" * MESSAGE_BYTES_MAX)[:-1]
-    streams = [client.begin(ECHO) for _ in range(UNREAD_BYTES_MAX // len(data) + 2)]
+    size_max = UNREAD_BYTES_MAX + MESSAGE_BYTES_MAX  # only by ignoring flow control, as here
+    streams = [client.begin(ECHO) for _ in range(size_max // len(data) + 2)]
     client.turn()
     for stream in streams:
         for at in range(0, len(data), 16384):
@@ -145,7 +146,7 @@ def test_messages_that_never_get_whole_are_bounded() -> None:
     client.turn()
     assert client.status(streams[-2])[0] == client.status(streams[-1])[0] == 8
     assert len(client.ended) == 2
-    assert client.server._sender.unread_bytes <= UNREAD_BYTES_MAX
+    assert client.server._sender.unread_bytes <= size_max
     client.echo()
 
 

@@ -17,7 +17,7 @@ def check_counts(client: Client) -> None:
     """Nothing is left of calls that are over."""
     sender = client.server._sender
     assert (sender.calls, sender.ready) == ({}, {})
-    assert (sender.kept_bytes, sender.unread_bytes) == (0, 0)
+    assert (sender.kept_bytes, sender.unread_bytes, sender.intake.active_bytes) == (0, 0, 0)
 
 
 def random_frame(chance: random.Random) -> bytes:

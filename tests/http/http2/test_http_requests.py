@@ -16,9 +16,9 @@ import pytest
 
 from etcdpy.http import stream
 from etcdpy.http.http2 import frames
-from etcdpy.http.http2.calls import STREAM_WINDOW
 from etcdpy.http.http2.connection import Connection
 from etcdpy.http.http2.health import health_methods
+from etcdpy.http.http2.intake import STREAM_WINDOW
 from etcdpy.http.http2.server import Grpc, GrpcLimits
 from etcdpy.http.limit_tracking import Limit, Limits
 from etcdpy.tls.contexts import ServerTls

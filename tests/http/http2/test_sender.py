@@ -133,15 +133,17 @@ def test_a_stream_whose_answers_are_not_taken_cannot_send_without_end() -> None:
     client.echo()
 
 
-def test_who_leaves_many_answers_waiting_can_make_no_more_calls() -> None:
+def test_a_client_that_leaves_many_streams_unread_can_open_no_more() -> None:
     client = Client()
     client.is_reading = False
     for _ in range(KEPT_BYTES_MAX // 2_000_000 + 1):
-        stream = client.ask(LATE, b"x")
-    for call in client.services.late.calls:
-        call.reply(b"x" * 2_000_000)
+        client.send(client.begin(CHAT), b"x", is_last=False)
     client.turn()
-    stream = client.ask(ECHO, b"x")
+    for call in client.services.chat.calls:
+        call.send(b"x" * 2_000_000)
+    client.ask(LATE, b"x")
+    assert client.services.late.calls  # unary calls have their own budget
+    stream = client.ask(CHAT, b"x")
     assert client.was_reset == {stream: frames.REFUSED_STREAM}
     client.server.connection_lost(None)
     assert client.server._sender.kept_bytes == 0
