@@ -76,6 +76,7 @@ class CannotSync(Member):
         return [sys.executable, "-c", program, *super().arguments()[len(self.kind.command()) :]]
 
 
+@pytest.mark.soak
 def test_unsafe_no_fsync_never_syncs(tmp_path):
     with CannotSync(Kind.ETCDPY, tmp_path / "safe") as member:
         member.launch()

@@ -145,7 +145,7 @@ def test_priority_request_accepts_a_revocation_when_other_writes_are_rejected(tm
     run(test)
 
 
-@pytest.mark.parametrize("is_enabled", [False, True])
+@pytest.mark.parametrize("is_enabled", [pytest.param(False, marks=pytest.mark.soak), True])
 def test_fast_lease_keep_alive_renews_a_known_lease_during_a_long_entry(tmp_path, is_enabled):
     async def renew(server, lease_id):
         """Return the TTL, and whether the long entry was still being applied."""

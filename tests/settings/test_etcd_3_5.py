@@ -187,3 +187,7 @@ def test_members_compare_their_keys_as_often_as_either_flag_asks(
     values: dict[str, object], seconds: float
 ) -> None:
     assert Config(**values).comparing_s == seconds
+
+
+def test_the_v2_deprecation_phase_of_3_5_32_is_accepted() -> None:
+    assert read("--v2-deprecation=write-only-skip-check") == {}

@@ -73,7 +73,7 @@ class CallFigures:
         "successes",
     )
 
-    def __init__(self, _path: bytes = b"", slow: SlowLog | None = None) -> None:
+    def __init__(self, slow: SlowLog | None = None) -> None:
         """`slow` is None for a method whose calls are expected to last, such as a watch."""
         self.started = 0
         self.finished = 0

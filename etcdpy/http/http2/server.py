@@ -123,7 +123,7 @@ class GrpcServer:
         self.limits = grpc.limits
         slow = SlowLog(grpc.limits.slow_ns)
         self.figures = {
-            path: CallFigures(path, slow if _can_be_slow(method) else None)
+            path: CallFigures(slow if _can_be_slow(method) else None)
             for path, method in grpc.methods.items()
         }
         self.received_bytes = 0
