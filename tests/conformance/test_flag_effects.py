@@ -7,11 +7,14 @@ import sys
 
 import pytest
 
+from etcdpy.pb import rpc_pb2 as rpc
 from etcdpy.run import v2_proxy
 from etcdpy.settings.config import Config
 from etcdpy.tls.contexts import ClientTls
+from tests.conformance.v3.player import Player, path_of
 from tests.harness.certificates import Authority, client_context
 from tests.harness.client import Connection
+from tests.harness.cluster import Cluster
 from tests.harness.process import Bare, Kind, Member, run_to_end, wait_until
 from tests.harness.proxy import Proxy
 from tests.harness.secure import UNANSWERED, SecureMember
@@ -157,3 +160,17 @@ def test_the_proxy_timeouts_reach_its_connections(monkeypatch):
     config = Config(proxy_dial_timeout_ms=500, proxy_write_timeout_ms=0, proxy_read_timeout_ms=2000)
     v2_proxy._make_members(config, ClientTls(), 1)
     assert [(each.dial_s, each.write_s, each.read_s) for each in made] == [(0.5, None, 2.0)]
+
+
+@pytest.mark.soak
+def test_every_member_of_a_cluster_with_all_gates_renews_leases(tmp_path):
+    gates = "--feature-gates=AllAlpha=true,AllBeta=true"
+    with Cluster(Kind.ETCDPY, tmp_path, 3, gates) as cluster:
+        for lease_id, member in enumerate(cluster.start().members, 1):
+            with Player(member.client_url) as player:
+                grant = rpc.LeaseGrantRequest(ID=lease_id, TTL=100)
+                player.ask(path_of("Lease/LeaseGrant"), grant.SerializeToString())
+                renewals = player.open("Lease/LeaseKeepAlive")
+                for renewed, ttl in ((lease_id, 100), (1, 100), (99, 0)):
+                    renewals.send(rpc.LeaseKeepAliveRequest(ID=renewed))
+                    assert ttl == renewals.receive().TTL
