@@ -19,7 +19,7 @@ from tests.conformance.v3.etcdctl import Player, differences, expected, read_ste
 from tests.conformance.v3.player import start
 from tests.ctl.here import run
 from tests.harness.cluster import Cluster
-from tests.harness.process import Kind, Member
+from tests.harness.process import AS_3_5, Kind, Member
 
 # A command leaves its socket to the system, which closes it when a process ends.
 pytestmark = [
@@ -110,7 +110,7 @@ def play(session: str, endpoints: list[str]) -> None:
 @pytest.fixture(scope="module")
 def member(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Member]:
     options = ("--bcrypt-cost", "4")  # else passwords take most of the time
-    with Member(Kind.ETCDPY, tmp_path_factory.mktemp("member"), *options) as one:
+    with Member(Kind.ETCDPY, tmp_path_factory.mktemp("member"), *options, AS_3_5) as one:
         yield one.start()
 
 

@@ -93,7 +93,7 @@ def test_a_watch_needs_the_right_to_all_of_its_range(tmp_path: Path) -> None:
 
 def test_the_gateway_allows_and_refuses_the_same(tmp_path: Path) -> None:
     paths = {target.path: f"/v3/{name}" for name, target in TARGETS.items()}
-    with Member(Kind.ETCDPY, tmp_path, "--bcrypt-cost=4") as member:
+    with Member(Kind.ETCDPY, tmp_path, "--bcrypt-cost=4", AS_3_5) as member:
         with Player(member.start().client_url) as player:
             asker = rights.Asker(player)
             asker.prepare()
