@@ -8,6 +8,7 @@ Source: RFC 9113 section 8.
 """
 
 import asyncio
+from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from etcdpy.http import wire
@@ -100,7 +101,7 @@ class HttpStream:
         framing = _FRAMING if self._has_response_body else _HEAD_FRAMING
         self._exchange = exchange = Exchange(self, head, framing, b"", body)
         self.server.serving_count += 1
-        self.server.serve(exchange)
+        self._call.submit(partial(self.server.serve, exchange))
 
     # What exchanges call
 

@@ -7,6 +7,7 @@ Source: RFC 9113 section 8.1.
 """
 
 import asyncio
+from collections.abc import Callable
 from typing import Final
 
 from etcdpy.http.body_buffer import Body
@@ -44,6 +45,7 @@ class HttpCall(Call):
         "_body_bytes",
         "_body_timer",
         "_counted_bytes",
+        "_handler",
         "_queued_bytes",
         "_send_timer",
         "_server",
@@ -56,6 +58,7 @@ class HttpCall(Call):
         self._server = server
         self.has_message = True  # the method is notified of a reset from the start
         self._body: Body | None = None
+        self._handler: Callable[[], None] | None = None  # while `intake` delays the request
         self._body_bytes = 0  # received so far
         self._counted_bytes = 0  # this stream's share of `sender.unread_bytes`
         self._queued_bytes = 0  # total of the response that had to wait for flow control
@@ -68,6 +71,24 @@ class HttpCall(Call):
         """Return the buffer for the request body, whose `size` may be CHUNKED."""
         self._body = _StreamBody(size, self._on_body_change, is_asked_for=is_asked_for)
         return self._body
+
+    def submit(self, handler: Callable[[], None]) -> None:
+        """Call the request's handler now, or when the client has read enough earlier responses."""
+        intake = self.sender.intake
+        if intake.is_busy and not intake.admit(self):
+            self._handler = handler
+        else:
+            handler()
+
+    def dispatch(self) -> None:
+        """Call the handler of a request that `intake` has delayed."""
+        handler, self._handler = self._handler, None
+        assert handler is not None
+        try:
+            handler()
+        except Exception as error:
+            self.abort_by(error)
+        self._on_body_change()
 
     def take_whole(self, message: bytes) -> None:
         """Take a body that happens to look like one gRPC message, whose prefix was removed."""
@@ -95,7 +116,7 @@ class HttpCall(Call):
         sender = self.sender
         sender.intake.regulate(sender)
         size_max = UNREAD_BYTES_MAX + self._server.owner.limits.body_bytes_max
-        if is_last:
+        if is_last and self._handler is None:
             sender.intake.forget(self)
         elif sender.unread_bytes > size_max:  # the client ignores flow control
             self.reset(frames.ENHANCE_YOUR_CALM)
@@ -116,6 +137,8 @@ class HttpCall(Call):
         # A handler that wants the whole body keeps the parts that it has read.
         is_collected = body.is_wanted and not body.is_over
         self._count(self._body_bytes if is_collected else body.held_bytes)
+        if self._handler is not None:  # a delayed request gets no more window, and no timeout
+            return
         intake = self.sender.intake
         if not (body.is_held or self.is_input_over or self.waiting_bytes):
             missing_bytes = body.left_bytes or STREAM_WINDOW  # a guess if the length is unknown
@@ -167,6 +190,10 @@ class HttpCall(Call):
     def finish(self) -> None:
         """End the response after all that is queued."""
         self._drop_body()
+        # Only a complete response is charged.  Until then the request may be a watch or a lock,
+        # and others must not wait for it.
+        if self.waiting_bytes:
+            self.sender.intake.charge(self, self.waiting_bytes)
         self._end(b"")
 
     def fail(self, code: int, text: str) -> None:
@@ -194,6 +221,9 @@ class HttpCall(Call):
 
     def _forget(self) -> None:
         super()._forget()
+        if self._handler is not None:
+            self._handler = None
+            self.sender.intake.forget(self)
         self._drop_body()
         if self._send_timer is not None:
             self._send_timer.cancel()

@@ -28,8 +28,8 @@ from etcdpy.http.http2.stream_method import StreamMethod
 #: What a client may send on all streams before we have said more.  It is opened again when half of
 #: it is used: seldom.
 CONNECTION_WINDOW: Final = 16 * 1024 * 1024
-#: Buffered responses of streams and HTTP requests, which cannot be delayed.  Beyond this, new ones
-#: are refused until the client reads.
+#: Buffered responses that are streamed, whose requests cannot be delayed.  Beyond this, new
+#: streams and HTTP requests are refused until the client reads.
 KEPT_BYTES_MAX: Final = 64 * 1024 * 1024
 #: What a ping of ours carries that asks whether all has come that was sent before our GOAWAY.
 LEAVING: Final = b"we leave"

@@ -5,11 +5,13 @@ Source: RFC 9113 section 8.
 """
 
 import gc
+import shutil
 import subprocess
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -18,7 +20,7 @@ from etcdpy.http import stream
 from etcdpy.http.http2 import frames
 from etcdpy.http.http2.connection import Connection
 from etcdpy.http.http2.health import health_methods
-from etcdpy.http.http2.intake import STREAM_WINDOW
+from etcdpy.http.http2.intake import ACTIVE_BYTES_MAX, STREAM_WINDOW
 from etcdpy.http.http2.server import Grpc, GrpcLimits
 from etcdpy.http.limit_tracking import Limit, Limits
 from etcdpy.tls.contexts import ServerTls
@@ -229,6 +231,38 @@ def test_many_slow_watchers_share_a_limit_for_the_connection(start: Start) -> No
         setup.client.finish(put)
     kept_bytes = setup.sender().kept_bytes
     assert 0 < kept_bytes - stream.CONNECTION_QUEUED_BYTES_MAX <= watchers_count * event_bytes * 1.1
+
+
+def test_a_burst_of_large_responses_waits_and_is_not_rejected(start: Start) -> None:
+    setup = start(streams_max=1000)
+    client, value = setup.client, b"v" * 1_000_000
+    setup.put(value)
+    client.h2.update_settings({frames.INITIAL_WINDOW_SIZE: 0})
+    replies = [client.open("GET", "/v2/keys/k") for _ in range(80)]
+    replies.insert(-1, client.open("PUT", "/v2/keys/other", FORM, is_last=False))
+    client.send(replies[-2], b"value=" + value)
+    client.sync()
+    assert 0 < setup.sender().kept_bytes < ACTIVE_BYTES_MAX + 3 * len(value)
+    client.cancel(replies.pop())  # it has not been dispatched
+    for reply in replies[:-2]:
+        client.cancel(reply)
+    client.h2.update_settings({frames.INITIAL_WINDOW_SIZE: frames.WINDOW_DEFAULT})
+    client.flush()
+    for reply in replies[-2:]:
+        assert len(client.finish(reply).json()["node"]["value"]) == len(value)
+    setup.check_idle()
+
+
+def test_a_burst_of_large_bodies_waits_and_is_not_rejected(start: Start, tmp_path: Path) -> None:
+    """h2load interleaves the frames of all bodies, so none is complete until nearly all are."""
+    if shutil.which("h2load") is None:
+        pytest.skip("needs h2load: apt-get install nghttp2-client")
+    setup = start()
+    (tmp_path / "body").write_bytes(b"value=1&unused=" + b"v" * 1_000_000)
+    command = ["h2load", "-n100", "-m100", "-d", str(tmp_path / "body"), "-H", ":method: PUT"]
+    command += ["-H", f"content-type: {FORM['content-type']}"]
+    command += [f"https://127.0.0.1:{setup.thread.port}/v2/keys/k"]
+    assert "100 2xx" in subprocess.check_output(command, text=True, timeout=4 * DEADLINE_S)
 
 
 def test_a_response_that_is_not_read_times_out(start: Start) -> None:
