@@ -130,6 +130,7 @@ _PATTERNS = (
     "v3/reads",
     "v3/subscriptions",
     "v3/watch_events",
+    "v3/watch_memory",
     "v3/turns",
     "v3/watch",
 )

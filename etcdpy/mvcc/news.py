@@ -5,8 +5,8 @@ from typing import Final
 from etcdpy.mvcc.audience import NO_DELETES, NO_PUTS, WITH_FORMER, Audience, Watcher
 from etcdpy.mvcc.intervals import AudienceIndex
 from etcdpy.mvcc.store import Store
-from etcdpy.mvcc.version import is_deletion, key_of, read_version
-from etcdpy.pb.wire import varint
+from etcdpy.mvcc.version import is_deletion, key_of, mod_revision, read_version
+from etcdpy.pb.wire import read_varint, varint
 
 #: An event's first field where the key was deleted; it is missing for a put.
 _DELETED: Final = b"\x08\x01"
@@ -67,6 +67,12 @@ def new_event(version: bytes, former: bytes | None, *, is_deletion: bool) -> byt
     if former is not None:
         parts += (b"\x1a", former[1:])
     return b"".join([b"\x5a", varint(sum(map(len, parts))), *parts])
+
+
+def event_revision(event: bytes) -> int:
+    """Return the revision of an event as `new_event` encodes it."""
+    at = read_varint(event, 1)[1]
+    return mod_revision(event[at + len(_DELETED) if event.startswith(_DELETED, at) else at :])
 
 
 def _former(store: Store, version: bytes) -> bytes | None:

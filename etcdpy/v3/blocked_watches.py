@@ -5,7 +5,8 @@ history is not read again for them.  When the client reads on, the kept events a
 Then all blocked watches resume together and share one pass over the history.
 
 Events beyond `HELD_BYTES_MAX` are dropped and read again later, for only as many watches at a time
-as that limit has room for.  So an event is normally collected at most twice.
+as that limit has room for.  So an event is normally collected at most twice.  `watch_memory` limits
+what all streams keep together.
 
 A client that reconnects creates its watches again in a burst, often each after the response to the
 one before.  They are gathered for a moment, so that they too share one pass.
@@ -18,6 +19,7 @@ from etcdpy.http.http2.calls import Call
 from etcdpy.v3.loop import Loop, Timer
 from etcdpy.v3.turns import Turns
 from etcdpy.v3.watch_events import Notice
+from etcdpy.v3.watch_memory import UNCOUNTED_BYTES, StreamMemory, WatchMemory, batch_of
 
 #: A stream is blocked while more than this waits for its client.  It allows a few single events,
 #: because other streams may have their turn on the connection first.
@@ -65,10 +67,13 @@ class BlockedWatches:
         "_timer",
         "_turns",
         "call",
+        "memory",
         "rereading",
     )
 
-    def __init__(self, call: Call, turns: Turns, loop: Loop) -> None:
+    def __init__(self, call: Call, turns: Turns, loop: Loop, memory: WatchMemory) -> None:
+        self.memory = StreamMemory(memory, call)
+        self.memory.on_room, self.memory.on_stall = self.resume, self._drop_held
         self._loop = loop
         self.call = call
         self._turns = turns
@@ -111,20 +116,33 @@ class BlockedWatches:
 
     def close(self) -> None:
         """Stop the timer; the stream removes its watches itself."""
+        self.memory.close()
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
 
     def add(self, watch: Blocked, notice: Notice) -> None:
         """Block a watch that could not send `notice`."""
+        self._parked.pop(watch, None)
         count = self._holders.get(notice, 0)
         if not count:
-            if self._held_bytes >= HELD_BYTES_MAX:
+            if self._held_bytes >= HELD_BYTES_MAX or not self._hold(notice):
                 self._parked[watch] = notice.size_bytes
                 return
             self._held_bytes += notice.size_bytes
         self._holders[notice] = count + 1
         self._held[watch] = notice
+
+    def _hold(self, notice: Notice) -> bool:
+        events = notice.news.events
+        return not events or self.memory.hold(batch_of(events, notice.size_bytes))
+
+    def _drop_held(self) -> None:
+        """Give up the kept events; they are read from the history again."""
+        while self._held:
+            watch, notice = self._held.popitem(last=False)
+            self._release(notice)
+            self._parked[watch] = notice.size_bytes
 
     def remove(self, watch: Blocked) -> None:
         """Forget a watch that has ended."""
@@ -144,6 +162,7 @@ class BlockedWatches:
 
     def resume(self) -> None:
         """Serve the blocked watches for as long as the client keeps up."""
+        self.memory.settle()
         if not self._is_due and self._has_work:
             self._is_due = True
             self._turns.add(self)
@@ -165,7 +184,9 @@ class BlockedWatches:
     def _has_work(self) -> bool:
         if self.call.is_over or self.call.waiting_bytes > WAITING_BYTES_MAX:
             return False
-        return bool(self._held) or (bool(self._parked) and self._rereading_bytes < HELD_BYTES_MAX)
+        if not self._held and not (self._parked and self._rereading_bytes < HELD_BYTES_MAX):
+            return False
+        return not self.memory.must_wait(UNCOUNTED_BYTES + 1)
 
     def _serve(self, watch: Blocked) -> None:
         notice = self._held.pop(watch, None)
@@ -186,3 +207,5 @@ class BlockedWatches:
             self._holders[notice] = count
         else:
             self._held_bytes -= notice.size_bytes
+            if notice.news.events:
+                self.memory.release(batch_of(notice.news.events, notice.size_bytes))

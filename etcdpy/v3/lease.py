@@ -7,7 +7,6 @@ import random
 from functools import partial
 from typing import Final
 
-from etcdpy.base.error_texts import TOO_MANY
 from etcdpy.base.errors import EtcdError
 from etcdpy.base.grpc_codes import Code
 from etcdpy.credentials.simple_tokens import Bearer
@@ -36,7 +35,7 @@ from etcdpy.v3.messages import parse
 
 #: A lease lasts for so many election time-outs at least: else no new leader could renew it in time.
 ELECTIONS_MIN: Final = 1.5
-#: So many renewals of one stream may wait for the leader.
+#: So many renewals of one stream may wait for the leader; the next ones are not read yet.
 RENEWALS_MAX: Final = 10_000
 
 
@@ -233,10 +232,10 @@ class _Renewals:
         return self._ttl
 
     def add(self, head: bytes) -> "_Renewal":
-        """Return who waits for an answer that begins so.  Raises: RpcError when too many do."""
-        if self._asked_count - self._sent_count >= RENEWALS_MAX:
-            raise RpcError(Code.RESOURCE_EXHAUSTED, TOO_MANY.decode())
+        """Return who waits for an answer that begins so."""
         self._asked_count += 1
+        if self._asked_count - self._sent_count >= RENEWALS_MAX:
+            self.call.pause_input()
         return _Renewal(self, self._asked_count, head)
 
     def finish(self) -> None:
@@ -260,6 +259,7 @@ class _Renewals:
             self._sent_count += 1
             self.call.send(answer)
             answer = self._early.pop(self._sent_count + 1, b"") if self._early else b""
+        self.call.resume_input()
         if self.refusal is not None:
             self.refuse(self._refused_number, self.refusal)
         elif self._is_finished:

@@ -14,7 +14,7 @@ from etcdpy.mvcc.news import News
 from etcdpy.pb import rpc_pb2
 from etcdpy.pb.interval import KeyInterval
 from etcdpy.pb.wire import number_field
-from etcdpy.v3.answers import PIECE_BYTES, Body, Versions
+from etcdpy.v3.answers import PIECE_BYTES
 from etcdpy.v3.blocked_watches import WAITING_BYTES_MAX, BlockedWatches
 from etcdpy.v3.calls import Desk
 from etcdpy.v3.watch_events import Notice, Teller
@@ -146,7 +146,10 @@ class Subscription:
 
     def hear(self, notice: Notice) -> None:
         """Pass on news, or rest."""
-        if self._call.waiting_bytes > WAITING_BYTES_MAX:
+        if self._call.waiting_bytes > WAITING_BYTES_MAX or (
+            notice.size_bytes > WAITING_BYTES_MAX
+            and self._blocked.memory.must_wait(notice.size_bytes)
+        ):
             self._leave()
             self._rest(notice.news.since)
             self._blocked.add(self, notice)
@@ -166,7 +169,6 @@ class Subscription:
             self.send(NO_REVISION, CANCELED + compacted)
         else:
             self.has_heard = True
-            self._figures.events_count += len(news.events)
             self._send_events(notice)
 
     def fall_behind(self, news: News) -> None:
@@ -185,25 +187,29 @@ class Subscription:
         self._call.send(self._desk.headers.at(revision) + self.id_field + fields)
 
     def _send_events(self, notice: Notice) -> None:
-        news = notice.news
+        news, memory = notice.news, self._blocked.memory
         if notice.size_bytes <= PIECE_BYTES:
+            self._figures.events_count += len(news.events)
             self.send(news.revision, notice.body)
+            if self._call.waiting_bytes:
+                memory.count_copy(notice.size_bytes)
             return
+        events = news.events
+        count = memory.count_sendable(events, notice.size_bytes)
+        self._figures.events_count += count
+        if count < len(events):  # memory is short: the rest waits until this piece is read
+            events, rest = events[:count], notice.after(count)
+            self._leave()
+            self._take_rest()
+            self._rest(rest.news.since)
+            self._blocked.add(self, rest)
         head = self._desk.headers.at(news.revision) + self.id_field
         if self.is_in_parts:
             size_max = self._desk.backend.limits.message_bytes
-            for part, is_last in cut(news.events, size_max - len(head)):
-                self._send_large(head if is_last else head + FRAGMENT, part)
+            for part, is_last in cut(events, size_max - len(head)):
+                memory.send(head if is_last else head + FRAGMENT, part)
         else:
-            self._send_large(head, news.events)
-
-    def _send_large(self, head: bytes, events: list[bytes]) -> None:
-        """Send events that are not copied together: others hear the same."""
-        body = Body()
-        body.add(head)
-        body.parts.append(Versions(events))
-        body.size += sum(map(len, events))
-        self._call.send_parts(body.size, body.pieces())
+            memory.send(head, events)
 
 
 def interval_of(request: rpc_pb2.WatchCreateRequest) -> KeyInterval:

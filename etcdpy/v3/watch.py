@@ -27,6 +27,7 @@ from etcdpy.v3.loop import Loop, Timer
 from etcdpy.v3.messages import parse
 from etcdpy.v3.subscriptions import CANCELED, CREATED, Subscription, interval_of
 from etcdpy.v3.watch_events import Teller
+from etcdpy.v3.watch_memory import WatchMemory
 
 #: The id in answers that are about no watch, or about none that there is.
 NO_WATCH: Final = -1
@@ -51,6 +52,7 @@ class Watch(StreamMethod):
         self._desk = desk
         self._teller = teller
         self._guard = guard
+        self.memory = WatchMemory(loop.call_later)
         self._loop = loop
 
     def open(self, call: Call) -> None:
@@ -61,7 +63,7 @@ class Watch(StreamMethod):
     def take(self, call: Call, message: bytes) -> None:
         """Take a WatchRequest."""
         if call.state is None:
-            stream = WatchStream(call, self._desk, self._teller, self._loop)
+            stream = WatchStream(call, self._desk, self._teller, self._loop, self.memory)
             call.state = stream
             if self._desk.users.is_enabled and self._desk.may_come(call):
                 stream.wait()
@@ -90,13 +92,15 @@ def _stream_of(call: Call) -> "WatchStream":
 class WatchStream:
     """The watches of one call, by their ids."""
 
-    def __init__(self, call: Call, desk: Desk, teller: Teller, loop: Loop) -> None:
+    def __init__(
+        self, call: Call, desk: Desk, teller: Teller, loop: Loop, memory: WatchMemory
+    ) -> None:
         self._call = call
         self._desk = desk
         self._teller = teller
         self._loop = loop
         self._subscriptions: dict[int, Subscription] = {}
-        self._blocked = BlockedWatches(call, teller.turns, loop)
+        self._blocked = BlockedWatches(call, teller.turns, loop, memory)
         self._next_id = 0
         self._timer: Timer | None = None
         self._held: list[rpc_pb2.WatchRequest] | None = None  # until the login is applied here

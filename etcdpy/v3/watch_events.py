@@ -9,13 +9,15 @@ to the history, from which it hears many revisions at once.
 import logging
 from collections import deque
 from collections.abc import Callable
+from time import perf_counter_ns
 from typing import Final, Protocol
 
 from etcdpy.base.grpc_codes import Code
 from etcdpy.http.http2.methods import RpcError
-from etcdpy.mvcc.audience import Watcher
+from etcdpy.mvcc.audience import Audience, Watcher
 from etcdpy.mvcc.machine import Keys
-from etcdpy.mvcc.news import News
+from etcdpy.mvcc.news import News, event_revision
+from etcdpy.pb.interval import KeyInterval
 from etcdpy.v3.turns import Turns
 
 log = logging.getLogger("etcdpy.etcdserver")
@@ -48,6 +50,13 @@ class Notice:
         if not self._body:
             self._body = b"".join(self.news.events)
         return self._body
+
+    def after(self, count: int) -> "Notice":
+        """Return the rest behind `count` events, which must end a revision."""
+        events = self.news.events[count:]
+        rest = Audience(KeyInterval(b"\0"), 0, event_revision(events[0]))
+        rest.events, rest.next = events, self.news.until
+        return Notice(News(rest, self.news.revision), is_history=self.is_history)
 
     def take_along(self, later: "Notice") -> bool:
         """Tell the next news with these, if the same crowd still waits for both; return whether."""
@@ -175,8 +184,11 @@ class Teller:
             left -= len(watchers)
             if first.told == len(first.news.watchers):
                 queue.popleft()
+            began_ns = perf_counter_ns()
             for watcher in watchers:
                 self._tell(first, watcher)
+            took_ns = perf_counter_ns() - began_ns
+            self._figures.observe_sends(took_ns, len(watchers), len(first.news.events))
 
     def _tell(self, notice: Notice, watcher: Watcher) -> None:
         self._figures.waiting_count -= 1

@@ -10,7 +10,7 @@ import subprocess
 import time
 from collections import Counter
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 import grpc
@@ -29,6 +29,7 @@ pytestmark = [pytest.mark.soak, pytest.mark.timeout(900)]
 
 MB = 1_000_000
 DEADLINE_S = 120
+OVERLOADED = ("etcdserver: request timed out", "etcdserver: too many requests")
 PUT, RANGE = "/etcdserverpb.KV/Put", "/etcdserverpb.KV/Range"
 
 
@@ -65,10 +66,11 @@ def slow_link(server: Member) -> Iterator[int]:
         yield port
 
 
-def run_go(program: Path, port: int, case: str, count: int, size: int = 1) -> None:
+def run_go(program: Path, port: int, case: str, count: int, size: int = 1) -> dict[str, int]:
+    """Return how many calls ended with each result."""
     words = [str(program), f"127.0.0.1:{port}", case, str(count), str(size)]
     output = subprocess.run(words, check=True, capture_output=True).stdout
-    assert json.loads(output) == {"ok": count}
+    return dict(json.loads(output))
 
 
 def run_grpcio(port: int, path: str, message: bytes, count: int) -> None:
@@ -86,7 +88,10 @@ def put_request(size: int) -> bytes:
 def test_puts_of_go(launch: Launcher, program: Path, count: int, size: int) -> None:
     server = launch().start()
     with slow_link(server) as port, measured(server, count * size + 250 * MB):
-        run_go(program, port, "puts", count, size)
+        results = run_go(program, port, "puts", count, size)
+    if server.kind is Kind.ETCD:  # it proposes all at once, and sheds load on a slow machine
+        results["ok"] = results.get("ok", 0) + sum(results.pop(text, 0) for text in OVERLOADED)
+    assert results == {"ok": count}
 
 
 def test_puts_of_grpcio(launch: Launcher) -> None:
@@ -98,7 +103,7 @@ def test_puts_of_grpcio(launch: Launcher) -> None:
 def test_gets_of_go(launch: Launcher, program: Path) -> None:
     server = launch().start()
     with measured(server, 100 * MB):
-        run_go(program, server.client_port, "gets", 6_000, 30_000)
+        assert run_go(program, server.client_port, "gets", 6_000, 30_000) == {"ok": 6_000}
 
 
 def test_gets_of_grpcio(launch: Launcher) -> None:
@@ -132,7 +137,7 @@ def test_h2load(launch: Launcher, tmp_path: Path, path: str, count: int) -> None
 def test_streams_that_go_cancels(launch: Launcher, program: Path) -> None:
     server = launch().start()
     with measured(server, 250 * MB):
-        run_go(program, server.client_port, "cancels", 30_000)
+        assert run_go(program, server.client_port, "cancels", 30_000) == {"ok": 30_000}
 
 
 @pytest.mark.parametrize(
@@ -144,4 +149,29 @@ def test_through_the_grpc_proxy(
     with GrpcProxy(Kind.ETCDPY, tmp_path / "proxy", [launch_etcdpy().start()]) as proxy:
         proxy.start()
         with measured(proxy, 500 * MB):
-            run_go(program, proxy.client_port, *case)
+            assert run_go(program, proxy.client_port, *case) == {"ok": case[1]}
+
+
+def test_watchers_that_do_not_read(launch: Launcher) -> None:
+    """Sixty streams on six connections each stall in a batch of history of their own."""
+    server = launch().start()
+    run_grpcio(server.client_port, PUT, put_request(100_000), 300)
+    create = {"key": b"key", "start_revision": 2}
+    request = rpc.WatchRequest(create_request=create).SerializeToString()
+    options = [("grpc.use_local_subchannel_pool", 1), ("grpc.max_receive_message_length", -1)]
+    options += [("grpc.http2.bdp_probe", 0)]
+    address, streams = f"127.0.0.1:{server.client_port}", []
+    with ExitStack() as stack, measured(server, 300 * MB):
+        for _ in range(6):
+            channel = stack.enter_context(grpc.insecure_channel(address, options))
+            for _ in range(10):
+                streams.append(channel.stream_stream("/etcdserverpb.Watch/Watch")(iter([request])))
+                next(streams[-1])  # created
+                time.sleep(0.2)  # so that they do not share a pass over the history
+        for stream in streams:
+            revisions: list[int] = []
+            while len(revisions) < 300:
+                events = rpc.WatchResponse.FromString(next(stream)).events
+                revisions += [event.kv.mod_revision for event in events]
+            assert revisions == list(range(2, 302))
+            stream.cancel()

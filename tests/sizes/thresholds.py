@@ -198,6 +198,7 @@ EXEMPT: Mapping[str, Table] = {
         "startup.registry": "REDIRECTS_MAX",
         "tls.chains": "SIGNATURE_CHECKS_MAX",
         "v3.blocked_watches": "GATHER_ROUNDS_MAX",
+        "v3.watch_memory": "STALLED_CHECKS_MAX",
         "v3.leaderless": "LOOKS_MAX",
     },
     "It counts connections, watchers, concurrent requests or members, not stored data.": {
@@ -222,6 +223,8 @@ EXEMPT: Mapping[str, Table] = {
         "v2.notifier": "AT_ONCE_MAX",
         "v3.blocked_watches": "SLICE_WATCHES",
         "v3.lease": "RENEWALS_MAX",
+        "v3.watch_memory": "CONNECTION_HELD_BYTES_MAX TOTAL_HELD_BYTES_MAX PIECE_BYTES_MIN"
+        " CONNECTION_SENDING_BYTES_MAX TOTAL_SENDING_BYTES_MAX PIECE_BYTES_MAX UNCOUNTED_BYTES",
         "v3.watch_events": "TOLD_AT_ONCE",
     },
     "It limits headers, framing, nesting or an administrative message, not keys or values.": {

@@ -403,15 +403,17 @@ def test_without_a_leader_there_is_no_answer_in_time() -> None:
 
 
 @pytest.mark.interpreted
-def test_a_client_that_asks_for_too_much_at_once(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_renewals_beyond_the_limit_wait_and_are_answered(monkeypatch: pytest.MonkeyPatch) -> None:
     backend = SmallBackend()
     caller = Renting(backend)
     backend.is_held = True
     monkeypatch.setattr(lease, "RENEWALS_MAX", 3)
     stream = Renewing(caller)
     stream.renew(1, 2, 3, 4)
-    assert stream.status == (8, "etcdserver: too many requests")
+    assert caller.server._sender.unread_bytes > 0
+    backend.is_held = False
     backend.make_current()
+    assert [answer.ID for answer in stream.hear()] == [1, 2, 3, 4]
 
 
 def test_a_message_that_is_none_ends_the_stream() -> None:

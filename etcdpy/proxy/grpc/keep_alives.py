@@ -29,7 +29,7 @@ from etcdpy.proxy.grpc.passing import AUTH_ERRORS, error_of
 from etcdpy.v3.failures import NO_LEADER, failure_to_read_on
 from etcdpy.v3.messages import parse
 
-#: What one call may have asked for that is not answered.
+#: What one call may have asked for that is not answered; further requests are not read yet.
 REQUESTS_MAX: Final = 10_000
 
 _KEEP_ALIVE: Final = "/etcdserverpb.Lease/LeaseKeepAlive"
@@ -221,6 +221,7 @@ class KeepAliveStream:
         """Send what is known, and the end behind the last answer."""
         while self.questions and self.questions[0].answer is not None:
             self.call.send(self.questions.popleft().answer or b"")
+            self.call.resume_input()
         if self.is_ending and not self.questions:
             self.call.finish()
 
@@ -236,14 +237,14 @@ class KeepAlive(Method):
     def take(self, call: Call, message: bytes) -> None:
         """Take a LeaseKeepAliveRequest."""
         stream = _stream_of(call)
-        if len(stream.questions) >= REQUESTS_MAX:
-            raise RpcError(Code.RESOURCE_EXHAUSTED, "too many requests for leases at once")
         try:
             lease = parse(rpc_pb2.LeaseKeepAliveRequest, message).ID
         except MalformedError as error:
             raise failure_to_read_on(error) from None
         question = Question(stream)
         stream.questions.append(question)
+        if len(stream.questions) >= REQUESTS_MAX:
+            call.pause_input()
         self._keep_alives.renew(lease, question)
 
     def end(self, call: Call) -> None:

@@ -19,6 +19,7 @@ from etcdpy.base.tasks import spawn
 from etcdpy.client.retry import LEADERLESS_S, REQUIRE_LEADER, StreamRetry
 from etcdpy.client.watches import PROGRESS_REQUEST, WATCH_PATH, WatchCursor
 from etcdpy.http.http2.calls import Call
+from etcdpy.mvcc.news import event_revision
 from etcdpy.pb import rpc_pb2
 from etcdpy.pb.interval import KeyInterval
 from etcdpy.pb.wire import number_field, sized
@@ -28,6 +29,7 @@ from etcdpy.proxy.grpc.news import News
 from etcdpy.proxy.grpc.passing import fields_of
 from etcdpy.v3.failures import NO_LEADER
 from etcdpy.v3.subscriptions import CANCELED, FRAGMENT, cut, wishes_of
+from etcdpy.v3.watch_memory import StreamMemory, WatchMemory
 
 log = logging.getLogger("etcdpy.grpcproxy")
 
@@ -53,6 +55,7 @@ class Watcher:
         "id_field",
         "is_in_parts",
         "keys",
+        "memory",
         "shared",
         "since",
         "start_revision",
@@ -60,7 +63,10 @@ class Watcher:
         "wishes",
     )
 
-    def __init__(self, call: Call, id_: int, request: rpc_pb2.WatchCreateRequest) -> None:
+    def __init__(
+        self, call: Call, memory: StreamMemory, id_: int, request: rpc_pb2.WatchCreateRequest
+    ) -> None:
+        self.memory = memory
         self.call = call
         self.id_field = number_field(b"\x10", id_)
         self.keys: Keys = (request.key or b"\0", request.range_end)
@@ -79,16 +85,26 @@ class Watcher:
         """Send an answer about this watch."""
         self.call.send(header + self.id_field + fields)
 
-    def hear(self, news: News) -> None:
-        """Tell the client of events."""
+    def hear(self, news: News) -> bool:
+        """Send events; return False if the watch has to rest, and go on from `since` later."""
         events = news.events_for(self.since, self.wishes)
+        size_bytes = sum(map(len, events))
+        if self.call.waiting_bytes > WAITING_BYTES_MAX or self.memory.must_wait(size_bytes):
+            self.since = max(self.since, news.first)
+            return False
         if not events:
-            return
-        if not self.is_in_parts:
-            self.send(news.header, b"".join(events))
-            return
-        for part, is_last in cut(events, PART_BYTES_MAX):
-            self.send(news.header, (b"" if is_last else FRAGMENT) + b"".join(part))
+            return True
+        count = self.memory.count_sendable(events, size_bytes)
+        is_whole = count == len(events)
+        if not is_whole:
+            self.since, events = event_revision(events[count]), events[:count]
+        head = news.header + self.id_field
+        if self.is_in_parts:
+            for part, is_last in cut(events, PART_BYTES_MAX):
+                self.memory.send(head if is_last else head + FRAGMENT, part)
+        else:
+            self.memory.send(head, events)
+        return is_whole
 
 
 class SharedWatch:
@@ -243,11 +259,8 @@ class SharedWatch:
             for count, watcher in enumerate(list(self.watchers), 1):
                 if watcher.shared is not self:
                     continue  # it has left meanwhile
-                if watcher.call.waiting_bytes > WAITING_BYTES_MAX:
-                    watcher.since = max(watcher.since, news.first)
+                if not watcher.hear(news):
                     self.remove(watcher)
-                    continue
-                watcher.hear(news)
                 if count % TOLD_AT_ONCE_MAX == 0:
                     await asyncio.sleep(0)
         finally:
@@ -293,6 +306,9 @@ class SharedWatches:
         """What is told of here is not in `cache` any more."""
         self.cluster = cluster
         self.cache = cache
+        self.memory = WatchMemory(
+            lambda delay_s, check: asyncio.get_running_loop().call_later(delay_s, check)
+        )
         self._header = rpc_pb2.ResponseHeader()  # with the newest revision that was heard of
         self.opened_count = 0
         self.events_count = 0

@@ -24,8 +24,9 @@ from etcdpy.v3.failures import failure_to_read_on
 from etcdpy.v3.messages import parse
 from etcdpy.v3.subscriptions import CANCELED, CREATED, interval_of
 from etcdpy.v3.watch import DUPLICATE, EMPTY_RANGE, NO_WATCH
+from etcdpy.v3.watch_memory import UNCOUNTED_BYTES, StreamMemory
 
-#: What one call may have asked for that is not done yet.
+#: What one call may have asked for that is not done; further requests are not read yet.
 REQUESTS_MAX: Final = 10_000
 #: How long a new watch waits to learn the revision of the cluster: it needs no leader.
 CONFIRM_S: Final = 1.0
@@ -77,30 +78,36 @@ class WatchStream:
         self._watches = watches
         self._asking = asking
         self._watchers: dict[int, Watcher] = {}
+        self._memory = StreamMemory(watches.memory, call)
+        self._memory.on_room = self.go_on
         self._next_id = 0
         self._progress_count = 0  # how often the client waits to be told of progress
         self._requests = asyncio.Queue[tuple[rpc_pb2.WatchRequest, "asyncio.Task[None] | None"]]()
         self._task = spawn(self._run(), "watch stream")
 
     def take(self, request: rpc_pb2.WatchRequest) -> None:
-        """Begin what a request asks for.  Raises: RpcError."""
-        if self._requests.qsize() >= REQUESTS_MAX:
-            raise RpcError(Code.RESOURCE_EXHAUSTED, "too many requests for watches at once")
+        """Begin what a request asks for."""
         judging = None
         if request.HasField("create_request"):
             judging = asyncio.get_running_loop().create_task(self._judge(request.create_request))
             judging.add_done_callback(_take_note)
         self._requests.put_nowait((request, judging))
+        if self._requests.qsize() >= REQUESTS_MAX:
+            self._call.pause_input()
 
     def go_on(self) -> None:
         """Have the watches that rest go on."""
+        self._memory.settle()
         for watcher in self._watchers.values():
             if watcher.is_resting:
+                if self._memory.must_wait(UNCOUNTED_BYTES + 1):
+                    return
                 self._watches.join(watcher)
 
     def close(self) -> None:
         """End all watches."""
         self._task.cancel()
+        self._memory.close()
         while not self._requests.empty():
             _, judging = self._requests.get_nowait()
             if judging is not None:
@@ -112,6 +119,7 @@ class WatchStream:
         try:
             while True:
                 request, judging = await self._requests.get()
+                self._call.resume_input()
                 if judging is not None:
                     await self._create(request.create_request, judging)
                 elif request.HasField("cancel_request"):
@@ -171,7 +179,7 @@ class WatchStream:
             return
         revision = self._watches.revision
         id_ = request.watch_id or self._take_id()
-        watcher = Watcher(self._call, id_, request)
+        watcher = Watcher(self._call, self._memory, id_, request)
         watcher.since = watcher.since or revision + 1
         self._watchers[id_] = watcher
         watcher.send(self._watches.header_at(revision), CREATED)

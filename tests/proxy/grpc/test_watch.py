@@ -212,6 +212,45 @@ def test_a_client_that_does_not_read_leaves_and_hears_all_once_it_does() -> None
     run(test)
 
 
+@pytest.mark.interpreted
+def test_slow_clients_share_a_memory_limit_and_miss_nothing(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr("etcdpy.v3.watch_memory.TOTAL_SENDING_BYTES_MAX", 4_000_000)
+
+    async def test() -> None:
+        proxied = Proxied()
+        proxied.member.backend.limits = RequestLimits(write_bytes=1 << 20)
+        values = [f"{number}" + "v" * 200_000 for number in range(30)]
+        for value in values:
+            await proxied.put_behind(b"a", value.encode())
+        clients = [Watching(proxied.port.connect()) for _ in range(3)]
+        for client in clients:
+            await client.begin(b"a", start_revision=2)
+        await until(lambda: proxied.shared.watches.memory.total.sending.size_bytes > 0)
+        for client in clients:
+            assert await client.events(30) == [f"a={value}" for value in values]
+        await until(lambda: not proxied.shared.watches.memory.users)
+
+    run(test)
+
+
+@pytest.mark.interpreted
+def test_requests_beyond_the_limit_wait(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("etcdpy.proxy.grpc.watch.REQUESTS_MAX", 2)
+
+    async def test() -> None:
+        stream = Proxied().client.open("/etcdserverpb.Watch/Watch")
+        for _ in range(10):
+            stream.send(rpc_pb2.WatchRequest(create_request={"key": b"a"}).SerializeToString())
+        answers = [
+            rpc_pb2.WatchResponse.FromString(await stream.receive() or b"") for _ in range(10)
+        ]
+        assert [answer.watch_id for answer in answers] == list(range(10))
+
+    run(test)
+
+
 def test_a_watch_needs_the_right_of_its_own_client() -> None:
     async def test() -> None:
         proxied = Proxied()

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, cast
 
 from etcdpy.pb import rpc_pb2
 from etcdpy.v3.watch import WatchStream
+from etcdpy.v3.watch_memory import WatchMemory
 from tests.mvcc.listeners import Heard, heard_from
 from tests.mvcc.model import Model, selects
 from tests.simulation.scheduler import SECOND, Scheduler
@@ -52,7 +53,9 @@ class Connection:
         self.services = services
         self._watching = watching
         call = cast("Call", self)
-        self.stream = WatchStream(call, services.desk, services.teller, services.loop)
+        self.sender, self.window = self, WAITING_BYTES  # a connection of its own
+        memory = WatchMemory(services.loop.call_later)
+        self.stream = WatchStream(call, services.desk, services.teller, services.loop, memory)
 
     def send(self, message: bytes) -> None:
         """See Call."""

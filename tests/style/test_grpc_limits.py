@@ -1,0 +1,74 @@
+"""The manual's table of gRPC limits states the values that the source has."""
+
+import re
+
+from etcdpy.http.http2 import fields, header_blocks, intake, patience, pings, reader
+from etcdpy.http.http2.server import DEFAULT_GRPC_LIMITS as DEFAULTS
+from etcdpy.http.limit_tracking import DEFAULT_LIMITS
+from etcdpy.proxy.grpc import keep_alives, shared_watches, watch
+from etcdpy.v3 import blocked_watches, lease, watch_memory
+from tests.style.files import ROOT
+
+_UNITS = {"": 1, "KiB": 1 << 10, "MiB": 1 << 20, "min": 60, "h": 3600}
+_NUMBER = re.compile(r"(\d(?:[\d,]*\d)?)(?: (KiB|MiB|min|h)\b)?")
+
+#: The numbers in the second column, by the first.
+ROWS = {
+    "request message": [DEFAULTS.message_bytes_max],
+    "request metadata": [fields.FIELDS_BYTES_MAX, header_blocks.CONTINUATIONS_MAX],
+    "open streams": [DEFAULTS.streams_max],
+    "request data in flight": [intake.STREAM_WINDOW, reader.CONNECTION_WINDOW],
+    "unary calls being served": [
+        intake.ACTIVE_BYTES_MAX,
+        intake.CALL_BYTES,
+        intake.ACTIVE_BYTES_MAX // intake.CALL_BYTES,
+    ],
+    "incomplete and queued requests": [intake.THROTTLE_BYTES],
+    "request data while throttled": [intake.THROTTLED_WINDOW, intake.GRANTED_BYTES_MAX],
+    "buffered requests": [intake.UNREAD_BYTES_MAX],
+    "unread responses of streams": [reader.KEPT_BYTES_MAX],
+    "silence within a request": [DEFAULT_LIMITS.body_s],
+    "a connection that is not read": [DEFAULT_LIMITS.send_s],
+    "a silent connection": [DEFAULTS.idle_s, DEFAULTS.answer_s],
+    "pings without TLS": [DEFAULTS.ping_min_s, pings.IDLE_S, pings.STRIKES_MAX],
+    "control frames": [
+        patience.FRAMES_MAX,
+        patience.FRAMES_PER_STREAM,
+        patience.FRAMES_PER_S,
+        patience.EARNED,
+    ],
+    "what counts as a control frame": [
+        patience.UPDATE_BYTES_MIN,
+        patience.RAPID_RESET_S,
+        patience.SETTINGS_COST,
+    ],
+    "pending requests of a stream": [
+        lease.RENEWALS_MAX,
+        keep_alives.REQUESTS_MAX,
+        watch.REQUESTS_MAX,
+    ],
+    "watch events being sent": [
+        watch_memory.CONNECTION_SENDING_BYTES_MAX,
+        watch_memory.TOTAL_SENDING_BYTES_MAX,
+        watch_memory.UNCOUNTED_BYTES,
+    ],
+    "a piece of a watch batch": [watch_memory.PIECE_BYTES_MIN, watch_memory.PIECE_BYTES_MAX],
+    "a stalled watch stream": [watch_memory.STALLED_CHECKS_MAX * watch_memory.CHECK_S],
+    "watch events kept for later": [
+        blocked_watches.HELD_BYTES_MAX,
+        watch_memory.CONNECTION_HELD_BYTES_MAX,
+        watch_memory.TOTAL_HELD_BYTES_MAX,
+    ],
+    "unread watch events in the gRPC proxy": [shared_watches.WAITING_BYTES_MAX],
+}
+
+
+def test_the_table_of_grpc_limits_has_the_values_of_the_source() -> None:
+    text = (ROOT / "docs" / "operating.md").read_text().partition("### gRPC limits\n")[2]
+    table = text[text.index("\n|") :].partition("\n\n")[0]
+    found = {}
+    for row in table.strip().splitlines()[2:]:
+        name, limit, _ = (cell.strip() for cell in row.strip("|").split("|"))
+        numbers = _NUMBER.findall(limit)
+        found[name] = [int(digits.replace(",", "")) * _UNITS[unit] for digits, unit in numbers]
+    assert found == ROWS
