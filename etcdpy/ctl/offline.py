@@ -8,7 +8,7 @@ migrate  nothing: the data format does not depend on the etcd version
 import re
 import sys
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 from os.path import join, normpath
 from pathlib import Path
 from typing import Final
@@ -81,7 +81,10 @@ def copy_store(source: DataDir, path: str, wal_path: str) -> None:
 
 def defragment(data_dir: str, timeout_s: float | None = 0.0) -> None:
     """Say that there is nothing to win.  Raises: CtlError."""
-    with stopped(data_dir, "", timeout_s):
+    _require_etcdpy(data_dir)
+    # The command has no --wal-dir, so a directory whose log is elsewhere cannot be opened.
+    has_log = Path(data_dir, WAL_NAME).is_dir()
+    with stopped(data_dir, "", timeout_s) if has_log else nullcontext():
         print(f"Nothing to defragment in {data_dir}: what was compacted is not written again")
 
 

@@ -27,6 +27,7 @@ def test_a_copy_of_a_copy_starts_as_the_member_did(
     offline.defragment(str(first))
     assert "Nothing to defragment" in capsys.readouterr().out
     offline.copy(str(first), "", str(second), copied_log)
+    offline.defragment(str(second))  # its log is elsewhere, and defrag has no --wal-dir
     options = ("--force-new-cluster", "--wal-dir", copied_log)
     with Member(Kind.ETCDPY, tmp_path / "b", *options, data_dir=second) as member:
         assert member.start().request("GET", "/v2/keys/a").json()["node"]["value"] == "1"
