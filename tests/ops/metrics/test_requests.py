@@ -92,6 +92,9 @@ def test_the_metrics_of_etcd_3_6_and_3_7(tmp_path):
     assert found["etcd_network_known_peers"] == {(own_id, each): 1 for each in ids}
     assert found["etcd_debugging_server_alarms"] == {("NOSPACE", "ab"): 1}
     assert len(found["etcd_server_client_requests_total"]) == VERSIONS_MAX + 2
+    names = ("watch_stream_duration", "watch_stream_duration_per_event", "control_stream_duration")
+    assert [found[f"{WATCH_LOOP}_{name}_seconds_count"][()] for name in names] == [2, 2, 1]
+    assert found[f"{WATCH_LOOP}_progress_duration_seconds_count"][()] >= 1
 
 
 @pytest.mark.parametrize("buckets", [CALL_BUCKETS, REQUEST_BUCKETS])
