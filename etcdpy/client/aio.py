@@ -16,7 +16,7 @@ from etcdpy.base.grpc_codes import Code
 from etcdpy.base.tasks import spawn
 from etcdpy.client.balancer import HEALTH_PATH, SILENCE_S, Balancer, DialSchedule
 from etcdpy.client.options import ChannelOptions
-from etcdpy.client.retry import CallRetry
+from etcdpy.client.retry import CallRetry, is_alive
 from etcdpy.http.http2.client import Client, Stream
 from etcdpy.http.http2.client_connection import LATE, Answer, ClientCall, Status
 from etcdpy.http.http2.fields import Field
@@ -210,7 +210,7 @@ class AsyncChannel:
             status = Status(Code.UNAVAILABLE, f"{endpoint} does not respond")
         finally:
             self._checks.pop(endpoint, None)
-        self._errors[endpoint] = status if status.code == Code.UNAVAILABLE else None
+        self._errors[endpoint] = None if is_alive(status) else status
 
     def _make_client(self, endpoint: str) -> Client:
         options = self._options

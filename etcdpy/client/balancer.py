@@ -20,7 +20,7 @@ SILENCE_S: Final = 3.0
 PAUSE_MIN_S: Final = 0.02
 PAUSE_MAX_S: Final = 0.5
 
-#: Any response to this call except UNAVAILABLE shows that a server is alive.
+#: The call that checks an endpoint.  Pings cannot: servers reject them on an idle connection.
 HEALTH_PATH: Final = "/grpc.health.v1.Health/Check"
 
 
@@ -93,7 +93,14 @@ class DialSchedule:
     Attempts overlap, so an endpoint that hangs costs STAGGER_S and a slow one can still win.
     """
 
-    def __init__(self, endpoints: Sequence[str], now_s: float) -> None:
+    def __init__(
+        self, endpoints: Sequence[str], now_s: float, repeat_s: float | None = None
+    ) -> None:
+        """After `repeat_s` an endpoint is dialled again beside an attempt that is still pending.
+
+        Behind a load balancer or a gateway, the new connection may reach another member.
+        """
+        self._repeat_s = None if repeat_s is None else max(repeat_s, STAGGER_S)
         self._untried = list(endpoints)
         self._untried_due_s = now_s
         self._count = len(endpoints)
@@ -119,6 +126,8 @@ class DialSchedule:
         if self._untried and self._untried_due_s <= now_s:
             due.append(self._untried.pop(0))
             self._untried_due_s = now_s + STAGGER_S
+        if self._repeat_s is not None:
+            self._redials_s |= dict.fromkeys(due, now_s + self._repeat_s)
         return due
 
     def on_failure(self, endpoint: str, now_s: float) -> None:

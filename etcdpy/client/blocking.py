@@ -15,7 +15,7 @@ from etcdpy.client.balancer import HEALTH_PATH, Balancer, DialSchedule, earliest
 from etcdpy.client.cancellation import Cancellation, milliseconds
 from etcdpy.client.credentials import LOGIN_PATH, Credentials
 from etcdpy.client.options import ChannelOptions
-from etcdpy.client.retry import CallRetry
+from etcdpy.client.retry import CallRetry, is_alive
 from etcdpy.client.sockets import SocketLink
 from etcdpy.http.http2.client_connection import LATE, Answer, ClientCall, Status
 from etcdpy.http.http2.endpoints import Endpoint
@@ -169,7 +169,7 @@ class BlockingChannel:
         tries_once: bool,
     ) -> Status | None:
         """Select the first endpoint that responds: to a dial, or on `idle` to a health check."""
-        schedule = DialSchedule(self.balancer.endpoints, monotonic())
+        schedule = DialSchedule(self.balancer.endpoints, monotonic(), self.options.dial_s)
         self._link = None
         while (error := self.find_interruption(deadline_s)) is None:
             for endpoint in schedule.take_due(monotonic()):
@@ -189,7 +189,7 @@ class BlockingChannel:
                     continue
                 del attempts[link]
                 status = link.failure or (check and check.status)
-                if link.connection.can_begin and not (status and status.code == Code.UNAVAILABLE):
+                if link.connection.can_begin and (status is None or is_alive(status)):
                     self._link = link
                     self.balancer.select(endpoint, monotonic())
                     return None

@@ -176,3 +176,8 @@ def is_transient(status: Status) -> bool:
     # A server that shuts down ends its streams with OK or CANCELED.  INTERNAL is a reset stream.
     codes = (Code.OK, Code.CANCELED, Code.INTERNAL, Code.UNAVAILABLE)
     return status.code in codes or status.text == _LEARNER
+
+
+def is_alive(status: Status) -> bool:
+    """Return whether the status of a health check shows a server that takes requests."""
+    return status.code != Code.UNAVAILABLE or status.text == _LEARNER

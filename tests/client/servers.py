@@ -15,11 +15,11 @@ PUT = "/etcdserverpb.KV/Put"
 class Scripted(Method):
     """Rejects its first calls with the given errors, then responds with `response`."""
 
-    def __init__(self, *errors, response=b""):
+    def __init__(self, *errors, response=b"", **options):
         self.errors = list(errors)
         self.response = response
         self.heads = []
-        self._thread = ServerThread(grpc=Grpc({GET.encode(): self, PUT.encode(): self}))
+        self._thread = ServerThread(grpc=Grpc({GET.encode(): self, PUT.encode(): self}), **options)
 
     @property
     def address(self):

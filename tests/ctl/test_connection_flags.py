@@ -8,11 +8,19 @@ import pytest
 from etcdpy.base.grpc_codes import Code
 from etcdpy.ctl.errors import FAILED, NO_CONNECTION
 from etcdpy.ctl.messages import KeyValue, RangeAnswer
+from etcdpy.ctl.v2.client import Client as V2Client
+from etcdpy.ctl.v2.client import Request
+from etcdpy.http.http2 import frames
+from etcdpy.tls.contexts import ServerTls
+from etcdpy.tls.settings import TlsSettings
 from tests.client.servers import Scripted, silent_address
 from tests.ctl import here
 from tests.ctl.cluster import LEAVES_SOCKETS
 from tests.ctl.running import BOTH, DEADLINE_S, OURS, Running
+from tests.harness.certificates import SERVER_AUTH
 from tests.harness.process import Kind, Member
+from tests.proxy.v2.serving import ScriptedMember, read_head
+from tests.tls import kinds
 
 pytestmark = LEAVES_SOCKETS
 
@@ -76,3 +84,43 @@ def test_a_jwt_is_sent_as_it_is_and_never_replaced(user):
         assert ctl(server.address, *words) == (FAILED, "Error: etcdserver: invalid auth token\n")
         assert ctl(server.address, *words) == (0, "")
         assert [head.token for head in server.heads] == [b"a.b.c"] * 2
+
+
+def test_a_new_connection_gets_past_a_hanging_member_behind_a_load_balancer():
+    with socket.create_server(("127.0.0.1", 0)) as balancer:
+        balancer.settimeout(DEADLINE_S / 4)  # less than the first attempt may stay pending
+        address = f"127.0.0.1:{balancer.getsockname()[1]}"
+        words = ("--dial-timeout=500ms", "--command-timeout=1m", "put", "a", "b")
+        with Running(OURS, [address], *words), balancer.accept()[0], balancer.accept()[0] as second:
+            second.settimeout(DEADLINE_S)
+            second.sendall(frames.settings({}))
+            received = b""
+            while b"KV/Put" not in received:
+                data = second.recv(4096)
+                assert data
+                received += data
+
+
+def test_a_v2_watch_skips_a_member_that_hangs():
+    event = b'{"action":"set","node":{"key":"/k","value":"shown","modifiedIndex":2}}'
+
+    def respond(connection):
+        read_head(connection)
+        connection.sendall(b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%b" % (len(event), event))
+
+    with silent_address() as silent, ScriptedMember(respond) as member:
+        client = V2Client([f"http://{silent}", member.url], None, "", 0.2, is_verbose=False)
+        client.begin(DEADLINE_S)
+        assert client.ask(Request("GET", "/v2/keys/k?wait=true", is_watch=True)).body == event
+
+
+@pytest.mark.parametrize("name", ["CA signed again", "extended usage any", "expired"])
+def test_a_server_certificate_is_verified_by_gos_rules(name, tmp_path):
+    case = kinds.cases(SERVER_AUTH)[name]
+    pair, trusted = case.write(tmp_path), kinds.write_trusted(tmp_path / "ca.pem", {name: case})
+    tls = ServerTls(TlsSettings(str(pair.cert), str(pair.key)), has_http2=True)
+    with Scripted(tls=tls, is_plain=False) as server:
+        code, error = ctl(
+            f"https://{server.address}", f"--cacert={trusted}", "--dial-timeout=0", "get", "k"
+        )
+    assert code == (0 if case.is_accepted else NO_CONNECTION), error

@@ -51,6 +51,7 @@ class UnavailableError(RequestError):
         super().__init__("; ".join([text, *lines]))
         self.detail = "".join(lines)
         self.is_of_network = all(error.is_of_network for error in errors)
+        self.is_late = any(isinstance(error, HttpError) and error.is_late for error in errors)
 
 
 class LateError(RequestError):
@@ -109,6 +110,14 @@ class Client:
 
     def ask(self, request: Request) -> Answer:
         """Return the first answer.  Raises: RequestError."""
+        if request.is_watch and len(self.endpoints) > 1:
+            # A member sends the headers of a watch at once, so one that does not is skipped.  A
+            # proxy may hold them back until the first event: then the wait has no limit after all.
+            try:
+                return self.ask(request._replace(is_watch=False))
+            except UnavailableError as error:
+                if not error.is_late:
+                    raise
         errors: list[RequestError | HttpError] = []
         for endpoint in list(self.endpoints):
             try:
@@ -117,7 +126,7 @@ class Client:
                 if self.deadline_s is not None and time.monotonic() >= self.deadline_s:
                     raise LateError from None
                 late = f"client: endpoint {endpoint} exceeded header timeout"
-                errors.append(HttpError(late) if error.is_late else error)
+                errors.append(HttpError(late, is_late=True) if error.is_late else error)
             else:
                 if answer.status < _SERVER_ERROR:
                     self._prefer(endpoint)

@@ -2,7 +2,8 @@
 
 The order is drawn anew at each refresh and kept until the next one, so that requests of one moment
 see one member.  Who fails a request or a shared watch is left alone by all, for a while or until
-the next refresh, and the next one is asked.
+the next refresh, and the next one is asked.  A member that is slow to respond is checked with a
+request of the proxy's own, and comes last for as long as it hangs.
 Source: spec/v2/cluster.md section 9.
 """
 
@@ -11,12 +12,19 @@ import logging
 import random
 import time
 from collections.abc import Awaitable, Callable, Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import TypeVar
 
+from etcdpy.base.tasks import spawn
+from etcdpy.client.balancer import FRESH_S, SILENCE_S
 from etcdpy.http import wire
 from etcdpy.proxy.v2.figures import FAILED_GETTING, TOO_MANY_REQUESTS, ZERO_ENDPOINTS, Figures
-from etcdpy.proxy.v2.upstream import TooManyConnectionsError, Upstream, UpstreamError
+from etcdpy.proxy.v2.upstream import (
+    TooManyConnectionsError,
+    Upstream,
+    UpstreamConnection,
+    UpstreamError,
+)
 
 log = logging.getLogger("etcdpy.proxy.httpproxy")
 
@@ -57,6 +65,7 @@ class Director:
         self._refresh_s = refresh_s
         self._chance = chance
         self._endpoints: list[Endpoint] = []
+        self.hanging: set[str] = set()  # URLs; a refresh does not clear them
 
     def refresh(self, urls: Iterable[str]) -> None:
         """Take the URLs that the members advertise now; all of them count as reachable."""
@@ -65,7 +74,14 @@ class Director:
 
     def available(self, now_s: float) -> list[Endpoint]:
         """Return whom to try, in this order."""
-        return [endpoint for endpoint in self._endpoints if now_s >= endpoint.failed_until_s]
+        found = [endpoint for endpoint in self._endpoints if now_s >= endpoint.failed_until_s]
+        if self.hanging:
+            found.sort(key=lambda endpoint: endpoint.url in self.hanging)
+        return found
+
+    def has(self, url: str) -> bool:
+        """Return whether a member still advertises this URL."""
+        return any(endpoint.url == url for endpoint in self._endpoints)
 
     def fail(self, endpoint: Endpoint, now_s: float) -> bool:
         """Leave an endpoint alone for a while; False if it was left alone already."""
@@ -90,6 +106,7 @@ class Members:
     figures: Figures
     failure_wait_s: float
     now_s: Callable[[], float] = time.monotonic
+    _checks: dict[str, asyncio.Task[None]] = field(default_factory=dict)  # in progress, by URL
 
     def available(self) -> list[Endpoint]:
         """Return whom to ask, in this order."""
@@ -104,15 +121,23 @@ class Members:
         endpoints = self.available()
         if not endpoints:
             raise NoAnswerError(503, NO_ENDPOINTS, ZERO_ENDPOINTS)
+        loop, has_choice = asyncio.get_running_loop(), len(endpoints) > 1
         for endpoint in endpoints:
+            timer = loop.call_later(FRESH_S, self._check, endpoint) if has_choice else None
             try:
                 return await ask(endpoint)
+            except asyncio.CancelledError:
+                timer = None  # the client has stopped waiting, so the check is still needed
+                raise
             except TooManyConnectionsError:
                 raise NoAnswerError(503, "too many requests at once", TOO_MANY_REQUESTS) from None
             except UpstreamError as error:
                 self.fail(endpoint, str(error))
                 if not may_repeat(error):
                     break
+            finally:
+                if timer is not None:
+                    timer.cancel()
         words = f"unable to get response from {len(endpoints)} endpoint(s)"
         raise NoAnswerError(502, words, FAILED_GETTING)
 
@@ -125,3 +150,42 @@ class Members:
         words = "marked endpoint %s available, to retest connectivity"
         loop = asyncio.get_running_loop()
         loop.call_later(self.failure_wait_s, log.info, words, endpoint.url)
+
+    def _check(self, endpoint: Endpoint) -> None:
+        if endpoint.url not in self._checks and not self.upstream.is_closed:
+            self._checks[endpoint.url] = spawn(self._wait_until_alive(endpoint), "member check")
+
+    async def _wait_until_alive(self, endpoint: Endpoint) -> None:
+        """Request a member's version, and treat it as hanging while that takes too long."""
+        url = endpoint.url
+        connection: UpstreamConnection | None = None
+
+        def on_silence() -> None:
+            log.warning("%s does not respond; using other members until it does", url)
+            self.director.hanging.add(url)
+            self.upstream.close_at(url, keep=connection)
+
+        timer = asyncio.get_running_loop().call_later(SILENCE_S, on_silence)
+        try:
+            while self.director.has(url) and not self.upstream.is_closed:
+                try:
+                    connection = await self.upstream.connect(url, is_fresh=True)
+                    connection.begin(is_for_head=False)
+                    await connection.send(
+                        b"GET /version HTTP/1.1\r\nHost: %b\r\n\r\n" % endpoint.host
+                    )
+                    await connection.head()
+                    return
+                except TooManyConnectionsError:
+                    return
+                except UpstreamError as error:
+                    if not error.is_timeout:  # the member is down, which requests notice at once
+                        return
+                finally:
+                    if connection is not None:
+                        connection.close()
+                await asyncio.sleep(REFRESH_S_MIN)
+        finally:
+            timer.cancel()
+            self.director.hanging.discard(url)
+            del self._checks[url]

@@ -123,7 +123,8 @@ class Relay:
         except UpstreamError as error:
             # A connection that has waited may have been closed under us, which says nothing of the
             # member.
-            if not (connection.is_used and self._may_repeat(error)):
+            is_hanging = endpoint.url in self._members.director.hanging
+            if is_hanging or not (connection.is_used and self._may_repeat(error)):
                 raise
         fresh = await self._members.upstream.connect(endpoint.url, is_fresh=True)
         return await self._send(fresh, endpoint, request, data)

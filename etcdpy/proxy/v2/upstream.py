@@ -32,6 +32,7 @@ class UpstreamError(Exception):
     def __init__(self, reason: str, *, is_sent: bool) -> None:
         super().__init__(reason)
         self.is_sent = is_sent
+        self.is_timeout = reason.endswith("i/o timeout")
 
 
 class TooManyConnectionsError(Exception):
@@ -254,8 +255,8 @@ class Upstream:
         self._tls = tls
         self._timeouts = timeouts
         self._idle: dict[str, deque[UpstreamConnection]] = {}
-        self._open: set[UpstreamConnection] = set()
-        self._is_closed = False
+        self._open: dict[UpstreamConnection, str] = {}  # each with its URL
+        self.is_closed = False
 
     @property
     def open_count(self) -> int:
@@ -286,7 +287,7 @@ class Upstream:
     def release(self, url: str, connection: UpstreamConnection) -> None:
         """Take a connection back, to be used again or closed."""
         idle = self._idle.setdefault(url, deque())
-        if self._is_closed or not connection.is_reusable or len(idle) >= IDLE_MAX:
+        if self.is_closed or not connection.is_reusable or len(idle) >= IDLE_MAX:
             connection.close()
             return
         connection.resume()  # the last client may have been slow
@@ -299,9 +300,14 @@ class Upstream:
             for connection in self._idle.pop(url):
                 connection.close()
 
+    def close_at(self, url: str, *, keep: UpstreamConnection | None) -> None:
+        """Close the connections to one member, which fails the requests on them."""
+        for connection in [one for one, at in self._open.items() if at == url and one is not keep]:
+            connection.close()
+
     def close(self) -> None:
         """Close all connections."""
-        self._is_closed = True
+        self.is_closed = True
         for connection in tuple(self._open):
             connection.close()
         self._idle.clear()
@@ -311,7 +317,7 @@ class Upstream:
         for idle in self._idle.values():
             if idle:
                 connection = idle.popleft()
-                self._open.discard(connection)
+                self._open.pop(connection, None)
                 connection.close()
                 return True
         return False
@@ -323,7 +329,7 @@ class Upstream:
         name = parts.hostname if context is not None else None
         loop = asyncio.get_running_loop()
         connection = UpstreamConnection(self._timeouts, self._lost)
-        self._open.add(connection)
+        self._open[connection] = url
         try:
             if parts.scheme.startswith("unix"):
                 await loop.create_unix_connection(
@@ -336,13 +342,13 @@ class Upstream:
                     lambda: connection, host, port, ssl=context, server_hostname=name
                 )
         except BaseException:
-            self._open.discard(connection)
+            self._open.pop(connection, None)
             raise
         return connection
 
     def _lost(self, connection: UpstreamConnection) -> None:
         """Forget a connection that has ended."""
-        self._open.discard(connection)
+        self._open.pop(connection, None)
         for idle in self._idle.values():
             if connection in idle:
                 idle.remove(connection)
