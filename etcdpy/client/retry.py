@@ -48,7 +48,7 @@ _READS: Final = frozenset(
 _NEED_LEADER: Final = ("/etcdserverpb.KV/", "/etcdserverpb.Lease/", "/etcdserverpb.Auth/")
 #: A member says this until its cluster has agreed on a version, shortly after its start.
 _STARTING: Final = NOT_CAPABLE.decode()
-#: Its status code depends on the server's version.
+#: The status code of this error and of the previous one depends on the server's version.
 _LEARNER: Final = "etcdserver: rpc not supported for learner"
 
 
@@ -99,7 +99,7 @@ class CallRetry:
     def find_pause_s(self, endpoint: str, response: Answer, now_s: float) -> float | None:
         """Return the pause before the next attempt, or None if this response is final."""
         status = response.status
-        if status.code != Code.UNAVAILABLE and status.text != _LEARNER:
+        if status.code != Code.UNAVAILABLE and status.text not in (_LEARNER, _STARTING):
             if status.code not in (Code.DEADLINE_EXCEEDED, Code.CANCELED):
                 self._balancer.on_response(endpoint, now_s)
             return 0.0 if not status.is_ok and self._logs_in_again(status) else None

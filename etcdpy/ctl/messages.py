@@ -129,16 +129,6 @@ class Login(Message):
     )
 
 
-class LoginAnswer(Answer):
-    """What each further call has to show."""
-
-    token: str = ""
-    fields = (
-        (1, "header", Header),
-        (2, "token", TEXT),
-    )
-
-
 # Keys
 
 

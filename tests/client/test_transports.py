@@ -18,6 +18,7 @@ from tests.client.servers import GET, PUT, Scripted, silent_address
 DEADLINE_S = 20.0
 NO_LEADER = (Code.UNAVAILABLE, "etcdserver: no leader")
 TIMED_OUT = (Code.UNAVAILABLE, "etcdserver: request timed out")
+STARTING = (Code.FAILED_PRECONDITION, "etcdserver: not capable")  # the codes of etcd 3.6
 LEARNER = (Code.FAILED_PRECONDITION, "etcdserver: rpc not supported for learner")
 
 
@@ -78,7 +79,13 @@ def test_a_write_skips_an_endpoint_that_began_to_hang_while_idle(connect, good, 
 @pytest.mark.usefixtures("in_order")
 @pytest.mark.parametrize(
     ("path", "error", "is_retried"),
-    [(PUT, NO_LEADER, True), (PUT, LEARNER, True), (PUT, TIMED_OUT, False), (GET, TIMED_OUT, True)],
+    [
+        (PUT, STARTING, True),
+        (PUT, NO_LEADER, True),
+        (PUT, LEARNER, True),
+        (PUT, TIMED_OUT, False),
+        (GET, TIMED_OUT, True),
+    ],
 )
 def test_only_what_is_safe_is_retried_elsewhere(connect, good, path, error, is_retried):
     with Scripted(error) as bad, connect(bad.address, good.address) as channel:

@@ -47,7 +47,6 @@ NAMES = {
     "SnapshotAnswer": ["SnapshotResponse"],
     "MoveLeader": ["MoveLeaderRequest"],
     "Login": ["AuthenticateRequest", "AuthUserChangePasswordRequest"],
-    "LoginAnswer": ["AuthenticateResponse"],
     "AuthStatusAnswer": ["AuthStatusResponse"],
     "UserAdd": ["AuthUserAddRequest"],
     "Name": ["AuthUserGetRequest", "AuthUserDeleteRequest", "AuthRoleAddRequest"],
