@@ -26,7 +26,17 @@ from benchmarks.plan import Plan, parse, runs_of_wrk, waits_s
 from benchmarks.probe import quantile
 from benchmarks.samples import Sample, table
 from benchmarks.starts import UsualMember, seconds_to_health
-from benchmarks.v3 import calls, clientv3, events, growth, listings, pauses, resuming, versions
+from benchmarks.v3 import (
+    calls,
+    clientv3,
+    events,
+    growth,
+    listings,
+    mutual_tls,
+    pauses,
+    resuming,
+    versions,
+)
 from tests.harness.cluster import Cluster
 from tests.harness.process import Kind, Limits, Member
 
@@ -97,6 +107,11 @@ def run_calls(plan: Plan) -> Iterator[Sample]:
             for count in plan.connections:
                 case = calls.again(f"Put, 3 members, {role}", count, "Put", calls.PUT)
                 yield from calls.measure(members, case, plan.seconds, plan.rounds)
+
+
+def run_tls(plan: Plan) -> Iterator[Sample]:
+    """A fifth as many clients reconnect as there are watchers elsewhere: 2,000 by default."""
+    return mutual_tls.measure(plan, _watchers_with_room(plan) // 5)
 
 
 def run_events(plan: Plan) -> Iterator[Sample]:
@@ -253,6 +268,7 @@ RUN: dict[str, Callable[[Plan], Iterator[Sample]]] = {
     "throughput": run_throughput,
     "values": run_values,
     "calls": run_calls,
+    "tls": run_tls,
     "events": run_events,
     "growth": run_growth,
     "starts": run_starts,
@@ -275,6 +291,7 @@ LOADED_BY = {
     "listings": "",
     "pauses": "",
     "starts": "",
+    "tls": "",
     "calls": "h2load",
     "events": "h2load",
     "growth": "h2load",

@@ -1,7 +1,8 @@
 """The pages on performance, made from kept runs: `python -m benchmarks.report FILE [PLAIN]`.
 
 FILE is a run of the compiled build, PLAIN one of plain Python; without it the last one stays.  With
-`--v3 FILE` only the figures of the v3 API are written anew.
+`--v3 FILE` only the figures of the v3 API are written anew, and with `--tls FILE PLAIN`
+only those of mutual TLS, from runs of that part alone.
 
 Their text is written by hand; what stands there between the comments `figures: NAME` and `end` is
 written here, and the charts beside it, and the run itself.  A test holds that all of it fits.
@@ -26,6 +27,7 @@ PAGES = (ROOT / "docs" / "performance.md", FOLDER / "tables.md")
 KEPT = FOLDER / "run.json"
 KEPT_PLAIN = FOLDER / "plain.json"
 KEPT_V3 = FOLDER / "v3.json"
+KEPT_TLS = (FOLDER / "tls.json", FOLDER / "tls-plain.json")
 SERVERS = ("etcdpy", "etcd")
 _BLOCK = re.compile(r"(<!-- figures: (\w+) -->\n).*?(<!-- end -->)", re.DOTALL)
 
@@ -171,13 +173,26 @@ BLOCKS: dict[str, Callable[[Run], str]] = {
 }
 
 
-def fill(page: str, run: Run, plain: Run | None = None, v3: Run | None = None) -> str:
+def _tls(runs: Sequence[Run]) -> str:
+    """Return the machine and the main rows of each build's run with mutual TLS."""
+    texts = []
+    for run in runs:
+        rows = [row for row in run.rows if row.unit not in ("us each", "p50 ms", "p99 ms")]
+        texts.append(f"{_machine(run)}\n{table_of(rows)}")
+    return "\n".join(texts) or NOT_MEASURED
+
+
+def fill(
+    page: str, run: Run, plain: Run | None = None, v3: Run | None = None, tls: Sequence[Run] = ()
+) -> str:
     """Return the page with the figures of all runs.  Raises: KeyError for an unknown block."""
 
     def block(match: re.Match[str]) -> str:
         name = match[2]
         if name == "plain":
             text = _build(plain) if plain else NOT_MEASURED
+        elif name == "tls":
+            text = _tls(tls)
         elif name in V3_BLOCKS:
             text = V3_BLOCKS[name](v3) if v3 else NOT_MEASURED
         else:
@@ -196,14 +211,20 @@ def _known(name: str) -> str:
 def refill(page: str) -> str:
     """Return the page with the figures of the runs that are kept."""
     plain, v3 = (Run.read(path) if path.exists() else None for path in (KEPT_PLAIN, KEPT_V3))
-    return fill(page, Run.read(KEPT), plain, v3)
+    tls = [Run.read(path) for path in KEPT_TLS if path.exists()]
+    return fill(page, Run.read(KEPT), plain, v3, tls)
 
 
 def main(arguments: list[str]) -> int:
-    if len(arguments) not in (1, 2):
-        print("usage: python -m benchmarks.report FILE [PLAIN], or --v3 FILE", file=sys.stderr)
+    is_tls = arguments[:1] == ["--tls"]
+    if len(arguments) not in ((3,) if is_tls else (1, 2)):
+        usage = "python -m benchmarks.report FILE [PLAIN] | --v3 FILE | --tls FILE PLAIN"
+        print(f"usage: {usage}", file=sys.stderr)
         return 2
-    if arguments[0] == "--v3":
+    if is_tls:
+        for path, kept in zip(arguments[1:], KEPT_TLS, strict=True):
+            Run.read(Path(path)).keep(kept)
+    elif arguments[0] == "--v3":
         Run.read(Path(arguments[1])).keep(KEPT_V3)
     else:
         _keep(*map(Path, arguments))

@@ -13,7 +13,7 @@ from etcdpy.http.http2.frames import FRAME_BYTES_MAX, NO_STREAM, WINDOW_DEFAULT,
 from tests.harness.process import ServerError
 
 PORTION_BYTES = 64 * 1024
-_GREETING = (
+GREETING = (
     frames.PREFACE
     + frames.settings({frames.INITIAL_WINDOW_SIZE: WINDOW_MAX})
     + frames.window_update(NO_STREAM, WINDOW_MAX - WINDOW_DEFAULT)
@@ -26,7 +26,7 @@ class BareConnection:
     def __init__(self, port: int, path: str) -> None:
         self.socket = socket.create_connection(("127.0.0.1", port))
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        self.socket.sendall(_GREETING)
+        self.socket.sendall(GREETING)
         self.data: list[bytes] = []
         self._unread = b""
         self._stream = -1

@@ -23,9 +23,14 @@ def path_of(method: str) -> str:
     return f"/etcdserverpb.{'Lease' if method.startswith('Lease') else 'KV'}/{method}"
 
 
+def client_of(member: Member) -> BlockingClient:
+    """Return a client of a member, with its `grpc_tls` context if it has one."""
+    return BlockingClient([member.client_url], getattr(member, "grpc_tls", None))
+
+
 def call(member: Member, method: str, request: Request) -> bytes:
     """Make one call and return its answer.  Raises: ServerError if it fails."""
-    with BlockingClient([member.client_url]) as client:
+    with client_of(member) as client:
         return _call(client, method, request)
 
 
@@ -69,7 +74,7 @@ class CallProbe(Background):
         self.name = name
         self.times_ms: list[float] = []
         self.failures = 0
-        self._client = BlockingClient([member.client_url])
+        self._client = client_of(member)
         self._call = (method, request)
         super().__init__()
 
@@ -89,7 +94,7 @@ class CallProbe(Background):
 @contextlib.contextmanager
 def probing(member: Member) -> Iterator[list[CallProbe]]:
     """Have separate clients write and read one key while the block runs: none waits for another."""
-    with BlockingClient([member.client_url]) as client:
+    with client_of(member) as client:
         _call(client, "Put", PutRequest(KEY, b"1"))
     stale = RangeRequest(KEY)
     stale.serializable = True

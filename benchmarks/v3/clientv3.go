@@ -1,4 +1,6 @@
-// Makes one call again and again: clientv3 URL Range|Put KEY VALUE CLIENTS SECONDS
+// Makes one call again and again:
+//
+//	clientv3 URL Range|Put KEY VALUE CLIENTS SECONDS [CA_FILE CERT_FILE KEY_FILE]
 //
 // Prints how many calls have failed, then the microseconds that each call took.
 package main
@@ -15,6 +17,7 @@ import (
 	"time"
 
 	"go.etcd.io/etcd/clientv3"
+	"go.etcd.io/etcd/pkg/transport"
 )
 
 func main() {
@@ -22,9 +25,14 @@ func main() {
 	if os.Args[2] == "Put" {
 		operation = clientv3.OpPut(os.Args[3], os.Args[4])
 	}
+	config := clientv3.Config{Endpoints: []string{os.Args[1]}}
+	if len(os.Args) > 7 {
+		files := transport.TLSInfo{TrustedCAFile: os.Args[7], CertFile: os.Args[8], KeyFile: os.Args[9]}
+		config.TLS = must(files.ClientConfig())
+	}
 	clients := make([]*clientv3.Client, must(strconv.Atoi(os.Args[5])))
 	for i := range clients {
-		clients[i] = must(clientv3.NewFromURL(os.Args[1]))
+		clients[i] = must(clientv3.New(config))
 		must(clients[i].Do(context.Background(), operation))
 	}
 

@@ -16,16 +16,22 @@ from tests.harness.process import ROOT, tied
 PROGRAM = ROOT / "build" / "clientv3-load"
 
 
-def cases() -> list[Case]:
-    """Return Range and Put; none, and a word of it, where the client is not installed."""
+def cases(suffix: str = "", *tls: str) -> list[Case]:
+    """Return Range and Put; none, and a word of it, where the client is not installed.
+
+    `tls` is the files of the CA, the certificate and its key.
+    """
     if not go.has_client():
         print(f"no calls by Go's client: {go.MISSING}")
         return []
     go.build(Path(__file__).with_suffix(".go"), PROGRAM)
-    return [Case(f"{one} by Go's client", MANY, partial(_run, one)) for one in ("Range", "Put")]
+    return [
+        Case(f"{one} by Go's client{suffix}", MANY, partial(_run, one, tls))
+        for one in ("Range", "Put")
+    ]
 
 
-def _run(method: str, url: str, clients: int, seconds: int) -> Load:
+def _run(method: str, tls: tuple[str, ...], url: str, clients: int, seconds: int) -> Load:
     words = [
         str(PROGRAM),
         url,
@@ -34,6 +40,7 @@ def _run(method: str, url: str, clients: int, seconds: int) -> Load:
         PUT.value.decode(),
         str(clients),
         str(seconds),
+        *tls,
     ]
     errors, *times_us = map(int, subprocess.check_output(tied(words)).split())
     return Load.of(times_us, seconds * 1_000_000, errors)

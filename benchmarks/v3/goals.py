@@ -77,5 +77,7 @@ GOALS = (
         "≤ 20 %",
         growth(Range=rf"v3 Range {_AMONG}, 64 conn", Put=rf"v3 Put {_AMONG}, 64 conn"),
     ),
-    _rates("", "Put and Range by Go's client", "", "Put by Go.*", "Range by Go.*"),
+    _rates(
+        "", "Put and Range by Go's client", "", "Put by Go's client, 64", "Range by Go's client, 64"
+    ),
 )

@@ -84,6 +84,12 @@ def test_what_plain_python_reaches_stands_in_a_block_of_its_own(run: Run) -> Non
     assert "recursive" not in filled
 
 
+def test_mutual_tls_has_a_table_for_each_build(run: Run) -> None:
+    page = "<!-- figures: tls -->\n<!-- end -->"
+    assert "Not measured." in report.fill(page, run)
+    assert report.fill(page, run, tls=[run, run]).count("| v3 Put, 64 conn | cpu us each |") == 2
+
+
 def test_what_v3_reaches_stands_in_blocks_of_its_own(run: Run) -> None:
     page = "<!-- figures: v3 -->\n<!-- end --><!-- figures: v3_keys -->\n<!-- end -->"
     assert "Not measured." in report.fill(page, run)
