@@ -95,6 +95,8 @@ _PATTERNS = (
     "store/storage",
     "store/view",
     "store/wal",
+    "tls/records",
+    "tls/session",
     "tree/*",
     "v2/auth/access",
     "v2/auth/rules",

@@ -1,13 +1,13 @@
 """Limits how many TLS handshakes start in one event loop iteration.
 
-A handshake takes a millisecond or two of processor time.  Thousands of clients that reconnect at
+A handshake takes milliseconds of processor time.  Thousands of clients that reconnect at
 once would otherwise hold the loop for seconds, and the followers would elect another leader.
 """
 
 import asyncio
 from collections import deque
 
-#: With an RSA key of 4096 bits these take about 30 ms, a third of the default heartbeat interval.
+#: Few enough to take much less than the default heartbeat interval of 100 ms on a slow processor.
 HANDSHAKES_PER_TURN_MAX = 4
 
 

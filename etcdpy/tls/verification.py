@@ -26,7 +26,7 @@ from etcdpy.tls.settings import TlsSettings
 
 if TYPE_CHECKING:
     from etcdpy.tls.chains import Chain
-    from etcdpy.tls.engine import Session
+    from etcdpy.tls.session import Session
 
 log = logging.getLogger("etcdpy.embed")
 

@@ -1,6 +1,6 @@
 """The `ssl` contexts that verify the other side by Go's rules.
 
-Event loops call `wrap_bio` and get a session of `engine`.  etcdctl calls `wrap_socket`, and must
+Event loops call `wrap_bio` and get a `session`.  etcdctl calls `wrap_socket`, and must
 start quickly: it uses `ssl` alone, and loads `engine` only if OpenSSL rejects the server.
 """
 
@@ -14,7 +14,8 @@ from etcdpy.tls.settings import TlsSettings
 from etcdpy.tls.verdicts import DISPUTED
 
 if TYPE_CHECKING:
-    from etcdpy.tls.engine import Engine, Session
+    from etcdpy.tls.engine import Engine
+    from etcdpy.tls.session import Session
 
 _READ_BYTES = 16 * 1024
 
@@ -39,7 +40,9 @@ class VerifyingContext(ssl.SSLContext):
         """Return the pyOpenSSL context, which the first call makes.  Raises: TlsError."""
         if self._engine is None:
             from etcdpy.tls.engine import Engine  # noqa: PLC0415
+            from etcdpy.tls.session import Session  # noqa: PLC0415
 
+            self._session_class = Session
             self._engine = Engine(self, self.settings, self.load_authorities(), self._protocols)
         return self._engine
 
@@ -61,9 +64,8 @@ class VerifyingContext(ssl.SSLContext):
     def _open(
         self, incoming: ssl.MemoryBIO, outgoing: ssl.MemoryBIO, host: str | bytes | None
     ) -> "Session":
-        from etcdpy.tls.engine import Session  # noqa: PLC0415
-
-        return Session(self.load_engine(), incoming, outgoing, _ascii(host), self._protocols)
+        engine = self.load_engine()
+        return self._session_class(engine, incoming, outgoing, _ascii(host), self._protocols)
 
     def wrap_socket(  # type: ignore[override]
         self, sock: socket.socket, *, server_hostname: str, **options: Any

@@ -19,7 +19,7 @@ FUNCTION_LINES_MAX = 70
 TEST_FILE_LINES_MAX = 700
 
 #: Modules that rest on a large package which few need: imported by who asks for what they do.
-LATE = {"etcdpy.tls.engine", "etcdpy.tls.own_name", "etcdpy.tls.self_signed"}
+LATE = {"etcdpy.tls.engine", "etcdpy.tls.own_name", "etcdpy.tls.self_signed", "etcdpy.tls.session"}
 
 Function = ast.FunctionDef | ast.AsyncFunctionDef
 

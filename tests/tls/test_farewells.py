@@ -46,6 +46,7 @@ def farewell(port: int, pair: Pair | None, version: ssl.TLSVersion) -> str:
         ("stranger", OLD, "TLSV1_ALERT_UNKNOWN_CA"),
         ("stranger", NEW, "TLSV1_ALERT_UNKNOWN_CA"),
         ("server only", NEW, "SSLV3_ALERT_UNSUPPORTED_CERTIFICATE"),
+        ("expired CA", NEW, "SSLV3_ALERT_CERTIFICATE_EXPIRED"),
         ("revoked", OLD, ""),
         ("revoked", NEW, ""),
     ],
@@ -54,11 +55,15 @@ def test_the_alert_names_the_cause(
     tmp_path: Path, authority: Authority, case: str, version: ssl.TLSVersion, alert: str
 ) -> None:
     server, eve = authority.issue("server", "server"), authority.issue("eve", "eve")
+    old = Authority(tmp_path, "old", issuer=authority, days=0)
+    below = old.issue("below", "below")
+    below.cert.write_bytes(below.cert.read_bytes() + old.path.read_bytes())
     shown: dict[str, Pair | None] = {
         "nothing": None,
         "expired": authority.issue("e", "e", days=-2),
         "server only": authority.issue("s", "s", usages=(SERVER_AUTH,)),
         "stranger": Authority(tmp_path, "other ca").issue("x", "x"),
+        "expired CA": below,
         "revoked": eve,
     }
     files = str(server.cert), str(server.key), str(authority.path)

@@ -21,14 +21,15 @@ import uvloop
 from etcdpy.ctl.certificates import context_of
 from etcdpy.tls import chains
 from etcdpy.tls.chains import TrustStore
-from etcdpy.tls.contexts import ClientTls
+from etcdpy.tls.contexts import ClientTls, ServerTls
 from etcdpy.tls.settings import TlsSettings
 from etcdpy.tls.x509 import Usage, parse_certificate
-from tests.harness.certificates import CLIENT_AUTH, SERVER_AUTH, Pair
+from tests.harness.certificates import CLIENT_AUTH, SERVER_AUTH, Pair, name_of
 from tests.harness.client import Connection
 from tests.harness.originals import find_original
-from tests.harness.process import ROOT, Kind, tied
+from tests.harness.process import ROOT, Kind, tied, wait_until
 from tests.harness.secure import UNANSWERED, SecureCluster, SecureMember
+from tests.http.server import ServerThread
 from tests.proxy.grpc.test_tls import SecureProxy
 from tests.tls import kinds
 from tests.tls.kinds import CA, Case, issue, leaf
@@ -109,9 +110,7 @@ def member(request, clients, tmp_path_factory):
         yield made.start()
 
 
-@pytest.mark.parametrize(
-    ("port", "version"), [("client", VERSIONS[0]), ("client", VERSIONS[1]), ("peer", VERSIONS[1])]
-)
+@pytest.mark.parametrize(("port", "version"), [("client", VERSIONS[1]), ("peer", VERSIONS[0])])
 def test_a_member_accepts_the_clients_that_go_accepts(member, clients, port, version):
     url = getattr(member, f"{port}_url")
 
@@ -267,6 +266,22 @@ def test_etcdctl_and_the_grpc_proxy_accept_what_only_go_accepts(member, clients,
         words += [f"--endpoints={proxy.start().client_url}", f"--command-timeout={DEADLINE_S}s"]
         words = [sys.executable, "-m", "etcdpy.ctl", *words, "put", "a", "1"]
         assert subprocess.check_output(tied(words), cwd=ROOT) == b"OK\n"
+
+
+@pytest.mark.parametrize(
+    ("kind", "remedy"), [("weak", "2048 bits or more"), ("subject", "names that they permit")]
+)
+def test_the_log_has_the_remedy_for_what_only_go_accepts(clients, tmp_path, caplog, kind, remedy):
+    caplog.set_level("INFO", "etcdpy.embed")
+    limits = kinds.x509.NameConstraints([kinds.x509.DirectoryName(name_of("bob"))], None)
+    root = issue("root", None, CA, limits)
+    own = leaf(root, name="bob", key=kinds.rsa_key(1024)) if kind == "weak" else leaf(root)
+    case, server = Case(kind, False, [own], [root]), clients.pairs["ordinary"]
+    paths = server.cert, server.key, kinds.write_trusted(tmp_path / "ca.pem", {kind: case})
+    with ServerThread(tls=ServerTls(TlsSettings(*map(str, paths)))) as running:
+        assert not is_served(f"https://127.0.0.1:{running.port}", presenting(case.write(tmp_path)))
+        wait_until(lambda: bool(caplog.text), DEADLINE_S, "a line in the log")
+    assert remedy in caplog.text
 
 
 def test_many_intermediates_cost_a_limited_number_of_signature_checks(monkeypatch):

@@ -1,0 +1,261 @@
+"""One end of a connection of `engine`, behind the interface of `ssl.SSLObject`.
+
+OpenSSL does the handshake.  Afterwards `records` protects the data of TLS 1.3, and OpenSSL that of
+TLS 1.2.  Nothing can be read or written before the engine has verified the other side's chain.
+"""
+
+import contextlib
+import socket
+import ssl
+from collections.abc import Sequence
+from typing import Final
+
+from OpenSSL import SSL
+
+from etcdpy.base.addresses import is_ip
+from etcdpy.tls.chains import Verified
+from etcdpy.tls.engine import Engine, Notes, der_of, reason_of
+from etcdpy.tls.farewells import send_alert
+from etcdpy.tls.records import (
+    HEADER_BYTES,
+    OVERHEAD_BYTES,
+    RECORD_BYTES_MAX,
+    SUITES,
+    Records,
+    Tls13Records,
+    failure,
+)
+from etcdpy.tls.verdicts import Verdict, alert_for, rejection
+
+#: Room for the largest record of any version.
+_READ_BYTES: Final = RECORD_BYTES_MAX + 2048 + HEADER_BYTES
+
+
+def _drain(connection: SSL.Connection) -> bytes:
+    """Return all that OpenSSL has written for the other side."""
+    pieces = []
+    with contextlib.suppress(SSL.WantReadError):
+        pieces.append(connection.bio_read(_READ_BYTES))
+        while len(pieces[-1]) == _READ_BYTES:
+            pieces.append(connection.bio_read(_READ_BYTES))
+    return b"".join(pieces)
+
+
+class _OpenSslRecords(Records):
+    """The records of a connection that stays with OpenSSL."""
+
+    def __init__(self, connection: SSL.Connection) -> None:
+        super().__init__()
+        self._connection = connection
+
+    def decrypt(self, data: bytes) -> bytes:
+        pieces = []
+        try:
+            if data:
+                self._connection.bio_write(data)
+            while not self.is_ended:
+                pieces.append(self._connection.recv(RECORD_BYTES_MAX))
+        except SSL.WantReadError:
+            pass
+        except SSL.ZeroReturnError:
+            self.is_ended = True
+        except SSL.Error as error:
+            raise failure(reason_of(error)) from None
+        return b"".join(pieces)
+
+    def encrypt(self, data: bytes) -> bytes:
+        records = []
+        try:
+            for at in range(0, len(data), RECORD_BYTES_MAX):  # OpenSSL's buffer never shrinks
+                self._connection.send(data[at : at + RECORD_BYTES_MAX])
+                records.append(_drain(self._connection))
+        except SSL.Error as error:
+            raise failure(reason_of(error)) from None
+        return b"".join(records)
+
+    def close(self, alert: int = 0) -> bytes:
+        if alert:  # OpenSSL sends only the alerts of its own choice
+            return b""
+        with contextlib.suppress(SSL.Error):
+            self._connection.shutdown()
+        return _drain(self._connection)
+
+
+class Session:
+    """Has the methods of `ssl.SSLObject` that event loops call; they raise the errors of `ssl`."""
+
+    def __init__(
+        self,
+        engine: Engine,
+        incoming: ssl.MemoryBIO,
+        outgoing: ssl.MemoryBIO,
+        host: str | None = None,
+        protocols: Sequence[str] = (),
+    ) -> None:
+        """A client verifies the server for `host`, and asks for `protocols` by ALPN."""
+        self._engine = engine
+        self._incoming = incoming
+        self._outgoing = outgoing
+        self._host = host
+        self._notes = Notes()
+        connection = SSL.Connection(engine.context)
+        connection.set_app_data(self._notes)
+        self._connection: SSL.Connection | None = connection  # until the handshake has ended
+        self._records: Records | None = None  # from then on, if it has succeeded
+        self._verified: Verified | None = None
+        self._unread = b""  # received during the handshake, and not given to OpenSSL
+        self._plain = b""  # decrypted, and not returned yet
+        self._is_closed = False  # we have sent close_notify
+        self._protocol = ""
+        self._cipher: tuple[str | None, str | None, int | None] = (None, None, None)
+        self.route: socket.socket | None = None  # where the alert of a failed handshake is sent
+        if engine.is_server:
+            connection.set_accept_state()
+            return
+        connection.set_connect_state()
+        if host and not is_ip(host):
+            connection.set_tlsext_host_name(host.removesuffix(".").encode())
+        if protocols:
+            connection.set_alpn_protos([protocol.encode() for protocol in protocols])
+
+    @property
+    def verified(self) -> Verified:
+        """The other side's certificates, after a successful handshake."""
+        assert self._verified is not None
+        return self._verified
+
+    def do_handshake(self) -> None:
+        """Continue the handshake, and verify the other side's certificates at its end."""
+        connection = self._connection
+        if connection is None:
+            self._established()
+            return
+        self._unread += self._incoming.read()
+        # One record at a time, so that OpenSSL gets none of those that follow the handshake.
+        while not self._step(connection):
+            unread = self._unread
+            size = HEADER_BYTES + int.from_bytes(unread[3:HEADER_BYTES], "big")
+            if len(unread) >= HEADER_BYTES and (unread[1] != 3 or size > _READ_BYTES):
+                size = len(unread)  # this is no TLS, and OpenSSL will say so
+            if len(unread) < size:
+                raise ssl.SSLWantReadError(ssl.SSL_ERROR_WANT_READ)
+            connection.bio_write(unread[:size])
+            self._unread = unread[size:]
+        self._connection = None
+        self._finish(connection)
+
+    def _step(self, connection: SSL.Connection) -> bool:
+        """Let OpenSSL handle what it was given; return whether the handshake is complete."""
+        try:
+            connection.do_handshake()
+        except SSL.WantReadError:
+            self._outgoing.write(_drain(connection))
+            return False
+        except SSL.Error as error:
+            self._connection = None
+            reason, code = reason_of(error), self._notes.verdict
+            send_alert(self.route, self._outgoing.read() + _drain(connection), reason)
+            raise (rejection(code) if code else failure(reason)) from None
+        return True
+
+    def _finish(self, connection: SSL.Connection) -> None:
+        """Verify the other side, and only then send our last messages of the handshake."""
+        last = _drain(connection)
+        records = self._make_records(connection)
+        if self._engine.is_server and isinstance(records, Tls13Records):
+            last = b""  # session tickets, which have the sequence numbers that `records` will use
+        leaf = connection.get_peer_certificate()
+        if leaf is None:
+            raise rejection(Verdict.MALFORMED, "no certificate was presented")
+        # OpenSSL lists the leaf in a server's chain, but not in a client's.
+        shown = [leaf, *(connection.get_peer_cert_chain() or [])]
+        presented = tuple(dict.fromkeys(der_of(each) for each in shown))
+        try:
+            self._verified = self._engine.verify(presented, self._host)
+        except ssl.SSLCertVerificationError as error:
+            send_alert(self.route, records.close(alert_for(error.verify_code)))
+            raise
+        self._outgoing.write(last)
+        self._records = records
+        self._protocol = connection.get_alpn_proto_negotiated().decode()
+        version = connection.get_cipher_version()
+        self._cipher = connection.get_cipher_name(), version, connection.get_cipher_bits()
+
+    def _make_records(self, connection: SSL.Connection) -> Records:
+        suite = connection.get_cipher_name() or ""
+        if suite not in SUITES:
+            return _OpenSslRecords(connection)
+        # The other side may have negotiated smaller records, which only OpenSSL's output shows.
+        # That output is never sent.
+        connection.send(bytes(RECORD_BYTES_MAX))
+        size_max = int.from_bytes(_drain(connection)[3:HEADER_BYTES], "big") - OVERHEAD_BYTES
+        is_server, secrets = self._engine.is_server, self._notes.secrets
+        client, server = secrets[b"CLIENT_TRAFFIC_SECRET_0"], secrets[b"SERVER_TRAFFIC_SECRET_0"]
+        own, other = (server, client) if is_server else (client, server)
+        secrets.clear()
+        return Tls13Records(suite, own, other, size_max, is_server)
+
+    def _established(self) -> Records:
+        if self._records is None:
+            raise failure("HANDSHAKE_NOT_COMPLETE")
+        return self._records
+
+    def read(self, size: int, buffer: bytearray | memoryview | None = None) -> bytes | int:
+        """Return up to `size` decrypted bytes, or their number if they go into `buffer`."""
+        plain = self._plain
+        if not plain:
+            records = self._records or self._established()
+            plain = records.decrypt(self._unread + self._incoming.read())
+            self._unread = b""
+            if not plain and not records.is_ended:
+                raise ssl.SSLWantReadError(ssl.SSL_ERROR_WANT_READ)
+        if len(plain) > size:
+            plain, self._plain = plain[:size], plain[size:]
+        else:
+            self._plain = b""
+        if buffer is None:
+            return plain
+        buffer[: len(plain)] = plain
+        return len(plain)
+
+    def pending(self) -> int:
+        """Return a number above zero if `read` may return something without further input."""
+        records = self._records
+        return 1 if records is not None and (self._plain or self._unread or records.is_ended) else 0
+
+    def write(self, data: bytes | bytearray | memoryview) -> int:
+        """Encrypt all of `data`, and return its length."""
+        if self._is_closed:
+            raise failure("PROTOCOL_IS_SHUTDOWN")
+        plain = data if isinstance(data, bytes) else bytes(data)
+        if plain:
+            self._outgoing.write((self._records or self._established()).encrypt(plain))
+        return len(plain)
+
+    def unwrap(self) -> None:
+        """Send close_notify.  Raises: ssl.SSLWantReadError until the other side has sent one."""
+        if not self._is_closed:
+            self._is_closed = True
+            self._outgoing.write(self._established().close())
+        while self.read(_READ_BYTES):
+            pass
+
+    def say_goodbye(self) -> None:
+        """Send close_notify at once, just before the connection is aborted."""
+        with contextlib.suppress(ssl.SSLError):
+            self.unwrap()
+        send_alert(self.route, self._outgoing.read())
+
+    def selected_alpn_protocol(self) -> str | None:
+        """Return the protocol that was agreed by ALPN."""
+        return self._protocol or None
+
+    def cipher(self) -> tuple[str | None, str | None, int | None]:
+        """Return the name, the protocol version and the key size of the cipher in use."""
+        return self._cipher
+
+    def getpeercert(self) -> None:
+        """Return nothing: event loops only store the result, and `verified` has the chain."""
+
+    def compression(self) -> None:
+        """Return nothing, because compression is disabled."""
