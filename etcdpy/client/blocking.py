@@ -188,7 +188,7 @@ class BlockingChannel:
                 if check is not None and check.status is None:
                     continue
                 del attempts[link]
-                status = link.failure or (check and check.status)
+                status = link.failure or (None if check is None else check.status)
                 if link.connection.can_begin and (status is None or is_alive(status)):
                     self._link = link
                     self.balancer.select(endpoint, monotonic())
