@@ -115,8 +115,11 @@ def test_the_body_timeout_spares_requests_that_we_keep_waiting(throttled: Upload
     assert not throttled.client.wire.is_closed
 
 
-def test_a_message_may_be_larger_than_all_budgets() -> None:
-    size = intake.UNREAD_BYTES_MAX + MB
+def test_a_message_may_be_larger_than_all_budgets(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(intake, "THROTTLE_BYTES", MB)
+    monkeypatch.setattr(intake, "GRANTED_BYTES_MAX", MB)
+    monkeypatch.setattr("etcdpy.http.http2.inflow.UNREAD_BYTES_MAX", 2 * MB)
+    size = 2 * STREAM_WINDOW
     client = Client(limits=GrpcLimits(message_bytes_max=size))
     Uploads(client, LATE, 1, size).run()
     assert [len(message) for message in client.services.late.messages] == [size]
