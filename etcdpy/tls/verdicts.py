@@ -72,6 +72,11 @@ _TEXTS: dict[int, str] = {
 }
 
 
+def describe_rejection(error: ssl.SSLCertVerificationError) -> str:
+    """Return why a certificate was rejected, by us or by `ssl`, in Go's words if there are any."""
+    return _TEXTS.get(error.verify_code, error.verify_message)
+
+
 def alert_for(code: int) -> int:
     """Return the number of the TLS alert that Go sends for a verdict."""
     if code in (Verdict.EXPIRED, Verdict.NOT_YET_VALID):

@@ -23,6 +23,7 @@ from etcdpy.tls.certificates import (
 )
 from etcdpy.tls.reloading import FromFiles, read
 from etcdpy.tls.settings import TlsSettings
+from etcdpy.tls.verdicts import describe_rejection
 
 if TYPE_CHECKING:
     from etcdpy.tls.chains import Chain
@@ -118,7 +119,7 @@ def describe_refusal(error: BaseException) -> str:
     if isinstance(error, NotAdmittedError):
         return str(error)
     if isinstance(error, ssl.SSLCertVerificationError):
-        return f"tls: failed to verify certificate: x509: {error.verify_message}"
+        return f"tls: failed to verify certificate: x509: {describe_rejection(error)}"
     if isinstance(error, ssl.SSLError):
         reason = error.reason or ""
         alert = _GO_ALERTS.get(reason.partition("ALERT_")[2])
