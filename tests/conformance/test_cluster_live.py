@@ -316,7 +316,10 @@ def _remove(sides: Sides, part: str, through: str) -> None:
 
 def assert_farewell(side: Side, part: str) -> None:
     """Assert that a member that was removed ends well, and says why."""
-    assert side[part].wait_exit() == 0
+    code = side[part].wait_exit()
+    # etcd 3.5.30 exits with 1 if it learns of its removal before it has started to serve.
+    was_starting = '"error":"server is stopping"' in side[part].log_path.read_text()
+    assert code == 0 or (side[part].kind is Kind.ETCD and was_starting)
     assert [line for line in FAREWELL if line not in side[part].log_text()] == []
 
 
