@@ -16,7 +16,7 @@ from tests.conformance.v3.test_golden import USUAL_TIMERS
 from tests.ctl.test_recorded import KNOWN, SHADOWED, UNREACHED
 from tests.harness.cluster import Cluster
 from tests.harness.originals import find_original
-from tests.harness.process import ROOT, Kind
+from tests.harness.process import AS_3_5, ROOT, Kind
 
 pytestmark = [
     pytest.mark.live,
@@ -28,7 +28,7 @@ pytestmark = [
 PLAYER = ROOT / "tests" / "conformance" / "v3" / "etcdctl.py"
 OURS = shlex.join([sys.executable, "-m", "etcdpy.ctl"])
 OUR_UTL = str(Path(sys.executable).with_name("etcdutl"))
-FLAGS = ("--bcrypt-cost=4", *USUAL_TIMERS)
+FLAGS = ("--bcrypt-cost=4", AS_3_5, *USUAL_TIMERS)
 _DIFFERENT = re.compile(r"^--- (\w+) (\d+): ", re.MULTILINE)
 #: A server of 3.4 answers without a header where there are no alarms.
 ALARMS = {("alarm_defrag_snapshot", 2), ("alarm_defrag_snapshot", 3)}
