@@ -31,7 +31,7 @@ class LeaderMonitor:
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
         self._calls: list[Call] = []
-        self._is_polling = False
+        self._task: asyncio.Task[None] | None = None  # while it polls
         self._lost_s: float | None = None  # since when polls have failed
 
     def add(self, call: Call) -> None:
@@ -39,9 +39,8 @@ class LeaderMonitor:
         if self._lost_s is not None:
             raise RpcError(Code.UNAVAILABLE, NO_LEADER)
         self._calls.append(call)
-        if not self._is_polling:
-            self._is_polling = True
-            spawn(self._run(), "leader monitor")
+        if self._task is None:
+            self._task = spawn(self._run(), "leader monitor")
 
     async def _run(self) -> None:
         now_s = asyncio.get_running_loop().time
@@ -60,7 +59,7 @@ class LeaderMonitor:
                 await asyncio.sleep(POLL_INTERVAL_S)
                 self._calls = [call for call in self._calls if not call.is_over]
         finally:
-            self._is_polling, self._lost_s = False, None
+            self._task, self._lost_s = None, None
 
     async def _has_leader(self) -> bool:
         """A member checks the leader first, so an authentication error means that there is one."""
