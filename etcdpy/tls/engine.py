@@ -5,14 +5,14 @@ handshake.  Connections that verify the other side therefore do their handshake 
 `session`).  OpenSSL still proves that the other side has the key of its certificate.
 Rules for changing this module: a handshake succeeds only after `TrustStore.verify` has accepted
 the chain, whatever the callback returned; sessions are never resumed, so each one is verified.
-Source: SSL_CTX_set_verify(3), SSL_CTX_set_keylog_callback(3).
+Source: SSL_CTX_set_verify(3).
 """
 
 import logging
 import ssl
 import time
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from functools import partial
 
 from OpenSSL import SSL, crypto
@@ -33,10 +33,9 @@ _PARTIAL_WRITE = 1
 
 @dataclass(slots=True)
 class Notes:
-    """What OpenSSL's callbacks record about one handshake; it is the connection's app data."""
+    """What the verification callback records about a handshake, as the connection's app data."""
 
     verdict: int = 0  # the verification error that ended the handshake
-    secrets: dict[bytes, bytes] = field(default_factory=dict, repr=False)  # by key log label
 
 
 class Engine:
@@ -73,7 +72,6 @@ class Engine:
         self.store = _load_roots(context, settings, authorities, is_server=is_server)
         mode = SSL.VERIFY_PEER | SSL.VERIFY_FAIL_IF_NO_PEER_CERT
         context.set_verify(mode, partial(_may_continue, self.store))
-        context.set_keylog_callback(_note_secret)
         if is_server:
             offered = [protocol.encode() for protocol in protocols]
             context.set_alpn_select_callback(partial(_select_protocol, offered))
@@ -120,13 +118,6 @@ def _load_roots(
         else:
             roots.append(root)
     return TrustStore(roots, Usage.CLIENT if is_server else Usage.SERVER)
-
-
-def _note_secret(connection: SSL.Connection, line: bytes) -> None:
-    """Keep the traffic secrets of TLS 1.3 for `records`.  They are never written anywhere."""
-    label, _, secret = line.split()
-    if label.endswith(b"_TRAFFIC_SECRET_0"):
-        connection.get_app_data().secrets[label] = bytes.fromhex(secret.decode())
 
 
 def _select_protocol(offered: list[bytes], _: SSL.Connection, wanted: list[bytes]) -> bytes:

@@ -1,14 +1,12 @@
 """One end of a connection of `engine`, behind the interface of `ssl.SSLObject`.
 
-OpenSSL does the handshake.  Afterwards `records` protects the data of TLS 1.3, and OpenSSL that of
-TLS 1.2.  Nothing can be read or written before the engine has verified the other side's chain.
+Nothing can be read or written before the engine has verified the other side's chain.
 """
 
 import contextlib
 import socket
 import ssl
 from collections.abc import Sequence
-from typing import Final
 
 from OpenSSL import SSL
 
@@ -16,69 +14,8 @@ from etcdpy.base.addresses import is_ip
 from etcdpy.tls.chains import Verified
 from etcdpy.tls.engine import Engine, Notes, der_of, reason_of
 from etcdpy.tls.farewells import send_alert
-from etcdpy.tls.records import (
-    HEADER_BYTES,
-    OVERHEAD_BYTES,
-    RECORD_BYTES_MAX,
-    SUITES,
-    Records,
-    Tls13Records,
-    failure,
-)
-from etcdpy.tls.verdicts import Verdict, alert_for, rejection
-
-#: Room for the largest record of any version.
-_READ_BYTES: Final = RECORD_BYTES_MAX + 2048 + HEADER_BYTES
-
-
-def _drain(connection: SSL.Connection) -> bytes:
-    """Return all that OpenSSL has written for the other side."""
-    pieces = []
-    with contextlib.suppress(SSL.WantReadError):
-        pieces.append(connection.bio_read(_READ_BYTES))
-        while len(pieces[-1]) == _READ_BYTES:
-            pieces.append(connection.bio_read(_READ_BYTES))
-    return b"".join(pieces)
-
-
-class _OpenSslRecords(Records):
-    """The records of a connection that stays with OpenSSL."""
-
-    def __init__(self, connection: SSL.Connection) -> None:
-        super().__init__()
-        self._connection = connection
-
-    def decrypt(self, data: bytes) -> bytes:
-        pieces = []
-        try:
-            if data:
-                self._connection.bio_write(data)
-            while not self.is_ended:
-                pieces.append(self._connection.recv(RECORD_BYTES_MAX))
-        except SSL.WantReadError:
-            pass
-        except SSL.ZeroReturnError:
-            self.is_ended = True
-        except SSL.Error as error:
-            raise failure(reason_of(error)) from None
-        return b"".join(pieces)
-
-    def encrypt(self, data: bytes) -> bytes:
-        records = []
-        try:
-            for at in range(0, len(data), RECORD_BYTES_MAX):  # OpenSSL's buffer never shrinks
-                self._connection.send(data[at : at + RECORD_BYTES_MAX])
-                records.append(_drain(self._connection))
-        except SSL.Error as error:
-            raise failure(reason_of(error)) from None
-        return b"".join(records)
-
-    def close(self, alert: int = 0) -> bytes:
-        if alert:  # OpenSSL sends only the alerts of its own choice
-            return b""
-        with contextlib.suppress(SSL.Error):
-            self._connection.shutdown()
-        return _drain(self._connection)
+from etcdpy.tls.records import RECORD_BYTES_MAX, Records, drain, failure, find_record_end
+from etcdpy.tls.verdicts import Verdict, rejection
 
 
 class Session:
@@ -133,14 +70,11 @@ class Session:
         self._unread += self._incoming.read()
         # One record at a time, so that OpenSSL gets none of those that follow the handshake.
         while not self._step(connection):
-            unread = self._unread
-            size = HEADER_BYTES + int.from_bytes(unread[3:HEADER_BYTES], "big")
-            if len(unread) >= HEADER_BYTES and (unread[1] != 3 or size > _READ_BYTES):
-                size = len(unread)  # this is no TLS, and OpenSSL will say so
-            if len(unread) < size:
+            end = find_record_end(self._unread, 0)
+            if not end:
                 raise ssl.SSLWantReadError(ssl.SSL_ERROR_WANT_READ)
-            connection.bio_write(unread[:size])
-            self._unread = unread[size:]
+            connection.bio_write(self._unread[:end])
+            self._unread = self._unread[end:]
         self._connection = None
         self._finish(connection)
 
@@ -149,51 +83,29 @@ class Session:
         try:
             connection.do_handshake()
         except SSL.WantReadError:
-            self._outgoing.write(_drain(connection))
+            self._outgoing.write(drain(connection))
             return False
         except SSL.Error as error:
             self._connection = None
             reason, code = reason_of(error), self._notes.verdict
-            send_alert(self.route, self._outgoing.read() + _drain(connection), reason)
+            send_alert(self.route, self._outgoing.read() + drain(connection), reason)
             raise (rejection(code) if code else failure(reason)) from None
         return True
 
     def _finish(self, connection: SSL.Connection) -> None:
         """Verify the other side, and only then send our last messages of the handshake."""
-        last = _drain(connection)
-        records = self._make_records(connection)
-        if self._engine.is_server and isinstance(records, Tls13Records):
-            last = b""  # session tickets, which have the sequence numbers that `records` will use
         leaf = connection.get_peer_certificate()
         if leaf is None:
             raise rejection(Verdict.MALFORMED, "no certificate was presented")
         # OpenSSL lists the leaf in a server's chain, but not in a client's.
         shown = [leaf, *(connection.get_peer_cert_chain() or [])]
         presented = tuple(dict.fromkeys(der_of(each) for each in shown))
-        try:
-            self._verified = self._engine.verify(presented, self._host)
-        except ssl.SSLCertVerificationError as error:
-            send_alert(self.route, records.close(alert_for(error.verify_code)))
-            raise
-        self._outgoing.write(last)
-        self._records = records
+        self._verified = self._engine.verify(presented, self._host)
+        self._outgoing.write(drain(connection))
+        self._records = Records(connection)
         self._protocol = connection.get_alpn_proto_negotiated().decode()
         version = connection.get_cipher_version()
         self._cipher = connection.get_cipher_name(), version, connection.get_cipher_bits()
-
-    def _make_records(self, connection: SSL.Connection) -> Records:
-        suite = connection.get_cipher_name() or ""
-        if suite not in SUITES:
-            return _OpenSslRecords(connection)
-        # The other side may have negotiated smaller records, which only OpenSSL's output shows.
-        # That output is never sent.
-        connection.send(bytes(RECORD_BYTES_MAX))
-        size_max = int.from_bytes(_drain(connection)[3:HEADER_BYTES], "big") - OVERHEAD_BYTES
-        is_server, secrets = self._engine.is_server, self._notes.secrets
-        client, server = secrets[b"CLIENT_TRAFFIC_SECRET_0"], secrets[b"SERVER_TRAFFIC_SECRET_0"]
-        own, other = (server, client) if is_server else (client, server)
-        secrets.clear()
-        return Tls13Records(suite, own, other, size_max, is_server)
 
     def _established(self) -> Records:
         if self._records is None:
@@ -237,7 +149,7 @@ class Session:
         if not self._is_closed:
             self._is_closed = True
             self._outgoing.write(self._established().close())
-        while self.read(_READ_BYTES):
+        while self.read(RECORD_BYTES_MAX):
             pass
 
     def say_goodbye(self) -> None:

@@ -77,13 +77,6 @@ def describe_rejection(error: ssl.SSLCertVerificationError) -> str:
     return _TEXTS.get(error.verify_code, error.verify_message)
 
 
-def alert_for(code: int) -> int:
-    """Return the number of the TLS alert that Go sends for a verdict."""
-    if code in (Verdict.EXPIRED, Verdict.NOT_YET_VALID):
-        return 45  # certificate_expired
-    return 48 if code in NO_ISSUER else 42  # unknown_ca, bad_certificate
-
-
 def rejection(code: int, text: str = "") -> ssl.SSLCertVerificationError:
     """Return the error that `ssl` raises for a rejected certificate; `text` replaces the usual."""
     text = text or _TEXTS.get(code, f"rejected by OpenSSL with verification error {code}")

@@ -46,7 +46,7 @@ def farewell(port: int, pair: Pair | None, version: ssl.TLSVersion) -> str:
         ("stranger", OLD, "TLSV1_ALERT_UNKNOWN_CA"),
         ("stranger", NEW, "TLSV1_ALERT_UNKNOWN_CA"),
         ("server only", NEW, "SSLV3_ALERT_UNSUPPORTED_CERTIFICATE"),
-        ("expired CA", NEW, "SSLV3_ALERT_CERTIFICATE_EXPIRED"),
+        ("expired CA", NEW, ""),  # found after OpenSSL's part, which alone can send alerts
         ("revoked", OLD, ""),
         ("revoked", NEW, ""),
     ],

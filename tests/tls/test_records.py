@@ -1,7 +1,4 @@
-"""A session carries every byte, however the network cuts its records, and no altered byte.
-
-The other side is OpenSSL, so that keys, nonces and framing are checked by another implementation.
-"""
+"""A session carries every byte, however the network cuts its records, and no altered byte."""
 
 import contextlib
 import random
@@ -12,7 +9,7 @@ import subprocess
 import pytest
 
 from etcdpy.tls.contexts import ServerTls
-from etcdpy.tls.records import RECORD_BYTES_MAX, SUITES, Tls13Records
+from etcdpy.tls.records import RECORD_BYTES_MAX
 from etcdpy.tls.settings import TlsSettings
 from tests.harness.secure import Files
 from tests.http.server import ServerThread
@@ -55,7 +52,7 @@ class Wire:
         return pieces
 
 
-@pytest.fixture(params=["", *SUITES])
+@pytest.fixture(params=["", "TLS_AES_128_GCM_SHA256"])
 def wire(request, tmp_path):
     return Wire(Files.make(tmp_path), request.param)
 
@@ -122,66 +119,6 @@ def test_nothing_is_read_or_written_before_the_handshake_has_succeeded(wire):
         wire.session.write(b"secret")
     with pytest.raises(ssl.SSLError, match="not complete"):
         wire.session.read(1)
-
-
-@pytest.mark.parametrize("wire", list(SUITES), indirect=True)
-def test_both_keys_are_updated_when_ours_has_been_used_for_long(wire):
-    wire.shake_hands()
-    records = wire.session._records
-    for _ in range(3):
-        keys, records.update_after = (records._sending, records._receiving), 2
-        for _ in range(4):
-            wire.session.write(b"response")
-            assert wire.client.read(100) == b"response"
-            wire.client.write(b"request")
-            assert wire.deliver(wire.sent.read()) == [b"request"]
-        assert records._sending is not keys[0]
-        assert records._receiving is not keys[1]
-
-
-def ends():
-    """Return the records of a server and of its client."""
-    suite, one, other = next(iter(SUITES)), b"1" * 32, b"2" * 32
-    server = Tls13Records(suite, one, other, RECORD_BYTES_MAX, True)
-    return server, Tls13Records(suite, other, one, RECORD_BYTES_MAX, False)
-
-
-def test_a_request_for_a_key_update_is_answered_with_the_next_data():
-    server, client = ends()
-    client.update_after = 1
-    assert server.decrypt(client.encrypt(b"a") + client.encrypt(b"b")) == b"ab"
-    key = client._receiving
-    assert client.decrypt(server.encrypt(b"c")) == b"c"
-    assert client._receiving is not key
-    assert client.update_after > 1  # the response asks for nothing in turn
-
-
-def test_a_client_skips_padding_and_tickets_that_span_records():
-    server, client = ends()
-    pieces = (b"\x04\0\x16", b"\0\x02ab\x04\0\0\0\x16", b"data\0\x17\0\0\0")
-    assert client.decrypt(b"".join(map(server._seal, pieces))) == b"data\0"
-
-
-@pytest.mark.parametrize(
-    ("records", "reason"),
-    [
-        (["00 00"], "BAD_RECORD_TYPE"),  # nothing but padding
-        (["01 14"], "BAD_RECORD_TYPE"),  # ChangeCipherSpec
-        (["04000000 16"], "UNEXPECTED_MESSAGE"),  # a ticket from a client
-        (["18ffffff 16"], "UNEXPECTED_MESSAGE"),
-        (["1800000102 16"], "UNEXPECTED_MESSAGE"),
-        (["1800000100 18 16"], "UNEXPECTED_MESSAGE"),  # a KeyUpdate must end its record
-        (["1800 16", "61 17"], "BAD_RECORD_TYPE"),  # data inside a message
-        (["022a 15"], "SSLV3_ALERT_BAD_CERTIFICATE"),
-        (["61" * (RECORD_BYTES_MAX + 1) + "17"], "ENCRYPTED_LENGTH_TOO_LONG"),
-    ],
-    ids=lambda value: "" if isinstance(value, list) else value,
-)
-def test_a_record_that_breaks_the_protocol_is_an_error(records, reason):
-    server, client = ends()
-    with pytest.raises(ssl.SSLError) as caught:
-        server.decrypt(b"".join(client._seal(bytes.fromhex(each)) for each in records))
-    assert caught.value.reason == reason
 
 
 @pytest.mark.skipif(not shutil.which("openssl"), reason="needs the openssl command")
