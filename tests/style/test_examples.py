@@ -42,6 +42,7 @@ _VARYING = (
     (re.compile(r"(?<=member )[0-9a-f]{12,16}|^[0-9a-f]{12,16}(?=: name=)", re.MULTILINE), "ID"),
     (re.compile(r'(?<=_id":")\d+'), "ID"),
     (re.compile(r'"expiration":"[0-9TZ:.-]+"'), '"expiration":"TIME"'),
+    (re.compile(r"^\d{4}-\d\d-\d\d [\d:.]+(?= \w \| )", re.MULTILINE), "TIME"),
     (re.compile(r"took = [0-9.]+[mµ]?s"), "took = TIME"),
     (re.compile(r"^[0-9a-f]{12,16}(?=, started)|(?<=HOST, )[0-9a-f]{12,16}", re.MULTILINE), "ID"),
     (re.compile(r"(?<=^chief/)[0-9a-f]+$", re.MULTILINE), "LEASE"),

@@ -14,25 +14,29 @@ from tests.style.files import name_of, nodes_of, python_files
 
 #: What Python always defines, and what POSIX.1-2008 (with XSI and IPv6) requires of the system.
 ALWAYS = {
-    "errno": "EAGAIN EBADF EINVAL EIO EMFILE ENFILE ENOBUFS ENOMEM ENOSPC ENOTSUP EOPNOTSUPP",
-    "fcntl": "LOCK_EX LOCK_NB flock",
+    "errno": """
+        EAGAIN EBADF EINPROGRESS EINVAL EIO EMFILE ENFILE ENOBUFS ENOMEM ENOSPC ENOTSUP EOPNOTSUPP
+    """,
+    "fcntl": "LOCK_EX LOCK_NB LOCK_SH flock",
     "mmap": "ACCESS_READ mmap",
     "os": """
         O_APPEND O_CLOEXEC O_CREAT O_DIRECTORY O_EXCL O_RDONLY O_RDWR O_TRUNC O_WRONLY _exit chmod
         close cpu_count devnull dup2 environ environb fdopen fsdecode fsencode fstat fsync ftruncate
-        getpid getppid isatty kill listdir mkdir open path pread pwrite read rename replace rmdir
-        sched_yield stat statvfs strerror sync sysconf unlink urandom write
+        getpgrp getpid getppid isatty kill listdir mkdir open path pipe pread pwrite read rename
+        replace rmdir sched_yield set_blocking stat statvfs strerror sync sysconf tcgetpgrp unlink
+        urandom write
     """,
     "resource": "RLIMIT_AS RLIMIT_NOFILE RLIM_INFINITY getpagesize getrlimit setrlimit",
-    "select": "PIPE_BUF POLLOUT poll select",
+    "select": "PIPE_BUF POLLIN POLLOUT poll select",
     "signal": """
-        SIGCHLD SIGHUP SIGINT SIGPIPE SIGQUIT SIGTERM SIG_DFL SIG_IGN SIG_SETMASK Signals getsignal
-        pthread_sigmask raise_signal signal strsignal
+        SIGCHLD SIGHUP SIGINT SIGKILL SIGPIPE SIGQUIT SIGTERM SIG_DFL SIG_IGN SIG_SETMASK
+        SIG_UNBLOCK Signals getsignal pthread_sigmask raise_signal set_wakeup_fd signal strsignal
     """,
     "socket": """
         AF_INET AF_INET6 AF_UNIX AddressFamily EAI_NONAME IPPROTO_IPV6 IPPROTO_TCP IPV6_V6ONLY
-        MSG_PEEK NI_NAMEREQD SOCK_DGRAM SOCK_STREAM SOL_SOCKET SO_KEEPALIVE SO_REUSEADDR TCP_NODELAY
-        create_connection gaierror getaddrinfo gethostname getservbyname has_dualstack_ipv6 socket
+        MSG_PEEK NI_NAMEREQD SOCK_DGRAM SOCK_STREAM SOL_SOCKET SO_ERROR SO_KEEPALIVE SO_REUSEADDR
+        TCP_NODELAY create_connection gaierror getaddrinfo gethostname getservbyname
+        has_dualstack_ipv6 socket
     """,
     "time": """
         CLOCK_MONOTONIC clock_gettime clock_gettime_ns gmtime localtime monotonic monotonic_ns
