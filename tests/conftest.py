@@ -25,39 +25,40 @@ pytest.register_assert_rewrite(*(f"tests.{helpers.name}" for helpers in HELPERS)
 END_DEADLINE_S = 5.0
 
 #: Seconds that `make test` may take on 2 cores, without `make check` and the start of the workers.
-TEST_BUDGET_S = 345
+TEST_BUDGET_S = 500
 #: Seconds of it that are a suite's.  Shown, not enforced: a test that fails because a
 #: machine was busy teaches people to ignore failures.
 BUDGETS_S = {
     "acceptance": 1200,  # not in `make test`
-    "base": 5,
-    "benchmarks": 2,
-    "cluster": 72,
+    "base": 4,
+    "benchmarks": 1,
+    "client": 1,
+    "cluster": 103,
     "clustering": 2,
-    "conformance": 115,
-    "consensus": 4,
-    "credentials": 2,
-    "ctl": 15,
-    "harness": 6,
-    "http": 8,
-    "mvcc": 9,
+    "conformance": 173,
+    "consensus": 2,
+    "credentials": 1,
+    "ctl": 24,
+    "harness": 4,
+    "http": 19,
+    "mvcc": 21,
     "ops": 2,
-    "packaging": 6,
+    "packaging": 4,
     "pb": 1,
-    "peers": 4,
-    "proxy": 11,
-    "replica": 4,
+    "peers": 3,
+    "proxy": 10,
+    "replica": 2,
     "run": 2,
-    "settings": 2,
-    "simulation": 17,
-    "startup": 4,
-    "store": 16,
-    "style": 11,
-    "tls": 3,
-    "top": 4,
-    "tree": 8,
+    "settings": 1,
+    "simulation": 27,
+    "startup": 15,
+    "store": 31,
+    "style": 9,
+    "tls": 7,
+    "top": 3,
+    "tree": 6,
     "v2": 7,
-    "v3": 3,
+    "v3": 5,
 }
 
 

@@ -9,7 +9,7 @@ from typing import Any
 import grpc
 
 from etcdpy.pb import rpc_pb2
-from tests.harness.process import Kind, Member
+from tests.harness.process import AS_3_5, Kind, Member
 
 ANSWERS: dict[str, Any] = {
     "KV/Range": rpc_pb2.RangeResponse,
@@ -53,7 +53,7 @@ class Server:
 @contextmanager
 def server(kind: Kind, directory: Path) -> Iterator[Server]:
     """Run one."""
-    with Member(kind, directory) as member:
+    with Member(kind, directory, AS_3_5) as member:
         member.start()
         version = json.loads(member.request("GET", "/version").body)["etcdserver"]
         with grpc.insecure_channel(f"127.0.0.1:{member.client_port}") as channel:
