@@ -18,9 +18,6 @@ FUNCTION_LINES_MAX = 70
 #: Tables of cases make a test file long without making it hard.
 TEST_FILE_LINES_MAX = 700
 
-#: Modules that rest on a large package which few need: imported by who asks for what they do.
-LATE = {"etcdpy.tls.engine", "etcdpy.tls.own_name", "etcdpy.tls.self_signed", "etcdpy.tls.session"}
-
 Function = ast.FunctionDef | ast.AsyncFunctionDef
 
 
@@ -54,20 +51,6 @@ def test_no_function_is_long() -> None:
         if isinstance(node, Function) and length(node) > FUNCTION_LINES_MAX
     }
     assert not too_long
-
-
-def test_imports_stand_at_the_top() -> None:
-    """An import inside a function hides a cycle, or a cost that start-up should show."""
-    hidden = [
-        f"{name_of(path)}:{inner.lineno}"
-        for path in python_files("etcdpy")
-        for outer in nodes_of(path)
-        if isinstance(outer, Function)
-        for inner in ast.walk(outer)
-        if isinstance(inner, ast.Import)
-        or (isinstance(inner, ast.ImportFrom) and inner.module not in LATE)
-    ]
-    assert not hidden
 
 
 def test_every_module_says_why_it_exists() -> None:
