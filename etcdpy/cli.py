@@ -20,7 +20,7 @@ from etcdpy import __version__
 from etcdpy.base import logs, system
 from etcdpy.base.errors import ConfigError, FatalError, StartRefusedError
 from etcdpy.base.reported_version import ReportedVersion
-from etcdpy.run import log_outputs, member_process, restoring
+from etcdpy.run import log_outputs, member_process, restore_command
 from etcdpy.settings import sources
 from etcdpy.settings.config import FIELDS, Config
 from etcdpy.settings.flags.ignored import WITHOUT_EFFECT
@@ -68,7 +68,7 @@ _ADVERTISE_HINT = (
 def main(argv: Sequence[str] | None = None) -> int:
     """Run the command with `argv` (default: the process's); return the exit code."""
     _open_standard_streams()
-    log_outputs.free_stream(log_outputs.STDERR)
+    log_outputs.make_non_blocking(log_outputs.STDERR)
     logs.setup()
     return _run(sys.argv[1:] if argv is None else argv, os.environ)
 
@@ -94,7 +94,7 @@ def _run(arguments: Sequence[str], environ: Mapping[str, str]) -> int:
         code: int = import_module(SUBCOMMANDS[arguments[0]]).run(arguments[1:])
         return code
     try:
-        backup, arguments = restoring.split(arguments)
+        backup, arguments = restore_command.split(arguments)
         line = sources.read_command_line(arguments)
     except sources.HelpWanted:
         print(USAGE, file=sys.stderr)
@@ -164,12 +164,12 @@ def _load(line: sources.CommandLine, environ: Mapping[str, str]) -> Config:
     return config
 
 
-def _start(config: Config, backup: restoring.Backup | None) -> int:
+def _start(config: Config, backup: restore_command.Backup | None) -> int:
     """Run the member, or make one of a backup; return the exit code."""
     for text in version_lines(config.reported_version):
         log.info("%s", text)
     try:
-        return member_process.run(config) if backup is None else restoring.run(config, backup)
+        return member_process.run(config) if backup is None else restore_command.run(config, backup)
     except DiscoveryError as refusal:
         explain(refusal, url=config.discovery, name=config.name, data_dir=config.data_dir)
         return refusal.exit_code
@@ -185,7 +185,7 @@ def _refuse(refusal: ConfigError) -> int:
             sources.pkg_flags_log.critical("%s", refusal)
         case StartRefusedError():
             log.critical("%s", refusal)
-        case sources.BareRefusalError():
+        case sources.UnloggedConfigError():
             print(refusal, file=sys.stderr)
         case _:
             log.error(

@@ -26,7 +26,7 @@ class Bearer(NamedTuple):
     auth_revision: int
 
 
-NOBODY: Final = Bearer(b"", 0)
+ANONYMOUS: Final = Bearer(b"", 0)
 
 
 class _Known(NamedTuple):
@@ -62,7 +62,7 @@ class SimpleTokens:
         self._known: dict[bytes, _Known] = {}  # by digest; those come first that end first
         keys.tell_tokens = self._hear
 
-    def draw(self) -> str:
+    def generate(self) -> str:
         """Return the letters of a new token."""
         return "".join(secrets.choice(ascii_letters) for _ in range(_LETTERS))
 

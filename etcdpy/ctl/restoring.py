@@ -13,7 +13,7 @@ from etcdpy.base.os_errors import reason_of
 from etcdpy.base.urls import UrlError, parse_initial_cluster, parse_urls
 from etcdpy.ctl.errors import CtlError
 from etcdpy.ctl.flags import Options
-from etcdpy.run import restoring
+from etcdpy.run import restore_command
 from etcdpy.settings.config import Config
 from etcdpy.store.datadir import FORMAT_NAME
 
@@ -45,7 +45,7 @@ def restore(backup: Path, options: Options) -> None:
         urls = parse_urls(options.text("initial-advertise-peer-urls").split(","))
         config = Config(**values, initial_advertise_peer_urls=urls)
         with _logging_to_stderr():
-            restoring.run(config, restoring.Backup(backup, is_checked, raised_by))
+            restore_command.run(config, restore_command.Backup(backup, is_checked, raised_by))
     except (ConfigError, FatalError, UrlError) as error:
         raise CtlError(str(error)) from error
 

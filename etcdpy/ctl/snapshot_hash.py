@@ -14,7 +14,7 @@ from etcdpy.ctl.invocation import Invocation
 from etcdpy.ctl.locking import shared_lock
 from etcdpy.mvcc.machine import Keys
 from etcdpy.pb.refusals import RefusedError
-from etcdpy.startup.from_backup import REFUSALS, bumped_in, rows_of
+from etcdpy.startup.from_backup import INVALID_BACKUP_ERRORS, bumped_in, rows_of
 from etcdpy.v3.hashing import hash_history
 
 _NAMES: Final = ("Hash", "Hash revision", "Compact revision")
@@ -40,7 +40,7 @@ def hashkv(call: Invocation) -> None:
         raise CtlError(f"open {name}: {reason_of(error)}") from None
     except RefusedError as error:
         raise CtlError(error.refusal.text.removeprefix("etcdserver: ")) from None
-    except REFUSALS as error:
+    except INVALID_BACKUP_ERRORS as error:
         raise CtlError(f"{name}: {error}") from None
     row = [str(number) for number in found]
     output.show(

@@ -24,7 +24,7 @@ log = logging.getLogger("etcdpy.wal")
 SLOW_SYNC_NS = 1_000_000_000
 
 
-class DiskFigures:
+class DiskStats:
     """What the files of a member have cost so far."""
 
     def __init__(self) -> None:
@@ -38,7 +38,7 @@ class MeasuredFiles(OsFiles):
     """The files of this machine, measured."""
 
     def __init__(self) -> None:
-        self.figures = DiskFigures()
+        self.stats = DiskStats()
         self._syncs: dict[int, Histogram] = {}  # where those of a file count, by handle
 
     def create(self, path: str) -> int:
@@ -54,9 +54,9 @@ class MeasuredFiles(OsFiles):
     def write(self, handle: int, offset: int, data: bytes) -> None:
         began_ns = time.perf_counter_ns()
         super().write(handle, offset, data)
-        if self._syncs.get(handle) is self.figures.wal_syncs:
-            self.figures.wal_writes.observe(time.perf_counter_ns() - began_ns)
-            self.figures.wal_written_bytes += len(data)
+        if self._syncs.get(handle) is self.stats.wal_syncs:
+            self.stats.wal_writes.observe(time.perf_counter_ns() - began_ns)
+            self.stats.wal_written_bytes += len(data)
 
     def fdatasync(self, handle: int) -> None:
         began_ns = time.perf_counter_ns()
@@ -72,16 +72,16 @@ class MeasuredFiles(OsFiles):
         syncs = self._syncs.get(handle)
         if syncs is not None:
             syncs.observe(took_ns)
-        if took_ns > SLOW_SYNC_NS and syncs is self.figures.wal_syncs:
+        if took_ns > SLOW_SYNC_NS and syncs is self.stats.wal_syncs:
             _say_slow(took_ns)
 
     def _known(self, handle: int, path: str) -> int:
         name = os.path.basename(path)
         # While one is made or received it has another suffix too.
         if SEGMENT_SUFFIX in name:
-            self._syncs[handle] = self.figures.wal_syncs
+            self._syncs[handle] = self.stats.wal_syncs
         elif SNAPSHOT_SUFFIX in name or RECEIVED_SUFFIX in name:
-            self._syncs[handle] = self.figures.snapshot_syncs
+            self._syncs[handle] = self.stats.snapshot_syncs
         return handle
 
 

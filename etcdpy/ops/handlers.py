@@ -44,7 +44,7 @@ async def get_health(backend: Backend, exchange: Exchange) -> Response:
     """Answer GET /health; the value is a string, as clients expect it."""
     query = exchange.query
     is_local = _values(query, b"serializable")[:1] == ["true"]
-    trouble = await backend.monitor.health.find_trouble(
+    trouble = await backend.monitor.health.find_problem(
         _values(query, b"exclude"), is_local=is_local
     )
     body = gojson.dumps({"health": "false" if trouble else "true", "reason": trouble})

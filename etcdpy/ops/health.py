@@ -27,7 +27,7 @@ class Health:
     def __init__(self, parts: Parts) -> None:
         self._parts = parts
 
-    async def find_trouble(
+    async def find_problem(
         self, excluded_alarms: Collection[str] = (), *, is_local: bool = False
     ) -> str:
         """Return why the member is not healthy, in etcd's words; empty where it is.

@@ -19,7 +19,7 @@ log = logging.getLogger("etcdpy.etcdserver")
 PAUSE_BUCKETS = Buckets(0.001, 15)
 
 
-class LoopWatch:
+class LoopMonitor:
     """Looks once in each interval how late it comes to it.
 
     The interval is that of heartbeats.  A lateness of more than two is a stall: a leader's
@@ -66,7 +66,7 @@ class LoopWatch:
         self._plan(on_look)
 
 
-class CollectorWatch:
+class GcMonitor:
     """Measures each run of the cyclic collector, in whatever thread it happens."""
 
     def __init__(self) -> None:

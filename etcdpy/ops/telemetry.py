@@ -16,7 +16,7 @@ from etcdpy.consensus.messages import Role
 from etcdpy.consensus.progress import ProgressState
 from etcdpy.http.http2.server import GrpcServer
 from etcdpy.http.server import Server
-from etcdpy.ops import process_figures
+from etcdpy.ops import process_stats
 from etcdpy.ops.health import Health
 from etcdpy.ops.metrics.etcd import ETCD
 from etcdpy.ops.metrics.exposition import render
@@ -72,7 +72,7 @@ class Telemetry:
         parts = self._parts
         return {
             "cmdline": redact_command_line(sys.orig_argv),
-            "file_descriptor_limit": process_figures.descriptors_max(),
+            "file_descriptor_limit": process_stats.descriptors_max(),
             "memstats": _memory_figures(parts),
             "raft.status": _raft_status(parts),
         }
@@ -112,7 +112,7 @@ class Telemetry:
 
 def _memory_figures(parts: Parts) -> dict[str, int]:
     """Return of Go's figures those that mean something here, under the names that they have."""
-    resident, virtual = process_figures.find_resident_bytes(), process_figures.find_virtual_bytes()
+    resident, virtual = process_stats.find_resident_bytes(), process_stats.find_virtual_bytes()
     figures = {
         "NumGC": sum(parts.collector.pauses.counts),
         "PauseTotalNs": parts.collector.pauses.total,

@@ -19,7 +19,7 @@ from etcdpy.clustering.reconfiguration import Reconfiguration
 from etcdpy.clustering.timeout_causes import TimeoutCauses
 from etcdpy.consensus.messages import ConfChange, Role, SoftState
 from etcdpy.replica.level_raising import Raising
-from etcdpy.run.replica import Followers, Replica
+from etcdpy.run.replica import Replica, ReplicaCallbacks
 from etcdpy.settings.config import Config
 from etcdpy.startup.bootstrap import StartUp
 from etcdpy.v2.stats import ServerStats
@@ -27,7 +27,7 @@ from etcdpy.v2.stats import ServerStats
 log = logging.getLogger("etcdpy.raft")
 
 
-class OwnCluster:
+class ClusterManager:
     """All of it; made on the loop, `start`, then `stop`, once each."""
 
     def __init__(
@@ -74,8 +74,10 @@ class OwnCluster:
 
     def start(self) -> None:
         """Take part in the cluster."""
-        followers = Followers(self._apply_change, self.members.follow, self._soft_state_changed)
-        self._replica.start(followers)
+        callbacks = ReplicaCallbacks(
+            self._apply_change, self.members.follow, self._soft_state_changed
+        )
+        self._replica.start(callbacks)
         if self._config.initial_election_tick_advance:
             driver, is_active = self._replica.driver, self._replica.transport.is_active
             ticks = self._config.election_ticks

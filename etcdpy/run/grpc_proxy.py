@@ -38,7 +38,7 @@ from etcdpy.proxy.grpc.ordering import Ordered
 from etcdpy.proxy.grpc.server import GrpcProxy
 from etcdpy.proxy.grpc.services import Shared, methods_of
 from etcdpy.proxy.grpc.settings import Settings
-from etcdpy.run.serving import complete_services
+from etcdpy.run.servers import complete_services
 from etcdpy.tls.contexts import ClientTls, ServerTls
 from etcdpy.tls.settings import TlsError, TlsSettings
 
@@ -58,7 +58,7 @@ def run(settings: Settings) -> int:
     settings.check()
     connections_max = client_descriptors()
     collect_seldom()
-    listening = secure_clients(settings)
+    listening = build_client_tls(settings)
     listener = Listener(
         listen_tcp(settings.listen_addr), is_plain=listening is None, is_tls=listening is not None
     )
@@ -211,7 +211,7 @@ async def find_endpoints(settings: Settings) -> Sequence[str]:
 # TLS
 
 
-def secure_clients(settings: Settings) -> ServerTls | None:
+def build_client_tls(settings: Settings) -> ServerTls | None:
     """Return the TLS of the listeners, None for none.  Raises: ConfigError."""
     cert_file, key_file = settings.cert_file, settings.key_file
     if not (cert_file or key_file or settings.trusted_ca_file):

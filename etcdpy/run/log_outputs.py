@@ -94,7 +94,7 @@ def _encode_field(name: str, value: str) -> bytes:
     return b"%b\n%b%b\n" % (name.encode(), struct.pack("<Q", len(data)), data)
 
 
-def free_stream(name: str) -> TextIO:
+def make_non_blocking(name: str) -> TextIO:
     """Return `sys.stderr` or `sys.stdout`, as one whose reader nobody waits for from now on.
 
     So it is for what is printed, too.  A stream that somebody has put there stays as it is.
@@ -250,7 +250,7 @@ def _open(name: str, rotation: Rotation | None = None) -> Output:
     if name in (DEFAULT, STDERR):
         return Output(sys.stderr)
     if name == STDOUT:
-        return Output(free_stream(STDOUT))
+        return Output(make_non_blocking(STDOUT))
     return _open_file(name, rotation)
 
 

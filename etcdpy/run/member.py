@@ -18,23 +18,23 @@ from etcdpy.clustering.clocks import WallClock
 from etcdpy.clustering.handover import move_leader
 from etcdpy.clustering.versions import VersionMonitor
 from etcdpy.consensus.messages import Role
-from etcdpy.credentials.secrets import Secrets
+from etcdpy.credentials.password_service import PasswordService
 from etcdpy.credentials.tokens import open_tokens
 from etcdpy.http.http2.methods import Method
 from etcdpy.http.server import CONNECTIONS_MAX
-from etcdpy.ops.disk import DiskFigures
+from etcdpy.ops.disk import DiskStats
 from etcdpy.ops.metrics.parts import Parts
 from etcdpy.ops.telemetry import Telemetry
 from etcdpy.peers.port import PeerPort
 from etcdpy.run.api_status import ApiStatus
-from etcdpy.run.cluster import OwnCluster
+from etcdpy.run.cluster import ClusterManager
 from etcdpy.run.cross_api_auth import guard_both_apis
 from etcdpy.run.replica import Replica
-from etcdpy.run.serving import Listeners, Servers
+from etcdpy.run.servers import Listeners, Servers
 from etcdpy.settings.config import Config
 from etcdpy.settings.flags.gates import GATES
 from etcdpy.startup.bootstrap import StartUp
-from etcdpy.startup.securing import NO_TLS, MemberTls
+from etcdpy.startup.tls_setup import NO_TLS, MemberTls
 from etcdpy.tree import members
 from etcdpy.v2 import own_member as v2
 from etcdpy.v2.expirer import SYNC_INTERVAL_S
@@ -72,7 +72,7 @@ class Member:
         start: StartUp,
         client_connections_max: int = CONNECTIONS_MAX,
         tls: MemberTls = NO_TLS,
-        disk: DiskFigures | None = None,
+        disk: DiskStats | None = None,
     ) -> None:
         """`client_connections_max` are held at once; `disk` is what is measured of the files."""
         self._config = config
@@ -85,14 +85,14 @@ class Member:
         self._stats = ServerStats(config.name, start.member_id, self._clock.now_ns())
         spare_time = SpareTime()
         self.replica = Replica(config, start, tls.dialing, self._clock, spare_time, fail=self._fail)
-        self.cluster = OwnCluster(config, start, self.replica, self._clock, self._stats)
+        self.cluster = ClusterManager(config, start, self.replica, self._clock, self._stats)
         self.removed = self.cluster.members.removed
         self._v2_bytes_max = choose_bytes_max(config, has_default=start.has_v2_quota)
         self._quota = Quota(
             start.tree, config.quota_keys, self._v2_bytes_max, is_default=config.quota_bytes < 0
         )
         self.v2 = self._make_v2(start)
-        self.v2.monitor = self.monitor = self._make_telemetry(disk or DiskFigures())
+        self.v2.monitor = self.monitor = self._make_telemetry(disk or DiskStats())
         self._versions = self._make_version_monitor()
         self._servers = Servers(
             config,
@@ -146,7 +146,7 @@ class Member:
                 since=last_index,
                 since_term=replica.storage.term(last_index),
             ),
-            Secrets(config.password_cost),
+            PasswordService(config.password_cost),
             is_serving=lambda: self._servers.clients.is_ready,
         )
         own = v3.OwnMember(
@@ -177,7 +177,7 @@ class Member:
         self._api_status = ApiStatus(self.v2, v3_root, serves_v2=config.enable_v2)
         return methods | {API_STATUS_PATH.encode(): self._api_status}
 
-    def _make_telemetry(self, disk: DiskFigures) -> Telemetry:
+    def _make_telemetry(self, disk: DiskStats) -> Telemetry:
         replica, config = self.replica, self._config
         parts = Parts(
             member_id=self.member_id,
@@ -240,8 +240,8 @@ class Member:
         self._versions.start()
         # Only now, because the replay of the log passes through states that no longer hold.
         self._timers.repeat(OPEN_API_INTERVAL_S, self._api_status.log_changes)
-        if self._config.comparing_s:
-            self._comparison.start(self._config.comparing_s)
+        if self._config.corruption_check_s:
+            self._comparison.start(self._config.corruption_check_s)
 
     async def stop(self) -> None:
         """Cut the clients, finish what is being written, close the files."""

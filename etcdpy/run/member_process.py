@@ -21,16 +21,16 @@ from etcdpy.base.system import catch_signals, client_descriptors, end_by, log_si
 from etcdpy.base.tasks import spawn
 from etcdpy.http.acceptor import Listener
 from etcdpy.http.listeners import close_listeners, listening_address, open_listeners, turning_away
-from etcdpy.ops.disk import DiskFigures, MeasuredFiles, MeasuredUnsyncedFiles
+from etcdpy.ops.disk import DiskStats, MeasuredFiles, MeasuredUnsyncedFiles
 from etcdpy.run.member import Member
-from etcdpy.run.serving import Listeners
-from etcdpy.run.switching import switch_soon
+from etcdpy.run.scheduler_tuning import tune_scheduling
+from etcdpy.run.servers import Listeners
 from etcdpy.settings.config import Config
 from etcdpy.startup.bootstrap import start_up
 from etcdpy.startup.discovery import DiscoveryError, Failure
-from etcdpy.startup.exposure import warn_of_directory
-from etcdpy.startup.member_or_proxy import is_to_be_proxy
-from etcdpy.startup.securing import MemberTls, secure_clients, secure_peers
+from etcdpy.startup.file_permissions import warn_if_directory_is_shared
+from etcdpy.startup.member_or_proxy import should_run_as_proxy
+from etcdpy.startup.tls_setup import MemberTls, build_client_tls, build_peer_tls
 from etcdpy.store.datadir import DataDir, DataDirInUseError
 from etcdpy.store.files import Files
 
@@ -49,7 +49,7 @@ def run(config: Config) -> int:
 
     Raises: ConfigError or FatalError where it can't start or go on.
     """
-    if not is_to_be_proxy(config):
+    if not should_run_as_proxy(config):
         try:
             return _run_member(config)
         except DiscoveryError as refusal:
@@ -64,7 +64,7 @@ def _run_member(config: Config) -> int:
     """Raises: ConfigError or FatalError."""
     clients_max = client_descriptors()
     collect_seldom()
-    switch_soon()
+    tune_scheduling()
     _log_settings(config)
     with ExitStack() as stack:
 
@@ -76,15 +76,15 @@ def _run_member(config: Config) -> int:
             stack.callback(close_listeners, opened)
             return opened
 
-        peers_tls, dialing = secure_peers(config)
+        peers_tls, dialing = build_peer_tls(config)
         peers = listen(config.listen_peer_urls, is_shared=False)
-        tls = MemberTls(secure_clients(config), peers_tls, dialing)
+        tls = MemberTls(build_client_tls(config), peers_tls, dialing)
         listeners = Listeners(listen(config.client_urls), peers, listen(config.listen_metrics_urls))
         files = MeasuredUnsyncedFiles() if config.unsafe_no_fsync else MeasuredFiles()
         data_dir = _lock_data_dir(config, files)
         stack.callback(data_dir.close)
         received = run_on_loop(
-            _serve(config, listeners, data_dir, tls, files.figures, clients_max=clients_max)
+            _serve(config, listeners, data_dir, tls, files.stats, clients_max=clients_max)
         )
     return end_by(received)
 
@@ -94,7 +94,7 @@ async def _serve(
     listeners: Listeners,
     data_dir: DataDir,
     tls: MemberTls,
-    disk: DiskFigures,
+    disk: DiskStats,
     *,
     clients_max: int,
 ) -> signal.Signals | None:
@@ -191,7 +191,7 @@ async def _is_over(member: Member, event: "asyncio.Future[Any]") -> bool:
 def _lock_data_dir(config: Config, files: Files) -> DataDir:
     """Open the data directory; wait, as etcd does, while another process has it."""
     for directory in (config.data_dir, config.wal_dir):
-        warn_of_directory(directory)
+        warn_if_directory_is_shared(directory)
     began_s = time.monotonic()
     is_told = False
     while True:

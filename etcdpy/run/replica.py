@@ -1,7 +1,7 @@
 """Replica: one member's copy of what is replicated: its log, state machines and snapshots.
 
 It is what the driver hands committed entries to.  It knows nobody who asks for anything: who else
-has to follow a change is told by `Followers`, from `start` on.
+has to follow a change is told by `ReplicaCallbacks`, from `start` on.
 Source: spec/v2/cluster.md sections 5 and 8.
 """
 
@@ -49,7 +49,7 @@ from etcdpy.v3.archiving import KeysArchiver
 from etcdpy.v3.sweeping import KeysSweeper
 
 
-class Followers(NamedTuple):
+class ReplicaCallbacks(NamedTuple):
     """Who follows what the log decides; called on the loop."""
 
     apply_conf_change: Callable[[ConfChange], bool]  # tells whether it took effect
@@ -76,7 +76,7 @@ class Replica:
     ) -> None:
         """`tls` is for other members; `fail` ends this one."""
         loop = asyncio.get_running_loop()
-        self._followers: Followers | None = None
+        self._callbacks: ReplicaCallbacks | None = None
         self.tree = start.tree
         self.keys = Keys()
         self.storage = start.storage
@@ -176,9 +176,9 @@ class Replica:
 
     # Life
 
-    def start(self, followers: Followers) -> None:
+    def start(self, callbacks: ReplicaCallbacks) -> None:
         """Speak with the other members, and apply what is committed."""
-        self._followers = followers
+        self._callbacks = callbacks
         self.transport.start(self.driver)
         self.driver.start()
 
@@ -208,16 +208,16 @@ class Replica:
         return applied
 
     def _apply_conf_change(self, change: ConfChange) -> bool:
-        assert self._followers is not None
-        return self._followers.apply_conf_change(change)
+        assert self._callbacks is not None
+        return self._callbacks.apply_conf_change(change)
 
     def _snapshot_installed(self, installed: Installed) -> None:
-        assert self._followers is not None
+        assert self._callbacks is not None
         meta, level, states = installed
         self.applications.replace(states, meta.index, level)
-        self._followers.snapshot_installed()
+        self._callbacks.snapshot_installed()
         self._sweeper.look()
 
     def _soft_state_changed(self, state: SoftState) -> None:
-        assert self._followers is not None
-        self._followers.soft_state_changed(state)
+        assert self._callbacks is not None
+        self._callbacks.soft_state_changed(state)

@@ -36,10 +36,10 @@ from etcdpy.proxy.v2.upstream import Timeouts, Upstream
 from etcdpy.settings.config import Config
 from etcdpy.settings.flags.proxy import READONLY
 from etcdpy.startup.discovery import find_cluster
-from etcdpy.startup.domain import find_founders
+from etcdpy.startup.dns_discovery import find_founders
 from etcdpy.startup.joining import describe_cluster
 from etcdpy.startup.member_or_proxy import PROXY_NAME
-from etcdpy.startup.securing import ProxyTls, secure_proxy
+from etcdpy.startup.tls_setup import ProxyTls, build_proxy_tls
 from etcdpy.tls.contexts import ClientTls
 
 log = logging.getLogger("etcdpy.etcdmain")
@@ -59,7 +59,7 @@ def run(config: Config) -> int:
     connections_max = client_descriptors()
     collect_seldom()
     log.log(NOTICE, "proxy: this proxy supports v2 API only!")
-    tls = secure_proxy(config)
+    tls = build_proxy_tls(config)
     stored = StoredCluster(Path(config.data_dir) / PROXY_NAME)
     received = run_on_loop(_live(config, tls, stored, connections_max))
     return end_by(received)

@@ -14,7 +14,7 @@ from etcdpy.base.addresses import HostPort, split_host_port
 from etcdpy.base.errors import ConfigError
 from etcdpy.base.urls import UrlError, can_bind, parse_initial_cluster, parse_url
 from etcdpy.settings.flags.clustering import DEFAULT_INITIAL_CLUSTER, ClusteringSettings
-from etcdpy.settings.flags.comparing import ComparingSettings
+from etcdpy.settings.flags.corruption_check import CorruptionCheckSettings
 from etcdpy.settings.flags.discovery import DiscoverySettings
 from etcdpy.settings.flags.gates import GateSettings, is_source_address
 from etcdpy.settings.flags.grpc import GrpcSettings
@@ -32,26 +32,26 @@ from etcdpy.settings.flags.monitoring import MonitoringSettings
 from etcdpy.settings.flags.proxy import OFF, ProxySettings
 from etcdpy.settings.flags.security import SecuritySettings
 from etcdpy.settings.flags.timing import TimingSettings
-from etcdpy.settings.flags.tokens import AccessSettings
+from etcdpy.settings.flags.tokens import TokenSettings
 from etcdpy.settings.flags.unsafe import UnsafeSettings
 from etcdpy.settings.kinds import settings_of
 
 #: Settings that stand in place of the default of `initial_cluster`.
-OTHER_WAYS_TO_MEET = ("discovery", "discovery_srv", "discovery_srv_name", "discovery_token")
+DISCOVERY_SETTINGS = ("discovery", "discovery_srv", "discovery_srv_name", "discovery_token")
 
 
 class Config(
     MemberSettings,
     TimingSettings,
     HistorySettings,
-    ComparingSettings,
+    CorruptionCheckSettings,
     GrpcSettings,
     GateSettings,
     ClusteringSettings,
     DiscoverySettings,
     ProxySettings,
     SecuritySettings,
-    AccessSettings,
+    TokenSettings,
     MonitoringSettings,
     LoggingSettings,
     LimitSettings,
@@ -86,7 +86,7 @@ class Config(
         if len(outputs) > 1 or not set(outputs) <= set(STREAMS) or "log_format" in values:
             # These settings are from etcd 3.5 or later, whose only logger is zap.
             derived.setdefault("logger", "zap")
-        default = "" if any(map(values.get, OTHER_WAYS_TO_MEET)) else DEFAULT_INITIAL_CLUSTER
+        default = "" if any(map(values.get, DISCOVERY_SETTINGS)) else DEFAULT_INITIAL_CLUSTER
         cluster = derived.setdefault("initial_cluster", default)
         if name != DEFAULT_NAME and cluster == DEFAULT_INITIAL_CLUSTER:
             urls = values.get("initial_advertise_peer_urls", (DEFAULT_PEER_URL,))
@@ -114,7 +114,7 @@ class Config(
         self.check_leases()
         self.check_tls_versions()
         self.check_history()
-        self.check_comparing()
+        self.check_hash_check_time()
         _ = self.token_options  # which refuses what there is not
 
     def _check_start(self) -> None:

@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from etcdpy.base.errors import ConfigError
 from etcdpy.settings.config import FIELDS
 from etcdpy.settings.flags.gates import ALL_OF_STAGE, GATES, parse_gates
-from etcdpy.settings.flags.ignored import WITHOUT_EFFECT, warn_of_no_effect
+from etcdpy.settings.flags.ignored import WITHOUT_EFFECT, warn_no_effect
 from etcdpy.settings.kinds import Setting
 
 PREFIX = "experimental-"
@@ -68,7 +68,7 @@ def resolve(values: Mapping[str, object]) -> dict[str, object]:
                 f"cannot set --{old} and --{flag} at the same time, please use --{flag} only"
             )
         if old in WITHOUT_EFFECT:
-            warn_of_no_effect(f"--{flag}", old)
+            warn_no_effect(f"--{flag}", old)
         resolved[old] = values[flag]
     pairs = resolved.pop(GATES_FLAG, ())
     assert isinstance(pairs, tuple)
@@ -95,7 +95,7 @@ def _apply_gates(gates: Mapping[str, bool], values: dict[str, object]) -> None:
             )
         else:
             if flag in WITHOUT_EFFECT:
-                warn_of_no_effect(name, flag)
+                warn_no_effect(name, flag)
             values[flag] = gates[name]
     if without_flag:
         values[GATES_FLAG] = tuple(without_flag)

@@ -25,7 +25,7 @@ from etcdpy.settings.flags.ignored import (
     WITHOUT_EFFECT,
     check_unused,
     explain_old,
-    warn_of_no_effect,
+    warn_no_effect,
 )
 from etcdpy.settings.flags.member import DEFAULT_CLIENT_URL, DEFAULT_PEER_URL
 from etcdpy.settings.flags.proxy import OFF
@@ -77,7 +77,7 @@ class EnvironmentConflictError(ConfigError):
     """A setting stands on the command line and in the environment: which one is meant?"""
 
 
-class BareRefusalError(ConfigError):
+class UnloggedConfigError(ConfigError):
     """A file has a value that can't be read; etcd says it without its log's form."""
 
 
@@ -105,7 +105,7 @@ class CommandLine:
         elif not (kind is URLS and text == ""):  # an empty list leaves the default
             self.values[flag] = kind.parse(text)
         if flag in WITHOUT_EFFECT and flag not in self.given:
-            warn_of_no_effect(f"--{flag}", flag)
+            warn_no_effect(f"--{flag}", flag)
         self.given.add(flag)
 
 

@@ -26,7 +26,7 @@ _WIDTHLESS = "\u200b\u2060\ufeff"
 
 
 @dataclass
-class FileProblem(Exception):
+class ConfigFileError(Exception):
     """Why a file can't be read: where, in words for who wrote it, and in etcd's."""
 
     line: int  # from 1; 0 stands for the whole file
@@ -41,11 +41,11 @@ def decode(data: bytes) -> str:
             return _use_plain_blanks(data.decode("utf-16"))
         except UnicodeDecodeError:
             cause = "it begins as UTF-16 and does not go on so"
-            raise FileProblem(0, cause, NO_YAML + "incomplete UTF-16 character") from None
+            raise ConfigFileError(0, cause, NO_YAML + "incomplete UTF-16 character") from None
     if b"\0" in data:
         line = data.count(b"\n", 0, data.index(b"\0")) + 1
         cause = "it has zero bytes, as UTF-16 without a mark has them: save the file as UTF-8"
-        raise FileProblem(line, cause, NO_YAML + "control characters are not allowed")
+        raise ConfigFileError(line, cause, NO_YAML + "control characters are not allowed")
     text = data.removeprefix(codecs.BOM_UTF8).decode("utf-8", "surrogateescape")
     return _use_plain_blanks(_without_foreign(text))
 
@@ -60,7 +60,7 @@ def _without_foreign(text: str) -> str:
                 f"the byte 0x{ord(found.group()) - 0xDC00:02x} is not UTF-8, but of another"
                 " encoding, such as Windows-1252: save the file as UTF-8"
             )
-            raise FileProblem(line, cause, NO_YAML + "invalid leading UTF-8 octet")
+            raise ConfigFileError(line, cause, NO_YAML + "invalid leading UTF-8 octet")
     return _FOREIGN.sub("\ufffd", text)
 
 

@@ -23,12 +23,12 @@ from etcdpy.settings.flags.clustering import DEFAULT_INITIAL_CLUSTER
 from etcdpy.settings.flags.ignored import (
     WITHOUT_EFFECT,
     explain_old,
-    warn_of_no_effect,
+    warn_no_effect,
 )
 from etcdpy.settings.kinds import BOOLEAN, DURATION, LISTS_IN_TEXT, TEXT, TEXTS, Kind, Setting
 from etcdpy.settings.renamed import GATES_FLAG, NEW_NAMES
-from etcdpy.settings.sources import BareRefusalError, settings_by_name
-from etcdpy.settings.yaml_encoding import NO_YAML, WRONG_TYPE, FileProblem, decode
+from etcdpy.settings.sources import UnloggedConfigError, settings_by_name
+from etcdpy.settings.yaml_encoding import NO_YAML, WRONG_TYPE, ConfigFileError, decode
 from etcdpy.settings.yaml_nodes import FLOAT, json_type, line_of, parse, tag_of
 
 #: Maps in the file: what stands in them are settings of their own.
@@ -78,11 +78,11 @@ def values_of_file(path: str) -> dict[str, object]:
     try:
         root = parse(decode(data))
         return {} if root is None else _values_of(root, path)
-    except FileProblem as problem:
+    except ConfigFileError as problem:
         raise ConfigError(_words_of(problem, path)) from None
 
 
-def _words_of(problem: FileProblem, path: str) -> str:
+def _words_of(problem: ConfigFileError, path: str) -> str:
     place = f"{path}, line {problem.line}" if problem.line else path
     return f"{place}: {problem.cause} ({problem.etcds})"
 
@@ -105,7 +105,7 @@ def _values_of(root: yaml.MappingNode, path: str) -> dict[str, object]:
         row = _BY_KEY.get(name)
         if name in WITHOUT_EFFECT:
             by_flag[name] = _read(WITHOUT_EFFECT[name], node, path)
-            warn_of_no_effect(key, name)
+            warn_no_effect(key, name)
         elif row is None:
             hint = _explain_unknown(name)
             log.warning('the configuration file sets "%s", which is ignored%s', key, hint)
@@ -131,14 +131,14 @@ def _entries(root: yaml.MappingNode, prefix: str = "") -> Iterator[tuple[str, ya
             cause = f"{name} has settings of its own: they stand below it, indented"
             struct = _STRUCTS.get(name.partition(".")[0], "embed.securityConfig")
             etcds = _cannot_unmarshal(json_type(node), f"configYAML.{name}", struct)
-            raise FileProblem(line_of(node), cause, etcds)
+            raise ConfigFileError(line_of(node), cause, etcds)
 
 
 def _read_key(node: yaml.Node) -> str:
     """Raises: FileProblem."""
     if not isinstance(node, yaml.ScalarNode):
         cause = "a key is no text, as where a template's {{ }} was not filled in"
-        raise FileProblem(line_of(node), cause, NO_YAML + "invalid map key")
+        raise ConfigFileError(line_of(node), cause, NO_YAML + "invalid map key")
     return _plain(node)
 
 
@@ -180,15 +180,15 @@ def _read(setting: Setting[object], node: yaml.Node, path: str) -> object:
         cause, etcds = str(refusal), f"unexpected error setting up {name}: {refusal}"
     except ValueError as error:
         if setting.flag == GATES_FLAG and not isinstance(node, yaml.MappingNode):
-            raise FileProblem(line_of(node), f"{GATES_FLAG} is invalid", str(error)) from None
+            raise ConfigFileError(line_of(node), f"{GATES_FLAG} is invalid", str(error)) from None
         if setting.flag not in CHOICES or not isinstance(node, yaml.ScalarNode):
             raise _refuse_type(setting, node) from None
         shown = go_quote(node.value)
         cause = f"it is {setting.kind.name}, not {shown}"
         etcds = CHOICES[setting.flag].format(shown)
-    problem = FileProblem(line_of(node), f"{setting.flag}: {cause}", etcds)
+    problem = ConfigFileError(line_of(node), f"{setting.flag}: {cause}", etcds)
     if etcds.startswith("unexpected error"):
-        raise BareRefusalError(_words_of(problem, path))
+        raise UnloggedConfigError(_words_of(problem, path))
     raise problem
 
 
@@ -240,14 +240,14 @@ def _plain(node: yaml.Node) -> str:
     return pretty[1] if pretty else text
 
 
-def _refuse_type(setting: Setting[object], node: yaml.Node) -> FileProblem:
+def _refuse_type(setting: Setting[object], node: yaml.Node) -> ConfigFileError:
     """Return the refusal of a value that is none of its setting's."""
     found = json_type(node)
     if found == "number" and setting.kind.yaml_type not in ("bool", "string", "[]string"):
         found = f"number {node.value}"
     struct = "securityConfig" if "." in setting.key else "configYAML"
     shown = _SHAPES.get(type(node)) or go_quote(node.value)
-    return FileProblem(
+    return ConfigFileError(
         line_of(node),
         f"{setting.key} has to be {_WANTED.get(setting.kind.yaml_type, 'a text')}, not {shown}",
         _cannot_unmarshal(found, f"{struct}.{setting.key}", setting.kind.yaml_type),

@@ -11,7 +11,7 @@ from typing import Any
 
 import yaml
 
-from etcdpy.settings.yaml_encoding import NO_YAML, WRONG_TYPE, FileProblem
+from etcdpy.settings.yaml_encoding import NO_YAML, WRONG_TYPE, ConfigFileError
 
 log = logging.getLogger("etcdpy.etcdmain")
 
@@ -69,7 +69,7 @@ def tag_of(node: yaml.Node) -> str:
     tag = str(node.tag).removeprefix("tag:yaml.org,2002:")
     if tag not in _TAGS:
         problem = f"could not determine a constructor for the tag '{node.tag}'"
-        raise FileProblem(line_of(node), f"{tag} stands for nothing here", NO_YAML + problem)
+        raise ConfigFileError(line_of(node), f"{tag} stands for nothing here", NO_YAML + problem)
     return tag
 
 
@@ -95,7 +95,7 @@ def parse(text: str) -> yaml.MappingNode | None:
     except yaml.reader.ReaderError as error:
         line = text.encode()[: int(error.position)].count(b"\n") + 1
         reason = str(error.reason)
-        raise FileProblem(line, _CAUSES.get(reason, reason), NO_YAML + reason) from None
+        raise ConfigFileError(line, _CAUSES.get(reason, reason), NO_YAML + reason) from None
     finally:
         loader.dispose()
     if root is None or tag_of(root) == "null":
@@ -103,7 +103,7 @@ def parse(text: str) -> yaml.MappingNode | None:
     if not isinstance(root, yaml.MappingNode):
         cause = _CAUSES["could not find expected ':'"]
         etcds = f"{WRONG_TYPE}{json_type(root)} into Go value of type embed.configYAML"
-        raise FileProblem(line_of(root), cause, etcds)
+        raise ConfigFileError(line_of(root), cause, etcds)
     return root
 
 
@@ -114,7 +114,7 @@ def _maps(root: yaml.Node | None) -> list[yaml.MappingNode]:
     return [root, *(inner for _, inner in root.value if isinstance(inner, yaml.MappingNode))]
 
 
-def _explain(error: yaml.MarkedYAMLError, text: str) -> FileProblem:
+def _explain(error: yaml.MarkedYAMLError, text: str) -> ConfigFileError:
     problem = str(error.problem)
     marks = [mark for mark in (error.problem_mark, error.context_mark) if mark is not None]
     is_open = any(part in problem for part in _OPEN)
@@ -134,7 +134,7 @@ def _explain(error: yaml.MarkedYAMLError, text: str) -> FileProblem:
     elif glued := _NO_BLANK.search("\n".join(lines)):
         line = text.count("\n", 0, glued.end()) + 1
         cause = "there is no blank after the colon"
-    return FileProblem(line, cause, f"{NO_YAML}{_etcds_line(error)}{problem}")
+    return ConfigFileError(line, cause, f"{NO_YAML}{_etcds_line(error)}{problem}")
 
 
 def _etcds_line(error: yaml.MarkedYAMLError) -> str:

@@ -27,8 +27,9 @@ from etcdpy.mvcc import machine as keys_machine
 from etcdpy.mvcc.snapshot_restore import Restorer as KeysRestorer
 from etcdpy.replica.snapshot_restore import Restorers
 from etcdpy.settings.config import Config
+from etcdpy.startup.disaster_recovery import force_new_cluster
 from etcdpy.startup.discovery import find_cluster, join_cluster
-from etcdpy.startup.domain import find_founders
+from etcdpy.startup.dns_discovery import find_founders
 from etcdpy.startup.history_file import new_shelf
 from etcdpy.startup.joining import (
     check_compatible,
@@ -37,8 +38,7 @@ from etcdpy.startup.joining import (
     is_bootstrapped,
 )
 from etcdpy.startup.loading import load
-from etcdpy.startup.recovering import force_new_cluster
-from etcdpy.startup.resolving import find_difference, resolve_deadline
+from etcdpy.startup.url_comparison import find_difference, resolve_deadline
 from etcdpy.startup.v3_discovery import join_v3_cluster
 from etcdpy.store.datadir import DataDir
 from etcdpy.store.findings import Finding

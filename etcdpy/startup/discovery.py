@@ -26,10 +26,10 @@ from etcdpy.base.logs import NOTICE
 from etcdpy.base.strconv import parse_uint
 from etcdpy.base.urls import UrlError, parse_initial_cluster, split_url
 from etcdpy.startup.registry import (
-    InvalidAnswerError,
+    InvalidResponseError,
     Node,
-    RefusedError,
     Registry,
+    RegistryApiError,
     RegistryError,
     UnavailableError,
     open_registry,
@@ -167,7 +167,7 @@ class _Meeting:
     async def _look_once(self) -> _Attendance:
         try:
             value = (await self._registry.get(self._path(_CONFIG, "size"))).value
-        except InvalidAnswerError as error:
+        except InvalidResponseError as error:
             raise DiscoveryError(Failure.BAD_ENDPOINT) from error
         try:
             size = parse_uint(value, 10)
@@ -186,7 +186,7 @@ class _Meeting:
         path = self._path(self._own_key)
         try:
             created = await self._registry.create(path, own)
-        except RefusedError as error:
+        except RegistryApiError as error:
             if error.code == KEY_EXISTS:
                 raise DiscoveryError(Failure.DUPLICATE_ID) from error
             raise
@@ -207,7 +207,7 @@ class _Meeting:
                 return attendance
             except UnavailableError as error:
                 await self._back_off("waiting for other nodes", error)
-            except RefusedError as error:
+            except RegistryApiError as error:
                 # So much else has been written there that the server has forgotten: look again.
                 if error.code != EVENT_INDEX_CLEARED:
                     raise

@@ -52,7 +52,14 @@ _DIGEST_BYTES: Final = 32
 _PAGE_UNIT: Final = 512
 _TERM: Final = 1
 #: What reading a file raises that is no backup.
-REFUSALS: Final = (OSError, LookupError, ValueError, struct.error, ContentError, DecodeError)
+INVALID_BACKUP_ERRORS: Final = (
+    OSError,
+    LookupError,
+    ValueError,
+    struct.error,
+    ContentError,
+    DecodeError,
+)
 
 #: A revision, and each of its changes with its place.
 _Changes = tuple[int, list[tuple[int, bytes]]]
@@ -85,7 +92,7 @@ async def restore(
                 restorer.feed(row)
             keys.replace(restorer.finish())
             bumped = keys.store.revision if bump else bumped_in(file)
-    except REFUSALS as error:
+    except INVALID_BACKUP_ERRORS as error:
         raise ConfigError(f"{backup} can't be restored: {error}") from error
     tree = Tree()
     for founder in plan.founders:

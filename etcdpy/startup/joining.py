@@ -22,7 +22,7 @@ from etcdpy.base.urls import parse_urls
 from etcdpy.clustering.conf_changes import show_member
 from etcdpy.peers.client import PeerClient, read_body
 from etcdpy.peers.protocol import CLUSTER_ID, PEER_URLS_COUNT_MAX, PROTOCOL, V2_QUOTA, find_id
-from etcdpy.startup.resolving import find_difference, resolve_deadline
+from etcdpy.startup.url_comparison import find_difference, resolve_deadline
 from etcdpy.tls.contexts import ClientTls
 from etcdpy.tree.members import Member
 
@@ -33,7 +33,7 @@ JOIN_TIMEOUT_S = 10.0
 FOUND_TIMEOUT_S = 1.0
 #: Clusters have up to nine members by practice; these only bound what is believed of a stranger.
 MEMBERS_COUNT_MAX = 256
-ANSWER_BYTES_MAX = 1 << 20
+RESPONSE_BYTES_MAX = 1 << 20
 
 
 @dataclass(frozen=True, slots=True)
@@ -185,7 +185,7 @@ async def _get(client: PeerClient, url: str, timeout_s: float) -> tuple[Any, Map
     async with asyncio.timeout(timeout_s), await client.ask("GET", url) as response:
         if response.status != 200:
             raise ValueError(f"it answers {response.status}")
-        return json.loads(await read_body(response, ANSWER_BYTES_MAX)), response.headers
+        return json.loads(await read_body(response, RESPONSE_BYTES_MAX)), response.headers
 
 
 async def _ask_cluster(client: PeerClient, url: str, timeout_s: float) -> RunningCluster:

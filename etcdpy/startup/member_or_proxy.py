@@ -21,7 +21,7 @@ log = logging.getLogger("etcdpy.etcdmain")
 PROXY_NAME = "proxy"
 
 
-def is_to_be_proxy(config: Config) -> bool:
+def should_run_as_proxy(config: Config) -> bool:
     """Tell whether to start a proxy, and no member.
 
     Raises: ConfigError for a directory that can't be read; FatalError for one that is both.

@@ -24,11 +24,11 @@ from etcdpy.peers.client import TooLongError, open_session, read_body
 from etcdpy.tls.verification import describe_refusal
 
 #: How long a question may take that is not a wait, and how long connecting; etcd's numbers.
-ANSWER_S = 5.0
+REQUEST_TIMEOUT_S = 5.0
 CONNECT_S = 30.0
 REDIRECTS_MAX = 10
 #: A registry of a cluster has a line for each of its members: this bounds a stranger.
-ANSWER_BYTES_MAX = 4 << 20
+RESPONSE_BYTES_MAX = 4 << 20
 
 _PHRASES = {status.value: status.phrase for status in HTTPStatus}
 _SUCCESSES = (200, 201)
@@ -45,7 +45,7 @@ class UnavailableError(RegistryError):
     """The server could not be reached or cannot answer now: worth another try."""
 
 
-class InvalidAnswerError(RegistryError):
+class InvalidResponseError(RegistryError):
     """What answers is no v2 server."""
 
     def __init__(self) -> None:
@@ -55,7 +55,7 @@ class InvalidAnswerError(RegistryError):
         )
 
 
-class RefusedError(RegistryError):
+class RegistryApiError(RegistryError):
     """An error of the API."""
 
     def __init__(self, code: int, message: str, cause: str, index: int) -> None:
@@ -109,7 +109,7 @@ class Registry:
 
     async def _ask(self, path: str, query: str, value: str | None = None) -> Node:
         try:
-            async with asyncio.timeout(ANSWER_S):
+            async with asyncio.timeout(REQUEST_TIMEOUT_S):
                 node = await self._send(path, query, value)
         except TimeoutError as error:
             raise RegistryError("context deadline exceeded") from error
@@ -141,7 +141,7 @@ class Registry:
             async with self.session.request(
                 method, target, data=form, proxy=self.proxy, allow_redirects=False
             ) as response:
-                return response, await read_body(response, ANSWER_BYTES_MAX)
+                return response, await read_body(response, RESPONSE_BYTES_MAX)
         except TooLongError as error:
             raise RegistryError(str(error)) from error
         except aiohttp.ServerDisconnectedError as error:
@@ -168,7 +168,7 @@ def _read(response: "aiohttp.ClientResponse", body: bytes) -> Node | None:
         index = int(response.headers.get("X-Etcd-Index") or 0)
         return _node_of(content["node"], index)
     except (ValueError, TypeError, KeyError, RecursionError) as error:
-        raise InvalidAnswerError from error
+        raise InvalidResponseError from error
 
 
 def _redirected(location: str) -> "yarl.URL":
@@ -183,8 +183,8 @@ def _redirected(location: str) -> "yarl.URL":
     return target
 
 
-def _refusal_of(content: Any) -> RefusedError:
-    return RefusedError(
+def _refusal_of(content: Any) -> RegistryApiError:
+    return RegistryApiError(
         _field(content, "errorCode", 0),
         _field(content, "message", ""),
         _field(content, "cause", ""),

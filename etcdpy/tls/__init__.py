@@ -4,5 +4,5 @@
 `certificates` and `ciphers` are its rules on plain values; `self_signed` makes certificates for
 `--auto-tls`.  A connection that verifies the other side is a `session` of `engine`, and
 `chains` decides by Go's rules whether its certificates are valid.
-It knows nothing of HTTP or of settings: `startup.securing` brings these together.
+It knows nothing of HTTP or of settings: `startup.tls_setup` brings these together.
 """

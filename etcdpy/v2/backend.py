@@ -25,7 +25,7 @@ class RaftStatus(NamedTuple):
 class Health(Protocol):
     """What probes are told of the member."""
 
-    async def find_trouble(
+    async def find_problem(
         self, excluded_alarms: Collection[str] = (), *, is_local: bool = False
     ) -> str:
         """Return why the member is not healthy, in etcd's words; empty where it is."""

@@ -14,7 +14,7 @@ from etcdpy.base.errors import EtcdError
 from etcdpy.base.grpc_codes import Code
 from etcdpy.credentials.passwords import PASSWORD_BYTES_MAX
 from etcdpy.credentials.signed_tokens import VerifyOnlyError
-from etcdpy.credentials.simple_tokens import NOBODY, Bearer, SimpleTokens, digest_of
+from etcdpy.credentials.simple_tokens import ANONYMOUS, Bearer, SimpleTokens, digest_of
 from etcdpy.http.http2.calls import Call
 from etcdpy.http.http2.methods import Method, RpcError
 from etcdpy.mvcc.command import USERS, Command
@@ -217,7 +217,7 @@ class Question(Unary):
 
     def _tell(self, call: Call, asked: Any) -> None:
         desk = self._desk
-        bearer = desk.identify(call) if desk.users.is_enabled else NOBODY
+        bearer = desk.identify(call) if desk.users.is_enabled else ANONYMOUS
         answer = self._show(desk.users, asked, bearer)
         call.reply(desk.headers.at(desk.keys.store.revision) + answer.SerializeToString())
 
@@ -310,7 +310,7 @@ class Authenticate(Unary):
             raise RefusedError(LOGIN_FAILED)
         tokens = desk.backend.tokens
         if isinstance(tokens, SimpleTokens):
-            letters = tokens.draw()
+            letters = tokens.generate()
             secret = digest_of(letters.encode())
             request = UserRequest(Action.LOG_IN, name, secret=secret)
             request.since = since

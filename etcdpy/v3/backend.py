@@ -6,7 +6,7 @@ from typing import NamedTuple, Protocol
 from etcdpy.base.reported_version import ReportedVersion
 from etcdpy.clustering.reconfiguration import Reconfiguration
 from etcdpy.consensus.interfaces import Standing
-from etcdpy.credentials.secrets import Waiter as PasswordWaiter
+from etcdpy.credentials.password_service import Waiter as PasswordWaiter
 from etcdpy.credentials.tokens import Tokens
 from etcdpy.mvcc.command import Command
 from etcdpy.mvcc.machine import Keys

@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from etcdpy.base.errors import EtcdError
 from etcdpy.base.grpc_codes import Code
-from etcdpy.credentials.simple_tokens import NOBODY, Bearer, index_of
+from etcdpy.credentials.simple_tokens import ANONYMOUS, Bearer, index_of
 from etcdpy.http.http2.calls import Call
 from etcdpy.http.http2.methods import Method, RpcError
 from etcdpy.mvcc.alarms import NOSPACE, AlarmRequest
@@ -82,7 +82,7 @@ class Desk:
             return bearer
         names = call.certificate_names
         if not names:
-            return NOBODY
+            return ANONYMOUS
         # One without a name is somebody all the same.
         return Bearer(names[0].encode(), 0 if names[0] else self.users.revision)
 

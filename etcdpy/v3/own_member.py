@@ -12,7 +12,7 @@ from etcdpy.base.timers import Timers
 from etcdpy.clustering.members import Cluster
 from etcdpy.clustering.reconfiguration import Reconfiguration
 from etcdpy.consensus.status import Status
-from etcdpy.credentials.secrets import Secrets
+from etcdpy.credentials.password_service import PasswordService
 from etcdpy.credentials.tokens import Tokens
 from etcdpy.mvcc.command import Command
 from etcdpy.mvcc.machine import NUMBER, Keys
@@ -44,7 +44,7 @@ class Parts(NamedTuple):
     reconfiguration: Reconfiguration
     move_leader: Callable[[int], Awaitable[None]]  # raises ReconfigurationError
     tokens: Tokens
-    secrets: Secrets
+    secrets: PasswordService
     is_serving: Callable[[], bool]
 
 

@@ -54,7 +54,7 @@ def test_limits_are_known_where_the_call_is_forbidden() -> None:
         pytest.skip("the call's number is not known here")
     script = (
         "from etcdpy.base.system import raise_descriptor_limit\n"
-        "from etcdpy.ops.process_figures import descriptors_max, virtual_bytes_max\n"
+        "from etcdpy.ops.process_stats import descriptors_max, virtual_bytes_max\n"
         "print(raise_descriptor_limit(), descriptors_max(), virtual_bytes_max())"
     )
     command = filtered("refuse", number, [sys.executable, "-c", script])

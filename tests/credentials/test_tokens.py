@@ -20,7 +20,7 @@ from cryptography.hazmat.primitives.serialization import (
 from etcdpy.base.error_texts import RAFT_INTERNAL
 from etcdpy.base.errors import ConfigError, EtcdError
 from etcdpy.credentials import passwords
-from etcdpy.credentials.secrets import Secrets
+from etcdpy.credentials.password_service import PasswordService
 from etcdpy.credentials.signed_tokens import SignedTokens, VerifyOnlyError
 from etcdpy.credentials.simple_tokens import Bearer, SimpleTokens, digest_of
 from etcdpy.credentials.tokens import NoTokens, Tokens, open_tokens
@@ -91,7 +91,7 @@ def test_a_new_password_ends_it() -> None:
 
 
 def test_tokens_differ() -> None:
-    tokens = {Rig().tokens.draw() for _ in range(10)}
+    tokens = {Rig().tokens.generate() for _ in range(10)}
     assert len(tokens) == 10
     assert {len(token) for token in tokens} == {16}
 
@@ -238,7 +238,7 @@ def test_services_are_called_back_about_passwords(monkeypatch: pytest.MonkeyPatc
             await asyncio.sleep(0.001)
 
     async def ask() -> None:
-        secrets = Secrets(4)
+        secrets = PasswordService(4)
         secrets.hash("pw", answers)
         await told(1)
         hashed = str(answers.told[0]).encode()

@@ -41,7 +41,7 @@ class FixedHealth:
         self.troubles: dict[str, str] = {}
         self.is_local = False  # what was asked for last
 
-    async def find_trouble(
+    async def find_problem(
         self, excluded_alarms: Collection[str] = (), *, is_local: bool = False
     ) -> str:
         self.is_local = is_local

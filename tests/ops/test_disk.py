@@ -22,26 +22,26 @@ def write(files: MeasuredFiles, path: Path) -> None:
 def test_the_log_is_counted_in_bytes_and_syncs(tmp_path: Path, name: str) -> None:
     files = MeasuredFiles()
     write(files, tmp_path / name)
-    figures = files.figures
-    assert (figures.wal_written_bytes, sum(figures.wal_syncs.counts)) == (5, 1)
-    assert sum(figures.snapshot_syncs.counts) == 0
+    stats = files.stats
+    assert (stats.wal_written_bytes, sum(stats.wal_syncs.counts)) == (5, 1)
+    assert sum(stats.snapshot_syncs.counts) == 0
 
 
 @pytest.mark.parametrize("name", ["1.snapshot.tmp", "1.received.tmp", "1.snapshot"])
 def test_a_snapshot_is_counted_in_syncs(tmp_path: Path, name: str) -> None:
     files = MeasuredFiles()
     write(files, tmp_path / name)
-    figures = files.figures
-    assert (figures.wal_written_bytes, sum(figures.wal_syncs.counts)) == (0, 0)
-    assert sum(figures.snapshot_syncs.counts) == 1
+    stats = files.stats
+    assert (stats.wal_written_bytes, sum(stats.wal_syncs.counts)) == (0, 0)
+    assert sum(stats.snapshot_syncs.counts) == 1
 
 
 def test_what_is_neither_is_not_counted(tmp_path: Path) -> None:
     files = MeasuredFiles()
     write(files, tmp_path / "etcdpy.format")
-    figures = files.figures
-    assert figures.wal_written_bytes == 0
-    assert sum(figures.wal_syncs.counts) + sum(figures.snapshot_syncs.counts) == 0
+    stats = files.stats
+    assert stats.wal_written_bytes == 0
+    assert sum(stats.wal_syncs.counts) + sum(stats.snapshot_syncs.counts) == 0
 
 
 def test_an_opened_file_is_known_again_and_a_closed_one_forgotten(tmp_path: Path) -> None:
@@ -51,7 +51,7 @@ def test_an_opened_file_is_known_again_and_a_closed_one_forgotten(tmp_path: Path
     files.write(handle, 5, b"67")
     files.close(handle)
     write(files, tmp_path / "other")  # most likely under the same number
-    assert files.figures.wal_written_bytes == 7
+    assert files.stats.wal_written_bytes == 7
 
 
 def test_a_data_directory_is_one_like_any_other(tmp_path: Path) -> None:
@@ -81,12 +81,12 @@ def test_what_is_made_durable_beside_counts_too(tmp_path: Path) -> None:
         pytest.skip("this system has no asynchronous fdatasync")
     handle = files.create(str(tmp_path / "1.segment"))
     flusher.begin(handle)
-    assert sum(files.figures.wal_syncs.counts) == 0
+    assert sum(files.stats.wal_syncs.counts) == 0
     assert select.select([flusher.fileno()], [], [], 10)[0]
     flusher.end()
-    assert sum(files.figures.wal_syncs.counts) == 1
+    assert sum(files.stats.wal_syncs.counts) == 1
     flusher.wait(handle)
-    assert sum(files.figures.wal_syncs.counts) == 2
+    assert sum(files.stats.wal_syncs.counts) == 2
     flusher.close()
     files.close(handle)
 

@@ -130,13 +130,13 @@ def test_a_member_finds_what_is_wrong(
 
     async def check(health: Health) -> None:
         loop = asyncio.get_running_loop()
-        assert await health.find_trouble() == ""
+        assert await health.find_problem() == ""
         assert await health.check("readyz", "linearizable_read") == ""
         monkeypatch.setattr(Linearizer, "read", refuse)
-        assert await health.find_trouble() == "RANGE ERROR:etcdserver: too many requests"
+        assert await health.find_problem() == "RANGE ERROR:etcdserver: too many requests"
         monkeypatch.setattr(Linearizer, "read", lambda _: loop.create_future())
-        assert await health.find_trouble() == "RANGE ERROR:etcdserver: request timed out"
-        assert await health.find_trouble(is_local=True) == ""
+        assert await health.find_problem() == "RANGE ERROR:etcdserver: request timed out"
+        assert await health.find_problem(is_local=True) == ""
         monkeypatch.setattr(Linearizer, "read", refuse)
         found = await health.check("readyz", "linearizable_read")
         assert found == "etcdserver: too many requests"
@@ -146,7 +146,7 @@ def test_a_member_finds_what_is_wrong(
             await check(member.monitor.health)
             member.replica.keys.store.alarms.active.add((CORRUPT, 1))
             assert await member.monitor.health.check("readyz", "data_corruption") == CORRUPTED
-            assert await member.monitor.health.find_trouble() == "ALARM CORRUPT"
+            assert await member.monitor.health.find_problem() == "ALARM CORRUPT"
             seen = scrape(member)
             assert seen["etcd_server_health_success_total", ""] == 2
             assert seen["etcd_server_health_failures_total", ""] == 3

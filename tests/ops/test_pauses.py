@@ -5,12 +5,12 @@ import gc
 
 import pytest
 
-from etcdpy.ops.pauses import CollectorWatch, LoopWatch
+from etcdpy.ops.pauses import GcMonitor, LoopMonitor
 from tests.harness.virtual_time import run_virtual
 
 
 def test_the_loop_is_looked_at_once_an_interval() -> None:
-    watch = LoopWatch()
+    watch = LoopMonitor()
     looks = []
 
     async def main() -> None:
@@ -27,7 +27,7 @@ def test_the_loop_is_looked_at_once_an_interval() -> None:
 def test_a_loop_that_stands_still_for_two_intervals_is_said(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
-    watch = LoopWatch()
+    watch = LoopMonitor()
 
     async def main() -> None:
         watch.start(0.1, lambda: None)
@@ -44,12 +44,12 @@ def test_a_loop_that_stands_still_for_two_intervals_is_said(
 
 
 def test_stopping_before_the_start_is_harmless() -> None:
-    LoopWatch().stop()
-    CollectorWatch().stop()
+    LoopMonitor().stop()
+    GcMonitor().stop()
 
 
 def test_each_run_of_the_collector_is_measured_until_the_end() -> None:
-    watch = CollectorWatch()
+    watch = GcMonitor()
     watch.start()
     try:
         gc.collect()

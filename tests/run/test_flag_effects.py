@@ -15,12 +15,12 @@ from etcdpy.mvcc.alarms import CORRUPT
 from etcdpy.pb import rpc_pb2 as rpc
 from etcdpy.peers.client import PeerClient
 from etcdpy.run.member import Member
-from etcdpy.run.serving import Listeners
+from etcdpy.run.servers import Listeners
 from etcdpy.settings import sources
 from etcdpy.settings.config import Config
 from etcdpy.settings.flags import grpc as grpc_flags
 from etcdpy.startup.bootstrap import start_up
-from etcdpy.startup.securing import secure_peers
+from etcdpy.startup.tls_setup import build_peer_tls
 from etcdpy.store.datadir import DataDir
 from etcdpy.store.files import OsFiles
 from etcdpy.v3.comparing import Comparison
@@ -195,7 +195,7 @@ def test_peers_are_dialled_from_the_source_address(monkeypatch):
         writer.close()
 
     async def test():
-        _, dialing = secure_peers(Config())
+        _, dialing = build_peer_tls(Config())
         server = await asyncio.start_server(echo_address, "127.0.0.1", 0)
         async with server, PeerClient(dialing) as client:
             url = f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}"

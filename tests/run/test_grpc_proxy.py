@@ -8,7 +8,7 @@ import pytest
 from etcdpy.base import srv
 from etcdpy.base.srv import NameLookupError, Record
 from etcdpy.proxy.grpc.settings import Settings
-from etcdpy.run.grpc_proxy import find_endpoints, limits_of, pings_of, secure_clients
+from etcdpy.run.grpc_proxy import build_client_tls, find_endpoints, limits_of, pings_of
 
 pytestmark = pytest.mark.interpreted  # name servers are replaced
 
@@ -30,8 +30,8 @@ def test_without_a_domain_they_are_those_that_were_given() -> None:
 
 
 def test_a_certificate_is_made_only_when_none_is_given(tmp_path: Path) -> None:
-    assert secure_clients(Settings(data_dir=str(tmp_path))) is None
-    made = secure_clients(Settings(data_dir=str(tmp_path), auto_tls=True))
+    assert build_client_tls(Settings(data_dir=str(tmp_path))) is None
+    made = build_client_tls(Settings(data_dir=str(tmp_path), auto_tls=True))
     assert made is not None
     assert made.settings.cert_file == str(tmp_path / "fixtures" / "proxy" / "cert.pem")
 

@@ -11,7 +11,7 @@ from etcdpy.base.error_texts import RAFT_INTERNAL
 from etcdpy.base.errors import EtcdError, FatalError
 from etcdpy.http.listeners import open_listeners
 from etcdpy.run.member import Member
-from etcdpy.run.serving import Listeners
+from etcdpy.run.servers import Listeners
 from etcdpy.settings.config import Config
 from etcdpy.startup.bootstrap import start_up
 from etcdpy.store.datadir import DataDir
@@ -88,7 +88,7 @@ def test_bookkeeping_counts_as_in_etcd(tmp_path: Path) -> None:
         async with running(tmp_path / "d") as member:
             stats = {name: count for name, count in member.v2.store_stats().items() if count}
             assert stats == {"getsFail": 1, "setsSuccess": 2, "createSuccess": 1}
-            assert not await member.monitor.health.find_trouble()
+            assert not await member.monitor.health.find_problem()
             assert member.v2.store_stats()["getsSuccess"] == 1
 
     run(test)

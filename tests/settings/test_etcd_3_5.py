@@ -186,7 +186,7 @@ def test_a_flag_of_etcd_2_is_refused_with_what_took_its_place(
 def test_members_compare_their_keys_as_often_as_either_flag_asks(
     values: dict[str, object], seconds: float
 ) -> None:
-    assert Config(**values).comparing_s == seconds
+    assert Config(**values).corruption_check_s == seconds
 
 
 def test_the_v2_deprecation_phase_of_3_5_32_is_accepted() -> None:

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from etcdpy.base.errors import ConfigError
-from etcdpy.settings.sources import BareRefusalError
+from etcdpy.settings.sources import UnloggedConfigError
 from etcdpy.settings.yaml_file import values_of_file
 
 YAML = "error converting YAML to JSON: yaml: "
@@ -306,7 +306,7 @@ def test_a_missing_file_is_named(tmp_path: Path) -> None:
 def test_what_etcd_refuses_outside_its_log_is_refused_so(
     tmp_path: Path, text: str, cause: str, etcds: str
 ) -> None:
-    with pytest.raises(BareRefusalError):
+    with pytest.raises(UnloggedConfigError):
         from_file(tmp_path, text)
     words = f"etcd.yml, line 1: {cause} (unexpected error setting up {etcds})"
     assert refusal(tmp_path, text) == words

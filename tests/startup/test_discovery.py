@@ -14,7 +14,7 @@ import pytest
 from etcdpy.base.error_texts import EVENT_INDEX_CLEARED
 from etcdpy.startup import discovery
 from etcdpy.startup.discovery import DiscoveryError, Failure, find_cluster, join_cluster
-from etcdpy.startup.registry import Node, RefusedError, RegistryError, UnavailableError
+from etcdpy.startup.registry import Node, RegistryApiError, RegistryError, UnavailableError
 from tests.harness.virtual_time import run_virtual
 
 URL = "http://registry:2379/v2/keys/t"
@@ -154,7 +154,7 @@ def test_a_wait_that_breaks_is_begun_again_after_a_look(
 
 def test_a_history_that_has_moved_on_is_no_reason_to_fail(registry: FakeRegistry) -> None:
     """A registry with much to do has forgotten the index by then; etcd gives up."""
-    registry.events.put_nowait(RefusedError(EVENT_INDEX_CLEARED, "cleared", "", 0))
+    registry.events.put_nowait(RegistryApiError(EVENT_INDEX_CLEARED, "cleared", "", 0))
     registry.events.put_nowait(Node("/t/b", OTHER, 20, 20))
     assert join() == f"{OWN},{OTHER}"
 
@@ -162,7 +162,7 @@ def test_a_history_that_has_moved_on_is_no_reason_to_fail(registry: FakeRegistry
 @pytest.mark.parametrize(
     ("failures", "words"),
     [
-        ([RefusedError(100, "Key not found", "/t", 3)], "100: Key not found (/t) [3]"),
+        ([RegistryApiError(100, "Key not found", "/t", 3)], "100: Key not found (/t) [3]"),
         ([RegistryError("context deadline exceeded")], "context deadline exceeded"),
     ],
 )

@@ -14,7 +14,7 @@ from etcdpy.mvcc import command
 from etcdpy.mvcc.alarms import CORRUPT, NOSPACE
 from etcdpy.mvcc.machine import Keys
 from etcdpy.pb.refusals import RefusedError
-from etcdpy.startup.from_backup import REFUSALS, rows_of
+from etcdpy.startup.from_backup import INVALID_BACKUP_ERRORS, rows_of
 from etcdpy.v3.backup import buckets_of
 from tests.base.test_bolt import file_of, write
 from tests.mvcc.chance import Chance
@@ -138,7 +138,7 @@ def test_a_damaged_file_is_refused_and_nothing_else_happens(tmp_path: Path) -> N
         for _ in range(source.choice([1, 4])):
             data[source.randrange(len(data))] = source.randrange(256)
         path.write_bytes(data[: source.choice([len(data), source.randrange(1, len(data))])])
-        with suppress(*REFUSALS), BoltFile(path) as file:
+        with suppress(*INVALID_BACKUP_ERRORS), BoltFile(path) as file:
             restorer = Keys().restorer()
             for row in rows_of(file, 7):
                 restorer.feed(row)

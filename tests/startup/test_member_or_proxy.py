@@ -6,11 +6,11 @@ import pytest
 
 from etcdpy.base.errors import ConfigError, FatalError
 from etcdpy.settings.config import Config
-from etcdpy.startup.member_or_proxy import is_to_be_proxy
+from etcdpy.startup.member_or_proxy import should_run_as_proxy
 
 
 def role(path: Path, mode: str = "off") -> str:
-    return "proxy" if is_to_be_proxy(Config(data_dir=str(path), proxy=mode)) else "member"
+    return "proxy" if should_run_as_proxy(Config(data_dir=str(path), proxy=mode)) else "member"
 
 
 @pytest.mark.parametrize(

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from etcdpy.settings.config import Config
-from etcdpy.startup.member_or_proxy import is_to_be_proxy
+from etcdpy.startup.member_or_proxy import should_run_as_proxy
 from etcdpy.store.datadir import DataDir
 from etcdpy.store.files import OsFiles
 from tests.run.test_member import put, run, running
@@ -52,10 +52,10 @@ def write_and_restart(data: str, wal: str) -> None:
     config = Config(data_dir=data, wal_dir=wal)
 
     async def test() -> None:
-        assert not is_to_be_proxy(config)
+        assert not should_run_as_proxy(config)
         async with running(Path(data), wal_dir=wal) as member:
             await member.v2.propose(put(member, "a"))
-        assert not is_to_be_proxy(config)
+        assert not should_run_as_proxy(config)
         async with running(Path(data), wal_dir=wal) as member:
             found = member.v2.get(b"/1/a", is_recursive=False, is_sorted=False)
             assert found.node.value == b"v"

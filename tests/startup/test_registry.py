@@ -16,7 +16,7 @@ from yarl import URL
 
 from etcdpy.startup import registry
 from etcdpy.startup.registry import (
-    InvalidAnswerError,
+    InvalidResponseError,
     Node,
     Registry,
     RegistryError,
@@ -130,21 +130,21 @@ def test_a_redirect_is_followed() -> None:
             "100: Key not found (/a) [4]",
         ),
         (answer(404, b"{}"), RegistryError, "0:  () [0]"),
-        (answer(404, b"404 page not found"), InvalidAnswerError, "client: response is invalid"),
+        (answer(404, b"404 page not found"), InvalidResponseError, "client: response is invalid"),
         (answer(200, b""), RegistryError, "client: response body is empty"),
-        (answer(200, b"{"), InvalidAnswerError, "client: response is invalid"),
-        (answer(200, b"[]"), InvalidAnswerError, "client: response is invalid"),
-        (answer(200, b"{}"), InvalidAnswerError, "client: response is invalid"),
-        (answer(200, b'{"node":[]}'), InvalidAnswerError, "client: response is invalid"),
-        (answer(200, b'{"node":{"value":1}}'), InvalidAnswerError, "client: response is invalid"),
-        (answer(200, b'{"node":{"nodes":7}}'), InvalidAnswerError, "client: response is invalid"),
+        (answer(200, b"{"), InvalidResponseError, "client: response is invalid"),
+        (answer(200, b"[]"), InvalidResponseError, "client: response is invalid"),
+        (answer(200, b"{}"), InvalidResponseError, "client: response is invalid"),
+        (answer(200, b'{"node":[]}'), InvalidResponseError, "client: response is invalid"),
+        (answer(200, b'{"node":{"value":1}}'), InvalidResponseError, "client: response is invalid"),
+        (answer(200, b'{"node":{"nodes":7}}'), InvalidResponseError, "client: response is invalid"),
         (
             answer(200, b'{"node":{"createdIndex":-1}}'),
-            InvalidAnswerError,
+            InvalidResponseError,
             "client: response is invalid",
         ),
-        (answer(200, NODE, X_Etcd_Index="x"), InvalidAnswerError, "client: response is invalid"),
-        (answer(200, b"[" * 100_000), InvalidAnswerError, "client: response is invalid"),
+        (answer(200, NODE, X_Etcd_Index="x"), InvalidResponseError, "client: response is invalid"),
+        (answer(200, b"[" * 100_000), InvalidResponseError, "client: response is invalid"),
     ],
 )
 def test_what_is_no_answer_is_said(given: web.Response, error: type[Exception], words: str) -> None:
@@ -156,7 +156,7 @@ def test_what_is_no_answer_is_said(given: web.Response, error: type[Exception], 
 
 
 def test_a_stranger_may_not_say_too_much(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(registry, "ANSWER_BYTES_MAX", 1000)
+    monkeypatch.setattr(registry, "RESPONSE_BYTES_MAX", 1000)
     with pytest.raises(RegistryError, match="more than 1000 bytes"):
         ask(FakeServer([answer(body=b" " * 1001)]), get)
 

@@ -31,7 +31,7 @@ OWNED = {
     "replica/data_format.py": (1, "the apply loop reads the result"),
     "replica/snapshot_taking.py": (1, "`_run` logs it and ends the member"),
     "run/member_process.py": (1, "`_live` reads the result of the start"),
-    "run/restoring.py": (1, "a restore is one coroutine, whose exception ends the command"),
+    "run/restore_command.py": (1, "a restore is one coroutine, whose exception ends the command"),
     "run/v2_proxy.py": (1, "`_live` reads the result, which ends the proxy"),
     "startup/history_file.py": (1, "the read is repeated on the loop, where it raises"),
     "v3/gateway/talk.py": (1, "`talk` reads the result"),

@@ -10,7 +10,7 @@ from etcdpy import CLUSTER_VERSION
 from etcdpy.base.errors import EtcdError
 from etcdpy.base.machine import Place, Progress
 from etcdpy.base.reported_version import ReportedVersion
-from etcdpy.credentials.secrets import Waiter as PasswordWaiter
+from etcdpy.credentials.password_service import Waiter as PasswordWaiter
 from etcdpy.credentials.simple_tokens import SimpleTokens
 from etcdpy.credentials.tokens import Tokens
 from etcdpy.mvcc.command import Command

@@ -4,7 +4,7 @@ from base64 import b64encode
 
 import pytest
 
-from etcdpy.credentials.secrets import Waiter
+from etcdpy.credentials.password_service import Waiter
 from etcdpy.credentials.signed_tokens import SignedTokens
 from etcdpy.http.acceptor import Arrival
 from etcdpy.pb import rpc_pb2 as rpc

@@ -9,7 +9,7 @@ from collections.abc import Callable
 from etcdpy.base.histograms import DISK_BUCKETS, HTTP_BUCKETS, ROUND_TRIP_BUCKETS
 from etcdpy.base.releases import without_patch
 from etcdpy.consensus.messages import Role
-from etcdpy.ops import process_figures
+from etcdpy.ops import process_stats
 from etcdpy.ops.metrics.exposition import Metric, Values, counter, gauge, histogram
 from etcdpy.ops.metrics.parts import Parts, by_peer
 from etcdpy.peers.peer import Peer
@@ -57,44 +57,44 @@ PROCESS: tuple[Metric[object], ...] = (
     counter(
         "process_cpu_seconds_total",
         "Total user and system CPU time spent in seconds.",
-        lambda _: process_figures.cpu_s(),
+        lambda _: process_stats.cpu_s(),
     ),
     gauge(
         "process_open_fds",
         "Number of open file descriptors.",
-        lambda _: process_figures.find_descriptor_count(),
+        lambda _: process_stats.find_descriptor_count(),
     ),
     gauge(
         "process_max_fds",
         "Maximum number of open file descriptors.",
-        lambda _: process_figures.descriptors_max(),
+        lambda _: process_stats.descriptors_max(),
     ),
     gauge(
         "process_resident_memory_bytes",
         "Resident memory size in bytes.",
-        lambda _: process_figures.find_resident_bytes(),
+        lambda _: process_stats.find_resident_bytes(),
     ),
     gauge(
         "process_virtual_memory_bytes",
         "Virtual memory size in bytes.",
-        lambda _: process_figures.find_virtual_bytes(),
+        lambda _: process_stats.find_virtual_bytes(),
     ),
     gauge(
         "process_virtual_memory_max_bytes",
         "Maximum amount of virtual memory available in bytes.",
-        lambda _: process_figures.virtual_bytes_max(),
+        lambda _: process_stats.virtual_bytes_max(),
     ),
     gauge(
         "process_start_time_seconds",
         "Start time of the process since unix epoch in seconds.",
-        lambda _: process_figures.find_start_s(),
+        lambda _: process_stats.find_start_s(),
     ),
     gauge(
         "os_fd_used",
         "The number of used file descriptors.",
-        lambda _: process_figures.find_descriptor_count(),
+        lambda _: process_stats.find_descriptor_count(),
     ),
-    gauge("os_fd_limit", "The file descriptor limit.", lambda _: process_figures.descriptors_max()),
+    gauge("os_fd_limit", "The file descriptor limit.", lambda _: process_stats.descriptors_max()),
 )
 
 #: What etcd shows too, and means the same by.

@@ -13,9 +13,9 @@ from etcdpy.http.http2.server import GrpcServer
 from etcdpy.http.server import Server
 from etcdpy.http.traffic import Traffic
 from etcdpy.mvcc.machine import Keys
-from etcdpy.ops.disk import DiskFigures
+from etcdpy.ops.disk import DiskStats
 from etcdpy.ops.metrics.exposition import Values
-from etcdpy.ops.pauses import CollectorWatch, LoopWatch
+from etcdpy.ops.pauses import GcMonitor, LoopMonitor
 from etcdpy.peers.peer import Peer
 from etcdpy.peers.transport import PeerTransport
 from etcdpy.replica.apply import Applications
@@ -61,7 +61,7 @@ class Parts:
     linearizer: Linearizer
     snapshotter: Snapshotter
     stats: ServerStats
-    disk: DiskFigures
+    disk: DiskStats
     clocks: ClockWatch
     quota: Quota
     authority: Authority
@@ -72,8 +72,8 @@ class Parts:
     servers: dict[str, Server] = field(default_factory=dict)  # by who comes there
     traffic: Traffic = field(default_factory=Traffic)
     probes: Probes = field(default_factory=Probes)
-    loop: LoopWatch = field(default_factory=LoopWatch)
-    collector: CollectorWatch = field(default_factory=CollectorWatch)
+    loop: LoopMonitor = field(default_factory=LoopMonitor)
+    collector: GcMonitor = field(default_factory=GcMonitor)
 
     @property
     def id(self) -> str:

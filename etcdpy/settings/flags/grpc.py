@@ -125,7 +125,7 @@ class GrpcSettings:
         return max(1.0, _seconds(self.grpc_keepalive_interval) or 7200.0)
 
     @property
-    def client_answer_s(self) -> float:
+    def ping_timeout_s(self) -> float:
         """How long the client may take to give one."""
         return _seconds(self.grpc_keepalive_timeout) or 20.0
 

@@ -83,7 +83,7 @@ def check_unused(values: Mapping[str, object]) -> None:
             )
 
 
-def warn_of_no_effect(name: str, flag: str) -> None:
+def warn_no_effect(name: str, flag: str) -> None:
     """Say why a flag does nothing; `name` is as it was written."""
     log.warning('"%s" has no effect: %s', name, WITHOUT_EFFECT[flag].help)
 

@@ -35,7 +35,7 @@ class TokenOptions(NamedTuple):
     ttl_s: float | None = None
 
 
-class AccessSettings:
+class TokenSettings:
     """How clients of the v3 API show who they are."""
 
     section = SECURITY

@@ -19,7 +19,7 @@ _OTHERS = stat.S_IROTH | stat.S_IWOTH
 _RECOMMENDED = stat.filemode(stat.S_IFREG | _PRIVATE)
 
 
-def warn_of_directory(path: str) -> None:
+def warn_if_directory_is_shared(path: str) -> None:
     """Say that a directory with data, if it exists, is not its owner's alone."""
     mode = _mode_of(path)
     if mode is not None and stat.S_ISDIR(mode) and stat.S_IMODE(mode) & 0o777 != _PRIVATE:
@@ -32,7 +32,7 @@ def warn_of_directory(path: str) -> None:
         )
 
 
-def warn_of_key(path: str) -> None:
+def warn_if_key_is_public(path: str) -> None:
     """Say that everybody on this machine can read or replace a private key."""
     mode = _mode_of(path)
     if mode is not None and mode & _OTHERS:

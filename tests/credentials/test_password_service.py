@@ -6,7 +6,7 @@ import bcrypt
 import pytest
 
 from etcdpy.base.errors import EtcdError
-from etcdpy.credentials.secrets import Secrets
+from etcdpy.credentials.password_service import PasswordService
 
 
 def test_an_unexpected_error_fails_only_its_call(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -14,7 +14,7 @@ def test_an_unexpected_error_fails_only_its_call(monkeypatch: pytest.MonkeyPatch
         loop, reported = asyncio.get_running_loop(), []
         loop.set_exception_handler(lambda _, context: reported.append(context["message"]))
         waiter = loop.create_future()
-        Secrets(4).hash("password", waiter)
+        PasswordService(4).hash("password", waiter)
         with pytest.raises(EtcdError, match="failed to hash or check the password"):
             await asyncio.wait_for(waiter, 30)
         assert reported == ["failed to hash or check a password"]

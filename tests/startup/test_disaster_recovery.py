@@ -20,7 +20,7 @@ from etcdpy.consensus.messages import (
     HardState,
     SnapshotMeta,
 )
-from etcdpy.startup.recovering import UNKNOWN_PEER_URL, force_new_cluster
+from etcdpy.startup.disaster_recovery import UNKNOWN_PEER_URL, force_new_cluster
 from etcdpy.store.datadir import DataDir
 from etcdpy.store.files import OsFiles
 from etcdpy.store.storage import Storage

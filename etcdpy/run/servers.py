@@ -26,7 +26,7 @@ from etcdpy.run.route_tables import (
     PEER_ROUTES,
 )
 from etcdpy.settings.config import Config
-from etcdpy.startup.securing import MemberTls
+from etcdpy.startup.tls_setup import MemberTls
 from etcdpy.v2.backend import Backend
 from etcdpy.v2.routes import Others, Routes
 from etcdpy.v2.server import HttpServer
@@ -125,6 +125,6 @@ def _grpc_limits_of(config: Config) -> GrpcLimits:
         streams_max=min(config.max_concurrent_streams or STREAMS_MAX, STREAMS_MAX),
         ping_min_s=config.ping_min_s,
         idle_s=config.client_idle_s,
-        answer_s=config.client_answer_s,
+        answer_s=config.ping_timeout_s,
         slow_ns=config.slow_request_ns,
     )

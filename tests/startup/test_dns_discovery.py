@@ -13,7 +13,7 @@ import pytest
 from etcdpy.base import srv
 from etcdpy.base.errors import ConfigError
 from etcdpy.base.srv import NameLookupError, Record
-from etcdpy.startup.domain import find_founders
+from etcdpy.startup.dns_discovery import find_founders
 from tests.harness.names import answer_with
 
 HOSTS = {"m.ex.test": "127.0.0.1", "o.ex.test": "127.0.0.2", "p.ex.test": "127.0.0.3"}

@@ -14,7 +14,7 @@ from etcdpy.base.errors import ConfigError
 from etcdpy.base.gotext import go_quote
 from etcdpy.base.urls import TLS_SCHEMES, parse_listen_url
 from etcdpy.settings.config import Config
-from etcdpy.startup.exposure import warn_of_key
+from etcdpy.startup.file_permissions import warn_if_key_is_public
 from etcdpy.startup.member_or_proxy import PROXY_NAME
 from etcdpy.tls.ciphers import SUITES
 from etcdpy.tls.contexts import ClientTls, ServerTls
@@ -35,7 +35,7 @@ class MemberTls:
 NO_TLS = MemberTls()
 
 
-def secure_peers(config: Config) -> tuple[ServerTls | None, ClientTls]:
+def build_peer_tls(config: Config) -> tuple[ServerTls | None, ClientTls]:
     """Return the TLS of the peers' listeners, and that with which peers are dialled.
 
     Raises: ConfigError.
@@ -56,7 +56,7 @@ def secure_peers(config: Config) -> tuple[ServerTls | None, ClientTls]:
         settings = _sign_ourselves(config, _fixtures(config, "peer"), settings, "peer")
     if not settings.is_empty:
         log.info("peerTLS: %s", settings)
-        warn_of_key(settings.key_file)
+        warn_if_key_is_public(settings.key_file)
     _warn_of_plain(urls, settings, "peer", "peer-")
     _check_certificate_for(urls, settings)
     own = settings, config.peer_client_cert_file, config.peer_client_key_file
@@ -68,7 +68,7 @@ def secure_peers(config: Config) -> tuple[ServerTls | None, ClientTls]:
     return ServerTls(settings), dialing
 
 
-def secure_clients(config: Config) -> ServerTls | None:
+def build_client_tls(config: Config) -> ServerTls | None:
     """Return the TLS of the clients' listeners, None if no URL asks for it.
 
     Raises: ConfigError.
@@ -88,7 +88,7 @@ def secure_clients(config: Config) -> ServerTls | None:
             )
     if not settings.is_empty:
         log.info("ClientTLS: %s", settings)
-        warn_of_key(settings.key_file)
+        warn_if_key_is_public(settings.key_file)
     _check_certificate_for(config.listen_metrics_urls, settings)
     if not any(map(_is_tls, urls + config.listen_metrics_urls)):
         return None
@@ -104,7 +104,7 @@ class ProxyTls:
     to_peers: ClientTls
 
 
-def secure_proxy(config: Config) -> ProxyTls:
+def build_proxy_tls(config: Config) -> ProxyTls:
     """Return the TLS of a proxy's listeners, and that with which it dials members.
 
     The files for clients count on both sides; those for peers in their place where there are none.

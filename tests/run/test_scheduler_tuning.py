@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 from etcdpy.replica import snapshot_taking
-from etcdpy.run import switching
-from etcdpy.run.switching import INTERVAL_S, TURN_NS, switch_soon
+from etcdpy.run import scheduler_tuning
+from etcdpy.run.scheduler_tuning import INTERVAL_S, TIME_SLICE_NS, tune_scheduling
 from etcdpy.v2 import listing, notifier
 
 GET_ATTRIBUTES = {"x86_64": 315, "aarch64": 275}
@@ -20,7 +20,7 @@ NICE = 3
 # Prints the interval, and what the system knows of the process.
 SHOW = """
 import ctypes, os, struct, sys
-from etcdpy.run.switching import switch_soon
+from etcdpy.run.scheduler_tuning import switch_soon
 os.nice({nice})
 switch_soon()
 print(sys.getswitchinterval())
@@ -35,7 +35,7 @@ print(policy, nice, turn_ns)
 @pytest.mark.parametrize("slice_s", [snapshot_taking.REST_S, listing.SLICE_S, notifier.SLICE_S])
 def test_a_waiting_thread_is_heard_within_a_slice(slice_s: float) -> None:
     assert 0 < INTERVAL_S < slice_s
-    assert slice_s * 1e9 > TURN_NS
+    assert slice_s * 1e9 > TIME_SLICE_NS
 
 
 def run_and_show(first: str = "") -> str:
@@ -44,7 +44,7 @@ def run_and_show(first: str = "") -> str:
     release = tuple(int(part) for part in platform.release().split(".")[:2])
     if sys.platform != "linux" or number is None or release < LINUX:
         pytest.skip("this system does not tell how long turns are")
-    if switching._UNFILTERED not in switching._STATUS.read_bytes():
+    if scheduler_tuning._UNFILTERED not in scheduler_tuning._STATUS.read_bytes():
         pytest.skip("there is a filter of system calls")
     script = first + SHOW.format(number=number, nice=NICE)
     return subprocess.run(
@@ -63,7 +63,7 @@ def run_and_show(first: str = "") -> str:
 def test_the_process_asks_for_short_turns_and_stays_as_nice_as_it_was(first: str) -> None:
     interval, attributes = run_and_show(first).splitlines()
     assert float(interval) == INTERVAL_S
-    assert attributes == f"{os.SCHED_OTHER} {os.nice(0) + NICE} {TURN_NS}"
+    assert attributes == f"{os.SCHED_OTHER} {os.nice(0) + NICE} {TIME_SLICE_NS}"
 
 
 @pytest.mark.parametrize("status", [b"Name:\tx\nSeccomp:\t2\nSeccomp_filters:\t1\n", None])
@@ -72,11 +72,11 @@ def test_what_a_filter_may_punish_is_not_tried(
 ) -> None:
     if status is not None:
         (tmp_path / "status").write_bytes(status)
-    monkeypatch.setattr(switching, "_STATUS", tmp_path / "status")
-    monkeypatch.setattr(switching, "_take_short_turns", pytest.fail)
+    monkeypatch.setattr(scheduler_tuning, "_STATUS", tmp_path / "status")
+    monkeypatch.setattr(scheduler_tuning, "_take_short_turns", pytest.fail)
     before_s = sys.getswitchinterval()
     try:
-        switch_soon()
+        tune_scheduling()
         assert sys.getswitchinterval() == INTERVAL_S
     finally:
         sys.setswitchinterval(before_s)

@@ -10,7 +10,7 @@ import pytest
 
 from etcdpy.base.errors import ConfigError
 from etcdpy.settings.config import Config
-from etcdpy.startup.securing import secure_clients, secure_peers
+from etcdpy.startup.tls_setup import build_client_tls, build_peer_tls
 from etcdpy.tls.ciphers import SUITES, to_openssl
 from etcdpy.tls.contexts import ServerTls
 from etcdpy.tls.settings import TlsSettings
@@ -33,8 +33,8 @@ def of_pair(pair: Pair, prefix: str = "") -> dict[str, Any]:
 
 
 def secure_both(config: Config) -> None:
-    secure_peers(config)
-    secure_clients(config)
+    build_peer_tls(config)
+    build_client_tls(config)
 
 
 def refusal(**values: Any) -> str:
@@ -72,7 +72,7 @@ def test_half_a_pair_stops_a_start(pair: Pair) -> None:
 
 def test_clients_files_are_not_read_for_plain_urls(pair: Pair) -> None:
     config = Config(listen_client_urls=HTTP, cert_file="/nope", key_file="/nope")
-    assert secure_clients(config) is None
+    assert build_client_tls(config) is None
 
 
 def test_a_certificate_turns_no_plain_url_into_tls_and_it_is_said(
@@ -86,8 +86,8 @@ def test_a_certificate_turns_no_plain_url_into_tls_and_it_is_said(
         **of_pair(pair),
         **of_pair(pair, "peer_"),
     )
-    secure_peers(config)
-    assert secure_clients(config) is None
+    build_peer_tls(config)
+    assert build_client_tls(config) is None
     ignored = "Ignored client cert auth for this url."
     assert caplog.messages == [
         "The scheme of peer url http://127.0.0.1:1 is HTTP while peer key/cert files are"
@@ -103,7 +103,7 @@ def test_a_certificate_turns_no_plain_url_into_tls_and_it_is_said(
 
 def test_what_is_used_is_said(pair: Pair, caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level("INFO", "etcdpy.embed")
-    assert secure_clients(Config(listen_client_urls=HTTPS, **of_pair(pair)))
+    assert build_client_tls(Config(listen_client_urls=HTTPS, **of_pair(pair)))
     assert caplog.messages == [
         f"ClientTLS: cert = {pair.cert}, key = {pair.key}, trusted-ca = ,"
         " client-cert-auth = false, crl-file = "
@@ -118,8 +118,8 @@ def test_a_certificate_of_our_own_is_made_below_the_data_directory(tmp_path: Pat
         auto_tls=True,
         peer_auto_tls=True,
     )
-    server, dialing = secure_peers(config)
-    clients = secure_clients(config)
+    server, dialing = build_peer_tls(config)
+    clients = build_client_tls(config)
     assert server is not None
     assert clients is not None
     for side in ("client", "peer"):
@@ -133,7 +133,7 @@ def test_certificates_that_are_given_go_before_those_of_our_own(
     config = Config(
         data_dir=str(tmp_path / "d"), listen_client_urls=HTTPS, auto_tls=True, **of_pair(pair)
     )
-    clients = secure_clients(config)
+    clients = build_client_tls(config)
     assert clients is not None
     assert clients.settings.cert_file == str(pair.cert)
     assert caplog.messages == ["ignoring client auto TLS since certs given"]
@@ -145,7 +145,7 @@ def test_who_is_dialled_is_shown_a_certificate_of_its_own(pair: Pair, tmp_path: 
     served, shown = authority.issue("member", "member"), authority.issue("dialler", "dialler")
     own = of_pair(shown, "peer_client_")
     config = Config(peer_trusted_ca_file=str(authority.path), **of_pair(pair, "peer_"), **own)
-    _, dialing = secure_peers(config)
+    _, dialing = build_peer_tls(config)
     files = str(served.cert), str(served.key), str(authority.path)
     with ServerThread(tls=ServerTls(TlsSettings(*files, allowed_cn="dialler"))) as server:
         url = f"https://127.0.0.1:{server.port}"
@@ -157,6 +157,6 @@ def test_who_is_dialled_is_shown_a_certificate_of_its_own(pair: Pair, tmp_path: 
 
 def test_names_that_clients_must_have_count(pair: Pair) -> None:
     config = Config(listen_client_urls=HTTPS, client_cert_allowed_cn="a,b", **of_pair(pair))
-    clients = secure_clients(config)
+    clients = build_client_tls(config)
     assert clients is not None
     assert clients.settings.allowed_cn == "a,b"

@@ -20,7 +20,7 @@ class Waiter(Protocol):
         """Hear why there is none."""
 
 
-class Secrets:
+class PasswordService:
     """Hashes and checks passwords for the services of one member, off its loop.
 
     A password may be any bytes: those that are not UTF-8 are given as surrogate escapes.

@@ -8,7 +8,7 @@ from etcdpy.base.errors import ConfigError
 from etcdpy.settings.kinds import DURATION, MEMBER, Setting
 
 
-class ComparingSettings:
+class CorruptionCheckSettings:
     """When members look whether they hold the same."""
 
     section = MEMBER
@@ -29,14 +29,14 @@ class ComparingSettings:
         "1m", "How often that is.", DURATION, bound="more than 0s"
     )
 
-    def check_comparing(self) -> None:
+    def check_hash_check_time(self) -> None:
         """Refuse to do it without a pause.  Raises: ConfigError in etcd's words."""
         text = self.experimental_compact_hash_check_time
         if parse_duration_s(text) <= 0:
             raise ConfigError(f"--experimental-compact-hash-check-time must be >0 (set to {text})")
 
     @property
-    def comparing_s(self) -> float:
+    def corruption_check_s(self) -> float:
         """How often the leader compares its keys with the others', 0 for never."""
         texts = [self.experimental_corrupt_check_time]
         if self.experimental_compact_hash_check_enabled:

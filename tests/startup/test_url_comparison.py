@@ -7,8 +7,8 @@ import asyncio
 
 import pytest
 
-from etcdpy.startup import resolving
-from etcdpy.startup.resolving import find_difference, resolve_deadline
+from etcdpy.startup import url_comparison
+from etcdpy.startup.url_comparison import find_difference, resolve_deadline
 from tests.harness.names import answer_with
 
 
@@ -70,7 +70,7 @@ def test_a_socket_in_the_file_system_is_never_resolved(monkeypatch: pytest.Monke
 def test_a_name_that_comes_late_is_asked_for_again(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    monkeypatch.setattr(resolving, "RETRY_S", 0.001)
+    monkeypatch.setattr(url_comparison, "RETRY_S", 0.001)
     asked = answer_with(monkeypatch, {"a.example": "10.0.0.1"}, failures=2)
     assert not differ(["http://a.example:1"], ["http://10.0.0.1:1"])
     assert asked == ["a.example"] * 3
@@ -81,8 +81,8 @@ def test_a_name_that_comes_late_is_asked_for_again(
 
 
 def test_a_name_that_never_comes_is_given_up(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(resolving, "RETRY_S", 0.001)
-    monkeypatch.setattr(resolving, "RESOLVE_DEADLINE_S", 0.01)
+    monkeypatch.setattr(url_comparison, "RETRY_S", 0.001)
+    monkeypatch.setattr(url_comparison, "RESOLVE_DEADLINE_S", 0.01)
     asked = answer_with(monkeypatch, {})
     assert differ(["http://a.example:1"], ["http://10.0.0.1:1"]) == (
         'failed to resolve "http://a.example:1" (lookup a.example: Name or service not known)'
@@ -95,7 +95,7 @@ def test_a_name_server_that_is_silent_is_given_up(monkeypatch: pytest.MonkeyPatc
         await asyncio.get_running_loop().create_future()
 
     monkeypatch.setattr(asyncio.BaseEventLoop, "getaddrinfo", wait_for_ever)
-    monkeypatch.setattr(resolving, "RESOLVE_DEADLINE_S", 0.01)
+    monkeypatch.setattr(url_comparison, "RESOLVE_DEADLINE_S", 0.01)
     assert differ(["http://a.example:1"], ["http://10.0.0.1:1"]) == (
         'failed to resolve "http://a.example:1" (lookup a.example: i/o timeout)'
     )

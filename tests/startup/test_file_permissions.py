@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from etcdpy.startup.exposure import warn_of_directory, warn_of_key
+from etcdpy.startup.file_permissions import warn_if_directory_is_shared, warn_if_key_is_public
 
 
 @pytest.mark.parametrize(
@@ -17,7 +17,7 @@ def test_a_directory_is_its_owners_alone(
     directory = tmp_path / "data"
     directory.mkdir()
     directory.chmod(mode)
-    warn_of_directory(str(directory))
+    warn_if_directory_is_shared(str(directory))
     line = (
         f'check file permission: directory "{directory}" exist, but the permission is "{shown}".'
         ' The recommended permission is "-rwx------" to prevent possible unprivileged access to'
@@ -36,13 +36,13 @@ def test_a_key_may_be_read_by_a_group_but_not_by_everybody(
     key = tmp_path / "key.pem"
     key.write_text("")
     key.chmod(mode)
-    warn_of_key(str(key))
+    warn_if_key_is_public(str(key))
     assert bool(caplog.messages) == is_said
 
 
 def test_what_is_not_there_is_not_said(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     for path in ("", str(tmp_path / "none"), "a\0b"):
-        warn_of_directory(path)
-        warn_of_key(path)
-    warn_of_directory(str(Path(__file__)))
+        warn_if_directory_is_shared(path)
+        warn_if_key_is_public(path)
+    warn_if_directory_is_shared(str(Path(__file__)))
     assert caplog.messages == []

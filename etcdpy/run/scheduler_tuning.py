@@ -26,7 +26,7 @@ from pathlib import Path
 #: A half of the slices in which long work is done on the loop without a rest.
 INTERVAL_S = 0.000_5
 #: How long the process may go on while others wait for its processor; the shortest that there is.
-TURN_NS = 100_000
+TIME_SLICE_NS = 100_000
 
 #: The numbers of sched_setattr and sched_getattr, by machine.  The C library need not have them,
 #: and musl's `sched_getscheduler` does nothing.
@@ -38,7 +38,7 @@ _STATUS = Path("/proc/self/status")
 _UNFILTERED = b"\nSeccomp:\t0\n"
 
 
-def switch_soon() -> None:
+def tune_scheduling() -> None:
     """Have threads, and the system, get their turn within a slice of the loop's."""
     sys.setswitchinterval(INTERVAL_S)
     if sys.platform == "linux" and _is_unfiltered():
@@ -65,5 +65,7 @@ def _take_short_turns() -> None:
         return
     _, policy, flags, nice, priority, _, _, _ = _ATTRIBUTES.unpack(found)
     if policy == _SCHED_OTHER:
-        wanted = _ATTRIBUTES.pack(_ATTRIBUTES.size, policy, flags, nice, priority, TURN_NS, 0, 0)
+        wanted = _ATTRIBUTES.pack(
+            _ATTRIBUTES.size, policy, flags, nice, priority, TIME_SLICE_NS, 0, 0
+        )
         call(set_attributes, 0, wanted, 0)
