@@ -12,12 +12,12 @@ from typing import NoReturn
 def main() -> NoReturn:
     """Run `etcdctl`, and end the process."""
     package = "etcdpy.ctl.v2" if os.environ.get("ETCDCTL_API") == "2" else "etcdpy.ctl"
-    _run(f"{package}.command_line")
+    _run(f"{package}.etcdctl")
 
 
 def etcdutl() -> NoReturn:
     """Run `etcdutl`, and end the process."""
-    _run("etcdpy.ctl.utl")
+    _run("etcdpy.ctl.etcdutl")
 
 
 def _run(module: str) -> NoReturn:

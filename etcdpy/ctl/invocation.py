@@ -15,12 +15,12 @@ from etcdpy.base.durations import NS_PER_S
 from etcdpy.base.gojson.writer import quote
 from etcdpy.client.balancer import CONNECT_S
 from etcdpy.client.options import ChannelOptions
-from etcdpy.ctl.command import Command
-from etcdpy.ctl.commands import CONTEXT, GLOBAL_FLAGS, HELP
-from etcdpy.ctl.connection import Client, Security
+from etcdpy.ctl.client.connection import Client, Security
 from etcdpy.ctl.errors import NO_CONNECTION, ArgumentsError, CtlError
-from etcdpy.ctl.flags import FlagError, Options
-from etcdpy.ctl.formats import Output
+from etcdpy.ctl.output.formats import Output
+from etcdpy.ctl.parsing.command import Command
+from etcdpy.ctl.parsing.command_table import CONTEXT, GLOBAL_FLAGS, HELP
+from etcdpy.ctl.parsing.flags import FlagError, Options
 from etcdpy.http.http2.client_connection import MESSAGE_BYTES_MAX
 from etcdpy.http.http2.keepalive import Pings
 
@@ -113,7 +113,7 @@ class Invocation:
         if domain := self.options.text("discovery-srv"):
             name = self.options.text("discovery-srv-name")
             is_plain_taken = self.options.is_on("insecure-discovery")
-            find = import_module("etcdpy.ctl.domain").find
+            find = import_module("etcdpy.ctl.client.discovery").find
             found: list[str] = find(domain, name, is_plain_taken=is_plain_taken)
             return found or list(endpoints)
         return list(endpoints)
@@ -157,7 +157,7 @@ class Invocation:
         if context := self.options.text("context"):
             # One that was typed is meant, whatever variables say; one of a variable is a default.
             stronger = typed if "context" in typed else set(self.options.given)
-            import_module("etcdpy.ctl.contexts").apply(context, self.options, stronger)
+            import_module("etcdpy.ctl.parsing.contexts").apply(context, self.options, stronger)
         if self.options.is_on("debug"):
             self._show_settings()
 

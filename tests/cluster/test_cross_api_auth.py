@@ -7,8 +7,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from etcdpy.ctl import command_line
-from etcdpy.ctl.v2 import command_line as v2_command_line
+from etcdpy.ctl import etcdctl as command_line
+from etcdpy.ctl.v2 import etcdctl as v2_command_line
 from tests.ctl.here import run
 from tests.harness.certificates import client_context
 from tests.harness.process import Kind, Member

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from etcdpy.ctl import utl
+from etcdpy.ctl import etcdutl
 from etcdpy.mvcc import command
 from etcdpy.pb import rpc_pb2 as rpc
 from tests.conformance.v3.player import Player
@@ -41,12 +41,12 @@ def test_a_member_starts_only_with_all_restored_keys(tmp_path: Path) -> None:
         with pytest.raises(ServerError, match=r"(?s)exited with 1.*run the restore again"):
             member.start()
 
-        code, _, errors = here.run(words, {}, b"", str(tmp_path), utl.main)
+        code, _, errors = here.run(words, {}, b"", str(tmp_path), etcdutl.main)
         assert code == 0, errors
         with Player(member.start().client_url) as player:
             assert len(keys_of(player).kvs) == KEY_COUNT
         member.kill()
-        code, _, errors = here.run(words, {}, b"", str(tmp_path), utl.main)
+        code, _, errors = here.run(words, {}, b"", str(tmp_path), etcdutl.main)
         assert (code, b"not empty" in errors) == (1, True)
 
         (snapshot,) = (member.data_dir / "snapshots").iterdir()

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import BinaryIO
 from unittest.mock import patch
 
-from etcdpy.ctl.command_line import main
+from etcdpy.ctl.etcdctl import main
 
 _STREAMS = ("stdin", "stdout", "stderr")
 

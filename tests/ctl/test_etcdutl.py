@@ -14,8 +14,9 @@ from unittest.mock import patch
 import pytest
 
 from etcdpy.base.bolt.writer import measure, pages_of
-from etcdpy.ctl import locking, utl
-from etcdpy.ctl.v2 import command_line as v2
+from etcdpy.ctl import etcdutl as utl
+from etcdpy.ctl.commands.storage import file_lock
+from etcdpy.ctl.v2 import etcdctl as v2
 from etcdpy.store.datadir import DataDir
 from etcdpy.store.files import OsFiles
 from etcdpy.store.storage import Storage
@@ -198,7 +199,7 @@ def test_a_lock_is_awaited_until_the_timeout(
     else:
         holder, words = DataDir.open(OsFiles(), str(data_dir)), ["--data-dir", data_dir]
         words += ["--backup-dir", data_dir.with_name("copy")] if command == "backup" else []
-    with patch.object(locking, "time", Clock(release_s, holder.close)) as clock:
+    with patch.object(file_lock, "time", Clock(release_s, holder.close)) as clock:
         found, _, err = etcdutl(*command.split(), *words, *flags.split())
     if code:
         holder.close()

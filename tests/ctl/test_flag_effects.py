@@ -13,7 +13,8 @@ import dns.name
 import dns.resolver
 import pytest
 
-from etcdpy.ctl import check, domain
+from etcdpy.ctl.client import discovery
+from etcdpy.ctl.commands.cluster import check
 from etcdpy.pb import kv_pb2, rpc_pb2
 from etcdpy.store.datadir import DataDir
 from etcdpy.store.files import OsFiles
@@ -93,7 +94,7 @@ def test_endpoints_come_from_srv_records(ctl: Etcdctl, monkeypatch: pytest.Monke
             SimpleNamespace(target=dns.name.from_text("localhost"), port=ctl.member.client_port)
         ]
 
-    monkeypatch.setattr(domain, "resolver", SimpleNamespace(resolve=resolve))
+    monkeypatch.setattr(discovery, "resolver", SimpleNamespace(resolve=resolve))
     words = ("endpoint", "status", "--discovery-srv=ex.test")
     found, given = f"http://localhost:{ctl.member.client_port}", ctl.member.client_url
     assert ctl(*words, "--discovery-srv-name=blue").startswith(f"{found},")

@@ -12,7 +12,7 @@ from unittest.mock import patch
 
 import pytest
 
-from etcdpy.ctl.progress import Progress
+from etcdpy.ctl.output.progress import Progress
 from tests.ctl.cluster import KINDS
 from tests.ctl.here import run
 from tests.ctl.terminal import run_on_terminal
@@ -104,7 +104,7 @@ def test_progress_and_rate_are_for_a_terminal(
     is_terminal: bool, shown: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
     with (
-        patch("etcdpy.ctl.progress.time") as clock,
+        patch("etcdpy.ctl.output.progress.time") as clock,
         patch.object(sys.stderr, "isatty", return_value=is_terminal),
     ):
         clock.monotonic.side_effect = [0.0, 0.1, 2.0]

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from etcdpy.ctl.commands import GLOBAL_FLAGS
+from etcdpy.ctl.parsing.command_table import GLOBAL_FLAGS
 from etcdpy.pb import kv_pb2, rpc_pb2
 from tests.ctl.cluster import KINDS, LEAVES_SOCKETS, Etcdctl, started
 from tests.ctl.here import run

@@ -13,7 +13,7 @@ from collections.abc import Iterator
 import pytest
 
 from etcdpy.base.api_warnings import V2_IS_OPEN
-from etcdpy.ctl import utl
+from etcdpy.ctl import etcdutl
 from etcdpy.ctl.errors import NO_CONNECTION
 from tests.conformance.v3.etcdctl import Player, differences, expected, read_steps
 from tests.conformance.v3.player import start
@@ -66,7 +66,7 @@ SESSIONS = list(dict.fromkeys(step["session"] for step in STEPS))
 def in_process(words: list[str], *rest: object) -> tuple[int, bytes, bytes]:
     """Run a command here; the words begin with those that would start a process."""
     if words[0] == UTL:
-        return run(words[1:], *rest, main=utl.main)
+        return run(words[1:], *rest, main=etcdutl.main)
     return run(words[len(shlex.split(COMMAND)) :], *rest)
 
 

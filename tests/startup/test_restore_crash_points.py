@@ -13,7 +13,7 @@ import pytest
 
 from etcdpy.base.errors import ConfigError, FatalError
 from etcdpy.base.levels import LATEST
-from etcdpy.ctl.offline import copy_store
+from etcdpy.ctl.commands.storage.data_dir import copy_store
 from etcdpy.mvcc import machine as keys_machine
 from etcdpy.mvcc.digest import digest_of
 from etcdpy.replica.snapshot_restore import restore as states_of

@@ -16,10 +16,11 @@ from typing import NamedTuple
 
 import pytest
 
-from etcdpy.ctl import commands, utl
-from etcdpy.ctl.command import Command
-from etcdpy.ctl.flags import Flag
-from etcdpy.ctl.v2 import commands as v2
+from etcdpy.ctl import etcdutl
+from etcdpy.ctl.parsing import command_table as commands
+from etcdpy.ctl.parsing.command import Command
+from etcdpy.ctl.parsing.flags import Flag
+from etcdpy.ctl.v2 import command_table as v2
 from etcdpy.run import gateway, grpc_proxy_command
 from tests.conformance.v3.etcdctl import read_steps
 from tests.harness.originals import find_original
@@ -39,15 +40,15 @@ class Program(NamedTuple):
 
 PROGRAMS = (
     Program(
-        "etcdctl", "etcdpy.ctl", commands.ROOT, commands.COMMANDS, ("command_line.run",),
-        ("ctl/test_*.py", "client/test_*.py"),
+        "etcdctl", "etcdpy.ctl", commands.ROOT, commands.COMMANDS, ("etcdctl.run",),
+        ("ctl/test_*.py", "ctl/[!v]*/test_*.py", "client/test_*.py"),
     ),
     Program(
-        "etcdutl", "etcdpy.ctl", utl.ROOT, utl.COMMANDS, ("utl.run", "utl.backup"),
+        "etcdutl", "etcdpy.ctl", etcdutl.ROOT, etcdutl.COMMANDS, ("etcdutl.run", "etcdutl.backup"),
         ("ctl/test_etcdutl.py",),
     ),
     Program(
-        "v2", "etcdpy.ctl.v2", v2.ROOT, v2.COMMANDS, ("command_line.run",),
+        "v2", "etcdpy.ctl.v2", v2.ROOT, v2.COMMANDS, ("etcdctl.run",),
         ("ctl/v2/test_*.py", "ctl/test_etcdutl.py", "conformance/test_etcdctl.py",
          "conformance/test_auth_clients.py"),
     ),
@@ -76,7 +77,7 @@ def module_of(name: str) -> tuple[dict[str, ast.AST], set[str]]:
     text = path.read_text()
     nodes = [n for n in ast.parse(text).body if isinstance(n, ast.FunctionDef | ast.ClassDef)]
     others = set(re.findall(r"etcdpy\.ctl(?:\.\w+)+", text))
-    others |= {f"etcdpy.ctl.{one}" for one in re.findall(r"from etcdpy\.ctl import (\w+)", text)}
+    others |= set(map(".".join, re.findall(r"from (etcdpy\.ctl[\w.]*) import (\w+)", text)))
     return {node.name: node for node in nodes}, {name, *others}
 
 
@@ -124,7 +125,8 @@ def find_unread(program: Program) -> list[str]:
         f"{command.name} --{flag.name}"
         for command, flag in flags_in(program)
         if not any(
-            flag.name in strings_reached_from(f"{program.package}.{function}")
+            flag.name in strings_reached_from(f"{package}.{function}")
+            for package in (program.package, f"{program.package}.commands")
             for function in ((command.run,) if command.run else program.entries)
         )
     ]
@@ -163,12 +165,12 @@ def test_every_flag_is_named_by_a_test_of_its_command(program: Program) -> None:
 
 
 def test_a_flag_that_only_another_command_reads_is_found() -> None:
-    command = Command("compaction", "", "", "keys.compact", (Flag("keys-only", False, ""),))
+    command = Command("compaction", "", "", "kv.keys.compact", (Flag("keys-only", False, ""),))
     assert find_unread(PROGRAMS[0]._replace(commands=[command])) == ["compaction --keys-only"]
 
 
 def test_a_flag_without_a_test_is_found() -> None:
-    command = Command("get", "", "", "keys.get", (Flag("never-tested", False, ""),))
+    command = Command("get", "", "", "kv.keys.get", (Flag("never-tested", False, ""),))
     assert find_untested(PROGRAMS[0]._replace(commands=[command])) == ["get --never-tested"]
 
 

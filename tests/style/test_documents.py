@@ -9,9 +9,9 @@ import pytest
 import yaml
 
 from etcdpy import cli
-from etcdpy.ctl.commands import COMMANDS, flags_of
-from etcdpy.ctl.v2.commands import COMMANDS as OLD_COMMANDS
-from etcdpy.ctl.v2.commands import ROOT as OLD_ROOT
+from etcdpy.ctl.parsing.command_table import COMMANDS, flags_of
+from etcdpy.ctl.v2.command_table import COMMANDS as OLD_COMMANDS
+from etcdpy.ctl.v2.command_table import ROOT as OLD_ROOT
 from etcdpy.run import gateway, grpc_proxy_command
 from etcdpy.settings import sources, yaml_file
 from etcdpy.settings.config import FIELDS, Config

@@ -18,7 +18,7 @@ from pathlib import Path
 import pytest
 import uvloop
 
-from etcdpy.ctl.certificates import context_of
+from etcdpy.ctl.client.tls import context_of
 from etcdpy.tls import chains
 from etcdpy.tls.chains import TrustStore
 from etcdpy.tls.contexts import ClientTls, ServerTls

@@ -2,12 +2,12 @@
 
 from collections.abc import Iterable, Sequence
 
-from etcdpy.ctl.command import Command
+from etcdpy.ctl.commands.shell.version import VERSION
 from etcdpy.ctl.errors import CtlError
-from etcdpy.ctl.flags import Flag
-from etcdpy.ctl.v2.call import Call
-from etcdpy.ctl.v2.commands import ROOT, commands_in, find_next
-from etcdpy.ctl.version import VERSION
+from etcdpy.ctl.parsing.command import Command
+from etcdpy.ctl.parsing.flags import Flag
+from etcdpy.ctl.v2.command_table import ROOT, commands_in, find_next
+from etcdpy.ctl.v2.invocation import Call
 
 NO_TOPIC_CODE = 3
 

@@ -17,8 +17,8 @@ from threading import Event
 from typing import Any, Final, NamedTuple
 
 from etcdpy.ctl.errors import CtlError
-from etcdpy.ctl.v2.call import Call
 from etcdpy.ctl.v2.client import Client, Request
+from etcdpy.ctl.v2.invocation import Call
 from etcdpy.ctl.v2.keys import ask, form_of, target_of
 
 #: What would end sooner lives as long: whoever renews it has to find the new cluster first.

@@ -9,9 +9,9 @@ from typing import Any
 
 from etcdpy.base.gojson.writer import dumps
 from etcdpy.ctl.errors import ArgumentsError, CtlError
-from etcdpy.ctl.v2.call import Call
 from etcdpy.ctl.v2.client import Client, Request, RequestError, read_json
 from etcdpy.ctl.v2.http1 import escape
+from etcdpy.ctl.v2.invocation import Call
 
 #: What stands unescaped in a path.
 _PATH = "$&+,/:;=@"

@@ -16,9 +16,9 @@ from etcdpy.base.gojson.writer import dumps
 from etcdpy.base.gotext import go_quote
 from etcdpy.base.urls import UrlError, parse_urls
 from etcdpy.ctl.errors import INTERRUPTED, CtlError
-from etcdpy.ctl.v2.call import Call
 from etcdpy.ctl.v2.client import Client, Request, RequestError, read_json
 from etcdpy.ctl.v2.http1 import HttpError, escape
+from etcdpy.ctl.v2.invocation import Call
 
 _JSON = "application/json"
 _PAUSE_S = 10
@@ -169,4 +169,4 @@ def _is_well(client: Client, member: Member) -> bool:
 
 def backup(call: Call) -> None:
     """Copy the data directory of a member that is stopped."""
-    import_module("etcdpy.ctl.offline").backup(call.options)
+    import_module("etcdpy.ctl.commands.storage.data_dir").backup(call.options)

@@ -9,9 +9,9 @@ from typing import Any
 
 from etcdpy.base.api_warnings import V3_IS_OPEN
 from etcdpy.ctl.errors import CtlError
-from etcdpy.ctl.prompts import ask as prompt
-from etcdpy.ctl.v2.call import Call
+from etcdpy.ctl.output.prompts import ask as prompt
 from etcdpy.ctl.v2.http1 import escape
+from etcdpy.ctl.v2.invocation import Call
 from etcdpy.ctl.v2.members import ask
 
 _NEW_PASSWORD = "New password: "

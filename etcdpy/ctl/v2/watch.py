@@ -11,8 +11,8 @@ from collections.abc import Iterator
 
 from etcdpy.base.os_errors import reason_of
 from etcdpy.ctl.errors import ArgumentsError, CtlError
-from etcdpy.ctl.v2.call import Call
 from etcdpy.ctl.v2.client import Request
+from etcdpy.ctl.v2.invocation import Call
 from etcdpy.ctl.v2.keys import Node, ask, key_of, show, target_of
 
 

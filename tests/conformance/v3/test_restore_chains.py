@@ -14,7 +14,7 @@ import grpc
 import pytest
 
 from etcdpy.base.bolt.reader import BoltFile
-from etcdpy.ctl import utl
+from etcdpy.ctl import etcdutl
 from etcdpy.pb import rpc_pb2 as rpc
 from tests.conformance.v3.test_snapshot import ctl
 from tests.ctl import here
@@ -55,7 +55,7 @@ class Side(Member):
         if self.kind is Kind.ETCD:
             ctl(*words, program=ETCDUTL)
         else:
-            code, _, errors = here.run(words, {}, b"", ".", utl.main)
+            code, _, errors = here.run(words, {}, b"", ".", etcdutl.main)
             assert code == 0, errors
         self.start()
 

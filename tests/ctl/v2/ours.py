@@ -3,7 +3,7 @@
 import sys
 import tempfile
 
-from etcdpy.ctl.v2.command_line import main
+from etcdpy.ctl.v2.etcdctl import main
 from tests.conformance.test_etcdctl import Ctl, Outcome
 from tests.ctl.here import run
 

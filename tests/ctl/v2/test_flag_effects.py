@@ -11,8 +11,8 @@ import dns.name
 import dns.resolver
 import pytest
 
-from etcdpy.ctl import domain
-from etcdpy.ctl.v2.command_line import main
+from etcdpy.ctl.client import discovery
+from etcdpy.ctl.v2.etcdctl import main
 from tests.conformance.test_etcdctl import Ctl
 from tests.ctl.here import run
 from tests.ctl.v2.test_importing import node
@@ -49,7 +49,7 @@ def test_srv_records_without_tls_need_insecure_discovery(
             SimpleNamespace(target=dns.name.from_text("localhost"), port=ctl.member.client_port)
         ]
 
-    monkeypatch.setattr(domain, "resolver", SimpleNamespace(resolve=resolve))
+    monkeypatch.setattr(discovery, "resolver", SimpleNamespace(resolve=resolve))
     words = ("--debug", "--no-sync", "--discovery-srv", "ex.test")
     found = f"Cluster-Endpoints: http://localhost:{ctl.member.client_port}\n"
     assert found in ctl.run(*words, "--insecure-discovery", "ls").err

@@ -1,0 +1,75 @@
+"""Warnings on stderr about the v2 API of an etcdpy server.
+
+They never change a command's output or exit code: a server that cannot report its state, such as
+etcd itself, causes no warning.
+"""
+
+import sys
+from typing import Final
+
+from etcdpy.base.api_warnings import API_STATUS_PATH, find_open_api_warning
+from etcdpy.ctl.client.connection import Client
+from etcdpy.ctl.messages import BOOL, Message
+from etcdpy.pb.wire import MalformedError
+
+#: The command itself has succeeded by now, so a warning is not worth a long wait.
+_TIMEOUT_S: Final = 2.0
+
+
+class ApiStatusResponse(Message):
+    """The state of both APIs on one member."""
+
+    serves_v2: bool = False
+    has_v2_auth: bool = False
+    has_v3_auth: bool = False
+    has_v2_keys: bool = False
+    has_v2_users: bool = False
+    fields = (
+        (1, "serves_v2", BOOL),
+        (2, "has_v2_auth", BOOL),
+        (3, "has_v3_auth", BOOL),
+        (4, "has_v2_keys", BOOL),
+        (5, "has_v2_users", BOOL),
+    )
+
+
+def warn_of_open_api(client: Client) -> None:
+    """Warn if one API has authentication enabled and the other is open."""
+    status = _fetch(client)
+    warning = find_open_api_warning(
+        serves_v2=status.serves_v2, has_v2_auth=status.has_v2_auth, has_v3_auth=status.has_v3_auth
+    )
+    if warning:
+        _warn(warning)
+
+
+def warn_of_omitted_v2_data(client: Client) -> None:
+    """Warn if the v2 store holds keys or users, which a snapshot does not contain."""
+    status = _fetch(client)
+    kinds = {"keys": status.has_v2_keys, "users": status.has_v2_users}
+    omitted = " and ".join(kind for kind, is_held in kinds.items() if is_held)
+    if omitted:
+        _warn(
+            f"the snapshot does not contain the {omitted} of the v2 API. A cluster restored from it"
+            " has an empty v2 store with v2 authentication disabled. To back up v2 as well, run"
+            " `ETCDCTL_API=2 etcdctl backup` on the data directory of a stopped member"
+        )
+
+
+def is_etcdpy(client: Client) -> bool:
+    """Return whether the server is etcdpy, which alone serves the status call."""
+    return client.transport.call(API_STATUS_PATH, b"", timeout_s=_TIMEOUT_S).status.is_ok
+
+
+def _fetch(client: Client) -> ApiStatusResponse:
+    """Return the server's state, with every field false if it does not report one."""
+    response = client.transport.call(API_STATUS_PATH, b"", timeout_s=_TIMEOUT_S)
+    try:
+        return ApiStatusResponse.read(response.message if response.status.is_ok else b"")
+    except MalformedError:
+        return ApiStatusResponse()
+
+
+def _warn(text: str) -> None:
+    sys.stdout.flush()
+    print(f"Warning: {text}.", file=sys.stderr)

@@ -1,0 +1,244 @@
+"""A command's connection to its cluster: the client core with etcdctl's errors and hints.
+
+Source: spec/v3/etcdctl3.md sections 3 to 5.
+"""
+
+import os
+import sys
+import time
+from binascii import b2a_base64
+from importlib import import_module
+from typing import Final, NamedTuple, TypeVar
+
+from etcdpy.base.grpc_codes import Code, describe_status
+from etcdpy.base.later import ssl
+from etcdpy.client.blocking import CANCELED, BlockingChannel, BlockingStream
+from etcdpy.client.credentials import Credentials
+from etcdpy.client.options import ChannelOptions
+from etcdpy.ctl.errors import NO_CONNECTION, CallError
+from etcdpy.ctl.messages import Message
+from etcdpy.http.http2.client_connection import LATE, Status
+from etcdpy.http.http2.endpoints import Endpoint
+from etcdpy.pb.refusals import V2_ROOT_NEEDED
+
+_M = TypeVar("_M", bound=Message)
+
+#: A command without a time limit says after this long why it is still waiting for a server.
+_EXPLAIN_AFTER_S: Final = 2.0
+
+
+class Security(NamedTuple):
+    """How servers are reached, and as whom."""
+
+    has_tls: bool  # for an endpoint that does not say
+    tls: "ssl.SSLContext | None"
+    user: str
+    password: str
+    token: str = ""  # replaces the user and password
+
+    @staticmethod
+    def of(
+        *,
+        cert: str,
+        key: str,
+        cacert: str,
+        is_plain: bool,
+        is_trusting: bool,
+        user: str,
+        password: str,
+        token: str = "",
+    ) -> "Security":
+        """Return it from what was given.  Raises: ArgumentsError for files that can't be used."""
+        context = None
+        has_tls = bool(cert or key or cacert or not is_plain)
+        if has_tls or is_trusting:
+            make = import_module("etcdpy.ctl.client.tls").context_of
+            context = make(cert, key, cacert, is_trusting=is_trusting)
+        if token:
+            return Security(has_tls, context, "", "", token)
+        if user and not password:
+            user, colon, password = user.partition(":")
+            if not colon:
+                password = import_module("etcdpy.ctl.output.prompts").ask("Password: ")
+        return Security(has_tls, context, user, password)
+
+
+class Client:
+    """The cluster, or one server."""
+
+    def __init__(
+        self,
+        endpoints: list[str],
+        security: Security,
+        timeout_s: float | None,
+        options: ChannelOptions,
+        *,
+        is_patient: bool = False,
+    ) -> None:
+        """`timeout_s` limits a short call and the wait for the first server; None is no limit.
+
+        `is_patient`: keep dialling even after errors that waiting rarely cures, such as TLS errors.
+        """
+        self.timeout_s = timeout_s
+        #: Whether a server was ever reached; None until one was dialled.
+        self.was_reached: bool | None = None
+        self._is_patient = is_patient
+        self._endpoints = endpoints
+        self._dial_s = options.dial_s
+        self._is_explained = False
+        self._security = security
+        login = map(os.fsencode, (security.user, security.password, security.token))
+        usable = [one for one in map(_full, endpoints) if _is_usable(one)]
+        self._transport = (
+            BlockingChannel(
+                usable, security.tls, options, Credentials(*login), has_tls=security.has_tls
+            )
+            if usable
+            else None
+        )
+
+    def call(
+        self,
+        method: str,
+        request: Message | bytes,
+        answer: type[_M],
+        *,
+        has_limit: bool = True,
+        is_idempotent: bool = False,
+    ) -> _M:
+        """Make a call such as `KV/Range`.  Raises: CallError.
+
+        Without a limit, only the wait for the first server is limited.  `is_idempotent` allows
+        a write to be retried like a read.
+        """
+        message = request.encode() if isinstance(request, Message) else request
+        if error := self.transport.options.find_size_error(message):
+            raise error_of(error)
+        began_s = time.monotonic()
+        limit_s = self.timeout_s if has_limit else None
+        if not self.transport.credentials.needs_login:  # a login has a time limit of its own
+            self._reach(self.timeout_s)
+            limit_s = None if limit_s is None else limit_s - (time.monotonic() - began_s)
+        channel, path = self.connect(), _path(method)
+        response = channel.call(path, message, timeout_s=limit_s, is_idempotent=is_idempotent)
+        if response.status.text == V2_ROOT_NEEDED.text and self._security.password:
+            login = os.fsencode(f"{self._security.user}:{self._security.password}")
+            basic = (b"authorization", b"Basic " + b2a_base64(login, newline=False))
+            response = channel.call(path, message, timeout_s=limit_s, fields=(basic,))
+        if response.status.code == Code.DEADLINE_EXCEEDED:
+            self._explain()
+        if not response.status.is_ok:
+            raise error_of(response.status)
+        return answer.read(response.message)
+
+    def open(
+        self, method: str, request: Message | None = None, *, has_limit: bool = False
+    ) -> BlockingStream:
+        """Open a stream; `has_limit` applies to the wait for a server.  Raises: CallError."""
+        stream = self.connect(has_limit=has_limit).open(_path(method))
+        if request is not None:
+            stream.send(request.encode(), is_last=True)
+        return stream
+
+    def connect(self, *, has_limit: bool = True) -> BlockingChannel:
+        """Wait for the first server and log in; return the channel.  Raises: CallError."""
+        if not self.transport.credentials.needs_login:
+            self._reach(self.timeout_s if has_limit else None)
+            return self.transport
+        # etcd's etcdctl limits the login by --dial-timeout, so scripts may have raised that one.
+        limit_s = None if self.timeout_s is None else max(self.timeout_s, self._dial_s)
+        deadline_s = None if limit_s is None else time.monotonic() + limit_s
+        self._reach(limit_s)
+        if status := self.transport.log_in(deadline_s):
+            if status.code == Code.DEADLINE_EXCEEDED:
+                self._explain()
+            raise CallError(str(error_of(status)), status.code, NO_CONNECTION)
+        return self.transport
+
+    @property
+    def transport(self) -> BlockingChannel:
+        """The channel, which may not be connected yet.  Raises: CallError."""
+        if self._transport is None:
+            self.was_reached = False
+            self._explain()
+            raise error_of(LATE)
+        return self._transport
+
+    def close(self) -> None:
+        """Close the connections."""
+        if self._transport is not None:
+            self._transport.close()
+
+    def _reach(self, limit_s: float | None) -> None:
+        """Dial until a server responds, because it may be starting.  Raises: CallError."""
+        if self.was_reached:
+            return
+        if limit_s is not None and limit_s <= 0:
+            raise error_of(LATE)
+        channel = self.transport
+        end_s = time.monotonic() + (_EXPLAIN_AFTER_S if limit_s is None else limit_s)
+        error = channel.connect(end_s, tries_once=True)
+        if error and error.code == Code.UNAVAILABLE and not self._is_hopeless():
+            error = channel.connect(end_s)
+        if error and error != CANCELED:
+            self._explain()
+            error = channel.connect(None) if limit_s is None else LATE
+        self.was_reached = None if error == CANCELED else error is None
+        if error:
+            raise error_of(error)
+
+    def _is_hopeless(self) -> bool:
+        """Return whether each endpoint fails in a way that waiting does not cure."""
+        if self._is_patient:
+            return False
+        security, reasons = self._security, import_module("etcdpy.ctl.client.diagnostics")
+        return bool(reasons.are_final(self._endpoints, security.tls, has_tls=security.has_tls))
+
+    def _explain(self) -> None:
+        """Say once why no server responds."""
+        if self._is_explained or (self.timeout_s is not None and self.timeout_s <= 0):
+            return
+        self._is_explained = True
+        sys.stdout.flush()
+        import_module("etcdpy.ctl.client.diagnostics").explain(
+            self._endpoints,
+            self._security.tls,
+            has_tls=self._security.has_tls,
+            was_reached=bool(self.was_reached),
+        )
+
+
+def error_of(status: Status) -> CallError:
+    """Return what a call's end means, in the words of etcd's client."""
+    text = status.text
+    if status.code == Code.DEADLINE_EXCEEDED:
+        text = "context deadline exceeded"
+    elif status != CANCELED and not _is_refusal(status):
+        text = describe_status(status.code, text)
+    return CallError(text, status.code)
+
+
+def _is_refusal(status: Status) -> bool:
+    """Tell whether etcd itself has refused, and not what carries its answers."""
+    return status.text.startswith("etcdserver: ")
+
+
+def _path(method: str) -> str:
+    return f"/etcdserverpb.{method}"
+
+
+def _full(endpoint: str) -> str:
+    """Return an endpoint with the slashes that a socket's file may lack."""
+    scheme, colon, rest = endpoint.partition(":")
+    if colon and scheme in ("unix", "unixs") and not rest.startswith("//"):
+        return f"{scheme}://{rest}"
+    return endpoint
+
+
+def _is_usable(endpoint: str) -> bool:
+    """Tell whether it can ever be reached."""
+    try:
+        Endpoint.parse(endpoint)
+    except ValueError:
+        return False
+    return True

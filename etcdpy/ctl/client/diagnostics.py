@@ -1,0 +1,192 @@
+"""Why a server could not be asked, or has refused: lines on stderr that say what to do.
+
+They stand before etcd's own error, which stays as it is, and begin with `etcdctl: `.  A server that
+could not be asked is dialled once more to see what is wrong: whether it speaks TLS, for example,
+is nothing that the connection has found out which failed.
+"""
+
+import socket
+import sys
+from collections.abc import Sequence
+from typing import Final, NamedTuple
+
+from etcdpy.base.later import ssl
+from etcdpy.base.os_errors import reason_of
+from etcdpy.ctl.output.terminal import printable
+from etcdpy.http.http2.endpoints import Endpoint, context_for
+
+_GREETING: Final = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0"
+#: What the first frame of HTTP/2 has behind the three bytes of its length.
+_SETTINGS: Final = b"\x04"
+#: Who answers slower than this is not asked any longer.
+_ANSWER_S: Final = 1.0
+
+#: What certificates are refused for, by OpenSSL's numbers.
+_CERTIFICATES: Final = {
+    10: "its certificate has expired",
+    9: "its certificate is not valid yet: is the clock right?",
+    62: "its certificate is for another name: use one that is in it",
+    64: "its certificate is for another address: use one that is in it",
+}
+_UNKNOWN: Final = "certificate signed by an unknown authority: pass its file with --cacert"
+
+#: What to do about refusals of servers, by a part of their text.
+_ADVICE: Final = {
+    "user name is empty": "users have to log in here: pass --user NAME",
+    "permission denied": "`etcdctl user get NAME --detail` shows root what a user may do",
+    "database space exceeded": (
+        "the server's quota is reached: free space with `compaction REVISION` and `defrag`,"
+        " then `alarm disarm`"
+    ),
+    "request is too large": "a server takes 1.5 MiB at once, or its --max-request-bytes",
+    "etcdserver: no leader": "are most of the members running? See `endpoint status --cluster`",
+    "unknown service etcdserverpb": "this server has no v3 API: try ETCDCTL_API=2",
+}
+
+
+class _Reason(NamedTuple):
+    """Why a server can't be asked; `is_final`: waiting does not help."""
+
+    text: str
+    is_final: bool = True
+
+
+def advise(error: str) -> None:
+    """Say what to do about a server's refusal, if that is known."""
+    for part, advice in _ADVICE.items():
+        if part in error:
+            print(f"etcdctl: {advice}", file=sys.stderr)
+
+
+def explain(
+    endpoints: Sequence[str], tls: "ssl.SSLContext | None", *, has_tls: bool, was_reached: bool
+) -> None:
+    """Print why each endpoint did not respond; without `was_reached`, no request was sent."""
+    for text in endpoints:
+        reason = _diagnose(text, tls, has_tls=has_tls)
+        if reason is _SLOW and not was_reached:
+            reason = _SILENT
+        # One write, because `endpoint health` explains from several threads.
+        sys.stderr.write(f"etcdctl: {printable(text)}: {reason.text}\n")
+
+
+def are_final(endpoints: Sequence[str], tls: "ssl.SSLContext | None", *, has_tls: bool) -> bool:
+    """Return whether each endpoint fails in a way that waiting does not cure."""
+    return all(_diagnose(text, tls, has_tls=has_tls).is_final for text in endpoints)
+
+
+def _diagnose(text: str, tls: "ssl.SSLContext | None", *, has_tls: bool) -> _Reason:
+    try:
+        return _look_at(Endpoint.parse(text, has_tls=has_tls), tls)
+    except ValueError:
+        return _Reason("no address of a server: write HOST:PORT or https://HOST:PORT")
+
+
+def _look_at(endpoint: Endpoint, tls: "ssl.SSLContext | None") -> _Reason:
+    """Return what is wrong with a server."""
+    try:
+        sock = _dial(endpoint)
+    except OSError as error:
+        return _unreachable(endpoint, error)
+    try:
+        with sock:
+            context = context_for(endpoint, tls)
+            if context is None:
+                reason = _greet(sock)
+                return _SECURED if reason is not _SLOW and _has_tls(endpoint) else reason
+            with context.wrap_socket(sock, server_hostname=endpoint.host) as secured:
+                return _greet(secured)
+    except OSError as error:
+        return _PLAIN if endpoint.is_tls and _is_plain(endpoint) else _broken(error)
+
+
+_SLOW: Final = _Reason(
+    "the server is there, but has not answered in time; it may still do what it was asked."
+    " --command-timeout waits longer",
+    is_final=False,
+)
+_SILENT: Final = _Reason(
+    "the port is open, but the server has not answered in time: is it starting, or does it hang?"
+    " --command-timeout waits longer",
+    is_final=False,
+)
+_SECURED: Final = _Reason("the server speaks TLS: use https://")
+_PLAIN: Final = _Reason("the server speaks no TLS: use http://")
+_OTHER: Final = _Reason("what answers there is no etcd with the v3 API")
+_CLOSED: Final = _Reason(
+    "the connection is closed at once: does the server behind a proxy or a container's port run?",
+    is_final=False,
+)
+
+
+def _dial(endpoint: Endpoint) -> socket.socket:
+    """Raises: OSError."""
+    if not endpoint.path:
+        return socket.create_connection((endpoint.host, endpoint.port), _ANSWER_S)
+    sock = socket.socket(socket.AF_UNIX)
+    sock.settimeout(_ANSWER_S)
+    try:
+        sock.connect(endpoint.path)
+    except OSError:
+        sock.close()
+        raise
+    return sock
+
+
+def _greet(sock: socket.socket) -> _Reason:
+    """Return what is wrong with who answers; etcd speaks HTTP/2.  Raises: OSError."""
+    try:
+        sock.sendall(_GREETING)
+        answer = sock.recv(64)
+    except ConnectionError:
+        answer = b""
+    if not answer:
+        return _CLOSED
+    return _SLOW if answer[3:4] == _SETTINGS else _OTHER
+
+
+def _is_plain(endpoint: Endpoint) -> bool:
+    """Tell whether a server that was asked with TLS has none."""
+    try:
+        with _dial(endpoint) as sock:
+            return _greet(sock) is _SLOW
+    except OSError:
+        return False
+
+
+def _has_tls(endpoint: Endpoint) -> bool:
+    """Tell whether a server that was asked without TLS wants it."""
+    context = ssl.create_default_context()
+    context.check_hostname = False
+    context.verify_mode = ssl.CERT_NONE
+    try:
+        with _dial(endpoint) as sock, context.wrap_socket(sock):
+            return True
+    except OSError as error:
+        # Who refuses us for a certificate speaks TLS, too.
+        return "ALERT" in (getattr(error, "reason", None) or "")
+
+
+def _unreachable(endpoint: Endpoint, error: OSError) -> _Reason:
+    """Return why there is no connection."""
+    if isinstance(error, ConnectionRefusedError):
+        text = "connection refused: is the server running, and is this its port?"
+        return _Reason(text, is_final=False)
+    if isinstance(error, TimeoutError):
+        return _Reason("no answer: is the address right, and no firewall between?", is_final=False)
+    if isinstance(error, socket.gaierror):
+        # The name of a container exists only once the container has started.
+        text = f"no address is known for {printable(endpoint.host)}: is the name right?"
+        return _Reason(text, is_final=False)
+    return _Reason(reason_of(error), is_final=isinstance(error, PermissionError))
+
+
+def _broken(error: OSError) -> _Reason:
+    """Return why a connection is of no use."""
+    if isinstance(error, TimeoutError):
+        return _SLOW
+    if isinstance(error, ssl.SSLCertVerificationError):
+        return _Reason(_CERTIFICATES.get(error.verify_code, _UNKNOWN))
+    if "CERTIFICATE" in (getattr(error, "reason", None) or ""):
+        return _Reason("the server wants a certificate that it knows: pass --cert and --key")
+    return _Reason(reason_of(error))

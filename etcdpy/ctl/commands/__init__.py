@@ -1,0 +1,1 @@
+"""The handlers of the etcdctl and etcdutl commands, in one package per command family."""

@@ -1,0 +1,1 @@
+"""Authentication and RBAC commands: `auth`, `user` and `role`."""

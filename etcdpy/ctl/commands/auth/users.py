@@ -1,0 +1,157 @@
+"""`auth` and `user`.
+
+Source: spec/v3/etcdctl3.md section 11.
+"""
+
+import sys
+from contextlib import suppress
+
+from etcdpy.ctl.admin_messages import (
+    AuthStatusAnswer,
+    Name,
+    RoleAnswer,
+    RoleRequest,
+    RolesAnswer,
+    UserAdd,
+    UserOptions,
+    UserRole,
+    UsersAnswer,
+)
+from etcdpy.ctl.client.api_status import warn_of_open_api
+from etcdpy.ctl.client.connection import Client
+from etcdpy.ctl.commands.auth.roles import role_lines
+from etcdpy.ctl.commands.timeouts import has_timeout
+from etcdpy.ctl.errors import ArgumentsError, CallError
+from etcdpy.ctl.invocation import Invocation
+from etcdpy.ctl.messages import Answer, Login, Message
+from etcdpy.ctl.output.formats import header_fields
+from etcdpy.ctl.output.prompts import ask_for_new
+from etcdpy.pb.refusals import NO_ROOT_ROLE
+
+_ROOT = "root"
+
+
+def enable_auth(call: Invocation) -> None:
+    """Judge each call by its user; give `root` its role if that is what lacks."""
+    call.take(0, 0, "auth enable command does not accept any arguments")
+    _ = call.output
+    client = call.client
+    try:
+        client.call("Auth/AuthEnable", b"", Answer)
+    except CallError as error:
+        if str(error) != NO_ROOT_ROLE.text:
+            raise
+        with suppress(CallError):  # it is there
+            client.call("Auth/RoleAdd", Name(name=_ROOT), Answer)
+        client.call("Auth/UserGrantRole", UserRole(name=_ROOT, role=_ROOT), Answer)
+        client.call("Auth/AuthEnable", b"", Answer)
+    print("Authentication Enabled")
+    warn_of_open_api(client)
+
+
+def disable_auth(call: Invocation) -> None:
+    """Let everybody do everything."""
+    call.take(0, 0, "auth disable command does not accept any arguments")
+    call.client.call("Auth/AuthDisable", b"", Answer)
+    print("Authentication Disabled")
+
+
+def auth_status(call: Invocation) -> None:
+    """Show whether users have to log in."""
+    call.take(0, 0, "auth status command does not accept any arguments")
+    client = call.client
+    answer = client.call("Auth/AuthStatus", b"", AuthStatusAnswer)
+    simple = (
+        f"Authentication Status: {str(answer.enabled).lower()}",
+        f"AuthRevision: {answer.authRevision}",
+    )
+    call.output.show(answer, [line.encode() for line in simple])
+    warn_of_open_api(client)
+
+
+def add(call: Invocation) -> None:
+    """Add a user."""
+    (user,) = call.take(1, 1, "user add command requires user name as its argument")
+    options = call.options
+    is_without = options.is_on("no-password")
+    client = call.client
+    password = options.text("new-user-password")
+    if not is_without and not password:
+        name, colon, password = user.partition(":")
+        if colon and not name:
+            raise ArgumentsError("empty user name is not allowed")
+        if not colon:
+            password = _read_password(call, name)
+        user = name
+    request = UserAdd(name=user, password=password)
+    if is_without:
+        request = UserAdd(name=user, options=UserOptions(no_password=True))
+    _do(call, "UserAdd", request, f"User {user} created", client)
+
+
+def passwd(call: Invocation) -> None:
+    """Give a user another password."""
+    (user,) = call.take(1, 1, "user passwd command requires user name as its argument")
+    client = call.client
+    request = Login(name=user, password=_read_password(call, user))
+    _do(call, "UserChangePassword", request, "Password updated", client)
+
+
+def delete(call: Invocation) -> None:
+    """Delete a user."""
+    (user,) = call.take(1, 1, "user delete command requires user name as its argument")
+    _do(call, "UserDelete", Name(name=user), f"User {user} deleted", call.client)
+
+
+def get(call: Invocation) -> None:
+    """Show a user's roles, perhaps with what these may do."""
+    (user,) = call.take(1, 1, "user get command requires user name as its argument")
+    client = call.client
+    answer = client.call("Auth/UserGet", Name(name=user), RolesAnswer, has_limit=has_timeout(call))
+    if call.options.is_on("detail"):
+        call.output.write([f"User: {user}".encode()])
+        for role in answer.roles:
+            request = RoleRequest(role=role)
+            rights = client.call("Auth/RoleGet", request, RoleAnswer, has_limit=has_timeout(call))
+            call.output.write([b"", *role_lines(role, rights)])
+        return
+    roles = "".join(f" {role}" for role in answer.roles)
+    call.output.show(answer, [f"User: {user}".encode(), f"Roles:{roles}".encode()])
+
+
+def list_users(call: Invocation) -> None:
+    """Show all users."""
+    call.take(0, 0, "user list command requires no arguments")
+    answer = call.client.call("Auth/UserList", b"", UsersAnswer, has_limit=has_timeout(call))
+    call.output.show(answer, [user.encode() for user in answer.users])
+
+
+def grant_role(call: Invocation) -> None:
+    """Give a user a role."""
+    user, role = call.take(
+        2, 2, "user grant command requires user name and role name as its argument"
+    )
+    text = f"Role {role} is granted to user {user}"
+    _do(call, "UserGrantRole", UserRole(name=user, role=role), text, call.client)
+
+
+def revoke_role(call: Invocation) -> None:
+    """Take a role from a user."""
+    user, role = call.take(
+        2, 2, "user revoke-role requires user name and role name as its argument"
+    )
+    text = f"Role {role} is revoked from user {user}"
+    _do(call, "UserRevokeRole", UserRole(name=user, role=role), text, call.client)
+
+
+def _do(call: Invocation, method: str, request: Message, done: str, client: Client) -> None:
+    """Make a change that is told in one line."""
+    answer = client.call(f"Auth/{method}", request, Answer, has_limit=has_timeout(call))
+    call.output.show(answer, [done.encode()], header_fields(answer.header))
+
+
+def _read_password(call: Invocation, name: str) -> str:
+    """Return the password that is typed, or stdin's first word."""
+    if call.options.is_on("interactive"):
+        return ask_for_new(name)
+    return next(iter(sys.stdin.readline().split()), "")

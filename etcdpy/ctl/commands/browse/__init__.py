@@ -1,0 +1,1 @@
+"""Extensions for browsing keys: `ls`, `count`, `du`, `history`, `diff` and `get --tree`."""

@@ -1,0 +1,74 @@
+"""`diff`: how a key's value has changed between two revisions, as `diff -u` shows it."""
+
+import os
+from collections.abc import Iterator
+from difflib import unified_diff
+from io import StringIO
+
+from etcdpy.base.gotext import go_quote
+from etcdpy.base.strconv import parse_int
+from etcdpy.ctl.client.connection import Client
+from etcdpy.ctl.client.pages import ask
+from etcdpy.ctl.commands.kv.keys import NOT_FOUND
+from etcdpy.ctl.errors import ArgumentsError, CtlError
+from etcdpy.ctl.invocation import Invocation
+from etcdpy.ctl.messages import KeyValue
+from etcdpy.ctl.output.rows import text_for
+from etcdpy.ctl.output.terminal import shown
+from etcdpy.pb.requests import RangeRequest
+
+_NOTHING = KeyValue()
+
+
+def diff(call: Invocation) -> None:
+    """Show what differs."""
+    (name,) = call.take(1, 1, "diff command needs one key")
+    output, client, key = call.output, call.client, os.fsencode(name)
+    if output.form != "simple":
+        raise output.refusal()
+    first, last = _revisions_of(call.options.text("rev"))
+    after = _value_at(client, key, last)
+    first = first or after.mod_revision - 1
+    before = _value_at(client, key, first) if first > 0 else _NOTHING
+    if not (before.version or after.version):
+        raise CtlError(f"there is no key {go_quote(name)}", NOT_FOUND)
+    output.write(text_for(output, line, "\t") for line in _lines(shown(key), before, after))
+
+
+def _revisions_of(text: str) -> tuple[int, int]:
+    """Return the revisions of `A..B`, 0 for one that is left out.  Raises: ArgumentsError."""
+    first, _, last = text.partition("..")
+    try:
+        revisions = parse_int(first or "0", 10), parse_int(last or "0", 10)
+    except ValueError:
+        revisions = -1, -1
+    if min(revisions) < 0:
+        raise ArgumentsError(f"bad revisions {go_quote(text)}, expecting A..B")
+    return revisions
+
+
+def _value_at(client: Client, key: bytes, revision: int) -> KeyValue:
+    """Return the key as it was; of version 0 if it was not there.  Raises: CallError."""
+    request = RangeRequest(key)
+    request.revision = revision
+    return next(iter(ask(client, request).kvs), _NOTHING)
+
+
+def _lines(name: bytes, before: KeyValue, after: KeyValue) -> Iterator[bytes]:
+    both = (before, after)
+    from_name, to_name = [name.decode() if kv.version else "/dev/null" for kv in both]
+    from_revision, to_revision = [
+        f"revision {kv.mod_revision}" if kv.version else "" for kv in both
+    ]
+    try:
+        # Only line ends part lines: Python's `splitlines` knows more.
+        old, new = [list(StringIO(kv.value.decode(), newline="\n")) for kv in both]
+    except UnicodeDecodeError:
+        if before.value != after.value:
+            sizes = " and ".join([f"{len(kv.value)} bytes" for kv in both])
+            yield f"The values are no text, and differ: {sizes}".encode()
+        return
+    for line in unified_diff(old, new, from_name, to_name, from_revision, to_revision):
+        yield line.removesuffix("\n").encode()
+        if not line.endswith("\n"):
+            yield b"\\ No newline at end of file"

@@ -1,0 +1,86 @@
+"""`count` and `du`: how many keys there are, and how much room they take."""
+
+import os
+from collections.abc import Iterator
+
+from etcdpy.ctl.client.connection import Client
+from etcdpy.ctl.client.pages import ask, pages
+from etcdpy.ctl.client.prefixes import directory_in
+from etcdpy.ctl.commands.kv.keys import end_of, range_fields
+from etcdpy.ctl.errors import ArgumentsError
+from etcdpy.ctl.invocation import Invocation
+from etcdpy.ctl.output.formats import size_text
+from etcdpy.ctl.output.rows import Row, show_rows, text_for
+from etcdpy.pb.requests import RangeRequest
+
+
+class Usage:
+    """What the keys take that begin alike."""
+
+    def __init__(self, name: bytes) -> None:
+        self.name = name
+        self.keys = 0
+        self.size = 0  # bytes of keys and values
+
+    def add(self, keys: int, size: int) -> None:
+        """Count some more."""
+        self.keys += keys
+        self.size += size
+
+
+def count(call: Invocation) -> None:
+    """Show how many keys there are."""
+    request = _request(call)
+    request.count_only = True
+    output = call.output
+    answer = ask(call.client, request)
+    output.show(answer, [b"%d" % answer.count], range_fields(answer))
+
+
+def disk_usage(call: Invocation) -> None:
+    """Show the size of each directory."""
+    request, options, output = _request(call), call.options, call.output
+    depth = options.number("depth")
+    if depth < 0:
+        raise ArgumentsError("--depth cannot be negative")
+    is_short = options.is_on("human") if "human" in options.given else output.is_seen
+    prefix = os.fsencode("".join(call.arguments))
+
+    def row(one: Usage) -> Row:
+        size = size_text(one.size) if is_short else str(one.size)
+        line = b"%b\t%d\t%b" % (size.encode(), one.keys, text_for(output, one.name))
+        return Row(line, {"prefix": one.name, "keys": one.keys, "bytes": one.size})
+
+    show_rows(output, map(row, _usages(call.client, request, prefix, depth)))
+
+
+def _request(call: Invocation) -> RangeRequest:
+    """Return one for all keys with the prefix that was given.  Raises: ArgumentsError."""
+    name = call.command.name
+    words = call.take(0, 1, f"{name} command takes one prefix at most")
+    prefix = os.fsencode("".join(words))
+    request = RangeRequest(prefix or b"\0", end_of(prefix))
+    request.revision = max(0, call.options.number("rev"))
+    return request
+
+
+def _usages(client: Client, request: RangeRequest, prefix: bytes, depth: int) -> Iterator[Usage]:
+    """Yield each directory behind those in it, and last the prefix.  Raises: CallError."""
+    path = [Usage(prefix)]  # of directories, to the one where the last key was
+    for answer in pages(client, request):
+        for kv in answer.kvs:
+            while not kv.key.startswith(path[-1].name):
+                yield _leave(path)
+            while len(path) <= depth and (below := directory_in(path[-1].name, kv.key)):
+                path.append(Usage(below))
+            path[-1].add(1, len(kv.key) + len(kv.value))
+    while len(path) > 1:
+        yield _leave(path)
+    yield path[0]
+
+
+def _leave(path: list[Usage]) -> Usage:
+    """Return the last directory, which counts in the one before."""
+    last = path.pop()
+    path[-1].add(last.keys, last.size)
+    return last

@@ -1,0 +1,123 @@
+"""`history`: what became of a key, from the oldest revision that is still there.
+
+A watch tells it, since only a watch tells of deletions.
+"""
+
+import os
+import sys
+import time
+from collections.abc import Iterator
+from typing import Final
+
+from etcdpy.base.gotext import go_quote
+from etcdpy.client.blocking import BlockingStream
+from etcdpy.ctl.client.connection import Client, error_of
+from etcdpy.ctl.client.pages import ask
+from etcdpy.ctl.commands.kv.keys import NOT_FOUND
+from etcdpy.ctl.errors import CtlError
+from etcdpy.ctl.invocation import Invocation
+from etcdpy.ctl.messages import (
+    KeyValue,
+    WatchAnswer,
+    WatchCreate,
+    WatchProgress,
+    WatchRequest,
+)
+from etcdpy.ctl.output.formats import Output
+from etcdpy.ctl.output.rows import Row, show_rows, text_for
+from etcdpy.pb.requests import RangeRequest
+
+#: etcd looks for what new watches have missed ten times a second; until then 3.4 says that there is
+#: nothing, so that it is asked only after a while.
+_QUIET_S: Final = 0.3
+
+
+def history(call: Invocation) -> None:
+    """Show all revisions of a key."""
+    (key,) = call.take(1, 1, "history command needs one key")
+    output = call.output
+    past = Past(call.client, os.fsencode(key))
+    show_rows(output, (_row(kv, output) for kv in past.revisions()))
+    sys.stdout.flush()
+    if past.compacted:
+        print(f"History before revision {past.compacted} is compacted", file=sys.stderr)
+    if past.is_empty:
+        raise CtlError(f"there is no revision of key {go_quote(key)}", NOT_FOUND)
+
+
+class Past:
+    """A key's revisions; `compacted`: from which one on all are there, 0 if from the first."""
+
+    def __init__(self, client: Client, key: bytes) -> None:
+        self.compacted = 0
+        self.is_empty = True
+        self._client = client
+        self._key = key
+
+    def revisions(self) -> Iterator[KeyValue]:
+        """Yield the key as each revision has left it; version 0 is a deletion.
+
+        Raises: CtlError.
+        """
+        answer = ask(self._client, RangeRequest(self._key))
+        now = answer.kvs[0] if answer.kvs else KeyValue()
+        for kv in self._told(is_there=bool(now.version)):
+            if kv.mod_revision > answer.header.revision:
+                break
+            self.is_empty = False
+            yield kv
+            if kv.mod_revision == now.mod_revision:
+                break
+
+    def _told(self, *, is_there: bool) -> Iterator[KeyValue]:
+        """Yield what a watch tells, for ever if the key is there.  Raises: CtlError."""
+        stream, last = self._watch(1), KeyValue()
+        while True:
+            answer = self._next_answer(stream)
+            if answer.compact_revision:
+                self.compacted = answer.compact_revision
+                request = RangeRequest(self._key)
+                request.revision = self.compacted
+                for last in ask(self._client, request).kvs:
+                    yield last
+                # On a stream with a watch that has failed, etcd 3.5 does not tell how far it is.
+                stream.cancel()
+                stream = self._watch(self.compacted + 1)
+            elif answer.canceled:
+                raise CtlError(answer.cancel_reason)
+            for event in answer.events:
+                last = event.kv
+                yield last
+            is_progress = not (answer.events or answer.created or answer.canceled)
+            if is_progress and not is_there and not last.version:
+                return
+
+    def _watch(self, revision: int) -> BlockingStream:
+        wish = WatchCreate(key=self._key, start_revision=revision, fragment=True)
+        stream = self._client.open("Watch/Watch")
+        stream.send(WatchRequest(create_request=wish).encode())
+        return stream
+
+    def _next_answer(self, stream: BlockingStream) -> WatchAnswer:
+        """Return what the server says next; ask how far it is while it says nothing."""
+        end_s = time.monotonic() + _QUIET_S
+        while (data := stream.take()) is None:
+            if stream.status is not None:
+                raise error_of(stream.status)
+            if time.monotonic() >= end_s:
+                stream.send(WatchRequest(progress_request=WatchProgress()).encode())
+                end_s = time.monotonic() + _QUIET_S
+            self._client.transport.wait(timeout_s=max(0.0, end_s - time.monotonic()))
+        return WatchAnswer.read(data)
+
+
+def _row(kv: KeyValue, output: Output) -> Row:
+    if not kv.version:
+        line = b"revision %d: deleted" % kv.mod_revision
+        return Row(line, {"revision": kv.mod_revision, "type": "DELETE"})
+    lease = {"lease": kv.lease} if kv.lease else {}
+    line = b"revision %d: version %d" % (kv.mod_revision, kv.version)
+    line += b", lease %016x" % kv.lease if kv.lease else b""
+    lines = [b"    " + text_for(output, part, "\t") for part in kv.value.split(b"\n")]
+    fields = {"revision": kv.mod_revision, "type": "PUT", "version": kv.version}
+    return Row(b"\n".join([line, *lines]), {**fields, **lease, "value": kv.value})

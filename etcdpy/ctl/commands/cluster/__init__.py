@@ -1,0 +1,1 @@
+"""Cluster administration: `member`, `endpoint`, `alarm`, `defrag`, `downgrade` and `check`."""

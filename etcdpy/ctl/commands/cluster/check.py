@@ -1,0 +1,165 @@
+"""`check`: whether a cluster is fast enough, and what much data costs it in memory.
+
+Source: spec/v3/etcdctl3.md section 12.
+"""
+
+import os
+import signal
+import statistics
+import time
+from collections.abc import Callable
+from contextlib import closing
+from http.client import HTTPConnection, HTTPException, HTTPSConnection
+from typing import Final, NamedTuple
+
+from etcdpy.ctl.commands.cluster.load_generator import Load
+from etcdpy.ctl.commands.kv.keys import end_of
+from etcdpy.ctl.errors import BAD_FEATURE, BAD_INPUT, CtlError
+from etcdpy.ctl.invocation import Invocation
+from etcdpy.ctl.messages import Answer, DeleteAnswer, RangeAnswer
+from etcdpy.ctl.process.signals import Signals
+from etcdpy.http.http2.endpoints import Endpoint
+from etcdpy.pb.requests import CompactionRequest, DeleteRangeRequest, RangeRequest
+
+_SECONDS: Final = 60
+_LATEST_S_MAX: Final = 0.5
+_STDDEV_S_MAX: Final = 0.1
+_SHARE_MIN: Final = 0.9
+_MEMORY: Final = b"process_resident_memory_bytes "
+_MIB: Final = 1024 * 1024
+_METRICS_LIMIT_S: Final = 10.0
+
+
+class _Size(NamedTuple):
+    """How much is written: by so many clients at once, a second or in all."""
+
+    clients: int
+    rate: int
+    pairs: int
+
+
+_SIZES: Final = {
+    "s": _Size(50, 150, 10_000),
+    "m": _Size(200, 1000, 100_000),
+    "l": _Size(500, 8000, 1_000_000),
+    "xl": _Size(1000, 15_000, 3_000_000),
+}
+_NAMES: Final = {"small": "s", "medium": "m", "large": "l", "xLarge": "xl"}
+
+
+def perf(call: Invocation) -> None:
+    """Write for a minute and judge the times."""
+    size, prefix = _prepare(call, "'etcdctl del --prefix {}'")
+    load = Load(call.client, prefix, size.clients)
+    begin_s = time.monotonic()
+    # Ctrl-C ends the load early; the keys are still deleted and the results shown.
+    with closing(Signals((signal.SIGINT,))) as signals:
+        call.client.transport.cancellation = signals.wakeup
+        for second in range(1, _SECONDS + 1):
+            load.write(size.rate, begin_s + second - 1, 1.0)
+            if signals.received:
+                break
+            _show_progress(second, _SECONDS)
+        seconds = time.monotonic() - begin_s if signals.received else _SECONDS
+        load.finish()
+    call.client.transport.cancellation = None
+    signal.signal(signal.SIGINT, signal.SIG_DFL)  # the clean-up has no time limit
+    print()
+    took_s = load.took_s or [0.0]
+    rate = len(load.took_s) / seconds
+    slowest_s, stddev_s = max(took_s), statistics.pstdev(took_s)
+    checks = (
+        (not load.errors, f"{len(load.errors)} requests failed: {next(iter(load.errors), '')}"),
+        (rate >= size.rate * _SHARE_MIN, f"Throughput is {int(rate)} writes/s"),
+        (slowest_s <= _LATEST_S_MAX, f"Slowest request took {slowest_s:.6f}s"),
+        (stddev_s <= _STDDEV_S_MAX, f"Stddev is {stddev_s:.6f}s"),
+    )
+    _clean_up(call, prefix)
+    for number, (is_good, text) in enumerate(checks):
+        if number or not is_good:
+            print(f"{'PASS' if is_good else 'FAIL'}: {text}")
+    is_passed = all(is_good for is_good, _ in checks)
+    print("PASS" if is_passed else "FAIL")
+    if not is_passed:
+        raise CtlError("")
+
+
+def scale(call: Invocation) -> None:
+    """Store much, and show how much memory the server has taken for it."""
+    size, prefix = _prepare(call, "etcdctl del --prefix {}")
+    before = _memory_of(call)
+    print(
+        f"Start data scale check for work load [{size.pairs} key-value pairs,"
+        f" 1024 bytes per key-value, {size.clients} concurrent clients]."
+    )
+    load, written = Load(call.client, prefix, size.clients), 0
+    while written < size.pairs:
+        load.write(size.pairs // 100, 0.0, 0.0)
+        written += size.pairs // 100
+        _show_progress(written, size.pairs)
+    load.finish()
+    print()
+    used = (_memory_of(call) - before) / _MIB
+    _clean_up(call, prefix)
+    if load.errors:
+        print(f"FAIL: {len(load.errors)} requests failed: {load.errors[0]}")
+        raise CtlError("")
+    print(f"PASS: Approximate system memory used : {used:.2f} MB.")
+
+
+def _prepare(call: Invocation, command: str) -> tuple[_Size, str]:
+    """Return how much is to be written, and where.  Raises: CtlError."""
+    name = call.options.text("load")
+    size = _SIZES.get(_NAMES.get(name, name))
+    if size is None:
+        raise CtlError(f"unknown load option {name}", BAD_FEATURE)
+    prefix = call.options.text("prefix")
+    request = RangeRequest(os.fsencode(prefix), end_of(os.fsencode(prefix)))
+    request.limit = 1
+    if call.client.call("KV/Range", request.encode(), RangeAnswer).kvs:
+        text = f'prefix "{prefix}" has keys. Delete with {command.format(prefix)} first'
+        raise CtlError(text, BAD_INPUT)
+    return size, prefix
+
+
+def _clean_up(call: Invocation, prefix: str) -> None:
+    """Delete what was written; compact and defragment where that is wished."""
+    key, client = os.fsencode(prefix), call.client
+    request = DeleteRangeRequest(key, end_of(key))
+    answer = client.call("KV/DeleteRange", request.encode(), DeleteAnswer, has_limit=False)
+    if call.options.is_on("auto-compact"):
+        compaction = CompactionRequest(answer.header.revision)
+        compaction.physical = True
+        client.call("KV/Compact", compaction.encode(), Answer, has_limit=False)
+    if call.options.is_on("auto-defrag"):
+        for endpoint in call.endpoints:
+            one = call.client_for([endpoint])
+            one.call("Maintenance/Defragment", b"", Answer, has_limit=False)
+
+
+def _show_progress(done: int, count: int) -> None:
+    print(f"\r {done} / {count}  {100 * done / count:6.2f}%", end="", flush=True)
+
+
+def _memory_of(call: Invocation) -> int:
+    """Return how much memory the first endpoint's process has.  Raises: CtlError."""
+    security = call.security
+    endpoint = Endpoint.parse(call.endpoints[0], has_tls=security.has_tls)
+    connect: Callable[[], HTTPConnection] = lambda: (  # noqa: E731
+        HTTPSConnection(
+            endpoint.host, endpoint.port, context=security.tls, timeout=_METRICS_LIMIT_S
+        )
+        if endpoint.is_tls
+        else HTTPConnection(endpoint.host, endpoint.port, timeout=_METRICS_LIMIT_S)
+    )
+    try:
+        connection = connect()
+        connection.request("GET", "/metrics")
+        lines = connection.getresponse().read().splitlines()
+        connection.close()
+    except (OSError, HTTPException) as error:
+        raise CtlError(f"{call.endpoints[0]} shows no metrics: {error}") from None
+    for line in lines:
+        if line.startswith(_MEMORY):
+            return int(float(line.removeprefix(_MEMORY)))
+    raise CtlError(f"{call.endpoints[0]} does not say how much memory it has")

@@ -1,0 +1,53 @@
+"""`downgrade`: prepares a cluster of etcd 3.6 or later for the previous minor version.
+
+An etcdpy cluster has no such step, so the command explains what to do instead.
+Source: spec/v3/etcdctl3.md section 15.
+"""
+
+from typing import Final
+
+from etcdpy.base.grpc_codes import Code
+from etcdpy.ctl.admin_messages import DowngradeRequest, DowngradeResponse
+from etcdpy.ctl.client.api_status import is_etcdpy
+from etcdpy.ctl.errors import ArgumentsError, CallError, CtlError
+from etcdpy.ctl.invocation import Invocation
+
+_ACTIONS: Final = {"validate": 0, "enable": 1, "cancel": 2}
+_DOES_NOT_APPLY: Final = (
+    "downgrade does not apply to this cluster: it runs etcdpy, whose data format does not depend"
+    " on the etcd version. Nothing was changed.\n"
+    "To report an older version to clients, start the members with --reported-version.\n"
+    "To move to etcd or to an earlier release of etcdpy, run `etcdctl snapshot save` and restore"
+    " the file with the `etcdutl snapshot restore` of that release."
+)
+
+
+def downgrade(call: Invocation) -> None:
+    """Validate, enable or cancel a downgrade, depending on the subcommand."""
+    action = call.command.last_word
+    request = DowngradeRequest(action=_ACTIONS[action], version=_target_version(call))
+    client = call.client
+    try:
+        response = client.call("Maintenance/Downgrade", request, DowngradeResponse)
+    except CallError as error:
+        if error.status != Code.DEADLINE_EXCEEDED and is_etcdpy(client):
+            raise CtlError(f"{error}\n{_DOES_NOT_APPLY}") from None
+        raise
+    # etcdpy validates a version as etcd does, but a script must not go on to replace members.
+    if is_etcdpy(client):
+        raise CtlError(_DOES_NOT_APPLY)
+    text = f"Downgrade {action} success, cluster version {response.version}"
+    call.output.show(response, [text.encode()])
+
+
+def _target_version(call: Invocation) -> str:
+    """Return the version argument, which `cancel` does not have.  Raises: ArgumentsError."""
+    if call.command.last_word == "cancel":
+        call.take(0, 0, "too many arguments")
+        return ""
+    version, *others = call.take(1, None, "TARGET_VERSION not provided")
+    if others:
+        raise ArgumentsError("too many arguments")
+    if not version:
+        raise ArgumentsError("target version not provided")
+    return version

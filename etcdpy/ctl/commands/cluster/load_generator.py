@@ -1,0 +1,64 @@
+"""Load: many writes at once on one connection, each with the time that it took."""
+
+import os
+import time
+from typing import Final
+
+from etcdpy.client.blocking import BlockingStream
+from etcdpy.ctl.client.connection import Client, error_of
+from etcdpy.pb.requests import PutRequest
+
+_KEY_BYTES: Final = 16
+_VALUE: Final = b"v" * 1024
+
+
+class Load:
+    """Writes keys under a prefix; `took_s` has the seconds of each write, `errors` the rest."""
+
+    def __init__(self, client: Client, prefix: str, clients: int) -> None:
+        """`clients`: as many writes are under way at most."""
+        self.took_s: list[float] = []
+        self.errors: list[str] = []
+        self._client = client
+        self._prefix = os.fsencode(prefix)
+        self._clients = clients
+        self._open: dict[BlockingStream, float] = {}  # when each was sent
+
+    def write(self, count: int, begin_s: float, seconds: float) -> None:
+        """Send so many writes, spread evenly over the seconds from a moment on."""
+        for number in range(count):
+            due_s = begin_s + seconds * number / count
+            while len(self._open) >= self._clients or time.monotonic() < due_s:
+                if self._is_cancelled():
+                    return
+                self._wait(None if len(self._open) >= self._clients else due_s - time.monotonic())
+            stream = self._client.open("KV/Put")
+            if self._is_cancelled():
+                stream.cancel()
+                return
+            key = self._prefix + os.urandom(_KEY_BYTES).hex().encode()
+            stream.send(PutRequest(key, _VALUE).encode(), is_last=True)
+            self._open[stream] = time.monotonic()
+
+    def finish(self) -> None:
+        """Wait for all responses; once the client is cancelled, at most for its time limit."""
+        while self._open and not self._is_cancelled():
+            self._wait(None)
+        end_s = time.monotonic() + (self._client.timeout_s or 0.0)
+        while self._open and time.monotonic() < end_s:
+            self._wait(end_s - time.monotonic())
+
+    def _is_cancelled(self) -> bool:
+        return self._client.transport.find_interruption(None) is not None
+
+    def _wait(self, limit_s: float | None) -> None:
+        """Hear of the next answers, but no longer than this."""
+        self._client.transport.wait(timeout_s=None if limit_s is None else max(0.0, limit_s))
+        now_s = time.monotonic()
+        for stream in [one for one in self._open if one.status is not None]:
+            sent_s = self._open.pop(stream)
+            assert stream.status is not None
+            if stream.status.is_ok:
+                self.took_s.append(now_s - sent_s)
+            else:
+                self.errors.append(str(error_of(stream.status)))

@@ -1,0 +1,185 @@
+"""`member` and `move-leader`.
+
+Source: spec/v3/etcdctl3.md section 10.
+"""
+
+from collections.abc import Sequence
+from typing import Final
+
+from etcdpy.base.gotext import go_quote
+from etcdpy.base.strconv import parse_uint
+from etcdpy.base.urls import UrlError, parse_urls
+from etcdpy.ctl.admin_messages import (
+    Member,
+    MemberAdd,
+    MemberAddAnswer,
+    MemberList,
+    MemberRequest,
+    MembersAnswer,
+    MoveLeader,
+    StatusAnswer,
+)
+from etcdpy.ctl.commands.kv.keys import is_serializable
+from etcdpy.ctl.errors import ArgumentsError, CallError, CtlError
+from etcdpy.ctl.invocation import Invocation
+from etcdpy.ctl.messages import Answer, Message
+from etcdpy.ctl.output.formats import Lines, header_fields, table, to_json
+
+_COLUMNS: Final = ("ID", "STATUS", "NAME", "PEER ADDRS", "CLIENT ADDRS", "IS LEARNER")
+
+
+def list_members(call: Invocation) -> None:
+    """Show all members."""
+    request = MemberList(linearizable=not is_serializable(call.options))
+    answer = call.client.call("Cluster/MemberList", request, MembersAnswer)
+    rows = [_row(member) for member in answer.members]
+    json = _with_hex_ids(answer) if call.output.is_hex else None
+    call.output.show(
+        answer,
+        (", ".join(row).encode() for row in rows),
+        _fields(answer),
+        table(_COLUMNS, rows),
+        json=json,
+    )
+
+
+def add(call: Invocation) -> None:
+    """Add a member; show what it has to be started with."""
+    name, *others = call.take(1, None, "member name not provided")
+    if others:
+        text = "too many arguments"
+        if others[0].startswith("http"):
+            text += f", did you mean --peer-urls={others[0]}"
+        raise ArgumentsError(text)
+    try:
+        urls = parse_urls(_peer_urls(call))
+    except UrlError as error:
+        raise CtlError(str(error)) from None
+    request = MemberAdd(peerURLs=urls, isLearner=call.options.is_on("learner"))
+    client = call.client
+    answer = client.call("Cluster/MemberAdd", request, MemberAddAnswer)
+    simple = [b"Member %16x added to cluster %16x" % (answer.member.ID, answer.header.cluster_id)]
+    if call.output.form == "simple":
+        cluster = [
+            f"{name if one.ID == answer.member.ID else one.name}={url}"
+            for one in answer.members
+            for url in one.peerURLs
+        ]
+        lines = (
+            "",
+            f'ETCD_NAME="{name}"',
+            f'ETCD_INITIAL_CLUSTER="{",".join(cluster)}"',
+            f'ETCD_INITIAL_ADVERTISE_PEER_URLS="{",".join(answer.member.peerURLs)}"',
+            'ETCD_INITIAL_CLUSTER_STATE="existing"',
+        )
+        simple += [line.encode() for line in lines]
+    call.output.show(answer, simple)
+
+
+def remove(call: Invocation) -> None:
+    """Remove a member."""
+    _change(call, "Cluster/MemberRemove", "removed from")
+
+
+def promote(call: Invocation) -> None:
+    """Let a learner vote."""
+    _change(call, "Cluster/MemberPromote", "promoted in")
+
+
+def update(call: Invocation) -> None:
+    """Give a member other URLs."""
+    member = _member_of(call)
+    request = MemberRequest(ID=member, peerURLs=_peer_urls(call))
+    answer = call.client.call("Cluster/MemberUpdate", request, MembersAnswer)
+    call.output.show(answer, [_done(member, "updated in", answer)])
+
+
+def move_leader(call: Invocation) -> None:
+    """Let another member lead."""
+    (text,) = call.take(1, 1, "move-leader command needs 1 argument")
+    try:
+        target = parse_uint(text, 16)
+    except ValueError as error:
+        raise ArgumentsError(str(error)) from None
+    for endpoint in call.endpoints:
+        client = call.client_for([endpoint])
+        try:
+            status = client.call("Maintenance/Status", b"", StatusAnswer)
+        except CallError:
+            continue
+        if status.leader == status.header.member_id:
+            client.call("Maintenance/MoveLeader", MoveLeader(targetID=target), Answer)
+            simple = b"Leadership transferred from %x to %x" % (status.leader, target)
+            call.output.show(Message(), [simple])
+            return
+    raise ArgumentsError(f"no leader endpoint given at [{' '.join(call.endpoints)}]")
+
+
+def _change(call: Invocation, method: str, done: str) -> None:
+    member = _member_of(call)
+    answer = call.client.call(method, MemberRequest(ID=member), MembersAnswer)
+    call.output.show(answer, [_done(member, done, answer)])
+
+
+def _done(member: int, done: str, answer: MembersAnswer) -> bytes:
+    return b"Member %16x %b cluster %16x" % (member, done.encode(), answer.header.cluster_id)
+
+
+def _member_of(call: Invocation) -> int:
+    """Return the member that the argument names.  Raises: ArgumentsError."""
+    (text,) = call.take(1, 1, "member ID is not provided")
+    try:
+        return parse_uint(text, 16)
+    except ValueError as error:
+        raise ArgumentsError(f"bad member ID arg ({error}), expecting ID in Hex") from None
+
+
+def _peer_urls(call: Invocation) -> list[str]:
+    """Raises: ArgumentsError."""
+    text = call.options.text("peer-urls")
+    if not text:
+        raise ArgumentsError("member peer urls not provided")
+    return text.split(",")
+
+
+def _row(member: Member) -> Sequence[str]:
+    return (
+        f"{member.ID:x}",
+        "started" if member.name else "unstarted",
+        member.name,
+        ",".join(member.peerURLs),
+        ",".join(member.clientURLs),
+        str(member.isLearner).lower(),
+    )
+
+
+def _fields(answer: MembersAnswer) -> Lines:
+    yield from header_fields(answer.header)
+    for member in answer.members:
+        yield b'"ID" : %d' % member.ID
+        yield f'"Name" : {go_quote(member.name)}'.encode()
+        yield from (f'"PeerURL" : {go_quote(url)}'.encode() for url in member.peerURLs)
+        yield from (f'"ClientURL" : {go_quote(url)}'.encode() for url in member.clientURLs)
+        yield b'"IsLearner" : ' + to_json(member.isLearner)
+        yield b""
+
+
+def _with_hex_ids(answer: MembersAnswer) -> dict[str, object]:
+    """Return the answer for `-w json --hex`, with etcdctl's own spelling of one name."""
+    header = answer.header
+    return {
+        "header": {
+            "cluster_id": f"{header.cluster_id:x}",
+            "member_id": f"{header.member_id:x}",
+            "raft_term": header.raft_term,
+        },
+        "members": [
+            {
+                "ID": f"{member.ID:x}",
+                "name": member.name,
+                "peerURLs": member.peerURLs,
+                "clientURLS": member.clientURLs,
+            }
+            for member in answer.members
+        ],
+    }

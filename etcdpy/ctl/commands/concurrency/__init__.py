@@ -1,0 +1,1 @@
+"""Lease-based commands: `lease`, `lock` and `elect`."""

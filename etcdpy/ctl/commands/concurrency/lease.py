@@ -1,0 +1,152 @@
+"""`lease`: leases by their ids, which are hexadecimal here and decimal in JSON.
+
+Source: spec/v3/etcdctl3.md section 9.
+"""
+
+import time as clock
+from typing import TypeVar
+
+from etcdpy.base.gotext import go_quote_bytes
+from etcdpy.base.strconv import parse_int
+from etcdpy.client.streams import LeaseKeeper, StreamError
+from etcdpy.ctl.client.connection import error_of
+from etcdpy.ctl.commands.timeouts import has_timeout
+from etcdpy.ctl.errors import NO_CONNECTION, ArgumentsError, CallError, CtlError
+from etcdpy.ctl.invocation import Invocation
+from etcdpy.ctl.messages import (
+    Answer,
+    LeaseAnswer,
+    LeaseGrant,
+    LeaseRequest,
+    LeasesAnswer,
+    LeaseTimeAnswer,
+)
+from etcdpy.ctl.output.formats import Lines, header_fields, header_object
+from etcdpy.pb.refusals import LEASE_NOT_FOUND
+
+_A = TypeVar("_A", bound=Answer)
+
+
+def grant(call: Invocation) -> None:
+    """Make a lease."""
+    (text,) = call.take(1, 1, "lease grant command needs TTL argument")
+    try:
+        ttl_s = parse_int(text, 10)
+    except ValueError as error:
+        raise ArgumentsError(f"bad TTL ({error})") from None
+    client = call.client
+    try:
+        answer = client.call("Lease/LeaseGrant", LeaseGrant(TTL=ttl_s), LeaseAnswer)
+    except CallError as error:
+        raise CtlError(f"failed to grant lease ({error})", error.code) from None
+    simple = b"lease %016x granted with TTL(%ds)" % (answer.ID, answer.TTL)
+    shown = {**header_object(answer.header), "ID": answer.ID, "TTL": answer.TTL, "Error": ""}
+    call.output.show(answer, [simple], _fields(answer), json=shown)
+
+
+def new_lease(call: Invocation) -> int:
+    """Return a lease of as many seconds as `put --ttl` says.  Raises: CtlError."""
+    ttl_s = call.options.number("ttl")
+    if ttl_s <= 0:
+        raise ArgumentsError("--ttl needs a number of seconds above 0")
+    if call.options.given.keys() & {"lease", "ignore-lease"}:
+        raise ArgumentsError("`--ttl` makes a lease: it can't stand beside another one's flags")
+    return call.client.call("Lease/LeaseGrant", LeaseGrant(TTL=ttl_s), LeaseAnswer).ID
+
+
+def revoke(call: Invocation) -> None:
+    """End a lease."""
+    (text,) = call.take(1, 1, "lease revoke command needs 1 argument")
+    lease = _id_of(text)
+    client = call.client
+    try:
+        answer = client.call("Lease/LeaseRevoke", LeaseRequest(ID=lease), Answer)
+    except CallError as error:
+        raise CtlError(f"failed to revoke lease ({error})", error.code) from None
+    call.output.show(answer, [b"lease %016x revoked" % lease], header_fields(answer.header))
+
+
+def time(call: Invocation) -> None:
+    """Show how long a lease lives."""
+    (text,) = call.take(1, 1, "lease timetolive command needs lease ID as argument")
+    lease, has_keys = _id_of(text), call.options.is_on("keys")
+    request = LeaseRequest(ID=lease, keys=has_keys)
+    answer = _patient(call, "Lease/LeaseTimeToLive", request, LeaseTimeAnswer)
+    granted, left = answer.grantedTTL, answer.TTL
+    if left <= 0 and granted == 0:
+        simple = b"lease %016x already expired" % lease
+    else:
+        simple = b"lease %016x granted with TTL(%ds), remaining(%ds)" % (lease, granted, left)
+        if has_keys:
+            simple += b", attached keys([%b])" % b" ".join(answer.keys)
+    shown = {
+        **header_object(answer.header),
+        "id": answer.ID,
+        "ttl": left,
+        "granted-ttl": granted,
+        "keys": answer.keys or None,
+    }
+    call.output.show(answer, [simple], _time_fields(answer), json=shown)
+
+
+def list_leases(call: Invocation) -> None:
+    """Show all leases."""
+    answer = _patient(call, "Lease/LeaseLeases", LeaseRequest(), LeasesAnswer)
+    ids = [one.ID for one in answer.leases]
+    simple = [b"found %d leases" % len(ids), *[b"%016x" % one for one in ids]]
+    fields = [*header_fields(answer.header), *[b'"ID" : %d' % one for one in ids]]
+    shown = {**header_object(answer.header), "leases": [{"id": one} for one in ids]}
+    call.output.show(answer, simple, fields, json=shown)
+
+
+def keep_alive(call: Invocation) -> None:
+    """Renew a lease, again and again."""
+    (text,) = call.take(1, 1, "lease keep-alive command needs lease ID as argument")
+    lease, is_once = _id_of(text), call.options.is_on("once")
+    client = call.client
+    deadline_s = clock.monotonic() + call.timeout_s if is_once and has_timeout(call) else None
+    try:
+        keeper = LeaseKeeper(client.connect(has_limit=deadline_s is not None), lease)
+        while (data := keeper.renew(deadline_s)) is not None:
+            answer = LeaseAnswer.read(data)
+            simple = b"lease %016x keepalived with TTL(%d)" % (answer.ID, answer.TTL)
+            shown = {**header_object(answer.header), "ID": answer.ID, "TTL": answer.TTL}
+            call.output.show(answer, [simple], _fields(answer), json=shown)
+            if is_once:
+                return
+            keeper.sleep()
+    except StreamError as error:
+        raise CtlError(str(error_of(error.status)), NO_CONNECTION) from None
+    if is_once:
+        raise CtlError(LEASE_NOT_FOUND.text, NO_CONNECTION)
+    print(f"lease {lease:016x} expired or revoked.")
+
+
+def _patient(call: Invocation, method: str, request: LeaseRequest, answer: type[_A]) -> _A:
+    """Make a call that waits for a server.  Raises: CtlError."""
+    client = call.client
+    try:
+        return client.call(method, request, answer, has_limit=has_timeout(call))
+    except CallError as error:
+        raise CtlError(str(error), NO_CONNECTION) from None
+
+
+def _id_of(text: str) -> int:
+    """Raises: ArgumentsError."""
+    try:
+        return parse_int(text, 16)
+    except ValueError as error:
+        raise ArgumentsError(f"bad lease ID arg ({error}), expecting ID in Hex") from None
+
+
+def _fields(answer: LeaseAnswer) -> Lines:
+    yield from header_fields(answer.header)
+    yield b'"ID" : %d' % answer.ID
+    yield b'"TTL" : %d' % answer.TTL
+
+
+def _time_fields(answer: LeaseTimeAnswer) -> Lines:
+    yield from _fields(answer)
+    yield b'"GrantedTTL" : %d' % answer.grantedTTL
+    for key in answer.keys:
+        yield b'"Key" : ' + go_quote_bytes(key)

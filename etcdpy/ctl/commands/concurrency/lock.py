@@ -1,0 +1,224 @@
+"""`lock` and `elect`: keys under a name, of which the oldest holds.
+
+Each has a key `name/LEASE`, and waits until those before it are gone.  The lease ends the key of
+one who is gone; it is left to run out by one who ends well.
+Source: spec/v3/etcdctl3.md section 9.
+"""
+
+import os
+from collections.abc import Iterator
+from contextlib import closing, contextmanager, suppress
+from threading import Thread
+from typing import Final, NamedTuple
+
+from etcdpy.client.cancellation import Cancellation
+from etcdpy.client.streams import StreamError, Watcher
+from etcdpy.ctl.client.connection import Client, error_of
+from etcdpy.ctl.commands.concurrency.session import Session
+from etcdpy.ctl.commands.kv.keys import end_of, range_fields, range_lines
+from etcdpy.ctl.errors import ArgumentsError, CallError, CtlError
+from etcdpy.ctl.invocation import Invocation
+from etcdpy.ctl.messages import (
+    DeleteAnswer,
+    KeyValue,
+    LeaseRequest,
+    LeaseTimeAnswer,
+    RangeAnswer,
+    TxnAnswer,
+    WatchAnswer,
+    WatchCreate,
+)
+from etcdpy.ctl.process.signals import Signals
+from etcdpy.pb import requests
+from etcdpy.pb.requests import Compare, DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest
+
+#: Seconds until an election notices that a candidate is gone.
+_ELECTION_TTL_S: Final = 60
+
+
+class _Place(NamedTuple):
+    """Our key among those of one name, and the revision that made it."""
+
+    key: bytes
+    revision: int
+
+
+def lock(call: Invocation) -> None:
+    """Hold a lock, or run a command while it is held."""
+    name, *command = call.take(
+        1, None, "lock takes a lock name argument and an optional command to execute"
+    )
+    with _acquired(call, os.fsencode(name), b"", call.options.number("ttl"), "mutex") as held:
+        session, place = held
+        if command:
+            with _noticing_revocation(call, session, place):
+                session.run(command, _variables(place))
+        else:
+            _show(call, place.key)
+            session.hold("session expired")
+
+
+def elect(call: Invocation) -> None:
+    """Be elected, or show who is."""
+    name, *proposals = call.take(
+        1, 2, "elect takes one election name argument and an optional proposal argument"
+    )
+    if call.options.is_on("listen"):
+        if proposals:
+            raise ArgumentsError("proposal given but -l is set")
+        _listen(call, os.fsencode(name))
+        return
+    if not proposals:
+        raise ArgumentsError("no proposal argument but -l not set")
+    value = os.fsencode(proposals[0])
+    with _acquired(call, os.fsencode(name), value, _ELECTION_TTL_S, "election") as (session, place):
+        _show(call, place.key)
+        session.hold("elect: session expired")
+
+
+@contextmanager
+def _acquired(
+    call: Invocation, name: bytes, value: bytes, ttl_s: int, recipe: str
+) -> Iterator[tuple[Session, _Place]]:
+    """Wait until our key is the oldest, and delete it at the end.  Raises: CtlError."""
+    client = call.client
+    with closing(Session(_another_client(call), ttl_s)) as session:
+        key = b"%b/%x" % (name, session.lease_id)
+        client.transport.cancellation = session.wakeup
+        try:
+            try:
+                place = _enter(client, key, value, session.lease_id)
+                _wait_for_turn(client, name, place, recipe)
+            except CallError:
+                if session.is_lost:
+                    raise CtlError(f"{recipe}: session is expired") from None
+                raise
+            client.transport.cancellation = None
+            yield session, place
+        except BaseException:
+            if not session.is_lost:  # otherwise the key expires, and no server may be reachable
+                with suppress(CallError):
+                    _leave(client, key)
+            raise
+        _leave(client, key)
+
+
+def _another_client(call: Invocation) -> Client:
+    """Return a client for another thread."""
+    return call.client_for([one.strip() for one in call.endpoints])
+
+
+@contextmanager
+def _noticing_revocation(call: Invocation, session: Session, place: _Place) -> Iterator[None]:
+    """End the session as soon as its lease is revoked, because the next owner starts at once."""
+    client = _another_client(call)
+    client.timeout_s = None
+    client.transport.cancellation = finished = Cancellation()
+
+    def watch() -> None:
+        with closing(client), suppress(CallError):  # the next renewal notices it as well
+            _wait_for_deletion(client, place.key, place.revision + 1)
+            request = LeaseRequest(ID=session.lease_id)
+            if client.call("Lease/LeaseTimeToLive", request, LeaseTimeAnswer).TTL < 0:
+                session.lose()
+
+    Thread(target=watch, daemon=True).start()
+    try:
+        yield
+    finally:
+        finished.set()
+
+
+def _enter(client: Client, key: bytes, value: bytes, lease_id: int) -> _Place:
+    """Make our key."""
+    request = TxnRequest()
+    absent = Compare(key)
+    absent.target = requests.TARGET_CREATE
+    request.compare = [absent]
+    request.success = [PutRequest(key, value, lease_id)]
+    request.failure = [RangeRequest(key)]
+    answer = client.call("KV/Txn", request.encode(), TxnAnswer, has_limit=False, is_idempotent=True)
+    found = answer.responses[0].response_range
+    return _Place(key, found.kvs[0].create_revision if found else answer.header.revision)
+
+
+def _wait_for_turn(client: Client, name: bytes, place: _Place, recipe: str) -> None:
+    """Wait until no older key is there.  Raises: CtlError if ours has gone meanwhile."""
+    while True:
+        request = RangeRequest(name + b"/", end_of(name + b"/"))
+        request.max_create_revision = place.revision - 1
+        request.sort_order, request.sort_target = requests.SORT_DESCEND, requests.BY_CREATE
+        request.limit = 1
+        answer = client.call("KV/Range", request.encode(), RangeAnswer, has_limit=False)
+        if not answer.kvs:
+            break
+        _wait_for_deletion(client, answer.kvs[0].key, answer.header.revision + 1)
+    own = client.call("KV/Range", RangeRequest(place.key).encode(), RangeAnswer, has_limit=False)
+    if not own.kvs or own.kvs[0].create_revision != place.revision:
+        raise CtlError(f"{recipe}: session is expired")
+
+
+def _wait_for_deletion(client: Client, key: bytes, revision: int) -> None:
+    for answer in _changes(client, key, b"", revision):
+        if any(event.type for event in answer.events):
+            return
+
+
+def _changes(client: Client, key: bytes, end: bytes, revision: int) -> Iterator[WatchAnswer]:
+    """Yield the changes from a revision on, until the server cancels.  Raises: CallError."""
+    with closing(Watcher(client.connect())) as watcher:
+        watcher.add(WatchCreate(key=key, range_end=end).encode(), revision)
+        try:
+            while (data := watcher.receive()) is not None:
+                answer = WatchAnswer.read(data)
+                if answer.canceled:
+                    return
+                yield answer
+        except StreamError as error:
+            raise error_of(error.status) from None
+
+
+def _leave(client: Client, key: bytes) -> None:
+    client.transport.cancellation = None
+    request = DeleteRangeRequest(key).encode()
+    client.call("KV/DeleteRange", request, DeleteAnswer, is_idempotent=True)
+
+
+def _variables(place: _Place) -> dict[bytes, bytes]:
+    return {b"ETCD_LOCK_KEY": place.key, b"ETCD_LOCK_REV": b"%d" % place.revision}
+
+
+def _show(call: Invocation, key: bytes) -> None:
+    answer = call.client.call("KV/Range", RangeRequest(key).encode(), RangeAnswer)
+    call.output.show(answer, range_lines(answer, call.output), range_fields(answer))
+
+
+def _listen(call: Invocation, name: bytes) -> None:
+    """Observe an election until a signal arrives."""
+    channel = call.client.connect()
+    with closing(Signals()) as signals:
+        channel.cancellation = signals.wakeup
+        try:
+            _observe(call, name)
+        except CallError:
+            if not signals.received:
+                raise
+
+
+def _observe(call: Invocation, name: bytes) -> None:
+    """Show each new leader."""
+    client, shown, prefix = call.client, None, name + b"/"
+    while True:
+        request = RangeRequest(prefix, end_of(prefix))
+        request.sort_order, request.sort_target = requests.SORT_ASCEND, requests.BY_CREATE
+        request.limit = 1
+        answer = client.call("KV/Range", request.encode(), RangeAnswer, has_limit=False)
+        leader: KeyValue | None = answer.kvs[0] if answer.kvs else None
+        now = (leader.key, leader.mod_revision) if leader else None
+        if leader and now != shown:
+            one = RangeAnswer(header=answer.header, kvs=[leader])
+            call.output.show(one, range_lines(one, call.output), range_fields(one))
+        shown = now
+        for change in _changes(client, prefix, end_of(prefix), answer.header.revision + 1):
+            if change.events:
+                break

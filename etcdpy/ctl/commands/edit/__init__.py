@@ -1,0 +1,1 @@
+"""Extensions for editing and copying keys: `edit`, `export`, `import` and `restore`."""

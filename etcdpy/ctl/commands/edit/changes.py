@@ -1,0 +1,142 @@
+"""Changes that overwrite nobody's: each key is compared with what was seen of it.
+
+What was changed meanwhile ends the command, and stays as it is.  A server takes a bounded number
+of requests at once, so changes go in batches; each is done whole or not at all.
+"""
+
+import sys
+from collections.abc import Iterable, Iterator
+from typing import Final, NamedTuple
+
+from etcdpy.ctl.client.connection import Client
+from etcdpy.ctl.errors import CtlError
+from etcdpy.ctl.messages import KeyValue, TxnAnswer
+from etcdpy.ctl.output.progress import Progress
+from etcdpy.ctl.output.terminal import printable
+from etcdpy.pb import requests
+from etcdpy.pb.requests import Compare, DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest
+
+#: A server's own bounds are 128 requests and 1.5 MiB.
+BATCH_MAX: Final = 128
+BATCH_BYTES_MAX: Final = 1024 * 1024
+
+
+class Change(NamedTuple):
+    """A key, what it is to hold (None: it is to go), and what was seen of it."""
+
+    key: bytes
+    value: bytes | None
+    before: KeyValue | None
+
+    @property
+    def size(self) -> int:
+        """How many bytes it takes in a request."""
+        return 2 * len(self.key) + len(self.value or b"")
+
+    @property
+    def seen(self) -> int:
+        """The revision of the key, 0 where there was none."""
+        return self.before.mod_revision if self.before else 0
+
+
+class Tally:
+    """How many keys were added, changed, removed, and left as they were."""
+
+    def __init__(self) -> None:
+        self.added = self.changed = self.removed = self.unchanged = 0
+
+    def count(self, change: Change) -> None:
+        """Count a change."""
+        if change.value is None:
+            self.removed += 1
+        elif change.before is None:
+            self.added += 1
+        else:
+            self.changed += 1
+
+    @property
+    def total(self) -> int:
+        """How many changes there were."""
+        return self.added + self.changed + self.removed
+
+
+def make(client: Client, changes: Iterable[Change], tally: Tally, *, is_dry: bool) -> None:
+    """Make changes, or show what they would be; say at the end how many.  Raises: CtlError."""
+    if is_dry:
+        for change in changes:
+            tally.count(change)
+            sign = "-" if change.value is None else "~" if change.before else "+"
+            print(sign, printable(change.key))
+        forms = ("to add", "to change", "to remove")
+    else:
+        write(client, changes, tally)
+        forms = ("added", "changed", "removed")
+    numbers = (tally.added, tally.changed, tally.removed)
+    shown = [f"{number} {form}" for number, form in zip(numbers, forms, strict=True)]
+    print(", ".join([*shown, f"{tally.unchanged} unchanged"]))
+
+
+def write(client: Client, changes: Iterable[Change], tally: Tally) -> None:
+    """Make changes.  Raises: CtlError if a key is no longer as it was seen."""
+    progress = Progress("{} keys".format)
+    for batch in _batches(changes):
+        try:
+            _write_batch(client, batch)
+        except CtlError:
+            progress.end()
+            if tally.total:
+                print(f"{tally.total} changes before were made", file=sys.stderr)
+            raise
+        for change in batch:
+            tally.count(change)
+        progress.add(len(batch))
+    progress.end()
+
+
+def _batches(changes: Iterable[Change]) -> Iterator[list[Change]]:
+    """Yield changes by as many as a server takes at once."""
+    batch, size = list[Change](), 0
+    for change in changes:
+        if batch and (len(batch) == BATCH_MAX or size + change.size > BATCH_BYTES_MAX):
+            yield batch
+            batch, size = [], 0
+        batch.append(change)
+        size += change.size
+    if batch:
+        yield batch
+
+
+def _write_batch(client: Client, batch: list[Change]) -> None:
+    """Raises: CtlError."""
+    request = TxnRequest()
+    for change in batch:
+        compare = Compare(change.key)
+        compare.target, compare.number = requests.TARGET_MOD, change.seen
+        request.compare.append(compare)
+        request.success.append(_request_of(change))
+        look = RangeRequest(change.key)
+        look.keys_only = True
+        request.failure.append(look)
+    answer = client.call("KV/Txn", request.encode(), TxnAnswer)
+    if answer.succeeded:
+        return
+    for change, one in zip(batch, answer.responses, strict=True):
+        kvs = one.response_range.kvs if one.response_range else ()
+        if (kvs[0].mod_revision if kvs else 0) != change.seen:
+            raise ConflictError(change.key)
+    raise AssertionError("all keys are as they were seen")
+
+
+def _request_of(change: Change) -> PutRequest | DeleteRangeRequest:
+    if change.value is None:
+        return DeleteRangeRequest(change.key)
+    put = PutRequest(change.key, change.value)
+    put.ignore_lease = bool(change.before and change.before.lease)  # it ends when it was to end
+    return put
+
+
+class ConflictError(CtlError):
+    """Somebody has changed a key meanwhile."""
+
+    def __init__(self, key: bytes) -> None:
+        super().__init__(f"{printable(key)} was changed meanwhile: it is left as it is")

@@ -1,0 +1,202 @@
+"""Reads documents of keys, as `export` writes them and as people save them.
+
+JSON or YAML by look, in UTF-8 or UTF-16, with a byte-order mark, Windows' line ends, comments.
+All values are texts: `8080`, `yes` and `1.10` stay what was typed.  What could mean two things is
+refused.
+"""
+
+import json
+import re
+from base64 import b64decode
+from codecs import BOM_UTF8, BOM_UTF16_BE, BOM_UTF16_LE
+from typing import Final, NamedTuple, NoReturn
+
+from etcdpy.base.later import Later
+from etcdpy.ctl.commands.edit.export_writer import END_MARKER, START_MARKER
+from etcdpy.ctl.output.terminal import printable
+
+yaml: Final = Later("yaml")
+
+_TAG: Final = "tag:yaml.org,2002:"
+_JSON: Final = re.compile(r"(?://[^\n]*+|#[^\n]*+|/\*(?s:.*?)\*/|\s++)*+\{")
+_REMARKS: Final = re.compile(r'("(?:\\.|[^"\\])*+")|//[^\n]*+|#[^\n]*+|/\*(?s:.*?)\*/')
+_LAST_COMMAS: Final = re.compile(r'("(?:\\.|[^"\\])*+")|,(?=\s*+[}\]])')
+_MEMBERS: Final = ("prefix", "revision", "keys", "base64_keys")
+_BASE64: Final = "base64"
+
+#: What both forms are first read as: texts, bytes that were marked, and members by name.
+Tree = str | bytes | dict[str, "Tree"]
+
+
+class DocumentError(ValueError):
+    """The text says where the document is wrong."""
+
+
+class Document(NamedTuple):
+    """What a document says; without a prefix it is about its own keys alone."""
+
+    prefix: bytes | None
+    pairs: dict[bytes, bytes]
+    is_complete: bool  # False where a truncation would not show: YAML without the end marker
+
+
+def load(data: bytes) -> Document:
+    """Read a document.  Raises: DocumentError."""
+    text = _decode(data)
+    is_complete = bool(_JSON.match(text)) or _has_line(text, END_MARKER)
+    if not is_complete and _has_line(text, START_MARKER):
+        raise DocumentError(f"the export is truncated: its last line, `{END_MARKER}`, is missing")
+    tree = _parse(text)
+    if not isinstance(tree, dict) or not tree.keys() & {"keys", "base64_keys"}:
+        raise DocumentError("there is no `keys:` with keys and their values below it")
+    for name in tree:
+        if name not in _MEMBERS:
+            known = ", ".join(_MEMBERS)
+            raise DocumentError(f"{printable(name)} is none of {known}; keys stand below `keys:`")
+    pairs = dict[bytes, bytes]()
+    for name in ("keys", "base64_keys"):
+        members = tree.get(name, {})
+        if not isinstance(members, dict):
+            raise DocumentError(f"`{name}` has no keys with values")
+        for key, value in members.items():
+            found = _bytes_of(key, key) if name == "keys" else _from_base64(key, key)
+            if not found or found in pairs:
+                problem = "stands there twice" if found else "is no key"
+                raise DocumentError(f"{printable(key)} {problem}")
+            pairs[found] = _bytes_of(value, key)
+    prefix = tree.get("prefix")
+    return Document(None if prefix is None else _bytes_of(prefix, "prefix"), pairs, is_complete)
+
+
+def _has_line(text: str, line: str) -> bool:
+    """Return whether a line occurs unindented, and so outside of every value."""
+    return re.search(rf"^{re.escape(line)}[ \t\r]*$", text, re.MULTILINE) is not None
+
+
+def read_tree(data: bytes) -> Tree:
+    """Return what JSON or YAML says: texts, and members by name.  Raises: DocumentError."""
+    return _parse(_decode(data))
+
+
+def _parse(text: str) -> Tree:
+    return _from_json(text) if _JSON.match(text) else _from_yaml(text)
+
+
+def _decode(data: bytes) -> str:
+    """Return the text, however it was saved.  Raises: DocumentError."""
+    if data.startswith((BOM_UTF16_LE, BOM_UTF16_BE)):
+        encoding = "utf-16"
+    elif data[:2].count(0) == 1:  # a document begins with a character of ASCII
+        encoding = "utf-16-le" if data[1] == 0 else "utf-16-be"
+    else:
+        encoding, data = "utf-8", data.removeprefix(BOM_UTF8)
+    try:
+        return data.decode(encoding)
+    except UnicodeDecodeError as error:
+        line = data.count(b"\n", 0, error.start) + 1
+        problem = f"line {line} is no {encoding.upper()}: save the file as UTF-8"
+        raise DocumentError(problem) from None
+
+
+def _from_json(text: str) -> Tree:
+    """Raises: DocumentError."""
+
+    def without(found: re.Match[str]) -> str:
+        return found[1] or " " * len(found[0])  # errors keep their places
+
+    text = _LAST_COMMAS.sub(without, _REMARKS.sub(without, text))
+    try:
+        found: Tree = json.loads(
+            text,
+            object_pairs_hook=_members_of,
+            parse_int=str,
+            parse_float=str,
+            parse_constant=str,
+            strict=False,
+        )
+    except json.JSONDecodeError as error:
+        raise DocumentError(f"line {error.lineno}: no JSON: {error.msg}") from None
+    except RecursionError:
+        raise DocumentError("too many levels") from None
+    return found
+
+
+def _members_of(pairs: list[tuple[str, object]]) -> dict[str, object]:
+    """Return an object's members, none of them twice.  Raises: DocumentError."""
+    found = dict[str, object]()
+    for name, value in pairs:
+        if name in found:
+            raise DocumentError(f"{printable(name)} stands there twice")
+        if value is None or isinstance(value, list):
+            _refuse_value(name, "null" if value is None else "a list")
+        found[name] = str(value).lower() if isinstance(value, bool) else value
+    return found
+
+
+def _from_yaml(text: str) -> Tree:
+    """Raises: DocumentError."""
+    loader = getattr(yaml, "CBaseLoader", None) or yaml.BaseLoader
+    try:
+        node = yaml.compose(text, Loader=loader)
+    except yaml.YAMLError as error:
+        mark = getattr(error, "problem_mark", None)
+        where = f"line {mark.line + 1}: " if mark else ""
+        problem = getattr(error, "problem", None) or getattr(error, "reason", "") or "unreadable"
+        raise DocumentError(f"{where}no YAML: {problem}") from None
+    except RecursionError:
+        raise DocumentError("too many levels") from None
+    return "" if node is None else _tree_of(node, "the document", 0)
+
+
+def _tree_of(node: object, name: str, level: int) -> Tree:
+    """Return what a node of YAML says.  Raises: DocumentError."""
+    line = node.start_mark.line + 1  # type: ignore[attr-defined]
+    tag, value = node.tag.removeprefix(_TAG), node.value  # type: ignore[attr-defined]
+    if isinstance(node, yaml.ScalarNode):
+        if tag == "binary":
+            return _from_base64(value, name)
+        if tag != "str":
+            raise DocumentError(f"line {line}: {printable(name)} has the unknown tag {tag}")
+        if not node.style and value.lower() in ("", "~", "null"):
+            _refuse_value(name, value or "nothing")
+        return str(value)
+    if not isinstance(node, yaml.MappingNode) or level > 2:
+        _refuse_value(name, "a list" if level <= 2 else "several levels")
+    found = dict[str, Tree]()
+    for key_node, value_node in value:
+        key = _tree_of(key_node, name, 3)
+        if not isinstance(key, str):
+            raise DocumentError(f"line {line}: keys that are no text belong below `base64_keys:`")
+        if key in found:
+            at = key_node.start_mark.line + 1
+            raise DocumentError(f"line {at}: {printable(key)} stands there twice")
+        found[key] = _tree_of(value_node, key, level + 1)
+    return found
+
+
+def _refuse_value(name: str, what: str) -> NoReturn:
+    raise DocumentError(f"{printable(name)} has {what} for a value: write a text between quotes")
+
+
+def _bytes_of(value: Tree, name: str) -> bytes:
+    """Return what a text says, or `{"base64": …}`.  Raises: DocumentError."""
+    if isinstance(value, bytes):
+        return value
+    if isinstance(value, dict):
+        data = value.get(_BASE64)
+        if len(value) != 1 or not isinstance(data, str):
+            _refuse_value(name, "several levels")
+        return _from_base64(data, name)
+    try:
+        # JSON writes what needs more than 16 bits as two characters, which YAML leaves apart.
+        return value.encode("utf-16", "surrogatepass").decode("utf-16").encode()
+    except UnicodeDecodeError:
+        raise DocumentError(f"{printable(name)} has half a character") from None
+
+
+def _from_base64(text: str, name: str) -> bytes:
+    """Raises: DocumentError."""
+    try:
+        return b64decode("".join(text.split()), validate=True)
+    except ValueError:
+        raise DocumentError(f"{printable(name)} is no base64") from None

@@ -1,0 +1,73 @@
+"""`edit`: a value in the editor of whoever types, written back unless somebody was quicker."""
+
+import os
+import re
+import shlex
+import shutil
+import signal
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+from typing import Final
+
+from etcdpy.base.os_errors import reason_of
+from etcdpy.ctl.client.connection import Client
+from etcdpy.ctl.commands.edit.changes import Change, Tally, write
+from etcdpy.ctl.errors import CtlError
+from etcdpy.ctl.invocation import Invocation
+from etcdpy.ctl.messages import RangeAnswer
+from etcdpy.ctl.output.terminal import printable
+from etcdpy.pb.requests import RangeRequest
+
+#: By what follows the last dot editors know the kind of a text.
+_KIND: Final = re.compile(rb"\.[A-Za-z0-9]{1,10}$")
+
+
+def edit(call: Invocation) -> None:
+    """Let somebody change a value."""
+    (name,) = call.take(1, 1, "edit needs a key")
+    key, client = os.fsencode(name), call.client
+    kvs = client.call("KV/Range", RangeRequest(key).encode(), RangeAnswer).kvs
+    before = kvs[0] if kvs else None
+    old = before.value if before else b""
+    directory = Path(tempfile.mkdtemp(prefix="etcdctl-"))  # nobody else can look into it
+    kind = _KIND.search(key)
+    path = directory / f"value{kind[0].decode() if kind else ''}"
+    path.write_bytes(old)
+    is_done = False
+    try:
+        is_done = _edit(client, Change(key, old, before), path)
+    finally:
+        if is_done or path.read_bytes() == old:
+            shutil.rmtree(directory, ignore_errors=True)
+        else:
+            print(f"Your text is kept in {printable(str(path))}", file=sys.stderr)
+
+
+def _edit(client: Client, change: Change, path: Path) -> bool:
+    """Have the file edited, and write it; return that it is done.  Raises: CtlError."""
+    _run_editor(path)
+    old, new = change.value, path.read_bytes()
+    assert old is not None
+    if not old.endswith(b"\n"):
+        new = new.removesuffix(b"\n")  # editors end the last line, whether it was ended or not
+    if new == old:
+        print("unchanged")
+    else:
+        write(client, [change._replace(value=new)], Tally())
+        print("OK")
+    return True
+
+
+def _run_editor(path: Path) -> None:
+    """Raises: CtlError."""
+    editor = os.environ.get("VISUAL") or os.environ.get("EDITOR") or "vi"
+    signal.signal(signal.SIGINT, lambda *_: None)  # it is for the editor
+    try:
+        done = subprocess.run([*shlex.split(editor), str(path)], check=False)
+    except (OSError, ValueError) as error:
+        reason = reason_of(error) if isinstance(error, OSError) else str(error).lower()
+        raise CtlError(f"{printable(editor)}: {reason}; set EDITOR to an editor") from None
+    if done.returncode:
+        raise CtlError(f"{printable(editor)} ended with {done.returncode}: nothing was written")

@@ -1,0 +1,145 @@
+"""Files that are as `export` wrote them, read pair by pair: a million keys take no memory.
+
+Whether a file is one is asked of `document`: what it writes for the pairs that were found here must
+be the file, to the byte.  So this knows one way of writing only, and all others stay `loading`'s.
+"""
+
+import re
+from base64 import b64decode
+from collections.abc import Callable, Iterable, Iterator
+from heapq import merge
+from json import JSONDecoder
+from pathlib import Path
+from typing import BinaryIO, Final, NamedTuple
+
+from etcdpy.ctl.commands.edit.export_writer import START_MARKER, document
+from etcdpy.ctl.errors import CtlError
+from etcdpy.ctl.messages import KeyValue
+from etcdpy.ctl.output.terminal import printable
+
+_HEAD: Final = re.compile(
+    rb"(\{\n|" + re.escape(START_MARKER.encode()) + rb'\n)?(?:"?prefix"?: ([^\n]*)\n)?'
+    rb'"?revision"?: (\d{1,19}),?\n"?keys"?:[^\n]*\n'
+)
+_HEAD_LINES: Final = 4
+_OTHERS: Final = (b"base64_keys:\n", b'"base64_keys": {\n')
+#: What goes on with the pair that began in a line before.
+_MORE: Final = (b"    ", b"  : ", b"\n")
+_BASE64: Final = '{"base64": '
+_read_string: Final[Callable[[str, int], tuple[str, int]]] = JSONDecoder().raw_decode
+
+
+class Pair(NamedTuple):
+    """A key and what it is to hold."""
+
+    key: bytes
+    value: bytes
+
+
+class Moved:
+    """Pairs as they are for another prefix, read anew as often as they are asked for."""
+
+    def __init__(self, pairs: Iterable[Pair], old_length: int, prefix: bytes) -> None:
+        self._pairs, self._old_length, self._prefix = pairs, old_length, prefix
+
+    def __iter__(self) -> Iterator[Pair]:
+        for key, value in self._pairs:
+            yield Pair(self._prefix + key[self._old_length :], value)
+
+
+class Exported:
+    """The pairs of a file in the order of keys, read anew as often as they are asked for."""
+
+    def __init__(self, path: Path) -> None:
+        """Raises: OSError, ValueError if the file is not as `export` writes it."""
+        self._path = path
+        self._others_at = 0  # 0: all keys are texts
+        self._count = 0
+        with path.open("rb") as file:
+            head = _HEAD.match(b"".join(file.readline() for _ in range(_HEAD_LINES)))
+            if not head:
+                raise ValueError("no head of an export")
+            self._texts_at = head.end()
+            self.prefix = None if head[2] is None else _value(head[2].decode())
+            #: False for the YAML of earlier releases, which could be truncated unnoticed.
+            self.is_complete = bool(head[1])
+            is_json = head[1] == b"{\n"
+            file.seek(0)
+            for line in document(
+                self.prefix, int(head[3]), self._all, is_json=is_json, has_markers=self.is_complete
+            ):
+                data = line.encode() + b"\n"
+                if file.read(len(data)) != data:
+                    raise ValueError("another way of writing")
+            if file.read(1):
+                raise ValueError("more than an export")
+
+    def __iter__(self) -> Iterator[Pair]:
+        """Raises: CtlError before the end if the file has other pairs by now."""
+        others = self._section(self._others_at, is_text=False) if self._others_at else ()
+        count = 0
+        try:
+            for pair in merge(self._section(self._texts_at, is_text=True), others):
+                yield pair
+                count += 1
+        except ValueError:
+            count = -1
+        if count != self._count:
+            raise CtlError(f"{printable(str(self._path))} was changed while it was read")
+
+    def _all(self) -> Iterator[KeyValue]:
+        """Yield all keys as they stand there, and learn where those are that are no texts."""
+        self._count = 0
+        for is_text in (True, False):
+            at = self._texts_at if is_text else self._others_at
+            for key, value in self._section(at, is_text=is_text) if at else ():
+                self._count += 1
+                yield KeyValue(key=key, value=value)
+
+    def _section(self, at: int, *, is_text: bool) -> Iterator[Pair]:
+        """Yield the pairs of a list that begins there.  Raises: ValueError."""
+        last = b""
+        with self._path.open("rb") as file:
+            file.seek(at)
+            for entry in self._entries(file):
+                pair = _pair(entry, is_text=is_text)
+                if pair.key <= last:
+                    raise ValueError("no order")
+                last = pair.key
+                yield pair
+
+    def _entries(self, file: BinaryIO) -> Iterator[str]:
+        """Yield each pair of a list as it stands there, with all its lines."""
+        entry = list[bytes]()
+        for line in file:
+            if entry and line.startswith(_MORE):
+                entry.append(line)
+                continue
+            if entry:
+                yield b"".join(entry).decode()
+                entry = []
+            if line.startswith(b"  "):
+                entry = [line]
+            elif line in _OTHERS:
+                self._others_at = file.tell()
+                return
+        if entry:
+            yield b"".join(entry).decode()
+
+
+def _pair(entry: str, *, is_text: bool) -> Pair:
+    """Raises: ValueError."""
+    key, end = _read_string(entry, entry.index('"'))
+    value = _value(entry, entry.index(": ", end) + 2)
+    return Pair(key.encode() if is_text else b64decode(key), value)
+
+
+def _value(text: str, at: int = 0) -> bytes:
+    """Return the value that begins at a place.  Raises: ValueError."""
+    if text.startswith('"', at):
+        return _read_string(text, at)[0].encode()
+    if text.startswith(_BASE64, at):
+        return b64decode(_read_string(text, at + len(_BASE64))[0])
+    head, *lines = text[at:].split("\n")
+    value = "\n".join(line[4:] for line in lines)
+    return (value.removesuffix("\n") if head == "|-" else value).encode()

@@ -1,0 +1,184 @@
+"""Keys and values as a document for people, in YAML or JSON: what `export` writes.
+
+    # etcdctl export
+    prefix: "/app/"
+    revision: 42
+    keys:
+      "/app/port": "8080"
+      "/app/logo": {"base64": "iVBORw=="}
+    base64_keys:
+      "//79": "a value"
+    # end of etcdctl export
+
+Both forms have the same members.  Bytes that are no text of UTF-8 stand in base64; keys of that
+kind have a list of their own, for JSON can't mark a key.  Each text is a string of JSON, which YAML
+reads alike, with all that can't be seen as escapes; only several lines that are safe as they are
+stand so in YAML.  `loading` reads both.
+
+YAML that is cut short is often still valid, so it is enclosed in two marker lines.  They are
+comments because earlier releases reject unknown members.  JSON needs none: it ends with a bracket.
+"""
+
+import re
+from base64 import b64encode
+from collections.abc import Callable, Iterable, Iterator
+from json.encoder import encode_basestring
+from typing import BinaryIO, Final
+
+from etcdpy.ctl.client.key_range import KeyRange
+from etcdpy.ctl.messages import KeyValue
+from etcdpy.ctl.output.progress import Progress
+
+START_MARKER: Final = "# etcdctl export"
+END_MARKER: Final = "# end of etcdctl export"
+
+#: YAML takes no longer key without a mark before it; quotes and the colon count.
+_KEY_MAX: Final = 1000
+#: So many keys are counted at once.
+_STEP: Final = 1000
+_UNSEEN: Final = re.compile(r"[^\x20-\x7e]")
+
+Pairs = Iterable[KeyValue]
+
+
+def write_document(file: BinaryIO, prefix: bytes | None, keys: KeyRange, *, is_json: bool) -> None:
+    """Write all keys of a range to a file.
+
+    The prefix is that of all keys which the range could have; None if these have no prefix.
+    Raises: CallError, OSError.
+    """
+    # Lines are no place for it.
+    progress = None if file.isatty() else Progress("{} keys".format)
+
+    def read() -> Iterator[KeyValue]:
+        for number, kv in enumerate(keys.read(), 1):
+            yield kv
+            if progress and number % _STEP == 0:
+                progress.add(_STEP, keys.count - number)
+
+    for line in document(prefix, keys.revision, read, is_json=is_json):
+        file.write(line.encode() + b"\n")
+    file.flush()
+    if progress:
+        progress.end()
+
+
+def document(
+    prefix: bytes | None,
+    revision: int,
+    read: Callable[[], Pairs],
+    *,
+    is_json: bool,
+    has_markers: bool = True,
+) -> Iterator[str]:
+    """Yield the lines of a document; `read` gives all keys, once more if some are no text.
+
+    Without `has_markers`, YAML is written as earlier releases wrote it.
+    """
+    others = 0
+
+    def texts() -> Iterator[KeyValue]:
+        nonlocal others
+        for kv in read():
+            if _text_of(kv.key) is None:
+                others += 1
+            else:
+                yield kv
+
+    if is_json:
+        yield "{"
+        if prefix is not None:
+            yield f'"prefix": {_value(prefix)},'
+        yield f'"revision": {revision},'
+        yield from _json_members("keys", texts())
+        if others:
+            yield "},"
+            yield from _json_members("base64_keys", _no_texts(read()))
+        yield "}"
+        yield "}"
+    else:
+        if has_markers:
+            yield START_MARKER
+        if prefix is not None:
+            yield f"prefix: {_value(prefix)}"
+        yield f"revision: {revision}"
+        yield from _yaml_members("keys", texts())
+        if others:
+            yield from _yaml_members("base64_keys", _no_texts(read()))
+        if has_markers:
+            yield END_MARKER
+
+
+def _no_texts(pairs: Pairs) -> Iterator[KeyValue]:
+    return (kv for kv in pairs if _text_of(kv.key) is None)
+
+
+def _json_members(name: str, pairs: Pairs) -> Iterator[str]:
+    """Yield a member and all that is in it, but the bracket that ends it."""
+    line = f'"{name}": {{'
+    comma = ""
+    for kv in pairs:
+        yield line + comma
+        line, comma = f"  {_key(kv.key)}: {_value(kv.value)}", ","
+    yield line
+
+
+def _yaml_members(name: str, pairs: Pairs) -> Iterator[str]:
+    is_empty = True
+    for kv in pairs:
+        if is_empty:
+            yield f"{name}:"
+            is_empty = False
+        key = _key(kv.key)
+        value = _block(kv.value) or _value(kv.value)
+        if len(key) > _KEY_MAX:
+            yield f"  ? {key}"
+            yield f"  : {value}"
+        else:
+            yield f"  {key}: {value}"
+    if is_empty:
+        yield f"{name}: {{}}"
+
+
+def _text_of(data: bytes) -> str | None:
+    try:
+        return data.decode()
+    except UnicodeDecodeError:
+        return None
+
+
+def _key(data: bytes) -> str:
+    text = _text_of(data)
+    return quoted(b64encode(data).decode() if text is None else text)
+
+
+def _value(data: bytes) -> str:
+    text = _text_of(data)
+    return f'{{"base64": "{b64encode(data).decode()}"}}' if text is None else quoted(text)
+
+
+def quoted(text: str) -> str:
+    """Return a string of JSON, and of YAML, in which nothing is hidden."""
+    shown = encode_basestring(text)
+    return shown if text.isascii() and text.isprintable() else _UNSEEN.sub(_escape, shown)
+
+
+def _escape(found: re.Match[str]) -> str:
+    """Return a character, or its escape where it can't be seen.
+
+    Beyond 16 bits JSON would need two, which YAML does not join; what is there moves nothing.
+    """
+    char = found[0]
+    return char if char.isprintable() or ord(char) > 0xFFFF else f"\\u{ord(char):04x}"
+
+
+def _block(data: bytes) -> str:
+    """Return several lines as they are, below a `|`; empty where that could mean something else."""
+    text = _text_of(data) or ""
+    lines = text.removesuffix("\n").split("\n")
+    if len(lines) < 2 or not all(line.isprintable() and line[-1:] != " " for line in lines):
+        return ""
+    if not lines[-1] or lines[0][:1] in ("", " "):
+        return ""  # where blanks and empty lines at the edges belong is hard to see
+    head = "|" if text.endswith("\n") else "|-"
+    return "\n".join([head, *[f"    {line}" if line else "" for line in lines]])

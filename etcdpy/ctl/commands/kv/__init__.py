@@ -1,0 +1,1 @@
+"""Key-value commands: `get`, `put`, `del`, `txn`, `compaction`, `watch` and `make-mirror`."""

@@ -1,0 +1,326 @@
+"""`get`, `put`, `del` and `compaction`; transactions use their requests and their output.
+
+Source: spec/v3/etcdctl3.md section 8.
+"""
+
+import os
+import sys
+from collections.abc import Callable, Iterable
+from importlib import import_module
+from typing import Final
+
+from etcdpy.base.gotext import go_quote
+from etcdpy.base.strconv import parse_int
+from etcdpy.ctl.client.pages import ask, pages
+from etcdpy.ctl.errors import BAD_FEATURE, ArgumentsError, CtlError
+from etcdpy.ctl.invocation import Invocation
+from etcdpy.ctl.messages import Answer, DeleteAnswer, PutAnswer, RangeAnswer
+from etcdpy.ctl.output.formats import Lines, Output, header_fields, pair_fields, readable_lines
+from etcdpy.ctl.parsing.flags import Options
+from etcdpy.pb import requests
+from etcdpy.pb.requests import CompactionRequest, DeleteRangeRequest, PutRequest, RangeRequest
+
+_ORDERS: Final = {
+    "": requests.SORT_NONE,
+    "ASCEND": requests.SORT_ASCEND,
+    "DESCEND": requests.SORT_DESCEND,
+}
+_TARGETS: Final = {
+    "": requests.BY_KEY,
+    "CREATE": requests.BY_CREATE,
+    "KEY": requests.BY_KEY,
+    "MODIFY": requests.BY_MOD,
+    "VALUE": requests.BY_VALUE,
+    "VERSION": requests.BY_VERSION,
+}
+_ALL_FROM: Final = b"\0"
+#: Output formats that can print a range part by part.
+_INCREMENTAL: Final = ("simple", "jsonl", "k8s")
+#: The exit code of `get --must-exist` for what is not there.
+NOT_FOUND: Final = 6
+
+
+def get(call: Invocation) -> None:
+    """Show keys."""
+    options = call.options
+    request = range_request(call.arguments, options)
+    output = call.output
+    if options.is_on("count-only") and output.form != "fields":
+        raise ArgumentsError("--count-only is only for `--write-out=fields`")
+    for name in ("print-value-only", "raw", "tree"):
+        if options.is_on(name) and output.form != "simple":
+            raise ArgumentsError(f"{name} is only for `--write-out=simple`")
+        if name != "tree" and options.is_on(name) and options.is_on("tree"):
+            raise ArgumentsError(f"`--tree` and `--{name}` cannot be set at the same time")
+    if options.is_on("tree") and not _is_by_key(request):
+        raise ArgumentsError("tree is only for keys in their order")
+    has_keys = False
+    show = _display(call, request)
+    for answer in _answers(call, request):
+        # The count is that of the whole range, whatever the revision filters have left of it.
+        has_keys = has_keys or bool(answer.count if request.count_only else answer.kvs)
+        show(answer)
+    if not has_keys and sys.stdout.isatty() and sys.stderr.isatty():
+        import_module("etcdpy.ctl.commands.kv.v2_lookup").look_for(call, call.arguments[0])
+    if options.is_on("must-exist") and not has_keys:
+        raise CtlError(f"there is no key {go_quote(call.arguments[0])}", NOT_FOUND)
+
+
+def _answers(call: Invocation, request: RangeRequest) -> Iterable[RangeAnswer]:
+    """Return pages where keys can be shown so, else one answer with all.  Raises: CallError."""
+    options, form = call.options, call.output.form
+    # A tree looks beyond the end of a page with a plain Range, which would find other keys.
+    is_whole = form not in _INCREMENTAL or (
+        options.is_on("tree") and (options.is_on("stream") or _has_filter(request))
+    )
+    if options.is_on("stream"):
+        range_stream = import_module("etcdpy.ctl.commands.kv.range_stream")
+        parts: Iterable[RangeAnswer] = range_stream.parts(call, request)
+        return [range_stream.merge(parts)] if is_whole else parts
+    if is_whole or not _is_by_key(request):
+        return [ask(call.client, request)]
+    return pages(call.client, request, is_for_json=form == "jsonl")
+
+
+def _has_filter(request: RangeRequest) -> bool:
+    return bool(
+        request.min_mod_revision
+        or request.max_mod_revision
+        or request.min_create_revision
+        or request.max_create_revision
+    )
+
+
+def _is_by_key(request: RangeRequest) -> bool:
+    """Tell whether keys come in their own order."""
+    return request.sort_order == requests.SORT_NONE or (
+        request.sort_order == requests.SORT_ASCEND and request.sort_target == requests.BY_KEY
+    )
+
+
+def _display(call: Invocation, request: RangeRequest) -> Callable[[RangeAnswer], None]:
+    """Return what shows each answer."""
+    options, output = call.options, call.output
+    if options.is_on("raw"):
+        return lambda answer: output.write_raw(kv.value for kv in answer.kvs)
+    if options.is_on("print-value-only"):
+        return lambda answer: output.write(output.text(kv.value) for kv in answer.kvs)
+    if options.is_on("tree"):
+        root = os.fsencode(call.arguments[0]) if options.is_on("prefix") else b""
+        tree = import_module("etcdpy.ctl.commands.browse.tree").Tree(call.client, request, root)
+        return lambda answer: output.write(tree.lines(answer))
+    return lambda answer: output.show(
+        answer,
+        range_lines(answer, output),
+        range_fields(answer),
+        jsonl=readable_lines(answer.kvs),
+        k8s=_objects(answer),
+    )
+
+
+def _objects(answer: RangeAnswer) -> Lines:
+    """Yield what Kubernetes has stored."""
+    yield from import_module("etcdpy.ctl.output.kubernetes").lines(answer.kvs)
+
+
+def put(call: Invocation) -> None:
+    """Store a value."""
+    request = put_request(call.arguments, call.options, sys.stdin.buffer.read)
+    if "ttl" in call.options.given:
+        request.lease = import_module("etcdpy.ctl.commands.concurrency.lease").new_lease(call)
+    answer = call.client.call("KV/Put", request.encode(), PutAnswer)
+    call.output.show(answer, put_lines(answer, call.output), put_fields(answer))
+
+
+def delete(call: Invocation) -> None:
+    """Delete keys."""
+    request = delete_request(call.arguments, call.options)
+    is_range = len(call.arguments) > 1 and not call.options.is_on("range")
+    client = call.client
+    if is_range:
+        print(
+            "In etcd v3.6, the operation will be suspended for a few seconds"
+            " to provide the user time to verify range.",
+            file=sys.stderr,
+        )
+    has_terminal = bool(request.range_end) and sys.stdin.isatty() and sys.stderr.isatty()
+    if has_terminal or call.options.given.keys() & {"backup", "dry-run"}:
+        answer = import_module("etcdpy.ctl.commands.kv.safe_delete").delete(call, request)
+        if answer is None:
+            return
+    else:
+        answer = client.call("KV/DeleteRange", request.encode(), DeleteAnswer)
+    call.output.show(answer, delete_lines(answer, call.output), delete_fields(answer))
+
+
+def compact(call: Invocation) -> None:
+    """Forget history."""
+    (text,) = call.take(1, 1, "compaction command needs 1 argument")
+    try:
+        request = CompactionRequest(parse_int(text, 10))
+    except ValueError as error:
+        raise CtlError(str(error)) from None
+    request.physical = call.options.is_on("physical")
+    call.client.call("KV/Compact", request.encode(), Answer)
+    print(f"compacted revision {request.revision}")
+
+
+# Requests
+
+
+def range_request(arguments: list[str], options: Options) -> RangeRequest:
+    """Return what `get` asks for.  Raises: CtlError."""
+    if not arguments:
+        raise ArgumentsError(
+            "get command needs one argument as key and an optional argument as range_end"
+        )
+    if options.is_on("keys-only") and options.is_on("count-only"):
+        raise ArgumentsError(
+            "`--keys-only` and `--count-only` cannot be set at the same time, choose one"
+        )
+    key, end = interval(arguments, options)
+    request = RangeRequest(key, end)
+    request.serializable = is_serializable(options)
+    order, target = options.text("order").upper(), options.text("sort-by").upper()
+    if order not in _ORDERS:
+        raise CtlError(f"bad sort order {options.text('order')}", BAD_FEATURE)
+    if target not in _TARGETS:
+        raise CtlError(f"bad sort target {options.text('sort-by')}", BAD_FEATURE)
+    request.sort_order = _ORDERS[order]
+    request.sort_target = _TARGETS[target]
+    if target and not order:
+        request.sort_order = requests.SORT_ASCEND
+    request.limit = max(0, options.number("limit"))
+    request.revision = max(0, options.number("rev"))
+    request.keys_only = options.is_on("keys-only")
+    request.count_only = options.is_on("count-only")
+    modified = _revision_filter(options, "min-mod-rev", "max-mod-rev")
+    created = _revision_filter(options, "min-create-rev", "max-create-rev")
+    request.min_mod_revision, request.max_mod_revision = modified
+    request.min_create_revision, request.max_create_revision = created
+    return request
+
+
+def is_serializable(options: Options) -> bool:
+    """Return whether `--consistency` allows a stale read.  Raises: CtlError."""
+    consistency = options.text("consistency")
+    if consistency not in ("l", "s"):
+        raise CtlError(f"unknown consistency flag {go_quote(consistency)}", BAD_FEATURE)
+    return consistency == "s"
+
+
+def _revision_filter(options: Options, low_flag: str, high_flag: str) -> tuple[int, int]:
+    """Return the lowest and the highest revision of a filter, 0 for none.  Raises: CtlError."""
+    low, high = max(0, options.number(low_flag)), max(0, options.number(high_flag))
+    if high and low > high:
+        raise CtlError(f"--{low_flag}={low} is greater than --{high_flag}={high}", BAD_FEATURE)
+    return low, high
+
+
+def put_request(arguments: list[str], options: Options, read: Callable[[], bytes]) -> PutRequest:
+    """Return what `put` asks for; `read` gives the value that is no argument.  Raises: CtlError."""
+    needed = "put command needs 1 argument and input from stdin or 2 arguments"
+    if not arguments:
+        raise ArgumentsError(needed)
+    is_kept = options.is_on("ignore-value")
+    if is_kept and len(arguments) > 1:
+        raise ArgumentsError("put command needs only 1 argument when 'ignore-value' is set")
+    try:
+        lease = parse_int(options.text("lease"), 16)
+    except ValueError as error:
+        raise ArgumentsError(f"bad lease ID ({error}), expecting ID in Hex") from None
+    value = b""
+    if len(arguments) > 1:
+        value = os.fsencode(arguments[1])
+    elif not is_kept:
+        value = read()
+        if not value:
+            raise ArgumentsError(needed)
+    request = PutRequest(os.fsencode(arguments[0]), value, lease)
+    request.prev_kv = options.is_on("prev-kv")
+    request.ignore_value = is_kept
+    request.ignore_lease = options.is_on("ignore-lease")
+    return request
+
+
+def delete_request(arguments: list[str], options: Options) -> DeleteRangeRequest:
+    """Return what `del` asks for.  Raises: CtlError."""
+    if not 1 <= len(arguments) <= 2:
+        raise ArgumentsError(
+            "del command needs one argument as key and an optional argument as range_end"
+        )
+    request = DeleteRangeRequest(*interval(arguments, options))
+    request.prev_kv = options.is_on("prev-kv")
+    return request
+
+
+def interval(arguments: list[str], options: Options) -> tuple[bytes, bytes]:
+    """Return the first key, and where the range of keys ends.  Raises: ArgumentsError."""
+    is_prefix, is_from = options.is_on("prefix"), options.is_on("from-key")
+    if is_prefix and is_from:
+        raise ArgumentsError(
+            "`--prefix` and `--from-key` cannot be set at the same time, choose one"
+        )
+    if len(arguments) > 1 and (is_prefix or is_from):
+        raise ArgumentsError(
+            "too many arguments, only accept one argument when `--prefix` or `--from-key` is set"
+        )
+    key = os.fsencode(arguments[0])
+    if is_prefix:
+        return key or b"\0", end_of(key)
+    if is_from:
+        return key or b"\0", _ALL_FROM
+    return key, os.fsencode(arguments[1]) if len(arguments) > 1 else b""
+
+
+def end_of(prefix: bytes) -> bytes:
+    """Return the first key behind all that begin with a prefix."""
+    left = prefix.rstrip(b"\xff")
+    return left[:-1] + bytes((left[-1] + 1,)) if left else _ALL_FROM
+
+
+# Answers
+
+
+def range_lines(answer: RangeAnswer, output: Output) -> Lines:
+    """Yield keys and values."""
+    for kv in answer.kvs:
+        yield output.pair(kv)
+
+
+def range_fields(answer: RangeAnswer) -> Lines:
+    """Yield the answer for `-w fields`."""
+    yield from header_fields(answer.header)
+    for kv in answer.kvs:
+        yield from pair_fields(kv)
+    yield b'"More" : ' + (b"true" if answer.more else b"false")
+    yield b'"Count" : %d' % answer.count
+
+
+def put_lines(answer: PutAnswer, output: Output) -> Lines:
+    """Yield `OK` and what was there before."""
+    yield b"OK"
+    if answer.prev_kv is not None:
+        yield output.pair(answer.prev_kv)
+
+
+def put_fields(answer: PutAnswer) -> Lines:
+    """Yield the answer for `-w fields`."""
+    yield from header_fields(answer.header)
+    if answer.prev_kv is not None:
+        yield from pair_fields(answer.prev_kv, b"Prev")
+
+
+def delete_lines(answer: DeleteAnswer, output: Output) -> Lines:
+    """Yield how many keys are gone, and these."""
+    yield b"%d" % answer.deleted
+    for kv in answer.prev_kvs:
+        yield output.pair(kv)
+
+
+def delete_fields(answer: DeleteAnswer) -> Lines:
+    """Yield the answer for `-w fields`."""
+    yield from header_fields(answer.header)
+    yield b'"Deleted" : %d' % answer.deleted
+    for kv in answer.prev_kvs:
+        yield from pair_fields(kv, b"Prev")

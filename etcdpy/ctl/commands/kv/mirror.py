@@ -1,0 +1,154 @@
+"""`make-mirror`: the keys of one cluster copied to another, which then follows their changes.
+
+Source: spec/v3/etcdctl3.md section 12.
+"""
+
+import os
+import time
+from collections.abc import Iterable, Iterator
+from itertools import groupby
+from typing import Final
+
+from etcdpy.client.streams import StreamError, Watcher
+from etcdpy.ctl.client.connection import Client, Security, error_of
+from etcdpy.ctl.client.pages import pages
+from etcdpy.ctl.commands.kv.keys import end_of
+from etcdpy.ctl.commands.kv.state_file import StateFile
+from etcdpy.ctl.errors import INTERRUPTED, ArgumentsError, CtlError
+from etcdpy.ctl.invocation import Invocation
+from etcdpy.ctl.messages import Event, TxnAnswer, WatchAnswer, WatchCreate
+from etcdpy.ctl.output.progress import Progress
+from etcdpy.pb.requests import DeleteRangeRequest, PutRequest, RangeRequest, Request, TxnRequest
+
+_REPORT_S: Final = 30.0
+
+
+def mirror(call: Invocation) -> None:
+    """Copy keys and follow them, until somebody ends it."""
+    (destination,) = call.take(1, 1, "make-mirror takes one destination argument")
+    options = call.options
+    prefix, there = options.text("prefix"), options.text("dest-prefix")
+    if there and options.is_on("no-dest-prefix"):
+        raise ArgumentsError(
+            "`--dest-prefix` and `--no-dest-prefix` cannot be set at the same time, choose one"
+        )
+    ops_max = options.number("max-txn-ops")
+    if ops_max < 1:
+        raise ArgumentsError("--max-txn-ops must be at least 1")
+    security = Security.of(
+        cert=options.text("dest-cert"),
+        key=options.text("dest-key"),
+        cacert=options.text("dest-cacert"),
+        is_plain=options.is_on("dest-insecure-transport"),
+        is_trusting=False,
+        user=options.text("dest-user"),
+        password=options.text("dest-password"),
+    )
+    source = call.client
+    # It runs for long: clusters come and go.
+    source.timeout_s = None
+    target = Client([destination], security, None, call.channel_options)
+    if not there and not options.is_on("no-dest-prefix"):
+        there = prefix
+    keys = os.fsencode(f"{prefix} to {there} at {destination}")
+    state = StateFile(name, keys) if (name := options.text("state")) else None
+    _Mirror(source, target, os.fsencode(prefix), os.fsencode(there), state, ops_max=ops_max).run()
+
+
+def _revision_of(event: Event) -> int:
+    return event.kv.mod_revision
+
+
+class _Mirror:
+    """Both clusters, and what a key's prefix becomes."""
+
+    def __init__(
+        self,
+        source: Client,
+        target: Client,
+        prefix: bytes,
+        there: bytes,
+        state: StateFile | None,
+        *,
+        ops_max: int,
+    ) -> None:
+        self._source = source
+        self._target = target
+        self._prefix = prefix
+        self._there = there
+        self._state = state
+        self._ops_max = ops_max
+        self._count = 0
+        self._report_s = time.monotonic() + _REPORT_S
+
+    def run(self) -> None:
+        """Raises: CtlError."""
+        revision = self._state.revision if self._state else 0
+        if not revision:
+            revision = self._copy()
+        try:
+            self._follow(revision)
+        except StreamError as error:
+            raise error_of(error.status) from None
+
+    def _copy(self) -> int:
+        """Copy all keys as they are at one revision, which is returned."""
+        request = RangeRequest(self._prefix or b"\0", end_of(self._prefix))
+        progress = Progress("{} keys".format)
+        for page in pages(self._source, request):
+            self._write(PutRequest(self._key(kv.key), kv.value) for kv in page.kvs)
+            progress.add(len(page.kvs))
+        progress.end()
+        revision = request.revision or page.header.revision
+        if self._state is not None:
+            self._state.check(page.header.cluster_id)
+            self._state.save(revision)
+        return revision
+
+    def _follow(self, revision: int) -> None:
+        """Copy all changes after a revision.  Raises: CtlError, StreamError."""
+        watcher = Watcher(self._source.connect())
+        request = WatchCreate(key=self._prefix or b"\0", range_end=end_of(self._prefix))
+        watcher.add(request.encode(), revision + 1)
+        while True:
+            if (data := watcher.receive(until_s=self._report_s)) is not None:
+                self._apply(WatchAnswer.read(data))
+            self._report()
+
+    def _apply(self, answer: WatchAnswer) -> None:
+        """Raises: CtlError."""
+        if answer.canceled:
+            if self._state is not None and answer.compact_revision:
+                self._state.explain_compaction()
+            reason = answer.cancel_reason or "required revision has been compacted"
+            raise CtlError(reason, INTERRUPTED)
+        if answer.created and self._state is not None:
+            self._state.check(answer.header.cluster_id)
+        for revision, events in groupby(answer.events, _revision_of):
+            self._write(self._changes(events))
+            if self._state is not None:
+                self._state.save(revision)
+
+    def _changes(self, events: Iterable[Event]) -> Iterator[Request]:
+        """Yield what a revision's events are in the other cluster."""
+        for event in events:
+            key = self._key(event.kv.key)
+            yield DeleteRangeRequest(key) if event.type else PutRequest(key, event.kv.value)
+
+    def _write(self, changes: Iterable[Request]) -> None:
+        """Make changes there, as many at once as a server takes."""
+        left = list(changes)
+        self._count += len(left)
+        while left:
+            request = TxnRequest()
+            request.success, left = list(left[: self._ops_max]), left[self._ops_max :]
+            self._target.call("KV/Txn", request.encode(), TxnAnswer)
+
+    def _key(self, key: bytes) -> bytes:
+        return self._there + key[len(self._prefix) :]
+
+    def _report(self) -> None:
+        """Show from time to time how many changes were copied."""
+        if time.monotonic() >= self._report_s:
+            self._report_s = time.monotonic() + _REPORT_S
+            print(self._count, flush=True)

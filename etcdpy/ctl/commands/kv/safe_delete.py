@@ -1,0 +1,86 @@
+"""`del` with care: what would go is shown, saved first, or asked about.
+
+Keys that are many are asked about only where somebody can answer: scripts are never stopped.
+"""
+
+import os
+from typing import Final
+
+from etcdpy.base.os_errors import reason_of
+from etcdpy.ctl.client.connection import Client
+from etcdpy.ctl.client.key_range import KeyRange
+from etcdpy.ctl.client.pages import ask
+from etcdpy.ctl.commands.edit.changes import ConflictError
+from etcdpy.ctl.commands.edit.export_writer import write_document
+from etcdpy.ctl.errors import ArgumentsError, CtlError
+from etcdpy.ctl.invocation import Invocation
+from etcdpy.ctl.messages import DeleteAnswer, TxnAnswer
+from etcdpy.ctl.output.prompts import can_confirm, confirm
+from etcdpy.ctl.output.rows import Row, show_rows
+from etcdpy.ctl.output.terminal import printable, shown
+from etcdpy.pb import requests
+from etcdpy.pb.requests import Compare, DeleteRangeRequest, RangeRequest, TxnRequest
+
+#: As many keys go without a question.
+_UNASKED_MAX: Final = 100
+
+
+def delete(call: Invocation, request: DeleteRangeRequest) -> DeleteAnswer | None:
+    """Delete keys as the flags want it; None if nothing was to be deleted.  Raises: CtlError."""
+    client, options = call.client, call.options
+    keys = KeyRange(client, request.key, request.range_end)
+    if options.is_on("dry-run"):
+        _show(call, keys)
+        return None
+    must_ask = keys.count > _UNASKED_MAX and can_confirm() and not options.is_on("yes")
+    if must_ask and not confirm(f"This deletes {keys.count} keys."):
+        raise CtlError("nothing was deleted")
+    name = options.text("backup")
+    if name == "-":  # elsewhere that is stdout, which has the number of keys
+        raise ArgumentsError("--backup needs a file; one that is called - is ./-")
+    if not name:
+        return client.call("KV/DeleteRange", request.encode(), DeleteAnswer)
+    is_prefix = options.is_on("prefix")
+    _save(keys, os.fsencode(call.arguments[0]) if is_prefix else None, name)
+    return _delete_unchanged(client, request, keys.revision)
+
+
+def _show(call: Invocation, keys: KeyRange) -> None:
+    """Show what would go.  Raises: CtlError."""
+    show_rows(call.output, (
+        Row(b"- " + shown(kv.key), {"key": kv.key})
+        for kv in keys.read(keys_only=True)
+    ))  # fmt: skip
+    if call.output.form == "simple":
+        print(f"{keys.count} to remove")
+
+
+def _save(keys: KeyRange, prefix: bytes | None, name: str) -> None:
+    """Write what is to be deleted to a new file, which is on the disk then.  Raises: CtlError."""
+    try:
+        # Values may be secrets; and a file that is there may be an earlier backup.
+        number = os.open(name, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
+        with open(number, "wb") as file:
+            write_document(file, prefix, keys, is_json=name.endswith(".json"))
+            os.fsync(number)
+    except OSError as error:
+        raise CtlError(f"nothing was deleted: {printable(name)}: {reason_of(error)}") from None
+
+
+def _delete_unchanged(client: Client, request: DeleteRangeRequest, revision: int) -> DeleteAnswer:
+    """Delete keys if none has changed since a revision, nor come.  Raises: CtlError."""
+    compare = Compare(request.key, request.range_end)
+    compare.target, compare.result = requests.TARGET_MOD, requests.LESS
+    compare.number = revision + 1
+    both = TxnRequest()
+    both.compare, both.success = [compare], [request]
+    answer = client.call("KV/Txn", both.encode(), TxnAnswer)
+    if answer.succeeded:
+        (done,) = answer.responses
+        assert done.response_delete_range is not None
+        done.response_delete_range.header = answer.header
+        return done.response_delete_range
+    look = RangeRequest(request.key, request.range_end)
+    look.min_mod_revision, look.limit, look.keys_only = revision + 1, 1, True
+    changed = ask(client, look).kvs
+    raise ConflictError(changed[0].key if changed else request.key)

@@ -1,0 +1,173 @@
+"""`txn`: conditions and two lists of requests, read from stdin.
+
+Source: spec/v3/etcdctl3.md section 8.
+"""
+
+import os
+import re
+import sys
+from codecs import BOM_UTF8, BOM_UTF16_BE, BOM_UTF16_LE
+from collections.abc import Iterator
+from typing import Final
+
+from etcdpy.base.gotext import go_quote
+from etcdpy.base.strconv import parse_int
+from etcdpy.ctl.commands.kv import keys
+from etcdpy.ctl.commands.shell.help import usage
+from etcdpy.ctl.commands.timeouts import has_timeout
+from etcdpy.ctl.errors import BAD_INPUT, CtlError
+from etcdpy.ctl.invocation import Invocation
+from etcdpy.ctl.messages import OneAnswer, TxnAnswer
+from etcdpy.ctl.output.formats import Lines, Output, header_fields
+from etcdpy.ctl.parsing.command_table import COMMANDS, MORE_FLAGS, flags_of
+from etcdpy.ctl.parsing.flags import FlagError, parse_flags
+from etcdpy.ctl.parsing.quoting import split_words, unquote
+from etcdpy.pb import requests
+from etcdpy.pb.requests import Compare, Request, TxnRequest
+
+_COMPARE: Final = re.compile(r'\s*("(?:\\.|[^"\\])*")(?:\)(?: +(\S+)(?: +("(?:\\.|[^"\\])*"))?)?)?')
+_TARGETS: Final = {
+    "version": requests.TARGET_VERSION,
+    "ver": requests.TARGET_VERSION,
+    "create": requests.TARGET_CREATE,
+    "c": requests.TARGET_CREATE,
+    "mod": requests.TARGET_MOD,
+    "m": requests.TARGET_MOD,
+    "value": requests.TARGET_VALUE,
+    "val": requests.TARGET_VALUE,
+}
+_RESULTS: Final = {
+    "=": requests.EQUAL,
+    "!=": requests.NOT_EQUAL,
+    ">": requests.GREATER,
+    "<": requests.LESS,
+}
+_PUT: Final = "put"
+_UNFINISHED: Final = "etcdctl: an empty line ends each of the three parts, the last one too"
+
+
+def txn(call: Invocation) -> None:
+    """Do what stdin says."""
+    call.take(0, 0, "txn command does not accept argument")
+    request, is_asking = TxnRequest(), call.options.is_on("interactive")
+    given = _read_lines()
+    _ask(is_asking, "compares:")
+    request.compare = [_compare_of(line) for line in _read_part(given)]
+    _ask(is_asking, "success requests (get, put, del):")
+    request.success = [_request_of(line) for line in _read_part(given)]
+    _ask(is_asking, "failure requests (get, put, del):")
+    request.failure = [_request_of(line) for line in _read_part(given)]
+    client = call.client
+    answer = client.call("KV/Txn", request.encode(), TxnAnswer, has_limit=has_timeout(call))
+    call.output.show(answer, _lines(answer, call.output), _fields(answer))
+
+
+def _ask(is_asking: bool, text: str) -> None:
+    if is_asking:
+        print(text, flush=True)
+
+
+def _read_lines() -> Iterator[bytes]:
+    """Yield stdin's lines as they come, whichever editor has saved them.  Raises: CtlError."""
+    first = sys.stdin.buffer.readline()
+    if first.startswith((BOM_UTF16_LE, BOM_UTF16_BE)):
+        try:
+            text = (first + sys.stdin.buffer.read()).decode("utf-16")
+        except UnicodeDecodeError:
+            raise CtlError("stdin begins as UTF-16, and is none", BAD_INPUT) from None
+        yield from text.encode().splitlines(keepends=True)
+    else:
+        yield first.removeprefix(BOM_UTF8)
+        yield from iter(sys.stdin.buffer.readline, b"")
+
+
+def _read_part(given: Iterator[bytes]) -> list[str]:
+    """Return the lines up to an empty one.  Raises: CtlError."""
+    lines = list[str]()
+    while True:
+        line = os.fsdecode(next(given, b""))
+        if not line.endswith("\n"):
+            print(_UNFINISHED, file=sys.stderr)
+            raise CtlError("EOF", BAD_INPUT)
+        if not line.strip():
+            return lines
+        lines.append(line.strip())
+
+
+def _compare_of(line: str) -> Compare:
+    """Return a condition.  Raises: CtlError."""
+    name, bracket, rest = line.partition("(")
+    if not bracket:
+        raise CtlError(f"malformed comparison: {line}", BAD_INPUT)
+    found = _COMPARE.match(rest)
+    key, operator, operand = found.groups() if found else (None, None, None)
+    if key is None or operand is None:
+        shown = go_quote(os.fsdecode(unquote(key))) if key else '""'
+        got = f'{name}({shown}) {operator or ""} ""'
+        raise CtlError(f"malformed comparison: {line}; got {got}", BAD_INPUT)
+    if name not in _TARGETS:
+        raise CtlError(f"malformed comparison: {line} (unknown target {name})", BAD_INPUT)
+    if operator not in _RESULTS:
+        raise CtlError(f"malformed comparison: {line} (unknown operator {operator})", BAD_INPUT)
+    compare = Compare(unquote(key))
+    compare.target, compare.result = _TARGETS[name], _RESULTS[operator]
+    value = unquote(operand)
+    if compare.target == requests.TARGET_VALUE:
+        compare.operand = value
+    else:
+        try:
+            compare.number = parse_int(os.fsdecode(value), 10)
+        except ValueError:
+            raise CtlError(f"invalid txn compare request: {line}", BAD_INPUT) from None
+    return compare
+
+
+def _request_of(line: str) -> Request:
+    """Return one request.  Raises: CtlError."""
+    words = [os.fsdecode(word) for word in split_words(line)]
+    if len(words) < 2:
+        raise CtlError(f"invalid txn compare request: {line}", BAD_INPUT)
+    invalid = CtlError(f"invalid txn request: {line}", BAD_INPUT)
+    if words[0] not in ("get", _PUT, "del"):
+        raise invalid
+    command = next(one for one in COMMANDS if one.name == words[0])
+    # What is done around a request by `get`, `put` and `del` is nothing for a transaction.
+    more = MORE_FLAGS[command.name]
+    flags = [flag for flag in flags_of(command) if flag not in more and flag.name != "stream"]
+    try:
+        options, arguments = parse_flags(words[1:], flags)
+    except FlagError:
+        print(usage(command), file=sys.stderr)
+        raise invalid from None
+    if command.name == _PUT:
+        return keys.put_request(arguments, options, bytes)
+    if command.name == "get":
+        return keys.range_request(arguments, options)
+    return keys.delete_request(arguments, options)
+
+
+def _lines(answer: TxnAnswer, output: Output) -> Lines:
+    yield b"SUCCESS" if answer.succeeded else b"FAILURE"
+    for one in answer.responses:
+        yield b""
+        if one.response_range is not None:
+            yield from keys.range_lines(one.response_range, output)
+        elif one.response_put is not None:
+            yield from keys.put_lines(one.response_put, output)
+        elif one.response_delete_range is not None:
+            yield from keys.delete_lines(one.response_delete_range, output)
+
+
+def _fields(answer: TxnAnswer) -> Lines:
+    yield from header_fields(answer.header)
+    yield b'"Succeeded" : ' + (b"true" if answer.succeeded else b"false")
+    for one in answer.responses:
+        yield from _fields_of(one)
+
+
+def _fields_of(one: OneAnswer) -> Lines:
+    if one.response_range is not None:
+        return keys.range_fields(one.response_range)
+    if one.response_put is not None:
+        return keys.put_fields(one.response_put)
+    return keys.delete_fields(one.response_delete_range) if one.response_delete_range else ()

@@ -1,0 +1,37 @@
+"""Points out when a key that v3 does not have exists in the v2 store of the same server."""
+
+import sys
+import time
+from typing import Final
+from urllib.parse import quote
+
+from etcdpy.ctl.invocation import Invocation
+from etcdpy.ctl.output.terminal import printable
+from etcdpy.ctl.v2.http1 import Deadlines, HttpError, Server, ask
+from etcdpy.http.http2.endpoints import Endpoint, context_for
+
+#: Nobody waits long for a remark.
+_ANSWER_S: Final = 0.5
+_FOUND: Final = 200
+
+
+def look_for(call: Invocation, key: str) -> None:
+    """Say if the v2 tree of the same server has a key which was not found here."""
+    path = key.strip("/")
+    if not path:  # the root is always there
+        return
+    try:
+        endpoint = Endpoint.parse(call.endpoints[0].strip(), has_tls=call.security.has_tls)
+        context = context_for(endpoint, call.security.tls)
+        if context is not None:
+            context.set_alpn_protocols(["http/1.1"])
+        target = quote(path, errors="surrogateescape")
+        request = f"GET /v2/keys/{target} HTTP/1.1\r\nHost: {endpoint.authority}\r\n\r\n".encode()
+        until_s = time.monotonic() + _ANSWER_S
+        server = Server(endpoint.host, endpoint.port, context)
+        if ask(server, request, Deadlines(until_s, until_s)).status != _FOUND:
+            return
+    except (HttpError, OSError, ValueError):
+        return  # it was a remark only
+    text = f"the v2 API of this server has {printable(f'/{path}')}: see ETCDCTL_API=2"
+    print(f"etcdctl: {text}", file=sys.stderr)

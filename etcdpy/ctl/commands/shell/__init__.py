@@ -1,0 +1,1 @@
+"""Commands that describe etcdctl itself: `help`, `version` and shell completion."""

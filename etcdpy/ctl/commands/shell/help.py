@@ -1,0 +1,102 @@
+"""Help texts, made of the table of commands."""
+
+import sys
+from collections.abc import Iterable, Sequence
+
+from etcdpy.base.gotext import go_quote
+from etcdpy.ctl.commands.shell.version import API_VERSION, VERSION
+from etcdpy.ctl.invocation import Invocation
+from etcdpy.ctl.parsing.command import Command
+from etcdpy.ctl.parsing.command_table import (
+    COMMANDS,
+    CONTEXT,
+    GLOBAL_FLAGS,
+    HELP,
+    MORE_FLAGS,
+    ROOT,
+    commands_in,
+    find_next,
+    group_of,
+)
+from etcdpy.ctl.parsing.flags import Flag
+
+
+def show(command: Command) -> None:
+    """Write the help of a command."""
+    print("\n".join(_lines(command)))
+
+
+def help_on(call: Invocation) -> None:
+    """Write the help of the command that the arguments name."""
+    command = ROOT
+    for word in call.arguments:
+        found = find_next(command, word)
+        if found is None:
+            topics = " ".join(f"`{word}`" for word in call.arguments)
+            print(f"Unknown help topic [{topics}]", file=sys.stderr)
+            command = ROOT
+            break
+        command = found
+    show(command)
+
+
+def show_options(call: Invocation) -> None:
+    """Print the flags that every command accepts."""
+    call.take(0, 0, "options command does not accept any arguments")
+    flags = [flag for flag in GLOBAL_FLAGS if flag is not HELP]
+    print("The following options can be passed to any command:\n", *_flag_lines(flags), sep="\n")
+
+
+def usage(command: Command) -> str:
+    """Return the short help that stands beside an error."""
+    own = "\n".join(_flag_lines(_own_flags(command)))
+    return f"Usage:\n  {command.name} {command.arguments}\n\nFlags:\n{own}\n"
+
+
+def _lines(command: Command) -> list[str]:
+    name = command.name or "etcdctl"
+    words = " ".join(part for part in ("etcdctl", command.name, command.arguments) if part)
+    lines = ["NAME:", f"\t{name} - {command.summary}", "", "USAGE:", f"\t{words} [flags]", ""]
+    if command is ROOT:
+        lines += ["VERSION:", f"\t{VERSION}", "", "API VERSION:", f"\t{API_VERSION}", ""]
+    if not command.run:
+        shown = COMMANDS if command is ROOT else commands_in(command)
+        rows = [
+            (one.name if command is ROOT else one.last_word, one.summary)
+            for one in sorted(shown, key=lambda one: one.name)
+            if one.run
+        ]
+        lines += ["COMMANDS:", *_columns(rows), ""]
+    lines += ["OPTIONS:", *_flag_lines(_own_flags(command))]
+    if command is not ROOT:
+        shared = (*group_of(command).shared_flags, *GLOBAL_FLAGS)
+        distinct = {flag.name: flag for flag in shared if flag is not HELP}
+        lines += ["", "GLOBAL OPTIONS:", *_flag_lines(distinct.values())]
+    if command is ROOT:
+        lines += ["", "CLUSTERS BY NAME:", f"\tetcdctl --{CONTEXT.name} NAME …: a {CONTEXT.help}"]
+    elif more := MORE_FLAGS.get(command.name):
+        lines += ["", "MORE OPTIONS, WHICH ETCD'S OWN ETCDCTL DOES NOT HAVE:", *_flag_lines(more)]
+    return lines
+
+
+def _own_flags(command: Command) -> Iterable[Flag]:
+    own = {flag.name: flag for flag in (*command.flags, *command.shared_flags, HELP)}
+    more = MORE_FLAGS.get(command.name, ())
+    return [flag for flag in own.values() if flag not in more]
+
+
+def _flag_lines(flags: Iterable[Flag]) -> list[str]:
+    rows = []
+    for flag in sorted(flags):
+        letter = f"-{flag.letter}, " if flag.letter else "    "
+        value = flag.show(flag.default)
+        if isinstance(flag.default, str):
+            value = go_quote(value)
+        value = f"[={value}]" if flag.is_switch else f"={value}"
+        rows.append((f"{letter}--{flag.name}{value}", flag.help))
+    return _columns(rows)
+
+
+def _columns(rows: Sequence[tuple[str, str]]) -> list[str]:
+    width = max(len(first) for first, _ in rows)
+    return [f"  {first:{width}}  {second}" for first, second in rows]

@@ -1,0 +1,1 @@
+"""Commands for snapshot files and data directories, shared by etcdctl and etcdutl."""

@@ -1,0 +1,161 @@
+"""What can be done with the data directory of a member that is stopped.
+
+backup   a copy, which a member starts from as from the directory itself
+defrag   nothing: there is no database file that could have holes
+migrate  nothing: the data format does not depend on the etcd version
+"""
+
+import re
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager, nullcontext
+from os.path import join, normpath
+from pathlib import Path
+from typing import Final
+
+from etcdpy.base.errors import ConfigError, FatalError
+from etcdpy.base.gotext import go_quote
+from etcdpy.ctl.commands.storage.file_lock import attempts
+from etcdpy.ctl.errors import ArgumentsError, CtlError
+from etcdpy.ctl.parsing.flags import Options
+from etcdpy.store.datadir import (
+    FORMAT_NAME,
+    SNAPSHOTS_NAME,
+    WAL_NAME,
+    DataDir,
+    DataDirInUseError,
+    make_dirs,
+    mark_incomplete,
+)
+from etcdpy.store.etcd_files import find_member_file
+from etcdpy.store.files import Files, OsFiles, attempt, opened, read_whole, write_whole
+from etcdpy.store.segments import SEGMENT_SUFFIX
+from etcdpy.store.snapshots import RECEIVED_SUFFIX
+from etcdpy.store.snapshots import SUFFIX as SNAPSHOT_SUFFIX
+
+#: Files are copied in pieces of this size, so that a large snapshot need not fit in memory.
+_PIECE_BYTES: Final = 1 << 20
+
+
+def backup(options: Options, timeout_s: float | None = 0.0) -> None:
+    """Run the `backup` command of etcdutl or of the v2 API.  Raises: CtlError."""
+    if options.given.get("with-v3") is False:
+        text = "--with-v3=false has no effect: both APIs share one log, so v3 data is copied too"
+        print(f"Warning: {text}.", file=sys.stderr)
+    source = options.text("data-dir"), options.text("wal-dir")
+    copy(*source, options.text("backup-dir"), options.text("backup-wal-dir"), timeout_s)
+
+
+def copy(
+    data_dir: str, wal_dir: str, backup_dir: str, backup_wal_dir: str, timeout_s: float | None = 0.0
+) -> None:
+    """Copy a data directory; `wal_dir` and `backup_wal_dir` are empty if the log lies in them.
+
+    Raises: CtlError.
+    """
+    if not data_dir or not backup_dir:
+        raise CtlError("backup needs --data-dir and --backup-dir")
+    target = Path(backup_dir)
+    with stopped(data_dir, wal_dir, timeout_s) as found:
+        if target.exists() and any(target.iterdir()):
+            raise CtlError(f"{target} is not empty")
+        copy_store(found, normpath(backup_dir), normpath(backup_wal_dir or target / WAL_NAME))
+
+
+def copy_store(source: DataDir, path: str, wal_path: str) -> None:
+    """Copy a store, durably.  No member starts on a copy that was interrupted.
+
+    Raises: FatalError if the disk refused, or if a file to be written exists already.
+    """
+    files = source.files
+    with attempt("write a backup to", path):
+        make_dirs(files, path)
+        mark_incomplete(files, path, source.store_id)
+        # The log of a member that crashed while installing a snapshot needs the received file.
+        suffixes = (SNAPSHOT_SUFFIX, RECEIVED_SUFFIX)
+        _copy_files(files, source.snapshots_path, join(path, SNAPSHOTS_NAME), suffixes)
+        _copy_files(files, source.wal_path, wal_path, (SEGMENT_SUFFIX,))
+        content = read_whole(files, join(source.path, FORMAT_NAME))
+        write_whole(files, join(path, FORMAT_NAME), content)
+
+
+def defragment(data_dir: str, timeout_s: float | None = 0.0) -> None:
+    """Say that there is nothing to win.  Raises: CtlError."""
+    _require_etcdpy(data_dir)
+    # The command has no --wal-dir, so a directory whose log is elsewhere cannot be opened.
+    has_log = Path(data_dir, WAL_NAME).is_dir()
+    with stopped(data_dir, "", timeout_s) if has_log else nullcontext():
+        print(f"Nothing to defragment in {data_dir}: what was compacted is not written again")
+
+
+def migrate(data_dir: str, target_version: str, *, is_forced: bool) -> None:
+    """Explain why a data directory cannot be migrated.  Raises: CtlError, always."""
+    if not re.fullmatch(r"[0-9]+\.[0-9]+", target_version):
+        shown = go_quote(target_version)
+        raise ArgumentsError(f'wrong target version format, expected "X.Y", got {shown}')
+    _require_etcdpy(data_dir)
+    raise CtlError(
+        f"migrate does not apply to {data_dir}{', even with --force' if is_forced else ''}: the"
+        " data format of etcdpy does not depend on the etcd version. Nothing was changed.\n"
+        "A newer release of etcdpy upgrades the directory by itself.\n"
+        f"To move to etcd {target_version}, run `etcdctl snapshot save` and restore the file with"
+        " the `etcdutl snapshot restore` of that release."
+    )
+
+
+@contextmanager
+def stopped(path: str, wal_path: str, timeout_s: float | None) -> Iterator[DataDir]:
+    """Lock a data directory, waiting up to `timeout_s` for its member to stop; None is no limit.
+
+    Raises: CtlError.
+    """
+    _require_etcdpy(path)
+    try:
+        found = _open(path, wal_path, timeout_s)
+        try:
+            yield found
+        finally:
+            found.close()
+    except (ConfigError, FatalError) as error:
+        raise CtlError(str(error)) from error
+
+
+def _require_etcdpy(path: str) -> None:
+    """Raise CtlError unless `path` is a data directory of etcdpy."""
+    if Path(path, FORMAT_NAME).is_file():
+        return
+    text = f"{path} is no data directory of etcdpy"
+    if Path(path).is_dir() and find_member_file(OsFiles(), path):
+        text += ": it belongs to etcd, so use the etcdutl that comes with etcd"
+    raise CtlError(text)
+
+
+def _open(path: str, wal_path: str, timeout_s: float | None) -> DataDir:
+    """Raises: as `DataDir.open`."""
+    for _ in attempts(timeout_s):
+        try:
+            return DataDir.open(OsFiles(), path, wal_path)
+        except DataDirInUseError as error:
+            in_use = error
+    raise in_use
+
+
+def _copy_files(files: Files, source: str, target: str, suffixes: tuple[str, ...]) -> None:
+    """Copy the files with these suffixes, durably.  Raises: OSError, FatalError."""
+    make_dirs(files, target)
+    for name in files.list_names(source):
+        if name.endswith(suffixes):
+            _copy_file(files, join(source, name), join(target, name))
+    files.fsync_dir(target)
+
+
+def _copy_file(files: Files, source: str, target: str) -> None:
+    """Raises: FatalError naming the file that could not be read or written."""
+    with opened(files, source, "read") as original, attempt(f"copy {source} to", target):
+        handle = files.create(target)
+        try:
+            for offset in range(0, files.size(original), _PIECE_BYTES):
+                files.write(handle, offset, files.read(original, offset, _PIECE_BYTES))
+            files.fdatasync(handle)
+        finally:
+            files.close(handle)

@@ -1,0 +1,198 @@
+"""`snapshot`: copies of all data, taken from a member, looked at, and made a data directory.
+
+Source: spec/v3/etcdctl3.md section 12, spec/v3/snapshot-file.md section 4.
+"""
+
+import errno
+import os
+import sys
+from contextlib import AbstractContextManager, nullcontext
+from importlib import import_module
+from pathlib import Path
+from typing import Final, NamedTuple
+
+import google_crc32c
+
+from etcdpy.base.bolt.reader import BoltFile
+from etcdpy.base.gotext import go_quote
+from etcdpy.base.os_errors import reason_of
+from etcdpy.ctl.admin_messages import SnapshotAnswer
+from etcdpy.ctl.client.api_status import warn_of_omitted_v2_data
+from etcdpy.ctl.commands.storage.file_lock import shared_lock
+from etcdpy.ctl.commands.timeouts import stream_responses
+from etcdpy.ctl.errors import INTERRUPTED, ArgumentsError, CallError, CtlError
+from etcdpy.ctl.invocation import Invocation
+from etcdpy.ctl.output.formats import size_text, table
+from etcdpy.ctl.output.progress import Progress
+
+_REVISION_BYTES: Final = 8
+
+
+def save(call: Invocation) -> None:
+    """Copy all data of one member to a file."""
+    (name,) = call.take(1, 1, "snapshot save expects one argument")
+    if len(call.endpoints) != 1:
+        shown = " ".join(call.endpoints)
+        text = f"snapshot must be requested to one selected node, not multiple [{shown}]"
+        raise CtlError(text, INTERRUPTED)
+    if name == "-":
+        _save_to_stdout(call)
+        return
+    # A device or a pipe takes the bytes itself: it must not be replaced by a file.
+    is_file = not os.path.exists(name) or os.path.isfile(name)
+    part = f"{name}.part" if is_file else name
+    client = call.client
+    try:
+        file = os.open(part, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
+    except OSError as error:
+        raise CtlError(
+            f"could not open {part} (open {part}: {reason_of(error)})", INTERRUPTED
+        ) from None
+    try:
+        _copy(call, file)
+        if is_file:
+            os.fsync(file)
+            Path(part).rename(name)
+            _sync_directory(Path(name).parent)
+    except (CallError, OSError) as error:
+        if is_file:
+            Path(part).unlink(missing_ok=True)
+        raise CtlError(str(error), INTERRUPTED) from None
+    finally:
+        os.close(file)
+    print(f"Snapshot saved at {name}")
+    warn_of_omitted_v2_data(client)
+
+
+def _sync_directory(path: Path) -> None:
+    """Make the backup's name survive a power loss.  Raises: OSError."""
+    try:
+        directory = os.open(path, os.O_RDONLY)
+    except PermissionError:  # a write-only directory cannot be synced
+        return
+    try:
+        os.fsync(directory)
+    except OSError as error:
+        if error.errno not in (errno.EINVAL, errno.ENOTSUP):  # some network file systems
+            raise
+    finally:
+        os.close(directory)
+
+
+def _save_to_stdout(call: Invocation) -> None:
+    """Raises: CtlError."""
+    client = call.client
+    if sys.stdout.isatty():
+        raise ArgumentsError("a snapshot is nothing for a terminal: send it to a file or a program")
+    try:
+        _copy(call, sys.stdout.fileno())
+    except (CallError, OSError) as error:
+        raise CtlError(str(error), INTERRUPTED) from None
+    warn_of_omitted_v2_data(client)
+
+
+def _copy(call: Invocation, file: int) -> None:
+    """Write all data of the server.  Raises: CallError, OSError."""
+    progress = Progress(size_text)
+    for data in stream_responses(call, "Maintenance/Snapshot", b""):
+        part = SnapshotAnswer.read(data)
+        _write(file, part.blob)
+        progress.add(len(part.blob), part.remaining_bytes)
+    progress.end()
+
+
+def _write(file: int, data: bytes) -> None:
+    """Write all of it.  Raises: OSError."""
+    left = memoryview(data)
+    while left:
+        left = left[os.write(file, left) :]
+
+
+class _Status(NamedTuple):
+    """What a copy has."""
+
+    hash: int
+    revision: int
+    keys: int
+    size: int
+    version: str  # the storage version; empty before etcd 3.6
+
+
+def status(call: Invocation) -> None:
+    """Show what a copy has."""
+    _point_to_etcdutl("status")
+    show_status(call)
+
+
+def show_status(call: Invocation) -> None:
+    """Do so for etcdutl, whose command it is now."""
+    (name,) = call.take(1, 1, "snapshot status requires exactly one argument")
+    output = call.output
+    lock: AbstractContextManager[None] = nullcontext()
+    if "timeout" in call.options.flags:  # etcdutl's
+        lock = shared_lock(name, call.options)
+    try:
+        with lock:
+            found = _look_at(Path(name))
+    except OSError as error:
+        raise CtlError(f"stat {name}: {reason_of(error)}") from None
+    except ValueError as error:
+        raise CtlError(f"{name}: {error}") from None
+    row = (f"{found.hash:x}", str(found.revision), str(found.keys), size_text(found.size))
+    names = ("Hash", "Revision", "Keys", "Size")
+    fields = [f'"{name}" : {value}' for name, value in zip(names, found, strict=False)]
+    json: dict[str, object] = {
+        "hash": found.hash,
+        "revision": found.revision,
+        "totalKey": found.keys,
+        "totalSize": found.size,
+    }
+    if found.version:
+        fields.append(f'"Version" : {go_quote(found.version)}')
+        json["version"] = found.version
+    output.show(
+        None,
+        [", ".join(row).encode()],
+        (line.encode() for line in fields),
+        table(("HASH", "REVISION", "TOTAL KEYS", "TOTAL SIZE"), [row]),
+        json=json,
+    )
+
+
+def _look_at(path: Path) -> _Status:
+    """Read a whole copy.  Raises: OSError, ValueError."""
+    checksum = revision = count = 0
+    with BoltFile(path) as file:
+        for bucket in file.buckets:
+            checksum = google_crc32c.extend(checksum, bucket)
+            for key, value in file.items(bucket):
+                checksum = google_crc32c.extend(checksum, key + value)
+                count += 1
+                if bucket == b"key":
+                    revision = int.from_bytes(key[:_REVISION_BYTES], "big")
+        version = dict(file.items(b"meta")).get(b"storageVersion", b"").decode(errors="replace")
+        return _Status(checksum, revision, count, file.size_bytes, version)
+
+
+def restore(call: Invocation) -> None:
+    """Make a data directory for a member of ours."""
+    _point_to_etcdutl("restore")
+    make_directory(call)
+
+
+def make_directory(call: Invocation) -> None:
+    """Do so for etcdutl, whose command it is now."""
+    (name,) = call.take(1, 1, "snapshot restore requires exactly one argument")
+    options = call.options
+    is_raised, is_marked = options.number("bump-revision") > 0, options.is_on("mark-compacted")
+    if is_raised != is_marked:
+        raise ArgumentsError("--mark-compacted required if --revision-bump > 0")
+    if "initial-memory-map-size" in options.given:
+        text = "--initial-memory-map-size has no effect: etcdpy does not map its data into memory"
+        print(f"Warning: {text}.", file=sys.stderr)
+    # Loaded here: the parts of a server take longer than all other commands.
+    import_module("etcdpy.ctl.commands.storage.snapshot_restore").restore(Path(name), options)
+
+
+def _point_to_etcdutl(command: str) -> None:
+    print(f"Deprecated: Use `etcdutl snapshot {command}` instead.\n", file=sys.stderr)

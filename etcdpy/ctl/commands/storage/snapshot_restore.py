@@ -1,0 +1,64 @@
+"""`snapshot restore`: a member's data directory, made as `etcdpy snapshot restore` makes it."""
+
+import logging
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+from etcdpy.base.errors import ConfigError, FatalError
+from etcdpy.base.gotext import go_quote
+from etcdpy.base.logs import CapnslogFormatter
+from etcdpy.base.os_errors import reason_of
+from etcdpy.base.urls import UrlError, parse_initial_cluster, parse_urls
+from etcdpy.ctl.errors import CtlError
+from etcdpy.ctl.parsing.flags import Options
+from etcdpy.run import restore_command
+from etcdpy.settings.config import Config
+from etcdpy.store.datadir import FORMAT_NAME
+
+
+def restore(backup: Path, options: Options) -> None:
+    """Make the directory.  Raises: CtlError."""
+    try:
+        backup.open("rb").close()
+    except OSError as error:
+        raise CtlError(f"open {backup}: {reason_of(error)}") from None
+    name, wal_dir = options.text("name"), options.text("wal-dir")
+    data_dir = options.text("data-dir") or f"{name}.etcd"
+    # An interrupted restore has created both; the data directory then decides whose log it is.
+    if wal_dir and Path(wal_dir).exists() and not Path(data_dir, FORMAT_NAME).exists():
+        raise CtlError(f"wal-dir {go_quote(wal_dir)} exists")
+    values = {
+        "name": name,
+        "data_dir": data_dir,
+        "wal_dir": wal_dir,
+        "initial_cluster": options.text("initial-cluster"),
+        "initial_cluster_token": options.text("initial-cluster-token"),
+    }
+    is_checked = not options.is_on("skip-hash-check")
+    raised_by = options.number("bump-revision")
+    try:
+        if name not in parse_initial_cluster(options.text("initial-cluster")):
+            text = f"couldn't find local name {go_quote(name)} in the initial cluster configuration"
+            raise CtlError(text)
+        urls = parse_urls(options.text("initial-advertise-peer-urls").split(","))
+        config = Config(**values, initial_advertise_peer_urls=urls)
+        with _logging_to_stderr():
+            restore_command.run(config, restore_command.Backup(backup, is_checked, raised_by))
+    except (ConfigError, FatalError, UrlError) as error:
+        raise CtlError(str(error)) from error
+
+
+@contextmanager
+def _logging_to_stderr() -> Iterator[None]:
+    """Show the restore's log lines on stderr, as etcdutl does."""
+    log, handler = logging.getLogger("etcdpy.snapshot"), logging.StreamHandler(sys.stderr)
+    handler.setFormatter(CapnslogFormatter())
+    log.addHandler(handler)
+    log.setLevel(logging.INFO)
+    try:
+        yield
+    finally:
+        log.setLevel(logging.NOTSET)
+        log.removeHandler(handler)

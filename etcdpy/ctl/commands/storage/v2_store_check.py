@@ -1,0 +1,90 @@
+"""`etcdutl check v2store`: whether a stopped member holds v2 data, which no v3 snapshot contains.
+
+The v2 store is rebuilt in memory from the newest snapshot and the whole log after it.  Neither is
+modified.  Source: spec/v3/etcdctl3.md section 15.
+"""
+
+from contextlib import suppress
+from typing import Final
+
+from etcdpy.base.errors import ContentError, EtcdError, FatalError
+from etcdpy.clustering.conf_changes import apply_change
+from etcdpy.consensus.codec import decode_conf_change
+from etcdpy.consensus.messages import Entry, EntryKind
+from etcdpy.ctl.commands.storage.data_dir import stopped
+from etcdpy.ctl.commands.storage.file_lock import lock_timeout_s
+from etcdpy.ctl.errors import CtlError
+from etcdpy.ctl.invocation import Invocation
+from etcdpy.replica.entries import HEAD_BYTES
+from etcdpy.store.datadir import DataDir
+from etcdpy.store.recovery import Choice, choose, read_entries
+from etcdpy.store.segments import scan
+from etcdpy.store.snapshot_reader import SnapshotReader
+from etcdpy.store.snapshots import Snapshots
+from etcdpy.tree.command import decode
+from etcdpy.tree.machine import NUMBER as TREE
+from etcdpy.tree.machine import ClusterRestorer
+from etcdpy.tree.paths import KEYS_PART
+from etcdpy.tree.tree import APPLY, Tree
+from etcdpy.v2.auth.store import ROLES, USERS
+
+_DIRECTORIES: Final = {"keys": KEYS_PART, "users": USERS, "roles": ROLES}
+
+
+def check(call: Invocation) -> None:
+    """Fail if the v2 store holds anything but the cluster's members."""
+    options = call.options
+    path, wal_path = options.text("data-dir"), options.text("wal-dir")
+    with stopped(path, wal_path, lock_timeout_s(options)) as data_dir:
+        tree = _load(data_dir)
+    found = [
+        kind
+        for kind, directory in _DIRECTORIES.items()
+        if (node := tree.find_node(directory)) is not None and node.children
+    ]
+    if found:
+        raise CtlError(f"detected custom content in v2store\nIt holds v2 {', '.join(found)}.")
+    print("No custom content found in v2store.")
+
+
+def _load(data_dir: DataDir) -> Tree:
+    """Return the v2 store at the end of the log.  Raises: FatalError if data is damaged."""
+    files = data_dir.files
+    snapshots = Snapshots(files, data_dir.snapshots_path, data_dir.store_id)
+    segments = scan(files, data_dir.wal_path, data_dir.store_id).segments
+    choice = choose(snapshots, snapshots.listing().snapshots, segments, memory_bytes=0)
+    tree = _restore(data_dir, choice)
+    # Also beyond the commit index, which reaches the disk only with the entries that follow.
+    for entry in read_entries(files, choice.log, choice.log.end.index):
+        if entry.index > choice.meta.index:
+            _apply(tree, entry)
+    return tree
+
+
+def _restore(data_dir: DataDir, choice: Choice) -> Tree:
+    """Return the v2 store of the chosen snapshot.  Raises: FatalError."""
+    if choice.found is None:
+        return Tree()
+    restorer = ClusterRestorer()
+    with SnapshotReader(data_dir.files, choice.found.path, data_dir.store_id) as reader:
+        try:
+            for machine, rows in reader.rows():
+                for row in rows if machine == TREE else ():
+                    restorer.feed(row)
+            return restorer.finish()
+        except ContentError as error:
+            raise FatalError(f"{choice.found.path}: {error}") from error
+
+
+def _apply(tree: Tree, entry: Entry) -> None:
+    """Apply an entry if it changes the v2 store.  Raises: FatalError."""
+    if entry.kind == EntryKind.CONF_CHANGE:
+        # It advances the store's index, on which a later compare-and-delete can depend.
+        apply_change(tree, decode_conf_change(entry.data), cluster_id=0)
+    elif entry.data and entry.data[HEAD_BYTES - 1] == TREE:
+        try:
+            command = decode(entry.data[HEAD_BYTES:])
+        except ValueError as error:
+            raise FatalError(f"entry {entry.index} can't be read: {error}") from error
+        with suppress(EtcdError):  # the client was sent this error, and nothing changed
+            APPLY[command.kind](tree, command)

@@ -1,0 +1,37 @@
+"""How `--command-timeout` applies to commands that have no time limit by default."""
+
+import time
+from collections.abc import Iterator
+
+from etcdpy.client.balancer import earliest
+from etcdpy.ctl.client.connection import error_of
+from etcdpy.ctl.invocation import Invocation
+from etcdpy.ctl.messages import Message
+from etcdpy.http.http2.client_connection import LATE
+
+
+def has_timeout(call: Invocation) -> bool:
+    """Return whether a flag, a variable or a context sets the timeout.  Raises: CtlError."""
+    _ = call.output  # reads the variables and the context
+    return "command-timeout" in call.options.given
+
+
+def stream_responses(
+    call: Invocation, method: str, request: Message | bytes, *, gap_s: float | None = None
+) -> Iterator[bytes]:
+    """Yield the responses of a server-streaming call.
+
+    A timeout that the user has set limits the whole call.  `gap_s` limits the wait for each
+    response.  Raises: CallError, possibly after some responses.
+    """
+    client = call.client
+    end_s = time.monotonic() + call.timeout_s if has_timeout(call) else None
+    stream = client.open(method, has_limit=True)
+    stream.send(request.encode() if isinstance(request, Message) else request, is_last=True)
+    while True:
+        next_s = None if gap_s is None else time.monotonic() + gap_s
+        if (data := stream.receive(earliest(end_s, next_s))) is None:
+            break
+        yield data
+    if stream.status is None or not stream.status.is_ok:
+        raise error_of(stream.status or LATE)

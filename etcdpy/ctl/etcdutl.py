@@ -1,0 +1,203 @@
+"""`etcdutl`: what needs files alone and no server: copies of all data, and data directories.
+
+Its commands are those of `etcdctl` that do the same, and `offline`'s.  Flags and help are as cobra
+has them; there are no variables.
+Source: spec/v3/etcdctl3.md section 12.
+"""
+
+import sys
+from collections.abc import Sequence
+from functools import cached_property
+from importlib import import_module
+from typing import Final
+
+from etcdpy.base.durations import NS_PER_S
+from etcdpy.base.gotext import go_quote
+from etcdpy.ctl.commands.shell.version import API_VERSION, VERSION
+from etcdpy.ctl.commands.storage.file_lock import lock_timeout_s
+from etcdpy.ctl.errors import ArgumentsError, CtlError
+from etcdpy.ctl.invocation import Invocation
+from etcdpy.ctl.output.formats import Output
+from etcdpy.ctl.parsing.command import Command
+from etcdpy.ctl.parsing.command_table import COMMANDS as CTL_COMMANDS
+from etcdpy.ctl.parsing.command_table import HELP
+from etcdpy.ctl.parsing.flags import Flag, FlagError, parse_flags, without_flags
+from etcdpy.ctl.runner import code_of
+
+_OF_CTL: Final = {command.name: command for command in CTL_COMMANDS}
+_FORMAT: Final = Flag("write-out", "simple", "format: fields, json, simple or table", "w")
+_DATA_DIR: Final = Flag("data-dir", "", "the data directory, which no member uses")
+_WAL_DIR: Final = Flag("wal-dir", "", "the directory of its log, if that is elsewhere")
+_TIMEOUT: Final = Flag(
+    "timeout", 10 * NS_PER_S, "how long to wait for a file lock; 0 is no limit", is_duration=True
+)
+
+COMMANDS: Final = (
+    Command("backup", "", "Copy a data directory", "etcdutl.backup", (
+        Flag("backup-dir", "", "where the copy is made"),
+        Flag("backup-wal-dir", "", "where the copy of the log is made, if elsewhere"),
+        _DATA_DIR,
+        _WAL_DIR,
+        Flag("with-v3", True, "copy v3 data too; it cannot be left out"),
+    )),
+    Command("check", "", "Check properties of a data directory"),
+    Command("check v2store", "", "Fail if the v2 store holds keys, users or roles",
+            "storage.v2_store_check.check", (_DATA_DIR, _WAL_DIR)),
+    *(
+        one._replace(run="etcdutl.complete" if one.run else "")
+        for one in CTL_COMMANDS
+        if one.name == "completion" or one.run == "shell.completion.write"
+    ),
+    Command("defrag", "", "Tell what there is to defragment", "etcdutl.defragment", (_DATA_DIR,)),
+    Command("hashkv", "<filename>", "Print the hash of the key-value history in a snapshot",
+            "storage.snapshot_hash.hashkv", (
+        Flag("rev", 0, "the last revision to hash; 0 is the latest"),
+    )),
+    Command("migrate", "", "Explain why the data of etcdpy needs no migration", "etcdutl.migrate", (
+        _DATA_DIR,
+        Flag("force", False, "has no effect: there is no storage version to override"),
+        Flag("target-version", "", "the etcd version to migrate to, as X.Y"),
+    )),
+    Command("snapshot", "", "Copies of all data"),
+    _OF_CTL["snapshot restore"]._replace(run="storage.snapshot.make_directory"),
+    Command("snapshot save", "<filename>", "Is done by etcdctl", "etcdutl.refuse_to_save"),
+    _OF_CTL["snapshot status"]._replace(run="storage.snapshot.show_status"),
+    Command("version", "", "Show the version of this command", "etcdutl.show_version"),
+)  # fmt: skip
+ROOT: Final = Command(
+    "", "", "Work on files of etcd without a server", shared_flags=(HELP, _FORMAT, _TIMEOUT)
+)
+_NAME: Final = "etcdutl"
+_SAVED_ELSEWHERE: Final = "Use `etcdctl snapshot save` to download snapshot"
+#: The required flags, by command.
+_REQUIRED: Final = {
+    "check v2store": ("data-dir",),
+    "defrag": ("data-dir",),
+    "migrate": ("data-dir", "target-version"),
+    "snapshot restore": ("data-dir",),
+}
+
+
+class OfflineCall(Invocation):
+    """A command line of etcdutl."""
+
+    @cached_property
+    def output(self) -> Output:
+        """Where results go.  Raises: CtlError."""
+        return Output(self.options.text("write-out"), is_hex=False)
+
+
+def main() -> int:
+    """Run what was typed; return the exit code."""
+    return code_of(run)
+
+
+def run(words: Sequence[str]) -> int:
+    """Run a command line.  Raises: CtlError."""
+    command, left = ROOT, list(words)
+    if left[:1] == ["help"]:
+        left = [*left[1:], "--help"]
+    while not command.run and (typed := without_flags(left, _flags_of(command))):
+        inner = _commands_in(command)
+        found = next((one for one in inner if one.last_word == typed[0]), None)
+        if found is None and command is ROOT:
+            text = f"unknown command {go_quote(typed[0])} for {go_quote(_NAME)}"
+            print(f"Error: {text}\nRun '{_NAME} --help' for usage.", file=sys.stderr)
+            raise CtlError(text)
+        if found is None:
+            break
+        left.remove(typed[0])
+        command = found
+    try:
+        options, arguments = parse_flags(left, _flags_of(command))
+    except FlagError as error:
+        raise _usage_error(command, str(error)) from None
+    if options.is_on("help") or not command.run:
+        print(_usage(command))
+        return 0
+    if missing := [name for name in _REQUIRED.get(command.name, ()) if name not in options.given]:
+        raise _usage_error(command, f"required flag(s) {', '.join(map(go_quote, missing))} not set")
+    file, _, name = command.run.rpartition(".")
+    function = getattr(
+        import_module(f"etcdpy.ctl.{file}" if file == "etcdutl" else f"etcdpy.ctl.commands.{file}"),
+        name,
+    )
+    function(OfflineCall(command, options, arguments, left))
+    return 0
+
+
+def _commands_in(group: Command) -> list[Command]:
+    return [one for one in COMMANDS if one.name.rpartition(" ")[0] == group.name]
+
+
+def _flags_of(command: Command) -> tuple[Flag, ...]:
+    return (*command.flags, *ROOT.shared_flags)
+
+
+def _usage_error(command: Command, text: str) -> CtlError:
+    """Show how a command is used; return the error, whose text is said twice."""
+    print(f"Error: {text}\n{_usage(command)}\n", file=sys.stderr)
+    return CtlError(text)
+
+
+def _usage(command: Command) -> str:
+    name = f"{_NAME} {command.name}".rstrip()
+    inner = _commands_in(command) if not command.run else []
+    words = [command.arguments, "[flags]"] if command.run else ["[command]"]
+    lines = ["Usage:", " ".join(["  " + name, *filter(None, words)]), ""]
+    if inner:
+        width = max(len(one.last_word) for one in inner)
+        lines.append("Available Commands:")
+        lines += [f"  {one.last_word:{width}}  {one.summary}" for one in inner]
+        lines.append("")
+    flags = sorted(_flags_of(command))
+    names = [f"{f'-{f.letter}, ' if f.letter else '    '}--{f.name}{_kind(f)}" for f in flags]
+    width = max(map(len, names))
+    rows = zip(names, flags, strict=True)
+    return "\n".join([*lines, "Flags:", *(f"  {text:{width}}  {f.help}" for text, f in rows)])
+
+
+def _kind(flag: Flag) -> str:
+    if flag.is_duration:
+        return " duration"
+    return "" if flag.is_switch else " uint" if isinstance(flag.default, int) else " string"
+
+
+def backup(call: Invocation) -> None:
+    """Copy a data directory."""
+    import_module("etcdpy.ctl.commands.storage.data_dir").backup(
+        call.options, lock_timeout_s(call.options)
+    )
+
+
+def defragment(call: Invocation) -> None:
+    """Tell what there is to defragment."""
+    import_module("etcdpy.ctl.commands.storage.data_dir").defragment(
+        call.options.text("data-dir"), lock_timeout_s(call.options)
+    )
+
+
+def migrate(call: Invocation) -> None:
+    """Explain why a data directory cannot be migrated.  Raises: CtlError, always."""
+    options = call.options
+    import_module("etcdpy.ctl.commands.storage.data_dir").migrate(
+        options.text("data-dir"), options.text("target-version"), is_forced=options.is_on("force")
+    )
+
+
+def complete(call: Invocation) -> None:
+    """Write a shell's script for completion."""
+    completion = import_module("etcdpy.ctl.commands.shell.completion")
+    program = completion.Program(_NAME, ROOT, COMMANDS, _commands_in, _flags_of)
+    completion.write(call, program)
+
+
+def refuse_to_save(call: Invocation) -> None:
+    """Name the command that asks a server.  Raises: ArgumentsError."""
+    print(f'Command "save" is deprecated, {_SAVED_ELSEWHERE}', file=sys.stderr)
+    raise ArgumentsError("In order to download snapshot use: `etcdctl snapshot save ...`")
+
+
+def show_version(call: Invocation) -> None:
+    """Show the version of this command."""
+    print(f"{_NAME} version: {VERSION}\nAPI version: {API_VERSION}")

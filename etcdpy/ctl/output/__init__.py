@@ -1,0 +1,1 @@
+"""Terminal and stdout handling: the `--write-out` formats, escaping, progress and prompts."""

@@ -1,0 +1,203 @@
+"""Output: results in the format that `--write-out` names.
+
+A command gives the lines of the formats that it has, as iterators, of which one is gone through;
+JSON and protobuf come from the answer itself.
+Source: spec/v3/etcdctl3.md section 6.
+"""
+
+import sys
+from binascii import b2a_base64
+from collections.abc import Iterable, Mapping, Sequence
+from importlib import import_module
+from typing import Final
+
+from etcdpy.base.gojson.writer import quote
+from etcdpy.base.gotext import go_quote_bytes
+from etcdpy.ctl.errors import BAD_FEATURE, CtlError
+from etcdpy.ctl.messages import Header, KeyValue, Message
+from etcdpy.ctl.output.terminal import is_terminal, shown
+
+_FORMATS: Final = (
+    "simple", "json", "fields", "table", "protobuf", "text-json", "jsonl", "k8s",
+)  # fmt: skip
+
+_WORDS: Final = {None: b"null", True: b"true", False: b"false"}
+
+Lines = Iterable[bytes]
+
+
+class Output:
+    """Writes results to stdout."""
+
+    def __init__(self, form: str, *, is_hex: bool) -> None:
+        """Raises: CtlError for a format that nobody has."""
+        if form not in _FORMATS:
+            raise CtlError("unsupported output format", BAD_FEATURE)
+        self.form = form
+        self.is_hex = is_hex
+        self.is_seen = is_terminal()
+
+    def show(
+        self,
+        answer: Message | None,
+        simple: Lines,
+        fields: Lines | None = None,
+        table: Lines | None = None,
+        json: object = None,
+        **others: Lines,
+    ) -> None:
+        """Write a result; `json` where it is not the answer.  Raises: CtlError."""
+        if self.form == "json":
+            self.write([to_json(answer if json is None else json)])
+        elif self.form == "text-json":
+            self.write(readable_lines([answer if json is None else json]))
+        elif self.form == "protobuf" and answer is not None:
+            sys.stdout.buffer.write(answer.encode())
+            sys.stdout.buffer.flush()
+        else:
+            given = {"simple": simple, "fields": fields, "table": table, **others}
+            lines = given.get(self.form)
+            if lines is None:
+                raise self.refusal()
+            self.write(lines)
+
+    def refusal(self) -> CtlError:
+        """Return what is said of a format that the command does not have."""
+        return CtlError(f"{self.form} not supported as output format", BAD_FEATURE)
+
+    def text(self, data: bytes) -> bytes:
+        """Return a key or a value as the simple format shows it."""
+        if not self.is_hex:
+            return data
+        return b"".join([b"\\x%02x" % byte for byte in data])
+
+    def pair(self, kv: KeyValue) -> bytes:
+        """Return a key's line and its value's."""
+        return b"%b\n%b" % (self.text(kv.key), self.text(kv.value))
+
+    @staticmethod
+    def write(lines: Lines) -> None:
+        """Write lines, whatever the format."""
+        sys.stdout.buffer.write(b"".join([line + b"\n" for line in lines]))
+        sys.stdout.buffer.flush()
+
+    def write_raw(self, parts: Lines) -> None:
+        """Write bytes as they are and nothing between them; a terminal gets what it can show."""
+        for part in parts:
+            sys.stdout.buffer.write(shown(part, "\n\t") if self.is_seen else part)
+        sys.stdout.buffer.flush()
+
+
+def readable_lines(values: Iterable[object]) -> Lines:
+    """Yield each value as a line of readable JSON."""
+    yield from import_module("etcdpy.ctl.output.text_json").lines(values)
+
+
+def header_fields(header: Header) -> Lines:
+    """Yield what every answer begins with."""
+    yield b'"ClusterID" : %d' % header.cluster_id
+    yield b'"MemberID" : %d' % header.member_id
+    yield b'"Revision" : %d' % header.revision
+    yield b'"RaftTerm" : %d' % header.raft_term
+
+
+def pair_fields(kv: KeyValue, before: bytes = b"") -> Lines:
+    """Yield all that is known of a key; `before` begins each name."""
+    yield b'"%bKey" : %b' % (before, go_quote_bytes(kv.key))
+    yield b'"%bCreateRevision" : %d' % (before, kv.create_revision)
+    yield b'"%bModRevision" : %d' % (before, kv.mod_revision)
+    yield b'"%bVersion" : %d' % (before, kv.version)
+    yield b'"%bValue" : %b' % (before, go_quote_bytes(kv.value))
+    yield b'"%bLease" : %d' % (before, kv.lease)
+
+
+def to_json(value: object) -> bytes:
+    """Return JSON as Go writes it: bytes in base64, empty fields of messages left out."""
+    match value:
+        case None | bool():
+            text = _WORDS[value]
+        case int():
+            text = b"%d" % value
+        case str():
+            text = quote(value.encode("utf-8", "surrogateescape"))
+        case bytes():
+            text = b'"%b"' % b2a_base64(value, newline=False)
+        case Message():
+            text = _object(_fields_of(value))
+            if value.choice:
+                text = b'{"%b":%b}' % (value.choice.encode(), text)
+        case Mapping():
+            text = _object(value)
+        case _:
+            assert isinstance(value, Sequence)
+            text = b"[" + b",".join(map(to_json, value)) + b"]"
+    return text
+
+
+def _object(fields: Mapping[str, object]) -> bytes:
+    parts = [b'"%b":%b' % (name.encode(), to_json(value)) for name, value in fields.items()]
+    return b"{" + b",".join(parts) + b"}"
+
+
+def _fields_of(message: Message) -> dict[str, object]:
+    """Return the fields that a message has, in their order."""
+    given = vars(message)
+    found = {name: given.get(name) for _, name, _ in message.fields}
+    return {name: one for name, one in found.items() if one or isinstance(one, Message)}
+
+
+def header_object(header: Header) -> dict[str, object]:
+    """Return a header for those answers whose JSON has its fields among their own."""
+    return _fields_of(header)
+
+
+def table(heads: Sequence[str], rows: Sequence[Sequence[str]]) -> Lines:
+    """Yield a table: headings centred, cells to the right, long texts in several lines."""
+    shown = [[_wrap(cell) for cell in row] for row in rows]
+    widths = [
+        max([len(head), *(len(line) for row in shown for line in row[at])])
+        for at, head in enumerate(heads)
+    ]
+    frame = "+" + "+".join("-" * (width + 2) for width in widths) + "+"
+    yield frame.encode()
+    yield _row([_centre(head, width) for head, width in zip(heads, widths, strict=True)])
+    yield frame.encode()
+    for row in shown:
+        for number in range(max(map(len, row))):
+            cells = [cell[number] if number < len(cell) else "" for cell in row]
+            yield _row([cell.rjust(width) for cell, width in zip(cells, widths, strict=True)])
+    yield frame.encode()
+
+
+_CELL_MAX: Final = 30
+
+
+def _wrap(text: str) -> list[str]:
+    """Return a cell's lines, broken at blanks."""
+    lines = [""]
+    for word in text.split(" "):
+        if lines[-1] and len(lines[-1]) + 1 + len(word) > _CELL_MAX:
+            lines.append(word)
+        else:
+            lines[-1] = f"{lines[-1]} {word}" if lines[-1] else word
+    return lines
+
+
+def _centre(text: str, width: int) -> str:
+    left = (width - len(text)) // 2
+    return (" " * left + text).ljust(width)
+
+
+def _row(cells: Sequence[str]) -> bytes:
+    return ("| " + " | ".join(cells) + " |").encode("utf-8", "surrogateescape")
+
+
+def size_text(size: int) -> str:
+    """Return a size as `8.2 kB` or `20 kB`."""
+    if size < 10:
+        return f"{size} B"
+    value, unit = float(size), 0
+    while value >= 1000 and unit < 6:
+        value, unit = value / 1000, unit + 1
+    value = int(value * 10 + 0.5) / 10
+    return f"{value:.{1 if value < 10 else 0}f} {('B', 'kB', 'MB', 'GB', 'TB', 'PB', 'EB')[unit]}"

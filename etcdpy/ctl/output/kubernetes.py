@@ -1,0 +1,137 @@
+"""`get -w k8s`: what Kubernetes' API server has stored, as far as it can be read without its types.
+
+Its own objects are protobuf in an envelope that names their kind; nearly all begin with the same
+metadata, and what follows is told as not decoded.  Objects of others' kinds are JSON.
+Source: generated.proto of k8s.io/apimachinery's pkg/runtime and pkg/apis/meta/v1.
+"""
+
+import json
+from collections.abc import Iterable, Iterator
+from typing import Final
+
+from etcdpy.base.durations import NS_PER_S
+from etcdpy.base.gojson.writer import format_time
+from etcdpy.ctl.messages import BOOL, BYTES, INT, TEXT, KeyValue, Message
+from etcdpy.ctl.output.terminal import shown
+from etcdpy.ctl.output.yaml import to_yaml
+from etcdpy.pb.wire import MalformedError, sized
+
+_MAGIC: Final = b"k8s\0"
+#: What is encrypted begins so, and with how.
+_ENCRYPTED: Final = b"k8s:enc:"
+_YEAR_10000_S: Final = 253_402_300_800
+
+
+class TypeMeta(Message):
+    """What an object is."""
+
+    fields = ((1, "apiVersion", TEXT), (2, "kind", TEXT))
+
+
+class Envelope(Message):
+    """`runtime.Unknown`."""
+
+    typeMeta: TypeMeta = TypeMeta()
+    raw: bytes = b""
+    fields = ((1, "typeMeta", TypeMeta), (2, "raw", BYTES))
+
+
+class Stored(Message):
+    """An object, of which only the metadata is known."""
+
+    metadata: bytes = b""
+    fields = ((1, "metadata", BYTES),)
+
+
+class Time(Message):
+    """An instant."""
+
+    seconds: int = 0
+    fields = ((1, "seconds", INT),)
+
+
+class Entry(Message):
+    """One of a map."""
+
+    key: str = ""
+    value: str = ""
+    fields = ((1, "key", TEXT), (2, "value", TEXT))
+
+
+class OwnerReference(Message):
+    """Another object, with which this one ends."""
+
+    fields = (
+        (5, "apiVersion", TEXT),
+        (1, "kind", TEXT),
+        (3, "name", TEXT),
+        (4, "uid", TEXT),
+        (6, "controller", BOOL),
+        (7, "blockOwnerDeletion", BOOL),
+    )
+
+
+class ObjectMeta(Message):
+    """What every object has."""
+
+    fields = (
+        (1, "name", TEXT),
+        (2, "generateName", TEXT),
+        (3, "namespace", TEXT),
+        (5, "uid", TEXT),
+        (7, "generation", INT),
+        (8, "creationTimestamp", Time),
+        (9, "deletionTimestamp", Time),
+        (10, "deletionGracePeriodSeconds", INT),
+        (11, "labels", (Entry,)),
+        (12, "annotations", (Entry,)),
+        (13, "ownerReferences", (OwnerReference,)),
+        (14, "finalizers", (TEXT,)),
+    )
+
+
+def lines(kvs: Iterable[KeyValue]) -> Iterator[bytes]:
+    """Yield a YAML document for each key."""
+    for kv in kvs:
+        yield b"---"
+        yield b"# " + shown(kv.key)
+        try:
+            yield from [line.encode("utf-8", "surrogateescape") for line in _object(kv.value)]
+        except (MalformedError, ValueError, RecursionError):
+            yield b"# no object of Kubernetes: %d bytes" % len(kv.value)
+
+
+def _object(value: bytes) -> Iterator[str]:
+    """Yield an object's lines.  Raises: ValueError, RecursionError."""
+    if value.startswith(_ENCRYPTED):
+        provider = b":".join(value.split(b":", 5)[2:5])
+        yield f"# encrypted with {shown(provider[:100]).decode()}: {len(value)} bytes"
+    elif value.startswith(_MAGIC):
+        envelope = Envelope.read(value[len(_MAGIC) :])
+        metadata = Stored.read(envelope.raw).metadata
+        fields = _plain(envelope.typeMeta)
+        yield from to_yaml({**fields, "metadata": _plain(ObjectMeta.read(metadata))})
+        if left := len(envelope.raw) - len(sized(b"\x0a", metadata)):
+            yield f"# not decoded: {left} bytes"
+    else:
+        found = json.loads(value)
+        if not isinstance(found, dict):
+            raise ValueError("no object")
+        yield from to_yaml(found)
+
+
+def _plain(message: Message) -> dict[str, object]:
+    """Return the fields that an object has, as its JSON has them."""
+    given = vars(message)
+    return {name: _plain_value(given[name]) for _, name, _ in message.fields if given.get(name)}
+
+
+def _plain_value(value: object) -> object:
+    if isinstance(value, Time):
+        is_date = 0 <= value.seconds < _YEAR_10000_S
+        return format_time(value.seconds * NS_PER_S) if is_date else value.seconds
+    if isinstance(value, list) and isinstance(value[0], Entry):
+        return {one.key: one.value for one in value}
+    if isinstance(value, list):
+        return [_plain(one) if isinstance(one, Message) else one for one in value]
+    return value

@@ -1,0 +1,58 @@
+"""Contexts: clusters by name, in a file, each with the flags that reach it.
+
+prod:
+  endpoints: https://a.example:2379,https://b.example:2379
+  cacert: prod-ca.pem
+  user: alice
+"""
+
+import os
+from pathlib import Path
+from typing import Final
+
+from etcdpy.base.os_errors import reason_of
+from etcdpy.ctl.commands.edit.document_parser import DocumentError, read_tree
+from etcdpy.ctl.errors import ArgumentsError
+from etcdpy.ctl.output.terminal import printable
+from etcdpy.ctl.parsing.command_table import CONTEXT, GLOBAL_FLAGS, HELP
+from etcdpy.ctl.parsing.flags import FlagError, Options
+
+#: Settings that name a file; one without a directory lies beside the contexts.
+_FILES: Final = ("cacert", "cert", "key")
+
+
+def apply(name: str, options: Options, stronger: set[str]) -> None:
+    """Take a context's settings, but for those that something stronger has set.
+
+    Raises: ArgumentsError.
+    """
+    path = _path()
+    shown = printable(str(path))
+    try:
+        contexts = read_tree(path.read_bytes())
+    except OSError as error:
+        raise ArgumentsError(f"no context {printable(name)}: {shown}: {reason_of(error)}") from None
+    except DocumentError as error:
+        raise ArgumentsError(f"{shown}: {error}") from None
+    settings = contexts.get(name) if isinstance(contexts, dict) else None
+    if not isinstance(settings, dict):
+        known = ", ".join(map(printable, contexts)) if isinstance(contexts, dict) else ""
+        raise ArgumentsError(f"{shown} has no context {printable(name)}, but {known or 'none'}")
+    flags = {flag.name: flag for flag in GLOBAL_FLAGS if flag not in (CONTEXT, HELP)}
+    for setting, text in settings.items():
+        where = f"{shown}: {printable(name)}"
+        if setting not in flags or not isinstance(text, str):
+            raise ArgumentsError(f"{where}: {printable(setting)} is no global flag with a value")
+        if setting in stronger:
+            continue
+        value = str(path.parent / Path(text).expanduser()) if setting in _FILES else text
+        options.given.pop(setting, None)  # endpoints would be added to those of a variable
+        try:
+            options.set(flags[setting], value)
+        except FlagError as error:
+            raise ArgumentsError(f"{where}: {error}") from None
+
+
+def _path() -> Path:
+    home = os.environ.get("XDG_CONFIG_HOME") or os.path.expanduser("~/.config")
+    return Path(home, "etcdctl", "contexts.yml")

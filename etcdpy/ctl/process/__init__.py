@@ -1,0 +1,1 @@
+"""Child processes and signal handling for long-running commands."""

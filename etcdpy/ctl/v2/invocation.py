@@ -1,0 +1,102 @@
+"""Call: what a command for the v2 API gets: its arguments and flags, and the cluster.
+
+Source: spec/v2/etcdctl2.md sections 1 and 2.
+"""
+
+import os
+import sys
+from functools import cached_property
+from importlib import import_module
+
+from etcdpy.base.durations import NS_PER_S
+from etcdpy.base.later import ssl
+from etcdpy.ctl.errors import NO_CONNECTION, CtlError
+from etcdpy.ctl.parsing.flags import Options
+from etcdpy.ctl.v2.client import Client, RequestError, full_endpoint
+
+_DEFAULT = "http://127.0.0.1:2379,http://127.0.0.1:4001"
+
+
+class Call:
+    """One command line; `settings` are the flags before the command."""
+
+    def __init__(self, settings: Options, options: Options, arguments: list[str]) -> None:
+        self.settings = settings
+        self.options = options
+        self.arguments = arguments
+
+    @property
+    def output(self) -> str:
+        """The format of what is shown."""
+        return self.settings.text("output")
+
+    @cached_property
+    def client(self) -> Client:
+        """The cluster, all members of which are known.  Raises: CtlError, RequestError."""
+        client, is_verbose = self.own_client, self.settings.is_on("debug")
+        if not self.settings.is_on("no-sync"):
+            self._sync(client, is_verbose)
+        if is_verbose:
+            print(f"Cluster-Endpoints: {', '.join(client.endpoints)}", file=sys.stderr)
+        client.begin(self.settings.number("total-timeout") / NS_PER_S)
+        return client
+
+    @cached_property
+    def own_client(self) -> Client:
+        """The servers that were given, with no bound for the whole command.  Raises: CtlError."""
+        endpoints, tls = self._endpoints(), self._tls()
+        user = self._text("username")
+        if user and ":" not in user:
+            user = f"{user}:{import_module('etcdpy.ctl.output.prompts').ask('Password: ')}"
+        request_s = self.settings.number("timeout") / NS_PER_S
+        is_verbose = self.settings.is_on("debug")
+        return Client(endpoints, tls, user, request_s, is_verbose=is_verbose)
+
+    def _sync(self, client: Client, is_verbose: bool) -> None:
+        """Raises: CtlError, RequestError."""
+        given = ",".join(client.endpoints)
+        if is_verbose:
+            print(f"start to sync cluster using endpoints({given})", file=sys.stderr)
+        client.begin(self.settings.number("total-timeout") / NS_PER_S)
+        try:
+            client.sync()
+        except RequestError as error:
+            if error.is_of_network:
+                error.code = NO_CONNECTION
+            raise
+        if is_verbose:
+            print(f"got endpoints({','.join(client.endpoints)}) after sync", file=sys.stderr)
+
+    def _text(self, name: str) -> str:
+        """Return a setting: what was typed, or its variable."""
+        variable = f"ETCDCTL_{name.upper().replace('-', '_')}"
+        return self.settings.text(name) or os.environ.get(variable, "")
+
+    def _endpoints(self) -> list[str]:
+        """Raises: CtlError."""
+        names = ("endpoints", "endpoint", "peers")
+        given = next(filter(None, map(self._text, names)), _DEFAULT).split(",")
+        if domain := self._text("discovery-srv"):
+            given = self._discover(domain) or given
+        return [full_endpoint(text) for text in given]
+
+    def _discover(self, domain: str) -> list[str]:
+        find = import_module("etcdpy.ctl.client.discovery").find
+        is_plain_taken = self.settings.is_on("insecure-discovery") or bool(
+            os.environ.get("ETCDCTL_INSECURE_DISCOVERY")
+        )
+        name = os.environ.get("ETCDCTL_DISCOVERY_SRV_NAME", "")
+        found: list[str] = find(domain, name, is_plain_taken=is_plain_taken)
+        return found
+
+    def _tls(self) -> "ssl.SSLContext | None":
+        """Raises: CtlError."""
+        cert, key, authorities = map(self._text, ("cert-file", "key-file", "ca-file"))
+        if not (cert or key or authorities):
+            return None
+        make = import_module("etcdpy.ctl.client.tls").context_of
+        try:
+            context: ssl.SSLContext = make(cert, key, authorities, is_trusting=False)
+        except CtlError as error:
+            raise CtlError(str(error)) from None
+        return context

@@ -1,0 +1,20 @@
+"""Protobuf reads an answer with many keys as our own messages do."""
+
+from etcdpy.ctl.client.large_range import ManyKeys
+from etcdpy.ctl.messages import Header, KeyValue, RangeAnswer
+
+
+def test_both_ways_to_read_find_the_same() -> None:
+    kvs = [
+        KeyValue(key=b"a", create_revision=2, mod_revision=300, version=7, value=b"\xff", lease=-1),
+        KeyValue(key=b"b" * 200, mod_revision=2**40),
+    ]
+    header = Header(cluster_id=2**64 - 1, revision=9)
+    data = RangeAnswer(header=header, kvs=kvs, more=True, count=5).encode()
+    slow, fast = RangeAnswer.read(data), ManyKeys.read(data)
+    assert vars(fast.header) == vars(slow.header)
+    assert (fast.more, fast.count) == (slow.more, slow.count)
+    names = [name for _, name, _ in KeyValue.fields]
+    found = [[[getattr(kv, name) for name in names] for kv in one.kvs] for one in (fast, slow)]
+    assert found[0] == found[1]
+    assert fast.size_bytes >= slow.size_bytes == 203 - 1
