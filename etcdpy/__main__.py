@@ -4,7 +4,7 @@ import sys
 from importlib import import_module
 
 from etcdpy.base import signals
-from etcdpy.base.collector import collector_at_rest
+from etcdpy.base.collector import gc_paused
 from etcdpy.base.process_title import show_as_etcd
 
 
@@ -13,7 +13,7 @@ def main() -> int:
     signals.begin()
     show_as_etcd(sys.argv)
     # Not at the top: a signal that comes during these imports must find us ready.
-    with collector_at_rest():
+    with gc_paused():
         cli = import_module("etcdpy.cli")
     code: int = cli.main()
     return code

@@ -18,7 +18,7 @@ from itertools import groupby
 
 from etcdpy import __version__
 from etcdpy.base import logs, system
-from etcdpy.base.errors import ConfigError, FatalError, StartRefusedError
+from etcdpy.base.errors import ConfigError, FatalError, StartFailedError
 from etcdpy.base.reported_version import ReportedVersion
 from etcdpy.run import log_outputs, member_process, restore_command
 from etcdpy.settings import sources
@@ -183,7 +183,7 @@ def _refuse(refusal: ConfigError) -> int:
     match refusal:
         case sources.EnvironmentConflictError():
             sources.pkg_flags_log.critical("%s", refusal)
-        case StartRefusedError():
+        case StartFailedError():
             log.critical("%s", refusal)
         case sources.UnloggedConfigError():
             print(refusal, file=sys.stderr)

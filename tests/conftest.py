@@ -13,7 +13,7 @@ from pathlib import Path
 import psutil
 import pytest
 
-from etcdpy.base.collector import collector_at_rest
+from etcdpy.base.collector import gc_paused
 from etcdpy.base.system import is_compiled
 
 TESTS = Path(__file__).parent
@@ -79,7 +79,7 @@ def no_process_is_left() -> Iterator[None]:
 @pytest.hookimpl(wrapper=True)
 def pytest_collection(session: pytest.Session) -> Generator[None, object, object]:
     """Collect without the garbage collector, and have it never look at ten thousand tests again."""
-    with collector_at_rest():
+    with gc_paused():
         _share_the_rewriting(session)
         return (yield)
 

@@ -19,14 +19,14 @@ INCREMENTAL_THRESHOLDS = (5_000, 100_000, 0)
 INCREMENTAL = ((3, 14, 0), (3, 14, 5))
 
 
-def collect_seldom() -> None:
+def tune_gc() -> None:
     """Have the collector run as often as a server needs it."""
     first, end = INCREMENTAL
     is_incremental = first <= sys.version_info[:3] < end
     gc.set_threshold(*(INCREMENTAL_THRESHOLDS if is_incremental else THRESHOLDS))
 
 
-def overlook_what_is_there() -> None:
+def freeze_existing_objects() -> None:
     """Put everything that there is out of the collector's sight, at next to no cost.
 
     For work that makes lists of a million: being new they are looked through, twice, and each time
@@ -36,7 +36,7 @@ def overlook_what_is_there() -> None:
 
 
 @contextmanager
-def collector_at_rest() -> Iterator[None]:
+def gc_paused() -> Iterator[None]:
     """Load without the collector, then put what was loaded out of its sight.
 
     What is garbage already is collected before: then there is little to walk, so that a loop that

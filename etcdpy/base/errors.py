@@ -27,7 +27,7 @@ class EtcdError(Exception):
 class ReconfigurationError(Exception):
     """A change of the members has no effect; `cause` is etcd's text, `member_id` whom it was about.
 
-    The texts of refusals by the cluster's own state are the values of `tree.members.MemberRefusal`.
+    The texts of refusals by the cluster's own state are the values of `tree.members.MembershipFailure`.
     """
 
     def __init__(self, cause: str, member_id: int) -> None:
@@ -44,7 +44,7 @@ class ConfigError(Exception):
         self.exit_code = exit_code
 
 
-class StartRefusedError(ConfigError):
+class StartFailedError(ConfigError):
     """What etcd finds only when it starts; its line is that of a failed start."""
 
 
@@ -52,7 +52,7 @@ class PeerError(Exception):
     """The other side broke the protocol or speaks another version: close, count, log."""
 
 
-class NoRoomError(PeerError):
+class NoSpaceError(PeerError):
     """What a peer sends does not fit on the disk: refused before it is full."""
 
 

@@ -6,17 +6,17 @@ member and no name server.
 
 from typing import TYPE_CHECKING
 
-from etcdpy.base.later import Later
+from etcdpy.base.lazy import LazyModule
 
 if TYPE_CHECKING:
     import aiohttp
     import yarl
     from dns import asyncresolver, exception, resolver
 else:
-    aiohttp = Later("aiohttp")
-    asyncresolver = Later("dns.asyncresolver")
-    exception = Later("dns.exception")
-    resolver = Later("dns.resolver")
-    yarl = Later("yarl")
+    aiohttp = LazyModule("aiohttp")
+    asyncresolver = LazyModule("dns.asyncresolver")
+    exception = LazyModule("dns.exception")
+    resolver = LazyModule("dns.resolver")
+    yarl = LazyModule("yarl")
 
 __all__ = ["aiohttp", "asyncresolver", "exception", "resolver", "yarl"]

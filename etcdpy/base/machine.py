@@ -16,7 +16,7 @@ C = TypeVar("C")
 Row = tuple[Any, ...]
 
 
-class Place:
+class EntryPosition:
     """Where in the log an entry stands, and which release's commands are in force there."""
 
     __slots__ = ("index", "level", "term")
@@ -52,24 +52,24 @@ class Verifier(Protocol):
 class Capture(Protocol):
     """One taking of all rows of a machine's state; at most one at a time, ended by `close`.
 
-    `moving_rows` are taken while the state goes on changing between any two of them, machine after
+    `live_rows` are taken while the state goes on changing between any two of them, machine after
     machine, and then once more from each: what has changed since, until little of that is left.
-    Then, in one go while the state stands still, `last_rows`: the header first, the changes that
+    Then, in one go while the state stands still, `final_rows`: the header first, the changes that
     are left, and the end with its counts, without which rows are incomplete.
     """
 
     @property
-    def is_void(self) -> bool:
-        """Whether `last_rows` could not complete it now, as after a received state was put in."""
+    def is_invalidated(self) -> bool:
+        """Whether `final_rows` could not complete it now, as after a received state was put in."""
 
-    def moving_rows(self) -> Iterator[Row]:
+    def live_rows(self) -> Iterator[Row]:
         """Yield rows, lazily; those of another call begin where the last one's ended."""
 
-    def last_rows(self) -> Iterator[Row]:
+    def final_rows(self) -> Iterator[Row]:
         """Yield what is left, lazily."""
 
     def verifier(self) -> Verifier:
-        """Return a verifier for the state as it is now: call it right after `last_rows`."""
+        """Return a verifier for the state as it is now: call it right after `final_rows`."""
 
     def close(self) -> None:
         """End it, whether all rows were taken or not."""
@@ -105,7 +105,7 @@ class Commands(Protocol[C]):
     def check(self, command: C, /) -> None:
         """Raise ValueError for what no member proposes; asked before a peer's entry is logged."""
 
-    def apply(self, command: C, place: Place, /) -> object:
+    def apply(self, command: C, place: EntryPosition, /) -> object:
         """Do it and return its result, which goes to whoever has proposed it here.
 
         UNFINISHED when there is more to do than fits into a slice of the loop: then it is called
@@ -114,7 +114,7 @@ class Commands(Protocol[C]):
         Raises: EtcdError, where a refusal is the result.
         """
 
-    def tell_watchers(self) -> None:
+    def notify_watchers(self) -> None:
         """Pass on the news of what was applied last; who has proposed it has its result by now."""
 
 

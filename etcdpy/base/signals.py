@@ -44,13 +44,13 @@ def begin() -> None:
         # `nohup`, and a shell that starts what is not to hear its Ctrl-C.
         is_kept = number in (signal.SIGHUP, signal.SIGINT)
         if not (is_kept and signal.getsignal(number) is signal.SIG_IGN):
-            end_at_once(number)
+            exit_immediately_on(number)
     # Tells where each thread is, too, even of a process that does not answer any more.
     signal.signal(signal.SIGQUIT, _end)
     faulthandler.register(signal.SIGQUIT, file=_STDERR, chain=True)
 
 
-def end_at_once(number: int) -> None:
+def exit_immediately_on(number: int) -> None:
     """Have a signal end the process from now on, whatever it does."""
     signal.signal(number, _end if os.getpid() == 1 else signal.SIG_DFL)
 

@@ -98,7 +98,7 @@ def _note_signal(asked: "asyncio.Future[signal.Signals]", number: signal.Signals
         asked.set_result(number)
     for handled in _SIGNAL_WORDS:
         asyncio.get_running_loop().remove_signal_handler(handled)
-        signals.end_at_once(handled)
+        signals.exit_immediately_on(handled)
 
 
 def log_signal(received: signal.Signals) -> None:
@@ -106,7 +106,7 @@ def log_signal(received: signal.Signals) -> None:
     log.log(NOTICE, "received %s signal, shutting down...", _SIGNAL_WORDS[received])
 
 
-def end_by(received: signal.Signals | None) -> int:
+def exit_by_signal(received: signal.Signals | None) -> int:
     """End as the signal would have ended us; returns the exit code where there was none."""
     if received is None:
         return 0

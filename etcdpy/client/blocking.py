@@ -10,7 +10,7 @@ from time import monotonic
 from typing import Final
 
 from etcdpy.base.grpc_codes import Code
-from etcdpy.base.later import ssl
+from etcdpy.base.lazy import ssl
 from etcdpy.client.balancer import HEALTH_PATH, Balancer, DialSchedule, earliest
 from etcdpy.client.cancellation import Cancellation, milliseconds
 from etcdpy.client.credentials import LOGIN_PATH, Credentials

@@ -13,7 +13,7 @@ from importlib import import_module
 from typing import Final, cast
 
 from etcdpy.base.grpc_codes import Code
-from etcdpy.base.later import ssl
+from etcdpy.base.lazy import ssl
 from etcdpy.base.os_errors import reason_of
 from etcdpy.client.balancer import CONNECT_S
 from etcdpy.client.options import ChannelOptions

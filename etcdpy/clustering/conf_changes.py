@@ -15,7 +15,7 @@ from etcdpy.base.urls import parse_urls
 from etcdpy.consensus.codec import decode_conf_change
 from etcdpy.consensus.messages import ConfChange, ConfChangeKind
 from etcdpy.tree import members
-from etcdpy.tree.members import Member, MemberRefusal
+from etcdpy.tree.members import Member, MembershipFailure
 from etcdpy.tree.tree import Tree
 
 log = logging.getLogger("etcdpy.etcdserver.membership")
@@ -63,7 +63,7 @@ def check_data(data: bytes) -> None:
         raise ValueError("a member without peer URLs")
 
 
-def apply_change(tree: Tree, change: ConfChange, cluster_id: int) -> MemberRefusal | None:
+def apply_change(tree: Tree, change: ConfChange, cluster_id: int) -> MembershipFailure | None:
     """Do `change` to the rows of members; return why it has no effect, None if it has."""
     refusal = _apply(tree, change)
     if refusal is not None:
@@ -86,7 +86,7 @@ def show_member(member: Member) -> str:
     )
 
 
-def _apply(tree: Tree, change: ConfChange) -> MemberRefusal | None:
+def _apply(tree: Tree, change: ConfChange) -> MembershipFailure | None:
     # No row of a member expires, so that the clock of the change is of no account.
     now_ns = 0
     if change.kind == ConfChangeKind.REMOVE:

@@ -14,7 +14,7 @@ from etcdpy.clustering.conf_changes import apply_change, peer_urls_of
 from etcdpy.consensus.messages import ConfChange, ConfChangeKind
 from etcdpy.peers.transport import PeerTransport
 from etcdpy.tree import members
-from etcdpy.tree.members import Member, MemberRefusal
+from etcdpy.tree.members import Member, MembershipFailure
 from etcdpy.tree.tree import Tree
 
 #: How long a removed member goes on: etcd's second, and elections enough for the others to learn
@@ -85,7 +85,7 @@ class Cluster:
         peers[self._member_id] = self._transport.identity.level
         return [peers.get(member.id, 0) for member in self.members]
 
-    def apply(self, change: ConfChange) -> MemberRefusal | None:
+    def apply(self, change: ConfChange) -> MembershipFailure | None:
         """Do a committed change; return why it has no effect, None if it has."""
         refusal = apply_change(self._tree, change, self._transport.identity.cluster_id)
         if refusal is not None:

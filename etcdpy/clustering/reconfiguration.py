@@ -25,7 +25,7 @@ from etcdpy.clustering.identity import derive_member_id
 from etcdpy.consensus.messages import ConfChange
 from etcdpy.consensus.quorum import majority
 from etcdpy.tree import members
-from etcdpy.tree.members import Member, MemberRefusal
+from etcdpy.tree.members import Member, MembershipFailure
 from etcdpy.tree.tree import Tree
 
 log = logging.getLogger("etcdpy.etcdserver")
@@ -53,7 +53,7 @@ class Reconfiguration:
     is_strict: bool
     learners_max: int = 1
     # By token: changes that are proposed and not applied.
-    _waiting: dict[bytes, asyncio.Future[MemberRefusal | None]] = field(default_factory=dict)
+    _waiting: dict[bytes, asyncio.Future[MembershipFailure | None]] = field(default_factory=dict)
     _proposed_learners: set[int] = field(default_factory=set)  # they count against the limit
 
     async def add(self, peer_urls: Sequence[str], *, is_learner: bool = False) -> Member:
@@ -86,8 +86,8 @@ class Reconfiguration:
             if member.id == member_id and member.is_learner:
                 return member
             if member.id == member_id:
-                raise ReconfigurationError(MemberRefusal.NOT_A_LEARNER.value, member_id)
-        raise ReconfigurationError(MemberRefusal.ID_NOT_FOUND.value, member_id)
+                raise ReconfigurationError(MembershipFailure.NOT_A_LEARNER.value, member_id)
+        raise ReconfigurationError(MembershipFailure.ID_NOT_FOUND.value, member_id)
 
     async def promote(self, member_id: int) -> None:
         """Give a learner a vote: whoever asks for it knows that it has nearly all of the log.
@@ -105,7 +105,7 @@ class Reconfiguration:
             self._check_removal(member_id)
         await self._propose(change_to_remove(member_id, secrets.token_bytes(_TOKEN_BYTES)))
 
-    def applied(self, change: ConfChange, refusal: MemberRefusal | None) -> None:
+    def applied(self, change: ConfChange, refusal: MembershipFailure | None) -> None:
         """Tell whoever waits for `change` what came of it."""
         result = self._waiting.pop(token_of(change), None)
         if result is not None and not result.done():
@@ -113,7 +113,7 @@ class Reconfiguration:
 
     async def _propose(self, change: ConfChange) -> None:
         if change.member_id == 0:  # nobody's id, which the log does not take
-            raise ReconfigurationError(MemberRefusal.ID_NOT_FOUND.value, 0)
+            raise ReconfigurationError(MembershipFailure.ID_NOT_FOUND.value, 0)
         token = token_of(change)
         result = self._waiting[token] = asyncio.get_running_loop().create_future()
         began_s = asyncio.get_running_loop().time()

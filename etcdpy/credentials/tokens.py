@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from pathlib import Path
 
-from etcdpy.base.errors import ConfigError, StartRefusedError
+from etcdpy.base.errors import ConfigError, StartFailedError
 from etcdpy.base.os_errors import reason_of
 from etcdpy.credentials.signed_tokens import SignedTokens
 from etcdpy.credentials.simple_tokens import Bearer, SimpleTokens
@@ -46,7 +46,7 @@ def open_tokens(
         return NoTokens()
     private_key, public_key = _read(options.private_key), _read(options.public_key)
     if not private_key and (not public_key or options.sign_method.startswith("HS")):
-        raise StartRefusedError("auth: missing key data")
+        raise StartFailedError("auth: missing key data")
     return SignedTokens(options.sign_method, private_key, public_key, options.ttl_s)
 
 

@@ -1,6 +1,6 @@
 """Commands about leases: grants, revocations and checkpoints."""
 
-from etcdpy.base.machine import Place
+from etcdpy.base.machine import EntryPosition
 from etcdpy.mvcc.lease_requests import Judgement, LeaseCheckpoint, LeaseGrant, LeaseRevoke
 from etcdpy.mvcc.leases import Lease
 from etcdpy.mvcc.results import Result
@@ -9,7 +9,7 @@ from etcdpy.mvcc.store import Store
 from etcdpy.pb.refusals import LEASE_EXISTS, LEASE_NOT_FOUND, RefusedError
 
 
-def grant(store: Store, request: LeaseGrant, place: Place) -> Result:
+def grant(store: Store, request: LeaseGrant, place: EntryPosition) -> Result:
     """Make a lease.  Raises: RefusedError when there is one of this id."""
     if store.leases.find(request.id) is not None:
         raise RefusedError(LEASE_EXISTS)
@@ -17,7 +17,7 @@ def grant(store: Store, request: LeaseGrant, place: Place) -> Result:
     return Result(store.revision)
 
 
-def revoke(store: Store, request: LeaseRevoke, place: Place, slice_: Slice) -> Work[Result]:
+def revoke(store: Store, request: LeaseRevoke, place: EntryPosition, slice_: Slice) -> Work[Result]:
     """End a lease; its keys go in the next revision, in order.  Raises: RefusedError."""
     find_judged(store, request, place)
     keys = yield from sort(store.leases.keys_of(request.id), slice_, bytes)
@@ -30,13 +30,13 @@ def revoke(store: Store, request: LeaseRevoke, place: Place, slice_: Slice) -> W
     return Result(store.next_revision)
 
 
-def keep(store: Store, request: LeaseCheckpoint, place: Place) -> Result:
+def keep(store: Store, request: LeaseCheckpoint, place: EntryPosition) -> Result:
     """Note what is left of a lease.  Raises: RefusedError."""
     find_judged(store, request, place).remaining_s = request.remaining_s
     return Result(store.revision)
 
 
-def find_judged(store: Store, request: Judgement, place: Place) -> Lease:
+def find_judged(store: Store, request: Judgement, place: EntryPosition) -> Lease:
     """Return the lease that was meant.  Raises: RefusedError if the judgement does not count."""
     lease = store.leases.find(request.id)
     if lease is None:

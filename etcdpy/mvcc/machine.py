@@ -4,7 +4,7 @@ from collections.abc import Callable
 from typing import Final
 
 from etcdpy.base.levels import V3
-from etcdpy.base.machine import UNFINISHED, Place, Progress
+from etcdpy.base.machine import UNFINISHED, EntryPosition, Progress
 from etcdpy.mvcc import command as commands
 from etcdpy.mvcc.alarms import AlarmRequest
 from etcdpy.mvcc.checks import check_request
@@ -41,7 +41,7 @@ NUMBER: Final = 2
 _OPERATIONS_MAX: Final = 1 << 31
 
 
-def _manage(store: Store, request: Request, place: Place) -> Result | None:
+def _manage(store: Store, request: Request, place: EntryPosition) -> Result | None:
     """Do what makes no revision; return None for all else.  Raises: RefusedError."""
     if isinstance(request, CompactionRequest):
         compact(store, request.revision)
@@ -92,7 +92,7 @@ class Keys:
         except RefusedError as error:
             raise ValueError(str(error)) from error
 
-    def apply(self, command: Command, place: Place, /) -> Result | Progress:
+    def apply(self, command: Command, place: EntryPosition, /) -> Result | Progress:
         """Do it and return its result, or UNFINISHED.  Raises: RefusedError."""
         request, store = command.request, self.store
         if store.users.is_enabled and self._work is None and not self._authorize(command):
@@ -133,7 +133,7 @@ class Keys:
             self.hub.settle(store.next_revision)
         store.settle()
 
-    def _go_on(self, request: Request, place: Place) -> Result | None:
+    def _go_on(self, request: Request, place: EntryPosition) -> Result | None:
         """Do a slice of a command that may need several; return its result once there is one."""
         if self._work is None:
             self._work = self._begin(request, place)
@@ -148,7 +148,7 @@ class Keys:
             raise
         return None
 
-    def _begin(self, request: Request, place: Place) -> Work[Result]:
+    def _begin(self, request: Request, place: EntryPosition) -> Work[Result]:
         if isinstance(request, DeleteRangeRequest):
             return delete_range(self.store, request, self._slice)
         if isinstance(request, LeaseRevoke):
@@ -157,7 +157,7 @@ class Keys:
         self.txn_count += 1
         return transact(self.store, request, self._slice)
 
-    def tell_watchers(self) -> None:
+    def notify_watchers(self) -> None:
         """Have the news of what was applied last passed on, and those led on who are behind."""
         if (self.hub.has_news or self.hub.is_behind) and self.wake_watchers is not None:
             self.wake_watchers()
@@ -192,7 +192,7 @@ class Keys:
         self.sweeper = Sweeper(state)
         self._work = None
         self._checking = None
-        self.tell_watchers()
+        self.notify_watchers()
 
     def digest(self) -> bytes:
         return digest_of(self.store)

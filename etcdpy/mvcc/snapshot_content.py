@@ -63,8 +63,8 @@ START, VERSIONS, CHANGES, LEASES, END, PAUSE, USERS, ALARMS = map(int, RowKind)
 class Capture:
     """One taking of all rows of a store.
 
-    The caller takes `moving_rows`, during which the store may change between any two of them, then
-    `last_rows` in one go, and at the end calls `close`.
+    The caller takes `live_rows`, during which the store may change between any two of them, then
+    `final_rows` in one go, and at the end calls `close`.
     """
 
     def __init__(self, store: Store, sweeper: Sweeper) -> None:
@@ -78,7 +78,7 @@ class Capture:
         self._change_count = 0
 
     @property
-    def is_void(self) -> bool:
+    def is_invalidated(self) -> bool:
         """Whether a received store has replaced this one, or what is left has left memory."""
         return self._store.is_replaced or self._is_rest_archived
 
@@ -93,7 +93,7 @@ class Capture:
             self._store.unpin(self._base)
             self._first = 0
 
-    def moving_rows(self) -> Iterator[Row]:
+    def live_rows(self) -> Iterator[Row]:
         """Yield what lived at the beginning, and what was done since until little of it is left."""
         while self._sweeper.is_amid:
             self._sweeper.sweep(ROW_VERSIONS_MAX)
@@ -119,7 +119,7 @@ class Capture:
             sum(len(store.changes_at(revision)) for revision in left) > CHANGES_LEFT_MAX
         )
 
-    def last_rows(self) -> Iterator[Row]:
+    def final_rows(self) -> Iterator[Row]:
         """Yield what is left; the store must stand still.  Raises: FatalError."""
         if self._is_rest_archived:
             raise FatalError(f"a snapshot of the keys would lack revisions from {self._next} on")

@@ -7,7 +7,7 @@ from bisect import insort
 from collections.abc import Callable, Mapping
 from typing import Final
 
-from etcdpy.base.machine import Place
+from etcdpy.base.machine import EntryPosition
 from etcdpy.mvcc.results import Result
 from etcdpy.mvcc.rights import Permission
 from etcdpy.mvcc.store import Store
@@ -43,7 +43,7 @@ class LoginResult(Result):
         self.index = index
 
 
-def administer(store: Store, request: UserRequest, place: Place) -> Result:
+def administer(store: Store, request: UserRequest, place: EntryPosition) -> Result:
     """Do what a request says.  Raises: RefusedError."""
     users = store.users
     if request.action == Action.LOG_IN:
@@ -73,7 +73,7 @@ def _role(users: Users, name: bytes) -> list[Permission]:
     return role
 
 
-def _log_in(users: Users, request: UserRequest, place: Place) -> None:
+def _log_in(users: Users, request: UserRequest, place: EntryPosition) -> None:
     """Note a login, if the password that was checked is still the user's."""
     _need(users.is_enabled, AUTH_DISABLED)
     user = users.by_name.get(request.user)

@@ -96,7 +96,7 @@ async def get_checksum(backend: Backend, exchange: Exchange) -> Response:
     if not revision.isdecimal() or len(revision) > _REVISION_DIGITS_MAX:
         return wire.text(400, b"invalid revision\n")
     try:
-        return Response(200, JSON_TYPE, gojson.dumps(await backend.monitor.sum_up(int(revision))))
+        return Response(200, JSON_TYPE, gojson.dumps(await backend.monitor.hash_kv(int(revision))))
     except EtcdError as error:
         return wire.text(400, error.cause + b"\n")
 
@@ -150,7 +150,7 @@ async def get_vars(backend: Backend, exchange: Exchange) -> Response:
 
 async def put_log_level(backend: Backend, exchange: Exchange) -> Response:
     """Answer PUT /config/local/log: `{"Level":"DEBUG"}`, the key in any case."""
-    if refusal := await backend.authority.refuse_shared(exchange.caller, exchange.path):
+    if refusal := await backend.authority.authorize_shared_route(exchange.caller, exchange.path):
         return refusal
     try:
         level = _read_level(await exchange.read_whole(ADMIN_BODY_BYTES_MAX))

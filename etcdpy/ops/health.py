@@ -48,7 +48,7 @@ class Health:
     def _find_alarm(self, excluded: Collection[str]) -> str:
         """Return what alarm is on: of this member's tree, or of v3's keys."""
         quota = self._parts.quota
-        quota.look()
+        quota.check()
         alarms = self._parts.keys.store.alarms.find()
         if quota.exceeded:
             alarms.insert(0, (NOSPACE, self._parts.member_id))

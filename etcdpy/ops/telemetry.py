@@ -77,7 +77,7 @@ class Telemetry:
             "raft.status": _raft_status(parts),
         }
 
-    async def sum_up(self, revision: int) -> Mapping[str, int]:
+    async def hash_kv(self, revision: int) -> Mapping[str, int]:
         checksum = await sum_up(self._parts.keys, revision)
         return {"hash": checksum.value, "compact_revision": checksum.compacted}
 

@@ -19,7 +19,7 @@ from typing import Any, NamedTuple, Protocol, TypeVar
 import msgpack
 
 from etcdpy.base.blocks import HEAD_BYTES, Chain, Head, read_head
-from etcdpy.base.errors import NoRoomError, PeerError
+from etcdpy.base.errors import NoSpaceError, PeerError
 from etcdpy.base.levels import V2
 from etcdpy.consensus.codec import ENTRY_BYTES_MAX, decode_messages, encode_messages
 from etcdpy.consensus.messages import Message, MessageKind, SnapshotMeta
@@ -230,7 +230,7 @@ class Incoming:
             await self._threaded.run(lambda: file.write_packed(head.machine, head.item_count, data))
         except ValueError as error:
             raise PeerError(f"malformed snapshot: {error}") from error
-        except NoRoomError as error:
+        except NoSpaceError as error:
             raise RefusedError(Cause.NO_ROOM, str(error)) from error
 
     async def _block(self, *kinds: BlockKind) -> tuple[Head, bytes]:

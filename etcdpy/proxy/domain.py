@@ -21,7 +21,7 @@ from etcdpy.tls.verification import describe_refusal
 log = logging.getLogger("etcdpy.etcdmain")
 
 #: How long one endpoint may take to prove itself; etcd's number.
-PROOF_S = 5.0
+VALIDATION_TIMEOUT_S = 5.0
 _SERVICE = "etcd-client"
 
 
@@ -34,7 +34,7 @@ class StartError(ConfigError):
         self.end = end
 
 
-async def find_proven(
+async def discover_endpoints(
     domain: str, service_name: str, trusted_ca_file: str, *, is_insecure: bool
 ) -> dict[str, Record]:
     """Return the endpoints that a domain names, and of which nothing speaks against their use.
@@ -89,7 +89,7 @@ async def _find_doubt(url: str, record: Record, tls: ClientTls) -> str:
         return f"{go_quote(url)} is insecure"
     loop = asyncio.get_running_loop()
     try:
-        async with asyncio.timeout(PROOF_S):
+        async with asyncio.timeout(VALIDATION_TIMEOUT_S):
             transport, _ = await loop.create_connection(
                 asyncio.Protocol,
                 record.host,

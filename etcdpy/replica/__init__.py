@@ -13,5 +13,5 @@ here knows what one of them holds.
     snapshot_receiving  the leader's rows in place of the log; `snapshot_restore` makes states
 
 The order of a write: `Proposer.propose`; consensus; `Applications.apply`, in which the machine's
-`apply` gives a result or says that it is unfinished; `Outcome.set_result`; `tell_watchers`.
+`apply` gives a result or says that it is unfinished; `Outcome.set_result`; `notify_watchers`.
 """

@@ -11,12 +11,12 @@ from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import Any, Final, NamedTuple, Protocol
 
-from etcdpy.base.collector import overlook_what_is_there
+from etcdpy.base.collector import freeze_existing_objects
 from etcdpy.base.durations import format_duration
 from etcdpy.base.error_texts import NOT_CAPABLE, RAFT_INTERNAL, TOO_MANY, TOO_MANY_REQUESTS
 from etcdpy.base.errors import EtcdError, FatalError
 from etcdpy.base.logs import fields
-from etcdpy.base.machine import UNFINISHED, Commands, Machine, Place
+from etcdpy.base.machine import UNFINISHED, Commands, EntryPosition, Machine
 from etcdpy.consensus.codec import decode_conf_change
 from etcdpy.consensus.interfaces import Applied
 from etcdpy.consensus.messages import ConfChange, Entry, EntryKind
@@ -65,7 +65,7 @@ class _UnderWay(NamedTuple):
 
     machine: Commands[Any]
     command: Any
-    place: Place
+    place: EntryPosition
     counter: int  # of the proposal that waits for it, 0 where none does
 
 
@@ -249,7 +249,7 @@ class Applications:
         if self._under_way is not None:
             return self._run(*self._under_way)
         term, index, _, data = entry
-        place = Place(index, term, self._level.current)
+        place = EntryPosition(index, term, self._level.current)
         if data.startswith(self._origin) and len(data) >= envelopes.HEAD_BYTES:
             _, counter, number = envelopes.HEAD.unpack_from(data)
             waiting = self._pending.get(counter)
@@ -262,7 +262,9 @@ class Applications:
             raise FatalError(f"entry {entry.index} can't be read: {error}") from error
         return self._run(machine, command, place, 0)
 
-    def _run(self, machine: Commands[Any], command: Any, place: Place, counter: int) -> bool:
+    def _run(
+        self, machine: Commands[Any], command: Any, place: EntryPosition, counter: int
+    ) -> bool:
         """Have a machine do a command, and answer who waits; return whether it is done."""
         refusal: EtcdError | None = None
         outcome: object = None
@@ -274,7 +276,7 @@ class Applications:
             error.__context__ = error.__cause__ = None
             refusal = error.with_traceback(None)
         if outcome is UNFINISHED:
-            overlook_what_is_there()  # it may be changing a million keys
+            freeze_existing_objects()  # it may be changing a million keys
             self._under_way = _UnderWay(machine, command, place, counter)
             return False
         self._under_way = None
@@ -286,5 +288,5 @@ class Applications:
                     result.set_result(outcome)
                 else:
                     result.set_exception(refusal)
-        machine.tell_watchers()
+        machine.notify_watchers()
         return True

@@ -16,7 +16,7 @@ from collections.abc import Callable
 from typing import Final, NamedTuple
 
 from etcdpy.base.levels import LATEST, LEVELS, V2
-from etcdpy.base.machine import UNFINISHED, Place, Progress
+from etcdpy.base.machine import UNFINISHED, EntryPosition, Progress
 
 log = logging.getLogger("etcdpy.etcdserver")
 
@@ -80,7 +80,7 @@ class Level:
     def check(self, command: Raise, /) -> None:
         """Any that can be read can be applied."""
 
-    def apply(self, command: Raise, place: Place, /) -> Progress | None:
+    def apply(self, command: Raise, place: EntryPosition, /) -> Progress | None:
         """Raise the level, unless it is in force or was decided in another term."""
         if command.term != place.term or self.has(command.level):
             return None
@@ -96,5 +96,5 @@ class Level:
             self.current = level
             self.on_raised(level)
 
-    def tell_watchers(self) -> None:
+    def notify_watchers(self) -> None:
         """Nobody watches."""

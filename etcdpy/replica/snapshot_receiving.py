@@ -13,7 +13,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
-from etcdpy.base.errors import ContentError, NoRoomError, PeerError
+from etcdpy.base.errors import ContentError, NoSpaceError, PeerError
 from etcdpy.consensus.messages import HardState, SnapshotMeta
 from etcdpy.replica.snapshot_restore import Restorers, restore
 from etcdpy.store.snapshot_file import FIRST_VERSION, FORMAT_VERSIONS, PackedRows
@@ -52,7 +52,7 @@ class ReceivedFile:
         free_bytes = self.writer.free_bytes()
         if free_bytes - len(data) < ROOM_BYTES_MIN:
             received_bytes = self.writer.written_bytes
-            raise NoRoomError(
+            raise NoSpaceError(
                 f"no room for a snapshot: {free_bytes} bytes are left, {received_bytes} have come"
             )
         self.writer.write_packed(PackedRows(machine, row_count, data))

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any
 
-from etcdpy.base.collector import collector_at_rest
+from etcdpy.base.collector import gc_paused
 from etcdpy.base.errors import ContentError
 from etcdpy.base.machine import Restorer, Row
 from etcdpy.store.snapshot_file import DroppedRowFinder
@@ -20,7 +20,7 @@ def restore(rows: Iterable[tuple[int, list[Row]]], restorers: Restorers) -> dict
     """
     begun: dict[int, Restorer] = {}
     finder = DroppedRowFinder()
-    with collector_at_rest():
+    with gc_paused():
         for number, some in rows:
             finder.note(number, len(some))
             restorer = begun.get(number)

@@ -163,8 +163,8 @@ class Snapshotter:
                 return None  # the member stops
             # In one turn of the loop: the place of all rows is where the last ones are taken.
             meta = await self._find_place()
-            is_void = any(capture.is_void for capture in captures.values())
-            if meta is None or is_void or self._level() != level:
+            is_invalidated = any(capture.is_invalidated for capture in captures.values())
+            if meta is None or is_invalidated or self._level() != level:
                 log.info("gave up the snapshot: what it was taken of has been replaced or moved")
                 await spool.abort()
                 return None
@@ -210,7 +210,7 @@ class Snapshotter:
         # Once more from each: while the last machine's were taken, the first one has changed.
         for number, capture in (*captures.items(), *captures.items()):
             packer = Packer(number)
-            for row in capture.moving_rows():
+            for row in capture.live_rows():
                 block = packer.add(row)
                 if block is not None:
                     await spool.put(block)
@@ -247,7 +247,7 @@ def write_at_once(
     captures = {machine.number: machine.capture() for machine in machines}
     for number, capture in captures.items():
         packer = Packer(number)
-        for row in capture.moving_rows():
+        for row in capture.live_rows():
             block = packer.add(row)
             if block is not None:
                 writer.write_packed(block)
@@ -278,7 +278,7 @@ def _pack_last_rows(captures: Mapping[int, Capture]) -> list[PackedRows]:
     blocks: list[PackedRows] = []
     for number, capture in captures.items():
         packer = Packer(number)
-        rows = capture.last_rows()
+        rows = capture.final_rows()
         # A large row fills a block by itself, which `add` then returns.
         blocks.append(packer.add(next(rows)) or packer.end())
         blocks += filter(None, map(packer.add, rows))

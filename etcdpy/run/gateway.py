@@ -12,8 +12,8 @@ from etcdpy.base.readiness import notify_systemd
 from etcdpy.base.system import RESERVED_DESCRIPTORS, raise_descriptor_limit, run_on_loop
 from etcdpy.proxy.domain import StartError
 from etcdpy.proxy.gateway.endpoints import Endpoints
-from etcdpy.proxy.gateway.finding import Settings, find_endpoints
 from etcdpy.proxy.gateway.service import Gateway
+from etcdpy.proxy.gateway.startup import Settings, find_endpoints
 from etcdpy.run.subcommands import Subcommand, flags_of
 
 #: How long inactive endpoints wait where no delay is wanted; etcd's.

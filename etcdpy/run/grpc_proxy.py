@@ -13,11 +13,17 @@ from pathlib import Path
 from typing import Final
 
 from etcdpy.base import logs
-from etcdpy.base.collector import collect_seldom
+from etcdpy.base.collector import tune_gc
 from etcdpy.base.errors import ConfigError
 from etcdpy.base.readiness import notify_systemd
 from etcdpy.base.strconv import INT32_MAX
-from etcdpy.base.system import catch_signals, client_descriptors, end_by, log_signal, run_on_loop
+from etcdpy.base.system import (
+    catch_signals,
+    client_descriptors,
+    exit_by_signal,
+    log_signal,
+    run_on_loop,
+)
 from etcdpy.base.tasks import spawn_restarting
 from etcdpy.client.aio import AsyncChannel
 from etcdpy.client.options import ChannelOptions
@@ -28,7 +34,7 @@ from etcdpy.http.listeners import close_listeners, listen_tcp, open_listeners
 from etcdpy.ops.metrics.exposition import render
 from etcdpy.pb import rpc_pb2
 from etcdpy.pb.refusals import USER_EMPTY
-from etcdpy.proxy.domain import find_proven
+from etcdpy.proxy.domain import discover_endpoints
 from etcdpy.proxy.grpc.call_log import logged
 from etcdpy.proxy.grpc.cluster import Registry
 from etcdpy.proxy.grpc.members import Cluster
@@ -57,7 +63,7 @@ def run(settings: Settings) -> int:
     """
     settings.check()
     connections_max = client_descriptors()
-    collect_seldom()
+    tune_gc()
     listening = build_client_tls(settings)
     listener = Listener(
         listen_tcp(settings.listen_addr), is_plain=listening is None, is_tls=listening is not None
@@ -68,7 +74,7 @@ def run(settings: Settings) -> int:
         log.info("listening for gRPC proxy client requests", extra=address)
         dialing = _secure_members(settings)
         received = run_on_loop(_live(settings, listener, listening, dialing, connections_max))
-    return end_by(received)
+    return exit_by_signal(received)
 
 
 async def _live(
@@ -194,7 +200,7 @@ async def _follow_members(members: AsyncChannel, interval_s: float) -> None:
 async def find_endpoints(settings: Settings) -> Sequence[str]:
     """Return where the members are.  Raises: StartError."""
     if settings.discovery_srv:
-        found = await find_proven(
+        found = await discover_endpoints(
             settings.discovery_srv,
             settings.discovery_srv_name,
             settings.cacert,

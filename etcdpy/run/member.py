@@ -226,7 +226,7 @@ class Member:
         self.cluster.start()
         self.monitor.start(self._servers.local, **self._servers.by_name)
         self._timers.repeat(WITHDRAW_INTERVAL_S, self.cluster.withdraw)
-        self._timers.repeat(QUOTA_INTERVAL_S, self._quota.look)
+        self._timers.repeat(QUOTA_INTERVAL_S, self._quota.check)
         self._timers.repeat(CLOCKS_INTERVAL_S, self.cluster.clocks.look)
         self._timers.repeat(SYNC_INTERVAL_S, self.replica.expirer.sync)
         name, urls = self._config.name, self._config.advertise_client_urls

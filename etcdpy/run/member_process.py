@@ -14,10 +14,16 @@ from contextlib import ExitStack, nullcontext
 from importlib import import_module
 from typing import Any
 
-from etcdpy.base.collector import collect_seldom
+from etcdpy.base.collector import tune_gc
 from etcdpy.base.logs import NOTICE
 from etcdpy.base.readiness import notify_systemd
-from etcdpy.base.system import catch_signals, client_descriptors, end_by, log_signal, run_on_loop
+from etcdpy.base.system import (
+    catch_signals,
+    client_descriptors,
+    exit_by_signal,
+    log_signal,
+    run_on_loop,
+)
 from etcdpy.base.tasks import spawn
 from etcdpy.http.acceptor import Listener
 from etcdpy.http.listeners import close_listeners, listening_address, open_listeners, turning_away
@@ -63,7 +69,7 @@ def run(config: Config) -> int:
 def _run_member(config: Config) -> int:
     """Raises: ConfigError or FatalError."""
     clients_max = client_descriptors()
-    collect_seldom()
+    tune_gc()
     tune_scheduling()
     _log_settings(config)
     with ExitStack() as stack:
@@ -86,7 +92,7 @@ def _run_member(config: Config) -> int:
         received = run_on_loop(
             _serve(config, listeners, data_dir, tls, files.stats, clients_max=clients_max)
         )
-    return end_by(received)
+    return exit_by_signal(received)
 
 
 async def _serve(

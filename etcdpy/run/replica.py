@@ -81,7 +81,7 @@ class Replica:
         self.keys = Keys()
         self.storage = start.storage
         self.level = Level(start.level, DataFormat(start.data_dir).prepare)
-        tree_machine = TreeMachine(start.tree, Notifier(start.tree.hub).tell)
+        tree_machine = TreeMachine(start.tree, Notifier(start.tree.hub).notify)
         machines: list[Machine[Any]] = [tree_machine, self.keys]
         self.applications = self._make_applications(config, start, machines)
         self.received = ReceivedSnapshots(
@@ -202,7 +202,7 @@ class Replica:
         applied = self.applications.apply(entries)
         self.snapshotter.note_applied(applied.index)
         self.received.note_applied(applied.index)
-        self._sweeper.look()
+        self._sweeper.check()
         self.keys_sweeper.look()
         self._archiver.look()
         return applied
@@ -216,7 +216,7 @@ class Replica:
         meta, level, states = installed
         self.applications.replace(states, meta.index, level)
         self._callbacks.snapshot_installed()
-        self._sweeper.look()
+        self._sweeper.check()
 
     def _soft_state_changed(self, state: SoftState) -> None:
         assert self._callbacks is not None

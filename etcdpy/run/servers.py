@@ -28,7 +28,7 @@ from etcdpy.run.route_tables import (
 from etcdpy.settings.config import Config
 from etcdpy.startup.tls_setup import MemberTls
 from etcdpy.v2.backend import Backend
-from etcdpy.v2.routes import Others, Routes
+from etcdpy.v2.routes import AsyncRoute, Routes
 from etcdpy.v2.server import HttpServer
 from etcdpy.v3.election import election_methods
 from etcdpy.v3.gateway.gateway import Gateway
@@ -75,7 +75,7 @@ class Servers:
             access=make_access(config.cors, config.host_whitelist),
             spare_time=spare_time,
             grpc=grpc,
-            others={Others.GATEWAY: gateway} if config.enable_grpc_gateway else None,
+            others={AsyncRoute.GATEWAY: gateway} if config.enable_grpc_gateway else None,
         )
         self.peers = HttpServer(
             backend,
@@ -83,7 +83,7 @@ class Servers:
             cors=b"",
             limits=limits,
             connections_max=others_max,
-            others={Others.PEERS: raft},
+            others={AsyncRoute.PEERS: raft},
         )
         self._metrics = HttpServer(
             backend, METRICS_ROUTES, cors=b"", limits=limits, connections_max=others_max

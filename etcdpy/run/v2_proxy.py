@@ -15,22 +15,28 @@ from collections.abc import Mapping, Sequence
 from contextlib import ExitStack
 from pathlib import Path
 
-from etcdpy.base.collector import collect_seldom
+from etcdpy.base.collector import tune_gc
 from etcdpy.base.errors import ConfigError
 from etcdpy.base.logs import NOTICE
 from etcdpy.base.readiness import notify_systemd
-from etcdpy.base.system import catch_signals, client_descriptors, end_by, log_signal, run_on_loop
+from etcdpy.base.system import (
+    catch_signals,
+    client_descriptors,
+    exit_by_signal,
+    log_signal,
+    run_on_loop,
+)
 from etcdpy.base.urls import parse_initial_cluster
 from etcdpy.http.cors_and_hosts import Access
 from etcdpy.http.limit_tracking import Limits
 from etcdpy.http.listeners import close_listeners, open_listeners
 from etcdpy.ops.metrics.exposition import render
 from etcdpy.proxy.v2.failover import Director, Members
-from etcdpy.proxy.v2.figures import Figures
 from etcdpy.proxy.v2.metrics import PROXY
-from etcdpy.proxy.v2.refreshing import Description, Refresher, UnknownClusterError
+from etcdpy.proxy.v2.refresher import Description, Refresher, UnknownClusterError
 from etcdpy.proxy.v2.routing import Routing
 from etcdpy.proxy.v2.server import ProxyServer
+from etcdpy.proxy.v2.stats import ProxyStats
 from etcdpy.proxy.v2.stored_cluster import StoredCluster
 from etcdpy.proxy.v2.upstream import Timeouts, Upstream
 from etcdpy.settings.config import Config
@@ -57,12 +63,12 @@ def run(config: Config) -> int:
     Raises: ConfigError where it can't start.
     """
     connections_max = client_descriptors()
-    collect_seldom()
+    tune_gc()
     log.log(NOTICE, "proxy: this proxy supports v2 API only!")
     tls = build_proxy_tls(config)
     stored = StoredCluster(Path(config.data_dir) / PROXY_NAME)
     received = run_on_loop(_live(config, tls, stored, connections_max))
-    return end_by(received)
+    return exit_by_signal(received)
 
 
 async def _find_peer_urls(config: Config, stored: StoredCluster) -> Sequence[str]:
@@ -148,7 +154,7 @@ def _make_members(config: Config, tls: ClientTls, connections_max: int) -> Membe
     )
     upstream = Upstream(tls, timeouts, connections_max)
     director = Director(failure_wait_s, refresh_s, random.Random())
-    return Members(director, upstream, Figures(), failure_wait_s)
+    return Members(director, upstream, ProxyStats(), failure_wait_s)
 
 
 def make_server(config: Config, members: Members, connections_max: int) -> ProxyServer:

@@ -15,7 +15,7 @@ from typing import Any, NamedTuple
 
 import msgpack
 
-from etcdpy.base.collector import collector_at_rest
+from etcdpy.base.collector import gc_paused
 from etcdpy.base.errors import ConfigError, FatalError
 from etcdpy.base.gotext import go_quote
 from etcdpy.base.levels import V2
@@ -307,7 +307,7 @@ async def _restart(config: Config, data_dir: DataDir, limits: Limits) -> StartUp
             ' Valid log found at "%s"',
             data_dir.wal_path,
         )
-    with collector_at_rest():
+    with gc_paused():
         recovered, states = load(data_dir, limits, restorers_of(data_dir))
     storage = recovered.storage
     identity = Identity.decode(recovered.metadata, data_dir)

@@ -10,7 +10,7 @@ from heapq import merge
 
 from etcdpy.tree.event import NodeView
 from etcdpy.tree.node import Node, ttl_s, view
-from etcdpy.tree.old_values import Layer, OldValue, born
+from etcdpy.tree.old_values import Layer, OldValue, valid_since
 from etcdpy.tree.tree import Tree
 
 #: So many names are sorted at once; then the runs are merged one by one.
@@ -27,7 +27,7 @@ PAUSE: Row = (None, True)
 class FrozenListing:
     """A directory and what is visible below it, as it was when this was made.
 
-    Take `rows`, as slowly as need be, until `is_void` tells that too much has changed meanwhile:
+    Take `rows`, as slowly as need be, until `is_invalidated` tells that too much has changed meanwhile:
     what came before is right, what comes after is not.  End with `close`.
     """
 
@@ -45,13 +45,13 @@ class FrozenListing:
         self._now_ns = now_ns
         self._is_recursive = is_recursive
         self._is_sorted = is_sorted
-        self._old_values = tree.former
-        self._layer = tree.former.open(tree.index)
+        self._old_values = tree.old_values
+        self._layer = tree.old_values.open(tree.index)
 
     @property
-    def is_void(self) -> bool:
+    def is_invalidated(self) -> bool:
         """Whether the tree has given up keeping what it was."""
-        return self._layer.is_void
+        return self._layer.is_invalidated
 
     def close(self) -> None:
         """Let the tree forget what it was."""
@@ -130,7 +130,7 @@ class FrozenListing:
             if old is None:
                 continue
             if found is None:
-                if born(old.view) > self.index:
+                if valid_since(old.view) > self.index:
                     return None
                 found = old
             elif old.view.created_index == found.view.created_index:

@@ -9,7 +9,7 @@ from collections.abc import Callable
 from etcdpy.base.levels import V2
 from etcdpy.tree import members
 from etcdpy.tree.command import Command, CommandKind, decode
-from etcdpy.tree.replacement import replace_state, tell
+from etcdpy.tree.replacement import notify_replayed, replace_state
 from etcdpy.tree.snapshot_content import Capture
 from etcdpy.tree.snapshot_restore import Restorer
 from etcdpy.tree.tree import APPLY, Outcome, Tree
@@ -57,7 +57,7 @@ class TreeMachine:
             self.on_sync(command)
         return outcome
 
-    def tell_watchers(self) -> None:
+    def notify_watchers(self) -> None:
         """Wake whom the last command told something."""
         if self._hub.ready:
             self._wake_watchers()
@@ -77,7 +77,7 @@ class TreeMachine:
             if watcher.owner is not None:
                 watcher.owner.cut()
         for event in jump.events:
-            tell(self._hub, event)
+            notify_replayed(self._hub, event)
             self._wake_watchers()
 
     def digest(self) -> bytes:

@@ -44,7 +44,7 @@ class Member:
     is_learner: bool = False
 
 
-class MemberRefusal(Enum):
+class MembershipFailure(Enum):
     """Why a change of the configuration has no effect; the values are the API's words."""
 
     ID_REMOVED = "membership: ID removed"
@@ -200,43 +200,43 @@ def check_rows(tree: Tree) -> None:
 # Changes of the configuration, applied
 
 
-def add_member(tree: Tree, member: Member, now_ns: int) -> MemberRefusal | None:
+def add_member(tree: Tree, member: Member, now_ns: int) -> MembershipFailure | None:
     """Add `member` without its attributes, unless its id or a peer URL of it is in use."""
     found = _find(tree, member.id)
-    if found is not MemberRefusal.ID_NOT_FOUND:
-        return MemberRefusal.ID_EXISTS if isinstance(found, Member) else found
+    if found is not MembershipFailure.ID_NOT_FOUND:
+        return MembershipFailure.ID_EXISTS if isinstance(found, Member) else found
     if _shares_a_url(tree, member):
-        return MemberRefusal.PEER_URL_EXISTS
+        return MembershipFailure.PEER_URL_EXISTS
     _write(tree, CommandKind.CREATE, member, now_ns)
     return None
 
 
 def update_member_urls(
     tree: Tree, member_id: int, peer_urls: tuple[str, ...], now_ns: int
-) -> MemberRefusal | None:
+) -> MembershipFailure | None:
     """Give a member other peer URLs, unless one of them is another member's."""
     found = _find(tree, member_id)
     if not isinstance(found, Member):
         return found
     changed = replace(found, peer_urls=peer_urls)
     if _shares_a_url(tree, changed):
-        return MemberRefusal.PEER_URL_EXISTS
+        return MembershipFailure.PEER_URL_EXISTS
     _write(tree, CommandKind.UPDATE, changed, now_ns)
     return None
 
 
-def promote_member(tree: Tree, member_id: int, now_ns: int) -> MemberRefusal | None:
+def promote_member(tree: Tree, member_id: int, now_ns: int) -> MembershipFailure | None:
     """Make a learner a voting member."""
     found = _find(tree, member_id)
     if not isinstance(found, Member):
         return found
     if not found.is_learner:
-        return MemberRefusal.NOT_A_LEARNER
+        return MembershipFailure.NOT_A_LEARNER
     _write(tree, CommandKind.UPDATE, replace(found, is_learner=False), now_ns)
     return None
 
 
-def remove_member(tree: Tree, member_id: int, now_ns: int) -> MemberRefusal | None:
+def remove_member(tree: Tree, member_id: int, now_ns: int) -> MembershipFailure | None:
     """Remove a member and remember its id for ever: two index steps."""
     found = _find(tree, member_id)
     if not isinstance(found, Member):
@@ -246,7 +246,7 @@ def remove_member(tree: Tree, member_id: int, now_ns: int) -> MemberRefusal | No
     return None
 
 
-def _find(tree: Tree, member_id: int) -> Member | MemberRefusal:
+def _find(tree: Tree, member_id: int) -> Member | MembershipFailure:
     """Return a member or why there is none, read as etcd reads before a change: counted as gets.
 
     The removed ids are read only if there are members, so a new cluster's first member is
@@ -257,8 +257,8 @@ def _find(tree: Tree, member_id: int) -> Member | MemberRefusal:
             tree.get(path, is_recursive=True, is_sorted=True, now_ns=0)
     members = {member.id: member for member in list_members(tree)}
     if member_id in removed_ids(tree):
-        return MemberRefusal.ID_REMOVED
-    return members.get(member_id, MemberRefusal.ID_NOT_FOUND)
+        return MembershipFailure.ID_REMOVED
+    return members.get(member_id, MembershipFailure.ID_NOT_FOUND)
 
 
 def _shares_a_url(tree: Tree, member: Member) -> bool:

@@ -106,7 +106,7 @@ def listing(
     return top
 
 
-def refuse_large(directory: Node, nodes_max: int, *, is_recursive: bool) -> None:
+def check_listing_size(directory: Node, nodes_max: int, *, is_recursive: bool) -> None:
     """Look at no more than `nodes_max` nodes.
 
     Raises: LargeListingError if a directory holds more, or more than `BYTES_AT_ONCE_MAX` bytes.

@@ -24,7 +24,7 @@ class OldValue(NamedTuple):
     directory: Node | None
 
 
-def born(shown: NodeView) -> int:
+def valid_since(shown: NodeView) -> int:
     """Return the index from which on a node was as it is shown."""
     return max(shown.created_index, shown.modified_index)
 
@@ -32,18 +32,18 @@ def born(shown: NodeView) -> int:
 class Layer:
     """What was replaced between one listing and the next: the first replacement of each place."""
 
-    __slots__ = ("directories", "index", "is_void", "next")
+    __slots__ = ("directories", "index", "is_invalidated", "next")
 
     def __init__(self, index: int) -> None:
         self.index = index  # of the tree when the layer begins
         self.directories: dict[bytes, dict[bytes, OldValue]] = {}  # by path, by name
         self.next: Layer | None = None
-        self.is_void = False  # its listing was given up
+        self.is_invalidated = False  # its listing was given up
 
     def add(self, event: Event, removed: Node | None) -> bool:
         """Note what `event` has replaced, `removed` if it was a directory; tells if that is new."""
         prev = event.prev_node
-        if prev is None or born(prev) > self.index:
+        if prev is None or valid_since(prev) > self.index:
             return False  # it came after the listing, or is in the old values already
         above, _, name = prev.key.rpartition(b"/")
         values = self.directories.setdefault(above, {})
@@ -100,5 +100,5 @@ class OldValues:
             self._noted_bytes += OLD_VALUE_BYTES * len(removed.children)
         oldest, before_bytes = next(iter(self._open.items()))
         if self._noted_bytes - before_bytes > OLD_BYTES_MAX:
-            oldest.is_void = True
+            oldest.is_invalidated = True
             self.close(oldest)

@@ -14,14 +14,14 @@ from etcdpy.tree.tree import Tree
 from etcdpy.tree.watch import Watcher, WatchHub
 
 
-class Jump(NamedTuple):
+class MissedEvents(NamedTuple):
     """What watchers have to hear of a replacement."""
 
     cut: list[Watcher]  # forgotten by the hub already
-    events: list[Event]  # for the others: to be given to `tell`, one after the other
+    events: list[Event]  # for the others: to be given to `notify_replayed`, one after the other
 
 
-def replace_state(tree: Tree, other: Tree) -> Jump:
+def replace_state(tree: Tree, other: Tree) -> MissedEvents:
     """Give `tree` the state of `other`, which is the same tree at a later index.
 
     Counters come along, as in etcd; the watchers of `other` are nobody's.
@@ -36,17 +36,17 @@ def replace_state(tree: Tree, other: Tree) -> Jump:
     tree.root = other.root
     tree.journal = None  # a capture that goes on is void
     # Open listings are of the old root, which does not change any more.
-    tree.former = other.former
+    tree.old_values = other.old_values
     oldest = tree.index - len(tree.history) + 1
     cut: list[Watcher] = []
     if missed < oldest:
         cut = [watcher for watcher in tree.hub.watchers() if watcher.since < oldest]
         for watcher in cut:
             tree.hub.remove(watcher)
-    return Jump(cut, [event for event in tree.history if event.index >= missed])
+    return MissedEvents(cut, [event for event in tree.history if event.index >= missed])
 
 
-def tell(hub: WatchHub, event: Event) -> None:
+def notify_replayed(hub: WatchHub, event: Event) -> None:
     """Tell the watchers of an event that happened elsewhere.
 
     Of a directory that is gone all hear who watch below it, as when the history is searched:

@@ -58,26 +58,26 @@ class Capture:
         self._change_count = 0
 
     @property
-    def is_void(self) -> bool:
+    def is_invalidated(self) -> bool:
         """Whether another tree's state was put into this one: the rows so far are of neither."""
         return self._tree.journal is not self._journal
 
     def close(self) -> None:
         """End the journal."""
-        if not self.is_void:
+        if not self.is_invalidated:
             self._tree.journal = None
 
-    def moving_rows(self) -> Iterator[Row]:
+    def live_rows(self) -> Iterator[Row]:
         """Yield the nodes, and what changes meanwhile until little of that is left."""
         for depth, name, node in self._nodes:
             self._node_count += 1
             value = node.value if node.children is None else None
             modified, created = node.modified_index, node.created_index
             yield (NODE, depth, name, value, modified, created, node.expiration_ns)
-        while len(self._journal) > CHANGES_LEFT_MAX and not self.is_void:
+        while len(self._journal) > CHANGES_LEFT_MAX and not self.is_invalidated:
             yield from self._changes()
 
-    def last_rows(self) -> Iterator[Row]:
+    def final_rows(self) -> Iterator[Row]:
         """Yield the header, the changes that are left, the events and the end."""
         yield (HEADER, FORMAT_VERSION, self._tree.index, self._tree.stats.counts())
         while self._journal:

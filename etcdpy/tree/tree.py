@@ -39,13 +39,13 @@ from etcdpy.tree.expiry import Expiry
 from etcdpy.tree.history import History
 from etcdpy.tree.node import (
     Node,
+    check_listing_size,
     descend,
     detach,
     find_difference,
     graft,
     listing,
     new_directory,
-    refuse_large,
     ttl_s,
     unreachable,
     view,
@@ -70,7 +70,17 @@ class Tree:
     `index` counts changes.  Only this package changes `root`, `expiry` and `history`.
     """
 
-    __slots__ = ("expiry", "former", "history", "hub", "index", "journal", "root", "stats", "usage")
+    __slots__ = (
+        "expiry",
+        "history",
+        "hub",
+        "index",
+        "journal",
+        "old_values",
+        "root",
+        "stats",
+        "usage",
+    )
 
     def __init__(self) -> None:
         self.index = 0
@@ -80,8 +90,8 @@ class Tree:
         self.history = History()
         self.hub = WatchHub()
         self.stats = Stats()
-        self.former = OldValues()  # for the listings that are open
-        self.usage = Usage(self.former)
+        self.old_values = OldValues()  # for the listings that are open
+        self.usage = Usage(self.old_values)
         self.journal: list[Event] | None = None  # of a capture that goes on
 
     # Reading
@@ -107,7 +117,7 @@ class Tree:
             shown = view(node, path, now_ns)
         else:
             if nodes_max is not None:
-                refuse_large(node, nodes_max, is_recursive=is_recursive)
+                check_listing_size(node, nodes_max, is_recursive=is_recursive)
             shown = listing(node, path, now_ns, is_recursive=is_recursive, is_sorted=is_sorted)
         self.stats.gets_success += 1
         return new_event((GET, shown, None, self.index, False))
@@ -381,8 +391,8 @@ class Tree:
     def _publish(self, event: Event, removed: Node | None = None) -> Event:
         """Put `event` into the history and tell the watchers, unless it is a refresh."""
         self.history.append(event)
-        if self.former.is_wanted:
-            self.former.add(event, removed)
+        if self.old_values.is_wanted:
+            self.old_values.add(event, removed)
         if self.journal is not None:
             self.journal.append(event)
         if self.hub.count and not event.is_refresh:

@@ -47,7 +47,7 @@ class Monitor(Protocol):
     def variables(self) -> Mapping[str, Any]:
         """Return the values of `/debug/vars`, in the order of the answer."""
 
-    async def sum_up(self, revision: int) -> Mapping[str, int]:
+    async def hash_kv(self, revision: int) -> Mapping[str, int]:
         """Return the checksum of v3's keys up to a revision, and where they are compacted.
 
         Raises: EtcdError.

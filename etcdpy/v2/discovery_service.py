@@ -42,7 +42,7 @@ async def make_token(backend: Backend, exchange: Exchange) -> Response:
     try:
         size = _read_size(exchange.query)
     except RequestError as refusal:
-        return wire.text(refusal.status, refusal.words + b"\n")
+        return wire.text(refusal.status, refusal.message + b"\n")
     key = REGISTRY + secrets.token_hex(TOKEN_BYTES).encode()
     try:
         await _create(backend, exchange, key, size)

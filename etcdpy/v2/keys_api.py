@@ -148,7 +148,7 @@ class KeysApi:
         is_write = isinstance(plan, Write)
         is_recursive = plan is not None and plan.is_recursive
         try:
-            pending = self._authority.judge_key(exchange.caller, key, is_write, is_recursive)
+            pending = self._authority.authorize_key(exchange.caller, key, is_write, is_recursive)
         except EtcdError as error:
             self._refuse(error, exchange)
             return False

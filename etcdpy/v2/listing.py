@@ -25,7 +25,7 @@ log = logging.getLogger("etcdpy.etcdserver.api.v2http")
 #: many pieces are rendered between two looks at the clock.
 SLICE_S = 0.001
 SLICE_BYTES = 64 * 1024
-PIECES_PER_LOOK = 32
+PIECES_PER_CLOCK_CHECK = 32
 
 
 class ListingSender:
@@ -60,7 +60,7 @@ class ListingSender:
         while not is_last and not exchange.is_done:
             async with self._turn:
                 data, is_last = _take_slice(pieces)
-                if listing.is_void:
+                if listing.is_invalidated:
                     log.warning("gave up a listing: its client reads more slowly than keys change")
                     exchange.cut()
                     return
@@ -80,6 +80,6 @@ def _take_slice(pieces: Iterator[bytes]) -> tuple[bytes, bool]:
         size += len(piece)
         if size >= SLICE_BYTES:
             return b"".join(parts), False
-        if (not piece or count % PIECES_PER_LOOK == 0) and time.perf_counter() >= due_s:
+        if (not piece or count % PIECES_PER_CLOCK_CHECK == 0) and time.perf_counter() >= due_s:
             return b"".join(parts), False
     return b"".join(parts), True

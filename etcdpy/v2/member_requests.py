@@ -26,12 +26,12 @@ _FIELD = "Go struct field .peerURLs of type "
 
 
 class RequestError(Exception):
-    """The request is refused before the cluster is asked; `words` are the answer's."""
+    """The request is refused before the cluster is asked; `message` are the answer's."""
 
-    def __init__(self, status: int, words: bytes) -> None:
-        super().__init__(status, words)
+    def __init__(self, status: int, message: bytes) -> None:
+        super().__init__(status, message)
         self.status = status
-        self.words = words
+        self.message = message
 
 
 class Change(NamedTuple):

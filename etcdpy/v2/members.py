@@ -12,7 +12,7 @@ from etcdpy.http import wire
 from etcdpy.http.exchange import Exchange
 from etcdpy.http.wire import JSON_TYPE, TEXT_TYPE, Response
 from etcdpy.peers.protocol import PROTOCOL, PROTOCOL_VERSION, V2_QUOTA
-from etcdpy.tree.members import Member, MemberRefusal
+from etcdpy.tree.members import Member, MembershipFailure
 from etcdpy.v2 import internal_error_log
 from etcdpy.v2.backend import Backend
 from etcdpy.v2.member_requests import PREFIX, Change, RequestError, read_change
@@ -25,16 +25,16 @@ _log = logging.getLogger("etcdpy.etcdserver.api.v2http")
 # How a refusal by the cluster is answered: the status, and words that may name the member's id.
 _INTERNAL = (500, "Internal Server Error")
 _NO_SUCH_MEMBER = (404, "No such member: {:x}")
-_URL_EXISTS = (409, MemberRefusal.PEER_URL_EXISTS.value)
+_URL_EXISTS = (409, MembershipFailure.PEER_URL_EXISTS.value)
 
 # By method and cause; every other cause is for the log, and 500 for the client.
 _REFUSED: dict[tuple[str, str], tuple[int, str]] = {
-    ("POST", MemberRefusal.PEER_URL_EXISTS.value): _URL_EXISTS,
-    ("POST", MemberRefusal.ID_EXISTS.value): (409, MemberRefusal.ID_EXISTS.value),
-    ("PUT", MemberRefusal.PEER_URL_EXISTS.value): _URL_EXISTS,
-    ("PUT", MemberRefusal.ID_NOT_FOUND.value): _NO_SUCH_MEMBER,
-    ("DELETE", MemberRefusal.ID_NOT_FOUND.value): _NO_SUCH_MEMBER,
-    ("DELETE", MemberRefusal.ID_REMOVED.value): (410, "Member permanently removed: {:x}"),
+    ("POST", MembershipFailure.PEER_URL_EXISTS.value): _URL_EXISTS,
+    ("POST", MembershipFailure.ID_EXISTS.value): (409, MembershipFailure.ID_EXISTS.value),
+    ("PUT", MembershipFailure.PEER_URL_EXISTS.value): _URL_EXISTS,
+    ("PUT", MembershipFailure.ID_NOT_FOUND.value): _NO_SUCH_MEMBER,
+    ("DELETE", MembershipFailure.ID_NOT_FOUND.value): _NO_SUCH_MEMBER,
+    ("DELETE", MembershipFailure.ID_REMOVED.value): (410, "Member permanently removed: {:x}"),
 }
 _GERUNDS = {"POST": "adding", "PUT": "updating", "DELETE": "removing"}
 
@@ -44,14 +44,14 @@ async def serve_members(backend: Backend, exchange: Exchange) -> Response:
     headers = b"X-Etcd-Cluster-Id: %x\r\n" % backend.cluster_id
     if exchange.head.method == "GET":
         return _show(backend, exchange.path, headers)
-    if refused := await backend.authority.refuse(exchange.caller, exchange.path):
+    if refused := await backend.authority.authorize_admin_route(exchange.caller, exchange.path):
         return refused
     try:
         return await _change(backend, exchange.head.method, await read_change(exchange), headers)
     except RequestError as refusal:
         if refusal.status == 405:  # a member is missing in the path, which is not a wrong verb
-            return wire.text(405, refusal.words, headers)
-        return wire.message(refusal.status, gojson.quote(refusal.words), headers)
+            return wire.text(405, refusal.message, headers)
+        return wire.message(refusal.status, gojson.quote(refusal.message), headers)
     except ReconfigurationError as refusal:
         return _respond_refused(exchange.head.method, refusal, headers)
 
@@ -85,11 +85,11 @@ async def _change(backend: Backend, method: str, change: Change, headers: bytes)
 def _respond_refused(method: str, refusal: ReconfigurationError, headers: bytes) -> Response:
     """Return the answer to a change that the cluster refuses or cannot make now."""
     cause, member_id = refusal.cause, refusal.member_id
-    status, words = _REFUSED.get((method, cause), _INTERNAL)
+    status, message = _REFUSED.get((method, cause), _INTERNAL)
     if status == 500:
         _log.error("error %s member %x (%s)", _GERUNDS[method], member_id, cause)
         internal_error_log.note(cause)
-    return wire.message(status, gojson.quote(words.format(member_id).encode()), headers)
+    return wire.message(status, gojson.quote(message.format(member_id).encode()), headers)
 
 
 def _shown(member: Member) -> dict[str, Any]:

@@ -13,7 +13,7 @@ from etcdpy.tree.watch import Watcher, WatchHub
 
 #: So many owners are told at once, and between two looks at the clock: a millisecond, and less.
 AT_ONCE_MAX = 100
-OWNERS_PER_LOOK = 8
+OWNERS_PER_CLOCK_CHECK = 8
 #: How long the loop is kept from others at a time.
 SLICE_S = 0.001
 
@@ -25,7 +25,7 @@ class Notifier:
         self._hub = hub
         self._late: deque[Watcher] = deque()  # told of an event, whose owners are not woken yet
 
-    def tell(self) -> None:
+    def notify(self) -> None:
         """Pass the word of what has just been applied."""
         ready = self._hub.take_ready()
         while self._late:
@@ -42,7 +42,7 @@ class Notifier:
         late = self._late
         due_s = time.perf_counter() + SLICE_S
         while late:
-            for _ in range(min(OWNERS_PER_LOOK, len(late))):
+            for _ in range(min(OWNERS_PER_CLOCK_CHECK, len(late))):
                 _wake(late.popleft())
             if time.perf_counter() >= due_s:
                 break

@@ -110,12 +110,12 @@ def _number(values: dict[bytes, bytes], name: bytes, code: int) -> int:
     return int(digits)
 
 
-def _boolean(values: dict[bytes, bytes], name: bytes, words: bytes = _INVALID) -> bool:
+def _boolean(values: dict[bytes, bytes], name: bytes, message: bytes = _INVALID) -> bool:
     """Return a flag, False when absent.  Raises: EtcdError 209."""
     text = values.get(name)
     if text is None:
         return False
     flag = _BOOLEANS.get(text)
     if flag is None:
-        raise EtcdError(error_texts.INVALID_FIELD, words % name)
+        raise EtcdError(error_texts.INVALID_FIELD, message % name)
     return flag

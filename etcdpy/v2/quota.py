@@ -25,7 +25,7 @@ from etcdpy.tree.tree import Tree
 log = logging.getLogger("etcdpy.etcdserver")
 
 #: Use has to fall to so much of the quota for writes to be taken again.
-LEFT_AT = 0.95
+RESUME_RATIO = 0.95
 
 _GROWING = frozenset(
     (CommandKind.SET, CommandKind.CREATE, CommandKind.UPDATE, CommandKind.COMPARE_AND_SWAP)
@@ -67,7 +67,7 @@ class Quota:
         self._bytes_max = bytes_max
         self._is_bounded = bool(keys_max or bytes_max)
         self.exceeded: tuple[Limit, ...] = ()  # which ones, when looked at last
-        self.refused = Reached()
+        self.rejected = Reached()
 
     def admit(self, command: Command) -> None:
         """Let a command pass, unless it adds to what is too much.  Raises: EtcdError 120."""
@@ -75,12 +75,12 @@ class Quota:
             return
         if not (command.path == KEYS_PART or command.path.startswith(_PREFIX)):
             return
-        self.look()
+        self.check()
         if self.exceeded:
-            self.refused.update(self.exceeded)
+            self.rejected.update(self.exceeded)
             raise EtcdError(QUOTA_EXCEEDED, self._show().encode(), self._tree.index)
 
-    def look(self) -> None:
+    def check(self) -> None:
         """See how much is in the tree; that writes end or begin again is said once."""
         if not self._is_bounded:
             return
@@ -116,4 +116,4 @@ class Quota:
 
 def _is_too_much(used: int, used_max: int, *, is_over: bool) -> bool:
     """Tell whether it is too much; what was `is_over` is so until it is a little below."""
-    return used > used_max * LEFT_AT if is_over else used >= used_max
+    return used > used_max * RESUME_RATIO if is_over else used >= used_max

@@ -22,7 +22,7 @@ _OPTIONS_OF_SERVER = Response(200, is_bare=True)
 _BAD_ASTERISK = Response(400, is_closing=True)
 
 
-class Others(Enum):
+class AsyncRoute(Enum):
     """Who holds an exchange, and ends it in its own time."""
 
     KEYS_API = 0
@@ -33,7 +33,7 @@ class Others(Enum):
 class Route(NamedTuple):
     """Who answers at a path, and its methods as a 405 names them; none leaves that to them."""
 
-    handler: Handler | Others
+    handler: Handler | AsyncRoute
     allowed: bytes
 
 
@@ -59,7 +59,7 @@ class Routes:
         has_cors: bool = True,
     ) -> None:
         self.has_cors = has_cors
-        self.has_keys = any(route.handler is Others.KEYS_API for route in subtrees.values())
+        self.has_keys = any(route.handler is AsyncRoute.KEYS_API for route in subtrees.values())
         self._exact = {**exact, **subtrees}
         self._subtrees = tuple((path + b"/", route) for path, route in subtrees.items())
         self._methods = {
@@ -74,7 +74,7 @@ class Routes:
         """
         path, raw_query = target.split(raw_target, method)
         if raw_target == b"*":
-            return answer_asterisk(method)
+            return respond_to_asterisk(method)
         if method == "OPTIONS" and self.has_cors:
             return _OPTIONS
         cleaned = target.clean(path)
@@ -98,7 +98,7 @@ class Routes:
         return self._exact.get(path)
 
 
-def answer_asterisk(method: str) -> Response:
+def respond_to_asterisk(method: str) -> Response:
     """Return the answer to a request for `*`, which is the server as a whole."""
     return _OPTIONS_OF_SERVER if method == "OPTIONS" else _BAD_ASTERISK
 

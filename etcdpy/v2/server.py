@@ -23,7 +23,7 @@ from etcdpy.http.wire import Response
 from etcdpy.v2.backend import Backend
 from etcdpy.v2.keys import METHODS
 from etcdpy.v2.keys_api import KeysApi
-from etcdpy.v2.routes import Handler, Others, Routes
+from etcdpy.v2.routes import AsyncRoute, Handler, Routes
 
 log = logging.getLogger("etcdpy.etcdserver.api.v2http")
 
@@ -54,7 +54,7 @@ class HttpServer(Server):
         cors: bytes = wire.CORS,
         limits: Limits = DEFAULT_LIMITS,
         connections_max: int = CONNECTIONS_MAX,
-        others: Mapping[Others, ExchangeHandler] | None = None,
+        others: Mapping[AsyncRoute, ExchangeHandler] | None = None,
         access: Access | None = None,
         grpc: Grpc | None = None,
         spare_time: SpareTime | None = None,
@@ -117,10 +117,10 @@ class HttpServer(Server):
             return
         exchange.path, exchange.query = match.path, match.raw_query
         handler = match.route.handler
-        if handler is Others.KEYS_API:
+        if handler is AsyncRoute.KEYS_API:
             assert self._keys_api is not None
             self._keys_api.serve(exchange)
-        elif not isinstance(handler, Others):
+        elif not isinstance(handler, AsyncRoute):
             self.spawn(exchange, self._handle(exchange, handler))
         elif handler in self._others:
             self.spawn(exchange, self._others[handler].serve(exchange))

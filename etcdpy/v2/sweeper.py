@@ -22,7 +22,7 @@ class Sweeper:
         self._loop = asyncio.get_running_loop()
         self._timer: asyncio.TimerHandle | None = None
 
-    def look(self) -> None:
+    def check(self) -> None:
         """Begin, if there is something to sweep and nothing begun."""
         if self._timer is None and self._tree.usage.has_garbage:
             self._timer = self._loop.call_later(PAUSE_S, self._sweep)
@@ -35,4 +35,4 @@ class Sweeper:
     def _sweep(self) -> None:
         self._timer = None
         self._tree.usage.sweep(SLICE_NODES)
-        self.look()
+        self.check()

@@ -17,7 +17,7 @@ from etcdpy.clustering.reconfiguration import NOT_ENOUGH_STARTED, TOO_MANY_LEARN
 from etcdpy.http.http2.calls import Call
 from etcdpy.http.http2.methods import Method, RpcError
 from etcdpy.pb import rpc_pb2
-from etcdpy.tree.members import Member, MemberRefusal
+from etcdpy.tree.members import Member, MembershipFailure
 from etcdpy.v3.calls import Desk, Unary
 from etcdpy.v3.failures import failure_of
 from etcdpy.v3.lease_times import LeaseTimes
@@ -32,11 +32,11 @@ _KNOWN_URL: Final = Code.FAILED_PRECONDITION, "etcdserver: Peer URLs already exi
 _NOT_READY: Final = "etcdserver: can only promote a learner member which is in sync with leader"
 #: What a client is told of a change that is refused; of every other cause, that it may try again.
 _FAILURES: Final = {
-    MemberRefusal.ID_NOT_FOUND.value: _NOT_FOUND,
-    MemberRefusal.ID_REMOVED.value: _NOT_FOUND,
-    MemberRefusal.ID_EXISTS.value: _KNOWN_URL,
-    MemberRefusal.PEER_URL_EXISTS.value: _KNOWN_URL,
-    MemberRefusal.NOT_A_LEARNER.value: (
+    MembershipFailure.ID_NOT_FOUND.value: _NOT_FOUND,
+    MembershipFailure.ID_REMOVED.value: _NOT_FOUND,
+    MembershipFailure.ID_EXISTS.value: _KNOWN_URL,
+    MembershipFailure.PEER_URL_EXISTS.value: _KNOWN_URL,
+    MembershipFailure.NOT_A_LEARNER.value: (
         Code.FAILED_PRECONDITION,
         "etcdserver: can only promote a learner member",
     ),

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from etcdpy.base.collector import collect_seldom, collector_at_rest
+from etcdpy.base.collector import gc_paused, tune_gc
 
 
 class Node:
@@ -26,7 +26,7 @@ def _nothing_stays_frozen() -> Iterator[None]:
 
 
 def test_what_was_loaded_is_not_looked_at_again() -> None:
-    with collector_at_rest():
+    with gc_paused():
         assert not gc.isenabled()
         loaded = [Node() for _ in range(1000)]
     assert gc.isenabled()
@@ -39,12 +39,12 @@ def test_what_was_garbage_before_is_not_kept_for_ever() -> None:
     garbage.itself = garbage
     seen = weakref.ref(garbage)
     del garbage
-    with collector_at_rest():
+    with gc_paused():
         assert seen() is None
 
 
 def test_the_collector_goes_on_after_a_load_that_failed() -> None:
-    with pytest.raises(ValueError, match="damaged"), collector_at_rest():
+    with pytest.raises(ValueError, match="damaged"), gc_paused():
         raise ValueError("damaged")
     assert gc.isenabled()
 
@@ -52,7 +52,7 @@ def test_the_collector_goes_on_after_a_load_that_failed() -> None:
 def test_a_server_collects_seldom_but_does() -> None:
     before = gc.get_threshold()
     try:
-        collect_seldom()
+        tune_gc()
         assert gc.get_threshold()[0] > before[0] > 0
         assert gc.get_threshold()[1] < before[1]  # what survives is soon out of the way
     finally:
@@ -70,7 +70,7 @@ def test_the_incremental_collector_looks_at_little_of_what_is_old(
     before = gc.get_threshold()
     monkeypatch.setattr(sys, "version_info", version)
     try:
-        collect_seldom()
+        tune_gc()
         assert (gc.get_threshold()[1] > 1000) is is_incremental
     finally:
         gc.set_threshold(*before)

@@ -15,7 +15,7 @@ from etcdpy.clustering.conf_changes import (
 )
 from etcdpy.consensus.codec import encode_conf_change
 from etcdpy.consensus.messages import ConfChange, ConfChangeKind
-from etcdpy.tree.members import Member, MemberRefusal, list_members, removed_ids
+from etcdpy.tree.members import Member, MembershipFailure, list_members, removed_ids
 from etcdpy.tree.tree import Tree
 
 ONE = Member(1, ("http://127.0.0.1:1",))
@@ -49,8 +49,8 @@ def test_a_removed_id_is_never_used_again(tree: Tree) -> None:
     assert apply_change(tree, change_to_remove(2), 9) is None
     assert removed_ids(tree) == {2}
     index = tree.index
-    assert apply_change(tree, change_to_add(TWO), 9) is MemberRefusal.ID_REMOVED
-    assert apply_change(tree, change_to_remove(2), 9) is MemberRefusal.ID_REMOVED
+    assert apply_change(tree, change_to_add(TWO), 9) is MembershipFailure.ID_REMOVED
+    assert apply_change(tree, change_to_remove(2), 9) is MembershipFailure.ID_REMOVED
     assert (list_members(tree), tree.index) == ([ONE], index)
 
 

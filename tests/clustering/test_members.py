@@ -17,7 +17,7 @@ from etcdpy.clustering.members import LINGER_ELECTIONS, LINGER_S, Cluster
 from etcdpy.consensus.messages import ConfChange
 from etcdpy.peers.protocol import Identity
 from etcdpy.peers.transport import PeerTransport
-from etcdpy.tree.members import Member, MemberRefusal
+from etcdpy.tree.members import Member, MembershipFailure
 from etcdpy.tree.replacement import replace_state
 from etcdpy.tree.tree import Tree
 from tests.harness.virtual_time import run_virtual
@@ -86,8 +86,8 @@ def test_a_change_without_effect_changes_nobody() -> None:
         rig = Rig(tree_of(*ADDED))
         before = rig.dialled
         moved = change_to_update(2, THREE.peer_urls)
-        assert rig.cluster.apply(moved) is MemberRefusal.PEER_URL_EXISTS
-        assert rig.cluster.apply(change_to_remove(77)) is MemberRefusal.ID_NOT_FOUND
+        assert rig.cluster.apply(moved) is MembershipFailure.PEER_URL_EXISTS
+        assert rig.cluster.apply(change_to_remove(77)) is MembershipFailure.ID_NOT_FOUND
         assert rig.dialled == before
 
     run_virtual(test)

@@ -14,7 +14,7 @@ from etcdpy.clustering.conf_changes import apply_change, change_to_add, peer_url
 from etcdpy.clustering.reconfiguration import HEALTHY_AFTER_S, TOO_MANY_LEARNERS, Reconfiguration
 from etcdpy.consensus.messages import ConfChange, ConfChangeKind
 from etcdpy.tree import members
-from etcdpy.tree.members import Member, MemberRefusal
+from etcdpy.tree.members import Member, MembershipFailure
 from etcdpy.tree.tree import Tree, apply
 from tests.harness.virtual_time import run_virtual
 
@@ -204,16 +204,16 @@ def test_a_new_members_id_is_of_its_urls_and_the_second(monkeypatch: pytest.Monk
 @pytest.mark.parametrize(
     ("change", "refusal"),
     [
-        (lambda of: of.add((url_of(2),)), MemberRefusal.PEER_URL_EXISTS),
-        (lambda of: of.update(3, (url_of(2),)), MemberRefusal.PEER_URL_EXISTS),
-        (lambda of: of.update(77, URL), MemberRefusal.ID_NOT_FOUND),
-        (lambda of: of.remove(77), MemberRefusal.ID_NOT_FOUND),
-        (lambda of: of.remove(0), MemberRefusal.ID_NOT_FOUND),
-        (lambda of: of.update(0, URL), MemberRefusal.ID_NOT_FOUND),
+        (lambda of: of.add((url_of(2),)), MembershipFailure.PEER_URL_EXISTS),
+        (lambda of: of.update(3, (url_of(2),)), MembershipFailure.PEER_URL_EXISTS),
+        (lambda of: of.update(77, URL), MembershipFailure.ID_NOT_FOUND),
+        (lambda of: of.remove(77), MembershipFailure.ID_NOT_FOUND),
+        (lambda of: of.remove(0), MembershipFailure.ID_NOT_FOUND),
+        (lambda of: of.update(0, URL), MembershipFailure.ID_NOT_FOUND),
     ],
 )
 def test_a_change_without_effect_says_why(
-    change: Callable[[Reconfiguration], Coroutine[None, None, object]], refusal: MemberRefusal
+    change: Callable[[Reconfiguration], Coroutine[None, None, object]], refusal: MembershipFailure
 ) -> None:
     async def main() -> None:
         rig = Rig({2: WELL, 3: WELL})
@@ -227,7 +227,7 @@ def test_an_id_that_was_removed_is_known_as_such() -> None:
     async def main() -> None:
         rig = Rig({2: WELL, 3: WELL})
         await rig.reconfiguration.remove(3)
-        cause = MemberRefusal.ID_REMOVED.value
+        cause = MembershipFailure.ID_REMOVED.value
         assert await refusal_of(rig.reconfiguration.remove(3)) == cause
         assert await refusal_of(rig.reconfiguration.update(3, URL)) == cause
 
@@ -247,7 +247,7 @@ def test_equal_changes_have_results_of_their_own() -> None:
     async def main() -> None:
         rig = Rig({2: WELL, 3: WELL})
         results = [refusal_of(rig.reconfiguration.remove(3)) for _ in range(2)]
-        assert await asyncio.gather(*results) == ["", MemberRefusal.ID_REMOVED.value]
+        assert await asyncio.gather(*results) == ["", MembershipFailure.ID_REMOVED.value]
 
     run_virtual(main)
 
@@ -262,7 +262,7 @@ def test_a_change_of_another_member_answers_nobody() -> None:
         await asyncio.sleep(1.0)
         assert not mine.done()
         rig.commit(rig.proposed[0])
-        assert await mine == MemberRefusal.ID_REMOVED.value
+        assert await mine == MembershipFailure.ID_REMOVED.value
 
     run_virtual(main)
 
@@ -332,7 +332,7 @@ def test_one_learner_at_a_time_is_added_and_it_needs_no_started_majority() -> No
         assert rig.proposed[-1].kind is ConfChangeKind.ADD_LEARNER
         assert await refusal_of(changes.add((url_of(5),), is_learner=True)) == TOO_MANY_LEARNERS
         known = await refusal_of(changes.add((url_of(2),), is_learner=True))
-        assert known == MemberRefusal.PEER_URL_EXISTS.value
+        assert known == MembershipFailure.PEER_URL_EXISTS.value
 
     run_virtual(main)
 
@@ -354,8 +354,8 @@ def test_learners_are_added_up_to_the_limit_even_at_the_same_time(limit: int) ->
     ("unstarted", "promoted", "refusal"),
     [
         ((), 4, ""),
-        ((), 3, MemberRefusal.NOT_A_LEARNER.value),
-        ((), 5, MemberRefusal.ID_NOT_FOUND.value),
+        ((), 3, MembershipFailure.NOT_A_LEARNER.value),
+        ((), 5, MembershipFailure.ID_NOT_FOUND.value),
         ((2, 3), 4, NOT_ENOUGH_STARTED),
     ],
 )

@@ -46,7 +46,7 @@ class Rig:
 
     def log_in(self, letters: bytes, index: int, term: int = SINCE_TERM) -> None:
         self.keys.store.users.logins.append(Login(digest_of(letters), b"bob", index, term))
-        self.keys.tell_watchers()
+        self.keys.notify_watchers()
 
 
 def test_a_token_counts_for_a_while_after_its_last_use() -> None:

@@ -20,7 +20,7 @@ from etcdpy.replica.apply import Outcome
 from etcdpy.tree import members as tree_members
 from etcdpy.tree.command import Command, CommandKind
 from etcdpy.tree.event import Event
-from etcdpy.tree.members import Member, MemberRefusal, publish, set_cluster_version
+from etcdpy.tree.members import Member, MembershipFailure, publish, set_cluster_version
 from etcdpy.tree.node import NODES_AT_ONCE_MAX
 from etcdpy.tree.tree import Tree, apply
 from etcdpy.tree.watch import Watcher
@@ -68,7 +68,7 @@ class StillMonitor:
     def variables(self) -> Mapping[str, Any]:
         return self.values
 
-    async def sum_up(self, revision: int) -> Mapping[str, int]:
+    async def hash_kv(self, revision: int) -> Mapping[str, int]:
         return {"hash": revision, "compact_revision": -1}
 
     def set_log_level(self, level: str) -> bool:
@@ -188,7 +188,7 @@ class TreeBackend:
     async def remove_member(self, member_id: int) -> None:
         self._settle(member_id, tree_members.remove_member(self.tree, member_id, self.now_ns()))
 
-    def _settle(self, member_id: int, refusal: MemberRefusal | None) -> None:
+    def _settle(self, member_id: int, refusal: MembershipFailure | None) -> None:
         """End a change of the configuration, which has its place in the log either way."""
         self.commit += 1
         if refusal is not None:

@@ -75,7 +75,7 @@ def guard(backend: TreeBackend, headers: bytes) -> None:
         writes.set_(backend.tree, path, value=value, now_ns=1)
     user = backend.authority.store.find_user("root")
     assert user is not None
-    backend.authority.remembered.add(headers, user)
+    backend.authority.credential_cache.add(headers, user)
 
 
 async def whole() -> None:

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 import uvloop
 
-from etcdpy.base.errors import FatalError, NoRoomError, PeerError
+from etcdpy.base.errors import FatalError, NoSpaceError, PeerError
 from etcdpy.consensus.messages import (
     ConfState,
     Entry,
@@ -27,7 +27,7 @@ from etcdpy.peers.protocol import Identity, PeerLimits, greet
 from etcdpy.peers.transport import PeerTransport
 from etcdpy.run.route_tables import PEER_ROUTES
 from etcdpy.store.snapshot_file import PackedRows
-from etcdpy.v2.routes import Others
+from etcdpy.v2.routes import AsyncRoute
 from etcdpy.v2.server import HttpServer
 from tests.http.backend import TreeBackend
 from tests.http.server import listen
@@ -183,7 +183,7 @@ class Received:
         if row_count > len(data):
             raise ValueError(f"not {row_count} packed rows")
         if data == b"too large":
-            raise NoRoomError("no room")
+            raise NoSpaceError("no room")
         self.rows.append(Rows(row_count, data, machine))
 
     def finish(self, level: int) -> None:
@@ -232,7 +232,9 @@ class Node:
 
     async def start(self) -> None:
         face = PeerPort(self.transport, self.disk, self.fatal.append)
-        self.server = HttpServer(TreeBackend(), PEER_ROUTES, cors=b"", others={Others.PEERS: face})
+        self.server = HttpServer(
+            TreeBackend(), PEER_ROUTES, cors=b"", others={AsyncRoute.PEERS: face}
+        )
         await self.server.start([Listener(self.socket)])
         self.server.set_ready()
         self.transport.start(self.driver)

@@ -3,7 +3,7 @@
 from collections.abc import Callable
 
 from etcdpy.base.levels import V3
-from etcdpy.base.machine import Place, Progress
+from etcdpy.base.machine import EntryPosition, Progress
 from etcdpy.mvcc import command
 from etcdpy.mvcc.checks import check_request
 from etcdpy.mvcc.command import Command
@@ -47,7 +47,7 @@ class Session:
 
     def replay(self, data: bytes, index: int) -> Result:
         """Apply an entry, in as many slices as it takes."""
-        place = Place(index, 1, V3)
+        place = EntryPosition(index, 1, V3)
         entry = self.keys.decode(data)
         self.keys.check(entry)
         while True:

@@ -109,15 +109,15 @@ def test_no_snapshot_ends_once_changes_that_it_lacks_have_gone_to_the_shelf() ->
     session = Session()
     archivist = Archivist(session.keys, Random(1), Limits(SIZE_MAX_BYTES), 500)
     capture = session.keys.capture()
-    list(capture.moving_rows())
+    list(capture.live_rows())
     for number in range(COUNT):
         session.write(command.PUT, PutRequest(b"often", b"%0300d" % number).encode())
-    assert not capture.is_void
+    assert not capture.is_invalidated
     while archivist.step():
         pass
-    assert capture.is_void
+    assert capture.is_invalidated
     with pytest.raises(FatalError, match="would lack"):
-        list(capture.last_rows())
+        list(capture.final_rows())
 
 
 def test_a_watch_hears_of_old_changes_and_what_was_before_them(session: Session) -> None:
@@ -138,7 +138,7 @@ def test_a_snapshot_is_read_with_no_more_in_memory(
 ) -> None:
     monkeypatch.setattr(snapshot_restore, "HISTORY_BYTES_MAX", SIZE_MAX_BYTES)
     capture = session.keys.capture()
-    rows = [*capture.moving_rows(), *capture.moving_rows(), *capture.last_rows()]
+    rows = [*capture.live_rows(), *capture.live_rows(), *capture.final_rows()]
     capture.close()
     restorer = Restorer(lambda: MemoryShelf(Random(1)))
     for row in rows:

@@ -29,7 +29,7 @@ def sweep(session: Session) -> None:
 def restore(session: Session) -> None:
     """Go on from a snapshot, as after a restart or on a member that was sent one."""
     capture, restorer = session.keys.capture(), session.keys.restorer()
-    for row in (*capture.moving_rows(), *capture.last_rows()):
+    for row in (*capture.live_rows(), *capture.final_rows()):
         restorer.feed(row)
     capture.close()
     session.keys.replace(restorer.finish())

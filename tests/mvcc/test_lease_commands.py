@@ -5,7 +5,7 @@ Source: the v3 API's page on leases, "Grant", "Attached keys" and "Expiry: who a
 
 import pytest
 
-from etcdpy.base.machine import UNFINISHED, Place
+from etcdpy.base.machine import UNFINISHED, EntryPosition
 from etcdpy.mvcc import command
 from etcdpy.mvcc.lease_requests import LeaseCheckpoint, LeaseGrant, LeaseRevoke
 from etcdpy.mvcc.machine import Keys
@@ -24,7 +24,7 @@ KINDS: dict[type[Request], int] = {
 
 def do(keys: Keys, request: Request, index: int = 5, term: int = 2) -> Result:
     entry = keys.decode(command.Command(KINDS[type(request)], request).encode())
-    while (result := keys.apply(entry, Place(index, term, 2))) is UNFINISHED:
+    while (result := keys.apply(entry, EntryPosition(index, term, 2))) is UNFINISHED:
         pass
     assert isinstance(result, Result)
     return result
@@ -94,11 +94,11 @@ def test_what_is_left_of_a_lease_is_kept_for_the_next_leader(keys: Keys) -> None
 
 def test_who_counts_their_time_is_told_which_began_and_ended(keys: Keys) -> None:
     told: list[list[int]] = []
-    keys.tell_watchers()
+    keys.notify_watchers()
     keys.tell_lessor = lambda changed: told.append([lease.id for lease in changed])
     for request in (LeaseGrant(8, 60), PutRequest(b"d", b"", 8), LeaseRevoke(-7)):
         do(keys, request)
-        keys.tell_watchers()
+        keys.notify_watchers()
     assert told == [[8], [-7]]
 
 

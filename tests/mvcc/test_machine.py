@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from etcdpy.base.levels import V3
-from etcdpy.base.machine import UNFINISHED, Machine, Place
+from etcdpy.base.machine import UNFINISHED, EntryPosition, Machine
 from etcdpy.mvcc import command
 from etcdpy.mvcc.audience import Watcher
 from etcdpy.mvcc.machine import Keys
@@ -18,7 +18,7 @@ from etcdpy.pb.interval import KeyInterval
 from etcdpy.pb.requests import DeleteRangeRequest, PutRequest, RangeRequest, Request, TxnRequest
 from tests.mvcc.session import Session
 
-PLACE = Place(9, 1, 2)
+PLACE = EntryPosition(9, 1, 2)
 
 
 def put(key: bytes, value: bytes = b"v", lease: int = 0) -> PutRequest:
@@ -82,7 +82,7 @@ def test_a_received_store_takes_the_place_of_an_unfinished_command() -> None:
     capture = session.keys.capture()
     assert session.keys.apply(entry, PLACE) is UNFINISHED
     session.keys.replace(other.keys.store)
-    assert capture.is_void
+    assert capture.is_invalidated
     assert session.keys.digest() == filled(3).keys.digest()
     result = session.replay(entry.encode(), 9)
     assert isinstance(result, DeleteResult)
@@ -92,12 +92,12 @@ def test_a_received_store_takes_the_place_of_an_unfinished_command() -> None:
 def test_watchers_are_woken_only_when_there_is_news() -> None:
     woken: list[None] = []
     keys = Keys(lambda: woken.append(None))
-    keys.tell_watchers()
+    keys.notify_watchers()
     assert not woken
     keys.hub.watch(watcher := Watcher(KeyInterval(b"a")), keys.store)
     for key in (b"b", b"a"):
         keys.apply(command.Command(command.PUT, put(key)), PLACE)
-        keys.tell_watchers()
+        keys.notify_watchers()
     assert len(woken) == 1
     assert [news.watchers for news in keys.hub.take_news()] == [[watcher]]
 

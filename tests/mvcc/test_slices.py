@@ -5,7 +5,7 @@ from random import Random
 
 import pytest
 
-from etcdpy.base.machine import Place, Progress
+from etcdpy.base.machine import EntryPosition, Progress
 from etcdpy.mvcc import command
 from etcdpy.mvcc.audience import Watcher
 from etcdpy.mvcc.command import Command
@@ -175,7 +175,7 @@ def test_the_keys_of_a_lease_are_checked_once_and_in_slices(
     monkeypatch.setattr(Spans, "cover", counted)
     data = leased_puts([b"a/%d" % number for number in range(128)]).SerializeToString()
     txn = Command(command.TXN, readers.read_txn(data), data, b"bob")
-    while isinstance(rig.keys.apply(txn, Place(99, 1, 3)), Progress):
+    while isinstance(rig.keys.apply(txn, EntryPosition(99, 1, 3)), Progress):
         checks.append(0)
     assert len(rig.keys.store.leases.keys_of(1)) == LEASED + 128
     assert max(checks) < 2 * SLICE_KEYS
@@ -209,6 +209,6 @@ def test_a_lease_that_was_checked_is_denied_after_a_change(rig: Rig, change: str
 def test_a_received_snapshot_ends_a_check_that_is_under_way(rig: Rig) -> None:
     data = rpc.PutRequest(key=b"a", lease=1).SerializeToString()
     put = Command(command.PUT, readers.read_put(data), data, b"bob")
-    assert isinstance(rig.keys.apply(put, Place(99, 1, 3)), Progress)
+    assert isinstance(rig.keys.apply(put, EntryPosition(99, 1, 3)), Progress)
     rig.restore()
     assert apply(rig, command.PUT, rpc.PutRequest(key=b"z"), b"bob") is PERMISSION_DENIED

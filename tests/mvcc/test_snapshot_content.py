@@ -36,10 +36,10 @@ def put(session: Session, key: bytes, value: bytes = b"v", lease: int = 0) -> No
 def rows_of(session: Session, meanwhile: Callable[[], None] = lambda: None) -> list[Row]:
     """Return the rows as they come back from the disk."""
     capture = session.keys.capture()
-    moving = capture.moving_rows()
+    moving = capture.live_rows()
     rows = [next(moving)]
     meanwhile()
-    rows += [*moving, *capture.moving_rows(), *capture.last_rows()]
+    rows += [*moving, *capture.live_rows(), *capture.final_rows()]
     verifier = capture.verifier()
     capture.close()
     capture.close()
@@ -113,7 +113,7 @@ def test_a_revision_of_many_changes_is_not_left_for_the_end() -> None:
         put(session, b"%d" % number)
     session.write(command.DELETE_RANGE, DeleteRangeRequest(b"\0", b"\0").encode())
     capture = session.keys.capture()
-    moving, last = list(capture.moving_rows()), list(capture.last_rows())
+    moving, last = list(capture.live_rows()), list(capture.final_rows())
     capture.close()
     changes = [sum(len(row[1]) for row in rows if row[0] == CHANGES) for rows in (moving, last)]
     assert changes == [4 * CHANGES_LEFT_MAX, 0]
@@ -192,7 +192,7 @@ def test_the_verifier_notices_each_row_that_is_missing() -> None:
     session.keys.store.users.note_change()
     session.keys.store.alarms.active.add((1, 1))
     capture = session.keys.capture()
-    rows = [row for row in (*capture.moving_rows(), *capture.last_rows()) if row[0] != PAUSE]
+    rows = [row for row in (*capture.live_rows(), *capture.final_rows()) if row[0] != PAUSE]
     assert {row[0] for row in rows} == set(RowKind) - {PAUSE}
     for missing in range(len(rows)):
         verifier = capture.verifier()

@@ -177,11 +177,11 @@ class Twins:
         keys = self.session.keys
         if self.capture is None:
             self.capture, self.rows = keys.capture(), []
-            self.moving = self.capture.moving_rows()
+            self.moving = self.capture.live_rows()
         elif self.chance.is_so(0.5):
             self.rows += [row for _, row in zip(range(3), self.moving, strict=False)]
         else:
-            self.rows += [*self.moving, *self.capture.moving_rows(), *self.capture.last_rows()]
+            self.rows += [*self.moving, *self.capture.live_rows(), *self.capture.final_rows()]
             verifier = self.capture.verifier()
             verifier.check(self.rows)
             verifier.finish()

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from etcdpy.base.errors import ContentError
-from etcdpy.base.machine import Place, Progress
+from etcdpy.base.machine import EntryPosition, Progress
 from etcdpy.mvcc.command import LEASE_GRANT, LEASE_REVOKE, USERS, Command
 from etcdpy.mvcc.lease_requests import LeaseGrant, LeaseRevoke
 from etcdpy.mvcc.machine import Keys
@@ -49,7 +49,7 @@ class Rig:
         assert command.encode() == data
         try:
             while isinstance(result, Progress):
-                result = self.keys.apply(command, Place(index, 1, 3))
+                result = self.keys.apply(command, EntryPosition(index, 1, 3))
         except RefusedError as error:
             return error.refusal
         return result
@@ -60,7 +60,7 @@ class Rig:
     def restore(self) -> None:
         """Go on from a snapshot."""
         capture, restorer = self.keys.capture(), self.keys.restorer()
-        for row in (*capture.moving_rows(), *capture.last_rows()):
+        for row in (*capture.live_rows(), *capture.final_rows()):
             restorer.feed(row)
         capture.close()
         self.keys.replace(restorer.finish())
@@ -178,8 +178,8 @@ def test_a_login_is_told_and_counts_until_the_password_changes(rig: Rig) -> None
     told: list[Login] = []
     rig.keys.tell_tokens = told.extend
     index = log_in(rig).index
-    rig.keys.tell_watchers()
-    rig.keys.tell_watchers()
+    rig.keys.notify_watchers()
+    rig.keys.notify_watchers()
     assert told == [Login(b"digest", b"bob", index, 1)]
     users = rig.keys.store.users
     assert users.counts(b"bob", index)
@@ -191,7 +191,7 @@ def test_a_login_is_told_and_counts_until_the_password_changes(rig: Rig) -> None
 
 def test_nobody_need_listen(rig: Rig) -> None:
     log_in(rig)
-    rig.keys.tell_watchers()
+    rig.keys.notify_watchers()
     assert not rig.keys.store.users.logins
 
 

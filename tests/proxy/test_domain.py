@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from etcdpy.base import srv
-from etcdpy.proxy.domain import find_proven
+from etcdpy.proxy.domain import discover_endpoints
 from tests.harness.certificates import Authority
 
 
@@ -26,7 +26,7 @@ def test_a_certificate_that_is_not_trusted_is_said_to_be_the_cause(
                 return [srv.Record(*one.sockets[0].getsockname())]
 
             monkeypatch.setattr(srv, "find_records", find_records)
-            assert await find_proven("ex.test", "", "", is_insecure=False) == {}
+            assert await discover_endpoints("ex.test", "", "", is_insecure=False) == {}
 
     asyncio.run(run())
     (warned,) = (record for record in caplog.records if "failed to validate" in record.msg)

@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 
 from etcdpy.base.error_texts import KEY_EXISTS
 from etcdpy.base.errors import EtcdError
-from etcdpy.base.machine import UNFINISHED, Place, Row
+from etcdpy.base.machine import UNFINISHED, EntryPosition, Row
 
 NUMBER = 200
 
@@ -39,7 +39,7 @@ Notes = tuple[Written, ...]
 
 class _UnderWay(NamedTuple):
     command: Note
-    place: Place
+    place: EntryPosition
     turns_left: int
 
 
@@ -68,7 +68,7 @@ class Ledger:
         if not command.turns_max:
             raise ValueError("a note that takes no turn")
 
-    def apply(self, command: Note, place: Place, /) -> object:
+    def apply(self, command: Note, place: EntryPosition, /) -> object:
         """Write it down at its last turn; the result is how many there are then."""
         under_way = self._under_way
         if under_way is None:
@@ -83,7 +83,7 @@ class Ledger:
         self.notes = (*self.notes, Written(place.index, place.term, place.level, command.text))
         return len(self.notes)
 
-    def tell_watchers(self) -> None:
+    def notify_watchers(self) -> None:
         assert self._under_way is None
         self.told_count += 1
 
@@ -109,13 +109,13 @@ class LedgerCapture:
         self._notes = notes
 
     @property
-    def is_void(self) -> bool:
+    def is_invalidated(self) -> bool:
         return False
 
-    def moving_rows(self) -> Iterator[Row]:
+    def live_rows(self) -> Iterator[Row]:
         return iter(())
 
-    def last_rows(self) -> Iterator[Row]:
+    def final_rows(self) -> Iterator[Row]:
         notes = self._notes()
         yield (len(notes),)
         yield from notes

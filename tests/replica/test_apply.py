@@ -31,7 +31,7 @@ class Fixture:
         self.syncs: list[Command] = []
         self.is_change_taken = True
         self.tree = Tree()
-        machine = TreeMachine(self.tree, Notifier(self.tree.hub).tell)
+        machine = TreeMachine(self.tree, Notifier(self.tree.hub).notify)
         machine.on_sync = self.syncs.append
         self.applications = Applications(
             [machine],

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 import msgpack
 import pytest
 
-from etcdpy.base.errors import FatalError, NoRoomError, PeerError
+from etcdpy.base.errors import FatalError, NoSpaceError, PeerError
 from etcdpy.consensus.messages import ConfState, Entry, HardState, SnapshotMeta
 from etcdpy.replica.snapshot_receiving import ROOM_BYTES_MIN, Installed, ReceivedSnapshots
 from etcdpy.replica.snapshot_restore import restore
@@ -188,7 +188,7 @@ def test_a_snapshot_is_refused_before_it_fills_the_disk() -> None:
     file = rig.received.begin(META, 2)
     file.write_packed(TREE, 1, b"\x01")
     rig.files.free_bytes = ROOM_BYTES_MIN + 5
-    with pytest.raises(NoRoomError, match=r"no room .*: 33554437 bytes are left"):
+    with pytest.raises(NoSpaceError, match=r"no room .*: 33554437 bytes are left"):
         file.write_packed(TREE, 6, b"\x01" * 6)
     file.abort()
     assert rig.names() == []

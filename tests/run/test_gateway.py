@@ -6,7 +6,7 @@ Source: spec/v2/cluster.md section 10.
 import pytest
 
 from etcdpy import cli
-from etcdpy.proxy.gateway.finding import Settings
+from etcdpy.proxy.gateway.startup import Settings
 from etcdpy.run import gateway as command
 
 pytestmark = pytest.mark.usefixtures("kept_logging")

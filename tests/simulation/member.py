@@ -127,7 +127,7 @@ class SimulatedMember:
         self.ledger = Ledger(Random(f"{member_id}/{boot}"), states[ledger.NUMBER], since=V3)
         self.keys = Keys(slice_keys=host.profile.slice_keys or SLICE_KEYS)
         self.keys.replace(states[KEYS])
-        tree_machine = TreeMachine(self.tree, Notifier(self.tree.hub).tell)
+        tree_machine = TreeMachine(self.tree, Notifier(self.tree.hub).notify)
         self.machines = (tree_machine, self.keys, self.ledger)
         self.level = Level(level, self._prepare)
         assert level <= self.data_dir.format_version  # else an older release would read it
@@ -597,8 +597,8 @@ class SimulatedMember:
     def _end_capture(self, captures: Captures) -> None:
         """Take the last rows, whose place is that of the snapshot, and begin to write the file."""
         meta = self._applied_meta()
-        is_void = any(capture.is_void for capture in captures.values())
-        if meta is None or is_void or self._level_then != self.level.current:
+        is_invalidated = any(capture.is_invalidated for capture in captures.values())
+        if meta is None or is_invalidated or self._level_then != self.level.current:
             self._host.snapshot_given_up()
             return
         self._last_blocks = snapshot_taking._pack_last_rows(captures)
@@ -663,5 +663,5 @@ def _limits(profile: Profile) -> Limits:
 def _moving_rows(captures: Captures) -> Iterator[MachineRow]:
     """Yield each machine's rows, and once more what has changed since."""
     for number, capture in (*captures.items(), *captures.items()):
-        for row in capture.moving_rows():
+        for row in capture.live_rows():
             yield number, row

@@ -121,7 +121,7 @@ def test_a_snapshot_after_a_bump_keeps_the_restored_revision(seed: int, tmp_path
     session.write(command.DELETE_RANGE, b"\x0a\x01\0\x12\x01\0")
     session.write(command.PUT, b"\x0a\x01a")
     capture, restorer = keys.capture(), again.restorer()
-    for row in (*capture.moving_rows(), *capture.last_rows()):
+    for row in (*capture.live_rows(), *capture.final_rows()):
         restorer.feed(row)
     again.replace(restorer.finish())
     assert again.store.page(b"", None, bumped, 100).versions == restored

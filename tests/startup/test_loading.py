@@ -11,7 +11,7 @@ import pytest
 
 from etcdpy.base.errors import FatalError
 from etcdpy.base.levels import LATEST
-from etcdpy.base.machine import UNFINISHED, Place
+from etcdpy.base.machine import UNFINISHED, EntryPosition
 from etcdpy.consensus.messages import ConfState, Entry, HardState, SnapshotMeta
 from etcdpy.mvcc import command
 from etcdpy.mvcc.alarms import NOSPACE, AlarmRequest
@@ -98,9 +98,9 @@ class OldMember:
         blocks = []
         for number, capture in captures.items():
             packer = Packer(number)
-            blocks += [*filter(None, map(packer.add, capture.moving_rows())), packer.end()]
+            blocks += [*filter(None, map(packer.add, capture.live_rows())), packer.end()]
         for number, capture in captures.items():
-            packer, rows = Packer(number), capture.last_rows()
+            packer, rows = Packer(number), capture.final_rows()
             self.has_dropped = packer.add(next(rows)) is not None
             blocks += [packer.end(), *filter(None, map(packer.add, rows)), packer.end()]
             capture.close()
@@ -137,7 +137,7 @@ class OldMember:
 
 
 def apply(keys, data, index):
-    decoded, place = command.decode(data[HEAD.size :]), Place(index, 1, LATEST)
+    decoded, place = command.decode(data[HEAD.size :]), EntryPosition(index, 1, LATEST)
     with suppress(RefusedError):
         while keys.apply(decoded, place) is UNFINISHED:
             pass

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from etcdpy.base.collector import collector_at_rest
+from etcdpy.base.collector import gc_paused
 from tests.style.files import CODE, ROOT, name_of, nodes_of, python_files, tree_of
 
 #: Past about 400 lines a file has a second reason to exist; a few more are no reason to split it.
@@ -24,7 +24,7 @@ Function = ast.FunctionDef | ast.AsyncFunctionDef
 @pytest.fixture(scope="module", autouse=True)
 def without_the_collector() -> Iterator[None]:
     """It would look at all that is parsed again and again, which takes longer than parsing."""
-    with collector_at_rest():
+    with gc_paused():
         yield
 
 

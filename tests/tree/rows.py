@@ -13,8 +13,8 @@ def rows(tree: Tree) -> Iterator[Row]:
     """Yield all rows of `tree`, lazily; it must not change until the last one is taken."""
     capture = Capture(tree)
     try:
-        yield from capture.moving_rows()
-        yield from capture.last_rows()
+        yield from capture.live_rows()
+        yield from capture.final_rows()
     finally:
         capture.close()
 

@@ -98,7 +98,7 @@ def test_listings_show_one_index_while_the_tree_goes_on(seed: int) -> None:
     for taking in open_:
         while taking.go_on(100):
             pass
-    assert not tree.former.is_wanted
+    assert not tree.old_values.is_wanted
     tree.usage.sweep(10_000)
     assert not tree.usage.has_garbage
 
@@ -132,11 +132,11 @@ def test_the_oldest_listing_is_given_up_when_too_much_has_changed(
     for _ in range(3):  # only the first change of a key is noted
         for number in range(5, 11):
             writes.set_(tree, b"/1/k%d" % number, value=b"new", now_ns=0)
-    assert (first.is_void, second.is_void) == (True, False)
+    assert (first.is_invalidated, second.is_invalidated) == (True, False)
     values = [shown.value for shown, _ in second.rows() if shown is not None and shown.value]
     assert values.count(b"new") == 5
     second.close()
-    assert not tree.former.is_wanted
+    assert not tree.old_values.is_wanted
 
 
 def test_large_values_and_wide_directories_are_noted_at_their_size(
@@ -147,14 +147,14 @@ def test_large_values_and_wide_directories_are_noted_at_their_size(
     writes.set_(tree, b"/1/large", value=b"v" * 100_000, now_ns=0)
     first = FrozenListing(tree, b"/1", is_recursive=True, is_sorted=False, now_ns=0)
     writes.set_(tree, b"/1/large", value=b"small", now_ns=0)
-    assert first.is_void
+    assert first.is_invalidated
     second = FrozenListing(tree, b"/1", is_recursive=True, is_sorted=False, now_ns=0)
     for number in range(100_000 // old_values.OLD_VALUE_BYTES):
         writes.set_(tree, b"/1/d/%d" % number, value=b"v", now_ns=0)
-    assert not second.is_void
+    assert not second.is_invalidated
     writes.delete(tree, b"/1/d", is_dir=True, is_recursive=True, now_ns=0)
     writes.set_(tree, b"/1/large", value=b"last", now_ns=0)
-    assert second.is_void
+    assert second.is_invalidated
 
 
 @pytest.mark.parametrize(("nodes_max", "is_recursive"), [(3, True), (1, False)])

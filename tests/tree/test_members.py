@@ -5,7 +5,7 @@ import pytest
 from etcdpy.base.errors import FatalError
 from etcdpy.tree import members
 from etcdpy.tree.command import Command, CommandKind
-from etcdpy.tree.members import Member, MemberRefusal
+from etcdpy.tree.members import Member, MembershipFailure
 from etcdpy.tree.tree import Tree, apply
 from tests.tree import writes
 
@@ -109,7 +109,7 @@ def test_removal_takes_two_steps_and_is_remembered() -> None:
         members.update_member_urls(tree, ID_2, URLS, 0),
         members.remove_member(tree, ID_2, 0),
     ):
-        assert refusal == MemberRefusal.ID_REMOVED
+        assert refusal == MembershipFailure.ID_REMOVED
     assert tree.index == index + 2
 
 
@@ -137,16 +137,16 @@ def test_ids_and_peer_urls_belong_to_one_member() -> None:
     tree = new_cluster(ID_1, ID_2)
     index = tree.index
     url = f"http://{ID_2}:1"
-    assert members.add_member(tree, Member(ID_1, URLS), 0) == MemberRefusal.ID_EXISTS
-    assert members.add_member(tree, Member(7, (url,)), 0) == MemberRefusal.PEER_URL_EXISTS
+    assert members.add_member(tree, Member(ID_1, URLS), 0) == MembershipFailure.ID_EXISTS
+    assert members.add_member(tree, Member(7, (url,)), 0) == MembershipFailure.PEER_URL_EXISTS
     refusal = members.update_member_urls(tree, ID_1, (url,), 0)
-    assert refusal == MemberRefusal.PEER_URL_EXISTS
+    assert refusal == MembershipFailure.PEER_URL_EXISTS
     for refusal in (
         members.update_member_urls(tree, 7, URLS, 0),
         members.remove_member(tree, 7, 0),
         members.promote_member(tree, 7, 0),
     ):
-        assert refusal == MemberRefusal.ID_NOT_FOUND
+        assert refusal == MembershipFailure.ID_NOT_FOUND
     assert tree.index == index
 
 
@@ -156,7 +156,7 @@ def test_a_learner_is_promoted_once() -> None:
     assert members.list_members(tree)[0].is_learner
     assert members.promote_member(tree, 7, 0) is None
     assert members.list_members(tree)[0] == Member(7, URLS)
-    assert members.promote_member(tree, 7, 0) == MemberRefusal.NOT_A_LEARNER
+    assert members.promote_member(tree, 7, 0) == MembershipFailure.NOT_A_LEARNER
 
 
 def test_damaged_rows_are_fatal() -> None:

@@ -16,7 +16,7 @@ from etcdpy.base.errors import EtcdError
 from etcdpy.tree.command import Command, CommandKind
 from etcdpy.tree.event import Event
 from etcdpy.tree.history import EVENTS_MAX, History
-from etcdpy.tree.replacement import replace_state, tell
+from etcdpy.tree.replacement import notify_replayed, replace_state
 from etcdpy.tree.tree import Tree, apply
 from etcdpy.tree.watch import PENDING_MAX, Watcher
 
@@ -51,7 +51,7 @@ def jump(tree: Tree, other: Tree) -> tuple[list[Watcher], list[Watcher]]:
     """Put `other` in the place of `tree`, telling all; return who was cut and who is ready."""
     cut, events = replace_state(tree, other)
     for event in events:
-        tell(tree.hub, event)
+        notify_replayed(tree.hub, event)
     return cut, tree.hub.take_ready()
 
 
@@ -290,7 +290,7 @@ def test_a_watcher_is_told_what_it_would_have_been_or_is_cut(
     indexes: list[int] = []
     cut, events = replace_state(tree, other)
     for event in events:
-        tell(tree.hub, event)
+        notify_replayed(tree.hub, event)
         indexes += told(watcher)
 
     missed = [i for i in live if watcher.since <= i < oldest]

@@ -66,13 +66,13 @@ def capture_while_changing(tree: Tree, source: random.Random) -> list[tuple[obje
     taken = []
     rate = source.choice([0.1, 0.9, 3.0])
     budget = 2_000  # of changes: so that it comes to an end
-    for row in capture.moving_rows():
+    for row in capture.live_rows():
         taken.append(row)
         for _ in range(int(rate + source.random())):
             budget -= 1
             if budget > 0:
                 change(tree, source)
-    last = [*taken, *capture.last_rows()]
+    last = [*taken, *capture.final_rows()]
     verifier = capture.verifier()
     verifier.check(last)
     verifier.finish()
@@ -119,7 +119,7 @@ def capture_with_journal(count: int) -> tuple[Tree, Capture, Iterator[Row]]:
     tree = Tree()
     writes.set_(tree, b"/1/a", now_ns=NOW_NS)
     capture = Capture(tree)
-    moving = capture.moving_rows()
+    moving = capture.live_rows()
     next(moving)
     for number in range(count):
         writes.set_(tree, b"/1/%d" % number, now_ns=NOW_NS)
@@ -130,7 +130,7 @@ def test_little_is_left_for_the_end_however_much_has_changed() -> None:
     _, capture, moving = capture_with_journal(50 * CHANGES_LEFT_MAX)
     for _ in moving:
         pass
-    left = [row for row in capture.last_rows() if row[0] == PLACED]
+    left = [row for row in capture.final_rows() if row[0] == PLACED]
     capture.close()
     assert len(left) <= CHANGES_LEFT_MAX + 1  # and the directory above them
 
@@ -151,7 +151,7 @@ def test_a_file_in_the_place_of_a_directory_takes_what_was_below_it() -> None:
         writes.set_(tree, b"/1/d/%d" % number, value=b"v", now_ns=NOW_NS)
     capture = Capture(tree)
     taken = []
-    moving = capture.moving_rows()
+    moving = capture.live_rows()
     for row in moving:  # all nodes
         taken.append(row)
         if len(taken) == tree.usage.keys + 2:
@@ -162,7 +162,7 @@ def test_a_file_in_the_place_of_a_directory_takes_what_was_below_it() -> None:
     writes.delete(tree, b"/1/d", is_dir=True, is_recursive=True, now_ns=NOW_NS)
     writes.set_(tree, b"/1/d", value=b"file", now_ns=NOW_NS)
     taken.extend(moving)
-    restored = restore([*taken, *capture.last_rows()])
+    restored = restore([*taken, *capture.final_rows()])
     capture.close()
     assert restored.digest() == tree.digest()
     assert (restored.usage.keys, restored.usage.size_bytes) == (1, len(b"d" + b"file"))
@@ -172,12 +172,12 @@ def test_a_capture_is_void_once_another_state_was_put_into_the_tree() -> None:
     tree, other = Tree(), Tree()
     writes.set_(other, b"/1/a", now_ns=NOW_NS)
     capture = Capture(tree)
-    assert not capture.is_void
+    assert not capture.is_invalidated
     replace_state(tree, other)
-    assert capture.is_void
+    assert capture.is_invalidated
     following = Capture(tree)
     capture.close()
-    assert not following.is_void
+    assert not following.is_invalidated
 
 
 BAD_CHANGES = [

@@ -61,7 +61,7 @@ def unchunked(data: bytes) -> tuple[bytes, bytes, bytes]:
 
 
 def is_any_listing_open(server: ServerThread) -> bool:
-    return bool(server.call(lambda: server.backend.tree.former.is_wanted))
+    return bool(server.call(lambda: server.backend.tree.old_values.is_wanted))
 
 
 def small_buffer(port: int) -> socket.socket:
@@ -179,7 +179,7 @@ def test_stop_ends_a_listing_that_is_being_sent(server: ServerThread) -> None:
         assert is_any_listing_open(server)
         server.stop()
         read_all(sock)
-    assert not server.backend.tree.former.is_wanted
+    assert not server.backend.tree.old_values.is_wanted
 
 
 def test_a_directory_that_goes_at_once_is_listed_as_it_was() -> None:

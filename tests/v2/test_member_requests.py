@@ -22,7 +22,7 @@ OWN = PATH + b"/abc"
 def refusal_of(request: Request) -> tuple[int, bytes]:
     with pytest.raises(RequestError) as refusal:
         hand(read_change, request)
-    return refusal.value.status, refusal.value.words
+    return refusal.value.status, refusal.value.message
 
 
 def is_body_read(request: Request) -> bool:

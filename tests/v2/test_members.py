@@ -11,7 +11,7 @@ import pytest
 from etcdpy.base.errors import ReconfigurationError
 from etcdpy.http.wire import Request, Response
 from etcdpy.settings.flags.limits import ADMIN_BODY_BYTES_MAX
-from etcdpy.tree.members import Member, MemberRefusal
+from etcdpy.tree.members import Member, MembershipFailure
 from etcdpy.v2.members import get_peer_members, serve_members
 from tests.http.backend import CLIENT_URL, MEMBER_ID, PEER_URL, TreeBackend
 from tests.http.faces import ask, hand
@@ -176,19 +176,19 @@ UNHEALTHY = "etcdserver: unhealthy cluster"
 NOT_STARTED = "etcdserver: re-configuration failed due to not enough started members"
 TIMED_OUT = "etcdserver: request timed out"
 ANSWERS = {
-    ("POST", MemberRefusal.ID_EXISTS.value): (409, "membership: ID exists"),
-    ("POST", MemberRefusal.PEER_URL_EXISTS.value): (409, "membership: peerURL exists"),
-    ("PUT", MemberRefusal.PEER_URL_EXISTS.value): (409, "membership: peerURL exists"),
-    ("PUT", MemberRefusal.ID_NOT_FOUND.value): (404, "No such member: 5f"),
-    ("DELETE", MemberRefusal.ID_NOT_FOUND.value): (404, "No such member: 5f"),
-    ("DELETE", MemberRefusal.ID_REMOVED.value): (410, "Member permanently removed: 5f"),
+    ("POST", MembershipFailure.ID_EXISTS.value): (409, "membership: ID exists"),
+    ("POST", MembershipFailure.PEER_URL_EXISTS.value): (409, "membership: peerURL exists"),
+    ("PUT", MembershipFailure.PEER_URL_EXISTS.value): (409, "membership: peerURL exists"),
+    ("PUT", MembershipFailure.ID_NOT_FOUND.value): (404, "No such member: 5f"),
+    ("DELETE", MembershipFailure.ID_NOT_FOUND.value): (404, "No such member: 5f"),
+    ("DELETE", MembershipFailure.ID_REMOVED.value): (410, "Member permanently removed: 5f"),
 }
 GERUNDS = {"POST": "adding", "PUT": "updating", "DELETE": "removing"}
 
 
 @pytest.mark.parametrize("method", GERUNDS)
 @pytest.mark.parametrize(
-    "cause", [*(r.value for r in MemberRefusal), UNHEALTHY, NOT_STARTED, TIMED_OUT]
+    "cause", [*(r.value for r in MembershipFailure), UNHEALTHY, NOT_STARTED, TIMED_OUT]
 )
 def test_a_refusal_by_the_cluster_has_its_status_or_its_line_in_the_log(
     backend: TreeBackend,

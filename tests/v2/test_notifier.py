@@ -38,7 +38,7 @@ class Crowd:
 
     def write(self) -> int:
         index = writes.set_(self.tree, b"/1/k", value=b"v", now_ns=0).index
-        self.notifier.tell()
+        self.notifier.notify()
         return index
 
     def told(self, index: int) -> int:

@@ -84,10 +84,10 @@ def test_refusals_are_counted_by_what_is_exceeded() -> None:
     quota = Quota(filled(10, b"x"), 10, 1000)
     for _ in range(3):
         assert is_refused(quota, command(SET, b"/1/new"))
-    assert quota.refused == {Limit.QUOTA_KEYS: 3}
+    assert quota.rejected == {Limit.QUOTA_KEYS: 3}
     quota = Quota(filled(10, b"x"), 10, 10)
     assert is_refused(quota, command(SET, b"/1/new"))
-    assert quota.refused == {Limit.QUOTA_KEYS: 1, Limit.QUOTA_BYTES: 1}
+    assert quota.rejected == {Limit.QUOTA_KEYS: 1, Limit.QUOTA_BYTES: 1}
 
 
 def test_it_ends_a_little_below_and_is_said_once(caplog: pytest.LogCaptureFixture) -> None:
@@ -97,7 +97,7 @@ def test_it_ends_a_little_below_and_is_said_once(caplog: pytest.LogCaptureFixtur
     for number in range(5):
         assert is_refused(quota, command(SET, b"/1/new"))
         apply(tree, command(DELETE, b"/1/%03d" % number))
-    quota.look()
+    quota.check()
     assert not is_refused(quota, command(SET, b"/1/new"))
     assert caplog.messages == [
         "quota exceeded, clients can only read and delete: 100 keys of 100",

@@ -15,11 +15,11 @@ def test_a_large_removal_is_swept_in_slices() -> None:
         sweeper = Sweeper(tree)
         for number in range(3 * SLICE_NODES):
             writes.set_(tree, b"/1/d/%d" % number, now_ns=0)
-        sweeper.look()
+        sweeper.check()
         writes.delete(tree, b"/1/d", is_dir=True, is_recursive=True, now_ns=0)
         left = [tree.usage.keys]
-        sweeper.look()
-        sweeper.look()
+        sweeper.check()
+        sweeper.check()
         while tree.usage.has_garbage:
             await asyncio.sleep(0.001)
             left.append(tree.usage.keys)
@@ -36,7 +36,7 @@ def test_a_sweeper_that_was_stopped_leaves_the_rest() -> None:
         for number in range(1_000):
             writes.set_(tree, b"/1/d/%d" % number, now_ns=0)
         writes.delete(tree, b"/1/d", is_dir=True, is_recursive=True, now_ns=0)
-        sweeper.look()
+        sweeper.check()
         sweeper.stop()
         await asyncio.sleep(1)
         assert tree.usage.has_garbage

@@ -8,7 +8,7 @@ from collections.abc import Callable, Sequence
 
 from etcdpy import CLUSTER_VERSION
 from etcdpy.base.errors import EtcdError
-from etcdpy.base.machine import Place, Progress
+from etcdpy.base.machine import EntryPosition, Progress
 from etcdpy.base.reported_version import ReportedVersion
 from etcdpy.credentials.password_service import Waiter as PasswordWaiter
 from etcdpy.credentials.simple_tokens import SimpleTokens
@@ -100,7 +100,7 @@ class SmallBackend:
         proposed, self.proposed = self.proposed, []
         for command, waiter in proposed:
             self.raft.applied = self.raft.commit = self.raft.commit + 1
-            place = Place(self.raft.applied, self.raft.term, 4)
+            place = EntryPosition(self.raft.applied, self.raft.term, 4)
             decoded = self.keys.decode(command.encode())
             result: object = Progress.UNFINISHED
             try:
@@ -110,7 +110,7 @@ class SmallBackend:
                 waiter.set_exception(error)
             else:
                 waiter.set_result(result)
-            self.keys.tell_watchers()
+            self.keys.notify_watchers()
 
     def propose_own(self, command: Command) -> None:
         self.propose(command, Nobody())

@@ -9,7 +9,7 @@ from random import Random
 import pytest
 
 from etcdpy.base.errors import FatalError
-from etcdpy.base.machine import Place
+from etcdpy.base.machine import EntryPosition
 from etcdpy.mvcc import command
 from etcdpy.mvcc.archive import Shelf
 from etcdpy.mvcc.machine import Keys
@@ -28,7 +28,7 @@ SIZE_MAX_BYTES = 10_000
 def write(keys: Keys, count: int) -> None:
     for number in range(count):
         entry = command.Command(command.PUT, PutRequest(b"key", b"%0200d" % number))
-        keys.apply(entry, Place(number, 1, 2))
+        keys.apply(entry, EntryPosition(number, 1, 2))
 
 
 async def settled(archiver: KeysArchiver, keys: Keys) -> None:

@@ -5,7 +5,7 @@
 
 import pytest
 
-from etcdpy.base.machine import Place
+from etcdpy.base.machine import EntryPosition
 from etcdpy.credentials.signed_tokens import SignedTokens
 from etcdpy.http.acceptor import Arrival
 from etcdpy.mvcc.alarms import NOSPACE, AlarmRequest
@@ -143,7 +143,7 @@ def test_log_entries_without_a_user_apply_as_they_always_did() -> None:
     store = keys.store
 
     def apply(kind, request):
-        keys.apply(keys.decode(Command(kind, request).encode()), Place(100, 2, 4))
+        keys.apply(keys.decode(Command(kind, request).encode()), EntryPosition(100, 2, 4))
 
     apply(COMPACT, CompactionRequest(2))
     apply(LEASE_GRANT, LeaseGrant(3, 60))

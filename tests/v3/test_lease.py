@@ -428,7 +428,7 @@ def test_equal_leases_out_of_a_backup_end() -> None:
     backend = SmallBackend()
     for id_ in (1, 2, 3):
         backend.keys.store.leases.add(Lease(id_, 5, 1))
-    backend.keys.tell_watchers()
+    backend.keys.notify_watchers()
     caller = Renting(backend)
     caller.pass_time(4.0)
     assert caller.ids() == [1, 2, 3]

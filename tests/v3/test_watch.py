@@ -46,7 +46,7 @@ def put(backend: SmallBackend, *keys: bytes, value: bytes = b"") -> None:
         backend.keys.hub.hear(store, store.writes)
         backend.keys.hub.settle(store.next_revision)
         store.settle()
-        backend.keys.tell_watchers()
+        backend.keys.notify_watchers()
 
 
 def test_many_watches_on_a_stream() -> None:

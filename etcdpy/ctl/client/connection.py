@@ -11,7 +11,7 @@ from importlib import import_module
 from typing import Final, NamedTuple, TypeVar
 
 from etcdpy.base.grpc_codes import Code, describe_status
-from etcdpy.base.later import ssl
+from etcdpy.base.lazy import ssl
 from etcdpy.client.blocking import CANCELED, BlockingChannel, BlockingStream
 from etcdpy.client.credentials import Credentials
 from etcdpy.client.options import ChannelOptions

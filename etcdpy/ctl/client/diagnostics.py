@@ -10,7 +10,7 @@ import sys
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
-from etcdpy.base.later import ssl
+from etcdpy.base.lazy import ssl
 from etcdpy.base.os_errors import reason_of
 from etcdpy.ctl.output.terminal import printable
 from etcdpy.http.http2.endpoints import Endpoint, context_for

@@ -14,7 +14,7 @@ from collections.abc import Sequence
 from typing import Any, NamedTuple
 
 from etcdpy.base.gotext import go_quote
-from etcdpy.base.later import ssl
+from etcdpy.base.lazy import ssl
 from etcdpy.base.urls import UrlError, split_url
 from etcdpy.ctl.errors import CtlError
 from etcdpy.ctl.v2.http1 import Answer, Deadlines, HttpError, Server, ask

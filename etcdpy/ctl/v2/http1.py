@@ -8,7 +8,7 @@ import socket
 import time
 from typing import NamedTuple
 
-from etcdpy.base.later import ssl
+from etcdpy.base.lazy import ssl
 from etcdpy.base.os_errors import describe_dial
 
 _PORTION_BYTES = 256 * 1024

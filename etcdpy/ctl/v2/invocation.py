@@ -9,7 +9,7 @@ from functools import cached_property
 from importlib import import_module
 
 from etcdpy.base.durations import NS_PER_S
-from etcdpy.base.later import ssl
+from etcdpy.base.lazy import ssl
 from etcdpy.ctl.errors import NO_CONNECTION, CtlError
 from etcdpy.ctl.parsing.flags import Options
 from etcdpy.ctl.v2.client import Client, RequestError, full_endpoint

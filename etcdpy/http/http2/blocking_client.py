@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from typing import Final, Self, cast
 
 from etcdpy.base.grpc_codes import Code
-from etcdpy.base.later import ssl
+from etcdpy.base.lazy import ssl
 from etcdpy.base.os_errors import reason_of
 from etcdpy.http.http2.client_connection import (
     LATE,

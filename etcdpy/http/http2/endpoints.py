@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from etcdpy.base.addresses import PORT_MAX, join_host_port, split_host_port
-from etcdpy.base.later import ssl
+from etcdpy.base.lazy import ssl
 from etcdpy.base.os_errors import reason_of
 
 _SCHEMES = {"http": False, "https": True, "unix": False, "unixs": True}

@@ -53,7 +53,7 @@ def _queues(member: Parts) -> Values:
 
 
 def _reached(member: Parts) -> Values:
-    reached = member.traffic.reached + member.quota.refused
+    reached = member.traffic.reached + member.quota.rejected
     reached[Limit.PROPOSALS] += member.applications.refused_count
     for listener, server in member.servers.items():
         is_clients = listener == "client"
@@ -62,7 +62,7 @@ def _reached(member: Parts) -> Values:
 
 
 def _lookups(member: Parts) -> Values:
-    remembered = member.authority.remembered
+    remembered = member.authority.credential_cache
     return {"hit": remembered.hits_count, "miss": remembered.misses_count}
 
 
@@ -200,7 +200,7 @@ OWN: tuple[Metric[Parts], ...] = (
     gauge(
         "etcdpy_auth_remembered",
         "Credentials that are known to be right.",
-        lambda m: len(m.authority.remembered),
+        lambda m: len(m.authority.credential_cache),
     ),
     counter(
         "etcdpy_auth_lookups_total",

@@ -14,7 +14,7 @@ from typing import Final
 from etcdpy.pb.interval import KeyInterval
 
 #: etcd's number of answers, and what they may take together.
-ANSWERS_MAX: Final = 2048
+ENTRIES_MAX: Final = 2048
 BYTES_MAX: Final = 64 * 1024 * 1024
 #: A larger one is not kept: it would take the place of many.
 ENTRY_BYTES_MAX: Final = 1024 * 1024
@@ -22,7 +22,7 @@ ENTRY_BYTES_MAX: Final = 1024 * 1024
 AGE_MAX_S: Final = 5.0
 
 #: Who asks, and what for.
-Question = tuple[bytes | None, bytes]
+CacheKey = tuple[bytes | None, bytes]
 
 
 class Entry:
@@ -33,7 +33,7 @@ class Entry:
 
     __slots__ = ("answer", "interval", "is_valid", "kept_s", "question", "revision", "size_bytes")
 
-    def __init__(self, question: Question, interval: KeyInterval, revision: int) -> None:
+    def __init__(self, question: CacheKey, interval: KeyInterval, revision: int) -> None:
         self.question = question
         self.interval = interval
         self.revision = revision
@@ -43,11 +43,11 @@ class Entry:
         self.kept_s = 0.0
 
 
-class AnswerCache:
+class RangeCache:
     """The answers, the one that was used last at the end."""
 
     def __init__(self) -> None:
-        self._known: dict[Question, Entry] = {}
+        self._known: dict[CacheKey, Entry] = {}
         # All entries, awaited ones too: those of one key, so that a write finds them, and others.
         self._by_key: dict[bytes, set[Entry]] = {}
         self._ranges: set[Entry] = set()
@@ -58,7 +58,7 @@ class AnswerCache:
     def __len__(self) -> int:
         return len(self._known)
 
-    def find(self, question: Question, now_s: float) -> bytes | None:
+    def find(self, question: CacheKey, now_s: float) -> bytes | None:
         """Return the cached response to a request, None if there is none or it is too old."""
         entry = self._known.get(question)
         if entry is None or now_s - entry.kept_s >= AGE_MAX_S:
@@ -71,7 +71,7 @@ class AnswerCache:
         self.hits_count += 1
         return entry.answer
 
-    def expect(self, question: Question, interval: KeyInterval, revision: int = 0) -> Entry:
+    def expect(self, question: CacheKey, interval: KeyInterval, revision: int = 0) -> Entry:
         """Hear that a member is being asked; `keep` the answer, and `forget` what has none."""
         entry = Entry(question, interval, revision)
         if interval.is_single:
@@ -91,7 +91,7 @@ class AnswerCache:
         self._known[entry.question] = entry
         entry.size_bytes += len(answer)
         self._bytes += entry.size_bytes
-        while len(self._known) > ANSWERS_MAX or self._bytes > BYTES_MAX:
+        while len(self._known) > ENTRIES_MAX or self._bytes > BYTES_MAX:
             self._drop(next(iter(self._known.values())))
 
     def forget(self, entry: Entry) -> None:

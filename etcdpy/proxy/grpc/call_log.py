@@ -24,7 +24,7 @@ from etcdpy.http.http2.client import Stream
 from etcdpy.http.http2.client_connection import LATE, Status
 from etcdpy.http.http2.local import LocalClient, LocalPort
 from etcdpy.http.http2.methods import Method
-from etcdpy.proxy.grpc.passing import fields_of
+from etcdpy.proxy.grpc.forwarding import fields_of
 from etcdpy.v3.gateway.paths import TARGETS
 
 log = logging.getLogger("etcdpy.grpcproxy")

@@ -18,8 +18,8 @@ from etcdpy.http.http2.calls import Call
 from etcdpy.http.http2.client_connection import Answer
 from etcdpy.http.http2.methods import RpcError
 from etcdpy.pb import rpc_pb2
+from etcdpy.proxy.grpc.forwarding import ForwardedMethod, message_of
 from etcdpy.proxy.grpc.members import Cluster
-from etcdpy.proxy.grpc.passing import Passing, message_of
 from etcdpy.v3.task_methods import Lengthy
 
 log = logging.getLogger("etcdpy.grpcproxy")
@@ -60,7 +60,7 @@ class Registry:
 
     async def check_caller(self, call: Call) -> None:
         """Accept a caller only if a member gives it the member list.  Raises: RpcError."""
-        await Passing(self._cluster, "/etcdserverpb.Cluster/MemberList").ask(call, b"")
+        await ForwardedMethod(self._cluster, "/etcdserverpb.Cluster/MemberList").ask(call, b"")
 
     async def list(self) -> list[rpc_pb2.Member]:
         """Return the proxies as members.  Raises: RpcError."""

@@ -24,8 +24,8 @@ from etcdpy.http.http2.client_connection import Status
 from etcdpy.http.http2.methods import Method, RpcError
 from etcdpy.pb import rpc_pb2
 from etcdpy.pb.wire import MalformedError
+from etcdpy.proxy.grpc.forwarding import AUTH_ERRORS, error_of
 from etcdpy.proxy.grpc.members import Cluster, OpenCall
-from etcdpy.proxy.grpc.passing import AUTH_ERRORS, error_of
 from etcdpy.v3.failures import NO_LEADER, failure_to_read_on
 from etcdpy.v3.messages import parse
 
@@ -35,7 +35,7 @@ REQUESTS_MAX: Final = 10_000
 _KEEP_ALIVE: Final = "/etcdserverpb.Lease/LeaseKeepAlive"
 
 
-class Question:
+class PendingRequest:
     """One request of a client; `answer` is None until it is known."""
 
     __slots__ = ("answer", "stream")
@@ -50,9 +50,9 @@ class Renewal:
 
     __slots__ = ("asked", "later")
 
-    def __init__(self, asked: list[Question]) -> None:
+    def __init__(self, asked: list[PendingRequest]) -> None:
         self.asked = asked
-        self.later: list[Question] = []
+        self.later: list[PendingRequest] = []
 
 
 class KeepAlives:
@@ -63,7 +63,7 @@ class KeepAlives:
         self.sent_count = 0
         self._by_token: dict[bytes | None, _SharedStream] = {}
 
-    def renew(self, lease: int, question: Question) -> None:
+    def renew(self, lease: int, question: PendingRequest) -> None:
         """Renew a lease with the token of the client that sent the request."""
         token = question.stream.call.head.token
         shared = self._by_token.get(token)
@@ -93,7 +93,7 @@ class _SharedStream:
         self._look_timer: asyncio.TimerHandle | None = None
         self._task = spawn(self._run(), "lease renewals")
 
-    def renew(self, lease: int, question: Question) -> None:
+    def renew(self, lease: int, question: PendingRequest) -> None:
         """Have a lease renewed after now."""
         renewal = self._renewals.get(lease)
         if renewal is not None:
@@ -214,7 +214,7 @@ class KeepAliveStream:
 
     def __init__(self, call: Call) -> None:
         self.call = call
-        self.questions: deque[Question] = deque()
+        self.questions: deque[PendingRequest] = deque()
         self.is_ending = False
 
     def go_on(self) -> None:
@@ -241,7 +241,7 @@ class KeepAlive(Method):
             lease = parse(rpc_pb2.LeaseKeepAliveRequest, message).ID
         except MalformedError as error:
             raise failure_to_read_on(error) from None
-        question = Question(stream)
+        question = PendingRequest(stream)
         stream.questions.append(question)
         if len(stream.questions) >= REQUESTS_MAX:
             call.pause_input()

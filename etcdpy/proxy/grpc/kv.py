@@ -13,10 +13,10 @@ from etcdpy.http.http2.methods import Method
 from etcdpy.pb.interval import NO_END, KeyInterval
 from etcdpy.pb.readers import read_compaction, read_delete_range, read_put, read_range, read_txn
 from etcdpy.pb.requests import DeleteRangeRequest, PutRequest, Request, TxnRequest
-from etcdpy.proxy.grpc.cache import AnswerCache
+from etcdpy.proxy.grpc.cache import RangeCache
+from etcdpy.proxy.grpc.forwarding import ForwardedMethod
 from etcdpy.proxy.grpc.headers import revision_of
 from etcdpy.proxy.grpc.members import Cluster
-from etcdpy.proxy.grpc.passing import Passing
 
 #: Is told the revision of each answer.
 Note = Callable[[int], None]
@@ -33,10 +33,10 @@ _REVOKING: Final = (
 )
 
 
-def kv_methods(cluster: Cluster, cache: AnswerCache, note: Note) -> dict[bytes, Method]:
+def kv_methods(cluster: Cluster, cache: RangeCache, note: Note) -> dict[bytes, Method]:
     """Return the methods that read and write keys, by their paths."""
     change_all = partial(Change, lambda _: DeleteRangeRequest(b"\0", NO_END))
-    kinds: dict[str, Callable[[Cluster, str, AnswerCache, Note], Method]] = {
+    kinds: dict[str, Callable[[Cluster, str, RangeCache, Note], Method]] = {
         "KV/Range": Range,
         "KV/Put": partial(Change, read_put),
         "KV/DeleteRange": partial(Change, read_delete_range),
@@ -50,10 +50,10 @@ def kv_methods(cluster: Cluster, cache: AnswerCache, note: Note) -> dict[bytes, 
     return {path.encode(): kind(cluster, path, cache, note) for path, kind in paths.items()}
 
 
-class _Kept(Passing):
+class _Kept(ForwardedMethod):
     """A call that has to do with answers that are kept."""
 
-    def __init__(self, cluster: Cluster, path: str, cache: AnswerCache, note: Note) -> None:
+    def __init__(self, cluster: Cluster, path: str, cache: RangeCache, note: Note) -> None:
         super().__init__(cluster, path)
         self._cache = cache
         self._note = note
@@ -97,7 +97,7 @@ class Change(_Kept):
         read: Callable[[bytes], Request],
         cluster: Cluster,
         path: str,
-        cache: AnswerCache,
+        cache: RangeCache,
         note: Note,
     ) -> None:
         super().__init__(cluster, path, cache, note)

@@ -8,13 +8,13 @@ from etcdpy.base.api_warnings import API_STATUS_PATH
 from etcdpy.base.grpc_codes import Code
 from etcdpy.http.http2.calls import Call
 from etcdpy.http.http2.methods import Method, RpcError
-from etcdpy.proxy.grpc.cache import AnswerCache
+from etcdpy.proxy.grpc.cache import RangeCache
 from etcdpy.proxy.grpc.cluster import MemberList, Registry
+from etcdpy.proxy.grpc.forwarding import ForwardedMethod, ForwardedStream
 from etcdpy.proxy.grpc.keep_alives import KeepAlive, KeepAlives
 from etcdpy.proxy.grpc.kv import kv_methods
 from etcdpy.proxy.grpc.leader_monitor import LeaderMonitor, Monitored
 from etcdpy.proxy.grpc.members import Cluster
-from etcdpy.proxy.grpc.passing import Passing, PassingStream
 from etcdpy.proxy.grpc.shared_watches import SharedWatches
 from etcdpy.proxy.grpc.watch import Watch
 from etcdpy.v3.gateway.paths import TARGETS
@@ -27,7 +27,7 @@ class Shared:
 
     def __init__(self, cluster: Cluster) -> None:
         self.cluster = cluster
-        self.cache = AnswerCache()
+        self.cache = RangeCache()
         self.watches = SharedWatches(cluster, self.cache)
         self.keep_alives = KeepAlives(cluster)
 
@@ -48,9 +48,9 @@ def methods_of(shared: Shared, registry: Registry | None) -> dict[bytes, Method]
     handed_on: dict[bytes, Method] = {}
     for target in TARGETS.values():
         if target.path.startswith(_ETCD):
-            kind = PassingStream if target.is_stream else Passing
+            kind = ForwardedStream if target.is_stream else ForwardedMethod
             handed_on[target.path.encode()] = kind(shared.cluster, target.path)
-    handed_on[API_STATUS_PATH.encode()] = Passing(shared.cluster, API_STATUS_PATH)
+    handed_on[API_STATUS_PATH.encode()] = ForwardedMethod(shared.cluster, API_STATUS_PATH)
     monitor = LeaderMonitor(shared.cluster)
     own = kv_methods(shared.cluster, shared.cache, shared.watches.note)
     own[b"/etcdserverpb.KV/RangeStream"] = _NoRangeStream()

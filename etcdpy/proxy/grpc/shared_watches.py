@@ -23,10 +23,10 @@ from etcdpy.mvcc.news import event_revision
 from etcdpy.pb import rpc_pb2
 from etcdpy.pb.interval import KeyInterval
 from etcdpy.pb.wire import number_field, sized
-from etcdpy.proxy.grpc.cache import AnswerCache
+from etcdpy.proxy.grpc.cache import RangeCache
+from etcdpy.proxy.grpc.forwarding import fields_of
 from etcdpy.proxy.grpc.members import Cluster, OpenCall
-from etcdpy.proxy.grpc.news import News
-from etcdpy.proxy.grpc.passing import fields_of
+from etcdpy.proxy.grpc.watch_response import ParsedWatchResponse
 from etcdpy.v3.failures import NO_LEADER
 from etcdpy.v3.subscriptions import CANCELED, FRAGMENT, cut, wishes_of
 from etcdpy.v3.watch_memory import StreamMemory, WatchMemory
@@ -38,7 +38,7 @@ WAITING_BYTES_MAX: Final = 1024 * 1024
 #: With `fragment` an answer is cut from here on, as by a member.
 PART_BYTES_MAX: Final = 2 * 1024 * 1024
 #: So many clients are told of an event before others have their turn of the loop.
-TOLD_AT_ONCE_MAX: Final = 200
+DELIVERY_BATCH_MAX: Final = 200
 
 #: What is watched: the first key and the end, as a client says it.
 Keys = tuple[bytes, bytes]
@@ -85,7 +85,7 @@ class Watcher:
         """Send an answer about this watch."""
         self.call.send(header + self.id_field + fields)
 
-    def hear(self, news: News) -> bool:
+    def hear(self, news: ParsedWatchResponse) -> bool:
         """Send events; return False if the watch has to rest, and go on from `since` later."""
         events = news.events_for(self.since, self.wishes)
         size_bytes = sum(map(len, events))
@@ -113,7 +113,7 @@ class SharedWatch:
     def __init__(self, owner: "SharedWatches", keys: Keys, position: int) -> None:
         self.keys = keys
         self._cursor = WatchCursor(position)
-        self.telling: News | None = None  # what only some of the watchers have heard
+        self.telling: ParsedWatchResponse | None = None  # what only some of the watchers have heard
         self.watchers: dict[Watcher, None] = {}
         self._owner = owner
         self._stream: OpenCall | None = None
@@ -205,7 +205,7 @@ class SharedWatch:
         try:
             while (message := await stream.receive()) is not None:
                 retry.on_response()
-                news = News(message)
+                news = ParsedWatchResponse(message)
                 if not start_revision and news.is_created and news.revision != self.position:
                     return None
                 await self._take(news)
@@ -234,7 +234,7 @@ class SharedWatch:
             stream.send(PROGRESS_REQUEST)
         return stream
 
-    async def _take(self, news: News) -> None:
+    async def _take(self, news: ParsedWatchResponse) -> None:
         self._owner.note(news.revision)
         if news.canceled:
             if news.compacted:
@@ -252,7 +252,7 @@ class SharedWatch:
             self._tell_progress(news)
             self._owner.join_up(self.keys)
 
-    async def _tell(self, news: News) -> None:
+    async def _tell(self, news: ParsedWatchResponse) -> None:
         self._owner.events_count += len(news.events)
         self.telling = news
         try:
@@ -261,12 +261,12 @@ class SharedWatch:
                     continue  # it has left meanwhile
                 if not watcher.hear(news):
                     self.remove(watcher)
-                if count % TOLD_AT_ONCE_MAX == 0:
+                if count % DELIVERY_BATCH_MAX == 0:
                     await asyncio.sleep(0)
         finally:
             self.telling = None
 
-    def _tell_progress(self, news: News) -> None:
+    def _tell_progress(self, news: ParsedWatchResponse) -> None:
         if news.id < 0:
             self._call_back()
             return
@@ -279,7 +279,7 @@ class SharedWatch:
         for call_back in asking.values():
             call_back()
 
-    def _tell_compacted(self, news: News) -> None:
+    def _tell_compacted(self, news: ParsedWatchResponse) -> None:
         """End the watches that miss something; the others begin where nothing is missing."""
         watchers, self.watchers = self.watchers, {}
         self.end()
@@ -302,7 +302,7 @@ class SharedWatch:
 class SharedWatches:
     """All of a proxy, by what they watch; the first one of some keys is the one to join."""
 
-    def __init__(self, cluster: Cluster, cache: AnswerCache) -> None:
+    def __init__(self, cluster: Cluster, cache: RangeCache) -> None:
         """What is told of here is not in `cache` any more."""
         self.cluster = cluster
         self.cache = cache

@@ -17,7 +17,7 @@ from etcdpy.http.http2.methods import Method, RpcError
 from etcdpy.pb import rpc_pb2
 from etcdpy.pb.refusals import COMPACTED
 from etcdpy.pb.wire import MalformedError, number_field, sized
-from etcdpy.proxy.grpc.passing import Passing
+from etcdpy.proxy.grpc.forwarding import ForwardedMethod
 from etcdpy.proxy.grpc.shared_watches import SharedWatch, SharedWatches, Watcher
 from etcdpy.v3.blocked_watches import SLICE_WATCHES
 from etcdpy.v3.failures import failure_to_read_on
@@ -42,7 +42,7 @@ class Watch(Method):
 
     def __init__(self, watches: SharedWatches) -> None:
         self._watches = watches
-        self._asking = Passing(watches.cluster, "/etcdserverpb.KV/Range")
+        self._asking = ForwardedMethod(watches.cluster, "/etcdserverpb.KV/Range")
 
     def take(self, call: Call, message: bytes) -> None:
         """Take a WatchRequest."""
@@ -73,7 +73,7 @@ def _stream_of(call: Call) -> "WatchStream":
 class WatchStream:
     """The watches of one call, by their ids; its requests are done one after the other."""
 
-    def __init__(self, call: Call, watches: SharedWatches, asking: Passing) -> None:
+    def __init__(self, call: Call, watches: SharedWatches, asking: ForwardedMethod) -> None:
         self._call = call
         self._watches = watches
         self._asking = asking

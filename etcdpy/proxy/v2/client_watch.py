@@ -11,9 +11,9 @@ from dataclasses import dataclass
 from etcdpy.http import wire
 from etcdpy.http.exchange import Exchange
 from etcdpy.proxy.v2 import headers
-from etcdpy.proxy.v2.asking import Admission, RefusedError
-from etcdpy.proxy.v2.failover import NoAnswerError
-from etcdpy.proxy.v2.sharing import SharedWatch, Told
+from etcdpy.proxy.v2.failover import NoResponseError
+from etcdpy.proxy.v2.sharing import EncodedEvent, SharedWatch
+from etcdpy.proxy.v2.upstream_watch import Admission, WatchRejectedError
 
 
 @dataclass(eq=False, slots=True)
@@ -35,7 +35,7 @@ class ClientWatch:
         """Send the head of the answer, which shows `index`."""
         self._exchange.write(admission.head_for(self._exchange, index))
 
-    def tell(self, events: Sequence[Told]) -> None:
+    def send_events(self, events: Sequence[EncodedEvent]) -> None:
         """Send events; the only one of a watch that is no stream ends the answer."""
         is_chunked = not self._exchange.framing.is_http10
         if self.is_stream:
@@ -51,14 +51,14 @@ class ClientWatch:
         self.is_gone = True
         self._exchange.cut()
 
-    def refuse(self, error: NoAnswerError | RefusedError) -> None:
+    def refuse(self, error: NoResponseError | WatchRejectedError) -> None:
         """Send why there is no watch, in the proxy's own words or in a member's."""
         self.is_gone = True
         exchange, framing = self._exchange, self._exchange.framing
-        if isinstance(error, NoAnswerError):
+        if isinstance(error, NoResponseError):
             exchange.respond(error.response)
             return
-        head = headers.answer_head(error.answer, framing, exchange.date, exchange.cors)
+        head = headers.response_head(error.answer, framing, exchange.date, exchange.cors)
         exchange.write(head + error.body)
         exchange.finish(is_kept=framing.is_keep_alive)
 

@@ -18,7 +18,7 @@ from typing import TypeVar
 from etcdpy.base.tasks import spawn
 from etcdpy.client.balancer import FRESH_S, SILENCE_S
 from etcdpy.http import wire
-from etcdpy.proxy.v2.figures import FAILED_GETTING, TOO_MANY_REQUESTS, ZERO_ENDPOINTS, Figures
+from etcdpy.proxy.v2.stats import FAILED_GETTING, TOO_MANY_REQUESTS, ZERO_ENDPOINTS, ProxyStats
 from etcdpy.proxy.v2.upstream import (
     TooManyConnectionsError,
     Upstream,
@@ -32,13 +32,13 @@ Answer = TypeVar("Answer")
 
 NO_ENDPOINTS = "zero endpoints currently available"
 #: From this interval on a proxy without endpoints does not wait so long; etcd's numbers.
-PATIENT_REFRESH_S = 30.0
-HURRIED_REFRESH_S = 1.0
+SLOW_REFRESH_S = 30.0
+FAST_REFRESH_S = 1.0
 #: However short the interval is said to be: members have other work than to describe themselves.
 REFRESH_S_MIN = 0.1
 
 
-class NoAnswerError(Exception):
+class NoResponseError(Exception):
     """No member has answered; `response` is what clients get instead."""
 
     def __init__(self, status: int, words: str, label: str = "") -> None:
@@ -92,8 +92,8 @@ class Director:
 
     def refresh_delay_s(self, now_s: float) -> float:
         """Return how long to wait before the members are asked again."""
-        if self._refresh_s >= PATIENT_REFRESH_S and not self.available(now_s):
-            return HURRIED_REFRESH_S
+        if self._refresh_s >= SLOW_REFRESH_S and not self.available(now_s):
+            return FAST_REFRESH_S
         return max(self._refresh_s, REFRESH_S_MIN)
 
 
@@ -103,7 +103,7 @@ class Members:
 
     director: Director
     upstream: Upstream
-    figures: Figures
+    stats: ProxyStats
     failure_wait_s: float
     now_s: Callable[[], float] = time.monotonic
     _checks: dict[str, asyncio.Task[None]] = field(default_factory=dict)  # in progress, by URL
@@ -112,7 +112,7 @@ class Members:
         """Return whom to ask, in this order."""
         return self.director.available(self.now_s())
 
-    async def ask_by_turns(
+    async def send_with_failover(
         self,
         ask: Callable[[Endpoint], Awaitable[Answer]],
         may_repeat: Callable[[UpstreamError], bool] = lambda _: True,
@@ -120,7 +120,7 @@ class Members:
         """Return what the first member says that answers at all.  Raises: NoAnswerError."""
         endpoints = self.available()
         if not endpoints:
-            raise NoAnswerError(503, NO_ENDPOINTS, ZERO_ENDPOINTS)
+            raise NoResponseError(503, NO_ENDPOINTS, ZERO_ENDPOINTS)
         loop, has_choice = asyncio.get_running_loop(), len(endpoints) > 1
         for endpoint in endpoints:
             timer = loop.call_later(FRESH_S, self._check, endpoint) if has_choice else None
@@ -130,7 +130,7 @@ class Members:
                 timer = None  # the client has stopped waiting, so the check is still needed
                 raise
             except TooManyConnectionsError:
-                raise NoAnswerError(503, "too many requests at once", TOO_MANY_REQUESTS) from None
+                raise NoResponseError(503, "too many requests at once", TOO_MANY_REQUESTS) from None
             except UpstreamError as error:
                 self.fail(endpoint, str(error))
                 if not may_repeat(error):
@@ -139,7 +139,7 @@ class Members:
                 if timer is not None:
                     timer.cancel()
         words = f"unable to get response from {len(endpoints)} endpoint(s)"
-        raise NoAnswerError(502, words, FAILED_GETTING)
+        raise NoResponseError(502, words, FAILED_GETTING)
 
     def fail(self, endpoint: Endpoint, reason: str) -> None:
         """Leave a member alone for a while, and say so."""

@@ -12,17 +12,17 @@ import logging
 from collections.abc import Callable, Coroutine
 from typing import Any
 
-from etcdpy.proxy.v2.asking import Admission, Question, RefusedError, open_watch
 from etcdpy.proxy.v2.client_watch import ClientWatch
-from etcdpy.proxy.v2.failover import NO_ENDPOINTS, Members, NoAnswerError
+from etcdpy.proxy.v2.failover import NO_ENDPOINTS, Members, NoResponseError
 from etcdpy.proxy.v2.sharing import SharedWatch
+from etcdpy.proxy.v2.upstream_watch import Admission, WatchKey, WatchRejectedError, open_watch
 
 log = logging.getLogger("etcdpy.proxy.httpproxy")
 
 #: For so long a member's word that these credentials may watch is enough.
 ADMISSION_S = 1.0
 #: A member is asked no sooner again, however fast watches come.
-PACE_S = 0.01
+ADMISSION_INTERVAL_S = 0.01
 #: A watch that nobody shares any more is kept for so long: who was told an event comes back.
 LINGER_S = 30.0
 #: Different moments of the past that are asked for at once; more of them are carried one by one.
@@ -32,7 +32,7 @@ FILLS_MAX = 16
 class Group:
     """The watchers of one key with one kind of credentials; it ends itself, or by `end`."""
 
-    def __init__(self, question: Question, members: Members, on_end: Callable[[], object]) -> None:
+    def __init__(self, question: WatchKey, members: Members, on_end: Callable[[], object]) -> None:
         self._question = question
         self._members = members
         self._on_end = on_end
@@ -40,7 +40,7 @@ class Group:
         self._admission: Admission | None = None
         self._arrived: list[ClientWatch] = []  # and no member was asked since
         self._asked: list[ClientWatch] = []  # for whom a member is being asked
-        self._asked_at_s = -PACE_S
+        self._asked_at_s = -ADMISSION_INTERVAL_S
         self._fills: list[_Fill] = []
         self._is_admitting = False
         self._is_ended = False
@@ -98,8 +98,8 @@ class Group:
         for fill in self._fills:
             waiting += fill.take_waiting()
             count += fill.history.cut()
-        self._members.figures.shared_cut_count += count
-        self._answer(waiting, NoAnswerError(503, NO_ENDPOINTS))
+        self._members.stats.shared_aborted_count += count
+        self._answer(waiting, NoResponseError(503, NO_ENDPOINTS))
 
     # Who may join
 
@@ -107,7 +107,7 @@ class Group:
         """Ask a member, again and again, for those who have arrived before it was asked."""
         try:
             while self._arrived:
-                pause_s = self._asked_at_s + PACE_S - self._members.now_s()
+                pause_s = self._asked_at_s + ADMISSION_INTERVAL_S - self._members.now_s()
                 if pause_s > 0:
                     await asyncio.sleep(pause_s)
                 self._asked, self._arrived = self._arrived, []
@@ -125,7 +125,7 @@ class Group:
         request = self._question.outgoing(is_stream=is_first)
         try:
             opened = await open_watch(self._members, request)
-        except (NoAnswerError, RefusedError) as error:
+        except (NoResponseError, WatchRejectedError) as error:
             self._answer(batch, error)
             return
         self._admission = opened
@@ -139,7 +139,9 @@ class Group:
             if not watch.is_gone:
                 self._place(watch, opened)
 
-    def _answer(self, batch: list[ClientWatch], error: NoAnswerError | RefusedError) -> None:
+    def _answer(
+        self, batch: list[ClientWatch], error: NoResponseError | WatchRejectedError
+    ) -> None:
         for watch in batch:
             if not watch.is_gone:
                 watch.refuse(error)
@@ -148,7 +150,7 @@ class Group:
         """Give an admitted watch its place in a history."""
         newest = self._newest
         assert newest is not None
-        self._members.figures.handled["GET", 200] += 1
+        self._members.stats.handled["GET", 200] += 1
         index = max(admission.index, newest.next - 1)
         if not watch.position:  # from now on: the member's now, or that of the history if later
             index = max(admission.index, newest.low - 1)
@@ -176,9 +178,9 @@ class Group:
 
     def _told(self, index: int, body: bytes) -> None:
         assert self._newest is not None
-        figures = self._members.figures
-        figures.shared_events_count += 1
-        figures.shared_told_count += self._newest.add(index, body)
+        stats = self._members.stats
+        stats.shared_events_count += 1
+        stats.shared_sent_count += self._newest.add(index, body)
         self.look_for_end()
 
     async def _open_again(self) -> Admission | None:
@@ -187,7 +189,7 @@ class Group:
             return None
         try:
             opened = await open_watch(self._members, self._question.outgoing(is_stream=True))
-        except (NoAnswerError, RefusedError):
+        except (NoResponseError, WatchRejectedError):
             return None
         former = self._newest
         assert former is not None
@@ -212,7 +214,7 @@ class Group:
         finally:
             if not self._is_ended:
                 self._fills.remove(fill)
-                self._members.figures.shared_cut_count += fill.history.cut()
+                self._members.stats.shared_aborted_count += fill.history.cut()
                 self.look_for_end()
 
     async def _fill_once(self, fill: "_Fill") -> bool:
@@ -221,7 +223,7 @@ class Group:
         try:
             request = self._question.outgoing(wait_index=older.next)
             opened = await open_watch(self._members, request)
-        except (NoAnswerError, RefusedError) as error:
+        except (NoResponseError, WatchRejectedError) as error:
             self._answer(fill.take_waiting(), error)
             return False
         fill.open(opened)
@@ -230,8 +232,8 @@ class Group:
         newest = self._newest
         assert newest is not None
         if found and found[0][0] < newest.low:
-            self._members.figures.shared_events_count += 1
-            self._members.figures.shared_told_count += older.add(*found[0])
+            self._members.stats.shared_events_count += 1
+            self._members.stats.shared_sent_count += older.add(*found[0])
             return fill.watchers_count > 0
         if found:
             newest.absorb(older)

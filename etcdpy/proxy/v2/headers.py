@@ -13,7 +13,7 @@ from typing import NamedTuple
 from etcdpy.http import wire
 from etcdpy.http.heads import CHUNKED, Head
 from etcdpy.http.wire import Framing
-from etcdpy.proxy.v2.answers import AnswerHead
+from etcdpy.proxy.v2.response_parser import ResponseHead
 
 FORWARDED_FOR = b"x-forwarded-for"
 #: Methods whose body is announced even when it is empty.
@@ -88,17 +88,17 @@ def target_of(raw: bytes) -> bytes:
     return path + mark + query
 
 
-def is_framed(answer: AnswerHead) -> bool:
+def is_framed(answer: ResponseHead) -> bool:
     """Tell whether an answer says how long its body is."""
     return answer.find(b"content-length") is not None
 
 
-def is_bodiless(answer: AnswerHead, framing: Framing) -> bool:
+def is_bodiless(answer: ResponseHead, framing: Framing) -> bool:
     """Tell whether an answer ends with its head."""
     return framing.is_head or answer.status in (204, 304)
 
 
-def answer_head(answer: AnswerHead, framing: Framing, date: bytes, cors: bytes) -> bytes:
+def response_head(answer: ResponseHead, framing: Framing, date: bytes, cors: bytes) -> bytes:
     """Return the head of an answer for the client, its lines in the order of their names.
 
     `date` is used where the member gave none.  What the member says to browsers stays beside what

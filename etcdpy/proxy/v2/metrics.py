@@ -10,8 +10,8 @@ from etcdpy.base.histograms import HTTP_BUCKETS
 from etcdpy.http.limit_tracking import Limit
 from etcdpy.ops.metrics.etcd import PROCESS
 from etcdpy.ops.metrics.exposition import Metric, Values, counter, gauge, histogram, limit_reached
-from etcdpy.proxy.v2.figures import Figures
 from etcdpy.proxy.v2.server import ProxyServer
+from etcdpy.proxy.v2.stats import ProxyStats
 from etcdpy.proxy.v2.watches import Watches
 
 _TIMEOUTS = (Limit.HEAD_TIMEOUT, Limit.BODY_TIMEOUT, Limit.SEND_TIMEOUT)
@@ -21,29 +21,29 @@ def _reached(proxy: ProxyServer) -> Values:
     return {limit.value: proxy.reached[limit] for limit in _TIMEOUTS}
 
 
-def _shared(read: Callable[[Watches, Figures], int]) -> Callable[[ProxyServer], int | None]:
+def _shared(read: Callable[[Watches, ProxyStats], int]) -> Callable[[ProxyServer], int | None]:
     """Return what reads a figure of shared watches, where there may be any."""
-    return lambda p: None if p.watches is None else read(p.watches, p.members.figures)
+    return lambda p: None if p.watches is None else read(p.watches, p.members.stats)
 
 
 PROXY: tuple[Metric[ProxyServer], ...] = (
     counter(
         "etcd_proxy_requests_total",
         "Counter requests incoming by method.",
-        lambda p: dict(sorted(p.members.figures.incoming.items())),
+        lambda p: dict(sorted(p.members.stats.incoming.items())),
         "method",
     ),
     counter(
         "etcd_proxy_handled_total",
         "Counter of requests fully handled (by authoratitave servers)",
-        lambda p: {(k, str(n)): c for (k, n), c in sorted(p.members.figures.handled.items())},
+        lambda p: {(k, str(n)): c for (k, n), c in sorted(p.members.stats.handled.items())},
         "method",
         "code",
     ),
     counter(
         "etcd_proxy_dropped_total",
         "Counter of requests dropped on the proxy.",
-        lambda p: dict(sorted(p.members.figures.dropped.items())),
+        lambda p: dict(sorted(p.members.stats.dropped.items())),
         "method",
         "proxying_error",
     ),
@@ -51,7 +51,7 @@ PROXY: tuple[Metric[ProxyServer], ...] = (
         "etcd_proxy_handling_duration_seconds",
         "Bucketed histogram of handling time of successful events (non-watches), by method"
         " (GET/PUT etc.).",
-        lambda p: dict(sorted(p.members.figures.durations.items())),
+        lambda p: dict(sorted(p.members.stats.durations.items())),
         HTTP_BUCKETS,
         "method",
     ),
@@ -94,12 +94,12 @@ PROXY: tuple[Metric[ProxyServer], ...] = (
     counter(
         "etcdpy_proxy_shared_told_total",
         "Events that clients were told of these as they came.",
-        _shared(lambda _, f: f.shared_told_count),
+        _shared(lambda _, f: f.shared_sent_count),
     ),
     counter(
         "etcdpy_proxy_shared_cut_total",
         "Clients' watches that were cut since events may be missing.",
-        _shared(lambda _, f: f.shared_cut_count),
+        _shared(lambda _, f: f.shared_aborted_count),
     ),
     limit_reached(_reached),
     *PROCESS,

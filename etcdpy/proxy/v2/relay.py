@@ -15,11 +15,11 @@ from etcdpy.http.body_buffer import Body, BodyError
 from etcdpy.http.exchange import Exchange
 from etcdpy.http.heads import CHUNKED
 from etcdpy.proxy.v2 import headers
-from etcdpy.proxy.v2.answers import AnswerHead
-from etcdpy.proxy.v2.failover import Endpoint, Members, NoAnswerError
-from etcdpy.proxy.v2.figures import FAILED_SENDING, label_of
+from etcdpy.proxy.v2.failover import Endpoint, Members, NoResponseError
 from etcdpy.proxy.v2.headers import Outgoing
+from etcdpy.proxy.v2.response_parser import ResponseHead
 from etcdpy.proxy.v2.routing import is_watch
+from etcdpy.proxy.v2.stats import FAILED_SENDING, label_of
 from etcdpy.proxy.v2.upstream import UpstreamConnection, UpstreamError
 
 log = logging.getLogger("etcdpy.proxy.httpproxy")
@@ -82,9 +82,9 @@ class Relay:
             await self._carry()
         except BodyError as error:
             cause = error.cause.decode("latin-1")
-            self._refuse(NoAnswerError(500, f"failed to read request body: {cause}"))
-        except NoAnswerError as error:
-            self._members.figures.dropped[self._label, error.label] += 1
+            self._refuse(NoResponseError(500, f"failed to read request body: {cause}"))
+        except NoResponseError as error:
+            self._members.stats.dropped[self._label, error.label] += 1
             self._refuse(error)
         finally:
             if self._connection is not None:
@@ -100,22 +100,22 @@ class Relay:
         request = headers.outgoing(exchange.head, self._client_host)
         began_ns = time.perf_counter_ns()
 
-        async def ask(endpoint: Endpoint) -> tuple[Endpoint, AnswerHead]:
+        async def ask(endpoint: Endpoint) -> tuple[Endpoint, ResponseHead]:
             try:
                 return endpoint, await self._ask(endpoint, request, data)
             except UpstreamError:
-                members.figures.dropped[self._label, FAILED_SENDING] += 1
+                members.stats.dropped[self._label, FAILED_SENDING] += 1
                 raise
 
-        endpoint, answer = await members.ask_by_turns(ask, self._may_repeat)
-        members.figures.handled[self._label, answer.status] += 1
-        members.figures.durations[self._label].observe(time.perf_counter_ns() - began_ns)
+        endpoint, answer = await members.send_with_failover(ask, self._may_repeat)
+        members.stats.handled[self._label, answer.status] += 1
+        members.stats.durations[self._label].observe(time.perf_counter_ns() - began_ns)
         await self._return(endpoint, answer)
 
     def _may_repeat(self, error: UpstreamError) -> bool:
         return not self._is_body_sent and (not error.is_sent or self._method in _HARMLESS)
 
-    async def _ask(self, endpoint: Endpoint, request: Outgoing, data: bytes) -> AnswerHead:
+    async def _ask(self, endpoint: Endpoint, request: Outgoing, data: bytes) -> ResponseHead:
         """Return the head of a member's answer.  Raises: UpstreamError, TooManyConnectionsError."""
         connection = await self._members.upstream.connect(endpoint.url)
         try:
@@ -131,7 +131,7 @@ class Relay:
 
     async def _send(
         self, connection: UpstreamConnection, endpoint: Endpoint, request: Outgoing, data: bytes
-    ) -> AnswerHead:
+    ) -> ResponseHead:
         """Raises: UpstreamError."""
         self._connection = connection
         body = self._exchange.body
@@ -153,7 +153,7 @@ class Relay:
 
         Raises: UpstreamError, BodyError.
         """
-        while not connection.has_answered:
+        while not connection.has_responded:
             await body.more()
             is_over, data = body.is_over, body.take()
             if body.fault:
@@ -168,7 +168,7 @@ class Relay:
 
     # The way back
 
-    async def _return(self, endpoint: Endpoint, answer: AnswerHead) -> None:
+    async def _return(self, endpoint: Endpoint, answer: ResponseHead) -> None:
         """Hand the answer to the client; returns when it is through."""
         exchange, connection = self._exchange, self._connection
         assert connection is not None
@@ -181,7 +181,7 @@ class Relay:
         is_bodiless = headers.is_bodiless(answer, framing)
         self._is_chunked = not (framing.is_http10 or headers.is_framed(answer) or is_bodiless)
         self._is_endless = self._is_watch and not (headers.is_framed(answer) or is_bodiless)
-        exchange.write(headers.answer_head(answer, framing, exchange.date, exchange.cors))
+        exchange.write(headers.response_head(answer, framing, exchange.date, exchange.cors))
         connection.deliver_to(self)
         if exchange.connection.is_writing_paused:  # perhaps since the head was written
             connection.pause()
@@ -213,6 +213,6 @@ class Relay:
         else:
             self._exchange.cut()
 
-    def _refuse(self, error: NoAnswerError) -> None:
+    def _refuse(self, error: NoResponseError) -> None:
         log.info("%s", error)
         self._exchange.respond(error.response)

@@ -14,7 +14,7 @@ from etcdpy.http.cors_and_hosts import Access
 from etcdpy.http.heads import Head
 from etcdpy.http.wire import Response
 from etcdpy.ops.handlers import show_metrics
-from etcdpy.v2.routes import answer_asterisk, redirect
+from etcdpy.v2.routes import redirect, respond_to_asterisk
 
 METRICS = b"/metrics"
 CONFIG = b"/v2/config/local/proxy"
@@ -39,7 +39,7 @@ class Routing:
         """
         path, raw_query = target.split(head.target, head.method)
         if head.target == b"*":
-            return answer_asterisk(head.method)._replace(is_bare=True)
+            return respond_to_asterisk(head.method)._replace(is_bare=True)
         if not path.startswith(b"/"):
             return wire.NOT_FOUND._replace(is_bare=True)
         if path == METRICS:

@@ -12,9 +12,9 @@ from etcdpy.http.limit_tracking import Limits
 from etcdpy.http.server import Server
 from etcdpy.http.target import TargetError
 from etcdpy.proxy.v2.failover import Members
-from etcdpy.proxy.v2.figures import label_of
 from etcdpy.proxy.v2.relay import Relay
 from etcdpy.proxy.v2.routing import Routing
+from etcdpy.proxy.v2.stats import label_of
 from etcdpy.proxy.v2.watches import Watches
 
 log = logging.getLogger("etcdpy.proxy.httpproxy")
@@ -34,7 +34,7 @@ class ProxyServer(Server):
     ) -> None:
         """One that `is_coalescing` holds watches of many clients as one."""
         super().__init__(
-            limits=limits, reached=members.figures.reached, connections_max=connections_max
+            limits=limits, reached=members.stats.reached, connections_max=connections_max
         )
         self.watches = Watches(members, self._relay) if is_coalescing else None
         self._routing = routing
@@ -58,7 +58,7 @@ class ProxyServer(Server):
         if answer is not None:
             exchange.respond(answer)
             return
-        self.members.figures.incoming[label_of(exchange.head.method)] += 1
+        self.members.stats.incoming[label_of(exchange.head.method)] += 1
         if self.watches is None or not self.watches.join(exchange):
             self._relay(exchange)
 

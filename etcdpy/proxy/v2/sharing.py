@@ -18,7 +18,7 @@ EVENTS_MAX = 1000
 HISTORY_BYTES_MAX = 256 * 1024
 
 
-class Told:
+class EncodedEvent:
     """One event as it stands in a body, made once for all watchers."""
 
     __slots__ = ("body", "chunk", "index", "last")
@@ -38,7 +38,7 @@ class Watcher(Protocol):
     is_paused: bool
     home: "SharedWatch | None"
 
-    def tell(self, events: Sequence[Told]) -> None:
+    def send_events(self, events: Sequence[EncodedEvent]) -> None:
         """Take events in order; one that is no stream takes one, and is done with that."""
 
     def cut(self) -> None:
@@ -55,7 +55,7 @@ class SharedWatch:
         """Upstream tells all events after `start_index`."""
         self.low = self.next = start_index + 1
         self._indexes: list[int] = []
-        self._events: list[Told] = []
+        self._events: list[EncodedEvent] = []
         self._bytes = 0
         self._watchers: dict[Watcher, None] = {}
 
@@ -74,7 +74,7 @@ class SharedWatch:
         """
         if index < self.next:
             return 0
-        event = Told(index, body)
+        event = EncodedEvent(index, body)
         self.next = index + 1
         self._indexes.append(index)
         self._events.append(event)
@@ -129,7 +129,7 @@ class SharedWatch:
             watcher.cut()
         return len(watchers)
 
-    def _tell_all(self, event: Told) -> int:
+    def _tell_all(self, event: EncodedEvent) -> int:
         watchers, self._watchers = self._watchers, {}  # whoever is told may join again meanwhile
         staying: dict[Watcher, None] = {}
         told, events = 0, (event,)
@@ -143,7 +143,7 @@ class SharedWatch:
                 staying[watcher] = None
             else:
                 watcher.home = None
-            watcher.tell(events)
+            watcher.send_events(events)
         self._watchers = {**staying, **self._watchers}
         return told
 
@@ -158,7 +158,7 @@ class SharedWatch:
             events = self._events[at : at + 1]
             self.leave(watcher)
         watcher.position = events[-1].index + 1
-        watcher.tell(events)
+        watcher.send_events(events)
 
     def _trim(self) -> None:
         """Forget the oldest events that are too many."""

@@ -17,7 +17,7 @@ from urllib.parse import urlsplit
 from etcdpy.base.urls import TLS_SCHEMES
 from etcdpy.http.acceptor import KEEPALIVE_S, TCP_KEEPIDLE
 from etcdpy.http.receiver import BodyPart
-from etcdpy.proxy.v2.answers import AnswerHead, AnswerReader, BadAnswerError
+from etcdpy.proxy.v2.response_parser import BadResponseError, ResponseHead, ResponseParser
 from etcdpy.tls.contexts import ClientTls
 
 #: Connections that wait for a request, at one member; etcd's number.
@@ -66,8 +66,8 @@ class UpstreamConnection(asyncio.Protocol):
         self._timeouts = timeouts
         self._on_lost = on_lost
         self._transport: asyncio.Transport | None = None
-        self._reader: AnswerReader | None = None
-        self._head: asyncio.Future[AnswerHead] | None = None
+        self._reader: ResponseParser | None = None
+        self._head: asyncio.Future[ResponseHead] | None = None
         self._held: list[bytes] = []
         self._held_bytes = 0
         self._sink: Sink | None = None
@@ -91,13 +91,13 @@ class UpstreamConnection(asyncio.Protocol):
         return self.is_open and self._is_kept and self._is_over is True
 
     @property
-    def has_answered(self) -> bool:
+    def has_responded(self) -> bool:
         """Whether the head of the answer is here, or the connection has ended."""
         return self._head is not None and self._head.done()
 
     def begin(self, *, is_for_head: bool) -> None:
         """Begin a request, of which nothing is sent yet."""
-        self._reader = AnswerReader(is_for_head=is_for_head)
+        self._reader = ResponseParser(is_for_head=is_for_head)
         self._head = self._loop.create_future()
         self._held, self._held_bytes, self._sink = [], 0, None
         self._is_kept, self._is_over, self.has_sent = False, None, False
@@ -121,7 +121,7 @@ class UpstreamConnection(asyncio.Protocol):
             self.close()
             raise UpstreamError("i/o timeout", is_sent=True) from None
 
-    async def head(self) -> AnswerHead:
+    async def head(self) -> ResponseHead:
         """Return the head of the answer when it has come.  Raises: UpstreamError."""
         assert self._head is not None
         self._restart_read_timer()
@@ -173,11 +173,11 @@ class UpstreamConnection(asyncio.Protocol):
         reader.feed(data)
         try:
             while (event := reader.next_event()) is not None:
-                if isinstance(event, AnswerHead):
+                if isinstance(event, ResponseHead):
                     self._take_head(event, is_last=reader.is_done)
                 else:
                     self._take_part(event)
-        except BadAnswerError as error:
+        except BadResponseError as error:
             self._is_kept = False
             self._finish(is_whole=False, reason=str(error))
             self.close()
@@ -201,7 +201,7 @@ class UpstreamConnection(asyncio.Protocol):
         if waiting is not None and not waiting.done():
             waiting.set_result(None)
 
-    def _take_head(self, head: AnswerHead, *, is_last: bool) -> None:
+    def _take_head(self, head: ResponseHead, *, is_last: bool) -> None:
         assert self._head is not None
         self._is_kept = head.is_kept
         if not self._head.done():

@@ -14,10 +14,10 @@ from etcdpy.base.errors import EtcdError
 from etcdpy.http import target
 from etcdpy.http.exchange import Exchange
 from etcdpy.http.wire import Request
-from etcdpy.proxy.v2.asking import Question
 from etcdpy.proxy.v2.client_watch import ClientWatch
 from etcdpy.proxy.v2.failover import Members
 from etcdpy.proxy.v2.group import Group
+from etcdpy.proxy.v2.upstream_watch import WatchKey
 from etcdpy.v2 import keys
 
 #: More different watches than these are not shared, but carried one by one.
@@ -31,7 +31,7 @@ class Watches:
         """`relay` carries a request to a member."""
         self._members = members
         self._relay = relay
-        self._groups: dict[Question, Group] = {}
+        self._groups: dict[WatchKey, Group] = {}
 
     def join(self, exchange: Exchange) -> bool:
         """Take a request if it is a watch that can be shared; False if a member has to answer."""
@@ -40,7 +40,7 @@ class Watches:
         if plan is None or exchange.connection.is_half_closed:
             return False
         fields = exchange.head.fields
-        question = Question(
+        question = WatchKey(
             target.split(exchange.head.target).path,
             plan.is_recursive,
             fields.authorization,
@@ -53,7 +53,7 @@ class Watches:
                 return False
             group = Group(question, self._members, lambda: self._groups.pop(question, None))
             self._groups[question] = group
-        self._members.figures.shared_joined_count += 1
+        self._members.stats.shared_joined_count += 1
         watch = ClientWatch(exchange, plan.since, group.left, self._relay, plan.is_stream)
         exchange.holder = watch
         group.arrive(watch)

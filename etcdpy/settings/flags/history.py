@@ -7,7 +7,7 @@ Source: spec/v2/config.md section 2, spec/v3/kv.md section 7.
 import re
 
 from etcdpy.base.durations import NS_PER_S, parse_duration_ns
-from etcdpy.base.errors import ConfigError, StartRefusedError
+from etcdpy.base.errors import ConfigError, StartFailedError
 from etcdpy.base.gotext import go_quote
 from etcdpy.base.strconv import INT64_MAX
 from etcdpy.settings.kinds import DURATION, MEMBER, SIGNED, SIGNED64, Setting
@@ -90,7 +90,7 @@ class HistorySettings:
         try:
             retention = parse_duration_ns(text)
         except ValueError as error:
-            raise StartRefusedError(f"error parsing CompactionRetention: {error}") from None
+            raise StartFailedError(f"error parsing CompactionRetention: {error}") from None
         if retention and not mode:
-            raise StartRefusedError("unsupported compaction mode ")
+            raise StartFailedError("unsupported compaction mode ")
         return retention

@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from typing import NamedTuple
 
 from etcdpy.base.durations import parse_duration_s
-from etcdpy.base.errors import StartRefusedError
+from etcdpy.base.errors import StartFailedError
 from etcdpy.settings.kinds import SECURITY, Setting
 
 log = logging.getLogger("etcdpy.auth")
@@ -64,12 +64,12 @@ class TokenSettings:
         for pair in pairs:
             name, *value = pair.split("=")
             if len(value) != 1 or name in options:
-                raise StartRefusedError(_INVALID)
+                raise StartFailedError(_INVALID)
             options[name] = value[0]
         if kind == JWT:
             return _read_jwt(options)
         if kind not in ("", SIMPLE):
-            raise StartRefusedError(_INVALID)
+            raise StartFailedError(_INVALID)
         return TokenOptions(kind)
 
     @property
@@ -87,9 +87,9 @@ def _read_jwt(options: Mapping[str, str]) -> TokenOptions:
     try:
         ttl_s = parse_duration_s(ttl) if ttl else None
     except ValueError:
-        raise StartRefusedError(_INVALID) from None
+        raise StartFailedError(_INVALID) from None
     if method not in SIGN_METHODS:
-        raise StartRefusedError(_INVALID)
+        raise StartFailedError(_INVALID)
     if not private_key and (method.startswith("HS") or not public_key):
-        raise StartRefusedError("auth: missing key data")
+        raise StartFailedError("auth: missing key data")
     return TokenOptions(JWT, method, private_key, public_key, ttl_s)

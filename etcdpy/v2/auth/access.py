@@ -29,7 +29,7 @@ from etcdpy.v2.auth.rules import GUEST, User
 from etcdpy.v2.auth.store import AuthStore, Storage, StoredUser
 
 #: Headers whose credentials are remembered; each takes about 300 bytes.
-REMEMBERED_MAX = 10_000
+CACHED_CREDENTIALS_MAX = 10_000
 
 _NOT_V3_ROOT = INSUFFICIENT_CREDENTIALS + (
     b": v3 authentication is enabled, so this request needs the root user of the v3 API"
@@ -58,7 +58,7 @@ def read_basic(header: bytes) -> Credentials | None:
     return Credentials(name.decode("utf-8", "surrogateescape"), password)
 
 
-class Remembered:
+class CredentialCache:
     """Headers whose credentials were right, and of which version of which user.
 
     No password is kept, only the header's digest under a key that this process alone has.
@@ -85,7 +85,7 @@ class Remembered:
     def add(self, header: bytes, user: StoredUser) -> None:
         """Remember a header; the one that was not used for longest makes room."""
         self._users[self._digest(header)] = user
-        if len(self._users) > REMEMBERED_MAX:
+        if len(self._users) > CACHED_CREDENTIALS_MAX:
             self._users.popitem(last=False)
 
     def drop(self, header: bytes) -> None:
@@ -125,7 +125,7 @@ class Authority:
 
     def __init__(self, storage: Storage) -> None:
         self.passwords = Passwords()
-        self.remembered = Remembered()
+        self.credential_cache = CredentialCache()
         self.store = AuthStore(storage)
         self.changes = AuthChanges(storage, self.store, self.passwords)
         #: Guards cluster-wide routes while v2 authentication is disabled; set before serving.
@@ -139,11 +139,11 @@ class Authority:
 
         A watch is a read.  Raises: EtcdError 110 for others, 300 when too many wait for a check.
         """
-        pending = self.judge_key(caller, key, is_write, is_recursive)
+        pending = self.authorize_key(caller, key, is_write, is_recursive)
         if pending is not None:
             await pending()
 
-    def judge_key(
+    def authorize_key(
         self, caller: Caller, key: bytes, is_write: bool, is_recursive: bool
     ) -> PendingCheck | None:
         """Do what `check_key` does without waiting; what has to be waited for is returned.
@@ -173,8 +173,8 @@ class Authority:
         else:  # for whom etcd does not look whether it is recursive
             roles, is_recursive = (GUEST,), False
         for role in roles:
-            rights = self.store.find_rights(role)
-            if rights is not None and rights.allow(
+            permissions = self.store.find_permissions(role)
+            if permissions is not None and permissions.allow(
                 key, is_write=is_write, is_recursive=is_recursive
             ):
                 return
@@ -182,7 +182,7 @@ class Authority:
         _log.warning("auth: invalid access for %s %s.", what, _shown(key))
         raise EtcdError(UNAUTHORIZED, INSUFFICIENT_CREDENTIALS)
 
-    async def refuse(self, caller: Caller, path: bytes) -> Response | None:
+    async def authorize_admin_route(self, caller: Caller, path: bytes) -> Response | None:
         """Return the error response for a cluster-wide route of v2, None if the caller may use it.
 
         That takes v2's root role, or v3's while only v3 has authentication enabled.
@@ -201,7 +201,7 @@ class Authority:
         except EtcdError as error:
             return _failure(error)
 
-    async def refuse_shared(self, caller: Caller, path: bytes) -> Response | None:
+    async def authorize_shared_route(self, caller: Caller, path: bytes) -> Response | None:
         """Return the error response for a route of neither API, None if the caller may use it.
 
         That takes the root role of any API that has authentication enabled.  No quorum is needed.
@@ -227,8 +227,8 @@ class Authority:
         found = self._identify(caller)
         user = await self._check(found, caller.authorization) if isinstance(found, Claim) else found
         if user is not None and not user.is_root:
-            words = "auth: user %s does not have the root role for resource %s."
-            _log.warning(words, user.name, _shown(path))
+            message = "auth: user %s does not have the root role for resource %s."
+            _log.warning(message, user.name, _shown(path))
         elif user is None and not caller.authorization and not caller.certificate_names:
             _log.warning("auth: malformed basic auth encoding")
         return user is not None and user.is_root
@@ -238,14 +238,14 @@ class Authority:
         header = caller.authorization
         if not header:
             return self._find_certified(caller.certificate_names)
-        known = self.remembered.find(header)
+        known = self.credential_cache.find(header)
         found = None
         if known is not None:
             found = self.store.find_again(known)
             if found is known:
-                self.remembered.hits_count += 1
+                self.credential_cache.hits_count += 1
                 return known.user
-            self.remembered.drop(header)
+            self.credential_cache.drop(header)
         credentials = read_basic(header)
         if credentials is None:
             _log.warning("auth: malformed basic auth encoding")
@@ -257,14 +257,14 @@ class Authority:
     async def _check(self, claim: Claim, header: bytes) -> User | None:
         """Return the user that was found, if the password is right."""
         credentials, found = claim
-        self.remembered.misses_count += 1
+        self.credential_cache.misses_count += 1
         if found is None:
             await self.passwords.check("", credentials.password)
             return None
         if not await self.passwords.check(found.user.password, credentials.password):
             _log.warning("auth: incorrect password for user: %s", credentials.name)
             return None
-        self.remembered.add(header, found)
+        self.credential_cache.add(header, found)
         return found.user
 
     def _find_certified(self, names: tuple[str, ...]) -> User | None:
@@ -295,8 +295,8 @@ def _refuse_for_v3(path: bytes) -> Response:
     return _refusal(_NOT_V3_ROOT)
 
 
-def _refusal(words: bytes) -> Response:
-    return wire.message(401, b'"%b"' % words)
+def _refusal(message: bytes) -> Response:
+    return wire.message(401, b'"%b"' % message)
 
 
 def _failure(error: EtcdError) -> Response:

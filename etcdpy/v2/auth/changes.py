@@ -47,8 +47,8 @@ class AuthChanges:
     async def create_user(self, user: User) -> User:
         """Make a user.  Raises: AuthError, EtcdError."""
         if not user.password:
-            words = f"Cannot create user {user.name} with an empty password"
-            raise AuthError(400, words)
+            message = f"Cannot create user {user.name} with an empty password"
+            raise AuthError(400, message)
         hashed = await self._passwords.hash(user.password)
         created = auth_rules.with_root_role(User(user.name, hashed, user.roles))
         exists = AuthError(409, f"User {user.name} already exists.")

@@ -57,7 +57,7 @@ async def _serve_named(backend: Backend, exchange: Exchange, work: _Work) -> Res
     allowed = ITEM_ALLOWED if pieces else LIST_ALLOWED
     if exchange.head.method not in allowed.decode().split(","):
         return wire.method_not_allowed(allowed)
-    if refusal := await backend.authority.refuse(exchange.caller, exchange.path):
+    if refusal := await backend.authority.authorize_admin_route(exchange.caller, exchange.path):
         return refusal
     name = b"".join(pieces).decode("utf-8", "surrogateescape")
     return await _answer(backend, work(backend.authority, exchange, name))
@@ -66,7 +66,9 @@ async def _serve_named(backend: Backend, exchange: Exchange, work: _Work) -> Res
 async def serve_switch(backend: Backend, exchange: Exchange) -> Response:
     """Answer for the switch: all may look at it, root may turn it."""
     is_look = exchange.head.method == "GET"
-    if not is_look and (refusal := await backend.authority.refuse(exchange.caller, exchange.path)):
+    if not is_look and (
+        refusal := await backend.authority.authorize_admin_route(exchange.caller, exchange.path)
+    ):
         return refusal
     return await _answer(backend, _switch(backend.authority, exchange.head.method))
 
@@ -92,9 +94,9 @@ async def _answer(backend: Backend, work: Awaitable[Response]) -> Response:
     try:
         response = await work
     except RequestError as refusal:
-        return wire.message(refusal.status, gojson.quote(refusal.words), headers)
+        return wire.message(refusal.status, gojson.quote(refusal.message), headers)
     except AuthError as refusal:
-        return _refused(refusal.status, f"auth: {refusal.words}", headers)
+        return _refused(refusal.status, f"auth: {refusal.message}", headers)
     except EtcdError as error:
         if error.code not in (RAFT_INTERNAL, TOO_MANY_REQUESTS):  # what was to be changed is gone
             return Response(404, JSON_TYPE + headers, render_error(error))
@@ -103,8 +105,8 @@ async def _answer(backend: Backend, work: Awaitable[Response]) -> Response:
     return response._replace(headers=JSON_TYPE + headers)
 
 
-def _refused(status: int, words: str, headers: bytes) -> Response:
-    return wire.message(status, gojson.quote(words.encode("utf-8", "surrogateescape")), headers)
+def _refused(status: int, message: str, headers: bytes) -> Response:
+    return wire.message(status, gojson.quote(message.encode("utf-8", "surrogateescape")), headers)
 
 
 def _show(body: bytes, status: int = 200) -> Response:
@@ -198,8 +200,8 @@ async def _read_named(
         asked = read(await exchange.read_whole(AUTH_BODY_BYTES_MAX))
     except (BodyError, JsonError) as error:
         is_long = isinstance(error, BodyError) and error.cause == BODY_TOO_LARGE
-        words = BODY_TOO_LARGE if is_long else b"Invalid JSON in request body."
-        raise RequestError(400, words) from None
+        message = BODY_TOO_LARGE if is_long else b"Invalid JSON in request body."
+        raise RequestError(400, message) from None
     if asked.name != name:
         raise RequestError(400, b"%b JSON name does not match the name in the URL" % kind)
     return asked

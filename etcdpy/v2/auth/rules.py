@@ -16,12 +16,12 @@ Names = tuple[str, ...] | None
 
 
 class AuthError(Exception):
-    """A refusal that is a result of the auth API; `words` are the client's, without its prefix."""
+    """A refusal that is a result of the auth API; `message` are the client's, without its prefix."""
 
-    def __init__(self, status: int, words: str) -> None:
-        super().__init__(status, words)
+    def __init__(self, status: int, message: str) -> None:
+        super().__init__(status, message)
         self.status = status
-        self.words = words
+        self.message = message
 
 
 @dataclass(frozen=True, slots=True)
@@ -109,8 +109,8 @@ def merge_user(old: User, asked: User, hashed: str) -> User:
         roles.remove(role)
     new = User(old.name, hashed or old.password, tuple(sorted(roles)))
     if new == old:
-        words = "User not updated. Use grant/revoke/password to update the user."
-        raise AuthError(400, words)
+        message = "User not updated. Use grant/revoke/password to update the user."
+        raise AuthError(400, message)
     return new
 
 
@@ -171,7 +171,7 @@ class Patterns:
         return key.startswith(self._prefixes) or (not is_recursive and key in self._keys)
 
 
-class Rights:
+class RolePermissions:
     """What a role allows."""
 
     def __init__(self, permissions: Permissions) -> None:
@@ -184,9 +184,9 @@ class Rights:
         return patterns.match(key, is_recursive=is_recursive)
 
 
-_ALL_RIGHTS = Rights(Permissions(("*",), ("*",)))
+_ALL_PERMISSIONS = RolePermissions(Permissions(("*",), ("*",)))
 
 
-def rights_of(role: Role) -> Rights:
+def permissions_of(role: Role) -> RolePermissions:
     """Return what a role allows."""
-    return _ALL_RIGHTS if role.name == ROOT else Rights(role.permissions)
+    return _ALL_PERMISSIONS if role.name == ROOT else RolePermissions(role.permissions)

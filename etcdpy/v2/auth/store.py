@@ -18,7 +18,7 @@ from etcdpy.tree.reading import find_file
 from etcdpy.tree.tree import Tree
 from etcdpy.v2.auth import documents as auth_json
 from etcdpy.v2.auth import rules as auth_rules
-from etcdpy.v2.auth.rules import AuthError, Rights, Role, User
+from etcdpy.v2.auth.rules import AuthError, Role, RolePermissions, User
 
 PART = b"/2"
 SWITCH = PART + b"/enabled"
@@ -117,10 +117,10 @@ class AuthStore:
             raise AuthError(404, f"Role {name} does not exist.")
         return role
 
-    def find_rights(self, name: str) -> Rights | None:
+    def find_permissions(self, name: str) -> RolePermissions | None:
         """Return what a role allows, None if there is none of that name."""
         if name == auth_rules.ROOT:
-            return auth_rules.rights_of(auth_rules.ROOT_ROLE)
+            return auth_rules.permissions_of(auth_rules.ROOT_ROLE)
         file = self._find(ROLES, name)
         return None if file is None else self._read_rights(file.value)
 
@@ -167,5 +167,5 @@ def _read_user(value: bytes) -> User:
     return auth_rules.with_root_role(auth_json.read_user(value))
 
 
-def _read_rights(value: bytes) -> Rights:
-    return auth_rules.rights_of(auth_json.read_role(value))
+def _read_rights(value: bytes) -> RolePermissions:
+    return auth_rules.permissions_of(auth_json.read_role(value))

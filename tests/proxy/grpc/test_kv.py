@@ -7,7 +7,7 @@ import pytest
 from etcdpy.pb import rpc_pb2
 from etcdpy.pb.interval import KeyInterval
 from etcdpy.proxy.grpc import cache
-from etcdpy.proxy.grpc.cache import AnswerCache, Question
+from etcdpy.proxy.grpc.cache import CacheKey, RangeCache
 from tests.proxy.grpc.proxied import Proxied, Watching, run
 
 
@@ -77,17 +77,17 @@ def test_a_lease_that_is_revoked_takes_all_answers_with_it() -> None:
     run(test)
 
 
-def question_of(name: bytes) -> Question:
+def question_of(name: bytes) -> CacheKey:
     return None, name
 
 
-def keep(answers: AnswerCache, name: bytes, answer: bytes = b"1234") -> None:
+def keep(answers: RangeCache, name: bytes, answer: bytes = b"1234") -> None:
     answers.keep(answers.expect(question_of(name), KeyInterval(name)), answer, 0)
 
 
 @pytest.mark.parametrize("written", [KeyInterval(b"a"), KeyInterval(b"Z", b"b")])
 def test_an_answer_that_was_under_way_during_a_write_is_not_kept(written: KeyInterval) -> None:
-    answers = AnswerCache()
+    answers = RangeCache()
     intervals = [KeyInterval(b"a"), KeyInterval(b"a", b"c"), KeyInterval(b"b")]
     awaited = [answers.expect((None, bytes((n,))), each) for n, each in enumerate(intervals)]
     answers.invalidate(written)
@@ -100,7 +100,7 @@ def test_an_answer_that_was_under_way_during_a_write_is_not_kept(written: KeyInt
 
 def test_memory_is_bounded_and_the_oldest_answers_go_first(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(cache, "BYTES_MAX", 10)
-    answers = AnswerCache()
+    answers = RangeCache()
     keep(answers, b"a")
     keep(answers, b"b")
     assert answers.find(question_of(b"a"), 0) == b"1234"

@@ -311,7 +311,7 @@ def test_only_those_who_want_a_leader_hear_that_there_is_nobody(
 def test_progress_does_not_pass_an_event_that_is_being_told(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(shared_watches, "TOLD_AT_ONCE_MAX", 1)
+    monkeypatch.setattr(shared_watches, "DELIVERY_BATCH_MAX", 1)
 
     async def test() -> None:
         proxied = Proxied()

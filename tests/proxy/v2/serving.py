@@ -10,8 +10,8 @@ from typing import Any, Self
 
 from etcdpy.http.acceptor import Listener
 from etcdpy.proxy.v2.failover import Director, Members
-from etcdpy.proxy.v2.figures import Figures
 from etcdpy.proxy.v2.server import ProxyServer
+from etcdpy.proxy.v2.stats import ProxyStats
 from etcdpy.proxy.v2.upstream import Timeouts, Upstream
 from etcdpy.run import v2_proxy
 from etcdpy.settings.config import Config
@@ -55,7 +55,7 @@ class ProxyThread(LoopThread):
         upstream = Upstream(ClientTls(), self._timeouts, self._connections_max)
         director = Director(FAILURE_WAIT_S, 30.0, _KeptOrder())
         director.refresh(self._urls)
-        self.members = Members(director, upstream, Figures(), FAILURE_WAIT_S)
+        self.members = Members(director, upstream, ProxyStats(), FAILURE_WAIT_S)
         self.server = v2_proxy.make_server(self._config, self.members, self._connections_max)
         await self.server.start([Listener(self.socket)])
 

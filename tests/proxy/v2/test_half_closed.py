@@ -76,7 +76,7 @@ def test_a_watch_whose_head_comes_late_has_the_event_that_comes_with_it() -> Non
             return proxy.call(lambda: any(c.is_half_closed for c in proxy.server._connections))
 
         def is_begun() -> bool:
-            return proxy.call(lambda: proxy.members.figures.handled["GET", 200] == 1)
+            return proxy.call(lambda: proxy.members.stats.handled["GET", 200] == 1)
 
         answer = ask(proxy.port, FUTURE)
         assert answer.endswith(b"\r\n\r\n5\r\nevent\r\n5\r\nends\n\r\n0\r\n\r\n")

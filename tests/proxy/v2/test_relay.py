@@ -129,7 +129,7 @@ def test_members_are_tried_in_order_and_a_dead_one_is_left_alone() -> None:
         assert get(proxy.port)[0] == 200
         status, body = get(proxy.port, "/v2/config/local/proxy")
         assert (status, body) == (200, b'{"endpoints":["%b"]}\n' % url_of(server.port).encode())
-        assert proxy.members.figures.dropped["PUT", "failed_sending_request"] == 1
+        assert proxy.members.stats.dropped["PUT", "failed_sending_request"] == 1
 
 
 def test_without_members_there_is_an_answer_in_etcds_words() -> None:
@@ -278,15 +278,15 @@ def test_a_connection_on_which_a_body_is_missing_serves_nobody_else() -> None:
         chunk = b"%x\r\n%b\r\n" % (1 << 20, b"x" * (1 << 20))
         with socket.create_connection(("127.0.0.1", proxy.port), DEADLINE_S) as client:
             client.sendall(head + chunk + chunk)
-            wait_until(lambda: has_answered(proxy), DEADLINE_S, "the member has answered")
+            wait_until(lambda: has_responded(proxy), DEADLINE_S, "the member has answered")
             client.sendall(chunk)
             assert client.recv(65536).startswith(b"HTTP/1.1 200 OK")
         assert get(proxy.port) == (200, b"ok")
         assert member.connections_count == 2
 
 
-def has_answered(proxy: ProxyThread) -> bool:
-    return proxy.call(lambda: any(c.has_answered for c in proxy.members.upstream._open))
+def has_responded(proxy: ProxyThread) -> bool:
+    return proxy.call(lambda: any(c.has_responded for c in proxy.members.upstream._open))
 
 
 def test_a_member_that_is_silent_for_too_long_is_given_up() -> None:
@@ -348,7 +348,7 @@ def test_a_method_that_http_has_not_is_counted_as_other() -> None:
     with ServerThread() as server, ProxyThread([url_of(server.port)]) as proxy:
         for method in (b"FOO", b"BAR", b"x" * 100_000):
             ask(proxy.port, method + b" /v2/keys/a HTTP/1.1\r\nHost: x\r\n\r\n")
-        figures = proxy.members.figures
-        assert dict(figures.incoming) == {"other": 3}
-        assert dict(figures.handled) == {("other", 405): 3}
-        assert list(figures.durations) == ["other"]
+        stats = proxy.members.stats
+        assert dict(stats.incoming) == {"other": 3}
+        assert dict(stats.handled) == {("other", 405): 3}
+        assert list(stats.durations) == ["other"]

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
 
 from etcdpy.proxy.v2 import sharing
-from etcdpy.proxy.v2.sharing import SharedWatch, Told
+from etcdpy.proxy.v2.sharing import EncodedEvent, SharedWatch
 
 
 class Client:
@@ -25,7 +25,7 @@ class Client:
         self.home: SharedWatch | None = None
         self.told: list[int] = []
 
-    def tell(self, events: Sequence[Told]) -> None:
+    def send_events(self, events: Sequence[EncodedEvent]) -> None:
         assert not self.is_cut
         self.told += [event.index for event in events]
 
@@ -146,8 +146,8 @@ def test_who_joins_while_others_are_told_is_not_told_twice() -> None:
     watch = fed(0)
 
     class Rejoining(Client):
-        def tell(self, events: Sequence[Told]) -> None:
-            super().tell(events)
+        def send_events(self, events: Sequence[EncodedEvent]) -> None:
+            super().send_events(events)
             if len(self.told) < 3:
                 watch.join(self)
 

@@ -159,7 +159,7 @@ def test_a_member_waits_even_if_the_head_alone_fills_the_client() -> None:
 def test_a_client_that_takes_nothing_of_its_answers_is_cut_off() -> None:
     with ProxyThread([], send_timeout_ms=100) as proxy, narrow(proxy) as slow:
         slow.sendall(METRICS * 300)
-        reached = proxy.members.figures.reached
+        reached = proxy.members.stats.reached
         wait_until(lambda: reached[Limit.SEND_TIMEOUT] == 1, DEADLINE_S, "it is cut off")
         wait_until(lambda: not proxy.server._connections, DEADLINE_S, "it is forgotten")
         _, body = get(proxy.port, "/metrics")

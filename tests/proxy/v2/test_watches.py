@@ -68,8 +68,8 @@ def test_many_watches_are_one_and_all_are_told() -> None:
         assert all(wire.read_chunk() == b"" for wire in wires[:50])
         put(proxy.port)
         assert {index_of(wire.read_chunk()) for wire in wires[50:]} == {5}
-        figures = proxy.members.figures
-        assert (figures.shared_events_count, figures.shared_told_count) == (2, 150)
+        stats = proxy.members.stats
+        assert (stats.shared_events_count, stats.shared_sent_count) == (2, 150)
 
 
 def test_a_long_poll_that_comes_back_misses_nothing() -> None:
@@ -88,7 +88,7 @@ def test_a_long_poll_that_comes_back_misses_nothing() -> None:
             seen.append(index_of(wire.read_chunk()))
             assert wire.read_chunk() == b""
         assert seen == list(range(4, 24))
-        opened = proxy.members.figures.shared_opened_count
+        opened = proxy.members.stats.shared_opened_count
         assert opened <= 2 + 1  # the stream, and looks at the member that are a second apart
 
 
@@ -116,7 +116,7 @@ def test_a_past_that_the_member_knows_is_asked_once_for_all() -> None:
         assert index_of(watch_once(stack, proxy.port, 5)) == 5
         put(server.port)
         assert {index_of(wire.read_chunk()) for wire in wires} == {14}
-        assert proxy.members.figures.shared_opened_count < 20
+        assert proxy.members.stats.shared_opened_count < 20
         wait_until(lambda: upstream_count(server) == 1, DEADLINE_S, "one watch at the member")
 
 
@@ -229,7 +229,7 @@ def test_when_its_member_dies_the_watch_goes_on_at_another_without_a_gap() -> No
         for number in range(5, 8):
             put(second.port, b"value=%d" % number)
         assert [index_of(wires[0].read_chunk()) for _ in range(7)] == list(range(5, 12))
-        assert proxy.members.figures.shared_cut_count == 0
+        assert proxy.members.stats.shared_aborted_count == 0
         assert proxy.errors == []
 
 

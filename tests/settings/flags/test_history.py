@@ -2,7 +2,7 @@
 
 import pytest
 
-from etcdpy.base.errors import ConfigError, StartRefusedError
+from etcdpy.base.errors import ConfigError, StartFailedError
 from etcdpy.settings.config import Config
 
 HOUR_NS = 3_600_000_000_000
@@ -42,14 +42,14 @@ def test_a_duration_is_gos_and_counts_nanoseconds_where_revisions_are_meant() ->
     ],
 )
 def test_what_is_no_retention_is_named(text: str, problem: str) -> None:
-    with pytest.raises(StartRefusedError) as raised:
+    with pytest.raises(StartFailedError) as raised:
         retained(text)
     assert str(raised.value) == f"error parsing CompactionRetention: time: {problem}"
 
 
 def test_without_a_mode_nothing_but_a_number_is_taken() -> None:
     assert retained("5", "") == (0, 0)
-    with pytest.raises(StartRefusedError, match=r"unsupported compaction mode $"):
+    with pytest.raises(StartFailedError, match=r"unsupported compaction mode $"):
         retained("5s", "")
     with pytest.raises(ConfigError, match='unknown auto-compaction-mode "x"'):
         retained("5s", "x")

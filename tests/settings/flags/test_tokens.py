@@ -2,7 +2,7 @@
 
 import pytest
 
-from etcdpy.base.errors import StartRefusedError
+from etcdpy.base.errors import StartFailedError
 from etcdpy.settings.config import Config
 from etcdpy.settings.flags.tokens import TokenOptions
 
@@ -40,7 +40,7 @@ def test_what_etcd_takes_is_taken(text: str, options: TokenOptions) -> None:
     ],
 )
 def test_what_etcd_refuses_is_refused(text: str, reason: str) -> None:
-    with pytest.raises(StartRefusedError, match=reason):
+    with pytest.raises(StartFailedError, match=reason):
         Config(auth_token=text)
 
 

@@ -151,9 +151,9 @@ def revision_goes_back(patches: Patches) -> None:
 
 @keys_mutant("snapshot of the keys lacks what was done since it began")
 def changes_since_pin_lost(patches: Patches) -> None:
-    before = Capture.last_rows
+    before = Capture.final_rows
 
-    def last_rows(self: Capture) -> Iterator[Row]:
+    def final_rows(self: Capture) -> Iterator[Row]:
         revision, count = self._next - 1, self._change_count
         for row in before(self):
             if row[0] == END:
@@ -161,18 +161,18 @@ def changes_since_pin_lost(patches: Patches) -> None:
             elif row[0] != CHANGES:
                 yield row
 
-    patches.replace(Capture, "last_rows", last_rows)
+    patches.replace(Capture, "final_rows", final_rows)
 
 
 @keys_mutant("compacted revision left out of the snapshot")
 def compaction_not_in_snapshot(patches: Patches) -> None:
-    before = Capture.last_rows
+    before = Capture.final_rows
 
-    def last_rows(self: Capture) -> Iterator[Row]:
+    def final_rows(self: Capture) -> Iterator[Row]:
         for row in before(self):
             yield (*row[:2], NEVER, *row[3:]) if row[0] == END else row
 
-    patches.replace(Capture, "last_rows", last_rows)
+    patches.replace(Capture, "final_rows", final_rows)
 
 
 @keys_mutant("command that was under way goes on in a received store")

@@ -1,6 +1,6 @@
 """Defects of v3's leases: time that is cut short, or never ends."""
 
-from etcdpy.base.machine import Place
+from etcdpy.base.machine import EntryPosition
 from etcdpy.mvcc import lease_commands
 from etcdpy.mvcc.lease_requests import Judgement
 from etcdpy.mvcc.leases import Lease
@@ -27,7 +27,7 @@ def leader_unconfirmed(patches: Patches) -> None:
 
 @keys_mutant("what a deposed leader has judged of a lease counts")
 def judgement_outlives_term(patches: Patches) -> None:
-    def find_judged(store: Store, request: Judgement, place: Place) -> Lease:
+    def find_judged(store: Store, request: Judgement, place: EntryPosition) -> Lease:
         del place
         lease = store.leases.find(request.id)
         if lease is None:

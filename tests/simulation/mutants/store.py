@@ -225,7 +225,7 @@ def large_row_dropped(patches: Patches) -> None:
     def pack_last_rows(captures: Captures) -> list[PackedRows]:
         blocks: list[PackedRows] = []
         for number, capture in captures.items():
-            packer, rows = Packer(number), capture.last_rows()
+            packer, rows = Packer(number), capture.final_rows()
             packer.add(next(rows))
             blocks.append(packer.end())
             blocks += filter(None, map(packer.add, rows))
@@ -242,4 +242,4 @@ def removals_left_out(patches: Patches) -> None:
 
 @mutant("snapshot finished over a received one that took its tree's place")
 def void_not_minded(patches: Patches) -> None:
-    patches.replace(Capture, "is_void", property(lambda self: False))
+    patches.replace(Capture, "is_invalidated", property(lambda self: False))

@@ -15,7 +15,7 @@ from etcdpy.v2.auth.rules import (
     check_is_no_root_role,
     merge_role,
     merge_user,
-    rights_of,
+    permissions_of,
     with_root_role,
 )
 
@@ -71,7 +71,7 @@ MATCHES = [
 def test_a_pattern_matches_a_key_or_all_that_begins_so(
     pattern: str, key: bytes, alone: bool, below: bool
 ) -> None:
-    reading, writing = rights_of(role(read=(pattern,))), rights_of(role(write=(pattern,)))
+    reading, writing = permissions_of(role(read=(pattern,))), permissions_of(role(write=(pattern,)))
     for is_recursive, expected in ((False, alone), (True, below)):
         assert reading.allow(key, is_write=False, is_recursive=is_recursive) is expected
         assert writing.allow(key, is_write=True, is_recursive=is_recursive) is expected
@@ -80,11 +80,11 @@ def test_a_pattern_matches_a_key_or_all_that_begins_so(
 
 
 def test_one_pattern_of_many_is_enough() -> None:
-    rights = rights_of(role(read=("/x", "/a", "/b/*", "/c*")))
+    permissions = permissions_of(role(read=("/x", "/a", "/b/*", "/c*")))
     allowed = [
         key
         for key in (b"/x", b"/a", b"/b/1", b"/c", b"/b", b"/y")
-        if rights.allow(key, is_write=False, is_recursive=False)
+        if permissions.allow(key, is_write=False, is_recursive=False)
     ]
     assert allowed == [b"/x", b"/a", b"/b/1", b"/c"]
 
@@ -96,8 +96,8 @@ def test_the_root_role_may_everything_and_a_new_guest_all_but_the_bare_root(
 ) -> None:
     for key, guest in ((b"", False), (b"/", True), (b"/a", True)):
         for granted, expected in ((ROOT_ROLE, True), (NEW_GUEST_ROLE, guest)):
-            rights = rights_of(granted)
-            assert rights.allow(key, is_write=is_write, is_recursive=is_recursive) is expected
+            permissions = permissions_of(granted)
+            assert permissions.allow(key, is_write=is_write, is_recursive=is_recursive) is expected
 
 
 @pytest.mark.parametrize(
@@ -156,7 +156,7 @@ def test_a_user_is_changed(asked: User, hashed: str, expected: User) -> None:
 def test_a_change_of_a_user_is_refused(asked: User, status: int, words: str) -> None:
     with pytest.raises(AuthError) as caught:
         merge_user(User("bob", "old", ("a", "b")), asked, "")
-    assert (caught.value.status, caught.value.words) == (status, words)
+    assert (caught.value.status, caught.value.message) == (status, words)
 
 
 def test_roles_that_were_never_set_become_none_once() -> None:
@@ -195,7 +195,7 @@ def test_a_role_is_changed(asked: Role, expected: Role) -> None:
 def test_a_change_of_a_role_is_refused(asked: Role, status: int, words: str) -> None:
     with pytest.raises(AuthError) as caught:
         merge_role(role(("/a",), ("/w",)), asked)
-    assert (caught.value.status, caught.value.words) == (status, words)
+    assert (caught.value.status, caught.value.message) == (status, words)
 
 
 def test_a_list_that_was_never_set_is_emptied_once() -> None:
@@ -231,4 +231,4 @@ def test_the_root_role_is_never_changed() -> None:
     with pytest.raises(AuthError) as caught:
         check_is_no_root_role("root")
     assert caught.value.status == 403
-    assert caught.value.words == "Cannot modify role root: is root role."
+    assert caught.value.message == "Cannot modify role root: is root role."

@@ -133,7 +133,7 @@ def test_what_is_refused_proposes_nothing(backend: Recorder, changes: AuthChange
         ):
             with pytest.raises(AuthError) as caught:
                 await change
-            assert caught.value.words == words
+            assert caught.value.message == words
         assert backend.paths() == []
 
     asyncio.run(use())
@@ -149,7 +149,7 @@ def test_names_that_lead_elsewhere_are_nobodys(
         for name in ("", ".", "..", "/bob", "../users/bob", "x/../bob", "bob/", "../roles/r"):
             assert store.find_user(name) is None
             assert store.find_role(name) is None
-            assert store.find_rights(name) is None
+            assert store.find_permissions(name) is None
         assert backend.tree.stats.counts() == before, "the tree was not even asked"
 
     asyncio.run(use())
@@ -233,7 +233,7 @@ def test_without_a_quorum_a_user_is_taken_for_absent_where_that_is_safe(
         assert caught.value.status == 409
         with pytest.raises(AuthError) as caught:
             await changes.create_or_update_user(User("root", "pw"))
-        assert caught.value.words == "User root already exists."
+        assert caught.value.message == "User root already exists."
         with pytest.raises(EtcdError):
             await changes.update_user(User("root", grant=("r",)))
         with pytest.raises(EtcdError):

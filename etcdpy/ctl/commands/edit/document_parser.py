@@ -11,11 +11,11 @@ from base64 import b64decode
 from codecs import BOM_UTF8, BOM_UTF16_BE, BOM_UTF16_LE
 from typing import Final, NamedTuple, NoReturn
 
-from etcdpy.base.later import Later
+from etcdpy.base.lazy import LazyModule
 from etcdpy.ctl.commands.edit.export_writer import END_MARKER, START_MARKER
 from etcdpy.ctl.output.terminal import printable
 
-yaml: Final = Later("yaml")
+yaml: Final = LazyModule("yaml")
 
 _TAG: Final = "tag:yaml.org,2002:"
 _JSON: Final = re.compile(r"(?://[^\n]*+|#[^\n]*+|/\*(?s:.*?)\*/|\s++)*+\{")

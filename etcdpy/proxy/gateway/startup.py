@@ -16,7 +16,7 @@ from etcdpy.base.srv import NameLookupError, Record
 from etcdpy.base.urls import UrlError, split_url
 from etcdpy.http.acceptor import Listener
 from etcdpy.http.listeners import listen_tcp
-from etcdpy.proxy.domain import StartError, find_proven
+from etcdpy.proxy.domain import StartError, discover_endpoints
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,7 +39,7 @@ async def find_endpoints(settings: Settings) -> tuple[list[Record], Listener]:
     """
     records: list[Record] = []
     if settings.discovery_srv:
-        found = await find_proven(
+        found = await discover_endpoints(
             settings.discovery_srv,
             settings.discovery_srv_name,
             settings.trusted_ca_file,

@@ -27,7 +27,7 @@ def label_of(method: str) -> str:
 
 
 @dataclass(slots=True)
-class Figures:
+class ProxyStats:
     """The counters of one proxy; a label's value is the key."""
 
     incoming: Counter[str] = field(default_factory=Counter)  # by method
@@ -39,6 +39,6 @@ class Figures:
     shared_joined_count: int = 0  # watches that joined a shared one
     shared_opened_count: int = 0  # requests to members on their behalf
     shared_events_count: int = 0  # events that members told shared watches
-    shared_told_count: int = 0  # events that clients were told from these
-    shared_cut_count: int = 0  # watches that were cut since an event may be missing
+    shared_sent_count: int = 0  # events that clients were told from these
+    shared_aborted_count: int = 0  # watches that were cut since an event may be missing
     reached: Reached = field(default_factory=Reached)  # time-outs of clients

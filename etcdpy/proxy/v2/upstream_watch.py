@@ -12,9 +12,9 @@ from urllib.parse import quote_from_bytes
 
 from etcdpy.http.exchange import Exchange
 from etcdpy.http.wire import Framing
-from etcdpy.proxy.v2.answers import AnswerHead
 from etcdpy.proxy.v2.failover import Endpoint, Members
-from etcdpy.proxy.v2.headers import Outgoing, answer_head
+from etcdpy.proxy.v2.headers import Outgoing, response_head
+from etcdpy.proxy.v2.response_parser import ResponseHead
 from etcdpy.proxy.v2.upstream import UpstreamConnection, UpstreamError
 
 #: A longer event is no event of a member; so much is held of one that is not whole.
@@ -24,7 +24,7 @@ _REFUSAL_BYTES_MAX = 64 * 1024
 _INDEX = b"x-etcd-index"
 
 
-class Question(NamedTuple):
+class WatchKey(NamedTuple):
     """A watch as it is asked of members, but for where it begins: equal ones are shared."""
 
     path: bytes  # decoded
@@ -49,10 +49,10 @@ class Question(NamedTuple):
         return Outgoing(f"GET {target} HTTP/1.1\r\n".encode(), host, lines)
 
 
-class RefusedError(Exception):
+class WatchRejectedError(Exception):
     """A member's answer is none to a watch; `answer` has the length of `body`."""
 
-    def __init__(self, answer: AnswerHead, body: bytes) -> None:
+    def __init__(self, answer: ResponseHead, body: bytes) -> None:
         fields = [(n, v) for n, v in answer.fields if n.lower() != b"content-length"]
         self.answer = answer._replace(fields=(*fields, (b"Content-Length", b"%d" % len(body))))
         self.body = body
@@ -61,7 +61,7 @@ class RefusedError(Exception):
 class Admission:
     """A member's head of a watch: that these credentials may watch, and the member's index then."""
 
-    def __init__(self, answer: AnswerHead, connection: UpstreamConnection, at_s: float) -> None:
+    def __init__(self, answer: ResponseHead, connection: UpstreamConnection, at_s: float) -> None:
         index = answer.find(_INDEX) or b""
         self.index = int(index) if index.isdigit() else 0
         self.connection = connection
@@ -79,7 +79,7 @@ class Admission:
                 for name, value in self._answer.fields
             )
             answer = self._answer._replace(fields=shown)
-            head = answer_head(answer, exchange.framing, exchange.date, exchange.cors)
+            head = response_head(answer, exchange.framing, exchange.date, exchange.cors)
             self._heads = {key: head}
         return head
 
@@ -95,7 +95,7 @@ async def open_watch(members: Members, request: Outgoing) -> Admission:
     """
 
     async def ask(endpoint: Endpoint) -> Admission:
-        members.figures.shared_opened_count += 1
+        members.stats.shared_opened_count += 1
         connection = await members.upstream.connect(endpoint.url, is_fresh=True)
         try:
             connection.begin(is_for_head=False)
@@ -109,9 +109,9 @@ async def open_watch(members: Members, request: Outgoing) -> Admission:
         body = _Body(_REFUSAL_BYTES_MAX)
         if not await body.read(connection):
             raise UpstreamError("the answer broke off", is_sent=True)
-        raise RefusedError(answer, body.held)
+        raise WatchRejectedError(answer, body.held)
 
-    return await members.ask_by_turns(ask)
+    return await members.send_with_failover(ask)
 
 
 class _Body:

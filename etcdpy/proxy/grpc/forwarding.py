@@ -18,7 +18,7 @@ from etcdpy.v3.task_methods import Lengthy, send
 AUTH_ERRORS: Final = (Code.INVALID_ARGUMENT, Code.PERMISSION_DENIED, Code.UNAUTHENTICATED)
 
 
-class Passing(Lengthy):
+class ForwardedMethod(Lengthy):
     """A method of one message and one answer."""
 
     def __init__(self, cluster: Cluster, path: str) -> None:
@@ -41,7 +41,7 @@ class Passing(Lengthy):
         return message_of(answer)
 
 
-class PassingStream(Passing):
+class ForwardedStream(ForwardedMethod):
     """A method of one message and any number of answers, drawn as the client takes them."""
 
     async def run(self, call: Call, message: bytes) -> None:

@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from etcdpy.proxy.v2.failover import Director, Members
-from etcdpy.proxy.v2.figures import Figures
-from etcdpy.proxy.v2.refreshing import Description, Refresher, UnknownClusterError
+from etcdpy.proxy.v2.refresher import Description, Refresher, UnknownClusterError
+from etcdpy.proxy.v2.stats import ProxyStats
 from etcdpy.proxy.v2.stored_cluster import StoredCluster
 from etcdpy.proxy.v2.upstream import Timeouts, Upstream
 from etcdpy.tls.contexts import ClientTls
@@ -38,7 +38,7 @@ def make(cluster: Cluster, directory: Path) -> tuple[Refresher, Members]:
     members = Members(
         Director(5.0, 30.0, random.Random(1)),
         Upstream(ClientTls(), Timeouts(), 10),
-        Figures(),
+        ProxyStats(),
         5.0,
         now_s=lambda: 0.0,
     )

@@ -3,25 +3,25 @@
 import pytest
 
 from etcdpy.http.receiver import BodyPart
-from etcdpy.proxy.v2.answers import (
+from etcdpy.proxy.v2.response_parser import (
     HEAD_BYTES_MAX,
-    AnswerHead,
-    AnswerReader,
-    BadAnswerError,
+    BadResponseError,
+    ResponseHead,
+    ResponseParser,
 )
 
 SIZED = b"HTTP/1.1 200 OK\r\nX-Etcd-Index: 7\r\nContent-Length: 5\r\n\r\nhello"
 CHUNKED = b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n3\r\nhel\r\n2\r\nlo\r\n0\r\n\r\n"
 
 
-def read(*pieces: bytes, is_for_head: bool = False) -> tuple[AnswerHead, bytes, bool]:
+def read(*pieces: bytes, is_for_head: bool = False) -> tuple[ResponseHead, bytes, bool]:
     """Return the head, the body, and whether the answer is done."""
-    reader = AnswerReader(is_for_head=is_for_head)
+    reader = ResponseParser(is_for_head=is_for_head)
     head, body, is_last = None, b"", False
     for piece in pieces:
         reader.feed(piece)
         while (event := reader.next_event()) is not None:
-            if isinstance(event, AnswerHead):
+            if isinstance(event, ResponseHead):
                 assert head is None
                 head = event
             else:
@@ -63,10 +63,10 @@ def test_a_preliminary_answer_is_skipped() -> None:
 
 
 def test_a_body_without_a_length_ends_with_the_connection() -> None:
-    reader = AnswerReader(is_for_head=False)
+    reader = ResponseParser(is_for_head=False)
     reader.feed(b"HTTP/1.0 200 OK\r\n\r\nhello")
     head, part = reader.next_event(), reader.next_event()
-    assert isinstance(head, AnswerHead)
+    assert isinstance(head, ResponseHead)
     assert not head.is_kept
     assert part == BodyPart(b"hello", is_last=False)
     assert reader.end()
@@ -74,7 +74,7 @@ def test_a_body_without_a_length_ends_with_the_connection() -> None:
 
 @pytest.mark.parametrize("data", [SIZED[:-1], CHUNKED[:-5], CHUNKED[:-1], SIZED[:20], b""])
 def test_an_answer_that_breaks_off_is_not_whole(data: bytes) -> None:
-    reader = AnswerReader(is_for_head=False)
+    reader = ResponseParser(is_for_head=False)
     reader.feed(data)
     while reader.next_event() is not None:
         pass
@@ -101,5 +101,5 @@ def test_an_answer_that_breaks_off_is_not_whole(data: bytes) -> None:
     ],
 )
 def test_nonsense_is_refused(data: bytes) -> None:
-    with pytest.raises(BadAnswerError):
+    with pytest.raises(BadResponseError):
         read(data)

@@ -19,7 +19,7 @@ _WITHOUT_BODY = frozenset((204, 304))
 _LENGTH_DIGITS_MAX = 19
 
 
-class AnswerHead(NamedTuple):
+class ResponseHead(NamedTuple):
     """The first part of an answer; names and values are as they came.
 
     `is_kept` says whether the connection takes another request after it.
@@ -34,11 +34,11 @@ class AnswerHead(NamedTuple):
         return next((value for found, value in self.fields if found.lower() == name), None)
 
 
-class BadAnswerError(Exception):
+class BadResponseError(Exception):
     """What comes is no answer; the connection is of no use any more."""
 
 
-class AnswerReader:
+class ResponseParser:
     """Reads one answer: `feed` it, then take events until there is none."""
 
     __slots__ = ("_chunks", "_data", "_is_for_head", "_is_head_read", "_left", "is_done")
@@ -62,23 +62,23 @@ class AnswerReader:
             self.is_done = True
         return self.is_done
 
-    def next_event(self) -> AnswerHead | BodyPart | None:
+    def next_event(self) -> ResponseHead | BodyPart | None:
         """Return what comes next, None when that needs more bytes.  Raises: BadAnswerError."""
         if not self._data:
             return None
         if self.is_done:
-            raise BadAnswerError("bytes after the end of an answer")
+            raise BadResponseError("bytes after the end of an answer")
         if not self._is_head_read:
             return self._next_head()
         if self._chunks is not None:
             return self._next_chunks(self._chunks)
         return self._next_bytes()
 
-    def _next_head(self) -> AnswerHead | None:
+    def _next_head(self) -> ResponseHead | None:
         while True:
             end = find_end(self._data)
             if (len(self._data) if end < 0 else end) > HEAD_BYTES_MAX:
-                raise BadAnswerError("the head of an answer is too long")
+                raise BadResponseError("the head of an answer is too long")
             if end < 0:
                 return None
             block, self._data = self._data[:end], self._data[end:]
@@ -89,13 +89,13 @@ class AnswerReader:
         try:
             fields = tuple(split_fields(rest))
         except FieldError as error:
-            raise BadAnswerError(error.cause.decode("latin-1")) from error
+            raise BadResponseError(error.cause.decode("latin-1")) from error
         self._is_head_read = True
         return self._begin_body(status, fields, is_http10=is_http10)
 
     def _begin_body(
         self, status: int, fields: tuple[tuple[bytes, bytes], ...], *, is_http10: bool
-    ) -> AnswerHead:
+    ) -> ResponseHead:
         self._left = _body_size(fields)
         if self._is_for_head or status in _WITHOUT_BODY:
             self._left = 0
@@ -106,12 +106,12 @@ class AnswerReader:
         options = [v.lower() for n, v in fields if n.lower() == b"connection"]
         is_closing = any(b"close" in option for option in options)
         is_kept = not is_http10 and not is_closing and self._left != _UNTIL_CLOSED
-        return AnswerHead(status, fields, is_kept)
+        return ResponseHead(status, fields, is_kept)
 
     def _next_chunks(self, chunks: ChunkReader) -> BodyPart | None:
         parts, self._data = chunks.feed(self._data)
         if chunks.fault:
-            raise BadAnswerError(chunks.fault.decode("latin-1"))
+            raise BadResponseError(chunks.fault.decode("latin-1"))
         self.is_done = chunks.is_done
         if not parts and not self.is_done:
             return None
@@ -133,9 +133,9 @@ def _read_status_line(line: bytes) -> tuple[int, bool]:
     code = rest[:3]
     is_good = version in (b"HTTP/1.1", b"HTTP/1.0") and len(code) == 3 and code.isdigit()
     if not is_good or rest[3:4] not in (b"", b" ") or not b"100" <= code <= b"599":
-        raise BadAnswerError(f"malformed HTTP response {line[:60]!r}")
+        raise BadResponseError(f"malformed HTTP response {line[:60]!r}")
     if code == b"101":
-        raise BadAnswerError("the member speaks another protocol now, which nobody asked for")
+        raise BadResponseError("the member speaks another protocol now, which nobody asked for")
     return int(code), version == b"HTTP/1.0"
 
 
@@ -150,11 +150,11 @@ def _body_size(fields: tuple[tuple[bytes, bytes], ...]) -> int:
             encodings.append(value.strip().lower())
     if encodings:
         if encodings != [b"chunked"]:
-            raise BadAnswerError(f"unsupported transfer encoding {encodings!r}")
+            raise BadResponseError(f"unsupported transfer encoding {encodings!r}")
         return CHUNKED
     if not lengths:
         return _UNTIL_CLOSED
     digits = lengths.pop()
     if lengths or not digits.isdigit() or len(digits) > _LENGTH_DIGITS_MAX:
-        raise BadAnswerError("bad Content-Length")
+        raise BadResponseError("bad Content-Length")
     return int(digits)

@@ -7,7 +7,7 @@ from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
 
-class Later:
+class LazyModule:
     """Stands for a module."""
 
     def __init__(self, name: str) -> None:
@@ -20,6 +20,6 @@ class Later:
 if TYPE_CHECKING:
     import ssl
 else:
-    ssl = Later("ssl")
+    ssl = LazyModule("ssl")
 
-__all__ = ["Later", "ssl"]
+__all__ = ["LazyModule", "ssl"]

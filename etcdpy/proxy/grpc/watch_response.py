@@ -46,7 +46,7 @@ class Event:
             self.without = sized(_EVENTS, number_field(b"\x08", kind) + sized(b"\x12", pair))
 
 
-class News:
+class ParsedWatchResponse:
     """An answer, taken apart; `header` is its field 1 as it came, `revision` what that says.
 
     `id` is the watch's, negative where the answer is about no watch in particular.
