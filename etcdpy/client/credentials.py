@@ -5,7 +5,7 @@ from typing import Final
 from etcdpy.client.responses import LastFields
 from etcdpy.http.http2.client_connection import Answer, Status
 from etcdpy.http.http2.fields import Field
-from etcdpy.pb.refusals import AUTH_DISABLED, INVALID_TOKEN, OLD_AUTH_REVISION, USER_EMPTY
+from etcdpy.pb.errors import AUTH_DISABLED, INVALID_TOKEN, OLD_AUTH_REVISION, USER_EMPTY
 from etcdpy.pb.wire import bytes_field
 
 LOGIN_PATH: Final = "/etcdserverpb.Auth/Authenticate"

@@ -8,7 +8,7 @@ from etcdpy.base.os_errors import reason_of
 from etcdpy.credentials.signed_tokens import SignedTokens
 from etcdpy.credentials.simple_tokens import Bearer, SimpleTokens
 from etcdpy.mvcc.machine import Keys
-from etcdpy.pb.refusals import LOGIN_FAILED, RefusedError
+from etcdpy.pb.errors import AUTH_FAILED, V3Error
 from etcdpy.settings.flags.tokens import SIMPLE, TOKEN_TTL_S, TokenOptions
 
 
@@ -17,7 +17,7 @@ class NoTokens:
 
     def sign(self, user: bytes, auth_revision: int) -> str:
         """Refuse.  Raises: RefusedError."""
-        raise RefusedError(LOGIN_FAILED)
+        raise V3Error(AUTH_FAILED)
 
     def find(self, token: bytes) -> Bearer | None:
         """Return that it does not count."""

@@ -8,7 +8,7 @@ Source: the v3 API's page on maintenance, "Alarms".
 from typing import Final
 
 from etcdpy.mvcc.lease_requests import LeaseGrant, LeaseRevoke
-from etcdpy.pb.refusals import CORRUPT_CLUSTER, NO_SPACE, RefusedError
+from etcdpy.pb.errors import CORRUPT_CLUSTER, NO_SPACE, V3Error
 from etcdpy.pb.requests import (
     CompactionRequest,
     DeleteRangeRequest,
@@ -39,7 +39,7 @@ class AlarmRequest(Request):
     __slots__ = ("is_on", "kind", "member")
 
     def __init__(self, member: int = 0, kind: int = NO_ALARM, *, is_on: bool = False) -> None:
-        self.is_plain = True
+        self.is_canonical = True
         self.member = member
         self.kind = kind
         self.is_on = is_on
@@ -68,7 +68,7 @@ def read_alarm(data: bytes) -> AlarmRequest:
             request.kind = reader.number("Alarm")
         else:
             reader.skip()
-    request.is_plain = reader.is_plain
+    request.is_canonical = reader.is_canonical
     return request
 
 
@@ -98,9 +98,9 @@ class Alarms:
     def check(self, request: Request) -> None:
         """Refuse what the alarms forbid.  Raises: RefusedError."""
         if self.find(CORRUPT) and isinstance(request, _CHANGES):
-            raise RefusedError(CORRUPT_CLUSTER)
+            raise V3Error(CORRUPT_CLUSTER)
         if self.find(NOSPACE) and takes_space(request):
-            raise RefusedError(NO_SPACE)
+            raise V3Error(NO_SPACE)
 
 
 _CHANGES: Final = (

@@ -9,8 +9,7 @@ from bisect import bisect_left
 from collections.abc import Sequence
 
 from etcdpy.mvcc.lease_requests import TTL_MAX_S, LeaseGrant
-from etcdpy.pb.interval import KeyInterval
-from etcdpy.pb.refusals import (
+from etcdpy.pb.errors import (
     DUPLICATE_KEY,
     KEY_NOT_FOUND,
     KEY_NOT_PROVIDED,
@@ -18,13 +17,14 @@ from etcdpy.pb.refusals import (
     LEASE_TTL_TOO_LARGE,
     TOO_MANY_OPERATIONS,
     VALUE_PROVIDED,
-    RefusedError,
+    V3Error,
 )
+from etcdpy.pb.interval import KeyInterval
 from etcdpy.pb.requests import (
     DeleteRangeRequest,
+    KeyRangeRequest,
     PutRequest,
     Request,
-    Selecting,
     TxnRequest,
 )
 
@@ -36,33 +36,33 @@ def check_request(request: Request | None, operations_max: int) -> None:
     """
     if isinstance(request, PutRequest):
         if not request.key:
-            raise RefusedError(KEY_NOT_PROVIDED)
+            raise V3Error(KEY_NOT_PROVIDED)
         if request.ignore_value and request.value:
-            raise RefusedError(VALUE_PROVIDED)
+            raise V3Error(VALUE_PROVIDED)
         if request.ignore_lease and request.lease:
-            raise RefusedError(LEASE_PROVIDED)
-    elif isinstance(request, Selecting):
+            raise V3Error(LEASE_PROVIDED)
+    elif isinstance(request, KeyRangeRequest):
         if not request.key:
-            raise RefusedError(KEY_NOT_PROVIDED)
+            raise V3Error(KEY_NOT_PROVIDED)
     elif isinstance(request, TxnRequest):
         _check_operations(request, operations_max)
         _check_duplicates(request.success)
         _check_duplicates(request.failure)
     elif isinstance(request, LeaseGrant) and request.ttl_s > TTL_MAX_S:
-        raise RefusedError(LEASE_TTL_TOO_LARGE)
+        raise V3Error(LEASE_TTL_TOO_LARGE)
 
 
 def _check_operations(request: TxnRequest, operations_max: int) -> None:
     """Refuse too many operations, and each that would be refused alone."""
     longest = max(len(request.compare), len(request.success), len(request.failure))
     if longest > operations_max:
-        raise RefusedError(TOO_MANY_OPERATIONS)
+        raise V3Error(TOO_MANY_OPERATIONS)
     for compare in request.compare:
         check_request(compare, 0)
     for branch in (request.success, request.failure):
         for operation in branch:
             if operation is None:
-                raise RefusedError(KEY_NOT_FOUND)
+                raise V3Error(KEY_NOT_FOUND)
             if isinstance(operation, TxnRequest):
                 _check_operations(operation, operations_max - longest)
             else:
@@ -108,7 +108,7 @@ class Touched:
     def put(self, key: bytes) -> None:
         """Note a key.  Raises: RefusedError when it was touched."""
         if key in self.puts or self.is_deleted(key):
-            raise RefusedError(DUPLICATE_KEY)
+            raise V3Error(DUPLICATE_KEY)
         self.puts.add(key)
 
     def is_deleted(self, key: bytes) -> bool:

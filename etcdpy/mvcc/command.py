@@ -63,7 +63,7 @@ class Command:
         """`message` is what `request` was read from, None when it was made here."""
         self.kind = kind
         self.request = request
-        if message is None or not request.is_plain:
+        if message is None or not request.is_canonical:
             message = request.encode()
         self.message = message
         self.user = user

@@ -10,7 +10,7 @@ from typing import Final
 from etcdpy.mvcc.archive import Archive
 from etcdpy.mvcc.store import Store
 from etcdpy.mvcc.version import key_of
-from etcdpy.pb.refusals import COMPACTED, FUTURE_REVISION, RefusedError
+from etcdpy.pb.errors import COMPACTED, FUTURE_REVISION, V3Error
 
 #: So many versions are freed in the time that it takes to look at one change.
 _FREED_PER_CHANGE: Final = 20
@@ -19,9 +19,9 @@ _FREED_PER_CHANGE: Final = 20
 def compact(store: Store, revision: int) -> None:
     """Refuse reads below `revision` from now on.  Raises: RefusedError."""
     if revision <= store.compacted:
-        raise RefusedError(COMPACTED)
+        raise V3Error(COMPACTED)
     if revision > store.revision:
-        raise RefusedError(FUTURE_REVISION)
+        raise V3Error(FUTURE_REVISION)
     store.compacted = revision
 
 

@@ -6,13 +6,13 @@ from etcdpy.mvcc.leases import Lease
 from etcdpy.mvcc.results import Result
 from etcdpy.mvcc.slices import Slice, Work, sort, weight_of
 from etcdpy.mvcc.store import Store
-from etcdpy.pb.refusals import LEASE_EXISTS, LEASE_NOT_FOUND, RefusedError
+from etcdpy.pb.errors import LEASE_EXISTS, LEASE_NOT_FOUND, V3Error
 
 
 def grant(store: Store, request: LeaseGrant, place: EntryPosition) -> Result:
     """Make a lease.  Raises: RefusedError when there is one of this id."""
     if store.leases.find(request.id) is not None:
-        raise RefusedError(LEASE_EXISTS)
+        raise V3Error(LEASE_EXISTS)
     store.leases.add(Lease(request.id, request.ttl_s, place.index))
     return Result(store.revision)
 
@@ -40,7 +40,7 @@ def find_judged(store: Store, request: Judgement, place: EntryPosition) -> Lease
     """Return the lease that was meant.  Raises: RefusedError if the judgement does not count."""
     lease = store.leases.find(request.id)
     if lease is None:
-        raise RefusedError(LEASE_NOT_FOUND)
+        raise V3Error(LEASE_NOT_FOUND)
     if request.term and (request.term, request.granted_index) != (place.term, lease.granted_index):
-        raise RefusedError(LEASE_NOT_FOUND)
+        raise V3Error(LEASE_NOT_FOUND)
     return lease

@@ -18,7 +18,7 @@ class LeaseGrant(Request):
     __slots__ = ("id", "ttl_s")
 
     def __init__(self, id_: int = 0, ttl_s: int = 0) -> None:
-        self.is_plain = True
+        self.is_canonical = True
         self.id = id_
         self.ttl_s = ttl_s
 
@@ -37,7 +37,7 @@ class Judgement(Request):
     __slots__ = ("granted_index", "id", "term")
 
     def __init__(self, id_: int = 0, term: int = 0, granted_index: int = 0) -> None:
-        self.is_plain = True
+        self.is_canonical = True
         self.id = id_
         self.term = term
         self.granted_index = granted_index
@@ -67,7 +67,7 @@ class LeaseCheckpoint(Judgement):
     def __init__(
         self, id_: int = 0, term: int = 0, granted_index: int = 0, remaining_s: int = 0
     ) -> None:
-        self.is_plain = True
+        self.is_canonical = True
         self.id = id_
         self.term = term
         self.granted_index = granted_index
@@ -88,7 +88,7 @@ def read_lease_grant(data: bytes) -> LeaseGrant:
             request.id = reader.number("ID")
         else:
             reader.skip()
-    request.is_plain = reader.is_plain
+    request.is_canonical = reader.is_canonical
     return request
 
 
@@ -121,5 +121,5 @@ def _read_judgement(request: Judgement, data: bytes) -> int:
             remaining_s = reader.number("Remaining")
         else:
             reader.skip()
-    request.is_plain = reader.is_plain
+    request.is_canonical = reader.is_canonical
     return remaining_s

@@ -26,7 +26,7 @@ from etcdpy.mvcc.user_commands import administer
 from etcdpy.mvcc.user_requests import UserRequest
 from etcdpy.mvcc.users import Login
 from etcdpy.mvcc.watching import WatchHub
-from etcdpy.pb.refusals import RefusedError
+from etcdpy.pb.errors import V3Error
 from etcdpy.pb.requests import (
     CompactionRequest,
     DeleteRangeRequest,
@@ -89,7 +89,7 @@ class Keys:
         """Raise ValueError for what no member proposes."""
         try:
             check_request(command.request, _OPERATIONS_MAX)
-        except RefusedError as error:
+        except V3Error as error:
             raise ValueError(str(error)) from error
 
     def apply(self, command: Command, place: EntryPosition, /) -> Result | Progress:
@@ -143,7 +143,7 @@ class Keys:
             self._work = None
             result: Result = done.value
             return result
-        except RefusedError:
+        except V3Error:
             self._work = None
             raise
         return None

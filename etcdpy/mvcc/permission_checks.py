@@ -15,8 +15,8 @@ from etcdpy.mvcc.rights import Spans
 from etcdpy.mvcc.slices import Slice, Work
 from etcdpy.mvcc.store import Store
 from etcdpy.mvcc.user_requests import Action, UserRequest
+from etcdpy.pb.errors import PERMISSION_DENIED, V3Error
 from etcdpy.pb.interval import KeyInterval
-from etcdpy.pb.refusals import PERMISSION_DENIED, RefusedError
 from etcdpy.pb.requests import DeleteRangeRequest, PutRequest, RangeRequest, Request, TxnRequest
 
 
@@ -74,7 +74,7 @@ def _check_intervals(
             if need.covered_by is not rights.writable:
                 leases[need.id] = need
         elif not (rights.writable if need.is_write else rights.readable).cover(need.interval):
-            raise RefusedError(PERMISSION_DENIED)
+            raise V3Error(PERMISSION_DENIED)
     return list(leases.values())
 
 
@@ -84,7 +84,7 @@ def _check_leases(leases: list[Lease], writable: Spans, slice_: Slice) -> Work[N
         keys = iter(lease.keys or ())
         while part := list(islice(keys, slice_.keys)):
             if not writable.cover_keys(part):
-                raise RefusedError(PERMISSION_DENIED)
+                raise V3Error(PERMISSION_DENIED)
             if slice_.spend(len(part)):
                 yield
         lease.covered_by = writable

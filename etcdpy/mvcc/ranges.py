@@ -18,7 +18,7 @@ from etcdpy.mvcc.version import (
     version_number,
     without_value,
 )
-from etcdpy.pb.refusals import COMPACTED, FUTURE_REVISION, RefusedError
+from etcdpy.pb.errors import COMPACTED, FUTURE_REVISION, V3Error
 from etcdpy.pb.requests import (
     BY_CREATE,
     BY_MOD,
@@ -34,9 +34,9 @@ from etcdpy.pb.requests import (
 def check_revision(store: Store, revision: int, now: int) -> None:
     """Raise RefusedError when nothing can be read at `revision`; `now` is the present one."""
     if revision > now:
-        raise RefusedError(FUTURE_REVISION)
+        raise V3Error(FUTURE_REVISION)
     if revision < store.compacted:
-        raise RefusedError(COMPACTED)
+        raise V3Error(COMPACTED)
 
 
 def read_range(

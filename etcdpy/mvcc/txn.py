@@ -11,7 +11,7 @@ from etcdpy.mvcc.results import DeleteResult, PutResult, Result, TxnResult
 from etcdpy.mvcc.slices import BYTES_PER_KEY, Slice, Work, count_fitting
 from etcdpy.mvcc.store import Store
 from etcdpy.mvcc.version import read_version
-from etcdpy.pb.refusals import KEY_NOT_FOUND, LEASE_NOT_FOUND, RefusedError
+from etcdpy.pb.errors import KEY_NOT_FOUND, LEASE_NOT_FOUND, V3Error
 from etcdpy.pb.requests import (
     DeleteRangeRequest,
     PutRequest,
@@ -45,7 +45,7 @@ def check_put(store: Store, request: PutRequest) -> None:
     if (request.ignore_value or request.ignore_lease) and (
         store.find(request.key, store.revision) is None
     ):
-        raise RefusedError(KEY_NOT_FOUND)
+        raise V3Error(KEY_NOT_FOUND)
 
 
 def delete_range(store: Store, request: DeleteRangeRequest, slice_: Slice) -> Work[DeleteResult]:
@@ -139,13 +139,13 @@ def _check_puts(store: Store, operations: list[Request]) -> None:
             if (operation.ignore_value or operation.ignore_lease) and not _is_there(
                 store, operation.key, operations[:place]
             ):
-                raise RefusedError(KEY_NOT_FOUND)
+                raise V3Error(KEY_NOT_FOUND)
             _check_lease(store, operation)
 
 
 def _check_lease(store: Store, request: PutRequest) -> None:
     if request.lease and store.leases.find(request.lease) is None:
-        raise RefusedError(LEASE_NOT_FOUND)
+        raise V3Error(LEASE_NOT_FOUND)
 
 
 def _is_there(store: Store, key: bytes, before: list[Request]) -> bool:

@@ -13,14 +13,14 @@ from etcdpy.mvcc.rights import Permission
 from etcdpy.mvcc.store import Store
 from etcdpy.mvcc.user_requests import Action, UserRequest
 from etcdpy.mvcc.users import ROOT, Login, User, Users
-from etcdpy.pb.refusals import (
+from etcdpy.pb.errors import (
     AUTH_DISABLED,
-    INVALID_MANAGEMENT,
-    LOGIN_FAILED,
+    AUTH_FAILED,
+    INVALID_AUTH_MANAGEMENT,
     NO_ROOT_ROLE,
     NO_ROOT_USER,
-    RIGHT_NOT_GIVEN,
-    RIGHT_NOT_GRANTED,
+    PERMISSION_NOT_GIVEN,
+    PERMISSION_NOT_GRANTED,
     ROLE_EMPTY,
     ROLE_EXISTS,
     ROLE_NOT_FOUND,
@@ -28,8 +28,8 @@ from etcdpy.pb.refusals import (
     USER_EMPTY,
     USER_EXISTS,
     USER_NOT_FOUND,
-    Refusal,
-    RefusedError,
+    ErrorKind,
+    V3Error,
 )
 
 
@@ -54,22 +54,22 @@ def administer(store: Store, request: UserRequest, place: EntryPosition) -> Resu
     return Result(store.revision)
 
 
-def _need(is_so: bool, refusal: Refusal) -> None:
+def _need(is_so: bool, refusal: ErrorKind) -> None:
     if not is_so:
-        raise RefusedError(refusal)
+        raise V3Error(refusal)
 
 
 def _user(users: Users, name: bytes) -> User:
     user = users.by_name.get(name)
     if user is None:
-        raise RefusedError(USER_NOT_FOUND)
+        raise V3Error(USER_NOT_FOUND)
     return user
 
 
 def _role(users: Users, name: bytes) -> list[Permission]:
     role = users.roles.get(name)
     if role is None:
-        raise RefusedError(ROLE_NOT_FOUND)
+        raise V3Error(ROLE_NOT_FOUND)
     return role
 
 
@@ -77,7 +77,7 @@ def _log_in(users: Users, request: UserRequest, place: EntryPosition) -> None:
     """Note a login, if the password that was checked is still the user's."""
     _need(users.is_enabled, AUTH_DISABLED)
     user = users.by_name.get(request.user)
-    _need(user is not None and user.since == request.since, LOGIN_FAILED)
+    _need(user is not None and user.since == request.since, AUTH_FAILED)
     users.logins.append(Login(request.secret, request.user, place.index, place.term))
 
 
@@ -88,7 +88,7 @@ def _enable(users: Users, _request: UserRequest, _index: int) -> bool:
     if not users.is_enabled:
         root = users.by_name.get(ROOT)
         if root is None:
-            raise RefusedError(NO_ROOT_USER)
+            raise V3Error(NO_ROOT_USER)
         _need(ROOT in root.roles, NO_ROOT_ROLE)
         users.is_enabled = True
     return False
@@ -112,7 +112,7 @@ def _add_user(users: Users, request: UserRequest, index: int) -> bool:
 
 
 def _delete_user(users: Users, request: UserRequest, _index: int) -> bool:
-    _need(not users.is_enabled or request.user != ROOT, INVALID_MANAGEMENT)
+    _need(not users.is_enabled or request.user != ROOT, INVALID_AUTH_MANAGEMENT)
     _user(users, request.user)
     del users.by_name[request.user]
     return True
@@ -137,7 +137,7 @@ def _grant_role(users: Users, request: UserRequest, _index: int) -> bool:
 
 def _revoke_role(users: Users, request: UserRequest, _index: int) -> bool:
     is_roots = request.user == request.role == ROOT
-    _need(not users.is_enabled or not is_roots, INVALID_MANAGEMENT)
+    _need(not users.is_enabled or not is_roots, INVALID_AUTH_MANAGEMENT)
     user = _user(users, request.user)
     _need(request.role in user.roles, ROLE_NOT_GRANTED)
     user.roles.remove(request.role)
@@ -152,7 +152,7 @@ def _add_role(users: Users, request: UserRequest, _index: int) -> bool:
 
 
 def _delete_role(users: Users, request: UserRequest, _index: int) -> bool:
-    _need(not users.is_enabled or request.role != ROOT, INVALID_MANAGEMENT)
+    _need(not users.is_enabled or request.role != ROOT, INVALID_AUTH_MANAGEMENT)
     _role(users, request.role)
     del users.roles[request.role]
     for user in users.by_name.values():
@@ -162,9 +162,9 @@ def _delete_role(users: Users, request: UserRequest, _index: int) -> bool:
 
 
 def _grant(users: Users, request: UserRequest, _index: int) -> bool:
-    _need(request.has_grant, RIGHT_NOT_GIVEN)
+    _need(request.has_grant, PERMISSION_NOT_GIVEN)
     permission = Permission(request.key, request.range_end, request.grant)
-    _need(bool(request.key) and not permission.interval.is_empty, INVALID_MANAGEMENT)
+    _need(bool(request.key) and not permission.interval.is_empty, INVALID_AUTH_MANAGEMENT)
     role = _role(users, request.role)
     for each in role:
         if (each.key, each.range_end) == (request.key, request.range_end):
@@ -180,7 +180,7 @@ def _revoke(users: Users, request: UserRequest, _index: int) -> bool:
         if (each.key, each.range_end) == (request.key, request.range_end):
             role.remove(each)
             return True
-    raise RefusedError(RIGHT_NOT_GRANTED)
+    raise V3Error(PERMISSION_NOT_GRANTED)
 
 
 _ACTIONS: Final[Mapping[Action, Callable[[Users, UserRequest, int], bool]]] = {

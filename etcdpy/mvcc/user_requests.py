@@ -50,7 +50,7 @@ class UserRequest(Request):
     def __init__(
         self, action: Action, user: bytes = b"", role: bytes = b"", secret: bytes = b""
     ) -> None:
-        self.is_plain = True
+        self.is_canonical = True
         self.action = action
         self.user = user
         self.role = role
@@ -99,7 +99,7 @@ def read_user_request(data: bytes) -> UserRequest:
             request.has_no_password = reader.flag("HasNoPassword")
         else:
             _read_right(request, reader)
-    request.is_plain = reader.is_plain
+    request.is_canonical = reader.is_canonical
     try:
         request.action = Action(action)
     except ValueError as error:

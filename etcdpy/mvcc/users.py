@@ -10,12 +10,12 @@ from typing import Any, Final, NamedTuple
 
 from etcdpy.base.machine import Row
 from etcdpy.mvcc.rights import Permission, Rights
-from etcdpy.pb.refusals import (
+from etcdpy.pb.errors import (
     OLD_AUTH_REVISION,
     PERMISSION_DENIED,
     USER_EMPTY,
     USER_NOT_FOUND,
-    RefusedError,
+    V3Error,
 )
 
 #: The user without whom there is no authentication, and the role that may do everything.
@@ -90,14 +90,14 @@ class Users:
             known.
         """
         if not user and not auth_revision:
-            raise RefusedError(USER_EMPTY)
+            raise V3Error(USER_EMPTY)
         if auth_revision and auth_revision < self.revision:
-            raise RefusedError(OLD_AUTH_REVISION)
+            raise V3Error(OLD_AUTH_REVISION)
         rights = self._rights.get(user)
         if rights is None:
             found = self.by_name.get(user)
             if found is None:
-                raise RefusedError(PERMISSION_DENIED)
+                raise V3Error(PERMISSION_DENIED)
             permissions = [each for role in found.roles for each in self.roles.get(role, ())]
             rights = self._rights[user] = Rights(permissions, is_root=ROOT in found.roles)
         return rights
@@ -107,12 +107,12 @@ class Users:
         if not self.is_enabled:
             return
         if not user:
-            raise RefusedError(USER_EMPTY)
+            raise V3Error(USER_EMPTY)
         found = self.by_name.get(user)
         if found is None:
-            raise RefusedError(USER_NOT_FOUND)
+            raise V3Error(USER_NOT_FOUND)
         if ROOT not in found.roles:
-            raise RefusedError(PERMISSION_DENIED)
+            raise V3Error(PERMISSION_DENIED)
 
     # Snapshots
 

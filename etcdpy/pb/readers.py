@@ -49,7 +49,7 @@ def read_put(data: bytes) -> PutRequest:
             request.ignore_lease = reader.flag("IgnoreLease")
         else:
             reader.skip()
-    request.is_plain = reader.is_plain
+    request.is_canonical = reader.is_canonical
     return request
 
 
@@ -79,7 +79,7 @@ def read_range(data: bytes) -> RangeRequest:
         else:
             _read_filter(request, reader)
     request.select(key, range_end)
-    request.is_plain = reader.is_plain
+    request.is_canonical = reader.is_canonical
     return request
 
 
@@ -121,7 +121,7 @@ def read_delete_range(data: bytes) -> DeleteRangeRequest:
         else:
             reader.skip()
     request.select(key, range_end)
-    request.is_plain = reader.is_plain
+    request.is_canonical = reader.is_canonical
     return request
 
 
@@ -136,7 +136,7 @@ def read_compaction(data: bytes) -> CompactionRequest:
             request.physical = reader.flag("Physical")
         else:
             reader.skip()
-    request.is_plain = reader.is_plain
+    request.is_canonical = reader.is_canonical
     return request
 
 
@@ -152,7 +152,7 @@ def read_keep_alive(data: bytes) -> tuple[int, bytes]:
             id_ = reader.number("ID")
         else:
             reader.skip()
-    is_copy = reader.is_plain and data.startswith(b"\x08")
+    is_copy = reader.is_canonical and data.startswith(b"\x08")
     return id_, (b"\x10" + data[1:] if is_copy else number_field(b"\x10", id_))
 
 
@@ -161,21 +161,25 @@ def read_txn(data: bytes, depth: int = 0) -> TxnRequest:
     if depth > NESTING_MAX:
         raise NestingError("transactions lie too deep in each other")
     request, reader = TxnRequest(), Reader(data, "TxnRequest", repeated_max=3)
-    is_plain = True
+    is_canonical = True
     while reader.next():
         field = reader.field
         if field == 1:
             compare = _read_compare(reader.bytes("Compare"))
             request.compare.append(compare)
-            is_plain = is_plain and compare.is_plain
+            is_canonical = is_canonical and compare.is_canonical
         elif field in (2, 3):
             inner = Reader(reader.bytes("Success" if field == 2 else "Failure"), "RequestOp")
             operation = _read_operation(inner, depth)
             (request.success if field == 2 else request.failure).append(operation)
-            is_plain = is_plain and inner.is_plain and (operation is None or operation.is_plain)
+            is_canonical = (
+                is_canonical
+                and inner.is_canonical
+                and (operation is None or operation.is_canonical)
+            )
         else:
             reader.skip()
-    request.is_plain = is_plain and reader.is_plain
+    request.is_canonical = is_canonical and reader.is_canonical
     return request
 
 
@@ -185,7 +189,7 @@ def _read_operation(reader: Reader, depth: int) -> Request | None:
     while reader.next():
         field = reader.field
         if request is not None:
-            reader.is_plain = False  # the last kind counts, others are not kept
+            reader.is_canonical = False  # the last kind counts, others are not kept
         if field == 1:
             request = read_range(reader.bytes("RequestRange"))
         elif field == 2:
@@ -213,7 +217,7 @@ def _read_compare(data: bytes) -> Compare:
         elif field == 3:
             key = reader.bytes("Key")
         elif 4 <= field <= 8:
-            reader.is_plain = reader.is_plain and kind == 0
+            reader.is_canonical = reader.is_canonical and kind == 0
             kind, number, operand = field, 0, b""
             if field == 7:
                 operand = reader.bytes("Value")
@@ -226,7 +230,7 @@ def _read_compare(data: bytes) -> Compare:
     request.select(key, range_end)
     if kind == request.target + 4:
         request.number, request.operand = number, operand
-    request.is_plain = reader.is_plain
+    request.is_canonical = reader.is_canonical
     return request
 
 

@@ -1,7 +1,7 @@
 """The requests of the KV service as values, each with the bytes that say it.
 
 `encode` writes what `readers` reads.  What came from a client goes into the log as it came, unless
-it has something that another release could read differently (`is_plain`): then it is written anew.
+it has something that another release could read differently (`is_canonical`): then it is written anew.
 """
 
 from abc import abstractmethod
@@ -42,12 +42,12 @@ _NO_KEY: Final = KeyInterval(b"")
 class Request:
     """What a client can ask.
 
-    `is_plain`: the bytes that it was read from mean the same to every release.
+    `is_canonical`: the bytes that it was read from mean the same to every release.
     """
 
-    __slots__ = ("is_plain",)
+    __slots__ = ("is_canonical",)
 
-    is_plain: bool
+    is_canonical: bool
 
     @abstractmethod
     def encode(self) -> bytes:
@@ -60,7 +60,7 @@ class PutRequest(Request):
     __slots__ = ("ignore_lease", "ignore_value", "key", "lease", "prev_kv", "value")
 
     def __init__(self, key: bytes = b"", value: bytes = b"", lease: int = 0) -> None:
-        self.is_plain = True
+        self.is_canonical = True
         self.key = key
         self.value = value
         self.lease = lease
@@ -82,7 +82,7 @@ class PutRequest(Request):
         )
 
 
-class Selecting(Request):
+class KeyRangeRequest(Request):
     """A request about an interval of keys."""
 
     __slots__ = ("interval", "key", "range_end")
@@ -98,7 +98,7 @@ class Selecting(Request):
         self.interval = KeyInterval(key, range_end) if key or range_end else _NO_KEY
 
 
-class RangeRequest(Selecting):
+class RangeRequest(KeyRangeRequest):
     """Which keys are to be shown, as of which revision (0: now), how many and in which order."""
 
     __slots__ = (
@@ -116,7 +116,7 @@ class RangeRequest(Selecting):
     )
 
     def __init__(self, key: bytes = b"", range_end: bytes = b"") -> None:
-        self.is_plain = True
+        self.is_canonical = True
         self.select(key, range_end)
         self.limit = 0
         self.revision = 0
@@ -151,13 +151,13 @@ class RangeRequest(Selecting):
         )
 
 
-class DeleteRangeRequest(Selecting):
+class DeleteRangeRequest(KeyRangeRequest):
     """Which keys are to go."""
 
     __slots__ = ("prev_kv",)
 
     def __init__(self, key: bytes = b"", range_end: bytes = b"") -> None:
-        self.is_plain = True
+        self.is_canonical = True
         self.select(key, range_end)
         self.prev_kv = False
 
@@ -172,7 +172,7 @@ class DeleteRangeRequest(Selecting):
         )
 
 
-class Compare(Selecting):
+class Compare(KeyRangeRequest):
     """A condition: `target` of each key of the interval stands in the relation `result` to ours.
 
     `operand` is the value for TARGET_VALUE and `number` for the others; what the client has given
@@ -182,7 +182,7 @@ class Compare(Selecting):
     __slots__ = ("number", "operand", "result", "target")
 
     def __init__(self, key: bytes = b"", range_end: bytes = b"") -> None:
-        self.is_plain = True
+        self.is_canonical = True
         self.select(key, range_end)
         self.result = EQUAL
         self.target = TARGET_VERSION
@@ -213,7 +213,7 @@ class TxnRequest(Request):
     __slots__ = ("compare", "failure", "success")
 
     def __init__(self) -> None:
-        self.is_plain = True
+        self.is_canonical = True
         self.compare: list[Compare] = []
         self.success: list[Request | None] = []
         self.failure: list[Request | None] = []
@@ -232,7 +232,7 @@ class CompactionRequest(Request):
     __slots__ = ("physical", "revision")
 
     def __init__(self, revision: int = 0) -> None:
-        self.is_plain = True
+        self.is_canonical = True
         self.revision = revision
         self.physical = False
 

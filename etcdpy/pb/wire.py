@@ -27,11 +27,11 @@ class MalformedError(ValueError):
 class Reader:
     """Walks over a message's fields: `next` until it is False, for each one of the others.
 
-    `is_plain` tells whether the fields came in ascending order, all of them known and none given
+    `is_canonical` tells whether the fields came in ascending order, all of them known and none given
     anew: then no release that knows them can take the bytes for something else.
     """
 
-    __slots__ = ("_at", "_data", "_end", "_kind", "_name", "_repeated_max", "field", "is_plain")
+    __slots__ = ("_at", "_data", "_end", "_kind", "_name", "_repeated_max", "field", "is_canonical")
 
     def __init__(self, data: bytes, name: str, repeated_max: int = 0) -> None:
         """`name` is the message's, for errors; its fields up to `repeated_max` are lists."""
@@ -40,7 +40,7 @@ class Reader:
         self._end = len(data)
         self._kind = 0
         self.field = 0
-        self.is_plain = True
+        self.is_canonical = True
         self._name = name
         self._repeated_max = repeated_max
 
@@ -68,7 +68,7 @@ class Reader:
         if not 0 < field <= _FIELD_MAX:
             raise MalformedError(f"proto: {self._name}: illegal tag {field} (wire type {tag})")
         if field <= self.field and (field < self.field or field > self._repeated_max):
-            self.is_plain = False
+            self.is_canonical = False
         self.field = field
         return True
 
@@ -98,7 +98,7 @@ class Reader:
 
     def skip(self) -> None:
         """Pass over a field that is not known here."""
-        self.is_plain = False
+        self.is_canonical = False
         kind, depth = self._kind, 0
         while True:
             if kind == VARINT:

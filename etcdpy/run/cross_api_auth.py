@@ -19,7 +19,7 @@ from etcdpy.http.http2.calls import Call
 from etcdpy.http.http2.methods import Method
 from etcdpy.http.wire import Caller
 from etcdpy.pb import rpc_pb2
-from etcdpy.pb.refusals import V2_ROOT_NEEDED, RefusedError
+from etcdpy.pb.errors import V2_ROOT_NEEDED, V3Error
 from etcdpy.pb.wire import MalformedError
 from etcdpy.v2.auth.access import read_basic
 from etcdpy.v2.backend import Backend
@@ -115,10 +115,10 @@ class _NeedsV2Root(Method):
         caller = Caller(token if read_basic(token) else b"", call.certificate_names)
         try:
             if not caller.authorization and not caller.certificate_names:
-                raise RefusedError(V2_ROOT_NEEDED)
+                raise V3Error(V2_ROOT_NEEDED)
             await self._v2.linearized()  # so that a role revoked on another member counts here
             if not await self._v2.authority.is_root(caller, call.head.path):
-                raise RefusedError(V2_ROOT_NEEDED)
+                raise V3Error(V2_ROOT_NEEDED)
             call.state = None
             self._method.take(call, message)
         except EtcdError as error:

@@ -33,7 +33,7 @@ from etcdpy.http.http2.server import STREAMS_MAX, Grpc, GrpcLimits
 from etcdpy.http.listeners import close_listeners, listen_tcp, open_listeners
 from etcdpy.ops.metrics.exposition import render
 from etcdpy.pb import rpc_pb2
-from etcdpy.pb.refusals import USER_EMPTY
+from etcdpy.pb.errors import USER_EMPTY
 from etcdpy.proxy.domain import discover_endpoints
 from etcdpy.proxy.grpc.call_log import logged
 from etcdpy.proxy.grpc.cluster import Registry

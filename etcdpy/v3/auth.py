@@ -23,12 +23,12 @@ from etcdpy.mvcc.user_commands import LoginResult
 from etcdpy.mvcc.user_requests import Action, UserRequest
 from etcdpy.mvcc.users import Users
 from etcdpy.pb import auth_pb2, rpc_pb2
-from etcdpy.pb.refusals import (
+from etcdpy.pb.errors import (
     AUTH_DISABLED,
-    LOGIN_FAILED,
+    AUTH_FAILED,
     ROLE_NOT_FOUND,
     USER_NOT_FOUND,
-    RefusedError,
+    V3Error,
 )
 from etcdpy.v3.calls import Desk, Proposal, Unary
 from etcdpy.v3.failures import NOT_CAPABLE, failure_of
@@ -249,7 +249,7 @@ def _show_user(users: Users, asked: Any, bearer: Bearer) -> Any:
         users.check_root(bearer.user)
     user = users.by_name.get(name)
     if user is None:
-        raise RefusedError(USER_NOT_FOUND)
+        raise V3Error(USER_NOT_FOUND)
     return rpc_pb2.AuthUserGetResponse(roles=[role.decode() for role in user.roles])
 
 
@@ -260,7 +260,7 @@ def _show_role(users: Users, asked: Any, bearer: Bearer) -> Any:
         users.check_root(bearer.user)
     role = users.roles.get(name)
     if role is None:
-        raise RefusedError(ROLE_NOT_FOUND)
+        raise V3Error(ROLE_NOT_FOUND)
     rights = [
         auth_pb2.Permission(permType=each.grant, key=each.key, range_end=each.range_end)  # type: ignore[arg-type]
         for each in role
@@ -294,7 +294,7 @@ class Authenticate(Unary):
         """Have the password checked.  Raises: RefusedError, RpcError."""
         users = self._desk.users
         if not users.is_enabled:
-            raise RefusedError(AUTH_DISABLED)
+            raise V3Error(AUTH_DISABLED)
         user = users.by_name.get(name)
         if user is not None and user.has_no_password:
             raise RpcError(Code.UNKNOWN, _NO_PASSWORD)
@@ -307,7 +307,7 @@ class Authenticate(Unary):
         desk = self._desk
         user = desk.users.by_name.get(name)  # whose password may be another by now
         if not is_right or user is None or user.since != since:
-            raise RefusedError(LOGIN_FAILED)
+            raise V3Error(AUTH_FAILED)
         tokens = desk.backend.tokens
         if isinstance(tokens, SimpleTokens):
             letters = tokens.generate()

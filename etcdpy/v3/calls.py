@@ -20,13 +20,13 @@ from etcdpy.mvcc.permission_checks import judge_request
 from etcdpy.mvcc.results import Result
 from etcdpy.mvcc.slices import Work
 from etcdpy.mvcc.users import Users
-from etcdpy.pb.refusals import (
+from etcdpy.pb.errors import (
     INVALID_TOKEN,
     NO_SPACE,
     OLD_AUTH_REVISION,
     REQUEST_TOO_LARGE,
     USER_EMPTY,
-    RefusedError,
+    V3Error,
 )
 from etcdpy.pb.requests import Request
 from etcdpy.pb.wire import MalformedError
@@ -78,7 +78,7 @@ class Desk:
             if bearer is None:
                 if not self.may_come(call):  # otherwise it is checked again after a read index
                     self._token_log.reject(token)
-                raise RefusedError(INVALID_TOKEN)
+                raise V3Error(INVALID_TOKEN)
             return bearer
         names = call.certificate_names
         if not names:
@@ -91,7 +91,7 @@ class Desk:
         details = find_keys(call.head.path, call.request)
         try:
             user = self.identify(call).user if self.users.is_enabled else b""
-        except RefusedError:  # the token has expired meanwhile, or was never valid
+        except V3Error:  # the token has expired meanwhile, or was never valid
             user = b""
         if user:
             details["user"] = user
@@ -116,7 +116,7 @@ class Desk:
             user, auth_revision = self.identify(call)
             judge_request(store, request, user, auth_revision)
             if 0 < auth_revision < store.users.revision:  # also where no right is needed
-                raise RefusedError(OLD_AUTH_REVISION)
+                raise V3Error(OLD_AUTH_REVISION)
 
     def check_root(self, call: Call) -> None:
         """Let only those pass who may do everything.  Raises: RefusedError."""
@@ -136,7 +136,7 @@ class Desk:
         """
         bearer = self.identify(call)
         if not bearer.user:
-            raise RefusedError(USER_EMPTY)
+            raise V3Error(USER_EMPTY)
         return bearer
 
     def as_root(self, call: Call, go_on: Callable[[], None]) -> None:
@@ -167,7 +167,7 @@ class Desk:
         if not cost or not quota or backend.size.may_take(cost, quota) or not backend.has_alarms:
             return True
         if (NOSPACE, backend.member_id) in self.keys.store.alarms.active:
-            raise RefusedError(NO_SPACE)
+            raise V3Error(NO_SPACE)
         self.judge(call, request)  # the alarm stops all writes: only a permitted write raises it
         alarm = AlarmRequest(backend.member_id, NOSPACE, is_on=True)
         backend.propose(Command(ALARM, alarm), _Full(self, call))
@@ -187,7 +187,7 @@ class Desk:
     def propose_for(self, proposal: "Proposal", command: Command) -> None:
         """Do what `propose` does for another kind of proposal."""
         if len(command.message) + ENVELOPE_BYTES > self.backend.limits.write_bytes:
-            raise RefusedError(REQUEST_TOO_LARGE)
+            raise V3Error(REQUEST_TOO_LARGE)
         if self.users.is_enabled:
             command.user, command.auth_revision = self.identify(proposal.call)
         self.backend.propose(command, proposal)
@@ -213,8 +213,8 @@ class Unary(Method):
         try:
             try:
                 self.answer(call, message)
-            except RefusedError as error:
-                if error.refusal is not INVALID_TOKEN or not self._desk.may_come(call):
+            except V3Error as error:
+                if error.kind is not INVALID_TOKEN or not self._desk.may_come(call):
                     raise
                 # Whoever has logged in elsewhere just now waits until that is known here.
                 self._desk.when_current(call, partial(self.answer, call, message))
@@ -280,7 +280,7 @@ class _Full(Proposal):
 
     def finish(self, _result: Result) -> None:
         """Tell it."""
-        raise failure_of(RefusedError(NO_SPACE))
+        raise failure_of(V3Error(NO_SPACE))
 
 
 class Waiting:

@@ -15,7 +15,7 @@ from etcdpy.base.durations import NS_PER_S, format_duration
 from etcdpy.base.errors import EtcdError
 from etcdpy.base.logs import NOTICE, fields
 from etcdpy.mvcc.command import COMPACT, Command
-from etcdpy.pb.refusals import COMPACTED, RefusedError
+from etcdpy.pb.errors import COMPACTED, V3Error
 from etcdpy.pb.requests import CompactionRequest
 from etcdpy.v3.backend import Backend
 from etcdpy.v3.loop import Loop
@@ -116,7 +116,7 @@ class Compactor:
 
     def set_exception(self, error: EtcdError, /) -> None:
         """Hear why it is not; that it was so already is as good."""
-        if isinstance(error, RefusedError) and error.refusal is COMPACTED:
+        if isinstance(error, V3Error) and error.kind is COMPACTED:
             self.set_result(None)
             return
         reason = error.cause.decode("utf-8", "replace")

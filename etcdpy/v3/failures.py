@@ -11,8 +11,8 @@ from etcdpy.base.error_texts import TOO_MANY_REQUESTS
 from etcdpy.base.errors import EtcdError
 from etcdpy.base.grpc_codes import Code
 from etcdpy.http.http2.methods import RpcError
+from etcdpy.pb.errors import TOO_MANY_OPERATIONS, V3Error
 from etcdpy.pb.readers import NestingError
-from etcdpy.pb.refusals import TOO_MANY_OPERATIONS, RefusedError
 from etcdpy.pb.wire import MalformedError
 
 NOT_CAPABLE: Final = error_texts.NOT_CAPABLE.decode()
@@ -23,7 +23,7 @@ NO_LEADER: Final = "etcdserver: no leader"
 def failure_of(error: EtcdError) -> RpcError:
     """Return what a client is told of a request that the member has refused or given up."""
     text = error.cause.decode("utf-8", "replace")
-    if isinstance(error, RefusedError):
+    if isinstance(error, V3Error):
         return RpcError(error.code, text)
     if error.code == TOO_MANY_REQUESTS:
         return RpcError(Code.RESOURCE_EXHAUSTED, text)

@@ -19,7 +19,7 @@ from etcdpy.mvcc.ranges import check_revision
 from etcdpy.mvcc.slices import Slice
 from etcdpy.mvcc.store import Store
 from etcdpy.pb import rpc_pb2
-from etcdpy.pb.refusals import COMPACTED, RefusedError
+from etcdpy.pb.errors import COMPACTED, V3Error
 from etcdpy.v3.backup import buckets_of
 from etcdpy.v3.calls import Desk, Unary
 from etcdpy.v3.failures import failure_of
@@ -124,7 +124,7 @@ def _hash_keys(desk: Desk, call: Call, asked: int) -> _Work:
     store = desk.keys.store
     now, compacted = store.revision, store.compacted
     if asked == compacted > 0:
-        raise RefusedError(COMPACTED)
+        raise V3Error(COMPACTED)
     checksum = yield from hash_history(store, asked or now, desk.backend.bumped_revision)
     answer = rpc_pb2.HashKVResponse(hash=checksum, compact_revision=compacted)
     if desk.backend.reported.has_3_6:

@@ -22,8 +22,8 @@ from etcdpy.mvcc.rights import Rights
 from etcdpy.mvcc.slices import SLICE_KEYS, Slice, Work, sort
 from etcdpy.mvcc.users import ROOT
 from etcdpy.pb import rpc_pb2
+from etcdpy.pb.errors import LEASE_TTL_TOO_LARGE, PERMISSION_DENIED, V3Error
 from etcdpy.pb.readers import read_keep_alive
-from etcdpy.pb.refusals import LEASE_TTL_TOO_LARGE, PERMISSION_DENIED, RefusedError
 from etcdpy.pb.wire import MalformedError, number_field, sized
 from etcdpy.v3.answers import Body
 from etcdpy.v3.calls import Answering, Desk, Proposal, Unary
@@ -79,7 +79,7 @@ class Grant(Unary):
         desk.admit(call)
         desk.check_user(call)
         if request.TTL > TTL_MAX_S:
-            raise RefusedError(LEASE_TTL_TOO_LARGE)
+            raise V3Error(LEASE_TTL_TOO_LARGE)
         ttl_min_s = -int(-ELECTIONS_MIN * desk.backend.times.election_s // 1)
         grant = LeaseGrant(request.ID or self._draw_id(), max(request.TTL, ttl_min_s))
         if desk.has_room(call, grant):
@@ -176,7 +176,7 @@ class KeepAlive(StreamMethod):
             if bearer is not None:
                 store = self._desk.keys.store
                 judge_request(store, LeaseRevoke(id_), bearer.user, bearer.auth_revision)
-        except RefusedError as error:
+        except V3Error as error:
             renewals.refuse(renewal.number, failure_of(error))
         else:
             self._times.renew(id_, renewal)
@@ -352,7 +352,7 @@ class _Inquiry:
                 yield
             part = keys[begin : begin + SLICE_KEYS]
             if rights is not None and not rights.can_read(part):
-                raise RefusedError(PERMISSION_DENIED)
+                raise V3Error(PERMISSION_DENIED)
             body.add(b"".join([sized(b"\x2a", key) for key in part]))
         return body
 
@@ -395,7 +395,7 @@ def _check_readable(leases: list[Lease], rights: Rights) -> Work[None]:
         for begin in range(0, len(keys) + 1, SLICE_KEYS):
             part = keys[begin : begin + SLICE_KEYS]
             if not rights.can_read(part):
-                raise RefusedError(PERMISSION_DENIED)
+                raise V3Error(PERMISSION_DENIED)
             count += len(part) + 1
             if count >= SLICE_KEYS:
                 count = 0

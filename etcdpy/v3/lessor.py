@@ -24,7 +24,7 @@ from etcdpy.base.errors import EtcdError
 from etcdpy.mvcc.command import LEASE_CHECKPOINT, LEASE_REVOKE, Command
 from etcdpy.mvcc.lease_requests import Judgement, LeaseCheckpoint, LeaseRevoke
 from etcdpy.mvcc.leases import Lease
-from etcdpy.pb.refusals import RefusedError
+from etcdpy.pb.errors import V3Error
 from etcdpy.v3.backend import Backend
 from etcdpy.v3.loop import Loop, Timer
 from etcdpy.v3.turns import Turns
@@ -72,7 +72,7 @@ class _Reset:
 
     def set_exception(self, error: EtcdError, /) -> None:
         """Go on if the lease has ended meanwhile."""
-        if isinstance(error, RefusedError):
+        if isinstance(error, V3Error):
             self._go_on()
         else:
             self._give_up()

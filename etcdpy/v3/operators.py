@@ -10,17 +10,17 @@ from typing import Final
 from etcdpy.base.grpc_codes import Code
 from etcdpy.http.http2.calls import Call
 from etcdpy.http.http2.methods import RpcError
-from etcdpy.pb.refusals import (
+from etcdpy.pb.errors import (
     INVALID_TOKEN,
     PERMISSION_DENIED,
     USER_EMPTY,
     USER_NOT_FOUND,
-    Refusal,
-    RefusedError,
+    ErrorKind,
+    V3Error,
 )
 from etcdpy.v3.calls import Desk
 
-_WORDS: Final[Mapping[Refusal, str]] = {
+_WORDS: Final[Mapping[ErrorKind, str]] = {
     USER_EMPTY: "auth: user name is empty",
     USER_NOT_FOUND: "auth: user not found",
     PERMISSION_DENIED: "auth: permission denied",
@@ -43,6 +43,6 @@ def as_operator(desk: Desk, call: Call, go_on: Callable[[], None]) -> None:
 def _let_pass(desk: Desk, call: Call, go_on: Callable[[], None]) -> None:
     try:
         desk.check_root(call)
-    except RefusedError as error:
-        raise RpcError(Code.UNKNOWN, _WORDS[error.refusal]) from None
+    except V3Error as error:
+        raise RpcError(Code.UNKNOWN, _WORDS[error.kind]) from None
     go_on()

@@ -12,7 +12,7 @@ from etcdpy.base.errors import EtcdError
 from etcdpy.base.histograms import Histogram
 from etcdpy.http.http2.calls import Call
 from etcdpy.mvcc.reading import Reading
-from etcdpy.pb.refusals import INVALID_SORT, RefusedError
+from etcdpy.pb.errors import INVALID_SORT, V3Error
 from etcdpy.pb.requests import (
     BY_KEY,
     BY_VALUE,
@@ -39,7 +39,7 @@ def check_sorting(request: Request | None) -> None:
     if isinstance(request, RangeRequest):
         order, target = request.sort_order, request.sort_target
         if not (SORT_NONE <= order <= SORT_DESCEND and BY_KEY <= target <= BY_VALUE):
-            raise RefusedError(INVALID_SORT)
+            raise V3Error(INVALID_SORT)
     elif isinstance(request, TxnRequest):
         for operation in request.success + request.failure:
             if not isinstance(operation, PutRequest):

@@ -19,7 +19,7 @@ from etcdpy.http.http2.fields import Field
 from etcdpy.http.http2.local import LocalClient, LocalPort
 from etcdpy.http.http2.methods import RpcError
 from etcdpy.pb import kv_pb2, rpc_pb2
-from etcdpy.pb.refusals import COMPACTED
+from etcdpy.pb.errors import COMPACTED
 from etcdpy.v3.failures import NO_LEADER, NOT_CAPABLE, NOT_FOR_LEARNER
 from etcdpy.v3.messages import parse
 from etcdpy.v3.task_methods import Lengthy

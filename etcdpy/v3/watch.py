@@ -16,7 +16,7 @@ from etcdpy.http.http2.methods import Method
 from etcdpy.http.http2.stream_method import StreamMethod
 from etcdpy.mvcc.audience import Watcher
 from etcdpy.pb import rpc_pb2
-from etcdpy.pb.refusals import COMPACTED, RefusedError
+from etcdpy.pb.errors import COMPACTED, V3Error
 from etcdpy.pb.requests import RangeRequest
 from etcdpy.pb.wire import MalformedError, number_field, sized
 from etcdpy.v3.blocked_watches import SLICE_WATCHES, BlockedWatches
@@ -161,7 +161,7 @@ class WatchStream:
             return
         try:
             self._desk.judge(self._call, RangeRequest(request.key or b"\0", request.range_end))
-        except RefusedError as error:
+        except V3Error as error:
             self._refuse(describe_status(error.code, str(error)))
             return
         if interval_of(request).is_empty:

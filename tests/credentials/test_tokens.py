@@ -26,7 +26,7 @@ from etcdpy.credentials.simple_tokens import Bearer, SimpleTokens, digest_of
 from etcdpy.credentials.tokens import NoTokens, Tokens, open_tokens
 from etcdpy.mvcc.machine import Keys
 from etcdpy.mvcc.users import Login, User
-from etcdpy.pb.refusals import RefusedError
+from etcdpy.pb.errors import V3Error
 from etcdpy.settings.flags.tokens import TokenOptions
 from tests.harness.certificates import Authority
 
@@ -213,7 +213,7 @@ def test_without_tokens_nobody_logs_in() -> None:
     tokens = opened(TokenOptions(""))
     assert isinstance(tokens, NoTokens)
     assert tokens.find(b"x") is None
-    with pytest.raises(RefusedError):
+    with pytest.raises(V3Error):
         tokens.sign(b"root", 1)
 
 

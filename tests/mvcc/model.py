@@ -5,13 +5,13 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 
 from etcdpy.pb import rpc_pb2
-from etcdpy.pb.refusals import (
+from etcdpy.pb.errors import (
     COMPACTED,
     FUTURE_REVISION,
     KEY_NOT_FOUND,
     LEASE_EXISTS,
     LEASE_NOT_FOUND,
-    RefusedError,
+    V3Error,
 )
 
 
@@ -61,9 +61,9 @@ class Model:
 
     def check_revision(self, revision: int) -> None:
         if revision > self.revision:
-            raise RefusedError(FUTURE_REVISION)
+            raise V3Error(FUTURE_REVISION)
         if revision < self.compacted:
-            raise RefusedError(COMPACTED)
+            raise V3Error(COMPACTED)
 
     def write(self, request: Any, do: Callable[[Any], Any]) -> Any:
         """Do a request on a copy of the state, which is the next revision if anything changed."""
@@ -114,21 +114,21 @@ class Model:
 
     def compact(self, request: Any) -> Any:
         if request.revision <= self.compacted:
-            raise RefusedError(COMPACTED)
+            raise V3Error(COMPACTED)
         if request.revision > self.revision:
-            raise RefusedError(FUTURE_REVISION)
+            raise V3Error(FUTURE_REVISION)
         self.compacted = request.revision
         return self.plain_answer()
 
     def grant(self, request: Any) -> Any:
         if request.ID in self.leases:
-            raise RefusedError(LEASE_EXISTS)
+            raise V3Error(LEASE_EXISTS)
         self.leases[request.ID] = request.TTL
         return self.plain_answer()
 
     def revoke(self, request: Any) -> Any:
         if request.ID not in self.leases:
-            raise RefusedError(LEASE_NOT_FOUND)
+            raise V3Error(LEASE_NOT_FOUND)
 
         def delete(_: Any) -> Any:
             for kv in list(self.state.values()):
@@ -150,11 +150,11 @@ class Model:
 
     def check_lease(self, request: Any) -> None:
         if request.lease and request.lease not in self.leases:
-            raise RefusedError(LEASE_NOT_FOUND)
+            raise V3Error(LEASE_NOT_FOUND)
 
     def check_ignore(self, request: Any, state: State) -> None:
         if (request.ignore_value or request.ignore_lease) and request.key not in state:
-            raise RefusedError(KEY_NOT_FOUND)
+            raise V3Error(KEY_NOT_FOUND)
 
     def delete(self, key: bytes) -> None:
         del self.state[key]

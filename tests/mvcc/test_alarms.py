@@ -17,7 +17,7 @@ from etcdpy.mvcc.command import (
 )
 from etcdpy.mvcc.lease_requests import LeaseGrant, LeaseRevoke
 from etcdpy.mvcc.user_requests import Action, UserRequest
-from etcdpy.pb.refusals import CORRUPT_CLUSTER, NO_SPACE, Refusal
+from etcdpy.pb.errors import CORRUPT_CLUSTER, NO_SPACE, ErrorKind
 from etcdpy.pb.requests import (
     CompactionRequest,
     DeleteRangeRequest,
@@ -85,7 +85,7 @@ def test_alarms_are_told_and_kept() -> None:
 
 
 def test_what_a_later_release_adds_is_written_anew_without_it() -> None:
-    assert not read_alarm(b"\x08\x01\x78\x01").is_plain
+    assert not read_alarm(b"\x08\x01\x78\x01").is_canonical
 
 
 def test_the_size_is_that_of_what_can_be_read() -> None:
@@ -93,7 +93,7 @@ def test_the_size_is_that_of_what_can_be_read() -> None:
     store = rig.keys.store
     sizes = [store.size_bytes]
     for _ in range(3):
-        assert not isinstance(rig.do(PutRequest(b"a", b"v" * 100), kind=PUT), Refusal)
+        assert not isinstance(rig.do(PutRequest(b"a", b"v" * 100), kind=PUT), ErrorKind)
         sizes.append(store.size_bytes)
     assert sizes[0] == 0
     assert sizes[3] - sizes[2] == sizes[2] - sizes[1] > 100

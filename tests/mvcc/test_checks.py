@@ -8,17 +8,17 @@ import pytest
 from etcdpy.mvcc.checks import check_request
 from etcdpy.mvcc.lease_requests import TTL_MAX_S, LeaseGrant
 from etcdpy.pb import rpc_pb2
+from etcdpy.pb.errors import DUPLICATE_KEY, LEASE_TTL_TOO_LARGE, ErrorKind, V3Error
 from etcdpy.pb.readers import read_txn
-from etcdpy.pb.refusals import DUPLICATE_KEY, LEASE_TTL_TOO_LARGE, Refusal, RefusedError
 from tests.mvcc.chance import Chance
 from tests.mvcc.duplicates import touches_twice
 
 
-def refusal_of(request: Any) -> Refusal | None:
+def refusal_of(request: Any) -> ErrorKind | None:
     try:
         check_request(read_txn(request.SerializeToString()), 128)
-    except RefusedError as error:
-        return error.refusal
+    except V3Error as error:
+        return error.kind
     return None
 
 
@@ -54,5 +54,5 @@ def test_a_put_among_many_deletions_is_found() -> None:
 @pytest.mark.parametrize("id_", [1, -5])
 def test_a_lease_may_not_be_too_long(id_: int) -> None:
     check_request(LeaseGrant(id_, TTL_MAX_S), 0)
-    with pytest.raises(RefusedError, match=LEASE_TTL_TOO_LARGE.text):
+    with pytest.raises(V3Error, match=LEASE_TTL_TOO_LARGE.text):
         check_request(LeaseGrant(id_, TTL_MAX_S + 1), 0)

@@ -6,7 +6,7 @@ import pytest
 
 from etcdpy.mvcc import command
 from etcdpy.pb import rpc_pb2
-from etcdpy.pb.refusals import RefusedError
+from etcdpy.pb.errors import V3Error
 from tests.conformance.v3.recordings import Scenario, Script, scenarios
 from tests.mvcc.answers import answer_of
 from tests.mvcc.session import Session
@@ -39,7 +39,7 @@ def ask(session: Session, script: Script, step: dict[str, Any]) -> dict[str, Any
             result = session.write(kind, request.SerializeToString())
         else:
             result = session.read(request.SerializeToString())
-    except RefusedError as error:
+    except V3Error as error:
         return {"error": {"code": STATUSES[error.code], "message": error.cause.decode()}}
     answer = answer_of(result)
     if kind == command.LEASE_GRANT:

@@ -11,7 +11,7 @@ from etcdpy.mvcc.lease_requests import LeaseCheckpoint, LeaseGrant, LeaseRevoke
 from etcdpy.mvcc.machine import Keys
 from etcdpy.mvcc.results import Result
 from etcdpy.mvcc.version import key_of
-from etcdpy.pb.refusals import LEASE_EXISTS, LEASE_NOT_FOUND, Refusal, RefusedError
+from etcdpy.pb.errors import LEASE_EXISTS, LEASE_NOT_FOUND, ErrorKind, V3Error
 from etcdpy.pb.requests import PutRequest, Request
 
 KINDS: dict[type[Request], int] = {
@@ -30,8 +30,8 @@ def do(keys: Keys, request: Request, index: int = 5, term: int = 2) -> Result:
     return result
 
 
-def refusal_of(keys: Keys, request: Request, index: int = 5, term: int = 2) -> Refusal:
-    with pytest.raises(RefusedError) as refused:
+def refusal_of(keys: Keys, request: Request, index: int = 5, term: int = 2) -> ErrorKind:
+    with pytest.raises(V3Error) as refused:
         do(keys, request, index, term)
     return refused.value.refusal
 

@@ -8,7 +8,7 @@ import pytest
 
 from etcdpy.mvcc import command
 from etcdpy.pb import rpc_pb2
-from etcdpy.pb.refusals import RefusedError
+from etcdpy.pb.errors import V3Error
 from tests.harness.process import Kind
 from tests.mvcc.answers import plain
 from tests.mvcc.chance import KEYS, Chance
@@ -39,7 +39,7 @@ def ask(session: Session, name: str, request: Any) -> Any:
         answer = plain(
             session.read(data) if name == "KV/Range" else session.write(kinds[name], data)
         )
-    except RefusedError as error:
+    except V3Error as error:
         return error.code, error.cause.decode()
     if name == "Lease/LeaseGrant":
         answer.ID, answer.TTL = request.ID, request.TTL

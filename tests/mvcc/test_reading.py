@@ -6,7 +6,7 @@ from etcdpy.mvcc import command
 from etcdpy.mvcc.reading import Reading
 from etcdpy.mvcc.results import RangeResult, TxnResult
 from etcdpy.mvcc.version import read_version
-from etcdpy.pb.refusals import FUTURE_REVISION, RefusedError
+from etcdpy.pb.errors import FUTURE_REVISION, V3Error
 from etcdpy.pb.requests import (
     BY_VALUE,
     SORT_DESCEND,
@@ -109,7 +109,7 @@ def test_a_refusal_within_a_transaction_ends_it(session: Session) -> None:
     request, later = TxnRequest(), RangeRequest(b"a")
     later.revision = 10_000
     request.success += [later]
-    with pytest.raises(RefusedError, match=FUTURE_REVISION.text):
+    with pytest.raises(V3Error, match=FUTURE_REVISION.text):
         Reading(session.keys.store, request).step()
 
 

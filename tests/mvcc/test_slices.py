@@ -18,8 +18,8 @@ from etcdpy.mvcc.slices import SLICE_KEYS, Slice, sort_by_content
 from etcdpy.mvcc.user_requests import Action, UserRequest
 from etcdpy.pb import readers
 from etcdpy.pb import rpc_pb2 as rpc
+from etcdpy.pb.errors import PERMISSION_DENIED, V3Error
 from etcdpy.pb.interval import KeyInterval
-from etcdpy.pb.refusals import PERMISSION_DENIED, RefusedError
 from tests.mvcc.session import READERS, Session
 from tests.mvcc.test_users import Rig
 
@@ -200,7 +200,7 @@ def test_a_lease_that_was_checked_is_denied_after_a_change(rig: Rig, change: str
     assert (
         apply(rig, command.LEASE_REVOKE, rpc.LeaseRevokeRequest(ID=1), b"bob") is PERMISSION_DENIED
     )
-    with pytest.raises(RefusedError):
+    with pytest.raises(V3Error):
         judge_request(rig.keys.store, LeaseRevoke(1), b"bob", 0)
     assert rig.keys.digest() == before
     assert apply(rig, command.PUT, put, b"root") is not PERMISSION_DENIED

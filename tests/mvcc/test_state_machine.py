@@ -19,7 +19,7 @@ from etcdpy.mvcc.slices import Work
 from etcdpy.mvcc.snapshot_content import Capture
 from etcdpy.mvcc.version import read_version
 from etcdpy.pb import rpc_pb2
-from etcdpy.pb.refusals import DUPLICATE_KEY, Refusal, RefusedError
+from etcdpy.pb.errors import DUPLICATE_KEY, ErrorKind, V3Error
 from etcdpy.pb.requests import RangeRequest
 from tests.mvcc.answers import plain
 from tests.mvcc.chance import KEYS, Chance
@@ -43,8 +43,8 @@ def outcome(ask: Callable[[], Any]) -> Any:
     """Return an answer, or how it was refused."""
     try:
         return ask()
-    except RefusedError as error:
-        return error.refusal
+    except V3Error as error:
+        return error.kind
 
 
 def done(work: Work[T]) -> T:
@@ -132,7 +132,7 @@ class Twins:
             expected = outcome(lambda: on_model(request))
         self.compare(found, expected, request)
         self.listeners.take()
-        if is_compared and isinstance(found, Refusal):
+        if is_compared and isinstance(found, ErrorKind):
             assert self.session.keys.digest() == before
 
     def read(self) -> None:
@@ -170,7 +170,7 @@ class Twins:
             self.listeners.begin()
 
     def compare(self, found: Any, expected: Any, request: Any) -> None:
-        assert (found if isinstance(found, Refusal) else plain(found)) == expected, request
+        assert (found if isinstance(found, ErrorKind) else plain(found)) == expected, request
 
     def snapshot(self) -> None:
         """Begin a snapshot, take some of its rows, or end it and go on from what it restores."""

@@ -8,7 +8,7 @@ from itertools import pairwise
 import pytest
 
 from etcdpy.mvcc import command
-from etcdpy.pb.refusals import KEY_NOT_FOUND, RefusedError
+from etcdpy.pb.errors import KEY_NOT_FOUND, V3Error
 from etcdpy.pb.requests import DeleteRangeRequest, PutRequest, TxnRequest
 from tests.mvcc.session import Session
 
@@ -32,7 +32,7 @@ def test_a_put_cannot_keep_the_value_of_a_key_that_was_just_deleted() -> None:
     session.write(command.PUT, PutRequest(b"b", b"1").encode())
     before = session.keys.digest()
     for first in (DeleteRangeRequest(b"a", b"\0"), DeleteRangeRequest(b"b", b"\0")):
-        with pytest.raises(RefusedError, match=KEY_NOT_FOUND.text):
+        with pytest.raises(V3Error, match=KEY_NOT_FOUND.text):
             session.write(command.TXN, txn(first, keeping(b"b")))
     assert session.keys.digest() == before
 

@@ -16,8 +16,8 @@ from etcdpy.mvcc.lease_requests import LeaseGrant, LeaseRevoke
 from etcdpy.mvcc.machine import Keys
 from etcdpy.mvcc.user_requests import Action, UserRequest, read_user_request
 from etcdpy.mvcc.users import Login
-from etcdpy.pb import refusals
-from etcdpy.pb.refusals import Refusal, RefusedError
+from etcdpy.pb import errors
+from etcdpy.pb.errors import ErrorKind, V3Error
 from etcdpy.pb.requests import Request
 from etcdpy.pb.wire import MalformedError
 from tests.mvcc.chance import KEYS, Chance
@@ -50,8 +50,8 @@ class Rig:
         try:
             while isinstance(result, Progress):
                 result = self.keys.apply(command, EntryPosition(index, 1, 3))
-        except RefusedError as error:
-            return error.refusal
+        except V3Error as error:
+            return error.kind
         return result
 
     def do(self, request: Request, asker: bytes = b"", kind: int = USERS) -> Any:
@@ -96,14 +96,14 @@ def run(seed: int) -> None:
     random = chance.random
     for request in beginning(random):
         found, expected = rig.do(request), twin.administer(request, b"")
-        assert (found if isinstance(found, Refusal) else None) == expected, request.action
+        assert (found if isinstance(found, ErrorKind) else None) == expected, request.action
     for _ in range(STEPS):
         asker = random.choice([b"root", b"bob", b"bob", *NAMES])
         before = rig.keys.digest()
         if random.random() < 0.3:
             request = draw_request(random)
             found, expected = rig.do(request, asker), twin.administer(request, asker)
-            assert (found if isinstance(found, Refusal) else None) == expected, request.action
+            assert (found if isinstance(found, ErrorKind) else None) == expected, request.action
         else:
             revision = random.choice([0, 0, twin.revision, twin.revision - 1])
             kind, asked = random.choice(
@@ -125,12 +125,12 @@ def run(seed: int) -> None:
             data = message.SerializeToString()
             found = rig.apply(Command(kind, READERS[kind](data), data, asker, revision))
             is_refused = found in (
-                refusals.PERMISSION_DENIED,
-                refusals.USER_EMPTY,
-                refusals.OLD_AUTH_REVISION,
+                errors.PERMISSION_DENIED,
+                errors.USER_EMPTY,
+                errors.OLD_AUTH_REVISION,
             )
             assert (found if is_refused else None) == expected, message
-        if isinstance(found, Refusal):
+        if isinstance(found, ErrorKind):
             assert rig.keys.digest() == before
         if random.random() < 0.05:
             before = rig.keys.digest()
@@ -164,7 +164,7 @@ def rig() -> Rig:
         UserRequest(Action.ADD_USER, b"bob", secret=b"hash"),
         UserRequest(Action.ENABLE),
     ):
-        assert not isinstance(rig.do(request), Refusal)
+        assert not isinstance(rig.do(request), ErrorKind)
     return rig
 
 
@@ -186,7 +186,7 @@ def test_a_login_is_told_and_counts_until_the_password_changes(rig: Rig) -> None
     assert not users.counts(b"eve", index)
     rig.do(UserRequest(Action.SET_PASSWORD, b"bob", secret=b"new"), b"root")
     assert not users.counts(b"bob", index)
-    assert log_in(rig) is refusals.LOGIN_FAILED
+    assert log_in(rig) is errors.AUTH_FAILED
 
 
 def test_nobody_need_listen(rig: Rig) -> None:
@@ -199,7 +199,7 @@ def test_a_login_ends_with_authentication(rig: Rig) -> None:
     index = log_in(rig).index
     rig.do(UserRequest(Action.DISABLE), b"root")
     assert not rig.keys.store.users.counts(b"bob", index)
-    assert log_in(rig) is refusals.AUTH_DISABLED
+    assert log_in(rig) is errors.AUTH_DISABLED
 
 
 def test_who_has_no_password_gets_none(rig: Rig) -> None:
@@ -212,11 +212,11 @@ def test_who_has_no_password_gets_none(rig: Rig) -> None:
 
 def test_the_leader_ends_leases_whoever_may_write_their_keys(rig: Rig) -> None:
     granted = rig.do(LeaseGrant(7, 10), kind=LEASE_GRANT)
-    assert not isinstance(granted, Refusal)
+    assert not isinstance(granted, ErrorKind)
     message = b"\x0a\x01k\x18\x07"
     rig.apply(Command(1, READERS[1](message), message, b"root"))
-    assert rig.do(LeaseRevoke(7), b"bob", LEASE_REVOKE) is refusals.PERMISSION_DENIED
-    assert not isinstance(rig.do(LeaseRevoke(7, 1, 5), kind=LEASE_REVOKE), Refusal)
+    assert rig.do(LeaseRevoke(7), b"bob", LEASE_REVOKE) is errors.PERMISSION_DENIED
+    assert not isinstance(rig.do(LeaseRevoke(7, 1, 5), kind=LEASE_REVOKE), ErrorKind)
 
 
 def test_without_authentication_everybody_is_root() -> None:
@@ -242,7 +242,7 @@ def test_what_names_no_action_is_none(data: bytes) -> None:
 
 def test_what_a_later_release_adds_is_written_anew_without_it() -> None:
     request = read_user_request(b"\x08\x01\x78\x01")
-    assert not request.is_plain
+    assert not request.is_canonical
 
 
 @pytest.mark.parametrize(
@@ -270,18 +270,18 @@ def test_a_right_and_a_role_are_taken_back(rig: Rig) -> None:
     back = UserRequest(Action.REVOKE, role=b"r")
     back.key = b"k"
     for request in (role, right, UserRequest(Action.GRANT_ROLE, b"bob", b"r"), back):
-        assert not isinstance(rig.do(request, b"root"), Refusal)
-    assert rig.do(back, b"root") is refusals.RIGHT_NOT_GRANTED
-    assert not isinstance(rig.do(UserRequest(Action.REVOKE_ROLE, b"bob", b"r"), b"root"), Refusal)
+        assert not isinstance(rig.do(request, b"root"), ErrorKind)
+    assert rig.do(back, b"root") is errors.PERMISSION_NOT_GRANTED
+    assert not isinstance(rig.do(UserRequest(Action.REVOKE_ROLE, b"bob", b"r"), b"root"), ErrorKind)
     users = rig.keys.store.users
     assert (users.by_name[b"bob"].roles, users.roles) == ([], {b"r": []})
     for action in (Action.GRANT_ROLE, Action.DELETE_ROLE):
         refusal = rig.do(UserRequest(action, b"bob", b"none"), b"root")
-        assert refusal is refusals.ROLE_NOT_FOUND
+        assert refusal is errors.ROLE_NOT_FOUND
 
 
 def test_authentication_needs_root_with_its_role() -> None:
     rig = Rig()
-    assert rig.do(UserRequest(Action.ENABLE)) is refusals.NO_ROOT_USER
+    assert rig.do(UserRequest(Action.ENABLE)) is errors.NO_ROOT_USER
     rig.do(UserRequest(Action.ADD_USER, b"root"))
-    assert rig.do(UserRequest(Action.ENABLE)) is refusals.NO_ROOT_ROLE
+    assert rig.do(UserRequest(Action.ENABLE)) is errors.NO_ROOT_ROLE

@@ -5,8 +5,8 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from etcdpy.mvcc.user_requests import Action, UserRequest
-from etcdpy.pb import refusals
-from etcdpy.pb.refusals import Refusal
+from etcdpy.pb import errors
+from etcdpy.pb.errors import ErrorKind
 
 Right = tuple[bytes, bytes]  # key and range_end
 
@@ -29,27 +29,27 @@ class UserModel:
     users: dict[bytes, set[bytes]] = field(default_factory=dict)
     roles: dict[bytes, dict[Right, int]] = field(default_factory=dict)
 
-    def administer(self, request: UserRequest, asker: bytes) -> Refusal | None:
+    def administer(self, request: UserRequest, asker: bytes) -> ErrorKind | None:
         """Return how a request is refused; do it if it is not."""
         if self.is_enabled:
             if asker not in self.users:
-                return refusals.USER_NOT_FOUND if asker else refusals.USER_EMPTY
+                return errors.USER_NOT_FOUND if asker else errors.USER_EMPTY
             if b"root" not in self.users[asker]:
-                return refusals.PERMISSION_DENIED
+                return errors.PERMISSION_DENIED
         before = repr((self.users, self.roles))
         refusal = getattr(self, f"do_{request.action.name.lower()}")(request)
         is_repeated = request.action in (Action.SET_PASSWORD, Action.GRANT)
         if refusal is None and (before != repr((self.users, self.roles)) or is_repeated):
             self.revision += 1
-        return refusal if isinstance(refusal, Refusal) else None
+        return refusal if isinstance(refusal, ErrorKind) else None
 
-    def do_enable(self, _: UserRequest) -> Refusal | None:
+    def do_enable(self, _: UserRequest) -> ErrorKind | None:
         if self.is_enabled:
             return None
         if b"root" not in self.users:
-            return refusals.NO_ROOT_USER
+            return errors.NO_ROOT_USER
         if b"root" not in self.users[b"root"]:
-            return refusals.NO_ROOT_ROLE
+            return errors.NO_ROOT_ROLE
         self.is_enabled = True
         return None
 
@@ -57,85 +57,87 @@ class UserModel:
         self.revision += self.is_enabled
         self.is_enabled = False
 
-    def do_add_user(self, request: UserRequest) -> Refusal | None:
+    def do_add_user(self, request: UserRequest) -> ErrorKind | None:
         if request.user in self.users or not request.user:
-            return refusals.USER_EXISTS if request.user else refusals.USER_EMPTY
+            return errors.USER_EXISTS if request.user else errors.USER_EMPTY
         self.users[request.user] = set()
         return None
 
-    def do_delete_user(self, request: UserRequest) -> Refusal | None:
+    def do_delete_user(self, request: UserRequest) -> ErrorKind | None:
         if self.is_enabled and request.user == b"root":
-            return refusals.INVALID_MANAGEMENT
+            return errors.INVALID_AUTH_MANAGEMENT
         if request.user not in self.users:
-            return refusals.USER_NOT_FOUND
+            return errors.USER_NOT_FOUND
         del self.users[request.user]
         return None
 
-    def do_set_password(self, request: UserRequest) -> Refusal | None:
-        return None if request.user in self.users else refusals.USER_NOT_FOUND
+    def do_set_password(self, request: UserRequest) -> ErrorKind | None:
+        return None if request.user in self.users else errors.USER_NOT_FOUND
 
-    def do_grant_role(self, request: UserRequest) -> Refusal | None:
+    def do_grant_role(self, request: UserRequest) -> ErrorKind | None:
         if request.user not in self.users:
-            return refusals.USER_NOT_FOUND
+            return errors.USER_NOT_FOUND
         if request.role != b"root" and request.role not in self.roles:
-            return refusals.ROLE_NOT_FOUND
+            return errors.ROLE_NOT_FOUND
         self.users[request.user].add(request.role)
         return None
 
-    def do_revoke_role(self, request: UserRequest) -> Refusal | None:
+    def do_revoke_role(self, request: UserRequest) -> ErrorKind | None:
         if self.is_enabled and request.user == request.role == b"root":
-            return refusals.INVALID_MANAGEMENT
+            return errors.INVALID_AUTH_MANAGEMENT
         if request.user not in self.users:
-            return refusals.USER_NOT_FOUND
+            return errors.USER_NOT_FOUND
         if request.role not in self.users[request.user]:
-            return refusals.ROLE_NOT_GRANTED
+            return errors.ROLE_NOT_GRANTED
         self.users[request.user].remove(request.role)
         return None
 
-    def do_add_role(self, request: UserRequest) -> Refusal | None:
+    def do_add_role(self, request: UserRequest) -> ErrorKind | None:
         if request.role in self.roles or not request.role:
-            return refusals.ROLE_EXISTS if request.role else refusals.ROLE_EMPTY
+            return errors.ROLE_EXISTS if request.role else errors.ROLE_EMPTY
         self.roles[request.role] = {}
         return None
 
-    def do_delete_role(self, request: UserRequest) -> Refusal | None:
+    def do_delete_role(self, request: UserRequest) -> ErrorKind | None:
         if self.is_enabled and request.role == b"root":
-            return refusals.INVALID_MANAGEMENT
+            return errors.INVALID_AUTH_MANAGEMENT
         if request.role not in self.roles:
-            return refusals.ROLE_NOT_FOUND
+            return errors.ROLE_NOT_FOUND
         del self.roles[request.role]
         for roles in self.users.values():
             roles.discard(request.role)
         return None
 
-    def do_grant(self, request: UserRequest) -> Refusal | None:
+    def do_grant(self, request: UserRequest) -> ErrorKind | None:
         key, end = right = request.key, request.range_end
         if not request.has_grant:
-            return refusals.RIGHT_NOT_GIVEN
+            return errors.PERMISSION_NOT_GIVEN
         if not key or (end not in (b"", b"\0") and end <= key):
-            return refusals.INVALID_MANAGEMENT
+            return errors.INVALID_AUTH_MANAGEMENT
         if request.role not in self.roles:
-            return refusals.ROLE_NOT_FOUND
+            return errors.ROLE_NOT_FOUND
         self.roles[request.role][right] = request.grant
         return None
 
-    def do_revoke(self, request: UserRequest) -> Refusal | None:
+    def do_revoke(self, request: UserRequest) -> ErrorKind | None:
         if request.role not in self.roles:
-            return refusals.ROLE_NOT_FOUND
+            return errors.ROLE_NOT_FOUND
         if self.roles[request.role].pop((request.key, request.range_end), None) is None:
-            return refusals.RIGHT_NOT_GRANTED
+            return errors.PERMISSION_NOT_GRANTED
         return None
 
-    def judge(self, needs: list[tuple[Right, bool]], asker: bytes, revision: int) -> Refusal | None:
+    def judge(
+        self, needs: list[tuple[Right, bool]], asker: bytes, revision: int
+    ) -> ErrorKind | None:
         """Return how somebody is refused who needs so much."""
         if not self.is_enabled or not needs:
             return None
         if not asker and not revision:
-            return refusals.USER_EMPTY
+            return errors.USER_EMPTY
         if 0 < revision < self.revision:
-            return refusals.OLD_AUTH_REVISION
+            return errors.OLD_AUTH_REVISION
         if asker not in self.users:
-            return refusals.PERMISSION_DENIED
+            return errors.PERMISSION_DENIED
         roles = self.users[asker]
         rights = [pair for role in roles for pair in self.roles.get(role, {}).items()]
         probes = {b"\0\0", *self.keys, *(key + b"\0" for key in self.keys)}
@@ -144,7 +146,7 @@ class UserModel:
             for probe in probes:
                 is_granted = any(has(right, probe) for right in granted)
                 if has(need, probe) and not is_granted and b"root" not in roles:
-                    return refusals.PERMISSION_DENIED
+                    return errors.PERMISSION_DENIED
         return None
 
 

@@ -107,7 +107,7 @@ def test_random_messages_are_read_as_protobuf_reads_them(name: str) -> None:
         data = message.SerializeToString()
         request = read(data)
         assert_same(request, message)
-        assert request.is_plain
+        assert request.is_canonical
         again = read(request.encode())
         assert again.encode() == request.encode()
         assert_same(again, message)
@@ -129,9 +129,9 @@ def test_random_bytes_are_refused_or_read_as_protobuf_reads_them(name: str) -> N
         try:
             message = message_type.FromString(bytes(data))
         except DecodeError:
-            assert not request.is_plain
+            assert not request.is_canonical
             continue
-        if request.is_plain:
+        if request.is_canonical:
             assert_same(request, message)
     assert read_count
 
@@ -190,7 +190,7 @@ def test_what_others_could_read_differently_is_written_anew(
 ) -> None:
     if not anew or set(anew) <= set("0123456789abcdef"):
         request = read(bytes.fromhex(data))
-        assert not request.is_plain
+        assert not request.is_canonical
         assert request.encode().hex() == anew
     else:
         with pytest.raises(MalformedError, match=anew):
@@ -216,7 +216,7 @@ def nested(depth: int) -> bytes:
 
 
 def test_transactions_nest_as_deep_as_operations_are_allowed() -> None:
-    assert read_txn(nested(NESTING_MAX)).is_plain
+    assert read_txn(nested(NESTING_MAX)).is_canonical
     for depth in (NESTING_MAX + 1, 2_000):
         with pytest.raises(NestingError):
             read_txn(nested(depth))

@@ -13,7 +13,7 @@ from etcdpy.base.bolt.reader import BoltFile
 from etcdpy.mvcc import command
 from etcdpy.mvcc.alarms import CORRUPT, NOSPACE
 from etcdpy.mvcc.machine import Keys
-from etcdpy.pb.refusals import RefusedError
+from etcdpy.pb.errors import V3Error
 from etcdpy.startup.from_backup import INVALID_BACKUP_ERRORS, rows_of
 from etcdpy.v3.backup import buckets_of
 from tests.base.test_bolt import file_of, write
@@ -39,7 +39,7 @@ def history(seed: int) -> Session:
     for _ in range(chance.random.choice([0, 3, 60])):
         kind, draw = chance.random.choice(WRITES)
         request = draw(chance)
-        with suppress(RefusedError):
+        with suppress(V3Error):
             session.write(kind, request.SerializeToString())
         store = session.keys.store
         chance.revision, chance.compacted = store.revision, store.compacted

@@ -22,7 +22,7 @@ from etcdpy.mvcc.machine import Keys
 from etcdpy.mvcc.snapshot_restore import Restorer as KeysRestorer
 from etcdpy.mvcc.user_requests import Action, UserRequest
 from etcdpy.pb import rpc_pb2 as rpc
-from etcdpy.pb.refusals import RefusedError
+from etcdpy.pb.errors import V3Error
 from etcdpy.replica.entries import HEAD
 from etcdpy.startup.loading import load
 from etcdpy.store.datadir import DataDir
@@ -74,7 +74,7 @@ class OldMember:
 
     def call(self, kind, message, user=b""):
         request = READERS[kind](message.SerializeToString())
-        with suppress(RefusedError):
+        with suppress(V3Error):
             check_request(request, 128)
             self.propose(kind, request, user)
 
@@ -138,7 +138,7 @@ class OldMember:
 
 def apply(keys, data, index):
     decoded, place = command.decode(data[HEAD.size :]), EntryPosition(index, 1, LATEST)
-    with suppress(RefusedError):
+    with suppress(V3Error):
         while keys.apply(decoded, place) is UNFINISHED:
             pass
 

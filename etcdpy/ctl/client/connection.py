@@ -19,7 +19,7 @@ from etcdpy.ctl.errors import NO_CONNECTION, CallError
 from etcdpy.ctl.messages import Message
 from etcdpy.http.http2.client_connection import LATE, Status
 from etcdpy.http.http2.endpoints import Endpoint
-from etcdpy.pb.refusals import V2_ROOT_NEEDED
+from etcdpy.pb.errors import V2_ROOT_NEEDED
 
 _M = TypeVar("_M", bound=Message)
 

@@ -24,7 +24,7 @@ from etcdpy.http.wire import Response
 from etcdpy.ops.handlers import show_metrics
 from etcdpy.ops.metrics.exposition import CONTENT_TYPE
 from etcdpy.pb import rpc_pb2
-from etcdpy.pb.refusals import USER_EMPTY
+from etcdpy.pb.errors import USER_EMPTY
 from etcdpy.peers.client import PeerClient
 from etcdpy.tls.contexts import ClientTls
 from etcdpy.tls.settings import TlsError

@@ -15,7 +15,7 @@ from etcdpy.base.tasks import spawn
 from etcdpy.http.http2.calls import Call
 from etcdpy.http.http2.methods import Method, RpcError
 from etcdpy.pb import rpc_pb2
-from etcdpy.pb.refusals import COMPACTED
+from etcdpy.pb.errors import COMPACTED
 from etcdpy.pb.wire import MalformedError, number_field, sized
 from etcdpy.proxy.grpc.forwarding import ForwardedMethod
 from etcdpy.proxy.grpc.shared_watches import SharedWatch, SharedWatches, Watcher

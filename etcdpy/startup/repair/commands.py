@@ -16,7 +16,7 @@ from etcdpy.mvcc.slices import Slice
 from etcdpy.mvcc.store import Store
 from etcdpy.mvcc.user_requests import Action, UserRequest
 from etcdpy.mvcc.version import key_of, lease_of, new_deletion, new_version, next_version, value_of
-from etcdpy.pb.refusals import RefusedError
+from etcdpy.pb.errors import V3Error
 from etcdpy.pb.requests import DeleteRangeRequest, PutRequest, RangeRequest, Request, TxnRequest
 
 _ALL_KEYS = 1 << 62
@@ -116,7 +116,7 @@ def _is_allowed(store: Store, command: Command) -> bool | None:
         return True
     try:
         judge_request(store, command.request, command.user, command.auth_revision)
-    except RefusedError:
+    except V3Error:
         return False
     names_lease = any(
         isinstance(each, LeaseRevoke) or (isinstance(each, PutRequest) and each.lease)
@@ -125,7 +125,7 @@ def _is_allowed(store: Store, command: Command) -> bool | None:
     try:
         if names_lease:
             store.users.check_root(command.user)
-    except RefusedError:
+    except V3Error:
         return None
     return True
 
@@ -133,7 +133,7 @@ def _is_allowed(store: Store, command: Command) -> bool | None:
 def _passes(alarms: Alarms, request: Request) -> bool:
     try:
         alarms.check(request)
-    except RefusedError:
+    except V3Error:
         return False
     return True
 

@@ -16,8 +16,8 @@ from typing import Final, NamedTuple, cast
 from google.protobuf.descriptor import Descriptor, FieldDescriptor
 
 from etcdpy.base.gojson.reader import Number, Object, Value, kind_of
+from etcdpy.pb.errors import TOO_MANY_OPERATIONS
 from etcdpy.pb.readers import NESTING_MAX
-from etcdpy.pb.refusals import TOO_MANY_OPERATIONS
 from etcdpy.pb.rpc_pb2 import TxnRequest
 from etcdpy.pb.wire import SIZED, VARINT, sized, varint
 

@@ -5,7 +5,7 @@ from etcdpy.mvcc import lease_commands
 from etcdpy.mvcc.lease_requests import Judgement
 from etcdpy.mvcc.leases import Lease
 from etcdpy.mvcc.store import Store
-from etcdpy.pb.refusals import LEASE_NOT_FOUND, RefusedError
+from etcdpy.pb.errors import LEASE_NOT_FOUND, V3Error
 from etcdpy.v3.lease_times import LeaseTimes
 from etcdpy.v3.lessor import NO_LEASE, Lessor, TimeLeft
 from tests.simulation.mutants.harness import Patches, keys_mutant
@@ -31,7 +31,7 @@ def judgement_outlives_term(patches: Patches) -> None:
         del place
         lease = store.leases.find(request.id)
         if lease is None:
-            raise RefusedError(LEASE_NOT_FOUND)
+            raise V3Error(LEASE_NOT_FOUND)
         return lease
 
     patches.replace(lease_commands, "find_judged", find_judged)

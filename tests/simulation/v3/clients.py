@@ -18,7 +18,7 @@ from etcdpy.mvcc.results import RangeResult, Result, TxnResult
 from etcdpy.mvcc.users import ROOT
 from etcdpy.mvcc.version import read_version
 from etcdpy.pb import rpc_pb2
-from etcdpy.pb.refusals import COMPACTED, FUTURE_REVISION, Refusal, RefusedError
+from etcdpy.pb.errors import COMPACTED, FUTURE_REVISION, ErrorKind, V3Error
 from etcdpy.pb.requests import (
     TARGET_MOD,
     CompactionRequest,
@@ -163,7 +163,7 @@ class KeysClients:
     ) -> None:
         try:
             check_request(request, OPERATIONS_MAX)
-        except RefusedError:
+        except V3Error:
             return
         floor = self.acknowledged + (kind == commands.PUT)
 
@@ -187,14 +187,14 @@ class KeysClients:
             raise Violation(IN_TIME, f"answered {result.revision}, {floor} was due before it")
         self.acknowledged = max(self.acknowledged, result.revision)
 
-    def judge(self) -> Iterator[Refusal]:
+    def judge(self) -> Iterator[ErrorKind]:
         """Compare all answers to writes with what the log has made of them; yield the refusals."""
         for index, outcome in self._answers:
-            found = outcome.refusal if isinstance(outcome, RefusedError) else plain(outcome)
+            found = outcome.kind if isinstance(outcome, V3Error) else plain(outcome)
             expected = self._truth.answers.get(index)
             if found != expected:
                 raise Violation(RIGHT_ANSWERS, f"entry {index}: {found}, and not {expected}")
-            if isinstance(found, Refusal):
+            if isinstance(found, ErrorKind):
                 yield found
 
     # Reads
@@ -205,7 +205,7 @@ class KeysClients:
         def begin(_: int) -> None:
             try:
                 reading = Reading(member.keys.store, request, self._slice_keys)
-            except RefusedError as error:
+            except V3Error as error:
                 self._check_refusal(request, error, floor)
             else:
                 self._go_on(Question(member, request, reading, floor))
@@ -221,7 +221,7 @@ class KeysClients:
             return
         try:
             is_done = question.reading.step()
-        except RefusedError as error:
+        except V3Error as error:
             self._check_refusal(question.request, error, question.floor)
             return
         if is_done:
@@ -229,7 +229,7 @@ class KeysClients:
         else:
             self._scheduler.after(APPLY_SLICE, self._go_on, question)
 
-    def _check_refusal(self, request: Request, error: RefusedError, floor: int) -> None:
+    def _check_refusal(self, request: Request, error: V3Error, floor: int) -> None:
         """See that a revision is refused only when it has to be."""
         ranges = request.success if isinstance(request, TxnRequest) else [request]
         asked = max(each.revision for each in ranges if isinstance(each, RangeRequest))
@@ -237,7 +237,7 @@ class KeysClients:
             COMPACTED: asked < self._truth.model.compacted,
             FUTURE_REVISION: asked > floor,
         }
-        if not is_right.get(error.refusal, False):
+        if not is_right.get(error.kind, False):
             raise Violation(RIGHT_ANSWERS, f"a read at {asked} was refused: {error}")
 
     def _check_answer(self, question: Question) -> None:

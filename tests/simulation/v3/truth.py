@@ -18,7 +18,7 @@ from etcdpy.mvcc.store import Store
 from etcdpy.mvcc.user_requests import UserRequest
 from etcdpy.mvcc.version import read_version
 from etcdpy.pb import rpc_pb2
-from etcdpy.pb.refusals import LEASE_NOT_FOUND, RefusedError
+from etcdpy.pb.errors import LEASE_NOT_FOUND, V3Error
 from etcdpy.replica.entries import HEAD_BYTES
 from tests.mvcc.model import KV, Model
 from tests.mvcc.user_model import UserModel, needs_of
@@ -35,7 +35,7 @@ T = TypeVar("T")
 def _keep(model: Model, request: Any) -> Any:
     """Do what a checkpoint of a lease does to keys: nothing."""
     if request.ID not in model.leases:
-        raise RefusedError(LEASE_NOT_FOUND)
+        raise V3Error(LEASE_NOT_FOUND)
     return model.plain_answer()
 
 
@@ -72,8 +72,8 @@ class KeysTruth:
             command = commands.decode(entry.data[HEAD_BYTES:])
             try:
                 self.answers[entry.index] = self._do(command, entry)
-            except RefusedError as error:
-                self.answers[entry.index] = error.refusal
+            except V3Error as error:
+                self.answers[entry.index] = error.kind
         self._places.append((self.model.revision, self.model.compacted))
 
     def _do(self, command: commands.Command, entry: Entry) -> Any:
@@ -81,11 +81,11 @@ class KeysTruth:
         if isinstance(request, Judgement) and request.term:
             judged = (request.term, request.granted_index)
             if judged != (entry.term, self.granted.get(request.id)):
-                raise RefusedError(LEASE_NOT_FOUND)
+                raise V3Error(LEASE_NOT_FOUND)
         if isinstance(request, UserRequest):
             refusal = self.users.administer(request, command.user)
             if refusal:
-                raise RefusedError(refusal)
+                raise V3Error(refusal)
             return self.model.plain_answer()
         kind, do = DEEDS[command.kind]
         message = kind.FromString(command.message)
@@ -105,7 +105,7 @@ class KeysTruth:
             leased.setdefault(kv.lease, set()).add(kv.key)
         refusal = self.users.judge(needs_of(message, leased), command.user, command.auth_revision)
         if refusal:
-            raise RefusedError(refusal)
+            raise V3Error(refusal)
 
     def at(self, revision: int) -> Model:
         """Return the twin as reads at `revision` see it."""

@@ -26,7 +26,7 @@ from etcdpy.ctl.invocation import Invocation
 from etcdpy.ctl.messages import Answer, Login, Message
 from etcdpy.ctl.output.formats import header_fields
 from etcdpy.ctl.output.prompts import ask_for_new
-from etcdpy.pb.refusals import NO_ROOT_ROLE
+from etcdpy.pb.errors import NO_ROOT_ROLE
 
 _ROOT = "root"
 

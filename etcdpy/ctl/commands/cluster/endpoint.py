@@ -24,7 +24,7 @@ from etcdpy.ctl.errors import CallError, CtlError
 from etcdpy.ctl.invocation import Invocation
 from etcdpy.ctl.messages import RangeAnswer
 from etcdpy.ctl.output.formats import Lines, header_fields, size_text, table, to_json
-from etcdpy.pb.refusals import PERMISSION_DENIED
+from etcdpy.pb.errors import PERMISSION_DENIED
 from etcdpy.pb.requests import RangeRequest
 
 ALARM_NAMES: Final = ("NONE", "NOSPACE", "CORRUPT")

@@ -22,7 +22,7 @@ from etcdpy.ctl.messages import (
     LeaseTimeAnswer,
 )
 from etcdpy.ctl.output.formats import Lines, header_fields, header_object
-from etcdpy.pb.refusals import LEASE_NOT_FOUND
+from etcdpy.pb.errors import LEASE_NOT_FOUND
 
 _A = TypeVar("_A", bound=Answer)
 

@@ -28,7 +28,7 @@ from etcdpy.ctl.output.formats import (
 )
 from etcdpy.ctl.parsing.edit_table import STATE_FLAGS
 from etcdpy.ctl.parsing.flags import FlagError, Options, parse_flags
-from etcdpy.pb.refusals import COMPACTED
+from etcdpy.pb.errors import COMPACTED
 
 if TYPE_CHECKING:
     from etcdpy.ctl.commands.kv.state_file import StateFile

@@ -13,7 +13,7 @@ from etcdpy.ctl.errors import ArgumentsError, CtlError
 from etcdpy.ctl.invocation import Invocation
 from etcdpy.ctl.output.formats import table
 from etcdpy.mvcc.machine import Keys
-from etcdpy.pb.refusals import RefusedError
+from etcdpy.pb.errors import V3Error
 from etcdpy.startup.from_backup import INVALID_BACKUP_ERRORS, bumped_in, rows_of
 from etcdpy.v3.hashing import hash_history
 
@@ -38,8 +38,8 @@ def hashkv(call: Invocation) -> None:
             found = _hash_file(Path(name), revision)
     except OSError as error:
         raise CtlError(f"open {name}: {reason_of(error)}") from None
-    except RefusedError as error:
-        raise CtlError(error.refusal.text.removeprefix("etcdserver: ")) from None
+    except V3Error as error:
+        raise CtlError(error.kind.text.removeprefix("etcdserver: ")) from None
     except INVALID_BACKUP_ERRORS as error:
         raise CtlError(f"{name}: {error}") from None
     row = [str(number) for number in found]

@@ -1,0 +1,91 @@
+"""What the v3 API refuses, with the codes and texts that its clients compare: the one list of them.
+
+Source: the v3 API's errors.
+"""
+
+from typing import Final, NamedTuple
+
+from etcdpy.base.errors import EtcdError
+from etcdpy.base.grpc_codes import Code
+
+
+class ErrorKind(NamedTuple):
+    """One way to refuse: gRPC's status code, and etcd's text."""
+
+    status: int
+    text: str
+
+
+KEY_NOT_PROVIDED: Final = ErrorKind(Code.INVALID_ARGUMENT, "etcdserver: key is not provided")
+KEY_NOT_FOUND: Final = ErrorKind(Code.INVALID_ARGUMENT, "etcdserver: key not found")
+VALUE_PROVIDED: Final = ErrorKind(Code.INVALID_ARGUMENT, "etcdserver: value is provided")
+LEASE_PROVIDED: Final = ErrorKind(Code.INVALID_ARGUMENT, "etcdserver: lease is provided")
+TOO_MANY_OPERATIONS: Final = ErrorKind(
+    Code.INVALID_ARGUMENT, "etcdserver: too many operations in txn request"
+)
+DUPLICATE_KEY: Final = ErrorKind(
+    Code.INVALID_ARGUMENT, "etcdserver: duplicate key given in txn request"
+)
+INVALID_SORT: Final = ErrorKind(Code.INVALID_ARGUMENT, "etcdserver: invalid sort option")
+REQUEST_TOO_LARGE: Final = ErrorKind(Code.INVALID_ARGUMENT, "etcdserver: request is too large")
+COMPACTED: Final = ErrorKind(
+    Code.OUT_OF_RANGE, "etcdserver: mvcc: required revision has been compacted"
+)
+FUTURE_REVISION: Final = ErrorKind(
+    Code.OUT_OF_RANGE, "etcdserver: mvcc: required revision is a future revision"
+)
+LEASE_NOT_FOUND: Final = ErrorKind(Code.NOT_FOUND, "etcdserver: requested lease not found")
+LEASE_EXISTS: Final = ErrorKind(Code.FAILED_PRECONDITION, "etcdserver: lease already exists")
+LEASE_TTL_TOO_LARGE: Final = ErrorKind(Code.OUT_OF_RANGE, "etcdserver: too large lease TTL")
+NO_SPACE: Final = ErrorKind(Code.RESOURCE_EXHAUSTED, "etcdserver: mvcc: database space exceeded")
+CORRUPT_CLUSTER: Final = ErrorKind(Code.DATA_LOSS, "etcdserver: corrupt cluster")
+
+# Users, roles and rights.
+NO_ROOT_USER: Final = ErrorKind(Code.FAILED_PRECONDITION, "etcdserver: root user does not exist")
+NO_ROOT_ROLE: Final = ErrorKind(
+    Code.FAILED_PRECONDITION, "etcdserver: root user does not have root role"
+)
+USER_EMPTY: Final = ErrorKind(Code.INVALID_ARGUMENT, "etcdserver: user name is empty")
+USER_EXISTS: Final = ErrorKind(Code.FAILED_PRECONDITION, "etcdserver: user name already exists")
+USER_NOT_FOUND: Final = ErrorKind(Code.FAILED_PRECONDITION, "etcdserver: user name not found")
+ROLE_EMPTY: Final = ErrorKind(Code.INVALID_ARGUMENT, "etcdserver: role name is empty")
+ROLE_EXISTS: Final = ErrorKind(Code.FAILED_PRECONDITION, "etcdserver: role name already exists")
+ROLE_NOT_FOUND: Final = ErrorKind(Code.FAILED_PRECONDITION, "etcdserver: role name not found")
+ROLE_NOT_GRANTED: Final = ErrorKind(
+    Code.FAILED_PRECONDITION, "etcdserver: role is not granted to the user"
+)
+PERMISSION_NOT_GIVEN: Final = ErrorKind(Code.INVALID_ARGUMENT, "etcdserver: permission not given")
+PERMISSION_NOT_GRANTED: Final = ErrorKind(
+    Code.FAILED_PRECONDITION, "etcdserver: permission is not granted to the role"
+)
+INVALID_AUTH_MANAGEMENT: Final = ErrorKind(
+    Code.INVALID_ARGUMENT, "etcdserver: invalid auth management"
+)
+AUTH_DISABLED: Final = ErrorKind(
+    Code.FAILED_PRECONDITION, "etcdserver: authentication is not enabled"
+)
+AUTH_FAILED: Final = ErrorKind(
+    Code.INVALID_ARGUMENT, "etcdserver: authentication failed, invalid user ID or password"
+)
+PERMISSION_DENIED: Final = ErrorKind(Code.PERMISSION_DENIED, "etcdserver: permission denied")
+OLD_AUTH_REVISION: Final = ErrorKind(
+    Code.INVALID_ARGUMENT, "etcdserver: revision of auth store is old"
+)
+INVALID_TOKEN: Final = ErrorKind(Code.UNAUTHENTICATED, "etcdserver: invalid auth token")
+#: Not one of etcd's.  Our etcdctl answers it by repeating the call with v2 credentials.
+V2_ROOT_NEEDED: Final = ErrorKind(
+    Code.PERMISSION_DENIED,
+    "etcdserver: permission denied: v2 authentication is enabled,"
+    " so this request needs the root user of the v2 API",
+)
+
+
+class V3Error(EtcdError):
+    """A refusal as the result of a request: `code` is gRPC's status, `cause` etcd's text."""
+
+    def __init__(self, kind: ErrorKind) -> None:
+        super().__init__(kind.status, kind.text.encode())
+        self.kind = kind
+
+    def __str__(self) -> str:
+        return self.kind.text
