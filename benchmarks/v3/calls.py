@@ -14,7 +14,7 @@ from benchmarks.units import cpu_us
 from benchmarks.v3 import h2load, versions
 from benchmarks.v3.caller import call, path_of, pour
 from benchmarks.wrk import Load
-from etcdpy.mvcc.lease_requests import LeaseGrant
+from etcdpy.mvcc.lease.requests import LeaseGrant
 from etcdpy.pb.requests import (
     GREATER,
     TARGET_MOD,

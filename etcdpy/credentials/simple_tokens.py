@@ -12,8 +12,8 @@ from hashlib import blake2b
 from string import ascii_letters
 from typing import Final, NamedTuple
 
+from etcdpy.mvcc.auth.users import Login
 from etcdpy.mvcc.machine import Keys
-from etcdpy.mvcc.users import Login
 
 _LETTERS: Final = 16
 _DIGITS_MAX: Final = 20

@@ -7,7 +7,7 @@ Source: the v3 API's page on maintenance, "Alarms".
 
 from typing import Final
 
-from etcdpy.mvcc.lease_requests import LeaseGrant, LeaseRevoke
+from etcdpy.mvcc.lease.requests import LeaseGrant, LeaseRevoke
 from etcdpy.pb.errors import CORRUPT_CLUSTER, NO_SPACE, V3Error
 from etcdpy.pb.requests import (
     CompactionRequest,

@@ -8,7 +8,7 @@ is the API's.
 from bisect import bisect_left
 from collections.abc import Sequence
 
-from etcdpy.mvcc.lease_requests import TTL_MAX_S, LeaseGrant
+from etcdpy.mvcc.lease.requests import TTL_MAX_S, LeaseGrant
 from etcdpy.pb.errors import (
     DUPLICATE_KEY,
     KEY_NOT_FOUND,

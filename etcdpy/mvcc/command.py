@@ -12,12 +12,12 @@ from collections.abc import Callable, Mapping
 from typing import Final
 
 from etcdpy.mvcc.alarms import read_alarm
-from etcdpy.mvcc.lease_requests import (
+from etcdpy.mvcc.auth.requests import read_user_request
+from etcdpy.mvcc.lease.requests import (
     read_lease_checkpoint,
     read_lease_grant,
     read_lease_revoke,
 )
-from etcdpy.mvcc.user_requests import read_user_request
 from etcdpy.pb.readers import read_compaction, read_delete_range, read_put, read_txn
 from etcdpy.pb.requests import Request
 from etcdpy.pb.wire import read_varint, varint

@@ -7,25 +7,25 @@ from etcdpy.base.levels import V3
 from etcdpy.base.machine import UNFINISHED, EntryPosition, Progress
 from etcdpy.mvcc import command as commands
 from etcdpy.mvcc.alarms import AlarmRequest
+from etcdpy.mvcc.auth.authorization import judge
+from etcdpy.mvcc.auth.commands import administer
+from etcdpy.mvcc.auth.requests import UserRequest
+from etcdpy.mvcc.auth.users import Login
 from etcdpy.mvcc.checks import check_request
 from etcdpy.mvcc.command import Command
 from etcdpy.mvcc.compaction import Sweeper, compact
 from etcdpy.mvcc.digest import digest_of
-from etcdpy.mvcc.figures import Figures
-from etcdpy.mvcc.lease_commands import grant, keep, revoke
-from etcdpy.mvcc.lease_requests import LeaseCheckpoint, LeaseGrant, LeaseRevoke
-from etcdpy.mvcc.leases import Lease
-from etcdpy.mvcc.permission_checks import judge
+from etcdpy.mvcc.lease.commands import grant, keep, revoke
+from etcdpy.mvcc.lease.requests import LeaseCheckpoint, LeaseGrant, LeaseRevoke
+from etcdpy.mvcc.lease.state import Lease
+from etcdpy.mvcc.metrics import Figures
 from etcdpy.mvcc.results import AlarmResult, Result
 from etcdpy.mvcc.slices import SLICE_KEYS, Slice, Work
 from etcdpy.mvcc.snapshot_content import Capture
 from etcdpy.mvcc.snapshot_restore import Restorer
 from etcdpy.mvcc.store import Store
 from etcdpy.mvcc.txn import check_put, delete_range, put, transact
-from etcdpy.mvcc.user_commands import administer
-from etcdpy.mvcc.user_requests import UserRequest
-from etcdpy.mvcc.users import Login
-from etcdpy.mvcc.watching import WatchHub
+from etcdpy.mvcc.watch.hub import WatchHub
 from etcdpy.pb.errors import V3Error
 from etcdpy.pb.requests import (
     CompactionRequest,

@@ -6,9 +6,10 @@ from typing import Any
 from etcdpy.base.errors import ContentError
 from etcdpy.mvcc.archive import Shelf
 from etcdpy.mvcc.archiving import HISTORY_BYTES_MAX, Archiver, Limits, put_away
+from etcdpy.mvcc.auth.users import users_of
 from etcdpy.mvcc.compaction import Sweeper
 from etcdpy.mvcc.history import VERSION_BYTES
-from etcdpy.mvcc.leases import Lease
+from etcdpy.mvcc.lease.state import Lease
 from etcdpy.mvcc.slices import Slice
 from etcdpy.mvcc.snapshot_content import (
     ALARMS,
@@ -23,7 +24,6 @@ from etcdpy.mvcc.snapshot_content import (
     RowKind,
 )
 from etcdpy.mvcc.store import FIRST_REVISION, NEVER, Store
-from etcdpy.mvcc.users import users_of
 from etcdpy.mvcc.version import key_of, lease_of, read_marks
 
 #: Revisions go on from here, and must fit into an int64.

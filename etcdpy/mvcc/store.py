@@ -12,11 +12,11 @@ from typing import Final, NamedTuple
 
 from etcdpy.mvcc.alarms import Alarms
 from etcdpy.mvcc.archive import Archive, NotAtHandError
+from etcdpy.mvcc.auth.users import Users
 from etcdpy.mvcc.growing_dict import Table
 from etcdpy.mvcc.history import VERSION_BYTES, History
-from etcdpy.mvcc.keys import KeyIndex
-from etcdpy.mvcc.leases import Leases
-from etcdpy.mvcc.users import Users
+from etcdpy.mvcc.key_index import KeyIndex
+from etcdpy.mvcc.lease.state import Leases
 from etcdpy.mvcc.version import (
     deletions_of,
     is_deletion,

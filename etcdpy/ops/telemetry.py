@@ -26,7 +26,7 @@ from etcdpy.ops.metrics.parts import Parts
 from etcdpy.ops.metrics.requests import REQUESTS
 from etcdpy.ops.metrics.v3 import V3
 from etcdpy.settings.flags.discovery import redact_command_line
-from etcdpy.v3.comparing import sum_up
+from etcdpy.v3.maintenance.corruption import sum_up
 
 log = logging.getLogger("etcdpy.etcdserver.api.etcdhttp")
 server_log = logging.getLogger("etcdpy.etcdserver")

@@ -8,7 +8,7 @@ from etcdpy.http.http2.methods import Method
 from etcdpy.pb.wire import varint
 from etcdpy.v2.auth.store import USERS
 from etcdpy.v2.backend import Backend
-from etcdpy.v3.root_check import RootCheck
+from etcdpy.v3.auth.root_check import RootCheck
 
 log = logging.getLogger("etcdpy.etcdserver")
 

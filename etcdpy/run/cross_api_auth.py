@@ -23,9 +23,9 @@ from etcdpy.pb.errors import V2_ROOT_NEEDED, V3Error
 from etcdpy.pb.wire import MalformedError
 from etcdpy.v2.auth.access import read_basic
 from etcdpy.v2.backend import Backend
-from etcdpy.v3.failures import failure_of
+from etcdpy.v3.auth.root_check import RootCheck
+from etcdpy.v3.errors import failure_of
 from etcdpy.v3.messages import parse
-from etcdpy.v3.root_check import RootCheck
 
 _ALARM: Final = b"/etcdserverpb.Maintenance/Alarm"
 #: Services whose methods are all cluster-wide except `_OPEN`, so that a new method starts guarded.

@@ -42,9 +42,9 @@ from etcdpy.v2.publishing import publish
 from etcdpy.v2.quota import Quota, choose_bytes_max
 from etcdpy.v2.stats import ServerStats
 from etcdpy.v3 import own_member as v3
+from etcdpy.v3.auth.root_check import RootCheck
 from etcdpy.v3.backend import RequestLimits, Retention, Times
-from etcdpy.v3.comparing import Comparison
-from etcdpy.v3.root_check import RootCheck
+from etcdpy.v3.maintenance.corruption import Comparison
 from etcdpy.v3.services import methods_of
 
 log = logging.getLogger("etcdpy.embed")

@@ -30,9 +30,9 @@ from etcdpy.startup.tls_setup import MemberTls
 from etcdpy.v2.backend import Backend
 from etcdpy.v2.routes import AsyncRoute, Routes
 from etcdpy.v2.server import HttpServer
-from etcdpy.v3.election import election_methods
+from etcdpy.v3.concurrency.election import election_methods
+from etcdpy.v3.concurrency.lock import lock_methods
 from etcdpy.v3.gateway.gateway import Gateway
-from etcdpy.v3.lock import lock_methods
 
 
 @dataclass(frozen=True, slots=True)

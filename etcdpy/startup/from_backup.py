@@ -26,11 +26,11 @@ from etcdpy.base.machine import Machine, Row
 from etcdpy.clustering.conf_changes import apply_change, change_to_add
 from etcdpy.consensus.messages import ConfState, SnapshotMeta
 from etcdpy.mvcc import snapshot_content as rows
+from etcdpy.mvcc.auth.permissions import Permission
+from etcdpy.mvcc.auth.users import User, Users
 from etcdpy.mvcc.etcd_layout import TOMBSTONE
 from etcdpy.mvcc.machine import Keys
-from etcdpy.mvcc.rights import Permission
 from etcdpy.mvcc.store import FIRST_REVISION, NEVER
-from etcdpy.mvcc.users import User, Users
 from etcdpy.mvcc.version import is_deletion, key_of, lease_of, new_deletion, without_head
 from etcdpy.pb import auth_pb2
 from etcdpy.pb.kv_pb2 import KeyValue

@@ -18,12 +18,12 @@ from etcdpy.http.http2.calls import Call
 from etcdpy.http.http2.methods import Method, RpcError
 from etcdpy.pb import rpc_pb2
 from etcdpy.tree.members import Member, MembershipFailure
-from etcdpy.v3.calls import Desk, Unary
-from etcdpy.v3.failures import failure_of
-from etcdpy.v3.lease_times import LeaseTimes
-from etcdpy.v3.lessor import TimeLeft
+from etcdpy.v3.async_methods import Lengthy
+from etcdpy.v3.context import Desk, Unary
+from etcdpy.v3.errors import failure_of
+from etcdpy.v3.lease.leader_queries import LeaseTimes
+from etcdpy.v3.lease.lessor import TimeLeft
 from etcdpy.v3.messages import parse
-from etcdpy.v3.task_methods import Lengthy
 
 _NO_REVISION: Final = 0
 _BAD_URLS: Final = "etcdserver: given member URLs are invalid"

@@ -18,7 +18,7 @@ from etcdpy.pb.readers import (
     read_txn,
 )
 from etcdpy.pb.requests import RangeRequest, TxnRequest
-from etcdpy.v3.calls import Desk, Proposal, Unary
+from etcdpy.v3.context import Desk, Proposal, Unary
 from etcdpy.v3.range_stream import RangeStream
 from etcdpy.v3.reads import LinearizableRead, check_sorting, read
 

@@ -10,7 +10,7 @@ Source: spec/v3/cluster-maintenance.md section 2, "Quota".
 from collections.abc import Callable
 from typing import Final
 
-from etcdpy.mvcc.lease_requests import LeaseGrant
+from etcdpy.mvcc.lease.requests import LeaseGrant
 from etcdpy.mvcc.machine import Keys
 from etcdpy.mvcc.store import Store
 from etcdpy.pb.requests import PutRequest, Request, TxnRequest

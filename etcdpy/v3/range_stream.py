@@ -17,10 +17,10 @@ from etcdpy.mvcc.range_cursor import RangeCursor
 from etcdpy.pb.readers import read_range
 from etcdpy.pb.requests import BY_KEY, SORT_ASCEND, SORT_NONE, RangeRequest
 from etcdpy.pb.wire import number_field, varint
-from etcdpy.v3.answers import PIECE_BYTES, Body, Versions
-from etcdpy.v3.calls import Desk, Unary
-from etcdpy.v3.failures import failure_of
+from etcdpy.v3.context import Desk, Unary
+from etcdpy.v3.errors import failure_of
 from etcdpy.v3.reads import check_sorting
+from etcdpy.v3.responses import PIECE_BYTES, Body, Versions
 
 _NO_SORTING: Final = "RangeStream does not support custom sort orders"
 _NO_FILTERS: Final = "RangeStream does not support revision filters"

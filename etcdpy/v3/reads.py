@@ -23,9 +23,9 @@ from etcdpy.pb.requests import (
     Request,
     TxnRequest,
 )
-from etcdpy.v3.answers import PIECE_BYTES
-from etcdpy.v3.calls import Desk, Waiting
-from etcdpy.v3.failures import failure_of
+from etcdpy.v3.context import Desk, Waiting
+from etcdpy.v3.errors import failure_of
+from etcdpy.v3.responses import PIECE_BYTES
 
 _COUNT_ONE: Final = b"\x20\x01"
 

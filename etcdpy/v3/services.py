@@ -9,22 +9,22 @@ from time import perf_counter
 
 from etcdpy.consensus.waiting import Reader
 from etcdpy.http.http2.methods import Method
-from etcdpy.v3.auth import auth_methods
+from etcdpy.v3.auth.service import auth_methods
 from etcdpy.v3.backend import Backend
-from etcdpy.v3.calls import Desk
 from etcdpy.v3.cluster import cluster_methods
 from etcdpy.v3.compactor import start_compactor
+from etcdpy.v3.context import Desk
 from etcdpy.v3.kv import kv_methods
-from etcdpy.v3.leaderless import Guard
-from etcdpy.v3.lease import lease_methods
-from etcdpy.v3.lease_times import LeaseTimes
-from etcdpy.v3.lessor import Lessor
+from etcdpy.v3.lease.leader_queries import LeaseTimes
+from etcdpy.v3.lease.lessor import Lessor
+from etcdpy.v3.lease.service import lease_methods
 from etcdpy.v3.loop import Loop
-from etcdpy.v3.maintenance import maintenance_methods
+from etcdpy.v3.maintenance.service import maintenance_methods
 from etcdpy.v3.quota_alarm import QuotaAlarm
-from etcdpy.v3.turns import Turns
-from etcdpy.v3.watch import watch_methods
-from etcdpy.v3.watch_events import Teller
+from etcdpy.v3.require_leader import Guard
+from etcdpy.v3.scheduler import Turns
+from etcdpy.v3.watch.dispatcher import Teller
+from etcdpy.v3.watch.service import watch_methods
 
 
 def methods_of(

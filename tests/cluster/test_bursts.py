@@ -1,7 +1,7 @@
 """Bursts on one connection at full size, with real clients, against etcdpy and etcd.
 
 `pytest -s` prints the time and the server's peak memory of each case.  The same thresholds are
-crossed cheaply in `tests/http/http2/test_bursts.py` and `tests/v3/test_watch_memory.py`.
+crossed cheaply in `tests/http/http2/test_bursts.py` and `tests/v3/watch/test_memory.py`.
 """
 
 import json

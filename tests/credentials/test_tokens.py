@@ -24,8 +24,8 @@ from etcdpy.credentials.password_service import PasswordService
 from etcdpy.credentials.signed_tokens import SignedTokens, VerifyOnlyError
 from etcdpy.credentials.simple_tokens import Bearer, SimpleTokens, digest_of
 from etcdpy.credentials.tokens import NoTokens, Tokens, open_tokens
+from etcdpy.mvcc.auth.users import Login, User
 from etcdpy.mvcc.machine import Keys
-from etcdpy.mvcc.users import Login, User
 from etcdpy.pb.errors import V3Error
 from etcdpy.settings.flags.tokens import TokenOptions
 from tests.harness.certificates import Authority

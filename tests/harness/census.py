@@ -24,7 +24,7 @@ PER_REQUEST = frozenset(
         "etcdpy.http.http2.calls.Call",
         "etcdpy.http.http2.client_connection.ClientCall",
         "etcdpy.http.http2.connection.Connection",
-        "etcdpy.mvcc.audience.Watcher",
+        "etcdpy.mvcc.watch.groups.Watcher",
         "etcdpy.proxy.grpc.shared_watches.Watcher",
         "etcdpy.tree.watch.Watcher",
     }

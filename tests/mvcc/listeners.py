@@ -3,8 +3,8 @@
 from dataclasses import dataclass, field
 from typing import Any
 
-from etcdpy.mvcc.audience import NO_DELETES, NO_PUTS, WITH_FORMER, Watcher
 from etcdpy.mvcc.machine import Keys
+from etcdpy.mvcc.watch.groups import NO_DELETES, NO_PUTS, WITH_FORMER, Watcher
 from etcdpy.pb import rpc_pb2
 from tests.mvcc.chance import Chance
 from tests.mvcc.model import KV, Model

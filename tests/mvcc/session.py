@@ -7,7 +7,7 @@ from etcdpy.base.machine import EntryPosition, Progress
 from etcdpy.mvcc import command
 from etcdpy.mvcc.checks import check_request
 from etcdpy.mvcc.command import Command
-from etcdpy.mvcc.lease_requests import read_lease_grant, read_lease_revoke
+from etcdpy.mvcc.lease.requests import read_lease_grant, read_lease_revoke
 from etcdpy.mvcc.machine import Keys
 from etcdpy.mvcc.reading import Reading
 from etcdpy.mvcc.results import Result

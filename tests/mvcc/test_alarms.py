@@ -5,6 +5,7 @@ from typing import Any
 import pytest
 
 from etcdpy.mvcc.alarms import CORRUPT, NO_ALARM, NOSPACE, AlarmRequest, name_alarm, read_alarm
+from etcdpy.mvcc.auth.requests import Action, UserRequest
 from etcdpy.mvcc.command import (
     ALARM,
     COMPACT,
@@ -15,8 +16,7 @@ from etcdpy.mvcc.command import (
     TXN,
     USERS,
 )
-from etcdpy.mvcc.lease_requests import LeaseGrant, LeaseRevoke
-from etcdpy.mvcc.user_requests import Action, UserRequest
+from etcdpy.mvcc.lease.requests import LeaseGrant, LeaseRevoke
 from etcdpy.pb.errors import CORRUPT_CLUSTER, NO_SPACE, ErrorKind
 from etcdpy.pb.requests import (
     CompactionRequest,
@@ -25,7 +25,7 @@ from etcdpy.pb.requests import (
     Request,
     TxnRequest,
 )
-from tests.mvcc.test_users import Rig
+from tests.mvcc.auth.test_users import Rig
 
 MEMBER = (1 << 64) - 1
 

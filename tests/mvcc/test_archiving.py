@@ -8,11 +8,11 @@ import pytest
 from etcdpy.base.errors import FatalError
 from etcdpy.mvcc import archiving, command, snapshot_restore
 from etcdpy.mvcc.archiving import PART_VERSIONS, Archiver, Limits, put_away
-from etcdpy.mvcc.audience import WITH_FORMER, Watcher
 from etcdpy.mvcc.slices import Slice
 from etcdpy.mvcc.snapshot_restore import Restorer
 from etcdpy.mvcc.store import RECENT_REVISIONS
 from etcdpy.mvcc.version import key_of, read_version
+from etcdpy.mvcc.watch.groups import WITH_FORMER, Watcher
 from etcdpy.pb import rpc_pb2
 from etcdpy.pb.interval import KeyInterval
 from etcdpy.pb.requests import CompactionRequest, DeleteRangeRequest, PutRequest, RangeRequest

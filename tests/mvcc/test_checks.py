@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from etcdpy.mvcc.checks import check_request
-from etcdpy.mvcc.lease_requests import TTL_MAX_S, LeaseGrant
+from etcdpy.mvcc.lease.requests import TTL_MAX_S, LeaseGrant
 from etcdpy.pb import rpc_pb2
 from etcdpy.pb.errors import DUPLICATE_KEY, LEASE_TTL_TOO_LARGE, ErrorKind, V3Error
 from etcdpy.pb.readers import read_txn

@@ -13,7 +13,7 @@ from etcdpy.mvcc.command import (
     Command,
     decode,
 )
-from etcdpy.mvcc.lease_requests import LeaseCheckpoint, LeaseGrant, LeaseRevoke
+from etcdpy.mvcc.lease.requests import LeaseCheckpoint, LeaseGrant, LeaseRevoke
 from etcdpy.pb.readers import read_put
 from etcdpy.pb.requests import (
     CompactionRequest,

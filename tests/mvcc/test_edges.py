@@ -8,7 +8,7 @@ from collections.abc import Callable
 import pytest
 
 from etcdpy.mvcc import command
-from etcdpy.mvcc.audience import Watcher
+from etcdpy.mvcc.watch.groups import Watcher
 from etcdpy.pb.interval import KeyInterval
 from etcdpy.pb.requests import CompactionRequest, DeleteRangeRequest, PutRequest
 from tests.mvcc.session import Session

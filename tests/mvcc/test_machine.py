@@ -10,10 +10,10 @@ import pytest
 from etcdpy.base.levels import V3
 from etcdpy.base.machine import UNFINISHED, EntryPosition, Machine
 from etcdpy.mvcc import command
-from etcdpy.mvcc.audience import Watcher
 from etcdpy.mvcc.machine import Keys
 from etcdpy.mvcc.results import DeleteResult
 from etcdpy.mvcc.store import Store
+from etcdpy.mvcc.watch.groups import Watcher
 from etcdpy.pb.interval import KeyInterval
 from etcdpy.pb.requests import DeleteRangeRequest, PutRequest, RangeRequest, Request, TxnRequest
 from tests.mvcc.session import Session

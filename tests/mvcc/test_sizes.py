@@ -8,8 +8,8 @@ from random import Random
 import pytest
 
 from etcdpy.mvcc import command
+from etcdpy.mvcc.auth.requests import Action, UserRequest
 from etcdpy.mvcc.command import Command
-from etcdpy.mvcc.user_requests import Action, UserRequest
 from etcdpy.pb import rpc_pb2
 from tests.mvcc.test_state_machine import SOAK_FACTOR, Twins, compare_all
 from tests.sizes.draws import draw_bytes, draw_count, filled

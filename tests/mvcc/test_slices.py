@@ -7,21 +7,21 @@ import pytest
 
 from etcdpy.base.machine import EntryPosition, Progress
 from etcdpy.mvcc import command
-from etcdpy.mvcc.audience import Watcher
+from etcdpy.mvcc.auth.authorization import judge_request
+from etcdpy.mvcc.auth.permissions import READ_WRITE, Spans
+from etcdpy.mvcc.auth.requests import Action, UserRequest
 from etcdpy.mvcc.command import Command
 from etcdpy.mvcc.etcd_layout import hashed_entries, stored_entries
-from etcdpy.mvcc.lease_requests import LeaseRevoke
-from etcdpy.mvcc.permission_checks import judge_request
+from etcdpy.mvcc.lease.requests import LeaseRevoke
 from etcdpy.mvcc.reading import Reading
-from etcdpy.mvcc.rights import READ_WRITE, Spans
 from etcdpy.mvcc.slices import SLICE_KEYS, Slice, sort_by_content
-from etcdpy.mvcc.user_requests import Action, UserRequest
+from etcdpy.mvcc.watch.groups import Watcher
 from etcdpy.pb import readers
 from etcdpy.pb import rpc_pb2 as rpc
 from etcdpy.pb.errors import PERMISSION_DENIED, V3Error
 from etcdpy.pb.interval import KeyInterval
+from tests.mvcc.auth.test_users import Rig
 from tests.mvcc.session import READERS, Session
-from tests.mvcc.test_users import Rig
 
 VALUE = b"v" * 1_000_000
 COUNT = 8

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from etcdpy.mvcc.user_requests import Action, UserRequest
+from etcdpy.mvcc.auth.requests import Action, UserRequest
 from etcdpy.pb import errors
 from etcdpy.pb.errors import ErrorKind
 

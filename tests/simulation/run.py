@@ -6,9 +6,9 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 
-from etcdpy.mvcc import catching_up
 from etcdpy.mvcc import digest as keys_digest
 from etcdpy.mvcc import snapshot_content as keys_capture
+from etcdpy.mvcc.watch import unsynced
 from etcdpy.store import snapshot_file
 from etcdpy.tree import history as tree_history
 from etcdpy.tree import snapshot_content as tree_capture
@@ -238,8 +238,8 @@ def tree_of(history_count: int, block_bytes: int) -> Iterator[None]:
         (vars(keys_capture), "REVISIONS_LEFT_MAX", CHANGES_LEFT_MAX),
         (vars(keys_capture), "ROW_VERSIONS_MAX", VERSIONS_MAX),
         (vars(keys_digest), "RECENT_REVISIONS", RECENT_REVISIONS),
-        (vars(catching_up), "PIECE_REVISIONS", PIECE_REVISIONS),
-        (vars(catching_up), "REVISIONS_MAX", PIECE_REVISIONS),
+        (vars(unsynced), "PIECE_REVISIONS", PIECE_REVISIONS),
+        (vars(unsynced), "REVISIONS_MAX", PIECE_REVISIONS),
     )
     before = [(module, name, module[name]) for module, name, _ in smaller]
     log = logging.getLogger("etcdpy.etcdserver.membership")

@@ -24,7 +24,7 @@ from etcdpy.startup.from_backup import rows_of
 from etcdpy.store.datadir import DataDir
 from etcdpy.store.storage import Storage
 from etcdpy.store.wal import Limits
-from etcdpy.v3.backup import buckets_of
+from etcdpy.v3.maintenance.backup import buckets_of
 from tests.store.simulated_files import SimulatedFiles
 
 _LIMITS = Limits(ahead_bytes=0)

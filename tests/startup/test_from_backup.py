@@ -15,7 +15,7 @@ from etcdpy.mvcc.alarms import CORRUPT, NOSPACE
 from etcdpy.mvcc.machine import Keys
 from etcdpy.pb.errors import V3Error
 from etcdpy.startup.from_backup import INVALID_BACKUP_ERRORS, rows_of
-from etcdpy.v3.backup import buckets_of
+from etcdpy.v3.maintenance.backup import buckets_of
 from tests.base.test_bolt import file_of, write
 from tests.mvcc.chance import Chance
 from tests.mvcc.hashes import hash_of

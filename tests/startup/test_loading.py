@@ -15,12 +15,12 @@ from etcdpy.base.machine import UNFINISHED, EntryPosition
 from etcdpy.consensus.messages import ConfState, Entry, HardState, SnapshotMeta
 from etcdpy.mvcc import command
 from etcdpy.mvcc.alarms import NOSPACE, AlarmRequest
+from etcdpy.mvcc.auth.requests import Action, UserRequest
 from etcdpy.mvcc.checks import check_request
 from etcdpy.mvcc.command import Command
 from etcdpy.mvcc.machine import NUMBER as KEYS
 from etcdpy.mvcc.machine import Keys
 from etcdpy.mvcc.snapshot_restore import Restorer as KeysRestorer
-from etcdpy.mvcc.user_requests import Action, UserRequest
 from etcdpy.pb import rpc_pb2 as rpc
 from etcdpy.pb.errors import V3Error
 from etcdpy.replica.entries import HEAD

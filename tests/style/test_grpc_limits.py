@@ -6,7 +6,8 @@ from etcdpy.http.http2 import fields, header_blocks, intake, patience, pings, re
 from etcdpy.http.http2.server import DEFAULT_GRPC_LIMITS as DEFAULTS
 from etcdpy.http.limit_tracking import DEFAULT_LIMITS
 from etcdpy.proxy.grpc import keep_alives, shared_watches, watch
-from etcdpy.v3 import blocked_watches, lease, watch_memory
+from etcdpy.v3.lease import service
+from etcdpy.v3.watch import blocked, memory
 from tests.style.files import ROOT
 
 _UNITS = {"": 1, "KiB": 1 << 10, "MiB": 1 << 20, "min": 60, "h": 3600}
@@ -43,21 +44,21 @@ ROWS = {
         patience.SETTINGS_COST,
     ],
     "pending requests of a stream": [
-        lease.RENEWALS_MAX,
+        service.RENEWALS_MAX,
         keep_alives.REQUESTS_MAX,
         watch.REQUESTS_MAX,
     ],
     "watch events being sent": [
-        watch_memory.CONNECTION_SENDING_BYTES_MAX,
-        watch_memory.TOTAL_SENDING_BYTES_MAX,
-        watch_memory.UNCOUNTED_BYTES,
+        memory.CONNECTION_SENDING_BYTES_MAX,
+        memory.TOTAL_SENDING_BYTES_MAX,
+        memory.UNCOUNTED_BYTES,
     ],
-    "a piece of a watch batch": [watch_memory.PIECE_BYTES_MIN, watch_memory.PIECE_BYTES_MAX],
-    "a stalled watch stream": [watch_memory.STALLED_CHECKS_MAX * watch_memory.CHECK_S],
+    "a piece of a watch batch": [memory.PIECE_BYTES_MIN, memory.PIECE_BYTES_MAX],
+    "a stalled watch stream": [memory.STALLED_CHECKS_MAX * memory.CHECK_S],
     "watch events kept for later": [
-        blocked_watches.HELD_BYTES_MAX,
-        watch_memory.CONNECTION_HELD_BYTES_MAX,
-        watch_memory.TOTAL_HELD_BYTES_MAX,
+        blocked.HELD_BYTES_MAX,
+        memory.CONNECTION_HELD_BYTES_MAX,
+        memory.TOTAL_HELD_BYTES_MAX,
     ],
     "unread watch events in the gRPC proxy": [shared_watches.WAITING_BYTES_MAX],
 }

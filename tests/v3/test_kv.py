@@ -11,8 +11,8 @@ from etcdpy.base.errors import EtcdError
 from etcdpy.mvcc.slices import SLICE_KEYS
 from etcdpy.pb import rpc_pb2 as rpc
 from etcdpy.pb.wire import sized
-from etcdpy.v3.answers import PIECE_BYTES
-from etcdpy.v3.turns import TURN_S
+from etcdpy.v3.responses import PIECE_BYTES
+from etcdpy.v3.scheduler import TURN_S
 from tests.v3.backend import CLUSTER_ID, MEMBER_ID, SmallBackend
 from tests.v3.caller import Caller
 

@@ -7,7 +7,7 @@ Source: the `/metrics` of etcd 3.5.16.
 
 from etcdpy.base.durations import NS_PER_MS
 from etcdpy.base.histograms import DISK_BUCKETS
-from etcdpy.mvcc.figures import (
+from etcdpy.mvcc.metrics import (
     BACKUP_BUCKETS,
     COMPACTION_BUCKETS_MS,
     DEFRAGMENTATION_BUCKETS,

@@ -10,7 +10,7 @@ from typing import Final
 from etcdpy.base.histograms import Histogram
 from etcdpy.http.http2.figures import REQUEST_BUCKETS, CallFigures
 from etcdpy.mvcc.alarms import ALARM_NAMES
-from etcdpy.mvcc.figures import RANGE_BUCKETS, WATCH_SEND_BUCKETS
+from etcdpy.mvcc.metrics import RANGE_BUCKETS, WATCH_SEND_BUCKETS
 from etcdpy.ops.metrics.exposition import Metric, Values, counter, gauge, histogram
 from etcdpy.ops.metrics.grpc import methods_of
 from etcdpy.ops.metrics.parts import Parts

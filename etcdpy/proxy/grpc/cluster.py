@@ -20,7 +20,7 @@ from etcdpy.http.http2.methods import RpcError
 from etcdpy.pb import rpc_pb2
 from etcdpy.proxy.grpc.forwarding import ForwardedMethod, message_of
 from etcdpy.proxy.grpc.members import Cluster
-from etcdpy.v3.task_methods import Lengthy
+from etcdpy.v3.async_methods import Lengthy
 
 log = logging.getLogger("etcdpy.grpcproxy")
 

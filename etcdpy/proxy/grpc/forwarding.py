@@ -12,7 +12,7 @@ from etcdpy.http.http2.client_connection import LATE, Answer, Status
 from etcdpy.http.http2.fields import Field
 from etcdpy.http.http2.methods import RpcError
 from etcdpy.proxy.grpc.members import Cluster
-from etcdpy.v3.task_methods import Lengthy, send
+from etcdpy.v3.async_methods import Lengthy, send
 
 #: The codes with which a member rejects a caller: no token, too few permissions, an invalid token.
 AUTH_ERRORS: Final = (Code.INVALID_ARGUMENT, Code.PERMISSION_DENIED, Code.UNAUTHENTICATED)

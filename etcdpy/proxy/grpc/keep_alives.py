@@ -26,7 +26,7 @@ from etcdpy.pb import rpc_pb2
 from etcdpy.pb.wire import MalformedError
 from etcdpy.proxy.grpc.forwarding import AUTH_ERRORS, error_of
 from etcdpy.proxy.grpc.members import Cluster, OpenCall
-from etcdpy.v3.failures import NO_LEADER, failure_to_read_on
+from etcdpy.v3.errors import NO_LEADER, failure_to_read_on
 from etcdpy.v3.messages import parse
 
 #: What one call may have asked for that is not answered; further requests are not read yet.

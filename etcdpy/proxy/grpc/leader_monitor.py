@@ -14,7 +14,7 @@ from etcdpy.http.http2.calls import Call
 from etcdpy.http.http2.methods import Method, RpcError
 from etcdpy.http.http2.stream_method import StreamMethod
 from etcdpy.proxy.grpc.members import Cluster
-from etcdpy.v3.failures import NO_LEADER
+from etcdpy.v3.errors import NO_LEADER
 
 POLL_INTERVAL_S: Final = 1.0
 #: Long enough to move on from a member that does not respond.

@@ -19,7 +19,7 @@ from etcdpy.base.tasks import spawn
 from etcdpy.client.retry import LEADERLESS_S, REQUIRE_LEADER, StreamRetry
 from etcdpy.client.watches import PROGRESS_REQUEST, WATCH_PATH, WatchCursor
 from etcdpy.http.http2.calls import Call
-from etcdpy.mvcc.news import event_revision
+from etcdpy.mvcc.watch.events import event_revision
 from etcdpy.pb import rpc_pb2
 from etcdpy.pb.interval import KeyInterval
 from etcdpy.pb.wire import number_field, sized
@@ -27,9 +27,9 @@ from etcdpy.proxy.grpc.cache import RangeCache
 from etcdpy.proxy.grpc.forwarding import fields_of
 from etcdpy.proxy.grpc.members import Cluster, OpenCall
 from etcdpy.proxy.grpc.watch_response import ParsedWatchResponse
-from etcdpy.v3.failures import NO_LEADER
-from etcdpy.v3.subscriptions import CANCELED, FRAGMENT, cut, wishes_of
-from etcdpy.v3.watch_memory import StreamMemory, WatchMemory
+from etcdpy.v3.errors import NO_LEADER
+from etcdpy.v3.watch.memory import StreamMemory, WatchMemory
+from etcdpy.v3.watch.subscription import CANCELED, FRAGMENT, cut, wishes_of
 
 log = logging.getLogger("etcdpy.grpcproxy")
 

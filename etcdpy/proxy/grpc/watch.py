@@ -19,12 +19,12 @@ from etcdpy.pb.errors import COMPACTED
 from etcdpy.pb.wire import MalformedError, number_field, sized
 from etcdpy.proxy.grpc.forwarding import ForwardedMethod
 from etcdpy.proxy.grpc.shared_watches import SharedWatch, SharedWatches, Watcher
-from etcdpy.v3.blocked_watches import SLICE_WATCHES
-from etcdpy.v3.failures import failure_to_read_on
+from etcdpy.v3.errors import failure_to_read_on
 from etcdpy.v3.messages import parse
-from etcdpy.v3.subscriptions import CANCELED, CREATED, interval_of
-from etcdpy.v3.watch import DUPLICATE, EMPTY_RANGE, NO_WATCH
-from etcdpy.v3.watch_memory import UNCOUNTED_BYTES, StreamMemory
+from etcdpy.v3.watch.blocked import SLICE_WATCHES
+from etcdpy.v3.watch.memory import UNCOUNTED_BYTES, StreamMemory
+from etcdpy.v3.watch.service import DUPLICATE, EMPTY_RANGE, NO_WATCH
+from etcdpy.v3.watch.subscription import CANCELED, CREATED, interval_of
 
 #: What one call may have asked for that is not done; further requests are not read yet.
 REQUESTS_MAX: Final = 10_000

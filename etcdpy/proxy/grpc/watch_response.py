@@ -8,7 +8,7 @@ Source: spec/v3/watch.md section 3.
 from collections.abc import Iterator
 from typing import Final
 
-from etcdpy.mvcc.audience import NO_DELETES, NO_PUTS, WITH_FORMER
+from etcdpy.mvcc.watch.groups import NO_DELETES, NO_PUTS, WITH_FORMER
 from etcdpy.pb.wire import Reader, number_field, sized
 from etcdpy.proxy.grpc.headers import revision_in
 

@@ -8,13 +8,13 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from etcdpy.mvcc.alarms import AlarmRequest, Alarms
+from etcdpy.mvcc.auth.authorization import judge_request
+from etcdpy.mvcc.auth.requests import Action, UserRequest
 from etcdpy.mvcc.command import Command
 from etcdpy.mvcc.conditions import Decision, decide
-from etcdpy.mvcc.lease_requests import LeaseGrant, LeaseRevoke
-from etcdpy.mvcc.permission_checks import judge_request
+from etcdpy.mvcc.lease.requests import LeaseGrant, LeaseRevoke
 from etcdpy.mvcc.slices import Slice
 from etcdpy.mvcc.store import Store
-from etcdpy.mvcc.user_requests import Action, UserRequest
 from etcdpy.mvcc.version import key_of, lease_of, new_deletion, new_version, next_version, value_of
 from etcdpy.pb.errors import V3Error
 from etcdpy.pb.requests import DeleteRangeRequest, PutRequest, RangeRequest, Request, TxnRequest

@@ -8,7 +8,7 @@ then explain every revision around the gap.  The change is returned only if exac
 from collections.abc import Iterator, Sequence
 
 from etcdpy.mvcc.command import Command
-from etcdpy.mvcc.lease_requests import LeaseRevoke
+from etcdpy.mvcc.lease.requests import LeaseRevoke
 from etcdpy.mvcc.version import (
     KeyValue,
     key_of,

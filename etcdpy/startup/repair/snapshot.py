@@ -14,10 +14,10 @@ from etcdpy.base.machine import Row
 from etcdpy.consensus.messages import Entry, EntryKind
 from etcdpy.mvcc import command
 from etcdpy.mvcc import snapshot_content as kinds
+from etcdpy.mvcc.auth.users import users_of
 from etcdpy.mvcc.command import Command
-from etcdpy.mvcc.leases import Lease
+from etcdpy.mvcc.lease.state import Lease
 from etcdpy.mvcc.machine import NUMBER as KEYS
-from etcdpy.mvcc.users import users_of
 from etcdpy.mvcc.version import mod_revision
 from etcdpy.replica.entries import HEAD_BYTES
 from etcdpy.replica.snapshot_restore import Restorers, restore

@@ -23,11 +23,11 @@ from etcdpy.http.http2.local import LocalClient, LocalPort
 from etcdpy.http.wire import Response
 from etcdpy.pb.rpc_pb2 import AuthStatusResponse
 from etcdpy.v3.gateway import websocket
+from etcdpy.v3.gateway.json_codec import HEADERS, BadBodyError, failure, read_aside
 from etcdpy.v3.gateway.paths import Target, find_target
 from etcdpy.v3.gateway.responses import Responses, TruncatedError
 from etcdpy.v3.gateway.slots import CallSlots
-from etcdpy.v3.gateway.talk import HttpClient, HttpOutput, talk
-from etcdpy.v3.gateway.texts import HEADERS, BadBodyError, failure, read_aside
+from etcdpy.v3.gateway.streaming import HttpClient, HttpOutput, talk
 
 #: A message has a third less than its JSON, and a value of it needs no more than a few words.
 _BODY_BYTES_PER_MESSAGE: Final = 2

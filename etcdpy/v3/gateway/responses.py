@@ -20,7 +20,7 @@ from etcdpy.http.http2.client import Stream
 from etcdpy.http.http2.client_connection import MESSAGE_BYTES_MAX
 from etcdpy.http.http2.messages import PREFIX_BYTES, MessageReader
 from etcdpy.pb.wire import SIZED, VARINT
-from etcdpy.v3.gateway.texts import SHORT_BYTES, write_fields, write_message, write_result
+from etcdpy.v3.gateway.json_codec import SHORT_BYTES, write_fields, write_message, write_result
 
 #: How much of a long value is encoded at a time.  Base64 adds no padding to a multiple of three.
 VALUE_PIECE_BYTES: Final = 3 * 64 * 1024

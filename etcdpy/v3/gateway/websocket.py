@@ -15,8 +15,8 @@ from etcdpy.http.http2.client import Stream
 from etcdpy.http.http2.client_connection import Status
 from etcdpy.http.pace import Pace
 from etcdpy.http.wire import TEXT_TYPE, Response
-from etcdpy.v3.gateway.talk import Splitter
-from etcdpy.v3.gateway.texts import write_broken_result
+from etcdpy.v3.gateway.json_codec import write_broken_result
+from etcdpy.v3.gateway.streaming import Splitter
 
 _MISSING: Final = Response(
     501, TEXT_TYPE, b"WebSockets need a library: pip install 'etcdpy-server[websocket]'\n"

@@ -4,7 +4,7 @@ import pytest
 
 from etcdpy.pb import lock_pb2, rpc_pb2
 from etcdpy.proxy.grpc.namespace import Prefixing
-from etcdpy.v3.lock import lock_methods
+from etcdpy.v3.concurrency.lock import lock_methods
 from tests.proxy.grpc.proxied import Proxied, Watching, run
 
 

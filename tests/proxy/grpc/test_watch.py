@@ -216,7 +216,7 @@ def test_a_client_that_does_not_read_leaves_and_hears_all_once_it_does() -> None
 def test_slow_clients_share_a_memory_limit_and_miss_nothing(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr("etcdpy.v3.watch_memory.TOTAL_SENDING_BYTES_MAX", 4_000_000)
+    monkeypatch.setattr("etcdpy.v3.watch.memory.TOTAL_SENDING_BYTES_MAX", 4_000_000)
 
     async def test() -> None:
         proxied = Proxied()

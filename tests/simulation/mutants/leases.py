@@ -1,13 +1,13 @@
 """Defects of v3's leases: time that is cut short, or never ends."""
 
 from etcdpy.base.machine import EntryPosition
-from etcdpy.mvcc import lease_commands
-from etcdpy.mvcc.lease_requests import Judgement
-from etcdpy.mvcc.leases import Lease
+from etcdpy.mvcc.lease import commands
+from etcdpy.mvcc.lease.requests import Judgement
+from etcdpy.mvcc.lease.state import Lease
 from etcdpy.mvcc.store import Store
 from etcdpy.pb.errors import LEASE_NOT_FOUND, V3Error
-from etcdpy.v3.lease_times import LeaseTimes
-from etcdpy.v3.lessor import NO_LEASE, Lessor, TimeLeft
+from etcdpy.v3.lease.leader_queries import LeaseTimes
+from etcdpy.v3.lease.lessor import NO_LEASE, Lessor, TimeLeft
 from tests.simulation.mutants.harness import Patches, keys_mutant
 
 
@@ -34,7 +34,7 @@ def judgement_outlives_term(patches: Patches) -> None:
             raise V3Error(LEASE_NOT_FOUND)
         return lease
 
-    patches.replace(lease_commands, "find_judged", find_judged)
+    patches.replace(commands, "find_judged", find_judged)
 
 
 @keys_mutant("new leader takes all leases for long over")

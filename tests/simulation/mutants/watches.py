@@ -3,18 +3,18 @@
 from collections.abc import Callable
 from typing import Any
 
-from etcdpy.mvcc import news
-from etcdpy.mvcc.audience import NO_PUTS, Audience, Watcher
-from etcdpy.mvcc.catching_up import CatchingUp
-from etcdpy.mvcc.in_step import InStep
-from etcdpy.mvcc.news import News
 from etcdpy.mvcc.slices import Slice
 from etcdpy.mvcc.store import Store
 from etcdpy.mvcc.version import read_version
-from etcdpy.mvcc.watching import WatchHub
-from etcdpy.v3.blocked_watches import WAITING_BYTES_MAX
-from etcdpy.v3.subscriptions import Subscription
-from etcdpy.v3.watch_events import Notice, Teller
+from etcdpy.mvcc.watch import events
+from etcdpy.mvcc.watch.events import News
+from etcdpy.mvcc.watch.groups import NO_PUTS, Audience, Watcher
+from etcdpy.mvcc.watch.hub import WatchHub
+from etcdpy.mvcc.watch.synced import InStep
+from etcdpy.mvcc.watch.unsynced import CatchingUp
+from etcdpy.v3.watch.blocked import WAITING_BYTES_MAX
+from etcdpy.v3.watch.dispatcher import Notice, Teller
+from etcdpy.v3.watch.subscription import Subscription
 from tests.simulation.mutants.harness import Patches, keys_mutant
 
 
@@ -119,12 +119,12 @@ def former_is_new(patches: Patches) -> None:
         kv = read_version(version)
         return None if kv.version == 1 else store.find(kv.key, kv.mod_revision)
 
-    patches.replace(news, "_former", former)
+    patches.replace(events, "_former", former)
 
 
 @keys_mutant("deletions go to those who wish none")
 def wishes_mixed_up(patches: Patches) -> None:
-    patches.replace(news, "NO_DELETES", NO_PUTS)
+    patches.replace(events, "NO_DELETES", NO_PUTS)
 
 
 @keys_mutant("progress is told before the events that are on their way")

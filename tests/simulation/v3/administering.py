@@ -7,8 +7,8 @@ Source: "Auth" in spec/v3/lessons.md.
 from typing import TYPE_CHECKING
 
 from etcdpy.base.levels import V3_USERS
-from etcdpy.mvcc.user_requests import Action, UserRequest
-from etcdpy.mvcc.users import ROOT
+from etcdpy.mvcc.auth.requests import Action, UserRequest
+from etcdpy.mvcc.auth.users import ROOT
 from tests.simulation.v3.keyspace import ALL_BUT_LOCK, KEYS, PAIR
 
 if TYPE_CHECKING:

@@ -17,11 +17,11 @@ from etcdpy.mvcc.command import Command
 from etcdpy.replica.apply import Outcome
 from etcdpy.tree.members import Member, bumped_revision, list_members
 from etcdpy.v3.backend import RequestLimits, Times
-from etcdpy.v3.calls import Desk
-from etcdpy.v3.lease_times import LeaseTimes
-from etcdpy.v3.lessor import Lessor
-from etcdpy.v3.turns import TURN_S, Turns
-from etcdpy.v3.watch_events import Teller
+from etcdpy.v3.context import Desk
+from etcdpy.v3.lease.leader_queries import LeaseTimes
+from etcdpy.v3.lease.lessor import Lessor
+from etcdpy.v3.scheduler import TURN_S, Turns
+from etcdpy.v3.watch.dispatcher import Teller
 from tests.mvcc.shelf import Archivist
 from tests.simulation.host import Promise
 from tests.simulation.v3.loop import VirtualLoop

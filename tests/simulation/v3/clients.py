@@ -11,11 +11,11 @@ from typing import Any, NamedTuple
 from etcdpy.base.errors import EtcdError
 from etcdpy.base.levels import V3
 from etcdpy.mvcc import command as commands
+from etcdpy.mvcc.auth.users import ROOT
 from etcdpy.mvcc.checks import check_request
 from etcdpy.mvcc.command import Command
 from etcdpy.mvcc.reading import Reading
 from etcdpy.mvcc.results import RangeResult, Result, TxnResult
-from etcdpy.mvcc.users import ROOT
 from etcdpy.mvcc.version import read_version
 from etcdpy.pb import rpc_pb2
 from etcdpy.pb.errors import COMPACTED, FUTURE_REVISION, ErrorKind, V3Error

@@ -11,10 +11,10 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Protocol
 
 from etcdpy.mvcc import command as commands
-from etcdpy.mvcc.lease_requests import LeaseGrant, LeaseRevoke
+from etcdpy.mvcc.lease.requests import LeaseGrant, LeaseRevoke
 from etcdpy.mvcc.results import Result, TxnResult
 from etcdpy.pb.requests import Compare, PutRequest, Request, TxnRequest
-from etcdpy.v3.lessor import TimeLeft
+from etcdpy.v3.lease.lessor import TimeLeft
 from tests.simulation.host import Promise
 from tests.simulation.scheduler import SECOND, Scheduler
 from tests.simulation.v3.keyspace import LOCK

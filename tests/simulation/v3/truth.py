@@ -10,12 +10,12 @@ from typing import Any, TypeVar
 
 from etcdpy.consensus.messages import Entry, EntryKind
 from etcdpy.mvcc import command as commands
+from etcdpy.mvcc.auth.requests import UserRequest
 from etcdpy.mvcc.fetching import changes_of, page_of
-from etcdpy.mvcc.lease_requests import Judgement, LeaseGrant, LeaseRevoke
+from etcdpy.mvcc.lease.requests import Judgement, LeaseGrant, LeaseRevoke
 from etcdpy.mvcc.machine import NUMBER
 from etcdpy.mvcc.slices import Work
 from etcdpy.mvcc.store import Store
-from etcdpy.mvcc.user_requests import UserRequest
 from etcdpy.mvcc.version import read_version
 from etcdpy.pb import rpc_pb2
 from etcdpy.pb.errors import LEASE_NOT_FOUND, V3Error

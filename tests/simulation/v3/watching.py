@@ -13,8 +13,8 @@ from types import SimpleNamespace
 from typing import TYPE_CHECKING, cast
 
 from etcdpy.pb import rpc_pb2
-from etcdpy.v3.watch import WatchStream
-from etcdpy.v3.watch_memory import WatchMemory
+from etcdpy.v3.watch.memory import WatchMemory
+from etcdpy.v3.watch.service import WatchStream
 from tests.mvcc.listeners import Heard, heard_from
 from tests.mvcc.model import Model, selects
 from tests.simulation.scheduler import SECOND, Scheduler

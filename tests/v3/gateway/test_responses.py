@@ -14,8 +14,8 @@ from etcdpy.http.http2.methods import Method
 from etcdpy.http.http2.server import GrpcLimits
 from etcdpy.pb import rpc_pb2 as rpc
 from etcdpy.pb.kv_pb2 import Event, KeyValue
+from etcdpy.v3.gateway.json_codec import SHORT_BYTES, write_message, write_result
 from etcdpy.v3.gateway.responses import VALUE_PIECE_BYTES, Responses, TruncatedError
-from etcdpy.v3.gateway.texts import SHORT_BYTES, write_message, write_result
 
 PATH = "/test.Service/Call"
 HEADER = rpc.ResponseHeader(cluster_id=2**63, revision=7)

@@ -15,7 +15,7 @@ from etcdpy.ctl.output.formats import table
 from etcdpy.mvcc.machine import Keys
 from etcdpy.pb.errors import V3Error
 from etcdpy.startup.from_backup import INVALID_BACKUP_ERRORS, bumped_in, rows_of
-from etcdpy.v3.hashing import hash_history
+from etcdpy.v3.maintenance.hashing import hash_history
 
 _NAMES: Final = ("Hash", "Hash revision", "Compact revision")
 _JSON_NAMES: Final = ("hash", "hashRevision", "compactRevision")

@@ -1,0 +1,1 @@
+"""The replicated state of users and roles, the commands that change it, and RBAC checks."""

@@ -1,0 +1,121 @@
+"""What a request needs, and whether whoever asks may do it: the one walk for reads and writes.
+
+It goes over all branches and depths of a transaction, also those that are not taken.
+Source: the v3 API's page on users, "Who may call what" and "Rights on keys".
+"""
+
+from collections.abc import Iterator
+from itertools import islice
+from typing import NamedTuple
+
+from etcdpy.mvcc.auth.permissions import Spans
+from etcdpy.mvcc.auth.requests import Action, UserRequest
+from etcdpy.mvcc.command import Command
+from etcdpy.mvcc.lease.requests import LeaseRevoke
+from etcdpy.mvcc.lease.state import Lease
+from etcdpy.mvcc.slices import Slice, Work
+from etcdpy.mvcc.store import Store
+from etcdpy.pb.errors import PERMISSION_DENIED, V3Error
+from etcdpy.pb.interval import KeyInterval
+from etcdpy.pb.requests import DeleteRangeRequest, PutRequest, RangeRequest, Request, TxnRequest
+
+
+class Need(NamedTuple):
+    """Keys that a request reads, or writes."""
+
+    interval: KeyInterval
+    is_write: bool
+
+
+def judge(store: Store, command: Command, slice_: Slice) -> Work[None] | None:
+    """Refuse a command of somebody who may not have it done, where there is authentication.
+
+    A lease may have any number of keys, and whoever uses it must be allowed to write them all.
+    Then the rest of the check is returned, to be finished before the store is changed.
+    Raises: RefusedError, as does the returned work.
+    """
+    request = command.request
+    if isinstance(request, UserRequest):
+        if request.action != Action.LOG_IN:
+            store.users.check_root(command.user)
+        return None
+    leases = _check_intervals(store, request, command.user, command.auth_revision)
+    if not leases:
+        return None
+    rights = store.users.rights_of(command.user, command.auth_revision)
+    return _check_leases(leases, rights.writable, slice_)
+
+
+def judge_request(store: Store, request: Request, user: bytes, auth_revision: int) -> None:
+    """Refuse what somebody may not do with keys, without yielding.  Raises: RefusedError.
+
+    Who asks for nothing that needs a right need not be anybody.
+    """
+    leases = _check_intervals(store, request, user, auth_revision)
+    if leases:
+        rights = store.users.rights_of(user, auth_revision)
+        for _ in _check_leases(leases, rights.writable, Slice()):
+            pass
+
+
+def _check_intervals(
+    store: Store, request: Request, user: bytes, auth_revision: int
+) -> list[Lease]:
+    """Check the keys that a request names; return the leases whose keys remain to be checked.
+
+    Raises: RefusedError.
+    """
+    leases: dict[int, Lease] = {}  # each once, however many puts name it
+    for need in _needs_of(store, request):
+        rights = store.users.rights_of(user, auth_revision)
+        if rights.is_root:
+            break
+        if isinstance(need, Lease):
+            if need.covered_by is not rights.writable:
+                leases[need.id] = need
+        elif not (rights.writable if need.is_write else rights.readable).cover(need.interval):
+            raise V3Error(PERMISSION_DENIED)
+    return list(leases.values())
+
+
+def _check_leases(leases: list[Lease], writable: Spans, slice_: Slice) -> Work[None]:
+    """Check that all keys of some leases may be written.  Raises: RefusedError."""
+    for lease in leases:
+        keys = iter(lease.keys or ())
+        while part := list(islice(keys, slice_.keys)):
+            if not writable.cover_keys(part):
+                raise V3Error(PERMISSION_DENIED)
+            if slice_.spend(len(part)):
+                yield
+        lease.covered_by = writable
+
+
+def _needs_of(store: Store, request: Request | None) -> Iterator[Need | Lease]:
+    """Yield what a request needs; all keys of a lease count as written."""
+    if isinstance(request, RangeRequest):
+        yield Need(request.interval, False)
+    elif isinstance(request, PutRequest):
+        interval = KeyInterval(request.key)
+        yield Need(interval, True)
+        if request.prev_kv:
+            yield Need(interval, False)
+        if request.lease:
+            yield from _all_of(store, request.lease)
+    elif isinstance(request, DeleteRangeRequest):
+        yield Need(request.interval, True)
+        if request.prev_kv:
+            yield Need(request.interval, False)
+    elif isinstance(request, TxnRequest):
+        for compare in request.compare:
+            yield Need(compare.interval, False)
+        for operation in (*request.success, *request.failure):
+            yield from _needs_of(store, operation)
+    elif isinstance(request, LeaseRevoke) and not request.term:  # else the leader has judged it
+        yield from _all_of(store, request.id)
+
+
+def _all_of(store: Store, id_: int) -> Iterator[Lease]:
+    """Yield a lease if it exists and has keys."""
+    lease = store.leases.find(id_)
+    if lease is not None and lease.keys:
+        yield lease

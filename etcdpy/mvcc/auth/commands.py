@@ -1,0 +1,198 @@
+"""Commands about users, roles and rights; each is refused before it changes anything.
+
+Source: the v3 API's page on users, "Administration".
+"""
+
+from bisect import insort
+from collections.abc import Callable, Mapping
+from typing import Final
+
+from etcdpy.base.machine import EntryPosition
+from etcdpy.mvcc.auth.permissions import Permission
+from etcdpy.mvcc.auth.requests import Action, UserRequest
+from etcdpy.mvcc.auth.users import ROOT, Login, User, Users
+from etcdpy.mvcc.results import Result
+from etcdpy.mvcc.store import Store
+from etcdpy.pb.errors import (
+    AUTH_DISABLED,
+    AUTH_FAILED,
+    INVALID_AUTH_MANAGEMENT,
+    NO_ROOT_ROLE,
+    NO_ROOT_USER,
+    PERMISSION_NOT_GIVEN,
+    PERMISSION_NOT_GRANTED,
+    ROLE_EMPTY,
+    ROLE_EXISTS,
+    ROLE_NOT_FOUND,
+    ROLE_NOT_GRANTED,
+    USER_EMPTY,
+    USER_EXISTS,
+    USER_NOT_FOUND,
+    ErrorKind,
+    V3Error,
+)
+
+
+class LoginResult(Result):
+    """A login; `index` is that of its entry."""
+
+    __slots__ = ("index",)
+
+    def __init__(self, revision: int, index: int) -> None:
+        self.revision = revision
+        self.index = index
+
+
+def administer(store: Store, request: UserRequest, place: EntryPosition) -> Result:
+    """Do what a request says.  Raises: RefusedError."""
+    users = store.users
+    if request.action == Action.LOG_IN:
+        _log_in(users, request, place)
+        return LoginResult(store.revision, place.index)
+    if _ACTIONS[request.action](users, request, place.index):
+        users.note_change()
+    return Result(store.revision)
+
+
+def _need(is_so: bool, refusal: ErrorKind) -> None:
+    if not is_so:
+        raise V3Error(refusal)
+
+
+def _user(users: Users, name: bytes) -> User:
+    user = users.by_name.get(name)
+    if user is None:
+        raise V3Error(USER_NOT_FOUND)
+    return user
+
+
+def _role(users: Users, name: bytes) -> list[Permission]:
+    role = users.roles.get(name)
+    if role is None:
+        raise V3Error(ROLE_NOT_FOUND)
+    return role
+
+
+def _log_in(users: Users, request: UserRequest, place: EntryPosition) -> None:
+    """Note a login, if the password that was checked is still the user's."""
+    _need(users.is_enabled, AUTH_DISABLED)
+    user = users.by_name.get(request.user)
+    _need(user is not None and user.since == request.since, AUTH_FAILED)
+    users.logins.append(Login(request.secret, request.user, place.index, place.term))
+
+
+# Each of these tells whether it has changed anything that counts as a change.
+
+
+def _enable(users: Users, _request: UserRequest, _index: int) -> bool:
+    if not users.is_enabled:
+        root = users.by_name.get(ROOT)
+        if root is None:
+            raise V3Error(NO_ROOT_USER)
+        _need(ROOT in root.roles, NO_ROOT_ROLE)
+        users.is_enabled = True
+    return False
+
+
+def _disable(users: Users, _request: UserRequest, index: int) -> bool:
+    if not users.is_enabled:
+        return False
+    users.is_enabled = False
+    users.since = index
+    return True
+
+
+def _add_user(users: Users, request: UserRequest, index: int) -> bool:
+    name = request.user
+    _need(bool(name), USER_EMPTY)
+    _need(name not in users.by_name, USER_EXISTS)
+    has_no_password = request.has_no_password
+    users.by_name[name] = User(name, request.secret, index, has_no_password=has_no_password)
+    return True
+
+
+def _delete_user(users: Users, request: UserRequest, _index: int) -> bool:
+    _need(not users.is_enabled or request.user != ROOT, INVALID_AUTH_MANAGEMENT)
+    _user(users, request.user)
+    del users.by_name[request.user]
+    return True
+
+
+def _set_password(users: Users, request: UserRequest, index: int) -> bool:
+    user = _user(users, request.user)
+    user.hashed = b"" if user.has_no_password else request.secret
+    user.since = index
+    return True
+
+
+def _grant_role(users: Users, request: UserRequest, _index: int) -> bool:
+    user = _user(users, request.user)
+    if request.role != ROOT:
+        _role(users, request.role)
+    if request.role in user.roles:
+        return False
+    insort(user.roles, request.role)
+    return True
+
+
+def _revoke_role(users: Users, request: UserRequest, _index: int) -> bool:
+    is_roots = request.user == request.role == ROOT
+    _need(not users.is_enabled or not is_roots, INVALID_AUTH_MANAGEMENT)
+    user = _user(users, request.user)
+    _need(request.role in user.roles, ROLE_NOT_GRANTED)
+    user.roles.remove(request.role)
+    return True
+
+
+def _add_role(users: Users, request: UserRequest, _index: int) -> bool:
+    _need(bool(request.role), ROLE_EMPTY)
+    _need(request.role not in users.roles, ROLE_EXISTS)
+    users.roles[request.role] = []
+    return True
+
+
+def _delete_role(users: Users, request: UserRequest, _index: int) -> bool:
+    _need(not users.is_enabled or request.role != ROOT, INVALID_AUTH_MANAGEMENT)
+    _role(users, request.role)
+    del users.roles[request.role]
+    for user in users.by_name.values():
+        if request.role in user.roles:
+            user.roles.remove(request.role)
+    return True
+
+
+def _grant(users: Users, request: UserRequest, _index: int) -> bool:
+    _need(request.has_grant, PERMISSION_NOT_GIVEN)
+    permission = Permission(request.key, request.range_end, request.grant)
+    _need(bool(request.key) and not permission.interval.is_empty, INVALID_AUTH_MANAGEMENT)
+    role = _role(users, request.role)
+    for each in role:
+        if (each.key, each.range_end) == (request.key, request.range_end):
+            each.grant = permission.grant
+            return True
+    insort(role, permission, key=lambda each: each.key)
+    return True
+
+
+def _revoke(users: Users, request: UserRequest, _index: int) -> bool:
+    role = _role(users, request.role)
+    for each in role:
+        if (each.key, each.range_end) == (request.key, request.range_end):
+            role.remove(each)
+            return True
+    raise V3Error(PERMISSION_NOT_GRANTED)
+
+
+_ACTIONS: Final[Mapping[Action, Callable[[Users, UserRequest, int], bool]]] = {
+    Action.ENABLE: _enable,
+    Action.DISABLE: _disable,
+    Action.ADD_USER: _add_user,
+    Action.DELETE_USER: _delete_user,
+    Action.SET_PASSWORD: _set_password,
+    Action.GRANT_ROLE: _grant_role,
+    Action.REVOKE_ROLE: _revoke_role,
+    Action.ADD_ROLE: _add_role,
+    Action.DELETE_ROLE: _delete_role,
+    Action.GRANT: _grant,
+    Action.REVOKE: _revoke,
+}

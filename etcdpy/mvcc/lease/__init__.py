@@ -1,0 +1,1 @@
+"""The replicated state of leases, and the commands that change it."""

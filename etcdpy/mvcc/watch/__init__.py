@@ -1,0 +1,1 @@
+"""Matches changes to watchers and encodes their events. The entry point is `hub.WatchHub`."""

@@ -1,0 +1,1 @@
+"""The Auth service, and authentication helpers for the other services."""

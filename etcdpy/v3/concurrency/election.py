@@ -1,0 +1,165 @@
+"""Election: the service for who wants to lead, or to know who does, without a library of etcd's.
+
+Source: spec/v3/lease.md section 5.
+"""
+
+from typing import Final, TypeVar
+
+from etcdpy.base.grpc_codes import Code
+from etcdpy.http.http2.calls import Call
+from etcdpy.http.http2.local import LocalPort
+from etcdpy.http.http2.methods import Method, RpcError
+from etcdpy.pb import election_pb2, kv_pb2, rpc_pb2
+from etcdpy.v3.async_methods import send
+from etcdpy.v3.concurrency.recipes import (
+    BEGIN,
+    END,
+    Caller,
+    EndlessRecipe,
+    KeyValue,
+    RangeRequest,
+    Recipe,
+    if_created_at,
+    key_of,
+    oldest_of,
+)
+from etcdpy.v3.messages import parse
+
+LeaderKey = election_pb2.LeaderKey
+Header = rpc_pb2.ResponseHeader
+
+_NO_LEADER: Final = "election: no leader"
+_NOT_LEADER: Final = "election: not leader"
+_EXPIRED: Final = "election: session is expired"
+_NO_KEY: Final = '"leader" field must be provided'
+
+Q = TypeVar("Q", election_pb2.ProclaimRequest, election_pb2.ResignRequest)
+
+
+def election_methods(port: LocalPort) -> dict[bytes, Method]:
+    """Return the service's methods by their paths."""
+    return {
+        b"/v3electionpb.Election/Campaign": Recipe(port, _campaign),
+        b"/v3electionpb.Election/Proclaim": Recipe(port, _proclaim),
+        b"/v3electionpb.Election/Leader": Recipe(port, _tell_leader),
+        b"/v3electionpb.Election/Observe": EndlessRecipe(port, _observe),
+        b"/v3electionpb.Election/Resign": Recipe(port, _resign),
+    }
+
+
+async def _campaign(caller: Caller, call: Call, message: bytes) -> None:
+    """Answer when the caller leads."""
+    request = parse(election_pb2.CampaignRequest, message)
+    lease = await caller.have_lease(request.lease)
+    key = key_of(request.name, lease)
+    put = rpc_pb2.PutRequest(key=key, value=request.value, lease=lease)
+    attempt = rpc_pb2.TxnRequest(
+        compare=[if_created_at(key, 0)],
+        success=[rpc_pb2.RequestOp(request_put=put)],
+        failure=[rpc_pb2.RequestOp(request_range=RangeRequest(key=key))],
+    )
+    answer = await caller.change(attempt)
+    leader = LeaderKey(name=request.name, key=key, rev=answer.header.revision, lease=lease)
+    try:
+        if not answer.succeeded:
+            before = answer.responses[0].response_range.kvs[0]
+            leader.rev = before.create_revision
+            if before.value != request.value:
+                await _write(caller, leader, request.value)
+        await caller.wait_for_older(request.name, leader.rev)
+        # Its lease may have ended while it waited: the next candidate would lead beside it.
+        still = await caller.read(RangeRequest(key=key))
+        if not still.kvs or still.kvs[0].create_revision != leader.rev:
+            raise RpcError(Code.UNKNOWN, _EXPIRED)
+    except BaseException:
+        await caller.leave(_give_up(caller, leader))
+        raise
+    response = election_pb2.CampaignResponse(header=answer.header, leader=leader)
+    call.reply(response.SerializeToString())
+
+
+async def _proclaim(caller: Caller, call: Call, message: bytes) -> None:
+    """Have the leader say something else."""
+    request = _with_leader(parse(election_pb2.ProclaimRequest, message))
+    request.leader.lease = await caller.have_lease(request.leader.lease)
+    header = await _write(caller, request.leader, request.value)
+    call.reply(election_pb2.ProclaimResponse(header=header).SerializeToString())
+
+
+async def _resign(caller: Caller, call: Call, message: bytes) -> None:
+    """Have a leader lead no more; whoever does not lead has nothing to give up."""
+    request = _with_leader(parse(election_pb2.ResignRequest, message))
+    header = await _give_up(caller, request.leader)
+    call.reply(election_pb2.ResignResponse(header=header).SerializeToString())
+
+
+async def _tell_leader(caller: Caller, call: Call, message: bytes) -> None:
+    name = parse(election_pb2.LeaderRequest, message).name
+    found = await caller.read(oldest_of(name))
+    if not found.kvs:
+        raise RpcError(Code.UNKNOWN, _NO_LEADER)
+    call.reply(_shown(found.header, found.kvs[0]))
+
+
+async def _observe(caller: Caller, call: Call, message: bytes) -> None:
+    """Tell of each leader, and of what it says."""
+    name = parse(election_pb2.LeaderRequest, message).name
+    while True:
+        found = await caller.read(oldest_of(name))
+        if found.kvs:
+            header, leader = found.header, found.kvs[0]
+        else:
+            header, leader = await _wait_for_first(caller, name, found.header.revision + 1)
+        await send(call, _shown(header, leader))
+        await _follow(caller, call, leader.key, header.revision + 1)
+
+
+async def _wait_for_first(caller: Caller, name: bytes, revision: int) -> tuple[Header, KeyValue]:
+    """Return the first candidate that comes, where there is none."""
+    async for response in caller.watch(name + BEGIN, name + END, revision):
+        for event in response.events:
+            if event.type == kv_pb2.Event.PUT:
+                response.header.revision = event.kv.mod_revision  # later ones may have come along
+                return response.header, event.kv
+    raise AssertionError("a watch ends with an error")
+
+
+async def _follow(caller: Caller, call: Call, key: bytes, revision: int) -> None:
+    """Tell what a leader says until it has gone."""
+    async for response in caller.watch(key, b"", revision):
+        for event in response.events:
+            if event.type == kv_pb2.Event.DELETE:
+                return
+            await send(call, _shown(response.header, event.kv))
+
+
+async def _write(caller: Caller, leader: LeaderKey, value: bytes) -> Header:
+    """Change what a candidate says, if it is still there."""
+    put = rpc_pb2.PutRequest(key=leader.key, value=value, lease=leader.lease)
+    request = rpc_pb2.TxnRequest(
+        compare=[if_created_at(leader.key, leader.rev)],
+        success=[rpc_pb2.RequestOp(request_put=put)],
+    )
+    answer = await caller.change(request)
+    if not answer.succeeded:
+        raise RpcError(Code.UNKNOWN, _NOT_LEADER)
+    return answer.header
+
+
+async def _give_up(caller: Caller, leader: LeaderKey) -> Header:
+    removal = rpc_pb2.DeleteRangeRequest(key=leader.key)
+    request = rpc_pb2.TxnRequest(
+        compare=[if_created_at(leader.key, leader.rev)],
+        success=[rpc_pb2.RequestOp(request_delete_range=removal)],
+    )
+    return (await caller.change(request)).header
+
+
+def _with_leader(request: Q) -> Q:
+    if not request.HasField("leader"):
+        raise RpcError(Code.UNKNOWN, _NO_KEY)
+    return request
+
+
+def _shown(header: Header, leader: KeyValue) -> bytes:
+    return election_pb2.LeaderResponse(header=header, kv=leader).SerializeToString()

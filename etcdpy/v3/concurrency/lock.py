@@ -1,0 +1,66 @@
+"""Lock: the service for who wants a lock without a library of etcd's.
+
+Source: spec/v3/lease.md section 4.
+"""
+
+from typing import Final
+
+from etcdpy.base.grpc_codes import Code
+from etcdpy.http.http2.calls import Call
+from etcdpy.http.http2.local import LocalPort
+from etcdpy.http.http2.methods import Method, RpcError
+from etcdpy.pb import lock_pb2, rpc_pb2
+from etcdpy.v3.concurrency.recipes import (
+    Caller,
+    RangeRequest,
+    Recipe,
+    if_created_at,
+    key_of,
+    oldest_of,
+)
+from etcdpy.v3.messages import parse
+
+_EXPIRED: Final = "mutex: session is expired"
+
+
+def lock_methods(port: LocalPort) -> dict[bytes, Method]:
+    """Return the service's methods by their paths."""
+    return {
+        b"/v3lockpb.Lock/Lock": Recipe(port, _lock),
+        b"/v3lockpb.Lock/Unlock": Recipe(port, _unlock),
+    }
+
+
+async def _lock(caller: Caller, call: Call, message: bytes) -> None:
+    """Answer when the caller has the lock.  Whose lease has it already is answered at once."""
+    request = parse(lock_pb2.LockRequest, message)
+    lease = await caller.have_lease(request.lease)
+    key = key_of(request.name, lease)
+    oldest = rpc_pb2.RequestOp(request_range=oldest_of(request.name))
+    put = rpc_pb2.RequestOp(request_put=rpc_pb2.PutRequest(key=key, lease=lease))
+    get = rpc_pb2.RequestOp(request_range=RangeRequest(key=key))
+    attempt = rpc_pb2.TxnRequest(
+        compare=[if_created_at(key, 0)], success=[put, oldest], failure=[get, oldest]
+    )
+    answer = await caller.change(attempt)
+    header = answer.header
+    own = header.revision
+    if not answer.succeeded:
+        own = answer.responses[0].response_range.kvs[0].create_revision
+    owners = answer.responses[1].response_range.kvs
+    if owners and owners[0].create_revision != own:
+        try:
+            await caller.wait_for_older(request.name, own)
+            still = await caller.read(RangeRequest(key=key))
+        except BaseException:
+            await caller.leave(caller.remove(key))
+            raise
+        if not still.kvs or still.kvs[0].create_revision != own:
+            raise RpcError(Code.UNKNOWN, _EXPIRED)
+        header = still.header
+    call.reply(lock_pb2.LockResponse(header=header, key=key).SerializeToString())
+
+
+async def _unlock(caller: Caller, call: Call, message: bytes) -> None:
+    answer = await caller.remove(parse(lock_pb2.UnlockRequest, message).key)
+    call.reply(lock_pb2.UnlockResponse(header=answer.header).SerializeToString())

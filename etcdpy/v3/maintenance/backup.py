@@ -1,0 +1,125 @@
+"""What of a member stands in etcd's database file, and in which bucket.
+
+`etcdctl snapshot save` gets this: people can leave for a real etcd with the tools that they know.
+Source: spec/v3/snapshot-file.md sections 2 and 3.
+"""
+
+import json
+import struct
+from collections.abc import Callable, Iterable, Sequence
+from typing import Final
+
+from etcdpy.base.bolt.writer import Buckets, Item, Parts
+from etcdpy.mvcc.auth.users import Users
+from etcdpy.mvcc.etcd_layout import stored_entries
+from etcdpy.mvcc.slices import SLICE_KEYS, Slice
+from etcdpy.mvcc.store import FIRST_REVISION
+from etcdpy.pb import auth_pb2
+from etcdpy.pb.wire import number_field
+from etcdpy.tree.members import Member
+from etcdpy.v3.backend import Backend
+
+_NUMBER: Final = struct.Struct(">Q")
+_REVISION: Final = struct.Struct(">qcq")
+
+
+def buckets_of(backend: Backend) -> Buckets:
+    """Return what the member holds now.
+
+    All changes of its keys are to be pinned for as long as they are read.
+    """
+    store = backend.keys.store
+    revision, compacted = store.revision, store.compacted
+    bumped = backend.bumped_revision
+    if FIRST_REVISION < revision < store.first:
+        # No change has the current revision, and etcd's tools take it from the last entry.
+        # Restores by earlier releases did not record their bump.
+        bumped = revision
+    leases = sorted((one.id % 2**64, one.ttl_s, one.remaining_s) for one in store.leases)
+    kept: dict[bytes, Callable[[], Parts]] = {
+        b"key": lambda: stored_entries(store, revision, compacted, Slice(), bumped),
+        b"lease": lambda: _lease_parts(leases),
+    }
+    for name, items in _small_buckets(backend).items():
+        kept[name] = _once(sorted(items))
+    return kept
+
+
+def _once(items: Sequence[Item]) -> Callable[[], Parts]:
+    return lambda: [items]
+
+
+def _small_buckets(backend: Backend) -> dict[bytes, Iterable[Item]]:
+    """Return what is small enough to be taken in one go."""
+    raft, compacted = backend.raft, backend.keys.store.compacted
+    voters = [member.id for member in backend.members() if not member.is_learner]
+    learners = [member.id for member in backend.members() if member.is_learner]
+    conf = {"voters": voters, "learners": learners, "auto_leave": False}
+    meta = [
+        (b"consistent_index", _NUMBER.pack(raft.applied)),
+        (b"term", _NUMBER.pack(raft.term)),
+        (b"confState", _json(conf)),
+    ]
+    if compacted >= 0:
+        revision = _REVISION.pack(compacted, b"_", 0)
+        meta += [(b"finishedCompactRev", revision), (b"scheduledCompactRev", revision)]
+    return {
+        b"meta": meta,
+        b"members": [(b"%x" % one.id, _json(_shown(one))) for one in backend.members()],
+        b"members_removed": [],
+        b"cluster": [(b"clusterVersion", backend.cluster_version.encode())],
+        b"alarm": [(_alarm(*alarm), b"") for alarm in backend.keys.store.alarms.find()],
+        **_auth_buckets(backend.keys.store.users),
+    }
+
+
+def _alarm(kind: int, member: int) -> bytes:
+    return number_field(b"\x08", member) + number_field(b"\x10", kind)
+
+
+def _auth_buckets(users: Users) -> dict[bytes, list[Item]]:
+    roles, people = [], []
+    for name, permissions in users.roles.items():
+        rights = [
+            auth_pb2.Permission(permType=one.grant, key=one.key, range_end=one.range_end)  # type: ignore[arg-type]  # the number of an enum
+            for one in permissions
+        ]
+        role = auth_pb2.Role(name=name, keyPermission=rights)
+        roles.append((name, role.SerializeToString()))
+    for name, user in users.by_name.items():
+        options = auth_pb2.UserAddOptions(no_password=user.has_no_password)
+        mine = [role.decode("utf-8", "replace") for role in user.roles]
+        who = auth_pb2.User(name=name, password=user.hashed, roles=mine, options=options)
+        people.append((name, who.SerializeToString()))
+    return {
+        b"auth": [
+            (b"authEnabled", bytes([users.is_enabled])),
+            (b"authRevision", _NUMBER.pack(users.revision)),
+        ],
+        b"authUsers": people,
+        b"authRoles": roles,
+    }
+
+
+def _lease_parts(leases: Sequence[tuple[int, int, int]]) -> Parts:
+    """Yield leases by their ids as bytes are ordered, so that negative ones come last."""
+    for begin in range(0, len(leases), SLICE_KEYS):
+        yield [_lease_item(*lease) for lease in leases[begin : begin + SLICE_KEYS]]
+
+
+def _lease_item(id_: int, ttl_s: int, remaining_s: int) -> Item:
+    fields = (b"\x08", id_), (b"\x10", ttl_s), (b"\x18", remaining_s)
+    return _NUMBER.pack(id_), b"".join(number_field(tag, number) for tag, number in fields)
+
+
+def _shown(member: Member) -> dict[str, object]:
+    fields: dict[str, object] = {"id": member.id, "peerURLs": member.peer_urls}
+    if member.is_learner:
+        fields["isLearner"] = True
+    if member.name:
+        fields["name"] = member.name
+    return fields
+
+
+def _json(fields: dict[str, object]) -> bytes:
+    return json.dumps(fields, separators=(",", ":"), ensure_ascii=False).encode()

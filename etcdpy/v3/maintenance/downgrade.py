@@ -1,0 +1,62 @@
+"""Downgrade: etcd's way back to its previous minor version, which does not apply to etcdpy.
+
+etcdpy's data does not depend on etcd's releases, so the request is rejected with an explanation.
+A member that reports 3.5 still validates a target as etcd 3.5 does.
+Source: spec/v3/cluster-maintenance.md, "MoveLeader, Defragment, Downgrade".
+"""
+
+import re
+from functools import partial
+from typing import Final
+
+from etcdpy.base.grpc_codes import Code
+from etcdpy.http.http2.calls import Call
+from etcdpy.http.http2.methods import RpcError
+from etcdpy.pb import rpc_pb2
+from etcdpy.v3.context import Unary
+from etcdpy.v3.messages import parse
+
+_VERSION: Final = re.compile(r"([0-9]+)\.([0-9]+)(?:\.[0-9]+)?").fullmatch
+_BAD_FORMAT: Final = "etcdserver: wrong downgrade target version format"
+_BAD_TARGET: Final = "etcdserver: invalid downgrade target version"
+_NOT_POSSIBLE: Final = (
+    "etcdserver: a cluster can't be downgraded: this is etcdpy, whose data does not depend on an"
+    " etcd version; to report an older version to clients, use --reported-version"
+)
+
+
+class Downgrade(Unary):
+    """Rejects a downgrade, after the checks that etcd makes."""
+
+    def answer(self, call: Call, message: bytes) -> None:
+        """Answer a DowngradeRequest."""
+        request = parse(rpc_pb2.DowngradeRequest, message)
+        self._desk.admit(call)
+        self._desk.as_root(call, partial(self._begin, call, request))
+
+    def _begin(self, call: Call, request: rpc_pb2.DowngradeRequest) -> None:
+        if request.action == rpc_pb2.DowngradeRequest.CANCEL:
+            raise RpcError(Code.FAILED_PRECONDITION, "etcdserver: no inflight downgrade job")
+        if request.action not in (
+            rpc_pb2.DowngradeRequest.VALIDATE,
+            rpc_pb2.DowngradeRequest.ENABLE,
+        ):
+            raise RpcError(Code.UNKNOWN, "etcdserver: unknown method")
+        self._desk.when_current(call, partial(self._validate, call, request))
+
+    def _validate(self, call: Call, request: rpc_pb2.DowngradeRequest) -> None:
+        """Tell whether the version would do.  Raises: RpcError."""
+        backend, target = self._desk.backend, _VERSION(request.version)
+        if target is None:
+            raise RpcError(Code.INVALID_ARGUMENT, _BAD_FORMAT)
+        if backend.reported.has_3_6:
+            raise RpcError(Code.FAILED_PRECONDITION, _NOT_POSSIBLE)
+        version = backend.reported.cluster_version(backend.cluster_version)
+        major, minor, *_ = map(int, version.split("."))
+        if (int(target[1]), int(target[2])) != (major, minor - 1):
+            raise RpcError(Code.INVALID_ARGUMENT, _BAD_TARGET)
+        if request.action == rpc_pb2.DowngradeRequest.ENABLE:
+            raise RpcError(Code.FAILED_PRECONDITION, _NOT_POSSIBLE)
+        header = self._desk.headers.at(backend.keys.store.revision)
+        answer = rpc_pb2.DowngradeResponse(version=version)
+        call.reply(header + answer.SerializeToString())

@@ -1,0 +1,149 @@
+"""Checksums of the history, by which members are found to differ, and of all that one holds.
+
+Each goes over everything that is kept, in slices, while others are served.
+Source: spec/v3/cluster-maintenance.md, "Hash, HashKV".
+"""
+
+from collections.abc import Generator
+from functools import partial
+from time import perf_counter_ns
+from typing import Final
+
+import google_crc32c
+
+from etcdpy.base.errors import EtcdError
+from etcdpy.base.histograms import Histogram
+from etcdpy.http.http2.calls import Call
+from etcdpy.mvcc.etcd_layout import hashed_entries
+from etcdpy.mvcc.ranges import check_revision
+from etcdpy.mvcc.slices import Slice
+from etcdpy.mvcc.store import Store
+from etcdpy.pb import rpc_pb2
+from etcdpy.pb.errors import COMPACTED, V3Error
+from etcdpy.v3.auth.admin import as_operator
+from etcdpy.v3.context import Desk, Unary
+from etcdpy.v3.errors import failure_of
+from etcdpy.v3.maintenance.backup import buckets_of
+from etcdpy.v3.messages import parse
+
+_BUCKET: Final = b"key"  # the name of etcd's table is hashed first
+_PLACES: Final = ((b"meta", b"consistent_index"), (b"meta", b"term"))
+#: Bytes that are hashed in about a millisecond, and the same without google-crc32c's C extension.
+_STEP_BYTES: Final = 1024 * 1024
+_PYTHON_STEP_BYTES: Final = 8 * 1024
+
+
+class HashKV(Unary):
+    """Tells the checksum of the own history up to a revision."""
+
+    def answer(self, call: Call, message: bytes) -> None:
+        """Answer a HashKVRequest."""
+        request, desk = parse(rpc_pb2.HashKVRequest, message), self._desk
+        desk.admit(call)
+        durations = desk.keys.figures.history_hashes
+        hashing = _Hashing(call, _hash_keys(desk, call, request.revision), durations)
+        as_operator(desk, call, partial(desk.turns.add, hashing))
+
+
+class Hash(Unary):
+    """Tells the checksum of all that a member holds: members may differ in it."""
+
+    def answer(self, call: Call, message: bytes) -> None:
+        """Answer a HashRequest."""
+        parse(rpc_pb2.HashRequest, message)
+        self._desk.admit(call)
+        durations = self._desk.keys.figures.hashes
+        hashing = _Hashing(call, _hash_all(self._desk, call), durations)
+        as_operator(self._desk, call, partial(self._desk.turns.add, hashing))
+
+
+#: Does a slice of a checksum at a time, and answers in the end.
+_Work = Generator[None, None, None]
+
+
+class _Hashing:
+    """A call whose checksum is being made."""
+
+    def __init__(self, call: Call, work: _Work, durations: Histogram) -> None:
+        self._call = call
+        self._work = work
+        self._durations = durations
+        self._began_ns = perf_counter_ns()
+
+    def step(self) -> bool:
+        """Do a slice, and tell whether there is more."""
+        try:
+            if not self._call.is_over:
+                next(self._work)
+                return True
+            self._work.close()
+        except StopIteration:
+            self._durations.observe(perf_counter_ns() - self._began_ns)
+        except EtcdError as error:
+            self._call.fail_by(failure_of(error))
+        except Exception as error:
+            self._call.fail_by(error)
+        return False
+
+
+def hash_history(store: Store, revision: int, bumped: int = 0) -> Generator[None, None, int]:
+    """Return the checksum of the history up to a revision, begun while no sweep is under way.
+
+    With `bumped` it covers the empty entry of a restore's bump, as etcd's HashKV does.  Members
+    compare their checksums without it, because earlier releases leave it out.
+    Raises: RefusedError.
+    """
+    check_revision(store, revision, store.revision)
+    checksum: int = google_crc32c.value(_BUCKET)
+    pinned = store.pin_changes()
+    try:
+        for piece in hashed_entries(store, revision, Slice(), bumped):
+            checksum = yield from _extend(checksum, piece or b"")
+    finally:
+        store.unpin(pinned)
+    return checksum
+
+
+def _extend(checksum: int, data: bytes) -> Generator[None, None, int]:
+    """Return the checksum with `data` added; yields at least once."""
+    is_compiled = google_crc32c.implementation == "c"
+    step = _STEP_BYTES if is_compiled else _PYTHON_STEP_BYTES
+    for begin in range(0, len(data) or 1, step):
+        checksum = google_crc32c.extend(checksum, data[begin : begin + step])
+        yield
+    return checksum
+
+
+def _hash_keys(desk: Desk, call: Call, asked: int) -> _Work:
+    """Hash the history up to a revision, 0 for the present one.  Raises: RefusedError.
+
+    What was there before a compaction can't be hashed at its revision any more.  There etcd 3.4
+    refuses too, and 3.5 remembers.
+    """
+    yield from desk.keys.end_sweep()
+    store = desk.keys.store
+    now, compacted = store.revision, store.compacted
+    if asked == compacted > 0:
+        raise V3Error(COMPACTED)
+    checksum = yield from hash_history(store, asked or now, desk.backend.bumped_revision)
+    answer = rpc_pb2.HashKVResponse(hash=checksum, compact_revision=compacted)
+    if desk.backend.reported.has_3_6:
+        answer.hash_revision = asked or now
+    call.reply(desk.headers.at(now) + answer.SerializeToString())
+
+
+def _hash_all(desk: Desk, call: Call) -> _Work:
+    """Hash what a backup would have, but for the place in the log."""
+    yield from desk.keys.end_sweep()
+    store, checksum = desk.keys.store, 0
+    revision, pinned = store.revision, store.pin_changes()
+    try:
+        for name, parts in sorted(buckets_of(desk.backend).items()):
+            checksum = google_crc32c.extend(checksum, name)
+            for part in parts():
+                items = [key + value for key, value in part or () if (name, key) not in _PLACES]
+                checksum = yield from _extend(checksum, b"".join(items))
+    finally:
+        store.unpin(pinned)
+    answer = rpc_pb2.HashResponse(hash=checksum)
+    call.reply(desk.headers.at(revision) + answer.SerializeToString())

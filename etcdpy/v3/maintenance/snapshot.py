@@ -1,0 +1,141 @@
+"""Snapshot: sends all that a member holds at one moment, as etcd's database file and its digest.
+
+The file is made while it is sent, slice by slice and as fast as the client takes it: what it needs
+of the past stays readable meanwhile, and others go on.
+Source: spec/v3/cluster-maintenance.md, "Snapshot"; spec/v3/snapshot-file.md.
+"""
+
+import hashlib
+import logging
+from collections.abc import Generator
+from functools import partial
+from time import perf_counter_ns
+from typing import Final
+
+from etcdpy.base.bolt.writer import measure, pages_of
+from etcdpy.base.durations import format_duration
+from etcdpy.base.errors import EtcdError
+from etcdpy.base.logs import fields
+from etcdpy.http.http2.calls import Call
+from etcdpy.http.http2.methods import Method
+from etcdpy.mvcc.store import Store
+from etcdpy.pb import rpc_pb2
+from etcdpy.pb.wire import MalformedError
+from etcdpy.v3.auth.admin import as_operator
+from etcdpy.v3.context import Desk
+from etcdpy.v3.errors import failure_of, failure_to_read
+from etcdpy.v3.maintenance.backup import buckets_of
+from etcdpy.v3.messages import parse
+
+log = logging.getLogger("etcdpy.v3rpc")
+
+#: As etcd cuts the file.
+MESSAGE_BYTES: Final = 32 * 1024
+
+
+class Snapshot(Method):
+    """Answers with a stream of messages."""
+
+    is_endless = True  # a member that stops does not wait until a backup is taken
+
+    def __init__(self, desk: Desk) -> None:
+        self._desk = desk
+
+    def take(self, call: Call, message: bytes) -> None:
+        """Begin."""
+        try:
+            parse(rpc_pb2.SnapshotRequest, message)
+        except MalformedError as error:
+            raise failure_to_read(error) from None
+        self._desk.admit(call, is_for_learners=True)
+        call.state = _Sending(self._desk, call)
+        try:
+            as_operator(self._desk, call, partial(self._desk.turns.add, call.state))
+        except EtcdError as error:
+            raise failure_of(error) from None
+
+    def resume(self, call: Call) -> None:
+        """Go on: the client has taken all."""
+        assert isinstance(call.state, _Sending)
+        self._desk.turns.add(call.state)
+
+    def cut(self, call: Call) -> None:
+        """Forget it."""
+        assert isinstance(call.state, _Sending)
+        call.state.close()
+
+
+class _Sending:
+    """One snapshot on its way."""
+
+    def __init__(self, desk: Desk, call: Call) -> None:
+        self._call = call
+        reported = desk.backend.reported
+        self._version = reported.line if reported.has_3_6 else ""  # not in the file itself
+        self._store: Store | None = None  # whose changes are pinned
+        self._pinned = 0
+        self._began_ns = perf_counter_ns()
+        self._work = self._run(desk)
+
+    def step(self) -> bool:
+        """Do a slice, and tell whether there is more to do before the client has taken it."""
+        if self._call.is_over:
+            self.close()
+            return False
+        try:
+            next(self._work)
+        except StopIteration:
+            self.close()
+            return False
+        except Exception as error:
+            self.close()
+            self._call.fail_by(error)
+            return False
+        return not self._call.waiting_bytes
+
+    def close(self) -> None:
+        """Let the past go."""
+        self._work.close()  # it refers back to this, and holds pages of the backup
+        if self._store is not None:
+            self._store.unpin(self._pinned)
+            self._store = None
+
+    def _run(self, desk: Desk) -> Generator[None, None, None]:
+        keys = desk.keys
+        yield from keys.end_sweep()
+        self._store = keys.store
+        self._pinned = keys.store.pin_changes()
+        buckets = buckets_of(desk.backend)
+        layout = yield from measure(buckets)
+        _log_step("sending database snapshot to client", layout.size)
+        digest, unsent, left = hashlib.sha256(), bytearray(), layout.size
+        for piece in pages_of(buckets, layout):
+            digest.update(piece)
+            unsent += piece
+            while len(unsent) >= MESSAGE_BYTES:
+                left -= MESSAGE_BYTES
+                self._send(unsent[:MESSAGE_BYTES], left)
+                del unsent[:MESSAGE_BYTES]
+                if len(unsent) >= MESSAGE_BYTES:
+                    yield  # each message of a large value may have to be compressed
+            yield
+        if unsent:
+            self._send(unsent, 0)
+        _log_step("sending database sha256 checksum to client", layout.size)
+        self._send(digest.digest(), 0)
+        self._call.finish()
+        took_ns = perf_counter_ns() - self._began_ns
+        desk.keys.figures.backups.observe(took_ns)
+        event = "successfully sent database snapshot to client"
+        _log_step(event, layout.size, took=format_duration(took_ns))
+
+    def _send(self, blob: bytes | bytearray, left_bytes: int) -> None:
+        answer = rpc_pb2.SnapshotResponse(
+            remaining_bytes=left_bytes, blob=bytes(blob), version=self._version
+        )
+        self._call.send(answer.SerializeToString())
+
+
+def _log_step(event: str, size_bytes: int, **more: object) -> None:
+    extra = fields(event, total_bytes=size_bytes, **more)
+    log.info("%s (%d bytes)", event, size_bytes, extra=extra)

@@ -1,0 +1,1 @@
+"""The Watch service: streams, event delivery and backpressure for slow clients."""

@@ -1,0 +1,211 @@
+"""The watches of one stream that wait: for their client to read, or for other watches to resume.
+
+A watch whose events find the stream blocked stops watching and keeps those events, so that the
+history is not read again for them.  When the client reads on, the kept events are sent in order.
+Then all blocked watches resume together and share one pass over the history.
+
+Events beyond `HELD_BYTES_MAX` are dropped and read again later, for only as many watches at a time
+as that limit has room for.  So an event is normally collected at most twice.  `watch_memory` limits
+what all streams keep together.
+
+A client that reconnects creates its watches again in a burst, often each after the response to the
+one before.  They are gathered for a moment, so that they too share one pass.
+"""
+
+from collections import OrderedDict
+from typing import Final, Protocol
+
+from etcdpy.http.http2.calls import Call
+from etcdpy.v3.loop import Loop, Timer
+from etcdpy.v3.scheduler import Turns
+from etcdpy.v3.watch.dispatcher import Notice
+from etcdpy.v3.watch.memory import UNCOUNTED_BYTES, StreamMemory, WatchMemory, batch_of
+
+#: A stream is blocked while more than this waits for its client.  It allows a few single events,
+#: because other streams may have their turn on the connection first.
+WAITING_BYTES_MAX: Final = 4 * 1024
+#: A stream keeps no further events once it holds this much: the size of one batch of history.
+HELD_BYTES_MAX: Final = 16 * 1024 * 1024
+#: Watches that are served, resumed or closed in one slice: about a millisecond.
+SLICE_WATCHES: Final = 200
+#: A watch that starts fewer revisions back than this is cheap to serve alone, and never gathered.
+NEAR_REVISIONS: Final = 50
+#: The first watch of a burst starts at once unless it is this far back, which takes a while anyway.
+FAR_REVISIONS: Final = 1_000
+#: Gathered watches start when none has joined them in one interval, or after `GATHER_ROUNDS_MAX`.
+GATHER_S: Final = 0.025
+GATHER_ROUNDS_MAX: Final = 20
+
+
+class Blocked(Protocol):
+    """A watch that has stopped watching."""
+
+    def deliver(self, notice: Notice) -> None:
+        """Send the events that were kept for it."""
+
+    def go_on(self) -> None:
+        """Watch again, from the first revision that was not sent."""
+
+    def fail_by(self, error: Exception) -> None:
+        """End its stream with an error."""
+
+
+class BlockedWatches:
+    """A watch is in at most one of the collections here, and each is in order of arrival."""
+
+    __slots__ = (
+        "_gathered",
+        "_held",
+        "_held_bytes",
+        "_holders",
+        "_is_due",
+        "_loop",
+        "_parked",
+        "_rereading_bytes",
+        "_rounds",
+        "_seen_count",
+        "_timer",
+        "_turns",
+        "call",
+        "memory",
+        "rereading",
+    )
+
+    def __init__(self, call: Call, turns: Turns, loop: Loop, memory: WatchMemory) -> None:
+        self.memory = StreamMemory(memory, call)
+        self.memory.on_room, self.memory.on_stall = self.resume, self._drop_held
+        self._loop = loop
+        self.call = call
+        self._turns = turns
+        self._held: OrderedDict[Blocked, Notice] = OrderedDict()
+        self._holders: dict[Notice, int] = {}  # shared events count once in `_held_bytes`
+        self._held_bytes = 0
+        self._parked: OrderedDict[Blocked, int] = OrderedDict()  # with the bytes that it dropped
+        self.rereading: dict[Blocked, int] = {}  # resumed, and waiting for those bytes
+        self._rereading_bytes = 0
+        self._is_due = False
+        self._gathered: dict[Blocked, int] = {}  # the values are 0, as in `_parked`
+        self._timer: Timer | None = None  # runs during a burst
+        self._rounds = 0
+        self._seen_count = 0  # of the gathered, when the timer was set
+
+    def gather(self, watch: Blocked, revisions: int) -> bool:
+        """Return whether a new watch that starts so many revisions back is to wait for others."""
+        if revisions < NEAR_REVISIONS:
+            return False
+        is_gathered = self._timer is not None or revisions >= FAR_REVISIONS
+        if is_gathered:
+            self._gathered[watch] = 0
+        if self._timer is None:
+            self._wait_for_more()
+        return is_gathered
+
+    def _wait_for_more(self) -> None:
+        self._seen_count = len(self._gathered)
+        self._timer = self._loop.call_later(GATHER_S, self._check_burst)
+
+    def _check_burst(self) -> None:
+        is_going_on = len(self._gathered) > self._seen_count
+        self._rounds += 1
+        if not is_going_on or self._rounds >= GATHER_ROUNDS_MAX:
+            self._parked.update(self._gathered)
+            self._gathered, self._rounds, self._timer = {}, 0, None
+            self.resume()
+        if is_going_on:
+            self._wait_for_more()
+
+    def close(self) -> None:
+        """Stop the timer; the stream removes its watches itself."""
+        self.memory.close()
+        if self._timer is not None:
+            self._timer.cancel()
+            self._timer = None
+
+    def add(self, watch: Blocked, notice: Notice) -> None:
+        """Block a watch that could not send `notice`."""
+        self._parked.pop(watch, None)
+        count = self._holders.get(notice, 0)
+        if not count:
+            if self._held_bytes >= HELD_BYTES_MAX or not self._hold(notice):
+                self._parked[watch] = notice.size_bytes
+                return
+            self._held_bytes += notice.size_bytes
+        self._holders[notice] = count + 1
+        self._held[watch] = notice
+
+    def _hold(self, notice: Notice) -> bool:
+        events = notice.news.events
+        return not events or self.memory.hold(batch_of(events, notice.size_bytes))
+
+    def _drop_held(self) -> None:
+        """Give up the kept events; they are read from the history again."""
+        while self._held:
+            watch, notice = self._held.popitem(last=False)
+            self._release(notice)
+            self._parked[watch] = notice.size_bytes
+
+    def remove(self, watch: Blocked) -> None:
+        """Forget a watch that has ended."""
+        notice = self._held.pop(watch, None)
+        if notice is not None:
+            self._release(notice)
+        self._parked.pop(watch, None)
+        self._gathered.pop(watch, None)
+        self.end_rereading(watch)
+
+    def end_rereading(self, watch: Blocked) -> None:
+        """Note that a watch does not wait for dropped events any more."""
+        if watch in self.rereading:
+            self._rereading_bytes -= self.rereading.pop(watch)
+            if not self.rereading:
+                self.resume()
+
+    def resume(self) -> None:
+        """Serve the blocked watches for as long as the client keeps up."""
+        self.memory.settle()
+        if not self._is_due and self._has_work:
+            self._is_due = True
+            self._turns.add(self)
+
+    def step(self) -> bool:
+        """Do a slice, and return whether there is more."""
+        for _ in range(SLICE_WATCHES):
+            if not self._has_work:
+                self._is_due = False
+                return False
+            watch = next(iter(self._held or self._parked))
+            try:
+                self._serve(watch)
+            except Exception as error:  # a boundary: other streams share the scheduler
+                watch.fail_by(error)
+        return True
+
+    @property
+    def _has_work(self) -> bool:
+        if self.call.is_over or self.call.waiting_bytes > WAITING_BYTES_MAX:
+            return False
+        if not self._held and not (self._parked and self._rereading_bytes < HELD_BYTES_MAX):
+            return False
+        return not self.memory.must_wait(UNCOUNTED_BYTES + 1)
+
+    def _serve(self, watch: Blocked) -> None:
+        notice = self._held.pop(watch, None)
+        if notice is not None:
+            self._release(notice)
+            self._parked[watch] = 0
+            watch.deliver(notice)
+            return
+        dropped_bytes = self._parked.pop(watch)
+        if dropped_bytes:
+            self.rereading[watch] = dropped_bytes
+            self._rereading_bytes += dropped_bytes
+        watch.go_on()
+
+    def _release(self, notice: Notice) -> None:
+        count = self._holders.pop(notice) - 1
+        if count:
+            self._holders[notice] = count
+        else:
+            self._held_bytes -= notice.size_bytes
+            if notice.news.events:
+                self.memory.release(batch_of(notice.news.events, notice.size_bytes))

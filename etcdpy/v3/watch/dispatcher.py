@@ -1,0 +1,205 @@
+"""Teller: takes news from the keys to whoever watches, and leads on those who are behind.
+
+One write can be news to ten thousand clients, and to tell them all takes a tenth of a second.  Few
+are told at once, many in slices; what they hear alike is put together once, and what comes for
+them meanwhile is told in one message.  News that wait are bounded: beyond that a watcher goes back
+to the history, from which it hears many revisions at once.
+"""
+
+import logging
+from collections import deque
+from collections.abc import Callable
+from time import perf_counter_ns
+from typing import Final, Protocol
+
+from etcdpy.base.grpc_codes import Code
+from etcdpy.http.http2.methods import RpcError
+from etcdpy.mvcc.machine import Keys
+from etcdpy.mvcc.watch.events import News, event_revision
+from etcdpy.mvcc.watch.groups import Audience, Watcher
+from etcdpy.pb.interval import KeyInterval
+from etcdpy.v3.scheduler import Turns
+
+log = logging.getLogger("etcdpy.etcdserver")
+
+#: So many watchers are told between two looks at the clock.
+TOLD_AT_ONCE: Final = 16
+#: So many tellings may wait, one for each watcher and revision: a second's work.
+WAITING_MAX: Final = 100_000
+#: So much of several revisions is told in one message: more would cost more than a write.
+JOINED_BYTES_MAX: Final = 4 * 1024
+#: History is read on only while fewer news than these wait.
+NEWS_MAX: Final = 100
+
+
+class Notice:
+    """News on their way: `told` of the watchers have had their turn."""
+
+    __slots__ = ("_body", "is_history", "news", "size_bytes", "told")
+
+    def __init__(self, news: News, *, is_history: bool) -> None:
+        self.news = news
+        self.is_history = is_history
+        self.size_bytes = sum(map(len, news.events))
+        self.told = 0
+        self._body = b""
+
+    @property
+    def body(self) -> bytes:
+        """All events in one piece, for a small notice."""
+        if not self._body:
+            self._body = b"".join(self.news.events)
+        return self._body
+
+    def after(self, count: int) -> "Notice":
+        """Return the rest behind `count` events, which must end a revision."""
+        events = self.news.events[count:]
+        rest = Audience(KeyInterval(b"\0"), 0, event_revision(events[0]))
+        rest.events, rest.next = events, self.news.until
+        return Notice(News(rest, self.news.revision), is_history=self.is_history)
+
+    def take_along(self, later: "Notice") -> bool:
+        """Tell the next news with these, if the same crowd still waits for both; return whether."""
+        news, size_bytes = self.news, self.size_bytes + later.size_bytes
+        if (
+            self.told
+            or len(news.watchers) <= TOLD_AT_ONCE
+            or size_bytes > JOINED_BYTES_MAX
+            or later.news.compacted
+            or later.news.watchers != news.watchers
+        ):
+            return False
+        news.events += later.news.events
+        news.revision = later.news.revision
+        news.until = later.news.until
+        self.size_bytes = size_bytes
+        return True
+
+
+class Listener(Protocol):
+    """The owner of a watcher; `watcher` is another one, or none, once it does not want its news."""
+
+    watcher: Watcher | None
+
+    def hear(self, notice: Notice) -> None:
+        """Take news."""
+
+    def fall_behind(self, news: News) -> None:
+        """Hear these news, and those after them, from the history."""
+
+    def fail_by(self, error: Exception) -> None:
+        """End, since what was to be told can't be."""
+
+
+class Teller:
+    """The way from the keys of one member to its watchers."""
+
+    def __init__(self, keys: Keys, turns: Turns) -> None:
+        """`turns` are for this alone: who asks for a million keys does not delay an event."""
+        self._keys = keys
+        self.turns = turns
+        self._queue: deque[Notice | Callable[[], None]] = deque()
+        self._figures = keys.figures
+        self._is_at_work = False
+        keys.wake_watchers = self.wake
+
+    def watch(self, watcher: Watcher) -> None:
+        """Have a watcher hear of everything from its `since` on."""
+        self._keys.hub.watch(watcher, self._keys.store)
+        self.wake()
+
+    def leave(self, watcher: Watcher) -> None:
+        """Have it hear nothing any more; its owner does not have it as its `watcher` now."""
+        self._keys.hub.leave(watcher)
+
+    def when_told(self, action: Callable[[], None]) -> None:
+        """Do something once everybody has been told all that has happened until now.
+
+        `action` handles its own errors.
+        """
+        if self._queue:
+            self._queue.append(action)
+        else:
+            action()
+
+    def wake(self) -> None:
+        """Pass on what there is to tell, now or as soon as there is time."""
+        self._take_news(is_history=False)
+        if not self._is_at_work and (self._queue or self._keys.hub.is_behind):
+            self._is_at_work = True
+            self.turns.add(self)
+
+    def step(self) -> bool:
+        """Do a slice, and tell whether there is more."""
+        hub = self._keys.hub
+        self._tell_some()
+        if hub.is_behind and self._may_read_on():
+            self._catch_up()
+        self._is_at_work = bool(self._queue) or hub.is_behind
+        return self._is_at_work
+
+    def _may_read_on(self) -> bool:
+        """Return whether to read more history.
+
+        Not while history is being sent: its watchers may block, and would drop what was read ahead.
+        """
+        if not self._queue:
+            return True
+        first = self._queue[0]
+        return len(self._queue) < NEWS_MAX and not (isinstance(first, Notice) and first.is_history)
+
+    def _catch_up(self) -> None:
+        """Read a slice of history; if that fails, end the streams that would miss events."""
+        hub = self._keys.hub
+        try:
+            hub.catch_up(self._keys.store)
+        except Exception as error:  # a boundary: all other watches of the member go on
+            log.exception("failed to read the history; ending the watch streams that need it")
+            # Clients retry on this code, from the last revision that they have received.
+            failure = RpcError(Code.UNAVAILABLE, f"etcdserver: failed to read the history: {error}")
+            for watcher in hub.abandon_catch_up():
+                listener: Listener = watcher.owner  # type: ignore[assignment]
+                listener.fail_by(failure)
+        self._take_news(is_history=True)
+
+    def _take_news(self, *, is_history: bool) -> None:
+        for news in self._keys.hub.take_news():
+            notice = Notice(news, is_history=is_history)
+            last = self._queue[-1] if self._queue else None
+            if not isinstance(last, Notice) or not last.take_along(notice):
+                self._queue.append(notice)
+                self._figures.waiting_count += len(news.watchers)
+
+    def _tell_some(self) -> None:
+        """Tell the next watchers, and do what was to wait for those before them."""
+        queue, left = self._queue, TOLD_AT_ONCE
+        while queue and left > 0:
+            first = queue[0]
+            if not isinstance(first, Notice):
+                queue.popleft()
+                first()
+                continue
+            watchers = first.news.watchers[first.told : first.told + left]
+            first.told += len(watchers)
+            left -= len(watchers)
+            if first.told == len(first.news.watchers):
+                queue.popleft()
+            began_ns = perf_counter_ns()
+            for watcher in watchers:
+                self._tell(first, watcher)
+            took_ns = perf_counter_ns() - began_ns
+            self._figures.observe_sends(took_ns, len(watchers), len(first.news.events))
+
+    def _tell(self, notice: Notice, watcher: Watcher) -> None:
+        self._figures.waiting_count -= 1
+        listener: Listener = watcher.owner  # type: ignore[assignment]
+        if listener.watcher is not watcher:
+            return
+        try:
+            # The last ones are told, so that it comes to an end.
+            if self._figures.waiting_count >= WAITING_MAX:
+                listener.fall_behind(notice.news)
+            else:
+                listener.hear(notice)
+        except Exception as error:  # an edge: others are to be told as well
+            listener.fail_by(error)

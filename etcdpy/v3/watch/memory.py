@@ -1,0 +1,270 @@
+"""Limits on the events that wait for slow watch clients, per connection and per process.
+
+Events wait in two ways.  *Held* events are only a cache, and can be read from the history again.
+Events that are being *sent* cannot be dropped, because their message has begun.  So as memory
+fills, the steps are:
+
+1. Batches are sent in small pieces that end at a revision, and stalled streams hold nothing.
+2. Streams wait before they send anything large.
+3. While streams wait, those that have stalled for long are reset.  Their clients resume after the
+   last revision that they have received.
+
+No step loses an event.  Events that several streams share are counted once.
+"""
+
+import logging
+from bisect import bisect_right
+from collections import deque
+from collections.abc import Callable
+from typing import Final, NamedTuple
+
+from etcdpy.http.http2.calls import Call
+from etcdpy.http.http2.frames import INTERNAL_ERROR
+from etcdpy.http.http2.sender import Sender
+from etcdpy.mvcc.watch.events import event_revision
+from etcdpy.v3.responses import PIECE_BYTES, Body, Versions
+
+log = logging.getLogger("etcdpy.etcdserver")
+
+#: Held events, of one connection and of all.
+CONNECTION_HELD_BYTES_MAX: Final = 32 * 1024 * 1024
+TOTAL_HELD_BYTES_MAX: Final = 64 * 1024 * 1024
+#: Events that are being sent.  From a quarter of either limit on, batches are sent in pieces.
+CONNECTION_SENDING_BYTES_MAX: Final = 64 * 1024 * 1024
+TOTAL_SENDING_BYTES_MAX: Final = 192 * 1024 * 1024
+#: A piece is as large as the stream's window, within this range.
+PIECE_BYTES_MIN: Final = 64 * 1024
+PIECE_BYTES_MAX: Final = 1024 * 1024
+#: So much may wait on every stream without being counted, so small events are never delayed.
+UNCOUNTED_BYTES: Final = 8 * 1024
+#: While memory is short, streams are checked at this interval.
+CHECK_S: Final = 1.0
+#: A stream that has made no progress in so many checks is reset if others wait for its memory.
+STALLED_CHECKS_MAX: Final = 10
+
+
+class Batch(NamedTuple):
+    """Identifies events in memory; whoever has a `Batch` keeps its last event alive."""
+
+    identity: int
+    number: int
+    size_bytes: int
+
+
+def batch_of(events: list[bytes], size_bytes: int) -> Batch:
+    """Return the identity of events that are not copied, which is the same for all streams."""
+    return Batch(id(events[-1]), len(events), size_bytes)
+
+
+class _Account:
+    """The total size of some batches, each of which counts once."""
+
+    __slots__ = ("counts", "size_bytes")
+
+    def __init__(self) -> None:
+        self.counts: dict[Batch, int] = {}
+        self.size_bytes = 0
+
+    def change(self, batch: Batch, step: int) -> None:
+        before = self.counts.pop(batch, 0)
+        if before + step:
+            self.counts[batch] = before + step
+        if not before or not before + step:
+            self.size_bytes += step * batch.size_bytes
+
+
+class _Usage:
+    """What one connection uses, or all of them."""
+
+    __slots__ = ("held", "sending")
+
+    def __init__(self) -> None:
+        self.held = _Account()
+        self.sending = _Account()
+
+
+class WatchMemory:
+    """The accounts of one member or proxy."""
+
+    def __init__(self, later: Callable[[float, Callable[[], None]], object]) -> None:
+        """`later` is the event loop's `call_later`."""
+        self._later = later
+        self._is_check_due = False
+        self.total = _Usage()
+        self.connections: dict[Sender, _Usage] = {}  # only those that use something
+        self.users: dict[StreamMemory, None] = {}
+        self.waiting: dict[StreamMemory, None] = {}
+
+    def count(self, sender: Sender, batch: Batch, step: int, *, is_held: bool) -> None:
+        """Add a batch to the accounts (`step` 1), or remove it (-1)."""
+        usage = self.connections.get(sender)
+        if usage is None:
+            usage = self.connections[sender] = _Usage()
+        for each in (usage, self.total):
+            (each.held if is_held else each.sending).change(batch, step)
+        if not usage.held.counts and not usage.sending.counts:
+            del self.connections[sender]
+
+    def check_later(self) -> None:
+        """Note that memory is short."""
+        if not self._is_check_due:
+            self._is_check_due = True
+            self._later(CHECK_S, self._check)
+
+    def _check(self) -> None:
+        self._is_check_due = False
+        for stream in list(self.users):
+            stream.check_progress()
+        self.wake()
+        if self.waiting or self.total.held.counts:
+            self.check_later()
+
+    def wake(self) -> None:
+        """Resume the streams that have waited for memory and have room now."""
+        for stream in list(self.waiting):
+            if stream in self.waiting and not stream.is_beyond(1.0):
+                del self.waiting[stream]
+                stream.on_room()
+
+
+class StreamMemory:
+    """One watch stream's share.  Call `settle` when its client has read, and `close` at the end."""
+
+    __slots__ = (
+        "_call", "_held_count", "_memory", "_progress", "_sending", "_sending_bytes",
+        "_sent_before", "_sent_count", "_stalled_checks", "on_room", "on_stall",
+    )  # fmt: skip
+
+    def __init__(self, memory: WatchMemory, call: Call) -> None:
+        self._memory = memory
+        self._call = call
+        self._sending: deque[tuple[Batch, bytes]] = deque()  # oldest first, with the last event
+        self._sending_bytes = 0
+        self._held_count = 0
+        self._sent_count = 0
+        self._progress = (0, 0)  # of the stream, at the last check
+        self._sent_before = 0  # of its connection
+        self._stalled_checks = 0
+        self.on_room: Callable[[], None] = _do_nothing  # after `must_wait`
+        self.on_stall: Callable[[], None] = _do_nothing  # to drop what is held
+
+    def is_beyond(self, share: float) -> bool:
+        """Return whether this share of a limit on events that are being sent is used."""
+        memory = self._memory
+        if memory.total.sending.size_bytes >= share * TOTAL_SENDING_BYTES_MAX:
+            return True
+        own = memory.connections.get(self._call.sender)
+        return own is not None and own.sending.size_bytes >= share * CONNECTION_SENDING_BYTES_MAX
+
+    def must_wait(self, size_bytes: int) -> bool:
+        """Return whether there is no room to send events; if so, `on_room` is called later."""
+        if size_bytes + self._call.waiting_bytes <= UNCOUNTED_BYTES or not self.is_beyond(1.0):
+            return False
+        self._memory.waiting[self] = None
+        self._memory.check_later()
+        return True
+
+    def count_sendable(self, events: list[bytes], size_bytes: int) -> int:
+        """Return how many of the events to send now: all, or whole revisions that fill a piece."""
+        if size_bytes <= PIECE_BYTES_MIN or not self.is_beyond(0.25):
+            return len(events)
+        left_bytes = min(max(self._call.window, PIECE_BYTES_MIN), PIECE_BYTES_MAX)
+        for place, event in enumerate(events):
+            left_bytes -= len(event)
+            if left_bytes <= 0:
+                return bisect_right(events, event_revision(event), place, key=event_revision)
+        return len(events)
+
+    def send(self, head: bytes, events: list[bytes]) -> None:
+        """Send a WatchResponse; large events are not copied, because other streams share them."""
+        size_bytes = sum(map(len, events))
+        if size_bytes <= PIECE_BYTES:
+            self._call.send(head + b"".join(events))
+            self.count_copy(size_bytes)
+            return
+        body = Body()
+        body.add(head)
+        body.parts.append(Versions(events))
+        body.size += size_bytes
+        self._call.send_parts(body.size, body.pieces())
+        self._count_sent(batch_of(events, size_bytes), events[-1])
+
+    def count_copy(self, size_bytes: int) -> None:
+        """Count a response that was just passed to `Call.send`, if it has to wait."""
+        if self._call.waiting_bytes > UNCOUNTED_BYTES:
+            self._count_sent(Batch(id(self), self._sent_count, size_bytes), b"")
+
+    def _count_sent(self, batch: Batch, last_event: bytes) -> None:
+        self._sent_count += 1
+        self._sending.append((batch, last_event))
+        self._sending_bytes += batch.size_bytes
+        self._memory.count(self._call.sender, batch, 1, is_held=False)
+        self._memory.users[self] = None
+        self._release_sent(self._call.waiting_bytes)
+
+    def settle(self) -> None:
+        """Release the events that have left, and resume streams that have waited for that."""
+        if self._sending:
+            self._release_sent(self._call.waiting_bytes)
+            if self._memory.waiting and not self.is_beyond(0.75):  # not for each single release
+                self._memory.wake()
+
+    def _release_sent(self, waiting_bytes: int) -> None:
+        sending = self._sending
+        while sending and self._sending_bytes - sending[0][0].size_bytes >= waiting_bytes:
+            batch = sending.popleft()[0]
+            self._sending_bytes -= batch.size_bytes
+            self._memory.count(self._call.sender, batch, -1, is_held=False)
+        if not sending and not self._held_count:
+            self._memory.users.pop(self, None)
+
+    def hold(self, batch: Batch) -> bool:
+        """Count held events until `release`; return False if there is no room for them."""
+        memory, sender = self._memory, self._call.sender
+        own = memory.connections.get(sender)
+        if _is_full(memory.total.held, batch, TOTAL_HELD_BYTES_MAX) or (
+            own is not None and _is_full(own.held, batch, CONNECTION_HELD_BYTES_MAX)
+        ):
+            memory.check_later()
+            return False
+        self._held_count += 1
+        memory.count(sender, batch, 1, is_held=True)
+        memory.users[self] = None
+        return True
+
+    def release(self, batch: Batch) -> None:
+        """Stop counting held events."""
+        self._held_count -= 1
+        self._memory.count(self._call.sender, batch, -1, is_held=True)
+        self._release_sent(self._call.waiting_bytes)
+
+    def check_progress(self) -> None:
+        """Take memory from the stream if its client has read nothing since the last check."""
+        call = self._call
+        self._release_sent(call.waiting_bytes)
+        progress = (self._sent_count, call.waiting_bytes)
+        # With an open window on a connection that moves, the stream only waits for its turn.
+        is_queued = call.window > 0 and call.sender.sent_count != self._sent_before
+        is_stalled = progress == self._progress and not is_queued
+        self._progress, self._sent_before = progress, call.sender.sent_count
+        self._stalled_checks = self._stalled_checks + 1 if is_stalled else 0
+        if is_stalled:
+            self.on_stall()
+        is_in_the_way = bool(self._sending) and bool(self._memory.waiting) and self.is_beyond(1.0)
+        if is_in_the_way and self._stalled_checks >= STALLED_CHECKS_MAX:
+            log.warning("resetting a watch stream that is not read, because others need its memory")
+            call.reset(INTERNAL_ERROR)  # clients resume after this code, as after UNAVAILABLE
+
+    def close(self) -> None:
+        """Release all that was being sent."""
+        self.on_room = self.on_stall = _do_nothing  # they refer back to the stream
+        self._memory.waiting.pop(self, None)
+        self._release_sent(0)
+
+
+def _is_full(account: _Account, batch: Batch, size_max: int) -> bool:
+    return account.size_bytes >= size_max and batch not in account.counts
+
+
+def _do_nothing() -> None:
+    pass

@@ -1,0 +1,242 @@
+"""Subscription: one watch of a stream, as a position and no queue.
+
+While its client takes what it is sent, it is told of each revision.  Once some of that waits, it
+hears nothing, and remembers where it was (see `blocked_watches`); when all was taken it goes on
+from there, out of the history or, if that is gone, with the word that it is.
+Source: spec/v3/watch.md sections 3 to 7.
+"""
+
+from collections.abc import Iterator
+from typing import Final
+
+from etcdpy.mvcc.watch.events import News
+from etcdpy.mvcc.watch.groups import NO_DELETES, NO_PUTS, WITH_FORMER, Watcher
+from etcdpy.pb import rpc_pb2
+from etcdpy.pb.interval import KeyInterval
+from etcdpy.pb.wire import number_field
+from etcdpy.v3.context import Desk
+from etcdpy.v3.responses import PIECE_BYTES
+from etcdpy.v3.watch.blocked import WAITING_BYTES_MAX, BlockedWatches
+from etcdpy.v3.watch.dispatcher import Notice, Teller
+
+#: As the revision of a header: none.
+NO_REVISION: Final = 0
+
+CREATED: Final = b"\x18\x01"
+CANCELED: Final = b"\x20\x01"
+FRAGMENT: Final = b"\x38\x01"
+_WISHES: Final = {
+    rpc_pb2.WatchCreateRequest.NOPUT: NO_PUTS,
+    rpc_pb2.WatchCreateRequest.NODELETE: NO_DELETES,
+}
+
+
+class Subscription:
+    """One watch; `watcher` is None while it rests and when it has ended.
+
+    `has_heard`: events, since it was last looked whether to tell it of progress.
+    """
+
+    __slots__ = (
+        "_blocked",
+        "_call",
+        "_desk",
+        "_figures",
+        "_is_over",
+        "_rests_at",
+        "_teller",
+        "has_heard",
+        "id_field",
+        "interval",
+        "is_in_parts",
+        "start_revision",
+        "wants_progress",
+        "watcher",
+        "wishes",
+    )
+
+    def __init__(
+        self,
+        blocked: BlockedWatches,
+        desk: Desk,
+        teller: Teller,
+        id_: int,
+        request: rpc_pb2.WatchCreateRequest,
+    ) -> None:
+        self.id_field = number_field(b"\x10", id_)
+        self.interval = interval_of(request)
+        self.wishes = wishes_of(request)
+        self.start_revision = request.start_revision
+        self.wants_progress = request.progress_notify
+        self.is_in_parts = request.fragment
+        self.has_heard = False
+        self.watcher: Watcher | None = None
+        self._rests_at = 0  # the revision from which it goes on, 0 when it does not rest
+        self._blocked = blocked
+        self._call = blocked.call
+        self._desk = desk
+        self._teller = teller
+        self._figures = desk.keys.figures
+        self._figures.watches_count += 1
+        self._is_over = False
+
+    @property
+    def is_current(self) -> bool:
+        """Whether it has no history to hear, and no end."""
+        return self.watcher is not None and self.watcher.is_in_step
+
+    def may_report(self, revision: int) -> bool:
+        """Return whether a progress notification with this revision is true and safe to send.
+
+        Clients resume after the last revision that they were sent, so one below the start
+        revision would make them receive events that they did not ask for.
+        """
+        return self.is_current and revision >= self.start_revision
+
+    def start(self, since: int) -> None:
+        """Start a new watch at a revision; 0 is the next one."""
+        store = self._desk.keys.store
+        is_in_history = since > 0 and since >= store.compacted
+        if is_in_history and self._blocked.gather(self, store.revision - since):
+            self._rest(since)
+        else:
+            self.listen(since)
+
+    def _rest(self, since: int) -> None:
+        self._rests_at = since
+        self._figures.resting_count += 1
+
+    def listen(self, since: int) -> None:
+        """Hear of everything from a revision on."""
+        self.watcher = watcher = Watcher(self.interval, since, self.wishes, self)
+        self._teller.watch(watcher)
+        self.interval = watcher.interval  # the one that its audience shares
+
+    def end(self) -> None:
+        """Hear nothing any more, for good."""
+        self._count_end()
+        self._take_rest()
+        self._leave()
+        self._blocked.remove(self)
+
+    def _count_end(self) -> None:
+        if not self._is_over:
+            self._is_over = True
+            self._figures.watches_count -= 1
+
+    def _leave(self) -> None:
+        watcher, self.watcher = self.watcher, None
+        if watcher is not None:
+            self._teller.leave(watcher)
+
+    def _take_rest(self) -> int:
+        """Return the revision at which it rests, 0 if it does not, and end that."""
+        since, self._rests_at = self._rests_at, 0
+        if since:
+            self._figures.resting_count -= 1
+        return since
+
+    def go_on(self) -> None:
+        """Hear again, if it rests: the client has taken all that it was sent."""
+        since = self._take_rest()
+        if since:
+            self.listen(since)
+
+    # What the teller calls
+
+    def hear(self, notice: Notice) -> None:
+        """Pass on news, or rest."""
+        if self._call.waiting_bytes > WAITING_BYTES_MAX or (
+            notice.size_bytes > WAITING_BYTES_MAX
+            and self._blocked.memory.must_wait(notice.size_bytes)
+        ):
+            self._leave()
+            self._rest(notice.news.since)
+            self._blocked.add(self, notice)
+        else:
+            self.deliver(notice)
+        if self._blocked.rereading:
+            self._blocked.end_rereading(self)
+
+    def deliver(self, notice: Notice) -> None:
+        """Send events, or the response that ends a watch on compacted history."""
+        news = notice.news
+        if self._rests_at:
+            self._rests_at = news.until
+        if news.compacted:
+            self.end()
+            compacted = number_field(b"\x28", news.compacted)
+            self.send(NO_REVISION, CANCELED + compacted)
+        else:
+            self.has_heard = True
+            self._send_events(notice)
+
+    def fall_behind(self, news: News) -> None:
+        """Hear these news, and those after them, from the history."""
+        self._leave()
+        self.listen(news.since)
+
+    def fail_by(self, error: Exception) -> None:
+        """End the whole stream: its client would miss something."""
+        self._call.abort_by(error)
+
+    # Messages
+
+    def send(self, revision: int, fields: bytes = b"") -> None:
+        """Send a WatchResponse."""
+        self._call.send(self._desk.headers.at(revision) + self.id_field + fields)
+
+    def _send_events(self, notice: Notice) -> None:
+        news, memory = notice.news, self._blocked.memory
+        if notice.size_bytes <= PIECE_BYTES:
+            self._figures.events_count += len(news.events)
+            self.send(news.revision, notice.body)
+            if self._call.waiting_bytes:
+                memory.count_copy(notice.size_bytes)
+            return
+        events = news.events
+        count = memory.count_sendable(events, notice.size_bytes)
+        self._figures.events_count += count
+        if count < len(events):  # memory is short: the rest waits until this piece is read
+            events, rest = events[:count], notice.after(count)
+            self._leave()
+            self._take_rest()
+            self._rest(rest.news.since)
+            self._blocked.add(self, rest)
+        head = self._desk.headers.at(news.revision) + self.id_field
+        if self.is_in_parts:
+            size_max = self._desk.backend.limits.message_bytes
+            for part, is_last in cut(events, size_max - len(head)):
+                memory.send(head if is_last else head + FRAGMENT, part)
+        else:
+            memory.send(head, events)
+
+
+def interval_of(request: rpc_pb2.WatchCreateRequest) -> KeyInterval:
+    """Return which keys are watched; an empty key is the first that there can be."""
+    return KeyInterval(request.key or b"\0", request.range_end)
+
+
+def wishes_of(request: rpc_pb2.WatchCreateRequest) -> int:
+    """Return which events are wanted, and what of them."""
+    wishes = WITH_FORMER if request.prev_kv else 0
+    for kind in request.filters:
+        wishes |= _WISHES.get(kind, 0)
+    return wishes
+
+
+def cut(events: list[bytes], size_max: int) -> Iterator[tuple[list[bytes], bool]]:
+    """Yield events in parts that stay below a size, and whether it is the last one.
+
+    A single event may be larger.  The mark of a part counts only where there is more than one.
+    """
+    if sum(map(len, events)) < size_max:
+        yield events, True
+        return
+    begin, size = 0, len(FRAGMENT)
+    for place, event in enumerate(events):
+        if place > begin and size + len(event) >= size_max:
+            yield events[begin:place], False
+            begin, size = place, len(FRAGMENT)
+        size += len(event)
+    yield events[begin:], True

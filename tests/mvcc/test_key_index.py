@@ -1,0 +1,84 @@
+"""The index of keys: pages and counts, also beyond its ends."""
+
+from random import Random
+
+from etcdpy.mvcc.key_index import KeyIndex
+from etcdpy.mvcc.version import key_of, new_deletion
+
+
+def version(key: bytes) -> bytes:
+    return new_deletion(key, 7)
+
+
+def index_of(*keys: bytes) -> KeyIndex:
+    index = KeyIndex()
+    for key in keys:
+        index.put(key, version(key))
+    return index
+
+
+def keys_of(versions: list[bytes]) -> list[bytes]:
+    return list(map(key_of, versions))
+
+
+def test_pages_and_counts_are_of_an_interval() -> None:
+    keys = index_of(b"a", b"c", b"b", b"d")
+    keys.remove(b"c")
+    assert len(keys) == 3
+    assert keys_of(keys.page(b"", None, 10)) == [b"a", b"b", b"d"]
+    assert keys_of(keys.page(b"a\0", b"d", 10)) == [b"b"]
+    assert keys_of(keys.page(b"", None, 2)) == [b"a", b"b"]
+    assert keys.count(b"b", None) == 2
+    assert keys.count(b"a", b"d") == 2
+    assert keys.count(b"d", b"a") == 0
+
+
+def test_a_key_has_the_version_that_came_last() -> None:
+    keys = index_of(b"a", b"c")
+    assert keys.find(b"b") is None
+    assert keys.find(b"d") is None
+    keys.put(b"a", new_deletion(b"a", 8))
+    assert keys.find(b"a") == new_deletion(b"a", 8)
+    assert len(keys) == 2
+
+
+def test_thousands_of_keys_come_and_go_in_any_order() -> None:
+    chance = Random(1)
+    keys, model = KeyIndex(), set[bytes]()
+    for _ in range(30):
+        some = {b"%04d" % chance.randrange(10_000) for _ in range(chance.choice([50, 900]))}
+        begin = chance.randrange(10_000)
+        if chance.random() < 0.5:
+            keys.add_all(list(map(version, sorted(some - model))))
+        else:
+            for key in some:
+                keys.put(key, version(key))
+        model |= some
+        if chance.random() < 0.5:
+            for key in [key for key in model if begin <= int(key) < begin + 2_000]:
+                keys.remove(key)
+                model.remove(key)
+        else:
+            ordered = sorted(key for key in model if b"%04d" % begin <= key < b"9")
+            assert keys_of(keys.take(b"%04d" % begin, b"9", 1_500)) == ordered[:1_500]
+            model -= set(ordered[:1_500])
+        ordered = sorted(model)
+        assert keys_of(keys.page(b"", None, 10_000)) == ordered
+        assert len(keys) == len(model)
+        for low, high in ((b"", b"5"), (b"2", b"7"), (b"%04d" % begin, None), (b"9", b"1")):
+            found = [key for key in ordered if low <= key and (high is None or key < high)]
+            assert keys.count(low, high) == len(found)
+            assert keys_of(keys.page(low, high, 10_000)) == found
+            assert keys_of(keys.page(low, high, 700)) == found[:700]
+
+
+def test_keys_that_follow_each_other_are_added_at_once() -> None:
+    keys = index_of(b"a", b"z")
+    for first in range(0, 5_000, 500):
+        some = [b"k%04d" % number for number in range(first, first + 500)]
+        keys.add_all(list(map(version, some)))
+    keys.add_all([version(b"~0"), version(b"~1")])
+    keys.add_all([])
+    expected = [b"a", *(b"k%04d" % number for number in range(5_000)), b"z", b"~0", b"~1"]
+    assert keys_of(keys.page(b"", None, 10_000)) == expected
+    assert keys.count(b"k", b"l") == 5_000

@@ -1,0 +1,166 @@
+"""Watchers hear everything once and in order.  Source: the v3 API's page on watches."""
+
+import pytest
+
+from etcdpy.mvcc import command
+from etcdpy.mvcc.watch import unsynced
+from etcdpy.mvcc.watch.events import News
+from etcdpy.mvcc.watch.groups import Watcher
+from etcdpy.mvcc.watch.unsynced import PIECE_REVISIONS, REVISIONS_MAX
+from etcdpy.pb.interval import KeyInterval
+from etcdpy.pb.requests import CompactionRequest, DeleteRangeRequest, PutRequest
+from tests.mvcc.session import Session
+
+
+def put(session: Session, key: bytes, value: bytes = b"") -> None:
+    session.write(command.PUT, PutRequest(key, value).encode())
+
+
+def caught_up(session: Session) -> list[News]:
+    """Return all news there is once everybody is in step."""
+    hub = session.keys.hub
+    while hub.is_behind:
+        hub.catch_up(session.keys.store)
+    return hub.take_news()
+
+
+def watch(session: Session, key: bytes, since: int, range_end: bytes = b"") -> Watcher:
+    watcher = Watcher(KeyInterval(key, range_end), since)
+    session.keys.hub.watch(watcher, session.keys.store)
+    return watcher
+
+
+def test_the_past_comes_a_thousand_revisions_at_a_time() -> None:
+    session = Session()
+    for number in range(2 * REVISIONS_MAX + 300):
+        put(session, b"a")
+        if number % 2:
+            put(session, b"b")
+    watch(session, b"a", 1)
+    news = caught_up(session)
+    assert [len(each.events) for each in news] == [REVISIONS_MAX, REVISIONS_MAX, 300]
+    assert {each.revision for each in news} == {session.keys.store.revision}
+
+
+@pytest.mark.interpreted
+def test_large_events_come_a_few_at_a_time(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(unsynced, "SIZE_MAX_BYTES", 1_000)
+    session = Session()
+    for _ in range(7):
+        put(session, b"a", b"x" * 400)
+    watch(session, b"a", 1)
+    assert [len(news.events) for news in caught_up(session)] == [3, 3, 1]
+
+
+def test_those_who_hear_the_same_share_it() -> None:
+    session = Session()
+    put(session, b"a")
+    watchers = [watch(session, b"a", since) for since in (1, 1, 2, 1)]
+    first, second = caught_up(session)
+    assert (first.watchers, second.watchers) == (
+        [watchers[0], watchers[1], watchers[3]],
+        [watchers[2]],
+    )
+    put(session, b"a")
+    assert [set(news.watchers) for news in session.keys.hub.take_news()] == [set(watchers)]
+
+
+def test_who_has_missed_little_does_not_wait_for_who_has_missed_much() -> None:
+    session = Session()
+    for _ in range(10 * PIECE_REVISIONS):
+        put(session, b"a")
+    far = watch(session, b"a", 1)
+    near = watch(session, b"a", session.keys.store.revision)
+    while not near.is_in_step:
+        session.keys.hub.catch_up(session.keys.store)
+    assert not far.is_in_step
+    assert [news.watchers for news in session.keys.hub.take_news()][-1] == [near]
+    caught_up(session)
+    assert far.is_in_step
+
+
+def test_a_deletion_at_the_compacted_revision_is_told_and_what_was_before_is_not() -> None:
+    session = Session()
+    put(session, b"a")
+    session.write(command.DELETE_RANGE, DeleteRangeRequest(b"a").encode())
+    revision = session.keys.store.revision
+    put(session, b"b")
+    session.write(command.COMPACT, CompactionRequest(revision).encode())
+    session.keys.sweeper.sweep(100)
+    at, before = watch(session, b"a", revision), watch(session, b"a", revision - 1)
+    goodbye, deletion = caught_up(session)
+    assert (deletion.watchers, len(deletion.events)) == ([at], 1)
+    assert (goodbye.watchers, goodbye.events, goodbye.compacted) == ([before], [], revision)
+    session.keys.hub.leave(before)
+
+
+def test_a_negative_start_is_now_until_there_is_a_compaction() -> None:
+    session = Session()
+    put(session, b"a")
+    assert watch(session, b"a", -5).is_in_step
+    session.write(command.COMPACT, CompactionRequest(1).encode())
+    watch(session, b"a", -5)
+    assert [news.compacted for news in caught_up(session)] == [1]
+
+
+def test_a_later_start_hears_nothing_before() -> None:
+    session = Session()
+    revision = session.keys.store.revision
+    later, never = (watch(session, b"a", revision + 3) for _ in range(2))
+    session.keys.hub.leave(never)
+    alone = watch(session, b"a", revision + 9)
+    session.keys.hub.leave(alone)
+    heard = []
+    for _ in range(4):
+        put(session, b"a")
+        heard += [(news.revision, news.watchers) for news in session.keys.hub.take_news()]
+    assert heard == [(revision + 3, [later]), (revision + 4, [later])]
+
+
+def test_who_comes_while_a_revision_is_made_hears_all_of_it() -> None:
+    session = Session(slice_keys=2)
+    for key in (b"a", b"b", b"c", b"d", b"e"):
+        put(session, key)
+    there = watch(session, b"\0", 0, b"\0")
+    late: list[Watcher] = []
+
+    def come() -> None:
+        late.extend(watch(session, b"a", 0, b"\0") for _ in range(2))  # as nobody before them
+        session.keys.hub.leave(late.pop())
+
+    session.meanwhile = come
+    session.write(command.DELETE_RANGE, DeleteRangeRequest(b"a", b"\0").encode())
+    heard = [
+        (watcher, len(news.events)) for news in caught_up(session) for watcher in news.watchers
+    ]
+    assert len(late) >= 2
+    assert dict(heard) == dict.fromkeys([there, *late], 5)
+    assert len(heard) == len(late) + 1
+
+
+def test_who_leaves_hears_no_more_even_of_a_revision_that_is_being_made() -> None:
+    session = Session(slice_keys=2)
+    for key in (b"a", b"b", b"c"):
+        put(session, key)
+    stays, leaves, alone = (watch(session, key, 0, b"\0") for key in (b"\0", b"\0", b"a"))
+
+    def go() -> None:
+        for watcher in (leaves, alone):
+            session.keys.hub.leave(watcher)
+
+    session.meanwhile = go
+    session.write(command.DELETE_RANGE, DeleteRangeRequest(b"a", b"\0").encode())
+    assert [news.watchers for news in caught_up(session)] == [[stays]]
+
+
+def test_a_received_store_moves_no_position() -> None:
+    session, ahead = Session(), Session()
+    for _ in range(5):
+        put(ahead, b"a")
+    put(session, b"a")
+    present, future = watch(session, b"a", 0), watch(session, b"a", 9)
+    session.keys.replace(ahead.keys.store)
+    (news,) = caught_up(session)
+    assert (news.watchers, len(news.events)) == ([present], 4)
+    assert present.is_in_step
+    assert (future.is_in_step, future.since) == (True, 9)

@@ -1,0 +1,70 @@
+"""Answers: the messages that protobuf would make, measured in slices and sent in pieces."""
+
+from hypothesis import given
+from hypothesis import strategies as st
+
+from etcdpy.mvcc.results import DeleteResult, PutResult, RangeResult, Result, TxnResult
+from etcdpy.mvcc.slices import Work
+from etcdpy.mvcc.version import new_version
+from etcdpy.v3.headers import Headers
+from etcdpy.v3.responses import MEASURED_AT_ONCE, PIECE_BYTES, Body, lay_out
+from tests.mvcc.answers import answer_of
+from tests.v3.backend import SmallBackend
+
+REVISION = 7
+
+VERSIONS = st.builds(
+    lambda key, value: new_version(key, value, created=2, modified=3, number=2, lease=0),
+    st.binary(min_size=1, max_size=200),
+    st.binary(max_size=200),
+)
+SOME = st.lists(VERSIONS, max_size=4)
+RANGES = st.builds(RangeResult, st.just(REVISION), SOME, st.integers(0, 1 << 20), st.booleans())
+PUTS = st.builds(PutResult, st.just(REVISION), st.none() | VERSIONS)
+DELETES = st.builds(DeleteResult, st.just(REVISION), st.integers(0, 1 << 20), SOME)
+TXNS = st.recursive(
+    RANGES | PUTS | DELETES,
+    lambda inner: st.builds(TxnResult, st.just(REVISION), st.booleans(), st.lists(inner)),
+    max_leaves=6,
+)
+
+
+def finish(work: Work[Body]) -> tuple[Body, int]:
+    """Return what comes of it, and how often it let others go on."""
+    slices = 0
+    while True:
+        try:
+            next(work)
+        except StopIteration as done:
+            return done.value, slices
+        slices += 1
+
+
+@given(TXNS)
+def test_an_answer_is_what_protobuf_makes_of_it(result: Result) -> None:
+    backend = SmallBackend()
+    backend.cluster_id = backend.member_id = backend.raft.term = 1
+    body, _ = finish(lay_out(result, Headers(backend).at(result.revision)))
+    data = b"".join(body.pieces())
+    assert data == answer_of(result).SerializeToString()
+    assert body.size == len(data)
+
+
+def test_a_large_answer_is_measured_in_slices_and_made_in_pieces() -> None:
+    version = new_version(b"key", b"x" * 30, created=2, modified=3, number=2, lease=0)
+    versions = [version] * (3 * MEASURED_AT_ONCE)
+    body, slices = finish(lay_out(RangeResult(REVISION, versions, len(versions), False), b""))
+    assert slices == 2
+    pieces = list(body.pieces())
+    assert sum(map(len, pieces)) == body.size
+    assert all(PIECE_BYTES <= len(piece) < 2 * PIECE_BYTES for piece in pieces[:-1])
+
+
+def test_a_header_follows_revision_and_term() -> None:
+    backend = SmallBackend()
+    headers = Headers(backend)
+    first = headers.at(2)
+    assert headers.at(2) is first
+    assert headers.at(3) != first
+    backend.raft.term = 3
+    assert headers.at(2) != first
