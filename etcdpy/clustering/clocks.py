@@ -25,7 +25,7 @@ RELEASED_NS = calendar.timegm((2026, 1, 1, 0, 0, 0)) * NS_PER_S
 #: A larger difference is said; etcd's number.
 DIFFERENCE_MAX_NS = 1_000_000_000
 #: How often; etcd's number too.
-AGAIN_NS = 30_000_000_000
+WARNING_INTERVAL_NS = 30_000_000_000
 
 
 def steady_ns() -> int:
@@ -50,7 +50,7 @@ class WallClock:
         self._steady_ns = steady_ns
         self._ahead_ns = 0  # of the machine's clock
         self._ahead_since_ns = 0  # the clock less the steady one, when that was last found right
-        self._looked_ns = wall_ns() - steady_ns()  # the same when `look` was last called
+        self._checked_ns = wall_ns() - steady_ns()  # the same when `look` was last called
         self._is_off = False
 
     def now_ns(self) -> int:
@@ -65,14 +65,14 @@ class WallClock:
         self._ahead_since_ns = since_ns
         return now_ns + self._ahead_ns
 
-    def look(self) -> None:
+    def check(self) -> None:
         """Say that the clock has been set since the last look, and, once, that it is off."""
         began_ns = self._steady_ns()
         now_ns = self._wall_ns()
         if self._steady_ns() - began_ns > DIFFERENCE_MAX_NS // 2:
             return  # the process stood still between the two clocks
-        jump_ns = now_ns - began_ns - self._looked_ns
-        self._looked_ns += jump_ns
+        jump_ns = now_ns - began_ns - self._checked_ns
+        self._checked_ns += jump_ns
         if abs(jump_ns) > DIFFERENCE_MAX_NS:
             own_log.warning(
                 "the clock of this machine was set %s by %s: keys with a TTL expire %s",
@@ -89,7 +89,7 @@ class WallClock:
         self._is_off = now_ns < RELEASED_NS
 
 
-class ClockWatch:
+class ClockDriftMonitor:
     """Says whose clock is far from this one, by the time that the peers' pongs tell."""
 
     def __init__(self, transport: PeerTransport) -> None:
@@ -103,17 +103,17 @@ class ClockWatch:
             sorted(
                 (peer.member_id, peer.clock_ahead_ns)
                 for peer in self._transport.peers
-                if not peer.is_guest and peer.clock_ahead_ns is not None
+                if not peer.is_unknown and peer.clock_ahead_ns is not None
             )
         )
 
-    def look(self) -> None:
+    def check(self) -> None:
         """Say the differences that are too large, unless that was done a short time ago."""
         if steady_ns() < self._next_ns:
             return
         for member_id, difference_ns in self.differences_ns.items():
             if abs(difference_ns) > DIFFERENCE_MAX_NS:
-                self._next_ns = steady_ns() + AGAIN_NS
+                self._next_ns = steady_ns() + WARNING_INTERVAL_NS
                 log.warning(
                     "the clock difference against peer %x is too high [%s > %s]",
                     member_id,

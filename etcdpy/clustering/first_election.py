@@ -19,13 +19,13 @@ from etcdpy.consensus.quorum import majority
 log = logging.getLogger("etcdpy.etcdserver")
 
 #: How often it is looked who is connected, and for how long; etcd's numbers.
-LOOK_INTERVAL_S = 0.05
-LOOKS_MAX = 100
+POLL_INTERVAL_S = 0.05
+POLLS_MAX = 100
 #: Ticks that are left to hear of a leader.
 TICKS_LEFT = 2
 
 
-async def hurry_first_election(
+async def advance_first_election(
     driver: Driver,
     member_id: int,
     cluster: Cluster,
@@ -33,8 +33,8 @@ async def hurry_first_election(
     election_ticks: int,
 ) -> None:
     """Let the ticks pass when a majority is connected, as `is_active` tells of each peer."""
-    for _ in range(LOOKS_MAX):
-        await asyncio.sleep(LOOK_INTERVAL_S)
+    for _ in range(POLLS_MAX):
+        await asyncio.sleep(POLL_INTERVAL_S)
         voters = cluster.voter_ids
         if driver.status.leader_id or len(voters) <= 1:
             return  # who is alone campaigns at once

@@ -109,14 +109,14 @@ class Cluster:
         for member in self.members:
             self._reach(member.id, member.peer_urls)
 
-    def leave(self, *, is_told: bool) -> None:
-        """Note that this member was removed; `is_told`: by another one, so that it is known there.
+    def leave(self, *, is_reported_by_peer: bool) -> None:
+        """Note that this member was removed; `is_reported_by_peer`: by another one, so that it is known there.
 
         It goes on for a while: the others may need its answers.
         """
         if self._leaving is not None:
             return
-        elections_s = 0.0 if is_told else LINGER_ELECTIONS * self._election_s
+        elections_s = 0.0 if is_reported_by_peer else LINGER_ELECTIONS * self._election_s
         self._leaving = self._loop.call_later(
             max(LINGER_S, elections_s), self.removed.set_result, None
         )

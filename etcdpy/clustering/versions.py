@@ -48,12 +48,12 @@ class VersionMonitor:
     _task: asyncio.Task[None] | None = None
 
     def __post_init__(self) -> None:
-        self._said = self.current()
+        self._logged = self.current()
 
     def start(self) -> None:
         """Begin to watch."""
-        if self._said is not None:
-            self._enable(self._said)
+        if self._logged is not None:
+            self._enable(self._logged)
         self._task = spawn_restarting(self._run, "cluster version monitor")
 
     def stop(self) -> None:
@@ -64,9 +64,9 @@ class VersionMonitor:
     async def _run(self) -> None:
         await self._decide()
         while True:
-            self._say_change()
+            self._log_change()
             await self._raise_if_all_can()
-            self._say_change()
+            self._log_change()
             await asyncio.sleep(MONITOR_INTERVAL_S)
 
     async def _decide(self) -> None:
@@ -99,16 +99,16 @@ class VersionMonitor:
             log.error("error updating cluster version (%s)", error.cause.decode())
             await asyncio.sleep(DECISION_INTERVAL_S)
 
-    def _say_change(self) -> None:
+    def _log_change(self) -> None:
         version = self.current()
-        if version is None or version == self._said:
+        if version is None or version == self._logged:
             return
-        if self._said is None:
+        if self._logged is None:
             words = f"set the initial cluster version to {without_patch(version)}"
         else:
-            words = f"updated the cluster version {_from_to(self._said, version)}"
+            words = f"updated the cluster version {_from_to(self._logged, version)}"
         membership_log.log(NOTICE, "%s", words)
-        self._said = version
+        self._logged = version
         self._enable(version)
 
     def _enable(self, version: str) -> None:

@@ -69,7 +69,7 @@ _BY_ANYBODY: Mapping[MessageKind, Handler] = {
 }
 _BY_FOLLOWER: Mapping[MessageKind, Handler] = {
     **_BY_ANYBODY,
-    MessageKind.PROPOSE: proposals.refuse_forward,
+    MessageKind.PROPOSE: proposals.reject_forward,
     MessageKind.APPEND_RESPONSE: _ignore,
     MessageKind.HEARTBEAT_RESPONSE: _ignore,
     MessageKind.PRE_VOTE_RESPONSE: election.learn_commit,
@@ -107,14 +107,14 @@ _VOTE_REQUESTS = frozenset({MessageKind.PRE_VOTE, MessageKind.VOTE})
 _FROM_LEADER = frozenset({MessageKind.APPEND, MessageKind.HEARTBEAT, MessageKind.SNAPSHOT})
 
 
-def _answer_old_term(state: State, message: Message) -> None:
+def _respond_to_old_term(state: State, message: Message) -> None:
     """Tell a member of an earlier term of the present one, where it would not learn of it."""
     if message.kind in (MessageKind.APPEND, MessageKind.HEARTBEAT):
         # A leader that was cut off while we campaigned: without an answer it would go on, and
         # with pre-votes and check quorum neither side could get the other's agreement.
         state.post(MessageKind.APPEND_RESPONSE, message.sender)
     elif message.kind is MessageKind.PRE_VOTE:
-        election.answer_vote(state, message, is_granted=False)
+        election.respond_to_vote(state, message, is_granted=False)
 
 
 class Raft:
@@ -186,7 +186,7 @@ class Raft:
         """
         state = self.state
         if message.term < state.term:
-            _answer_old_term(state, message)
+            _respond_to_old_term(state, message)
             return False
         kind = message.kind
         if kind in _VOTE_REQUESTS:
@@ -275,7 +275,7 @@ class Raft:
     @property
     def _is_soft_state_news(self) -> bool:
         state = self.state
-        leader_id, role, is_removed = state.told_soft_state
+        leader_id, role, is_removed = state.reported_soft_state
         return (
             state.role is not role
             or state.leader_id != leader_id
@@ -286,8 +286,8 @@ class Raft:
         if not self._is_soft_state_news:
             return None
         state = self.state
-        state.told_soft_state = SoftState(state.leader_id, state.role, state.is_removed)
-        return state.told_soft_state
+        state.reported_soft_state = SoftState(state.leader_id, state.role, state.is_removed)
+        return state.reported_soft_state
 
     # ---- what has been done with it
 
@@ -320,14 +320,14 @@ class Raft:
             proposals.note_applying(state, entries)
         return entries
 
-    def applied_to(self, index: int, refused: Collection[int] = ()) -> None:
-        """Note that all up to `index` is applied; changes at `refused` have no effect."""
+    def applied_to(self, index: int, rejected: Collection[int] = ()) -> None:
+        """Note that all up to `index` is applied; changes at `rejected` have no effect."""
         state = self.state
         state.log.applied_to(index)
         changes = state.applying_changes
         while changes and changes[0].index <= index:
             applied = changes.popleft()
-            if applied.index not in refused:
+            if applied.index not in rejected:
                 membership.apply_change(state, decode_conf_change(applied.data))
 
     def take_read_states(self) -> list[ReadState]:

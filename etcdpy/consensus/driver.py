@@ -18,6 +18,7 @@ from etcdpy.base.spare_time import SpareTime
 from etcdpy.consensus.core import Raft
 from etcdpy.consensus.inbox import BATCH_PROPOSALS_MAX, EntriesRead, Inbox, SnapshotReport
 from etcdpy.consensus.interfaces import Applier, RandomSource, SnapshotInstaller, Storage, Transport
+from etcdpy.consensus.log_reader import LogReader
 from etcdpy.consensus.membership import HELD_CHANGES_MAX
 from etcdpy.consensus.messages import (
     ConfChange,
@@ -28,6 +29,7 @@ from etcdpy.consensus.messages import (
     SnapshotRequest,
     SoftState,
 )
+from etcdpy.consensus.pending_reads import PendingReads, Reader
 from etcdpy.consensus.pump import (
     Action,
     Apply,
@@ -38,11 +40,9 @@ from etcdpy.consensus.pump import (
     SendAfterPersist,
     SendNow,
 )
-from etcdpy.consensus.recall import Recall
 from etcdpy.consensus.state import RaftConfig
 from etcdpy.consensus.status import Backlog, Status
-from etcdpy.consensus.waiting import Reader, WaitingReads
-from etcdpy.consensus.writer import Pace, Writer
+from etcdpy.consensus.writer import Writer, WriteTiming
 
 # What may wait to be stepped; for proposals it is RaftConfig's held_count_max and held_bytes_max.
 # Messages: peers resend what is lost.
@@ -65,14 +65,14 @@ class Driver:
         on_soft_state: Callable[[SoftState], None] | None = None,
         on_fatal: Callable[[FatalError], None],
         installer: SnapshotInstaller | None = None,
-        pace: Pace | None = None,
+        timing: WriteTiming | None = None,
         spare_time: SpareTime | None = None,
     ) -> None:
         """Take the parts; nothing runs before `start`.
 
         `on_fatal` is called once; after it nothing is written, answered or sent any more.
-        `installer` may be left out only where no peer can ever send a snapshot.  `pace` says
-        which writes are for the loop itself; without one they are as `Pace` finds them.
+        `installer` may be left out only where no peer can ever send a snapshot.  `timing` says
+        which writes are for the loop itself; without one they are as `WriteTiming` finds them.
         `spare_time` is for how long the loop was awake without need.
 
         Raises: FatalError if what `storage` recovered does not fit together.
@@ -83,7 +83,7 @@ class Driver:
         self._transport = transport
         self._installer = installer
         self._tick_s = tick_s
-        self._pace = pace or Pace()
+        self._timing = timing or WriteTiming()
         self._spare_time = spare_time or SpareTime()
         self._on_soft_state = on_soft_state
         self._on_fatal = on_fatal
@@ -101,13 +101,13 @@ class Driver:
         self._position = 0  # of the action in `_actions` that comes next
         self._writing: Persist | Install | None = None  # by whoever will tell its end
         self._inbox = Inbox()
-        self._recall = Recall(storage, raft_config.append_bytes_max, self._recalled)
-        self._reads = WaitingReads()
+        self._log_reader = LogReader(storage, raft_config.append_bytes_max, self._on_entries_read)
+        self._reads = PendingReads()
         # Counted for who asks: how many batches had so many proposals, by the bit length of their
         # number less one; and the beats that a leader's peers got too late.
         self.batch_sizes = [0] * (BATCH_PROPOSALS_MAX.bit_length() + 1)
         self.batched_count = 0
-        self.late_beats_count = 0
+        self.late_heartbeats_count = 0
 
     # ---- life
 
@@ -115,7 +115,7 @@ class Driver:
         """Begin to run on the running loop."""
         assert self._loop is None
         self._loop = asyncio.get_running_loop()
-        self._writer = Writer(self._loop, self._pace, self._spare_time, self._storage.flusher())
+        self._writer = Writer(self._loop, self._timing, self._spare_time, self._storage.flusher())
         self._timer = self._loop.call_later(self._tick_s, self._tick)
         self._schedule()
 
@@ -164,7 +164,7 @@ class Driver:
         self._inbox.changes.append(change)
         self._schedule()
 
-    def tell_index(self, reader: Reader) -> None:
+    def read_index(self, reader: Reader) -> None:
         """Tell `reader` an index, once a read here sees all that was acknowledged before now.
 
         That may never be: the caller bounds the wait.
@@ -180,7 +180,7 @@ class Driver:
             self._schedule()
 
     def confirm_leader(self, reader: Reader) -> None:
-        """Like `tell_index`, but without waiting until the committed entries are applied."""
+        """Like `read_index`, but without waiting until the committed entries are applied."""
         if self._reads.is_full or self._is_over or self._loop is None:
             raise self._refusal()
         self._reads.add_confirmation(reader)
@@ -221,7 +221,7 @@ class Driver:
         self._inbox.snapshot_reports.append(SnapshotReport(to, is_ok))
         self._schedule()
 
-    def _recalled(self, read: EntriesRead) -> None:
+    def _on_entries_read(self, read: EntriesRead) -> None:
         self._inbox.entries_read.append(read)
         self._schedule()
 
@@ -243,7 +243,7 @@ class Driver:
         """Return the place of what is applied now: a snapshot of the application is at it.
 
         None while a snapshot of the leader's is being put in the place of it.  Not to be asked
-        while it `is_amid_entry`.
+        while it `is_entry_in_progress`.
         """
         state = self._core.state
         if state.log.pending_snapshot is not None:
@@ -252,12 +252,12 @@ class Driver:
         return SnapshotMeta(index, state.log.term(index), state.conf)
 
     @property
-    def is_amid_entry(self) -> bool:
+    def is_entry_in_progress(self) -> bool:
         """Whether the application has begun with an entry and needs more turns for it.
 
         Its state is at no place in the log then: no snapshot of it can end.
         """
-        return self._pump.is_amid_entry
+        return self._pump.is_entry_in_progress
 
     @property
     def backlog(self) -> Backlog:
@@ -285,7 +285,7 @@ class Driver:
         # One tick however late this is, and one for all that pass while a batch is written: the
         # silence of a loop that stood still is not the leader's.
         if self._inbox.tick_count and self.status.role is Role.LEADER:
-            self.late_beats_count += 1
+            self.late_heartbeats_count += 1
         self._inbox.tick_count += 1
         self._timer = self._loop.call_later(self._tick_s, self._tick)
         self._schedule()
@@ -298,7 +298,7 @@ class Driver:
         self._guard(self._begin)
 
     def _begin(self) -> None:
-        batch = self._inbox.take(self._reads.ask())
+        batch = self._inbox.take(self._reads.take_tokens())
         count = len(batch.proposals)
         if count:
             self.batch_sizes[(count - 1).bit_length()] += 1
@@ -322,14 +322,14 @@ class Driver:
             return
         if self._pump.is_persisting:
             self._persisted()
-        elif self._inbox.is_any or self._reads.may_ask or self._pump.has_work:
+        elif self._inbox.has_input or self._reads.can_request or self._pump.has_work:
             self._schedule()
 
     def _persisted(self) -> None:
         """Do what the end of a batch's write allows, the next batch's write first."""
         pump = self._pump
         # An entry that is under way goes on in another turn: then nothing is begun in this one.
-        must_apply = not self._inbox.proposals or self._is_over or pump.is_amid_entry
+        must_apply = not self._inbox.proposals or self._is_over or pump.is_entry_in_progress
         actions = pump.persisted(must_apply=must_apply)
         if must_apply:
             self._actions, self._position = actions, 0
@@ -351,7 +351,7 @@ class Driver:
         elif isinstance(action, SnapshotRequest):
             self._transport.send_snapshot(action)
         elif isinstance(action, EntriesRequest):
-            self._recall.begin(action)
+            self._log_reader.begin(action)
         elif isinstance(action, SoftState) and self._on_soft_state is not None:
             self._on_soft_state(action)
 

@@ -139,10 +139,10 @@ def on_vote_request(state: State, message: Message) -> None:
     if is_granted and not is_pre_vote:
         state.election_elapsed = 0
         state.vote = message.sender
-    answer_vote(state, message, is_granted=is_granted)
+    respond_to_vote(state, message, is_granted=is_granted)
 
 
-def answer_vote(state: State, request: Message, *, is_granted: bool) -> None:
+def respond_to_vote(state: State, request: Message, *, is_granted: bool) -> None:
     """Answer for or against, and say what is committed: see `learn_commit`."""
     is_pre_vote = request.kind is MessageKind.PRE_VOTE
     state.post(

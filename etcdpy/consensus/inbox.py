@@ -64,7 +64,7 @@ class Inbox:
         self.entries_read: list[EntriesRead] = []
 
     @property
-    def is_any(self) -> bool:
+    def has_input(self) -> bool:
         """Whether anything has come."""
         if self.messages or self.proposals or self.changes or self.snapshot_reports:
             return True

@@ -137,7 +137,7 @@ class Applied(NamedTuple):
     """How far an Applier has come."""
 
     index: int  # type: ignore[assignment]  # of the last entry that is done, the one before the first if none is
-    refused: Collection[int] = ()  # configuration changes without effect, by index
+    rejected: Collection[int] = ()  # configuration changes without effect, by index
 
 
 class Applier(Protocol):
@@ -166,7 +166,7 @@ class Transport(Protocol):
         """
 
 
-class Standing(Protocol):
+class RaftStatus(Protocol):
     """Where a member stands now: what peers and services read of `status.Status`."""
 
     @property

@@ -80,7 +80,7 @@ class Inflights:
 
 
 @dataclass(slots=True)
-class Claim:
+class Reservation:
     """What the log keeps for a member that a snapshot brings up to date; `retention` has the rules.
 
     All but `silent_checks` is of the moment when it began.
@@ -105,7 +105,7 @@ class Progress:
     match: int = 0  # the highest index known to be on the member's disk, 0 for none
     state: ProgressState = ProgressState.PROBE
     pending_snapshot: int = 0  # the index of the snapshot on its way, 0 for none
-    claim: Claim | None = None  # from a snapshot on until the member has caught up
+    reservation: Reservation | None = None  # from a snapshot on until the member has caught up
     is_recent_active: bool = False  # heard of since the last check of the quorum
     is_probe_sent: bool = False  # in PROBE: an append is on its way, wait
     reading: int = 0  # the index from which on entries are being read for it, 0 for none
@@ -142,7 +142,7 @@ class Progress:
         """Forget the snapshot on its way: it did not arrive."""
         assert self.state is ProgressState.SNAPSHOT
         self.pending_snapshot = 0
-        self.claim = None
+        self.reservation = None
         self.become_probe()
 
     def _become(self, state: ProgressState) -> None:

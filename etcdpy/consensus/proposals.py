@@ -124,7 +124,7 @@ def on_propose(state: State, message: Message) -> None:
         propose(state, datas)
 
 
-def refuse_forward(state: State, message: Message) -> None:
+def reject_forward(state: State, message: Message) -> None:
     """Drop proposals that are addressed to the leader of this term, which this member is not."""
     del message  # what it holds is lost: its proposer must not have it twice
     state.counters.forwards_refused += 1

@@ -113,7 +113,7 @@ class Pump:
         return bool(self._applying) or self.core.has_ready
 
     @property
-    def is_amid_entry(self) -> bool:
+    def is_entry_in_progress(self) -> bool:
         """Whether the application has begun with an entry and needs more turns for it."""
         return bool(self._applying)
 
@@ -153,16 +153,16 @@ class Pump:
         self._finish(ready, actions, must_apply=must_apply and not self._applying)
         return actions
 
-    def applied(self, index: int, refused: Collection[int] = ()) -> Sequence[Action]:
+    def applied(self, index: int, rejected: Collection[int] = ()) -> Sequence[Action]:
         """Note that an Apply has ended with the entry at `index`; return what may be done now.
 
         That is the last of its entries, or the one before that which needs another turn.  The
-        changes at `refused` have no effect.
+        changes at `rejected` have no effect.
         """
         applying = self._applying
         done_count = index + 1 - applying[0].index
         self._applying = () if done_count == len(applying) else applying[done_count:]
-        self.core.applied_to(index, refused)
+        self.core.applied_to(index, rejected)
         if not self._reads:
             return ()
         actions: list[Action] = []
@@ -201,7 +201,7 @@ class Pump:
             self._release_reads(actions)
 
     def _release_reads(self, actions: list[Action]) -> None:
-        """Release the reads whose index is applied, and confirmations (see `WaitingReads`)."""
+        """Release the reads whose index is applied, and confirmations (see `PendingReads`)."""
         applied = self.core.state.log.applied
         ripe = [read.token for read in self._reads if read.index <= applied or read.token < 0]
         if ripe:

@@ -28,10 +28,10 @@ def vote_result(voters: Collection[int], votes: Mapping[int, bool]) -> VoteResul
     """
     needed = majority(len(voters))
     granted = sum(1 for voter in voters if votes.get(voter, False))
-    refused = sum(1 for voter in voters if not votes.get(voter, True))
+    rejected = sum(1 for voter in voters if not votes.get(voter, True))
     if granted >= needed:
         return VoteResult.WON
-    if len(voters) - refused < needed:
+    if len(voters) - rejected < needed:
         return VoteResult.LOST
     return VoteResult.PENDING
 

@@ -119,7 +119,7 @@ def on_entries_read(state: State, member_id: int, low: int, entries: Sequence[En
     progress.reading = 0
     if not entries:
         # The next try waits for a sign of life, and may find that there is a newer snapshot.
-        progress.claim = None
+        progress.reservation = None
         progress.become_probe()
         progress.is_probe_sent = True
         return
@@ -136,7 +136,7 @@ def _send_snapshot(state: State, to: int, progress: Progress) -> None:
     if meta.index < state.log.first_index - 1:
         raise FatalError(f"log begins at {state.log.first_index}, snapshot is at {meta.index}")
     progress.become_snapshot(meta.index)
-    retention.claim(state, progress, meta.index)
+    retention.reserve(state, progress, meta.index)
     message = Message(MessageKind.SNAPSHOT, to, state.id, state.term, snapshot=meta)
     state.requests.append(SnapshotRequest(to, message))
 
@@ -257,7 +257,7 @@ def report_snapshot(state: State, member_id: int, *, is_ok: bool) -> None:
 # ---- the follower's side
 
 
-def hear_leader(state: State, leader_id: int) -> bool:
+def accept_leader(state: State, leader_id: int) -> bool:
     """Follow the leader that has just been heard of in the current term; return whether it is one.
 
     Two of them in one term are the end, unless one is in no configuration here.  It may be a
@@ -267,7 +267,7 @@ def hear_leader(state: State, leader_id: int) -> bool:
     Raises: FatalError for two members that lead.
     """
     if state.leader_id not in (0, leader_id) and not _is_believed(state, leader_id):
-        state.counters.strangers_refused += 1
+        state.counters.unknown_leaders_rejected += 1
         return False
     state.election_elapsed = 0
     if state.leader_id != leader_id:
@@ -289,7 +289,7 @@ def on_append(state: State, message: Message) -> None:
 
     Source: Raft (extended), section 5.3.
     """
-    if not hear_leader(state, message.sender):
+    if not accept_leader(state, message.sender):
         return
     log = state.log
     if message.index < log.commit:
@@ -314,10 +314,10 @@ def on_append(state: State, message: Message) -> None:
 
 def on_heartbeat(state: State, message: Message) -> None:
     """Learn that the leader lives and what is committed."""
-    if not hear_leader(state, message.sender):
+    if not accept_leader(state, message.sender):
         return
     if message.commit > state.log.last_index and not state.is_member(message.sender):
-        state.counters.strangers_refused += 1
+        state.counters.unknown_leaders_rejected += 1
         return  # of a member it would mean that what it was told is lost
     state.log.commit_to(message.commit)
     state.post(MessageKind.HEARTBEAT_RESPONSE, message.sender, context=message.context)
@@ -325,7 +325,7 @@ def on_heartbeat(state: State, message: Message) -> None:
 
 def on_snapshot(state: State, message: Message) -> None:
     """Put a snapshot in the place of the log, unless the log already holds what it stands for."""
-    if not hear_leader(state, message.sender):
+    if not accept_leader(state, message.sender):
         return
     meta = message.snapshot
     assert meta is not None

@@ -11,7 +11,7 @@ Claims are looked at when something is to be compacted, and only then: nothing i
 Source: etcd skips compactions while it sends a snapshot, and for 30 s after.
 """
 
-from etcdpy.consensus.progress import Claim, Progress
+from etcdpy.consensus.progress import Progress, Reservation
 from etcdpy.consensus.state import State
 
 #: A claim ends when its member was not heard of for so many checks of the quorum in a row, each an
@@ -19,39 +19,39 @@ from etcdpy.consensus.state import State
 SILENT_CHECKS_MAX = 10
 
 
-def claim(state: State, progress: Progress, index: int) -> None:
+def reserve(state: State, progress: Progress, index: int) -> None:
     """Keep what follows the snapshot at `index`, which is about to be sent to a member."""
-    progress.claim = Claim(index, state.log.last_index, state.appended_bytes)
+    progress.reservation = Reservation(index, state.log.last_index, state.appended_bytes)
 
 
 def note_check(progress: Progress) -> None:
     """Take note, at a check of the quorum, of whether a member was heard of since the last."""
-    kept = progress.claim
+    kept = progress.reservation
     if kept is None:
         return
     kept.silent_checks = 0 if progress.is_recent_active else kept.silent_checks + 1
     if kept.silent_checks >= SILENT_CHECKS_MAX:
-        progress.claim = None
+        progress.reservation = None
 
 
 def compactable_to(state: State, index: int) -> int:
     """Return up to where the log may be compacted now, where up to `index` is wanted."""
     lowest = index
     for progress in state.progress.values():
-        kept = progress.claim
+        kept = progress.reservation
         if kept is None:
             continue
         after = max(progress.match, kept.index)
         # Who holds what is to be compacted lags no more than any other member may.
         is_over = progress.match >= index
         if is_over or _size_of(state, kept, index - after) > state.config.kept_bytes_max:
-            progress.claim = None
+            progress.reservation = None
         else:
             lowest = min(lowest, after)
     return lowest
 
 
-def _size_of(state: State, kept: Claim, count: int) -> int:
+def _size_of(state: State, kept: Reservation, count: int) -> int:
     """Return about how much room so many entries take.
 
     By the average of what came since the claim began: to add them up would hold up the loop.

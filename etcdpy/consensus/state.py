@@ -96,7 +96,7 @@ class Counters:
     changes_refused: int = 0
     reads_dropped: int = 0
     messages_misdirected: int = 0
-    strangers_refused: int = 0  # who is in no configuration here, and said what can't be
+    unknown_leaders_rejected: int = 0  # who is in no configuration here, and said what can't be
 
 
 class State:
@@ -145,7 +145,7 @@ class State:
         self.persisted_hard_state = hard_state  # what is on disk; its commit may lag
         self.leader_id = 0  # 0 when none is known
         self.role = Role.FOLLOWER
-        self.told_soft_state = SoftState()  # what the last Ready told
+        self.reported_soft_state = SoftState()  # what the last Ready told
         self.votes: dict[int, bool] = {}  # member id -> granted, of the campaign going on
         self.election_elapsed = 0  # ticks since the leader was heard of, or since the last check
         self.jitter_ticks = 0  # in [0, election_ticks), drawn anew for each wait

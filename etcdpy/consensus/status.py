@@ -62,7 +62,7 @@ class Status:
         state = self._state
         return state.is_leader and state.log.applied >= state.term_start_index
 
-    def place(self) -> tuple[int, int, int]:
+    def position(self) -> tuple[int, int, int]:
         """Return commit, term and leader at once: every answer to a client shows them."""
         state = self._state
         return state.log.commit, state.term, state.leader_id

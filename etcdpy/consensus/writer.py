@@ -50,7 +50,7 @@ def thread_time() -> float:
     return time.thread_time() if hasattr(time, "thread_time") else time.process_time()
 
 
-class Pace:
+class WriteTiming:
     """Whether the next write is for the loop, from how long writes took and how busy the loop is.
 
     Times come in as arguments, in seconds.
@@ -90,7 +90,7 @@ class Writer:
     def __init__(
         self,
         loop: asyncio.AbstractEventLoop,
-        pace: Pace,
+        timing: WriteTiming,
         spare_time: SpareTime,
         flusher: Flusher | None = None,
     ) -> None:
@@ -99,11 +99,11 @@ class Writer:
         self._flusher = flusher
         self._flush: tuple[Done, float] | None = None  # going on: whom to tell, when it began
         self._behind: list[tuple[Job, Done] | None] = []  # what the thread gets at its end
-        self._taking = Pace(_TAKING_S_MAX)
+        self._taking = WriteTiming(_TAKING_S_MAX)
         if flusher is not None:
             loop.add_reader(flusher.fileno(), self._flushed)
         self._spare_time = spare_time
-        self._pace = pace
+        self._timing = timing
         self._waited_s = 0.0  # by the loop, for the disk
         self._most = 0.0  # entries in one of the last writes, fading
         self._handed_over = 0  # jobs whose end was not told yet
@@ -173,12 +173,12 @@ class Writer:
     def may_write_here(self, count: int) -> bool:
         """Return whether to write `count` entries to the log on the loop; called on the loop."""
         self._most = max(float(count), self._most * _FADING)
-        if self._handed_over or not self._pace.is_quick:
+        if self._handed_over or not self._timing.is_quick:
             return False
         if self._flusher is not None and self._most >= _COMPANY:
             return False
         busy_s = thread_time() + self._waited_s - self._spare_time.total_s
-        return self._pace.has_time(time.perf_counter(), busy_s)
+        return self._timing.has_time(time.perf_counter(), busy_s)
 
     def write_here(self, job: Job) -> None:
         """Do `job`, a write to the log, on the loop.  Raises: what `job` raises."""
@@ -187,7 +187,7 @@ class Writer:
         job()
         took_s = time.perf_counter() - began_s
         self._waited_s += took_s - (thread_time() - cpu_s)
-        self._pace.wrote(took_s)
+        self._timing.wrote(took_s)
 
     async def stop(self) -> None:
         """Wait for the job going on, and for the thread to end."""
@@ -240,5 +240,5 @@ class Writer:
 
     def _done(self, on_done: Done, error: Exception | None, took_s: float) -> None:
         self._handed_over -= 1
-        self._pace.wrote(took_s)
+        self._timing.wrote(took_s)
         on_done(error)

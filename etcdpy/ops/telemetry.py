@@ -93,12 +93,12 @@ class Telemetry:
     def _look(self) -> None:
         """Say, at most once in a heartbeat interval, that heartbeats of this leader were late."""
         driver = self._parts.driver
-        late, said = driver.late_beats_count, self._late_beats_said
+        late, said = driver.late_heartbeats_count, self._late_beats_said
         self._late_beats_said = late
         if late == said or driver.status.role is not Role.LEADER:
             return
         beat_ns = int(self._heartbeat_s * NS_PER_S)
-        peers = [peer for peer in self._parts.transport.peers if not peer.is_guest]
+        peers = [peer for peer in self._parts.transport.peers if not peer.is_unknown]
         for peer in peers:
             server_log.warning(
                 "failed to send out heartbeat on time (exceeded the %s timeout for %s, to %x)",

@@ -14,9 +14,9 @@ the last byte.  A member's appends are not: it has read them itself when they we
 from collections.abc import Callable, Mapping, Sequence
 
 from etcdpy.base.errors import PeerError
-from etcdpy.consensus.interfaces import Standing
+from etcdpy.consensus.interfaces import RaftStatus
 from etcdpy.consensus.messages import Entry, EntryKind, Message, MessageKind
-from etcdpy.peers.protocol import Cause, RefusedError
+from etcdpy.peers.protocol import Cause, PeerConnectionError
 
 #: How far a guest's term may be ahead of ours: with an election each second this member would have
 #: been away for a hundred years.  Each step is on disk before the next: the end of what the codec
@@ -40,17 +40,17 @@ class Admission:
     def __init__(self, checks: DataChecks) -> None:
         self._checks = {int(kind): check for kind, check in checks.items()}
 
-    def check(self, messages: Sequence[Message], at: Standing, *, is_guest: bool) -> None:
+    def check(self, messages: Sequence[Message], at: RaftStatus, *, is_unknown: bool) -> None:
         """Raise PeerError unless the core may see all of `messages`, all of one peer."""
         for message in messages:
-            if is_guest:
+            if is_unknown:
                 self._check_guest(message, at)
             if message.kind is MessageKind.PROPOSE:
                 self._check_entries(message.entries)
             elif message.kind is MessageKind.SNAPSHOT and message.term < at.term:
                 # Raft would drop it, once all of it has come.
                 complaint = f"a snapshot of the leader of term {message.term}, this is {at.term}"
-                raise RefusedError(Cause.OUTDATED, complaint)
+                raise PeerConnectionError(Cause.OUTDATED, complaint)
 
     def _check_entries(self, entries: Sequence[Entry]) -> None:
         """Raise PeerError unless all can be applied: what is in the log must be."""
@@ -60,7 +60,7 @@ class Admission:
             except ValueError as error:
                 raise PeerError(f"an entry that can't be applied: {error}") from error
 
-    def _check_guest(self, message: Message, at: Standing) -> None:
+    def _check_guest(self, message: Message, at: RaftStatus) -> None:
         kind, sender = message.kind, message.sender
         if kind not in _BY_GUESTS:
             raise PeerError(f"{kind.name} of {sender:x}, which is not known here as a member")
@@ -74,7 +74,7 @@ class Admission:
             self._check_entries(message.entries)
 
 
-def _check_place(message: Message, at: Standing) -> None:
+def _check_place(message: Message, at: RaftStatus) -> None:
     """Raise PeerError if a guest is further ahead than this member can be behind."""
     if message.term > at.term + TERM_AHEAD_MAX:
         raise PeerError(f"term {message.term}, far ahead of {at.term}")

@@ -60,7 +60,7 @@ class PeerClient:
         self._connect_s = connect_s
         self._sessions: dict[bool, aiohttp.ClientSession] = {}  # by whether it is for unix sockets
 
-    async def ask(self, method: str, url: str, **options: Any) -> "aiohttp.ClientResponse":
+    async def request(self, method: str, url: str, **options: Any) -> "aiohttp.ClientResponse":
         """Return the answer of a peer, which is to be closed; `options` are aiohttp's.
 
         Raises: TlsError for files that can't be used, and what aiohttp raises.
@@ -85,7 +85,7 @@ class PeerClient:
     async def find(self, url: str, timeout_s: float, bytes_max: int) -> bytes | None:
         """Return what a peer answers; None if that takes longer or is more."""
         try:
-            async with asyncio.timeout(timeout_s), await self.ask("GET", url) as response:
+            async with asyncio.timeout(timeout_s), await self.request("GET", url) as response:
                 return await read_body(response, bytes_max)
         except (aiohttp.ClientError, OSError, ValueError):
             return None

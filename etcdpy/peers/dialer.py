@@ -1,6 +1,6 @@
 """The dialling side's HTTP: opens streams to peers and posts snapshots to them, over aiohttp.
 
-What it makes of an answer is a stream or a `RefusedError` with a cause.  It decides neither when to
+What it makes of an answer is a stream or a `PeerConnectionError` with a cause.  It decides neither when to
 dial nor what to send.
 """
 
@@ -21,9 +21,9 @@ from etcdpy.peers.protocol import (
     UPGRADE,
     Cause,
     Identity,
-    RefusedError,
-    greet,
-    hear_acceptor,
+    PeerConnectionError,
+    handshake_headers,
+    read_handshake_response,
 )
 from etcdpy.peers.stream import OutgoingStream, StreamOwner
 
@@ -42,26 +42,26 @@ class HttpDialer:
     async def open_stream(self, to: int, url: str, owner: StreamOwner) -> OutgoingStream:
         """Return a stream to a member, to which nothing has happened yet.  Raises: RefusedError."""
         identity, dial_s = self.identity(), owner.limits.dial_s
-        headers = greet(identity, to) | {"Connection": "Upgrade", "Upgrade": UPGRADE}
+        headers = handshake_headers(identity, to) | {"Connection": "Upgrade", "Upgrade": UPGRADE}
         try:
             async with asyncio.timeout(dial_s):
                 target = f"{url}{STREAM_PATH}/{identity.member_id:x}"
-                response = await self.client.ask("GET", target, headers=headers)
+                response = await self.client.request("GET", target, headers=headers)
                 if response.status != 101:
                     raise await _refusal(response)
         except TimeoutError as error:
-            raise RefusedError(Cause.SILENT, f"no answer within {dial_s:g} s") from error
+            raise PeerConnectionError(Cause.SILENT, f"no answer within {dial_s:g} s") from error
         except (aiohttp.ClientError, OSError, ValueError) as error:
-            raise RefusedError(Cause.UNREACHABLE, _words(error)) from error
+            raise PeerConnectionError(Cause.UNREACHABLE, _words(error)) from error
         connection = response.connection
         try:
-            greeting, seed = hear_acceptor(response.headers, self.identity(), to)
+            handshake, seed = read_handshake_response(response.headers, self.identity(), to)
             if connection is None or connection.transport is None:
-                raise RefusedError(Cause.NOT_A_MEMBER, "accepted and closed")
-        except RefusedError:
+                raise PeerConnectionError(Cause.NOT_A_MEMBER, "accepted and closed")
+        except PeerConnectionError:
             response.close()
             raise
-        stream = OutgoingStream(connection.transport, seed, greeting, owner)
+        stream = OutgoingStream(connection.transport, seed, handshake, owner)
         # aiohttp forgets the connection when it is closed, and must be told so.
         stream.closed.add_done_callback(lambda _: response.close())
         return stream
@@ -71,18 +71,18 @@ class HttpDialer:
 
         Raises: RefusedError, also for whatever `body` raises.
         """
-        headers = greet(self.identity(), to)
+        headers = handshake_headers(self.identity(), to)
         headers["Content-Type"] = "application/octet-stream"
         try:
-            asked = self.client.ask("POST", url + SNAPSHOT_PATH, headers=headers, data=body)
+            asked = self.client.request("POST", url + SNAPSHOT_PATH, headers=headers, data=body)
             async with await asked as response:
                 if response.status != 204:
                     raise await _refusal(response)
         except (aiohttp.ClientError, OSError, ValueError) as error:
-            raise RefusedError(Cause.UNREACHABLE, _words(error)) from error
+            raise PeerConnectionError(Cause.UNREACHABLE, _words(error)) from error
 
 
-async def _refusal(response: "aiohttp.ClientResponse") -> RefusedError:
+async def _refusal(response: "aiohttp.ClientResponse") -> PeerConnectionError:
     """Return what an answer that is no acceptance means, and close its connection."""
     try:
         body = await read_body(response, _REFUSAL_BYTES_MAX)
@@ -90,15 +90,15 @@ async def _refusal(response: "aiohttp.ClientResponse") -> RefusedError:
         body = b""
     response.close()
     if PROTOCOL in response.headers:
-        return RefusedError(_CAUSES.get(response.status, Cause.BROKEN), _message(body))
+        return PeerConnectionError(_CAUSES.get(response.status, Cause.BROKEN), _message(body))
     answer = f"answers {response.status} {body[:64].decode('utf-8', 'replace').strip()!r}"
     if SERVER_VERSION in response.headers or CLUSTER_ID in response.headers:
         version = response.headers.get(SERVER_VERSION, "")[:32]
-        return RefusedError(
+        return PeerConnectionError(
             Cause.REAL_ETCD,
             f"a real etcd {version} is there, which can't be in a cluster with etcdpy; it {answer}",
         )
-    return RefusedError(Cause.NOT_A_MEMBER, f"no member of etcdpy is there; it {answer}")
+    return PeerConnectionError(Cause.NOT_A_MEMBER, f"no member of etcdpy is there; it {answer}")
 
 
 def _message(body: bytes) -> str:

@@ -20,7 +20,7 @@ _COVERED = struct.Struct("<II")  # of the head, by the CRC
 HEAD_BYTES = _HEAD.size
 
 # What the accepting side answers is short; see FrameKind.
-ANSWER_BYTES_MAX = 4096
+CONTROL_BYTES_MAX = 4096
 
 
 class FrameKind(IntEnum):

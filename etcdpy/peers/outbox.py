@@ -37,7 +37,9 @@ class Outbox:
         on_dropped: Callable[[], None],
     ) -> None:
         """`on_dropped` hears that messages were lost here."""
-        self.is_awaited = True  # a stream may be there soon: what comes before the first one waits
+        self.is_stream_expected = (
+            True  # a stream may be there soon: what comes before the first one waits
+        )
         self._member_id = member_id
         self.counters = PeerCounters()
         self.latency = FollowerStats()
@@ -48,7 +50,7 @@ class Outbox:
         self.queue: list[Message] = []
         self._queue_bytes = 0
 
-    def speak_on(self, stream: PeerStream | None) -> None:
+    def set_stream(self, stream: PeerStream | None) -> None:
         """Use another stream from now on, for what waits too."""
         if stream is not self.stream:
             self.stream = stream
@@ -59,7 +61,7 @@ class Outbox:
         stream = self.stream
         if stream is not None and not stream.is_full and not self.queue:
             self._write(stream, messages)
-        elif stream is not None or self.is_awaited:
+        elif stream is not None or self.is_stream_expected:
             self._enqueue(messages)
         else:
             self._drop(messages)
@@ -76,15 +78,15 @@ class Outbox:
         self.queue = queue[position:]
         self._queue_bytes = _size_of(self.queue)
 
-    def give_up(self) -> None:
+    def stop_waiting(self) -> None:
         """Drop what waits unless there is a stream: no other one comes soon."""
-        self.is_awaited = False
+        self.is_stream_expected = False
         if self.stream is None:
             self._drop(self._take_queue())
 
     def forget(self) -> None:
         """Keep nothing and tell nobody: the peer is one no longer."""
-        self.is_awaited = False
+        self.is_stream_expected = False
         self.stream = None
         self._take_queue()
 

@@ -23,9 +23,9 @@ from etcdpy.consensus.messages import Message
 from etcdpy.peers.dialer import HttpDialer
 from etcdpy.peers.logged_once import LoggedOnce
 from etcdpy.peers.outbox import Outbox
-from etcdpy.peers.protocol import Cause, PeerLimits, RefusedError
+from etcdpy.peers.protocol import Cause, PeerConnectionError, PeerLimits
 from etcdpy.peers.stats import AppendStats
-from etcdpy.peers.stream import Ending, IncomingStream, OutgoingStream, PeerStream
+from etcdpy.peers.stream import CloseReason, IncomingStream, OutgoingStream, PeerStream
 
 log = logging.getLogger("etcdpy.rafthttp")
 
@@ -33,7 +33,7 @@ log = logging.getLogger("etcdpy.rafthttp")
 _REFUSALS = frozenset({Cause.BROKEN, Cause.REMOVED})
 _ABSENCES = frozenset({Cause.UNREACHABLE, Cause.SILENT})
 _GOODBYES = {Cause.STOPPED: "the peer stops", Cause.REMOVED: "this member was removed"}
-_MOVED = Ending(Cause.STOPPED, "the peer has moved", is_ours=True)
+_MOVED = CloseReason(Cause.STOPPED, "the peer has moved", is_ours=True)
 _LOST = "lost the TCP streaming connection %s peer %x (%s)"
 # Streams that a peer may have dialled: one, and the one that it is about to leave.
 _INCOMING_MAX = 2
@@ -63,7 +63,7 @@ class PeerOwner(Protocol):
     def dial_failed(self, peer: "Peer", cause: Cause) -> None:
         """`peer` was not reached, or would not have us, or ended our stream with a reason."""
 
-    def incoming_ended(self, peer: "Peer", ending: Ending) -> None:
+    def incoming_ended(self, peer: "Peer", reason: CloseReason) -> None:
         """A stream that `peer` had dialled has ended."""
 
 
@@ -71,7 +71,7 @@ class Peer:
     """One other member.  Made and used on one loop; `start`, then `stop`, once each."""
 
     def __init__(
-        self, member_id: int, urls: Sequence[str], owner: PeerOwner, *, is_guest: bool
+        self, member_id: int, urls: Sequence[str], owner: PeerOwner, *, is_unknown: bool
     ) -> None:
         assert urls
         self.member_id = member_id
@@ -79,7 +79,7 @@ class Peer:
         # Where it says itself that it is.  Who lags behind the change that moved the leader learns
         # of it only from that leader, which goes on only when it is answered.
         self._told_urls: tuple[str, ...] = ()
-        self.is_guest = is_guest
+        self.is_unknown = is_unknown
         self.version = ""  # as it said last
         self.limits = owner.limits
         self.outbox = Outbox(
@@ -121,10 +121,10 @@ class Peer:
         self.outbox.forget()
         streams: list[PeerStream] = [*self._outgoing, *self._incoming]
         for outgoing in self._outgoing:
-            ending = Ending(Cause.STOPPED, "this member stops", is_ours=True)
-            outgoing.end(ending, is_flushed=True)
+            reason = CloseReason(Cause.STOPPED, "this member stops", is_ours=True)
+            outgoing.end(reason, is_flushed=True)
         for incoming in self._incoming:
-            incoming.dismiss(goodbye, _GOODBYES[goodbye], is_ours=True)
+            incoming.close_with_goodbye(goodbye, _GOODBYES[goodbye], is_ours=True)
         if not streams:
             return
         await asyncio.wait([s.closed for s in streams], timeout=self.limits.goodbye_s)
@@ -190,11 +190,13 @@ class Peer:
     def _opened(self, stream: OutgoingStream) -> None:
         """Take a stream that the dialer has opened; called before anything can happen to it."""
         for older in self._outgoing:
-            if older.is_ending or not older.is_proven:  # else it is needed until this one is proven
+            if (
+                older.is_closing or not older.is_confirmed
+            ):  # else it is needed until this one is proven
                 older.end(_MOVED)
                 older.abort()
         self._outgoing.append(stream)
-        self.outbox.is_awaited = False
+        self.outbox.is_stream_expected = False
         self.version = stream.version
         self.counters.streams_opened += 1
         self._streams_changed()
@@ -207,21 +209,24 @@ class Peer:
         """
         self._told_urls = told_urls
         former = self.incoming
-        if former is not None and self._loop.time() - former.heard_s > 2 * self.limits.ping_s:
+        if (
+            former is not None
+            and self._loop.time() - former.last_received_s > 2 * self.limits.ping_s
+        ):
             self.active_since_s = None  # there was a break, whether or not anybody noticed
         self._incoming.append(stream)
         for older in self._incoming[:-_INCOMING_MAX]:
-            older.dismiss(Cause.STOPPED, "there are newer streams", is_ours=True)
+            older.close_with_goodbye(Cause.STOPPED, "there are newer streams", is_ours=True)
         self.version = stream.version
         self.counters.streams_accepted += 1
         self._streams_changed()
         if self._is_worth_redialling:  # one that refuses us gains nothing
             self._redial_wanted.set()
 
-    def proven(self, stream: PeerStream) -> None:
+    def on_confirmed(self, stream: PeerStream) -> None:
         """Note that the peer has been heard on a stream; one of ours replaces older ones."""
         self._streams_changed()
-        if not self.is_guest:
+        if not self.is_unknown:
             event, peer_id = "established TCP streaming connection with remote peer", self.member_id
             log.info("%s %x", event, peer_id, extra=fields(event, remote_peer_id=f"{peer_id:x}"))
         if not isinstance(stream, OutgoingStream):
@@ -232,7 +237,7 @@ class Peer:
         for older in self._outgoing[: self._outgoing.index(stream)]:
             older.end(_MOVED, is_flushed=True)
 
-    def writable(self, stream: PeerStream) -> None:
+    def on_writable(self, stream: PeerStream) -> None:
         """Go on with what waits: the stream takes more again."""
         if stream is self.outbox.stream:
             self.outbox.flush()
@@ -241,11 +246,11 @@ class Peer:
         """Hand on a batch that came on any stream.  Raises: PeerError if it is not admitted."""
         self._owner.deliver(self, messages, size_bytes)
 
-    def noted(self, payload: bytes) -> None:
+    def on_note(self, payload: bytes) -> None:
         """Hand on a note.  Raises: PeerError if it is none."""
         self._owner.deliver_note(self, payload)
 
-    def ended(self, stream: PeerStream, ending: Ending) -> None:
+    def ended(self, stream: PeerStream, reason: CloseReason) -> None:
         """Note the end of a stream."""
         was_heard, was_spoken_on = self._is_heard, stream is self.outbox.stream
         newest = [*self._outgoing[-1:], *self._incoming[-1:]]
@@ -255,35 +260,35 @@ class Peer:
         if was_spoken_on:
             self.latency.connection_lost()
         self._streams_changed()
-        if was_spoken_on and not ending.is_ours:
+        if was_spoken_on and not reason.is_ours:
             self._owner.peer_unreachable(self)
-        if isinstance(stream, OutgoingStream) and not ending.is_ours:
-            self._outgoing_ended(stream, ending)
+        if isinstance(stream, OutgoingStream) and not reason.is_ours:
+            self._outgoing_ended(stream, reason)
         elif isinstance(stream, IncomingStream) and not is_superseded:
-            self._incoming_ended(stream, ending)
-        if was_heard and not self._is_heard and not ending.is_ours:
+            self._incoming_ended(stream, reason)
+        if was_heard and not self._is_heard and not reason.is_ours:
             self._owner.peer_lost(self)
 
-    def _outgoing_ended(self, stream: OutgoingStream, ending: Ending) -> None:
-        if not stream.is_proven or ending.cause in _REFUSALS:
-            self._dial_failed(ending.cause, ending.message)
+    def _outgoing_ended(self, stream: OutgoingStream, reason: CloseReason) -> None:
+        if not stream.is_confirmed or reason.cause in _REFUSALS:
+            self._dial_failed(reason.cause, reason.message)
             return
         self._failures = 0
         self._said.clear()
         self._is_worth_redialling = True
         if self._may_say("lost ours"):
-            log.warning(_LOST, "with", self.member_id, ending.message)
+            log.warning(_LOST, "with", self.member_id, reason.message)
 
-    def _incoming_ended(self, stream: IncomingStream, ending: Ending) -> None:
+    def _incoming_ended(self, stream: IncomingStream, reason: CloseReason) -> None:
         """Tell of the end of a stream; what the peer breaks again and again is said once."""
-        self._owner.incoming_ended(self, ending)
-        if ending.is_ours:
+        self._owner.incoming_ended(self, reason)
+        if reason.is_ours:
             return
-        is_broken = ending.cause is Cause.BROKEN
-        is_new = not self._was_incoming_broken if is_broken else stream.is_proven
+        is_broken = reason.cause is Cause.BROKEN
+        is_new = not self._was_incoming_broken if is_broken else stream.is_confirmed
         self._was_incoming_broken = is_broken
-        if is_new and self._may_say(f"lost theirs: {ending.cause}"):
-            log.warning(_LOST, "from", self.member_id, ending.message)
+        if is_new and self._may_say(f"lost theirs: {reason.cause}"):
+            log.warning(_LOST, "from", self.member_id, reason.message)
 
     def _streams_changed(self) -> None:
         """Choose anew which stream to speak on, and note whether the peer is active.
@@ -291,10 +296,10 @@ class Peer:
         It is when it hears us and we hear it.
         """
         way = next(self._usable_streams(), None)
-        self.outbox.speak_on(way)
-        is_two_way = any(one.is_two_way and one.is_proven for one in self._outgoing)
+        self.outbox.set_stream(way)
+        is_two_way = any(one.is_two_way and one.is_confirmed for one in self._outgoing)
         self._is_heard = bool(self._incoming) or is_two_way
-        is_active = self._is_heard and way is not None and way.is_proven
+        is_active = self._is_heard and way is not None and way.is_confirmed
         if is_active and self.active_since_s is None:
             self.active_since_s = self._loop.time()
             if self._may_say("active"):
@@ -307,14 +312,14 @@ class Peer:
 
     def _may_say(self, what: str) -> bool:
         """Tell whether to log what has happened: with a guest each thing once, ever."""
-        return not self.is_guest or self._owner.logged_once.is_new(f"{self.member_id:x}", what)
+        return not self.is_unknown or self._owner.logged_once.is_new(f"{self.member_id:x}", what)
 
     def _usable_streams(self) -> Iterator[PeerStream]:
         """Yield the streams on which the peer can be spoken to, the best first."""
-        outgoing = [one for one in reversed(self._outgoing) if not one.is_ending]
-        yield from (one for one in outgoing if one.is_proven)
+        outgoing = [one for one in reversed(self._outgoing) if not one.is_closing]
+        yield from (one for one in outgoing if one.is_confirmed)
         for one in reversed(self._incoming):
-            if one.is_two_way and one.is_proven and not one.is_ending:
+            if one.is_two_way and one.is_confirmed and not one.is_closing:
                 yield one
         yield from outgoing
 
@@ -326,7 +331,7 @@ class Peer:
             try:
                 stream = await dialer.open_stream(self.member_id, self.current_url, self)
                 self._opened(stream)
-            except RefusedError as error:
+            except PeerConnectionError as error:
                 self._dial_failed(error.cause, str(error))
                 self._url_position = (self._url_position + 1) % len(self._addresses)
             except Exception as error:  # an edge: this task is all that ever dials the peer
@@ -334,9 +339,9 @@ class Peer:
                 self._dial_failed(Cause.UNREACHABLE, str(error))
             else:
                 await self._hold(stream)
-            self.outbox.give_up()
+            self.outbox.stop_waiting()
             await self._back_off()
-            self.outbox.is_awaited = True
+            self.outbox.is_stream_expected = True
 
     async def _hold(self, stream: OutgoingStream) -> None:
         """Wait until a stream has ended or the peer has moved."""
@@ -354,7 +359,7 @@ class Peer:
             level = logging.WARNING if cause in _ABSENCES else logging.ERROR
             if self._may_say(f"dialled: {cause}"):
                 log.log(level, "peer %x at %s: %s", self.member_id, self.current_url, message)
-            if cause is Cause.CLUSTER_ID and not self.is_guest:
+            if cause is Cause.CLUSTER_ID and not self.is_unknown:
                 self._log_cluster_mismatch()
         self._owner.dial_failed(self, cause)
 

@@ -35,12 +35,12 @@ from etcdpy.peers.protocol import (
     STREAM_SEED,
     UPGRADE,
     Cause,
-    Greeting,
-    RefusedError,
+    Handshake,
+    PeerConnectionError,
     check_cluster,
     check_versions,
     find_id,
-    hear,
+    read_handshake,
 )
 from etcdpy.peers.snapshot_stream import Incoming, SnapshotSink
 from etcdpy.peers.stream import IncomingStream
@@ -67,9 +67,9 @@ class PeerPort:
             return
         headers = exchange.head.fields.headers
         try:
-            greeting = hear(headers, self.transport.identity, self.transport.removed())
-            peer = self.transport.admit(greeting)
-        except RefusedError as error:
+            handshake = read_handshake(headers, self.transport.identity, self.transport.removed())
+            peer = self.transport.admit(handshake)
+        except PeerConnectionError as error:
             sender, cause = _sender(exchange), error.cause
             if cause is not Cause.STOPPED and self.transport.logged_once.is_new(sender, cause):
                 log.error("%s from %s refused", error, sender)
@@ -77,11 +77,11 @@ class PeerPort:
                     self._log_id_mismatch(sender, exchange.header(ADDRESSEE)[:16])
             exchange.respond(self._refusal(cause, str(error)))
             return
-        if not peer.is_guest:
-            self.transport.logged_once.forget(f"{greeting.sender:x}")
+        if not peer.is_unknown:
+            self.transport.logged_once.forget(f"{handshake.sender:x}")
         try:
             if path.startswith(stream_path):
-                await self._serve_stream(greeting, peer, exchange)
+                await self._serve_stream(handshake, peer, exchange)
             else:
                 exchange.respond(await self._serve_snapshot(exchange, peer))
         finally:
@@ -94,7 +94,9 @@ class PeerPort:
 
         So, as in etcd, only a known member can cause it.
         """
-        if any(f"{one.member_id:x}" == sender and not one.is_guest for one in self.transport.peers):
+        if any(
+            f"{one.member_id:x}" == sender and not one.is_unknown for one in self.transport.peers
+        ):
             event = "ignored streaming request; ID mismatch"
             extra = fields(
                 event,
@@ -104,16 +106,16 @@ class PeerPort:
             )
             log.warning("%s (from %s, for %s)", event, sender, addressee, extra=extra)
 
-    async def _serve_stream(self, greeting: Greeting, peer: Peer, exchange: Exchange) -> None:
+    async def _serve_stream(self, handshake: Handshake, peer: Peer, exchange: Exchange) -> None:
         """Accept a stream, which takes the connection over, and wait until it ends."""
         socket = exchange.connection.transport
         if socket is None or exchange.connection.is_half_closed:
             exchange.cut()
             return
         seed = self.transport.random_source.randrange(2**32)
-        exchange.write(self._acceptance(seed, greeting.protocol))
-        stream = IncomingStream(socket, seed, greeting, peer)
-        peer.accepted(stream, greeting.peer_urls)
+        exchange.write(self._acceptance(seed, handshake.protocol))
+        stream = IncomingStream(socket, seed, handshake, peer)
+        peer.accepted(stream, handshake.peer_urls)
         await stream.wait_closed()
 
     def _acceptance(self, seed: int, protocol: int) -> bytes:
@@ -130,7 +132,7 @@ class PeerPort:
     async def _serve_snapshot(self, exchange: Exchange, peer: Peer) -> Response:
         """Take one snapshot to the disk, then hand on the message that it came for."""
         if self._is_receiving:
-            busy = RefusedError(Cause.BUSY, "another snapshot is being received")
+            busy = PeerConnectionError(Cause.BUSY, "another snapshot is being received")
             return self._refuse_snapshot(peer, busy)
         self._is_receiving = True
         transport = self.transport
@@ -160,8 +162,8 @@ class PeerPort:
         return Response(204, self._headers())
 
     def _refuse_snapshot(self, peer: Peer, error: PeerError) -> Response:
-        peer.counters.snapshots_refused += 1
-        cause = error.cause if isinstance(error, RefusedError) else Cause.BROKEN
+        peer.counters.snapshots_rejected += 1
+        cause = error.cause if isinstance(error, PeerConnectionError) else Cause.BROKEN
         if self._said_of_snapshots.is_new(f"{peer.member_id:x}", cause):
             log.error("failed to save database snapshot from %x: %s", peer.member_id, error)
         return self._refusal(cause, str(error))

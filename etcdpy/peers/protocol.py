@@ -78,7 +78,7 @@ class Cause(StrEnum):
     STOPPED = "stopped"
 
 
-class RefusedError(PeerError):
+class PeerConnectionError(PeerError):
     """A peer is refused, or refuses this member, or is not reached."""
 
     def __init__(self, cause: Cause, message: str) -> None:
@@ -134,7 +134,7 @@ class PeerLimits:
     snapshot_stall_s: float = 10.0  # without progress
     snapshot_finish_s: float = 120.0  # for the receiver's disk, after the last byte
     snapshots_max: int = 2  # sent at a time
-    guests_max: int = 8  # members that dial before this one has heard of them
+    unknown_peers_max: int = 8  # members that dial before this one has heard of them
 
     def __post_init__(self) -> None:
         assert self.ping_s < self.silence_s
@@ -143,7 +143,7 @@ class PeerLimits:
 
 
 @dataclass(frozen=True, slots=True)
-class Greeting:
+class Handshake:
     """The other side of a connection, as far as it can be checked without the membership."""
 
     sender: int
@@ -154,7 +154,7 @@ class Greeting:
     protocol: int  # the newest version that both sides speak
 
 
-def greet(identity: Identity, to: int) -> dict[str, str]:
+def handshake_headers(identity: Identity, to: int) -> dict[str, str]:
     """Return the headers with which a member dials another one."""
     return {
         CLUSTER_ID: f"{identity.cluster_id:x}",
@@ -168,41 +168,43 @@ def greet(identity: Identity, to: int) -> dict[str, str]:
     }
 
 
-def hear(headers: Mapping[str, str], identity: Identity, removed: Collection[int]) -> Greeting:
+def read_handshake(
+    headers: Mapping[str, str], identity: Identity, removed: Collection[int]
+) -> Handshake:
     """Return who dials.  Raises: RefusedError; the order of the checks is etcd's."""
     spoken = headers.get(PROTOCOLS, "").replace(" ", "").split(",")
     protocol = next((v for v in PROTOCOL_VERSIONS if str(v) in spoken), None)
     if protocol is None:
         got = headers.get(PROTOCOLS, "none")[:32]
         complaint = f"peer protocol version {PROTOCOL_VERSION} is spoken here (got {got})"
-        raise RefusedError(Cause.PROTOCOL, complaint)
+        raise PeerConnectionError(Cause.PROTOCOL, complaint)
     if complaint := check_versions(headers, identity):
-        raise RefusedError(Cause.VERSION, complaint)
+        raise PeerConnectionError(Cause.VERSION, complaint)
     sender = find_id(headers.get(SENDER, "")) or 0
-    greeting = _read_greeting(headers, identity, sender, protocol)
+    handshake = _read_greeting(headers, identity, sender, protocol)
     if complaint := check_cluster(headers, identity):
-        raise RefusedError(Cause.CLUSTER_ID, complaint)
+        raise PeerConnectionError(Cause.CLUSTER_ID, complaint)
     if not sender:
-        raise RefusedError(Cause.UNKNOWN, "invalid from")
+        raise PeerConnectionError(Cause.UNKNOWN, "invalid from")
     if sender in removed:
-        raise RefusedError(Cause.REMOVED, f"removed member {sender:x}")
+        raise PeerConnectionError(Cause.REMOVED, f"removed member {sender:x}")
     addressee = headers.get(ADDRESSEE, "")
     if find_id(addressee) != identity.member_id or sender == identity.member_id:
         complaint = f"request member ID mismatch (got {addressee[:16]} want {identity.member_id:x})"
-        raise RefusedError(Cause.MEMBER_ID, complaint)
-    return greeting
+        raise PeerConnectionError(Cause.MEMBER_ID, complaint)
+    return handshake
 
 
-def hear_acceptor(
+def read_handshake_response(
     headers: Mapping[str, str], identity: Identity, sender: int
-) -> tuple[Greeting, int]:
+) -> tuple[Handshake, int]:
     """Return who has accepted a stream, and the stream's seed.  Raises: RefusedError."""
     chosen = headers.get(PROTOCOL, "none")[:32]
     if chosen not in map(str, PROTOCOL_VERSIONS):
-        raise RefusedError(Cause.NOT_A_MEMBER, f"accepted with protocol version {chosen}")
+        raise PeerConnectionError(Cause.NOT_A_MEMBER, f"accepted with protocol version {chosen}")
     seed = find_id(headers.get(STREAM_SEED, ""))
     if seed is None or seed >= 2**32:
-        raise RefusedError(Cause.NOT_A_MEMBER, "accepted without a seed for the stream")
+        raise PeerConnectionError(Cause.NOT_A_MEMBER, "accepted without a seed for the stream")
     return _read_greeting(headers, identity, sender, int(chosen)), seed
 
 
@@ -237,15 +239,15 @@ def check_cluster(headers: Mapping[str, str], identity: Identity) -> str:
 
 def _read_greeting(
     headers: Mapping[str, str], own: Identity, sender: int, protocol: int
-) -> Greeting:
+) -> Handshake:
     """Raises: RefusedError for a release that can't follow this cluster's log."""
     text = headers.get(LEVEL, "")
     level = int(text) if _LEVEL.fullmatch(text) else V2
     if level < own.level_min:
         words = f"the cluster is at level {own.level_min}, a release of level {level} is too old"
-        raise RefusedError(Cause.VERSION, words)
+        raise PeerConnectionError(Cause.VERSION, words)
     version = headers.get(SERVER_VERSION, "")[:32]
-    return Greeting(sender, own.member_id, version, _peer_urls(headers), level, protocol)
+    return Handshake(sender, own.member_id, version, _peer_urls(headers), level, protocol)
 
 
 def _peer_urls(headers: Mapping[str, str]) -> tuple[str, ...]:

@@ -12,8 +12,8 @@ from etcdpy.base.tasks import spawn
 from etcdpy.consensus.messages import SnapshotRequest
 from etcdpy.peers.dialer import HttpDialer
 from etcdpy.peers.peer import Peer
-from etcdpy.peers.protocol import Cause, PeerLimits, RefusedError
-from etcdpy.peers.snapshot_stream import Pace, Threaded, pack
+from etcdpy.peers.protocol import Cause, PeerConnectionError, PeerLimits
+from etcdpy.peers.snapshot_stream import RateLimiter, Threaded, pack
 from etcdpy.store.snapshot_reader import SnapshotReader
 
 log = logging.getLogger("etcdpy.rafthttp")
@@ -62,7 +62,7 @@ class SnapshotSender:
             async with self._room:
                 await self._transfer(request, peer)
             is_ok = True
-        except RefusedError as error:
+        except PeerConnectionError as error:
             log.warning("database snapshot failed to be sent to %x (%s)", peer.member_id, error)
         except Exception as error:  # an edge: a task of its own, nobody else would hear of it
             log.error("database snapshot failed to be sent to %x: %s", peer.member_id, error)
@@ -86,8 +86,10 @@ class SnapshotSender:
                     to, peer.current_url, outgoing.body(head, patience)
                 )
         except TimeoutError:
-            raise RefusedError(Cause.SILENT, f"no progress for {outgoing.bound_s:g} s") from None
-        except RefusedError as error:
+            raise PeerConnectionError(
+                Cause.SILENT, f"no progress for {outgoing.bound_s:g} s"
+            ) from None
+        except PeerConnectionError as error:
             raise outgoing.error or error from None
         finally:
             await outgoing.close()
@@ -117,7 +119,7 @@ class _Outgoing:
 
     async def body(self, block: bytes, patience: asyncio.Timeout) -> AsyncIterator[bytes]:
         """Yield `block` and all that follow; each renews the `patience` of who waits."""
-        pace = Pace(self._limits.snapshot_bytes_s)
+        pace = RateLimiter(self._limits.snapshot_bytes_s)
         while block:
             delay_s = pace.delay_s(len(block), asyncio.get_running_loop().time())
             self._renew(patience, delay_s)
@@ -135,5 +137,5 @@ class _Outgoing:
 
     async def close(self) -> None:
         """Close the file when nobody reads in it."""
-        await self._threaded.settle()
+        await self._threaded.wait_idle()
         self._blocks.close()

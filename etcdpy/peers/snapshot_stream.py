@@ -24,7 +24,7 @@ from etcdpy.base.levels import V2
 from etcdpy.consensus.codec import ENTRY_BYTES_MAX, decode_messages, encode_messages
 from etcdpy.consensus.messages import Message, MessageKind, SnapshotMeta
 from etcdpy.http.body_buffer import Body
-from etcdpy.peers.protocol import Cause, RefusedError
+from etcdpy.peers.protocol import Cause, PeerConnectionError
 from etcdpy.store.snapshot_file import FIRST_VERSION
 from etcdpy.store.snapshot_reader import SnapshotReader
 
@@ -80,7 +80,7 @@ class SnapshotSink(Protocol):
         """
 
 
-class Pace:
+class RateLimiter:
     """A limit of bytes a second, with no more saved up than one tenth of a second's."""
 
     def __init__(self, bytes_s: int) -> None:
@@ -115,7 +115,7 @@ class Threaded:
         if not job.cancelled():
             job.exception()  # the caller may be gone; asyncio would complain of that
 
-    async def settle(self) -> None:
+    async def wait_idle(self) -> None:
         """Wait for the call going on, whatever becomes of it and of who waits here."""
         while self._job is not None:
             with suppress(asyncio.CancelledError):
@@ -144,7 +144,7 @@ def pack(
     Raises: RefusedError if that is not the newest; whatever reading the file raises.
     """
     assert message.snapshot is not None
-    outdated = RefusedError(Cause.STOPPED, "there is a newer snapshot by now")
+    outdated = PeerConnectionError(Cause.STOPPED, "there is a newer snapshot by now")
     reader = open_snapshot()
     if reader is None:
         raise outdated
@@ -189,7 +189,7 @@ class Incoming:
             await self._receive(message, head.item_count or FIRST_VERSION)
             return message
         finally:
-            await self._threaded.settle()
+            await self._threaded.wait_idle()
             file, self._file = self._file, None
             if file is not None:
                 await self._threaded.run(file.abort)
@@ -231,7 +231,7 @@ class Incoming:
         except ValueError as error:
             raise PeerError(f"malformed snapshot: {error}") from error
         except NoSpaceError as error:
-            raise RefusedError(Cause.NO_ROOM, str(error)) from error
+            raise PeerConnectionError(Cause.NO_ROOM, str(error)) from error
 
     async def _block(self, *kinds: BlockKind) -> tuple[Head, bytes]:
         packed = await self._read(HEAD_BYTES)

@@ -35,7 +35,7 @@ class PeerCounters:
     snapshots_sent: int = 0
     snapshots_failed: int = 0
     snapshots_received: int = 0
-    snapshots_refused: int = 0
+    snapshots_rejected: int = 0
     disconnected: int = 0  # times that the peer was active and then was not
 
 
@@ -115,7 +115,7 @@ class FollowerStats:
         """Note that an append up to `last_index` left."""
         self._awaited.append((last_index, now_s))
 
-    def answered(self, index: int, now_s: float) -> None:
+    def append_acknowledged(self, index: int, now_s: float) -> None:
         """Note an answer: the follower has all up to `index`.
 
         It is a sample for one append that ended there, and for all before it whose answers were

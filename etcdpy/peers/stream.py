@@ -27,8 +27,8 @@ from etcdpy.base.histograms import Histogram
 from etcdpy.base.levels import V3
 from etcdpy.consensus.codec import decode_messages
 from etcdpy.consensus.messages import Message, MessageKind
-from etcdpy.peers.frames import ANSWER_BYTES_MAX, HEAD_BYTES, FrameDecoder, FrameEncoder, FrameKind
-from etcdpy.peers.protocol import TWO_WAY_VERSION, Cause, Greeting, PeerLimits
+from etcdpy.peers.frames import CONTROL_BYTES_MAX, HEAD_BYTES, FrameDecoder, FrameEncoder, FrameKind
+from etcdpy.peers.protocol import TWO_WAY_VERSION, Cause, Handshake, PeerLimits
 
 # A ping that ends so asks for the peer's time.  Older releases send it back as it is, and accept
 # nothing but their own token in a pong.
@@ -38,10 +38,10 @@ _TIME = struct.Struct("<q")
 _TIMED_TRIP_MAX_NS = 1_000_000_000
 _ALL_ONES = 0xFFFFFFFF
 # What answers may add up to while nothing is read: a dialler that pings and never reads is cut.
-_UNREAD_ANSWERS_MAX = 16 * ANSWER_BYTES_MAX
+_UNREAD_CONTROL_BYTES_MAX = 16 * CONTROL_BYTES_MAX
 
 
-class Ending(NamedTuple):
+class CloseReason(NamedTuple):
     """How a stream ended: why, and in the words of the log."""
 
     cause: Cause
@@ -55,19 +55,19 @@ class StreamOwner(Protocol):
     limits: PeerLimits
     round_trips: Histogram  # of all pings
 
-    def proven(self, stream: "PeerStream") -> None:
+    def on_confirmed(self, stream: "PeerStream") -> None:
         """Bytes have come back from the peer: it is a connection, not half of one."""
 
-    def writable(self, stream: "PeerStream") -> None:
+    def on_writable(self, stream: "PeerStream") -> None:
         """The stream takes more again, after `is_full` was true."""
 
     def received(self, messages: Sequence[Message], size_bytes: int) -> None:
         """A batch came, of this peer to this member.  Raises: PeerError to end the stream."""
 
-    def noted(self, payload: bytes) -> None:
+    def on_note(self, payload: bytes) -> None:
         """A note came.  Raises: PeerError to end the stream."""
 
-    def ended(self, stream: "PeerStream", ending: Ending) -> None:
+    def ended(self, stream: "PeerStream", reason: CloseReason) -> None:
         """The socket is closed."""
 
 
@@ -79,36 +79,38 @@ class PeerStream(asyncio.Protocol):
         transport: asyncio.Transport,
         decoder: FrameDecoder,
         encoder: FrameEncoder,
-        greeting: Greeting,
+        handshake: Handshake,
         owner: StreamOwner,
     ) -> None:
         self._loop = asyncio.get_running_loop()
         self._transport = transport
         self._decoder = decoder
         self._encoder = encoder
-        self._sender, self._to = greeting.sender, greeting.to
+        self._sender, self._to = handshake.sender, handshake.to
         self._owner = owner
-        self._ending: Ending | None = None
+        self._close_reason: CloseReason | None = None
         self._timer: asyncio.TimerHandle | None = None
         self._written_bytes = 0
         self._sent_bytes = 0  # of what was written, taken by the system
         self._was_backed_up = False
-        self.is_two_way = greeting.protocol >= TWO_WAY_VERSION  # the acceptor may carry batches too
-        self.level, self.version = greeting.level, greeting.version
+        self.is_two_way = (
+            handshake.protocol >= TWO_WAY_VERSION
+        )  # the acceptor may carry batches too
+        self.level, self.version = handshake.level, handshake.version
         self.is_full = False
-        self.is_proven = False
+        self.is_confirmed = False
         # Done when the socket is closed.  A task that awaited it would cancel it when it is itself
         # cancelled: `wait_closed` does not.
-        self.closed: asyncio.Future[Ending] = self._loop.create_future()
+        self.closed: asyncio.Future[CloseReason] = self._loop.create_future()
         self._former = transport.get_protocol()
         unsent_bytes_max = owner.limits.write_bytes_max
         transport.set_write_buffer_limits(unsent_bytes_max, unsent_bytes_max // 4)
         transport.set_protocol(self)
 
     @property
-    def is_ending(self) -> bool:
+    def is_closing(self) -> bool:
         """Whether nothing more will be sent or taken."""
-        return self._ending is not None
+        return self._close_reason is not None
 
     def write(self, payload: bytes) -> None:
         """Send one batch of messages, as the codec packed it."""
@@ -119,21 +121,21 @@ class PeerStream(asyncio.Protocol):
 
     def write_note(self, payload: bytes) -> bool:
         """Send a note, if the peer's release takes them and reads; tell whether it was sent."""
-        if self.level < V3 or self.is_full or self._ending is not None:
+        if self.level < V3 or self.is_full or self._close_reason is not None:
             return False
         self._write_short(FrameKind.NOTE, payload)
         return True
 
-    def end(self, ending: Ending, *, is_flushed: bool = False) -> None:
+    def end(self, reason: CloseReason, *, is_flushed: bool = False) -> None:
         """End the stream; what was written and not sent is given up unless `is_flushed`."""
-        if self._ending is None:
-            self._ending = ending
+        if self._close_reason is None:
+            self._close_reason = reason
             if is_flushed:
                 self._transport.close()
             else:
                 self._transport.abort()
 
-    async def wait_closed(self) -> Ending:
+    async def wait_closed(self) -> CloseReason:
         """Return how the stream ended, when its socket is closed."""
         await asyncio.wait([self.closed])
         return self.closed.result()
@@ -148,15 +150,17 @@ class PeerStream(asyncio.Protocol):
             self._timer.cancel()
             self._timer = None
         self._former.connection_lost(exc)
-        if self._ending is None:
-            self._ending = Ending(Cause.UNREACHABLE, str(exc) if exc else "closed by the peer")
-        self.closed.set_result(self._ending)
-        self._owner.ended(self, self._ending)
+        if self._close_reason is None:
+            self._close_reason = CloseReason(
+                Cause.UNREACHABLE, str(exc) if exc else "closed by the peer"
+            )
+        self.closed.set_result(self._close_reason)
+        self._owner.ended(self, self._close_reason)
 
     def eof_received(self) -> bool:
         """Take half an end for the whole: no side of a stream has use for the other's rest."""
         if not self._decoder.is_between_frames:
-            self.end(Ending(Cause.BROKEN, "the stream ends within a frame"))
+            self.end(CloseReason(Cause.BROKEN, "the stream ends within a frame"))
         return False
 
     def pause_writing(self) -> None:
@@ -166,8 +170,8 @@ class PeerStream(asyncio.Protocol):
     def resume_writing(self) -> None:
         """Hear that it does again."""
         self.is_full = False
-        if self._ending is None:
-            self._owner.writable(self)
+        if self._close_reason is None:
+            self._owner.on_writable(self)
 
     def _write_short(self, kind: FrameKind, payload: bytes) -> None:
         data = self._encoder.encode(kind, payload) + payload
@@ -186,10 +190,10 @@ class PeerStream(asyncio.Protocol):
         self._sent_bytes = sent_bytes
         return is_leaving
 
-    def _prove(self) -> None:
-        if not self.is_proven:
-            self.is_proven = True
-            self._owner.proven(self)
+    def _confirm(self) -> None:
+        if not self.is_confirmed:
+            self.is_confirmed = True
+            self._owner.on_confirmed(self)
 
     def _take_messages(self, payload: bytes) -> None:
         """Hand on a batch.  Raises: PeerError unless it is this peer's, and the owner takes it."""
@@ -215,16 +219,16 @@ class OutgoingStream(PeerStream):
     """
 
     def __init__(
-        self, transport: asyncio.Transport, seed: int, greeting: Greeting, owner: StreamOwner
+        self, transport: asyncio.Transport, seed: int, handshake: Handshake, owner: StreamOwner
     ) -> None:
         """Take the connection over; it is proven when the peer has answered the first ping."""
         kinds = {FrameKind.PONG, FrameKind.GOODBYE}
-        bytes_max = ANSWER_BYTES_MAX
-        if greeting.protocol >= TWO_WAY_VERSION:
+        bytes_max = CONTROL_BYTES_MAX
+        if handshake.protocol >= TWO_WAY_VERSION:
             kinds |= {FrameKind.MESSAGES, FrameKind.NOTE}
             bytes_max = owner.limits.frame_bytes_max
         decoder = FrameDecoder(seed ^ _ALL_ONES, frozenset(kinds), bytes_max)
-        super().__init__(transport, decoder, FrameEncoder(seed), greeting, owner)
+        super().__init__(transport, decoder, FrameEncoder(seed), handshake, owner)
         self._pings_count = 0
         self._pinged_s = 0.0
         self._alive_s = 0.0  # when there was last a reason to go on waiting for the pong
@@ -237,18 +241,18 @@ class OutgoingStream(PeerStream):
         self._alive_s = time.monotonic()
         try:
             for kind, payload in self._decoder.feed(data):
-                if self._ending is not None:
+                if self._close_reason is not None:
                     return
                 if kind is FrameKind.MESSAGES:
                     self._take_messages(payload)
                 elif kind is FrameKind.NOTE:
-                    self._owner.noted(payload)
+                    self._owner.on_note(payload)
                 elif kind is FrameKind.GOODBYE:
                     self.end(_read_goodbye(payload))
                 else:
                     self._take_pong(payload)
         except PeerError as error:
-            self.end(Ending(Cause.BROKEN, str(error)))
+            self.end(CloseReason(Cause.BROKEN, str(error)))
 
     def _ping(self) -> None:
         now = time.monotonic()  # uvloop's clock counts in ms
@@ -260,7 +264,9 @@ class OutgoingStream(PeerStream):
             self._awaited = b"%d %b" % (self._pings_count, _WHAT_TIME)
             self._write_short(FrameKind.PING, self._awaited)
         elif now - self._alive_s >= self._owner.limits.silence_s:
-            self.end(Ending(Cause.SILENT, f"no answer within {self._owner.limits.silence_s:g} s"))
+            self.end(
+                CloseReason(Cause.SILENT, f"no answer within {self._owner.limits.silence_s:g} s")
+            )
             return
         self._timer = self._loop.call_later(self._owner.limits.ping_s, self._ping)
 
@@ -273,14 +279,14 @@ class OutgoingStream(PeerStream):
         self._owner.round_trips.observe(trip_ns)
         if told and trip_ns <= _TIMED_TRIP_MAX_NS:
             self.clock_ahead_ns = _TIME.unpack(told)[0] - (time.time_ns() - trip_ns // 2)
-        self._prove()
+        self._confirm()
 
 
 class IncomingStream(PeerStream):
     """The accepting end: batches and pings in, answers and batches out."""
 
     def __init__(
-        self, transport: asyncio.Transport, seed: int, greeting: Greeting, owner: StreamOwner
+        self, transport: asyncio.Transport, seed: int, handshake: Handshake, owner: StreamOwner
     ) -> None:
         """Take the connection over; it is proven when a whole frame has come.
 
@@ -288,34 +294,34 @@ class IncomingStream(PeerStream):
         """
         spoken = frozenset({FrameKind.MESSAGES, FrameKind.PING, FrameKind.NOTE})
         decoder = FrameDecoder(seed, spoken, owner.limits.frame_bytes_max)
-        super().__init__(transport, decoder, FrameEncoder(seed ^ _ALL_ONES), greeting, owner)
+        super().__init__(transport, decoder, FrameEncoder(seed ^ _ALL_ONES), handshake, owner)
         self._unread_bytes = 0  # of answers that were written while the stream was full
-        self.heard_s = self._loop.time()
+        self.last_received_s = self._loop.time()
         self._watch()
 
     def data_received(self, data: bytes) -> None:
         """Take batches and pings."""
-        self.heard_s = self._loop.time()
+        self.last_received_s = self._loop.time()
         try:
             for kind, payload in self._decoder.feed(data):
-                if self._ending is not None:
+                if self._close_reason is not None:
                     return
-                self._prove()
+                self._confirm()
                 if kind is FrameKind.PING:
                     now = _TIME.pack(time.time_ns()) if payload.endswith(_WHAT_TIME) else b""
                     self._answer(FrameKind.PONG, payload + now)
                 elif kind is FrameKind.NOTE:
-                    self._owner.noted(payload)
+                    self._owner.on_note(payload)
                 else:
                     self._take_messages(payload)
         except PeerError as error:
-            self.dismiss(Cause.BROKEN, str(error))
+            self.close_with_goodbye(Cause.BROKEN, str(error))
 
-    def dismiss(self, cause: Cause, message: str, *, is_ours: bool = False) -> None:
+    def close_with_goodbye(self, cause: Cause, message: str, *, is_ours: bool = False) -> None:
         """Tell the peer why the stream ends, and end it."""
-        if self._ending is None:
-            self._answer(FrameKind.GOODBYE, f"{cause}\n{message}".encode()[:ANSWER_BYTES_MAX])
-            self.end(Ending(cause, message, is_ours=is_ours), is_flushed=True)
+        if self._close_reason is None:
+            self._answer(FrameKind.GOODBYE, f"{cause}\n{message}".encode()[:CONTROL_BYTES_MAX])
+            self.end(CloseReason(cause, message, is_ours=is_ours), is_flushed=True)
 
     def resume_writing(self) -> None:
         """Hear that the peer reads again."""
@@ -323,29 +329,31 @@ class IncomingStream(PeerStream):
         super().resume_writing()
 
     def _answer(self, kind: FrameKind, payload: bytes) -> None:
-        if len(payload) > ANSWER_BYTES_MAX:
+        if len(payload) > CONTROL_BYTES_MAX:
             raise PeerError(f"a ping of {len(payload)} bytes")
         if self.is_full:
             self._unread_bytes += len(payload) + HEAD_BYTES
-            if self._unread_bytes > _UNREAD_ANSWERS_MAX:
-                self.end(Ending(Cause.BROKEN, "pings, and reads no answers"))
+            if self._unread_bytes > _UNREAD_CONTROL_BYTES_MAX:
+                self.end(CloseReason(Cause.BROKEN, "pings, and reads no answers"))
                 return
         self._write_short(kind, payload)
 
     def _watch(self) -> None:
         now = self._loop.time()
         if self._is_leaving():  # the peer reads, and pings again when it has come to our answer
-            self.heard_s = now
-        if now - self.heard_s >= self._owner.limits.silence_s:
-            self.end(Ending(Cause.SILENT, f"nothing heard for {self._owner.limits.silence_s:g} s"))
+            self.last_received_s = now
+        if now - self.last_received_s >= self._owner.limits.silence_s:
+            self.end(
+                CloseReason(Cause.SILENT, f"nothing heard for {self._owner.limits.silence_s:g} s")
+            )
             return
         self._timer = self._loop.call_later(self._owner.limits.ping_s, self._watch)
 
 
-def _read_goodbye(payload: bytes) -> Ending:
+def _read_goodbye(payload: bytes) -> CloseReason:
     """Return how the acceptor ends the stream.  Raises: PeerError if it does not say."""
     word, _, message = payload.decode("utf-8", "replace").partition("\n")
     try:
-        return Ending(Cause(word), message[:1024])
+        return CloseReason(Cause(word), message[:1024])
     except ValueError as error:
         raise PeerError("a goodbye without a cause") from error

@@ -15,17 +15,17 @@ from dataclasses import replace
 from typing import Any, Protocol
 
 from etcdpy.base.tasks import spawn
-from etcdpy.consensus.interfaces import RandomSource, Standing
+from etcdpy.consensus.interfaces import RaftStatus, RandomSource
 from etcdpy.consensus.messages import Message, MessageKind, SnapshotRequest
 from etcdpy.peers.admission import Admission, DataChecks
 from etcdpy.peers.client import PeerClient
 from etcdpy.peers.dialer import HttpDialer
 from etcdpy.peers.logged_once import LoggedOnce
 from etcdpy.peers.peer import Peer
-from etcdpy.peers.protocol import Cause, Greeting, Identity, PeerLimits, RefusedError
+from etcdpy.peers.protocol import Cause, Handshake, Identity, PeerConnectionError, PeerLimits
 from etcdpy.peers.snapshot_sender import SnapshotSender
 from etcdpy.peers.stats import AppendStats, TransportCounters
-from etcdpy.peers.stream import Ending
+from etcdpy.peers.stream import CloseReason
 from etcdpy.store.snapshot_reader import SnapshotReader
 from etcdpy.tls.contexts import ClientTls
 
@@ -38,7 +38,7 @@ class Receiver(Protocol):
     """Who is told what comes in and how sending went; the driver, by shape."""
 
     @property
-    def status(self) -> Standing:
+    def status(self) -> RaftStatus:
         """Where this member is."""
 
     def step(self, message: Message) -> None:
@@ -126,9 +126,9 @@ class PeerTransport:
         assert member_id != self.identity.member_id
         peer = self._peers.get(member_id)
         if peer is None:
-            self._add(member_id, urls, is_guest=False)
+            self._add(member_id, urls, is_unknown=False)
             return
-        peer.is_guest = False
+        peer.is_unknown = False
         peer.update_urls(urls)
 
     def update_self(self, urls: Sequence[str]) -> None:
@@ -173,13 +173,13 @@ class PeerTransport:
 
     def render_followers(self) -> dict[str, Any]:
         """Return the `followers` of `/v2/stats/leader`, keys ascending as text."""
-        shown = {f"{p.member_id:x}": p.latency for p in self.peers if not p.is_guest}
+        shown = {f"{p.member_id:x}": p.latency for p in self.peers if not p.is_unknown}
         return {member_id: shown[member_id].render() for member_id in sorted(shown)}
 
-    def _add(self, member_id: int, urls: Sequence[str], *, is_guest: bool) -> Peer:
-        peer = Peer(member_id, urls, self, is_guest=is_guest)
+    def _add(self, member_id: int, urls: Sequence[str], *, is_unknown: bool) -> Peer:
+        peer = Peer(member_id, urls, self, is_unknown=is_unknown)
         self._peers[member_id] = peer
-        if not is_guest:
+        if not is_unknown:
             log.info("added peer %x", member_id)
         elif self.logged_once.is_new(f"{member_id:x}", "added"):
             log.info("added guest peer %x", member_id)
@@ -240,7 +240,7 @@ class PeerTransport:
     def dial_failed(self, peer: Peer, cause: Cause) -> None:
         """Count, and tell the member if another one says that it is none any more."""
         self.counters.failed[cause] += 1
-        if cause is Cause.REMOVED and self._is_running and not peer.is_guest:
+        if cause is Cause.REMOVED and self._is_running and not peer.is_unknown:
             self.on_removed(peer.member_id)
 
     def peer_lost(self, peer: Peer) -> None:
@@ -248,36 +248,38 @@ class PeerTransport:
         if self._is_running:
             self.on_peer_lost(peer.member_id)
 
-    def incoming_ended(self, peer: Peer, ending: Ending) -> None:
+    def incoming_ended(self, peer: Peer, reason: CloseReason) -> None:
         """Count what a peer did wrong, and forget a guest that has left."""
         if not self._is_running:
             return
         self.served(peer)
-        if not ending.is_ours and ending.cause is not Cause.UNREACHABLE:
-            self.counters.rejected[ending.cause] += 1
+        if not reason.is_ours and reason.cause is not Cause.UNREACHABLE:
+            self.counters.rejected[reason.cause] += 1
 
     # What comes in; for `port`
 
-    def admit(self, greeting: Greeting) -> Peer:
+    def admit(self, handshake: Handshake) -> Peer:
         """Return the peer that has dialled.  Raises: RefusedError if it is not heard.
 
         A member that is not known here yet is let in as a guest: this one may lag behind the
         change that added it, and only it, as leader, may be able to tell.
         """
         if not self._is_running:
-            raise RefusedError(Cause.STOPPED, "this member stops")
-        peer = self._peers.get(greeting.sender)
+            raise PeerConnectionError(Cause.STOPPED, "this member stops")
+        peer = self._peers.get(handshake.sender)
         if peer is not None:
             return peer
-        guests = sum(peer.is_guest for peer in self._peers.values())
-        if not greeting.peer_urls or guests >= self.limits.guests_max:
-            raise RefusedError(Cause.UNKNOWN, f"member {greeting.sender:x} is not known here")
-        return self._add(greeting.sender, greeting.peer_urls, is_guest=True)
+        guests = sum(peer.is_unknown for peer in self._peers.values())
+        if not handshake.peer_urls or guests >= self.limits.unknown_peers_max:
+            raise PeerConnectionError(
+                Cause.UNKNOWN, f"member {handshake.sender:x} is not known here"
+            )
+        return self._add(handshake.sender, handshake.peer_urls, is_unknown=True)
 
     def served(self, peer: Peer) -> None:
         """Forget a guest that has no stream any more: if it comes again it is let in again."""
         is_known = self._peers.get(peer.member_id) is peer
-        if not (self._is_running and peer.is_guest and is_known and peer.incoming is None):
+        if not (self._is_running and peer.is_unknown and is_known and peer.incoming is None):
             return
         del self._peers[peer.member_id]
         self._stop_peer(peer, Cause.STOPPED)
@@ -285,7 +287,7 @@ class PeerTransport:
     def check(self, peer: Peer, messages: Sequence[Message]) -> None:
         """Raise PeerError unless the core may see all of what a peer says."""
         if self._receiver is not None:
-            self._admission.check(messages, self._receiver.status, is_guest=peer.is_guest)
+            self._admission.check(messages, self._receiver.status, is_unknown=peer.is_unknown)
 
     def deliver(self, peer: Peer, messages: Sequence[Message], size_bytes: int) -> None:
         """Hand on a batch of a correct form, and count it.
@@ -305,7 +307,7 @@ class PeerTransport:
             if message.kind is MessageKind.APPEND:
                 self.appends.received.add(now, size_bytes // len(messages))
             elif message.kind is MessageKind.APPEND_RESPONSE and not message.is_rejected:
-                peer.latency.answered(message.index, now)
+                peer.latency.append_acknowledged(message.index, now)
             receiver.step(message)
 
     def deliver_note(self, peer: Peer, payload: bytes) -> None:
@@ -313,5 +315,5 @@ class PeerTransport:
 
         Raises: PeerError if it is none.
         """
-        if self._is_running and not peer.is_guest:
+        if self._is_running and not peer.is_unknown:
             self.on_note(peer.member_id, payload)

@@ -12,6 +12,6 @@ here knows what one of them holds.
     snapshot_taking     all machines' rows to the disk; each machine says what they hold
     snapshot_receiving  the leader's rows in place of the log; `snapshot_restore` makes states
 
-The order of a write: `Proposer.propose`; consensus; `Applications.apply`, in which the machine's
+The order of a write: `Proposer.propose`; consensus; `EntryApplier.apply`, in which the machine's
 `apply` gives a result or says that it is unfinished; `Outcome.set_result`; `notify_watchers`.
 """

@@ -60,7 +60,7 @@ class _Pending:
         self.deadline_s = deadline_s
 
 
-class _UnderWay(NamedTuple):
+class _InProgress(NamedTuple):
     """An entry that its machine needs more turns for."""
 
     machine: Commands[Any]
@@ -69,7 +69,7 @@ class _UnderWay(NamedTuple):
     counter: int  # of the proposal that waits for it, 0 where none does
 
 
-class Applications:
+class EntryApplier:
     """Applies committed entries to the machines, in order, and resolves the proposals of this boot.
 
     `on_conf_change` applies a configuration change to what the application knows of the members
@@ -104,11 +104,11 @@ class Applications:
         self._origin = envelopes.ORIGIN.pack(member_id, boot)
         self._counter = 0
         # Counted for who asks.
-        self.withdrawn_count = 0
+        self.failed_count = 0
         self.slow_count = 0  # calls of `apply`
-        self.refused_count = 0  # for want of room
+        self.rejected_count = 0  # for want of room
         self._pending: dict[int, _Pending] = {}  # by counter; deadlines ascend with it
-        self._under_way: _UnderWay | None = None
+        self._in_progress: _InProgress | None = None
         self._on_conf_change = on_conf_change
         self._pending_max = pending_max
 
@@ -129,7 +129,7 @@ class Applications:
         """
         self._check_level(machine)
         if len(self._pending) >= self._pending_max and not self._may_exceed(command):
-            self.refused_count += 1
+            self.rejected_count += 1
             raise EtcdError(TOO_MANY_REQUESTS, TOO_MANY)
         self._counter = counter = self._counter + 1
         self._pending[counter] = _Pending(command, result, deadline_s)
@@ -156,9 +156,9 @@ class Applications:
         """Take back a registration whose entry was not proposed after all."""
         _, counter, _ = envelopes.HEAD.unpack_from(entry)
         self._pending.pop(counter, None)
-        self.refused_count += 1
+        self.rejected_count += 1
 
-    def withdraw(self, now_s: float, explain: Callable[[float], bytes]) -> None:
+    def expire(self, now_s: float, explain: Callable[[float], bytes]) -> None:
         """Fail the proposals whose time is up; they may still be applied later.
 
         `explain` returns the cause for one whose deadline was at that loop time.
@@ -169,14 +169,14 @@ class Applications:
             if waiting.deadline_s > now_s:
                 return
             del self._pending[counter]
-            self.withdrawn_count += 1
+            self.failed_count += 1
             if not waiting.result.done():
                 cause = explain(waiting.deadline_s)
                 waiting.result.set_exception(EtcdError(RAFT_INTERNAL, cause))
 
-    def withdraw_all(self, cause: bytes) -> None:
+    def fail_all(self, cause: bytes) -> None:
         """Fail every waiting proposal: the member stops."""
-        self.withdraw(float("inf"), lambda _: cause)
+        self.expire(float("inf"), lambda _: cause)
 
     # Entries
 
@@ -200,8 +200,8 @@ class Applications:
         time-out, since nobody knows what came of them.
         """
         self.applied = applied
-        self._under_way = None
-        self._level.go_on_from(level)
+        self._in_progress = None
+        self._level.advance_to(level)
         for number, state in states.items():
             self._machines[number].replace(state)
 
@@ -211,23 +211,23 @@ class Applications:
         Raises: FatalError for a gap or for an entry that this release can't read.
         """
         began_ns = time.perf_counter_ns()
-        refused: list[int] = []
+        rejected: list[int] = []
         for entry in entries:
             if entry.index != self.applied + 1:
                 raise FatalError(f"entry {entry.index} was handed out after {self.applied}")
             if entry.kind == _CONF_CHANGE:
                 if not self._on_conf_change(decode_conf_change(entry.data)):
-                    refused.append(entry.index)
+                    rejected.append(entry.index)
             # A new leader's first entry is empty.
             elif entry.data and not self._apply_normal(entry):
                 break
             self.applied = entry.index
         took_ns = time.perf_counter_ns() - began_ns
         if took_ns > self._slow_ns:
-            self._say_slow(entries, took_ns)
-        return Applied(self.applied, refused)
+            self._log_slow(entries, took_ns)
+        return Applied(self.applied, rejected)
 
-    def _say_slow(self, entries: Sequence[Entry], took_ns: int) -> None:
+    def _log_slow(self, entries: Sequence[Entry], took_ns: int) -> None:
         self.slow_count += 1
         took = format_duration(took_ns)
         log.warning(
@@ -246,8 +246,8 @@ class Applications:
 
     def _apply_normal(self, entry: Entry) -> bool:
         """Apply an entry, or go on with it; return whether it is done."""
-        if self._under_way is not None:
-            return self._run(*self._under_way)
+        if self._in_progress is not None:
+            return self._run(*self._in_progress)
         term, index, _, data = entry
         place = EntryPosition(index, term, self._level.current)
         if data.startswith(self._origin) and len(data) >= envelopes.HEAD_BYTES:
@@ -277,9 +277,9 @@ class Applications:
             refusal = error.with_traceback(None)
         if outcome is UNFINISHED:
             freeze_existing_objects()  # it may be changing a million keys
-            self._under_way = _UnderWay(machine, command, place, counter)
+            self._in_progress = _InProgress(machine, command, place, counter)
             return False
-        self._under_way = None
+        self._in_progress = None
         # Who waited for it may have been withdrawn while it was under way.
         if counter and (waiting := self._pending.pop(counter, None)) is not None:
             result = waiting.result

@@ -28,14 +28,14 @@ _RAISE: Final = 1  # the one kind of command
 _COMMAND = struct.Struct(">BHQ")  # kind, level, term
 
 
-class Raise(NamedTuple):
+class LevelUpgrade(NamedTuple):
     """Have `level` be in force, if it was decided in the term of the entry."""
 
     level: int
     term: int
 
 
-def encode(command: Raise) -> bytes:
+def encode(command: LevelUpgrade) -> bytes:
     """Return the command as it stands in an entry."""
     return _COMMAND.pack(_RAISE, *command)
 
@@ -67,7 +67,7 @@ class Level:
         """Tell whether what `level` brings may be used."""
         return self.current >= level
 
-    def decode(self, data: bytes, /) -> Raise:
+    def decode(self, data: bytes, /) -> LevelUpgrade:
         """Return the command in an entry.  Raises: ValueError for one of a later release."""
         try:
             kind, level, term = _COMMAND.unpack(data)
@@ -75,22 +75,22 @@ class Level:
             raise ValueError(f"not a raise of the level: {error}") from error
         if kind != _RAISE or level not in LEVELS:
             raise ValueError(f"command {kind} for level {level}, this release knows level {LATEST}")
-        return Raise(level, term)
+        return LevelUpgrade(level, term)
 
-    def check(self, command: Raise, /) -> None:
+    def check(self, command: LevelUpgrade, /) -> None:
         """Any that can be read can be applied."""
 
-    def apply(self, command: Raise, place: EntryPosition, /) -> Progress | None:
+    def apply(self, command: LevelUpgrade, place: EntryPosition, /) -> Progress | None:
         """Raise the level, unless it is in force or was decided in another term."""
         if command.term != place.term or self.has(command.level):
             return None
         if not self._prepare(command.level):
             return UNFINISHED
         log.info("raised the level of the cluster from %d to %d", self.current, command.level)
-        self.go_on_from(command.level)
+        self.advance_to(command.level)
         return None
 
-    def go_on_from(self, level: int) -> None:
+    def advance_to(self, level: int) -> None:
         """Take the level of a received snapshot, for which the data directory is ready."""
         if level > self.current:
             self.current = level

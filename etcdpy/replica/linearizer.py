@@ -12,7 +12,7 @@ from typing import NamedTuple, Protocol
 
 from etcdpy.base.error_texts import RAFT_INTERNAL
 from etcdpy.base.errors import EtcdError
-from etcdpy.consensus.waiting import Reader
+from etcdpy.consensus.pending_reads import Reader
 
 #: etcd asks its leader again after so long, and calls the read slow.
 SLOW_S = 0.5
@@ -28,7 +28,7 @@ class _Read(NamedTuple):
 class Reads(Protocol):
     """Who finds the index that a read must see: the driver."""
 
-    def tell_index(self, reader: Reader) -> None:
+    def read_index(self, reader: Reader) -> None:
         """Tell `reader` that index.  Raises: EtcdError 121 when too much waits already."""
 
     def confirm_leader(self, reader: Reader) -> None:
@@ -54,12 +54,12 @@ class Linearizer:
         Raises: EtcdError 121 when too much waits already.
         """
         future: asyncio.Future[int] = self._loop.create_future()
-        self.tell(future)
+        self.linearize(future)
         return future
 
-    def tell(self, reader: Reader) -> None:
+    def linearize(self, reader: Reader) -> None:
         """Tell `reader` what `read` returns a future of, without making one."""
-        self._driver.tell_index(reader)
+        self._driver.read_index(reader)
         if not reader.done():
             self._reads.append(_Read(self._loop.time() + self._timeout_s, reader))
 
@@ -68,7 +68,7 @@ class Linearizer:
         self._driver.confirm_leader(reader)
         self._reads.append(_Read(self._loop.time() + self._timeout_s, reader))
 
-    def withdraw(self, now_s: float, explain: Callable[[float], bytes]) -> None:
+    def expire(self, now_s: float, explain: Callable[[float], bytes]) -> None:
         """Fail the reads whose time is up; `explain` returns the cause for when one began."""
         reads, timeout_s = self._reads, self._timeout_s
         while self._counted < len(reads):

@@ -8,7 +8,7 @@ from collections.abc import Callable
 from typing import Any, Protocol
 
 from etcdpy.base.errors import EtcdError
-from etcdpy.replica.apply import Applications, Outcome
+from etcdpy.replica.apply import EntryApplier, Outcome
 
 
 class Log(Protocol):
@@ -25,11 +25,11 @@ class Proposer:
     """Proposes for one member; on its loop."""
 
     def __init__(
-        self, log: Log, applications: Applications, timeout_s: float, now_s: Callable[[], float]
+        self, log: Log, applier: EntryApplier, timeout_s: float, now_s: Callable[[], float]
     ) -> None:
         """`timeout_s` is how long anybody waits, `now_s` returns the loop's time."""
         self._log = log
-        self._applications = applications
+        self._applier = applier
         self._timeout_s = timeout_s
         self._now_s = now_s
 
@@ -40,27 +40,27 @@ class Proposer:
         Raises: EtcdError 121 when too much waits already, 300 if the member has stopped or the
             machine's level is not in force.
         """
-        applications = self._applications
+        applier = self._applier
         deadline_s = self._now_s() + self._timeout_s
-        entry = applications.register(machine, command, data, outcome, deadline_s)
+        entry = applier.register(machine, command, data, outcome, deadline_s)
         try:
             self._log.propose(entry)
         except EtcdError:
-            applications.forget(entry)
+            applier.forget(entry)
             raise
 
-    def propose_for_nobody(self, machine: int, data: bytes) -> None:
+    def propose_without_result(self, machine: int, data: bytes) -> None:
         """Replicate an encoded command whose result nobody waits for.
 
         Raises: EtcdError 121 when too much waits already, 300 if the member has stopped or the
             machine's level is not in force.
         """
-        self._log.propose(self._applications.wrap(machine, data), is_own=True)
+        self._log.propose(self._applier.wrap(machine, data), is_own=True)
 
-    def withdraw(self, now_s: float, explain: Callable[[float], bytes]) -> None:
+    def expire(self, now_s: float, explain: Callable[[float], bytes]) -> None:
         """Fail the commands whose time is up; they may still be applied later.
 
         `explain` returns the cause for when one was proposed.
         """
         timeout_s = self._timeout_s
-        self._applications.withdraw(now_s, lambda due_s: explain(due_s - timeout_s))
+        self._applier.expire(now_s, lambda due_s: explain(due_s - timeout_s))

@@ -31,7 +31,7 @@ purge_log = logging.getLogger("etcdpy.pkg.fileutil")
 #: How long the loop is kept from others at a time, and how long it is left to them in between.  A
 #: write goes through several turns of the loop: without a rest each of them would take a slice.
 SLICE_S = 0.000_5
-REST_S = 0.002
+PAUSE_S = 0.002
 #: Where others keep the loop for longer a slice grows to this share of their time, up to so many:
 #: else it might never catch up with what they write.
 SHARE_MIN = 0.15
@@ -43,7 +43,7 @@ SLICES_MAX = 20
 LOG_BYTES_MAX = 256 << 20
 
 
-class Counts(NamedTuple):
+class SnapshotPolicy(NamedTuple):
     """Of entries."""
 
     between: int  # two snapshots
@@ -62,7 +62,7 @@ class Snapshotter:
         storage: Storage,
         driver: Driver,
         machines: Sequence[Machine[Any]],
-        counts: Counts,
+        counts: SnapshotPolicy,
         *,
         level: Callable[[], int],
         fail: Callable[[FatalError], None],
@@ -131,7 +131,7 @@ class Snapshotter:
         self._end_member(error)
 
     async def _take(self) -> None:
-        begun = await self._find_place()
+        begun = await self._wait_for_position()
         if begun is None:
             return  # a newer one from the leader takes its place
         last = self._storage.snapshot_meta().index
@@ -162,7 +162,7 @@ class Snapshotter:
                 await spool.abort()
                 return None  # the member stops
             # In one turn of the loop: the place of all rows is where the last ones are taken.
-            meta = await self._find_place()
+            meta = await self._wait_for_position()
             is_invalidated = any(capture.is_invalidated for capture in captures.values())
             if meta is None or is_invalidated or self._level() != level:
                 log.info("gave up the snapshot: what it was taken of has been replaced or moved")
@@ -189,16 +189,16 @@ class Snapshotter:
             return None
         return meta
 
-    async def _find_place(self) -> SnapshotMeta | None:
+    async def _wait_for_position(self) -> SnapshotMeta | None:
         """Return where the machines stand, which holds until the caller lets others run.
 
         None while a received snapshot is being put in their place, or if they were stopped amid an
         entry.
         """
-        while self._driver.is_amid_entry:  # the driver tells nobody
+        while self._driver.is_entry_in_progress:  # the driver tells nobody
             if not self._is_on:
                 return None
-            await asyncio.sleep(REST_S)
+            await asyncio.sleep(PAUSE_S)
         return self._driver.applied_meta()
 
     async def _put_moving_rows(self, captures: Mapping[int, Capture], spool: Spool) -> bool:
@@ -215,7 +215,7 @@ class Snapshotter:
                 if block is not None:
                     await spool.put(block)
                 if time.perf_counter() >= due_s:
-                    await asyncio.sleep(REST_S)
+                    await asyncio.sleep(PAUSE_S)
                     if not self._is_on:
                         return False
                     now_s = time.perf_counter()
@@ -236,7 +236,7 @@ class Snapshotter:
             log.info("compacted raft log at %d", compacted)
 
 
-def write_at_once(
+def write_snapshot_now(
     storage: Storage, machines: Sequence[Machine[Any]], meta: SnapshotMeta, level: int
 ) -> None:
     """Write a snapshot of machines that nobody uses yet.  Blocking.

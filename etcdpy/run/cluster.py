@@ -10,15 +10,15 @@ import random
 import secrets
 
 from etcdpy.base.tasks import spawn
-from etcdpy.clustering.clocks import ClockWatch, WallClock
+from etcdpy.clustering.clocks import ClockDriftMonitor, WallClock
 from etcdpy.clustering.early_election import EarlyElection
-from etcdpy.clustering.first_election import hurry_first_election
+from etcdpy.clustering.first_election import advance_first_election
 from etcdpy.clustering.handover import hand_over
 from etcdpy.clustering.members import Cluster
 from etcdpy.clustering.reconfiguration import Reconfiguration
 from etcdpy.clustering.timeout_causes import TimeoutCauses
 from etcdpy.consensus.messages import ConfChange, Role, SoftState
-from etcdpy.replica.level_raising import Raising
+from etcdpy.replica.level_upgrade import LevelUpgrader
 from etcdpy.run.replica import Replica, ReplicaCallbacks
 from etcdpy.settings.config import Config
 from etcdpy.startup.bootstrap import StartUp
@@ -44,7 +44,7 @@ class ClusterManager:
         self._soft_state = SoftState()  # as told last
         election_s = config.election_timeout_ms / 1000
         self.members = Cluster(start.tree, transport, election_s, start.remotes)
-        self.clocks = ClockWatch(transport)
+        self.clocks = ClockDriftMonitor(transport)
         self._causes = TimeoutCauses(
             start.member_id, driver.status, self.members.ids, transport.active_for_s, election_s
         )
@@ -66,9 +66,11 @@ class ClusterManager:
         )
         self._hurrying: asyncio.Task[None] | None = None  # the first election
         transport.on_peer_lost = self._early_election.peer_lost
-        transport.on_removed = lambda _: self.members.leave(is_told=True)
+        transport.on_removed = lambda _: self.members.leave(is_reported_by_peer=True)
         # Once started, it has the newest commands that all members know be in force.
-        self.raising = Raising(replica.level, driver.status, self.members.levels, replica.proposer)
+        self.level_upgrader = LevelUpgrader(
+            replica.level, driver.status, self.members.levels, replica.proposer
+        )
 
     # Life
 
@@ -81,7 +83,9 @@ class ClusterManager:
         if self._config.initial_election_tick_advance:
             driver, is_active = self._replica.driver, self._replica.transport.is_active
             ticks = self._config.election_ticks
-            hurrying = hurry_first_election(driver, self._member_id, self.members, is_active, ticks)
+            hurrying = advance_first_election(
+                driver, self._member_id, self.members, is_active, ticks
+            )
             self._hurrying = spawn(hurrying, "first election")
 
     async def hand_over(self) -> None:
@@ -96,7 +100,7 @@ class ClusterManager:
 
     def stop(self) -> None:
         """Take no part in elections any more, and ask for nothing."""
-        self.raising.stop()
+        self.level_upgrader.stop()
         self._early_election.stop()
         if self._hurrying is not None:
             self._hurrying.cancel()
@@ -105,8 +109,8 @@ class ClusterManager:
     def withdraw(self) -> None:
         """Fail what has waited for too long, and say why."""
         now_s = self._loop.time()
-        self._replica.proposer.withdraw(now_s, self._causes.explain)
-        self._replica.linearizer.withdraw(now_s, self._causes.explain)
+        self._replica.proposer.expire(now_s, self._causes.explain)
+        self._replica.linearizer.expire(now_s, self._causes.explain)
 
     # What happens
 
@@ -119,7 +123,7 @@ class ClusterManager:
         term = self._replica.driver.status.term
         before, self._soft_state = self._soft_state, state
         if state.is_removed:
-            self.members.leave(is_told=False)
+            self.members.leave(is_reported_by_peer=False)
         if state.role is Role.LEADER and before.role is not Role.LEADER:
             log.info("%x became leader at term %d", self._member_id, term)
             self._causes.became_leader()

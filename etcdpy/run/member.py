@@ -189,7 +189,7 @@ class Member:
             keys=replica.keys,
             keys_size=replica.keys_sweeper.size,
             keys_quota_bytes=config.keys_quota_bytes,
-            applications=replica.applications,
+            applier=replica.applier,
             linearizer=replica.linearizer,
             snapshotter=replica.snapshotter,
             stats=self._stats,
@@ -227,11 +227,11 @@ class Member:
         self.monitor.start(self._servers.local, **self._servers.by_name)
         self._timers.repeat(WITHDRAW_INTERVAL_S, self.cluster.withdraw)
         self._timers.repeat(QUOTA_INTERVAL_S, self._quota.check)
-        self._timers.repeat(CLOCKS_INTERVAL_S, self.cluster.clocks.look)
+        self._timers.repeat(CLOCKS_INTERVAL_S, self.cluster.clocks.check)
         self._timers.repeat(SYNC_INTERVAL_S, self.replica.expirer.sync)
         name, urls = self._config.name, self._config.advertise_client_urls
         await publish(self.v2, self.member_id, name, urls)
-        await self.cluster.raising.start()
+        await self.cluster.level_upgrader.start()
         if self._config.experimental_initial_corrupt_check and await self._comparison.differs():
             raise FatalError(f"{self.member_id:x} found data inconsistency with peers")
         self.replica.snapshotter.start()

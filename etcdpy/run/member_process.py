@@ -210,7 +210,7 @@ def _lock_data_dir(config: Config, files: Files) -> DataDir:
                 server_log.warning("%s", error)
                 server_log.warning("waiting for it to exit before starting...")
             time.sleep(LOCK_RETRY_S)
-    for name in data_dir.strangers:
+    for name in data_dir.unknown_files:
         main_log.warning(
             "found invalid file/dir %s under data dir %s (Ignore this if you are upgrading etcd)",
             name,

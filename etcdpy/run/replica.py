@@ -29,13 +29,13 @@ from etcdpy.mvcc.command import LEASE_REVOKE, Command
 from etcdpy.mvcc.machine import Keys
 from etcdpy.peers.protocol import Identity, PeerLimits
 from etcdpy.peers.transport import PeerTransport
-from etcdpy.replica.apply import Applications
+from etcdpy.replica.apply import EntryApplier
 from etcdpy.replica.data_format import DataFormat
 from etcdpy.replica.level import Level
 from etcdpy.replica.linearizer import Linearizer
 from etcdpy.replica.proposer import Proposer
 from etcdpy.replica.snapshot_receiving import Installed, ReceivedSnapshots
-from etcdpy.replica.snapshot_taking import Counts, Snapshotter
+from etcdpy.replica.snapshot_taking import SnapshotPolicy, Snapshotter
 from etcdpy.settings.config import Config
 from etcdpy.startup.bootstrap import StartUp, restorers_of
 from etcdpy.startup.history_file import new_shelf
@@ -83,7 +83,7 @@ class Replica:
         self.level = Level(start.level, DataFormat(start.data_dir).prepare)
         tree_machine = TreeMachine(start.tree, Notifier(start.tree.hub).notify)
         machines: list[Machine[Any]] = [tree_machine, self.keys]
-        self.applications = self._make_applications(config, start, machines)
+        self.applier = self._make_applications(config, start, machines)
         self.received = ReceivedSnapshots(
             start.storage,
             start.data_dir.raise_format,
@@ -94,7 +94,7 @@ class Replica:
         self.level.on_raised = self.transport.require_level
         self.driver = self._make_driver(config, start, spare_time, fail)
         timeout_s = config.request_timeout_s
-        self.proposer = Proposer(self.driver, self.applications, timeout_s, loop.time)
+        self.proposer = Proposer(self.driver, self.applier, timeout_s, loop.time)
         self.linearizer = Linearizer(self.driver, timeout_s)
         self.expirer = Expirer(self.driver.status, self.proposer, start.tree, clock)
         tree_machine.on_sync = self.expirer.synced
@@ -102,7 +102,7 @@ class Replica:
             start.storage,
             self.driver,
             machines,
-            Counts(config.snapshot_count, config.catch_up_count),
+            SnapshotPolicy(config.snapshot_count, config.catch_up_count),
             level=lambda: self.level.current,
             fail=fail,
         )
@@ -118,9 +118,9 @@ class Replica:
 
     def _make_applications(
         self, config: Config, start: StartUp, machines: Sequence[Machine[Any]]
-    ) -> Applications:
+    ) -> EntryApplier:
         applied = start.storage.snapshot_meta().index
-        applications = Applications(
+        applier = EntryApplier(
             machines,
             self.level,
             member_id=start.member_id,
@@ -131,8 +131,8 @@ class Replica:
             slow_ns=config.slow_ns,
             has_priority=_is_lease_revoke if config.is_enabled("PriorityRequest") else None,
         )
-        applications.replace(start.states, applied, start.level)
-        return applications
+        applier.replace(start.states, applied, start.level)
+        return applier
 
     def _make_transport(
         self, config: Config, start: StartUp, tls: ClientTls | None
@@ -141,7 +141,7 @@ class Replica:
         return PeerTransport(
             Identity(start.cluster_id, start.member_id, PEER_VERSION, urls, LATEST, level),
             start.storage.open_snapshot,
-            checks=self.applications.entry_checks(conf_changes.check_data),
+            checks=self.applier.entry_checks(conf_changes.check_data),
             removed=partial(members.removed_ids, start.tree),
             random_source=random.Random(secrets.randbits(64)),
             tls=tls,
@@ -192,14 +192,14 @@ class Replica:
         await self.driver.stop()
         await self.snapshotter.stop()
         await self._archiver.stop()
-        self.applications.withdraw_all(STOPPED)
+        self.applier.fail_all(STOPPED)
         self.storage.close()
 
     # What the driver calls
 
     def apply(self, entries: Sequence[Entry]) -> Applied:
         """Apply committed entries, as far as one turn has time for."""
-        applied = self.applications.apply(entries)
+        applied = self.applier.apply(entries)
         self.snapshotter.note_applied(applied.index)
         self.received.note_applied(applied.index)
         self._sweeper.check()
@@ -214,7 +214,7 @@ class Replica:
     def _snapshot_installed(self, installed: Installed) -> None:
         assert self._callbacks is not None
         meta, level, states = installed
-        self.applications.replace(states, meta.index, level)
+        self.applier.replace(states, meta.index, level)
         self._callbacks.snapshot_installed()
         self._sweeper.check()
 

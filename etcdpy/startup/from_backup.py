@@ -35,7 +35,7 @@ from etcdpy.mvcc.version import is_deletion, key_of, lease_of, new_deletion, wit
 from etcdpy.pb import auth_pb2
 from etcdpy.pb.kv_pb2 import KeyValue
 from etcdpy.pb.wire import Reader, sized
-from etcdpy.replica.snapshot_taking import write_at_once
+from etcdpy.replica.snapshot_taking import write_snapshot_now
 from etcdpy.settings.config import Config
 from etcdpy.startup.bootstrap import Identity, plan_founding
 from etcdpy.store.datadir import DataDir
@@ -104,7 +104,7 @@ async def restore(
     storage = Storage.create(data_dir, Identity(plan.local_id, plan.cluster_id).encode())
     with closing(storage):
         storage.begin_log_after(meta)
-        write_at_once(storage, machines, meta, LATEST)
+        write_snapshot_now(storage, machines, meta, LATEST)
     data_dir.finish_restore(LATEST)
     _log_step("restored snapshot", config, backup)
     return keys.store.revision

@@ -182,7 +182,7 @@ def _judge(member: Member, version: str | None) -> bool | None:
 
 async def _get(client: PeerClient, url: str, timeout_s: float) -> tuple[Any, Mapping[str, str]]:
     """Return JSON and headers of a 200.  Raises: OSError, aiohttp.ClientError; ValueError."""
-    async with asyncio.timeout(timeout_s), await client.ask("GET", url) as response:
+    async with asyncio.timeout(timeout_s), await client.request("GET", url) as response:
         if response.status != 200:
             raise ValueError(f"it answers {response.status}")
         return json.loads(await read_body(response, RESPONSE_BYTES_MAX)), response.headers

@@ -16,8 +16,8 @@ from etcdpy.replica.level import NUMBER as LEVEL
 from etcdpy.replica.snapshot_restore import Restorers, restore
 from etcdpy.startup.repair.snapshot import repair_snapshot
 from etcdpy.store.datadir import DataDir
-from etcdpy.store.recovery import Choice, NoSnapshotError, read_entries
-from etcdpy.store.snapshot_file import Damage
+from etcdpy.store.recovery import NoSnapshotError, RecoveryPoint, read_entries
+from etcdpy.store.snapshot_file import CorruptSnapshotError
 from etcdpy.store.snapshot_reader import SnapshotReader
 from etcdpy.store.storage import Recovered, Storage
 from etcdpy.store.wal import Limits
@@ -60,21 +60,23 @@ def _load(data_dir: DataDir, limits: Limits, restorers: Restorers) -> Loaded:
 
 
 def _accept(
-    data_dir: DataDir, restorers: Restorers, states: dict[int, Any], choice: Choice
+    data_dir: DataDir, restorers: Restorers, states: dict[int, Any], choice: RecoveryPoint
 ) -> None:
     """Fill `states` from the chosen snapshot.  Raises: Damage if it is incomplete."""
     if choice.found is None:
         if _was_restored(data_dir, choice):
-            raise Damage("the member was restored from a backup, whose keys are not in the log")
+            raise CorruptSnapshotError(
+                "the member was restored from a backup, whose keys are not in the log"
+            )
         return
     with SnapshotReader(data_dir.files, choice.found.path, data_dir.store_id) as reader:
         try:
             states.update(restore(reader.rows(), restorers))
         except ContentError as error:
-            raise Damage(str(error)) from error
+            raise CorruptSnapshotError(str(error)) from error
 
 
-def _was_restored(data_dir: DataDir, choice: Choice) -> bool:
+def _was_restored(data_dir: DataDir, choice: RecoveryPoint) -> bool:
     """Return whether a log that starts at entry 1 was made by a restore of an earlier release.
 
     Such a member starts at a raised feature level.  Every other log has the entry that raised it,

@@ -12,7 +12,7 @@ from etcdpy.base.logs import NOTICE
 from etcdpy.settings.config import Config
 from etcdpy.settings.flags.proxy import OFF
 from etcdpy.store.datadir import FORMAT_NAME
-from etcdpy.store.etcd_files import find_member_file, is_proxys
+from etcdpy.store.etcd_files import find_member_file, is_proxy_dir
 from etcdpy.store.files import OsFiles
 
 log = logging.getLogger("etcdpy.etcdmain")
@@ -34,7 +34,7 @@ def should_run_as_proxy(config: Config) -> bool:
     except OSError as error:
         raise ConfigError(f"error listing data dir: {path}") from error
     is_member = FORMAT_NAME in names or bool(find_member_file(files, path))
-    is_proxy = is_proxys(files, path)
+    is_proxy = is_proxy_dir(files, path)
     if is_member and is_proxy:
         raise FatalError("invalid datadir. Both member and proxy directories exist.")
     if is_proxy:

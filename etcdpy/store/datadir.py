@@ -35,7 +35,7 @@ from typing import NamedTuple
 from etcdpy.base.errors import ConfigError, FatalError
 from etcdpy.base.levels import LATEST, LEVELS, V2
 from etcdpy.base.os_errors import reason_of
-from etcdpy.store.etcd_files import PROXY_FILE, find_log_file, find_member_file, is_proxys
+from etcdpy.store.etcd_files import PROXY_FILE, find_log_file, find_member_file, is_proxy_dir
 from etcdpy.store.files import Files, attempt, parent, read_whole, write_whole
 from etcdpy.store.record import decode_segment_head
 from etcdpy.store.segments import ASIDE_SUFFIX, SEGMENT_SUFFIX
@@ -95,7 +95,7 @@ class DataDir:
         self.path = path
         self.wal_path = wal_path
         self.snapshots_path = join(path, SNAPSHOTS_NAME)
-        self.strangers: tuple[str, ...] = ()  # names that are not ours, for a warning
+        self.unknown_files: tuple[str, ...] = ()  # names that are not ours, for a warning
         self.is_fresh = found is None or found.state != _READY
         self.is_incomplete = False  # a restore has begun here and has not finished
         if found is None or self.is_fresh:
@@ -134,7 +134,7 @@ class DataDir:
                     f"data directory {path} is incomplete: a snapshot restore or a backup into it "
                     f"did not finish; run the restore again, or remove the directory"
                 )
-            data_dir.strangers = tuple(n for n in names if not data_dir.owns(join(path, n)))
+            data_dir.unknown_files = tuple(n for n in names if not data_dir.owns(join(path, n)))
             _check_log(data_dir, found)
             if not data_dir.is_fresh:
                 data_dir._lock_log()
@@ -309,7 +309,7 @@ def _names_ending(files: Files, path: str, suffix: str) -> list[str]:
 
 def _refuse_etcd(files: Files, path: str, names: list[str]) -> None:
     """Raise ConfigError if an etcd has its data here."""
-    sign = find_member_file(files, path) or (PROXY_FILE if is_proxys(files, path) else "")
+    sign = find_member_file(files, path) or (PROXY_FILE if is_proxy_dir(files, path) else "")
     if sign and FORMAT_NAME in names:
         raise ConfigError(
             f"{path} holds data of etcdpy and of etcd ({sign}): nothing in it was changed; "

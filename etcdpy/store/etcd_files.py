@@ -44,7 +44,7 @@ def find_log_file(files: Files, path: str) -> str:
     return _find(files, path, _LOG_FILE)
 
 
-def is_proxys(files: Files, path: str) -> bool:
+def is_proxy_dir(files: Files, path: str) -> bool:
     """Tell whether the data directory at `path` is a proxy's."""
     return _is_file(files, join(path, PROXY_FILE))
 

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 
 
 @dataclass(frozen=True, slots=True)
-class TailCut:
+class TornTail:
     """A last frame that was not whole: it had not been acknowledged, and is cut off."""
 
     path: str
@@ -36,7 +36,7 @@ class SnapshotSkipped:
 
 
 @dataclass(frozen=True, slots=True)
-class StrangeFile:
+class UnknownFile:
     """A name that is not ours in one of our directories; it is left alone."""
 
     path: str
@@ -45,4 +45,4 @@ class StrangeFile:
         return f"found {self.path}, which is not ours: ignored"
 
 
-Finding = TailCut | SnapshotSkipped | StrangeFile
+Finding = TornTail | SnapshotSkipped | UnknownFile

@@ -15,10 +15,10 @@ from etcdpy.consensus.messages import Entry, SnapshotMeta
 from etcdpy.store.files import Files
 from etcdpy.store.replay import Replay, replay
 from etcdpy.store.segments import Segment
-from etcdpy.store.snapshot_file import Damage
+from etcdpy.store.snapshot_file import CorruptSnapshotError
 from etcdpy.store.snapshot_reader import SnapshotReader
-from etcdpy.store.snapshots import Found, Skipped, Snapshots
-from etcdpy.store.spans import read_stretch
+from etcdpy.store.snapshots import Skipped, SnapshotInfo, Snapshots
+from etcdpy.store.spans import read_entries_in
 
 
 class NoSnapshotError(FatalError):
@@ -26,23 +26,23 @@ class NoSnapshotError(FatalError):
 
 
 @dataclass(frozen=True, slots=True)
-class Choice:
+class RecoveryPoint:
     """What to go on from."""
 
     meta: SnapshotMeta
     level: int  # of the cluster at that place
-    found: Found | None  # None: from the empty snapshot
+    found: SnapshotInfo | None  # None: from the empty snapshot
     log: Replay
     skipped: Skipped
 
 
 def choose(
     snapshots: Snapshots,
-    candidates: list[Found],
+    candidates: list[SnapshotInfo],
     segments: list[Segment],
     memory_bytes: int,
-    accept: Callable[[Choice], None] | None = None,
-) -> Choice:
+    accept: Callable[[RecoveryPoint], None] | None = None,
+) -> RecoveryPoint:
     """Return the newest of `candidates` (newest first) that is whole and joins the log.
 
     `accept` checks the content of a choice, and raises Damage to have an older one tried.
@@ -52,14 +52,14 @@ def choose(
     for found in candidates:
         try:
             meta, level = _check(snapshots, found)
-        except Damage as damage:
+        except CorruptSnapshotError as damage:
             skipped[found] = str(damage)
             continue
         log = replay(snapshots.files, segments, found.index, memory_bytes)
         if not log.joins(found.index, found.term):
             skipped[found] = _problem(found, log, segments)
             continue
-        choice = Choice(meta, level, found, log, skipped)
+        choice = RecoveryPoint(meta, level, found, log, skipped)
         problem = _find_objection(choice, accept)
         if problem is None:
             return choice
@@ -67,7 +67,7 @@ def choose(
     log = replay(snapshots.files, segments, 0, memory_bytes)
     problem = f"the log begins after entry {log.spans.compacted_index}"
     if log.joins(0, 0):
-        choice = Choice(SnapshotMeta(), V2, None, log, skipped)
+        choice = RecoveryPoint(SnapshotMeta(), V2, None, log, skipped)
         problem = _find_objection(choice, accept)
         if problem is None:
             return choice
@@ -81,31 +81,33 @@ def read_entries(files: Files, log: Replay, last_index: int) -> Iterator[Entry]:
     """Yield the entries of a replayed log up to `last_index`.  Raises: FatalError."""
     index = log.spans.compacted_index + 1
     while index <= last_index:
-        entries = read_stretch(files, log.spans.stretch(index, last_index + 1))
+        entries = read_entries_in(files, log.spans.read_range(index, last_index + 1))
         yield from entries
         index += len(entries)
 
 
-def _find_objection(choice: Choice, accept: Callable[[Choice], None] | None) -> str | None:
+def _find_objection(
+    choice: RecoveryPoint, accept: Callable[[RecoveryPoint], None] | None
+) -> str | None:
     """Return why `accept` rejects a choice, None if it does not."""
     try:
         if accept is not None:
             accept(choice)
-    except Damage as damage:
+    except CorruptSnapshotError as damage:
         return str(damage)
     return None
 
 
-def _check(snapshots: Snapshots, found: Found) -> tuple[SnapshotMeta, int]:
+def _check(snapshots: Snapshots, found: SnapshotInfo) -> tuple[SnapshotMeta, int]:
     """Return where a snapshot stands, once it was read whole.  Raises: Damage, FatalError."""
     with SnapshotReader(snapshots.files, found.path, snapshots.store_id) as reader:
         if reader.meta[:2] != (found.index, found.term):
-            raise Damage("its name does not say where it stands")
+            raise CorruptSnapshotError("its name does not say where it stands")
         reader.verify()
         return reader.meta, reader.level
 
 
-def _problem(found: Found, log: Replay, segments: list[Segment]) -> str:
+def _problem(found: SnapshotInfo, log: Replay, segments: list[Segment]) -> str:
     """Return why a whole snapshot that does not join the log can be done without.
 
     Raises: FatalError if it cannot: this member's own snapshots are points of its log.

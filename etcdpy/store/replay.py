@@ -24,7 +24,7 @@ from etcdpy.store.record import (
     decode_batch,
     decode_install,
 )
-from etcdpy.store.segments import Place, Segment, frames
+from etcdpy.store.segments import FrameLocation, Segment, frames
 from etcdpy.store.spans import Spans
 
 UNKNOWN_TERM = -1  # of an entry in a segment that is not read or gone; equal to no term
@@ -103,8 +103,8 @@ class Replay:
         spans = self.spans
         return spans.compacted_index <= index <= self.end.index and spans.term(index) == term
 
-    def read(self, data: bytes, frame: Frame, place: Place) -> None:
-        """Take in one frame, which is at `place`.
+    def read(self, data: bytes, frame: Frame, location: FrameLocation) -> None:
+        """Take in one frame, which is at `location`.
 
         Raises: ValueError saying why it may not follow; another of BAD_SHAPE if it is malformed.
         """
@@ -115,7 +115,7 @@ class Replay:
                 raise ValueError(violation)
             if entries:
                 self._append(entries)
-                self.spans.note(entries, place)
+                self.spans.note(entries, location)
             self.end.advance(hard_state, entries)
             self._drop()
         elif frame.kind == INSTALL:
@@ -195,7 +195,9 @@ def replay(
         data = read_whole(files, segment.path)
         for frame in frames(data, head.salt, segment.head_end):
             try:
-                log.read(data, frame, Place(segment.path, head.salt, frame.offset, frame.end))
+                log.read(
+                    data, frame, FrameLocation(segment.path, head.salt, frame.offset, frame.end)
+                )
             except BAD_SHAPE as error:
                 raise FatalError(
                     f"{segment.path}: the frame at offset {frame.offset} is whole, "

@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 from etcdpy.base.errors import FatalError
 from etcdpy.store.files import Files, attempt, read_whole
-from etcdpy.store.findings import TailCut
+from etcdpy.store.findings import TornTail
 from etcdpy.store.record import (
     Frame,
     Link,
@@ -30,7 +30,7 @@ ASIDE_SUFFIX = SEGMENT_SUFFIX + ".tmp"
 _NAME = re.compile(r"([0-9a-f]{16})-([0-9a-f]{16})" + re.escape(SEGMENT_SUFFIX))
 
 
-class Place(NamedTuple):
+class FrameLocation(NamedTuple):
     """Where a frame is."""
 
     path: str  # of its segment
@@ -53,7 +53,7 @@ class Tail(NamedTuple):
     last_frame: bytes  # its last good frame, empty if it has none
     link: Link
     size: int  # of the file: all that follows `link.end` is zeros, if nothing is to be cut
-    cut: TailCut | None  # what follows `link.end` and must go
+    torn: TornTail | None  # what follows `link.end` and must go
 
 
 class Scan(NamedTuple):
@@ -62,7 +62,7 @@ class Scan(NamedTuple):
     segments: list[Segment]
     tail: Tail
     leftovers: list[str]  # paths of unfinished creations
-    strangers: list[str]  # paths of all else
+    unknown_files: list[str]  # paths of all else
 
 
 class OpenSegment(NamedTuple):
@@ -100,7 +100,7 @@ def scan(files: Files, directory: str, store_id: bytes) -> Scan:
     with attempt("read", directory):
         names = files.list_names(directory)
     found: list[tuple[int, str]] = []  # sequence and path
-    leftovers, strangers = [], []
+    leftovers, unknown_files = [], []
     for name in names:
         path = join(directory, name)
         if match := _NAME.fullmatch(name):
@@ -108,7 +108,7 @@ def scan(files: Files, directory: str, store_id: bytes) -> Scan:
         elif name.endswith(ASIDE_SUFFIX):
             leftovers.append(path)
         else:
-            strangers.append(path)
+            unknown_files.append(path)
     segments: list[Segment] = []
     tail: Tail | None = None
     for position, (sequence, path) in enumerate(found):
@@ -122,12 +122,12 @@ def scan(files: Files, directory: str, store_id: bytes) -> Scan:
             _check_link(segments[-1], tail.link, path, head)
         segments.append(Segment(path, head, link.end))
         tail = _read_tail(path, data, head.salt, link)
-        if tail.cut is not None and position + 1 < len(found):
-            raise _damaged(path, tail.cut.offset, f"{found[position + 1][1]} follows it")
+        if tail.torn is not None and position + 1 < len(found):
+            raise _damaged(path, tail.torn.offset, f"{found[position + 1][1]} follows it")
         del data  # before the next is read
     if tail is None:
         raise FatalError(f"no write-ahead log segment in {directory}")
-    return Scan(segments, tail, leftovers, strangers)
+    return Scan(segments, tail, leftovers, unknown_files)
 
 
 def frames(data: bytes, salt: bytes, offset: int, begins_at: int = 0) -> Iterator[Frame]:
@@ -165,9 +165,9 @@ def _read_tail(path: str, data: bytes, salt: bytes, link: Link) -> Tail:
     if later is not None:
         raise _damaged(path, link.end, f"the frame at offset {later} follows it")
     rest = data[link.end :].rstrip(b"\0")
-    cut = TailCut(path, link.end, len(rest)) if rest else None
+    torn = TornTail(path, link.end, len(rest)) if rest else None
     last_frame = b"" if last is None else data[last.offset : last.end]
-    return Tail(last_frame, link, len(data), cut)
+    return Tail(last_frame, link, len(data), torn)
 
 
 def _damaged(path: str, offset: int, proof: str) -> FatalError:

@@ -49,7 +49,7 @@ class PackedRows(NamedTuple):
     data: bytes
 
 
-class Damage(Exception):
+class CorruptSnapshotError(Exception):
     """A snapshot file that cannot be used, and why: the message names the offset."""
 
 

@@ -24,7 +24,7 @@ from etcdpy.store.snapshot_file import (
     FORMAT_VERSION,
     FORMAT_VERSIONS,
     SNAPSHOT_MAGIC,
-    Damage,
+    CorruptSnapshotError,
     PackedRows,
     unpack_rows,
 )
@@ -47,7 +47,7 @@ class SnapshotReader:
         try:
             self._handle = files.open(path)
         except OSError as error:
-            raise Damage(f"cannot open it: {reason_of(error)}") from error
+            raise CorruptSnapshotError(f"cannot open it: {reason_of(error)}") from error
         try:
             self.size_bytes = self._size()
             place, offset = self._read_head(store_id), 0
@@ -89,7 +89,7 @@ class SnapshotReader:
             kind, machine, count, length = read_head(head)
             data = self._read(offset + HEAD_BYTES, length)
             if not chain.is_next(head, data):
-                raise Damage(f"damaged block at offset {offset}")
+                raise CorruptSnapshotError(f"damaged block at offset {offset}")
             end = offset + HEAD_BYTES + length
             if kind == FOOT_KIND:
                 break
@@ -97,9 +97,9 @@ class SnapshotReader:
             offset = end
             yield PackedRows(machine, count, data)
         if data != msgpack.packb((*self._foot, *totals)):
-            raise Damage(f"its foot at offset {offset} does not count what it holds")
+            raise CorruptSnapshotError(f"its foot at offset {offset} does not count what it holds")
         if end != self.size_bytes:
-            raise Damage(f"something follows its foot at offset {end}")
+            raise CorruptSnapshotError(f"something follows its foot at offset {end}")
 
     def rows(self) -> Iterator[tuple[int, list[Row]]]:
         """Yield rows as tuples, with the machine that they are of, many at a time.
@@ -110,7 +110,7 @@ class SnapshotReader:
         try:
             for block in self.blocks():
                 yield block.machine or FIRST_MACHINE, unpack_rows(block)
-        except Damage as error:
+        except CorruptSnapshotError as error:
             raise FatalError(f"snapshot {self.path}: {error}") from error
         except BAD_SHAPE as error:
             raise ContentError(f"snapshot {self.path}: {error}") from error
@@ -119,21 +119,23 @@ class SnapshotReader:
         try:
             return self._files.size(self._handle)
         except OSError as error:
-            raise Damage(f"cannot read it: {reason_of(error)}") from error
+            raise CorruptSnapshotError(f"cannot read it: {reason_of(error)}") from error
 
     def _read(self, offset: int, length: int) -> bytes:
         if offset + length > self.size_bytes:
-            raise Damage(f"it ends at offset {self.size_bytes}, before it is whole")
+            raise CorruptSnapshotError(f"it ends at offset {self.size_bytes}, before it is whole")
         try:
             return self._files.read(self._handle, offset, length)
         except OSError as error:
-            raise Damage(f"cannot read it at offset {offset}: {reason_of(error)}") from error
+            raise CorruptSnapshotError(
+                f"cannot read it at offset {offset}: {reason_of(error)}"
+            ) from error
 
     def _read_head(self, store_id: bytes) -> tuple[Any, ...]:
         """Return what the head says beside the store's id."""
         magic, self.version, length, self._crc = HEAD.unpack(self._read(0, HEAD.size))
         if magic != SNAPSHOT_MAGIC:
-            raise Damage("damaged head at offset 0")
+            raise CorruptSnapshotError("damaged head at offset 0")
         if self.version not in FORMAT_VERSIONS:
             raise FatalError(
                 f"{self.path}: unknown format version {self.version} at offset "
@@ -141,14 +143,14 @@ class SnapshotReader:
             )
         body = self._read(HEAD.size, length)
         if self._crc != head_crc(self.version, body):
-            raise Damage("damaged head at offset 0")
+            raise CorruptSnapshotError("damaged head at offset 0")
         self._body_at = HEAD.size + length
         try:
             owner, *place = msgpack.unpackb(body, use_list=False)
         except BAD_SHAPE as error:
-            raise Damage("its head at offset 0 makes no sense") from error
+            raise CorruptSnapshotError("its head at offset 0 makes no sense") from error
         if owner != store_id:
-            raise Damage("it belongs to another data directory")
+            raise CorruptSnapshotError("it belongs to another data directory")
         return tuple(place)
 
     def _find_place(self) -> tuple[tuple[Any, ...], int]:
@@ -163,7 +165,7 @@ class SnapshotReader:
             foot = msgpack.unpackb(self._read(offset + HEAD_BYTES, head.length), use_list=False)
             return tuple(foot[:_PLACE_COUNT]), offset
         except BAD_SHAPE as error:
-            raise Damage(f"its foot at offset {offset} makes no sense") from error
+            raise CorruptSnapshotError(f"its foot at offset {offset} makes no sense") from error
 
 
 def _checked(place: tuple[Any, ...], offset: int) -> tuple[SnapshotMeta, int]:
@@ -173,4 +175,6 @@ def _checked(place: tuple[Any, ...], offset: int) -> tuple[SnapshotMeta, int]:
         check_ints(index, term, level, *(member_id for members in conf for member_id in members))
         return SnapshotMeta(index, term, ConfState(*conf)), level
     except BAD_SHAPE as error:
-        raise Damage(f"where it stands in the log makes no sense at offset {offset}") from error
+        raise CorruptSnapshotError(
+            f"where it stands in the log makes no sense at offset {offset}"
+        ) from error

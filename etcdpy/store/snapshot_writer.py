@@ -22,7 +22,7 @@ from etcdpy.store.snapshot_file import (
     FORMAT_VERSION,
     ROWS_KIND,
     SNAPSHOT_MAGIC,
-    Damage,
+    CorruptSnapshotError,
     PackedRows,
     check_rows,
 )
@@ -103,7 +103,7 @@ class SnapshotWriter:
         try:
             with SnapshotReader(self._files, self._aside, self._store_id) as reader:
                 read(reader)
-        except Damage as error:
+        except CorruptSnapshotError as error:
             raise FatalError(f"{self._aside}: written, but read back wrong: {error}") from error
         path = self._path_of(meta)
         with attempt("make durable", path):

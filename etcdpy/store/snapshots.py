@@ -20,7 +20,7 @@ from etcdpy.base.errors import FatalError
 from etcdpy.consensus.messages import SnapshotMeta
 from etcdpy.store.files import Files, attempt, opened
 from etcdpy.store.findings import Finding, SnapshotSkipped
-from etcdpy.store.snapshot_file import Damage
+from etcdpy.store.snapshot_file import CorruptSnapshotError
 from etcdpy.store.snapshot_reader import SnapshotReader
 from etcdpy.store.snapshot_writer import SnapshotWriter
 
@@ -34,7 +34,7 @@ _NAME = re.compile(r"([0-9a-f]{16})-([0-9a-f]{16})(\.snapshot|\.received)(\.tmp)
 
 
 @dataclass(frozen=True, slots=True, order=True)
-class Found:
+class SnapshotInfo:
     """A snapshot file by its name.  Orders by index, then term."""
 
     index: int
@@ -46,13 +46,13 @@ class Found:
 class Listing(NamedTuple):
     """What is in the directory."""
 
-    snapshots: list[Found]  # newest first
+    snapshots: list[SnapshotInfo]  # newest first
     leftovers: list[str]  # paths of unfinished files
-    strangers: list[str]  # paths of what is not ours
+    unknown_files: list[str]  # paths of what is not ours
 
 
 #: Snapshots that recovery could not use, and why.
-Skipped = dict[Found, str]
+Skipped = dict[SnapshotInfo, str]
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,7 +86,7 @@ class Snapshots:
         path = self.path_of(meta, is_received=is_received)
         try:
             return SnapshotReader(self.files, path, self.store_id)
-        except Damage as error:
+        except CorruptSnapshotError as error:
             raise FatalError(f"snapshot {path}: {error}") from error
 
     def path_of(self, meta: SnapshotMeta, *, is_received: bool = False) -> str:
@@ -121,13 +121,13 @@ class Snapshots:
                 found.leftovers.append(path)
             elif match:
                 term, index = int(match[1], 16), int(match[2], 16)
-                found.snapshots.append(Found(index, term, path, match[3] == RECEIVED_SUFFIX))
+                found.snapshots.append(SnapshotInfo(index, term, path, match[3] == RECEIVED_SUFFIX))
             elif not name.endswith(BROKEN_SUFFIX):
-                found.strangers.append(path)
+                found.unknown_files.append(path)
         found.snapshots.sort(reverse=True)
         return found
 
-    def settle(self, leftovers: Sequence[str], skipped: Skipped) -> list[Finding]:
+    def clean_up(self, leftovers: Sequence[str], skipped: Skipped) -> list[Finding]:
         """Clear away what recovery found to be of no use, and make all names durable.
 
         A received snapshot that was skipped goes.  One of this member's own is kept under another

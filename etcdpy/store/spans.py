@@ -14,7 +14,7 @@ from etcdpy.base.errors import FatalError
 from etcdpy.consensus.messages import Entry, EntryTuple, make_entries
 from etcdpy.store.files import Files, opened
 from etcdpy.store.record import BAD_SHAPE, BATCH, decode_batch
-from etcdpy.store.segments import Place, frames
+from etcdpy.store.segments import FrameLocation, frames
 
 SPAN_BYTES = 1 << 20  # about one append to a member that is behind
 
@@ -26,19 +26,19 @@ class Span:
 
     __slots__ = ("before_bytes", "end", "index", "offset", "path", "salt", "term")
 
-    def __init__(self, index: int, term: int, place: Place, before_bytes: int) -> None:
+    def __init__(self, index: int, term: int, location: FrameLocation, before_bytes: int) -> None:
         self.index = index
         self.term = term
-        self.path, self.salt, self.offset, self.end = place
+        self.path, self.salt, self.offset, self.end = location
         self.before_bytes = before_bytes  # of the log, since the first span of all
 
 
-class Stretch(NamedTuple):
+class ReadRange(NamedTuple):
     """What is to be read: the entries [low, high) of a span."""
 
     low: int
     high: int
-    place: Place
+    location: FrameLocation
 
 
 class Spans:
@@ -56,7 +56,7 @@ class Spans:
         self._compacted_term = term
         self._spans: list[Span] = []
 
-    def note(self, entries: Sequence[EntryTuple], place: Place) -> None:
+    def note(self, entries: Sequence[EntryTuple], location: FrameLocation) -> None:
         """Take note of a frame with `entries`, in place of those at and after the first index."""
         first, last = entries[0], entries[-1]
         span = self._spans[-1] if self._spans else None
@@ -64,16 +64,16 @@ class Spans:
             span is not None
             and first[1] == self._last_index + 1
             and first[0] == last[0] == span.term
-            and place.end - span.offset <= self._span_bytes
-            and place.path == span.path
+            and location.end - span.offset <= self._span_bytes
+            and location.path == span.path
         ):
-            span.end = place.end
+            span.end = location.end
         else:
-            self._begin(entries, place)
+            self._begin(entries, location)
         self._last_index = last[1]
-        self._size_bytes += place.end - place.offset
+        self._size_bytes += location.end - location.offset
 
-    def _begin(self, entries: Sequence[EntryTuple], place: Place) -> None:
+    def _begin(self, entries: Sequence[EntryTuple], location: FrameLocation) -> None:
         """Begin a span for each term."""
         spans = self._spans
         while spans and spans[-1].index >= entries[0][1]:
@@ -82,7 +82,7 @@ class Spans:
         for entry in entries:
             if entry[0] != term:
                 term = entry[0]
-                spans.append(Span(entry[1], term, place, self._size_bytes))
+                spans.append(Span(entry[1], term, location, self._size_bytes))
 
     def term(self, index: int) -> int:
         """Return the term at `index`.  Raises: LookupError if it is compacted."""
@@ -90,7 +90,7 @@ class Spans:
             return self._compacted_term
         return self._spans[self._find(index)].term
 
-    def stretch(self, low: int, high: int) -> Stretch:
+    def read_range(self, low: int, high: int) -> ReadRange:
         """Return what is to be read for the first entries of [low, high), or all of them.
 
         Raises: LookupError if `low` is compacted.
@@ -99,7 +99,7 @@ class Spans:
         span = self._spans[position]
         if position + 1 < len(self._spans):
             high = min(high, self._spans[position + 1].index)
-        return Stretch(low, high, Place(span.path, span.salt, span.offset, span.end))
+        return ReadRange(low, high, FrameLocation(span.path, span.salt, span.offset, span.end))
 
     def bytes_after(self, index: int) -> int:
         """Return how large the log is after the entry at `index`, to within a span."""
@@ -120,7 +120,7 @@ class Spans:
         return bisect_right(self._spans, index, key=_index_of) - 1
 
 
-def read_stretch(files: Files, stretch: Stretch) -> list[Entry]:
+def read_entries_in(files: Files, stretch: ReadRange) -> list[Entry]:
     """Return the entries of a stretch, in any thread.  Raises: FatalError if they can't be read."""
     low, high, (path, salt, offset, end) = stretch
     with opened(files, path) as handle:

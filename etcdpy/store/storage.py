@@ -17,14 +17,14 @@ from etcdpy.base.machine import Row
 from etcdpy.consensus.interfaces import Flusher
 from etcdpy.consensus.messages import Entry, HardState, SnapshotMeta
 from etcdpy.store.datadir import DataDir
-from etcdpy.store.findings import Finding, StrangeFile
-from etcdpy.store.recovery import Choice, choose
+from etcdpy.store.findings import Finding, UnknownFile
+from etcdpy.store.recovery import RecoveryPoint, choose
 from etcdpy.store.replay import Replay
 from etcdpy.store.segments import scan
 from etcdpy.store.snapshot_reader import SnapshotReader
 from etcdpy.store.snapshot_writer import SnapshotWriter
 from etcdpy.store.snapshots import Snapshots
-from etcdpy.store.spans import Stretch, read_stretch
+from etcdpy.store.spans import ReadRange, read_entries_in
 from etcdpy.store.view import LogView, fitting
 from etcdpy.store.wal import Limits, Wal
 
@@ -94,7 +94,7 @@ class Storage:
         cls,
         data_dir: DataDir,
         limits: Limits = _LIMITS,
-        accept: Callable[[Choice], None] | None = None,
+        accept: Callable[[RecoveryPoint], None] | None = None,
     ) -> Recovered:
         """Read back what is in the data directory and make it durable.
 
@@ -108,13 +108,13 @@ class Storage:
         listing = snapshots.listing()
         scanned = scan(files, data_dir.wal_path, data_dir.store_id)
         choice = choose(snapshots, listing.snapshots, scanned.segments, limits.memory_bytes, accept)
-        others = listing.strangers + scanned.strangers
-        findings: list[Finding] = [StrangeFile(path) for path in others if not data_dir.owns(path)]
-        if scanned.tail.cut:
-            findings.append(scanned.tail.cut)
+        others = listing.unknown_files + scanned.unknown_files
+        findings: list[Finding] = [UnknownFile(path) for path in others if not data_dir.owns(path)]
+        if scanned.tail.torn:
+            findings.append(scanned.tail.torn)
         # First: a frame that was read may not be durable yet, and what follows relies on it.
         wal = Wal.resume(files, data_dir.wal_path, scanned, choice.log.end, limits)
-        findings += snapshots.settle(listing.leftovers, choice.skipped)
+        findings += snapshots.clean_up(listing.leftovers, choice.skipped)
         if choice.found is not None and choice.found.is_received:
             snapshots.adopt(choice.meta)
         storage = cls(wal, snapshots, choice.meta, choice.log, limits)
@@ -146,17 +146,17 @@ class Storage:
             return self._view.entries(low, high, bytes_max)
         recalled = self._recalled
         if not recalled or not recalled[0][1] <= low <= recalled[-1][1]:
-            recalled = self._recalled = self._read(self._spans.stretch(low, first), maxsize)
+            recalled = self._recalled = self._read(self._spans.read_range(low, first), maxsize)
         start = low - recalled[0][1]
         return fitting(recalled, start, min(start + high - low, len(recalled)), bytes_max)
 
     def reader(self, low: int, high: int, bytes_max: int) -> Callable[[], list[Entry]]:
         assert high <= self._view.compacted_index + 1
-        return partial(self._read, self._spans.stretch(low, high), bytes_max)
+        return partial(self._read, self._spans.read_range(low, high), bytes_max)
 
-    def _read(self, stretch: Stretch, bytes_max: int) -> list[Entry]:
+    def _read(self, stretch: ReadRange, bytes_max: int) -> list[Entry]:
         try:
-            found = read_stretch(self._files, stretch)
+            found = read_entries_in(self._files, stretch)
         except FatalError as error:
             self._read_failure = error
             raise
@@ -186,7 +186,7 @@ class Storage:
     def stabilise(self, hard_state: HardState | None, entries: Sequence[Entry]) -> None:
         if entries:
             self._view.extend(entries)
-            self._spans.note(entries, self._wal.last_place)
+            self._spans.note(entries, self._wal.last_location)
         if hard_state is not None:
             self._hard_state = hard_state
 
@@ -302,7 +302,7 @@ class Storage:
         self._wal.close()
 
 
-def _rows(snapshots: Snapshots, choice: Choice) -> Iterator[tuple[int, list[Row]]]:
+def _rows(snapshots: Snapshots, choice: RecoveryPoint) -> Iterator[tuple[int, list[Row]]]:
     """Yield the rows of the snapshot that was chosen; none for the empty one."""
     if choice.found is None:
         return

@@ -43,7 +43,7 @@ from etcdpy.store.record import (
     encode_frame,
 )
 from etcdpy.store.replay import LogEnd
-from etcdpy.store.segments import OpenSegment, Place, Scan, Segment, create_segment
+from etcdpy.store.segments import FrameLocation, OpenSegment, Scan, Segment, create_segment
 
 _CLOSED = "the write-ahead log is closed"
 
@@ -108,18 +108,20 @@ class Wal:
             files.fsync_dir(directory)
             handle = files.open(segment.path)
             files.write(handle, tail.link.end - len(tail.last_frame), tail.last_frame)
-            if tail.cut:
+            if tail.torn:
                 files.truncate(handle, tail.link.end)
             files.fdatasync(handle)
-        size = tail.link.end if tail.cut else tail.size
+        size = tail.link.end if tail.torn else tail.size
         current = OpenSegment(segment, handle, tail.link, size)
         return cls(files, scan.segments[:-1], current, end, limits)
 
     @property
-    def last_place(self) -> Place:
+    def last_location(self) -> FrameLocation:
         """Where the last frame is."""
         end = self._link.end
-        return Place(self._current.path, self._current.head.salt, end - self._frame_bytes, end)
+        return FrameLocation(
+            self._current.path, self._current.head.salt, end - self._frame_bytes, end
+        )
 
     def append(self, hard_state: HardStateTuple | None, entries: Sequence[EntryTuple]) -> None:
         """Write one frame and make it durable.  Entries may replace a tail that is not committed.

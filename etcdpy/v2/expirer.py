@@ -38,11 +38,11 @@ class Expirer:
 
     def sync(self) -> None:
         """As leader, have what has expired removed, on every member alike; see to the clock."""
-        self._clock.look()
+        self._clock.check()
         if self._status.role is Role.LEADER and self._tree.has_expiring:
             command = Command(CommandKind.SYNC, self._clock.now_ns(), limit=SYNC_LIMIT)
             try:
-                self._proposer.propose_for_nobody(machine.NUMBER, encode(command))
+                self._proposer.propose_without_result(machine.NUMBER, encode(command))
             except EtcdError:
                 log.debug("no room for a sync, the next one comes")
 

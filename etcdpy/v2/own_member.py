@@ -82,7 +82,7 @@ class OwnMember:
         return members.cluster_version(self.tree)
 
     def raft_status(self) -> RaftStatus:
-        place = self._raft.place()
+        place = self._raft.position()
         if place != self._raft_status:
             self._raft_status = RaftStatus(*place)
         return self._raft_status

@@ -5,7 +5,7 @@ from typing import NamedTuple, Protocol
 
 from etcdpy.base.reported_version import ReportedVersion
 from etcdpy.clustering.reconfiguration import Reconfiguration
-from etcdpy.consensus.interfaces import Standing
+from etcdpy.consensus.interfaces import RaftStatus
 from etcdpy.credentials.password_service import Waiter as PasswordWaiter
 from etcdpy.credentials.tokens import Tokens
 from etcdpy.mvcc.command import Command
@@ -62,7 +62,7 @@ class Backend(Protocol):
         """The member's own id."""
 
     @property
-    def raft(self) -> Standing:
+    def raft(self) -> RaftStatus:
         """Where it stands: the same object for ever, always current."""
 
     @property

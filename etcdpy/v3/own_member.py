@@ -72,7 +72,7 @@ class OwnMember:
         self.raft = parts.raft
         self.tokens = parts.tokens
         self.secrets = parts.secrets
-        self.linearize = parts.linearizer.tell
+        self.linearize = parts.linearizer.linearize
         self.when_swept = parts.sweeper.when_done
         self.size = parts.sweeper.size
         self.repeat = parts.timers.repeat
@@ -111,7 +111,7 @@ class OwnMember:
 
     def propose_own(self, command: Command) -> None:
         """Have a command applied that no client waits for.  Raises: EtcdError."""
-        self._proposer.propose_for_nobody(NUMBER, command.encode())
+        self._proposer.propose_without_result(NUMBER, command.encode())
 
     def hear_notes(self, take: Callable[[int, bytes], None]) -> None:
         """Have `take` called with what other members' services say."""

@@ -7,7 +7,7 @@ import secrets
 from collections.abc import Callable
 from time import perf_counter
 
-from etcdpy.consensus.waiting import Reader
+from etcdpy.consensus.pending_reads import Reader
 from etcdpy.http.http2.methods import Method
 from etcdpy.v3.auth.service import auth_methods
 from etcdpy.v3.backend import Backend

@@ -14,7 +14,7 @@ from etcdpy.base.machine import Machine
 from etcdpy.clustering.conf_changes import apply_change
 from etcdpy.consensus.messages import ConfChange
 from etcdpy.mvcc.machine import Keys
-from etcdpy.replica.apply import Applications
+from etcdpy.replica.apply import EntryApplier
 from etcdpy.replica.level import Level
 from etcdpy.settings.config import Config
 from etcdpy.startup.bootstrap import StartUp, start_up
@@ -67,7 +67,7 @@ def _replay(start: StartUp, applied: int) -> str:
     if not first <= applied <= last:
         raise LookupError(f"entry {applied} is outside {first} to {last}")
     machines: list[Machine[Any]] = [TreeMachine(tree, lambda: None), Keys()]
-    applications = Applications(
+    applier = EntryApplier(
         machines,
         Level(V2, lambda _: True),
         member_id=start.member_id,
@@ -76,7 +76,7 @@ def _replay(start: StartUp, applied: int) -> str:
         on_conf_change=apply_conf_change,
         pending_max=0,
     )
-    applications.replace(start.states, first, start.level)
-    while applications.applied < applied:
-        applications.apply(storage.entries(applications.applied + 1, applied + 1, _ALL_BYTES))
+    applier.replace(start.states, first, start.level)
+    while applier.applied < applied:
+        applier.apply(storage.entries(applier.applied + 1, applied + 1, _ALL_BYTES))
     return " ".join(f"{machine.name} {machine.digest().hex()}" for machine in machines)

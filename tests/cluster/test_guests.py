@@ -28,7 +28,7 @@ from etcdpy.consensus.messages import (
     SnapshotMeta,
 )
 from etcdpy.peers.frames import HEAD_BYTES, FrameEncoder, FrameKind
-from etcdpy.peers.protocol import SNAPSHOT_PATH, Identity, greet
+from etcdpy.peers.protocol import SNAPSHOT_PATH, Identity, handshake_headers
 from tests.cluster.test_peer_port import DEADLINE_S, open_stream, seed_of
 from tests.harness.cluster import Cluster, ClusterMember
 from tests.harness.process import Kind, wait_until
@@ -209,7 +209,9 @@ def test_snapshots_of_guests_that_are_none_are_refused(cluster: Cluster) -> None
         ):
             connection = http.client.HTTPConnection("127.0.0.1", follower.peer_port)
             body = snapshot_of(guest, guest.term + later, [[99, b"x"]])
-            connection.request("POST", SNAPSHOT_PATH, body, greet(guest.identity, guest.to))
+            connection.request(
+                "POST", SNAPSHOT_PATH, body, handshake_headers(guest.identity, guest.to)
+            )
             answer = connection.getresponse()
             assert (answer.status, complaint in answer.read().decode()) == (status, True)
             connection.close()

@@ -18,7 +18,13 @@ import pytest
 from etcdpy import PEER_VERSION
 from etcdpy.base.levels import LATEST
 from etcdpy.peers.frames import FrameEncoder, FrameKind
-from etcdpy.peers.protocol import SNAPSHOT_PATH, STREAM_PATH, STREAM_SEED, Identity, greet
+from etcdpy.peers.protocol import (
+    SNAPSHOT_PATH,
+    STREAM_PATH,
+    STREAM_SEED,
+    Identity,
+    handshake_headers,
+)
 from tests.harness.client import Connection
 from tests.harness.cluster import Cluster
 from tests.harness.process import Kind, Member, wait_until
@@ -84,7 +90,7 @@ def open_stream(member: Member, identity: Identity, to: int) -> tuple[socket.soc
     """Dial a member's stream as a peer does; return the socket and the answer's head."""
     path = f"{STREAM_PATH}/{identity.member_id:x}"
     lines = [f"GET {path} HTTP/1.1", "Host: x", "Connection: Upgrade", "Upgrade: etcdpy-peer"]
-    lines += [f"{name}: {value}" for name, value in greet(identity, to).items()]
+    lines += [f"{name}: {value}" for name, value in handshake_headers(identity, to).items()]
     sock = socket.create_connection(("127.0.0.1", member.peer_port), timeout=DEADLINE_S)
     sock.sendall("\r\n".join([*lines, "", ""]).encode())
     answer = b""

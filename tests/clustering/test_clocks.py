@@ -105,7 +105,7 @@ def test_a_clock_that_is_off_is_said_once_and_each_time_that_it_is_set(
         if shown:
             machine.set(shown)
         for _ in range(3):
-            clock.look()
+            clock.check()
             machine.wait(100)
     off, forward, back = caplog.messages
     assert off.startswith("the clock of this machine is off: it shows 1970-01-01T00:00:00Z, when")
@@ -124,7 +124,7 @@ def test_a_process_that_stood_still_between_two_clocks_sees_no_jump(
 
     clock = WallClock(read_slowly, lambda: machine.steady_ns)
     for _ in range(3):
-        clock.look()
+        clock.check()
     assert not caplog.messages
 
 

@@ -7,10 +7,10 @@ from typing import cast
 import pytest
 
 from etcdpy.clustering.first_election import (
-    LOOK_INTERVAL_S,
-    LOOKS_MAX,
+    POLL_INTERVAL_S,
+    POLLS_MAX,
     TICKS_LEFT,
-    hurry_first_election,
+    advance_first_election,
 )
 from etcdpy.clustering.members import Cluster
 from etcdpy.consensus.driver import Driver
@@ -39,7 +39,7 @@ class FakeCluster:
 
 
 def hurry(driver: FakeDriver, voters: list[int], active: set[int]) -> asyncio.Task[None]:
-    election = hurry_first_election(
+    election = advance_first_election(
         cast(Driver, driver), 1, cast(Cluster, FakeCluster(voters)), active.__contains__, TICKS
     )
     return asyncio.create_task(election)
@@ -65,7 +65,7 @@ def test_a_majority_has_to_be_connected(
     async def test() -> None:
         driver = FakeDriver()
         hurry(driver, voters, active)
-        await asyncio.sleep(2 * LOOKS_MAX * LOOK_INTERVAL_S)
+        await asyncio.sleep(2 * POLLS_MAX * POLL_INTERVAL_S)
         assert driver.advances == ([TICKS - TICKS_LEFT] if is_hurried else [])
 
     run_virtual(test)
@@ -75,14 +75,14 @@ def test_who_connects_later_counts_for_some_seconds() -> None:
     async def test() -> None:
         driver, active = FakeDriver(), set[int]()
         hurry(driver, [1, 2, 3], active)
-        await asyncio.sleep((LOOKS_MAX - 2) * LOOK_INTERVAL_S)
+        await asyncio.sleep((POLLS_MAX - 2) * POLL_INTERVAL_S)
         active.add(3)
-        await asyncio.sleep(3 * LOOK_INTERVAL_S)
+        await asyncio.sleep(3 * POLL_INTERVAL_S)
         assert driver.advances == [TICKS - TICKS_LEFT]
         late = FakeDriver()
         active.clear()
         hurry(late, [1, 2, 3], active)
-        await asyncio.sleep((LOOKS_MAX + 1) * LOOK_INTERVAL_S)
+        await asyncio.sleep((POLLS_MAX + 1) * POLL_INTERVAL_S)
         active.add(3)
         await asyncio.sleep(10)
         assert late.advances == []

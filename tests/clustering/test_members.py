@@ -148,15 +148,15 @@ def test_a_snapshot_older_than_a_member_does_not_tell_it_that_it_was_removed() -
 
 
 @pytest.mark.parametrize(
-    ("is_told", "lingers_s"), [(True, LINGER_S), (False, LINGER_ELECTIONS * ELECTION_S)]
+    ("is_reported_by_peer", "lingers_s"), [(True, LINGER_S), (False, LINGER_ELECTIONS * ELECTION_S)]
 )
-def test_a_removed_member_goes_on_for_a_while(is_told: bool, lingers_s: float) -> None:
+def test_a_removed_member_goes_on_for_a_while(is_reported_by_peer: bool, lingers_s: float) -> None:
     async def test() -> None:
         loop = asyncio.get_running_loop()
         rig = Rig(tree_of(*ADDED))
         began_s = loop.time()
-        rig.cluster.leave(is_told=is_told)
-        rig.cluster.leave(is_told=True)  # to hear it again changes nothing
+        rig.cluster.leave(is_reported_by_peer=is_reported_by_peer)
+        rig.cluster.leave(is_reported_by_peer=True)  # to hear it again changes nothing
         await rig.cluster.removed
         assert loop.time() - began_s == pytest.approx(lingers_s)
 
@@ -166,7 +166,7 @@ def test_a_removed_member_goes_on_for_a_while(is_told: bool, lingers_s: float) -
 def test_who_stops_meanwhile_leaves_at_once() -> None:
     async def test() -> None:
         rig = Rig(tree_of(*ADDED))
-        rig.cluster.leave(is_told=True)
+        rig.cluster.leave(is_reported_by_peer=True)
         rig.cluster.stop()
         await asyncio.sleep(10)
         assert not rig.cluster.removed.done()

@@ -18,12 +18,12 @@ from etcdpy.consensus.messages import (
     SoftState,
 )
 from etcdpy.consensus.state import RaftConfig
-from etcdpy.consensus.writer import Pace
+from etcdpy.consensus.writer import WriteTiming
 from tests.consensus.harness import MemoryStorage
 
 DEADLINE_S = 10.0
 
-NEVER = Pace(0.0)  # is a write for the loop
+NEVER = WriteTiming(0.0)  # is a write for the loop
 
 
 class GatedStorage(MemoryStorage):
@@ -106,7 +106,7 @@ class Rig:
         apply_count_max: int = 1_024,
         held_count_max: int = 16_384,
         held_bytes_max: int = 1 << 20,
-        pace: Pace = NEVER,
+        timing: WriteTiming = NEVER,
     ) -> None:
         self.storage = storage if isinstance(storage, GatedStorage) else GatedStorage(storage)
         self.collector = Collector()
@@ -129,13 +129,13 @@ class Rig:
             on_soft_state=self._on_soft_state,
             on_fatal=self._on_fatal,
             installer=self,
-            pace=pace,
+            timing=timing,
         )
 
     def read(self) -> "asyncio.Future[int]":
         """Return a future of the index that a read has to see."""
         future: asyncio.Future[int] = asyncio.get_running_loop().create_future()
-        self.driver.tell_index(future)
+        self.driver.read_index(future)
         return future
 
     async def propose_and_hold(self, data: bytes) -> None:

@@ -7,7 +7,7 @@ import pytest
 
 from etcdpy.base.error_texts import RAFT_INTERNAL
 from etcdpy.base.errors import EtcdError, FatalError
-from etcdpy.consensus import inbox, waiting
+from etcdpy.consensus import inbox, pending_reads
 from etcdpy.consensus.membership import HELD_CHANGES_MAX
 from etcdpy.consensus.messages import (
     ConfChange,
@@ -342,8 +342,8 @@ def test_reads_share_questions_and_those_given_up_make_room(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     async def main() -> None:
-        monkeypatch.setattr(waiting, "OPEN_READS_MAX", 1)
-        monkeypatch.setattr(waiting, "READS_COUNT_MAX", 3)
+        monkeypatch.setattr(pending_reads, "OPEN_READS_MAX", 1)
+        monkeypatch.setattr(pending_reads, "READS_COUNT_MAX", 3)
         rig = Rig(with_log([2], (1, 2, 3)))
         rig.driver.start()
         first = rig.read()

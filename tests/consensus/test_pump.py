@@ -163,14 +163,14 @@ def test_an_unfinished_entry_comes_again_in_the_next_batch_and_not_before() -> N
     member.slow = {b"b": 3}
     done = member.once(Batch(proposals=[b"a", b"b", b"c"]))
     assert len([action for action in done if isinstance(action, Apply)]) == 1
-    assert member.pump.is_amid_entry
+    assert member.pump.is_entry_in_progress
     assert member.pump.has_work
     done = member.once(Batch(proposals=[b"d"]))
     applied = [action for action in done if isinstance(action, Apply)]
     assert [[entry.data for entry in action.entries] for action in applied] == [[b"b", b"c"]]
     member.run()
     assert [entry.data for entry in member.applied][-4:] == [b"a", b"b", b"c", b"d"]
-    assert not member.pump.is_amid_entry
+    assert not member.pump.is_entry_in_progress
 
 
 def test_a_read_waits_for_an_unfinished_entry_only_if_it_must_see_it() -> None:
@@ -199,7 +199,7 @@ def test_who_was_left_alone_reads_after_what_the_others_may_have_applied() -> No
     member.slow = {b"shared": 3, b"own": 3}
     cluster.deliver()  # to member 2, which has no need to say that it has applied them
     member.once(Batch(messages=cluster[2].take_sent()))
-    while not member.pump.is_amid_entry:
+    while not member.pump.is_entry_in_progress:
         member.once()
     member.once(Batch(reads=[5]))
     assert (member.state.voters, member.released) == ((1,), [])
@@ -207,5 +207,5 @@ def test_who_was_left_alone_reads_after_what_the_others_may_have_applied() -> No
     assert member.released == [5]
     member.once(Batch(proposals=[b"own"]))
     member.once(Batch(reads=[6]))
-    assert member.pump.is_amid_entry
+    assert member.pump.is_entry_in_progress
     assert member.released == [5, 6]

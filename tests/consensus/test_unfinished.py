@@ -20,7 +20,7 @@ def test_others_have_their_turn_between_two_of_an_entry() -> None:
     async def main() -> None:
         rig = await new_rig(50)
         turns = [50]
-        while rig.driver.is_amid_entry:
+        while rig.driver.is_entry_in_progress:
             await asyncio.sleep(0)
             turns.append(rig.collector.slow[b"slow"])
         assert all(before - after <= 1 for before, after in pairwise(turns))

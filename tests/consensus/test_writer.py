@@ -7,62 +7,62 @@ import pytest
 
 from etcdpy.base.errors import FatalError
 from etcdpy.consensus.messages import Message, MessageKind
-from etcdpy.consensus.writer import Pace
+from etcdpy.consensus.writer import WriteTiming
 from tests.consensus.harness import bootstrapped, with_log
 from tests.consensus.rig import DEADLINE_S, Rig, run
 
 MAX_S = 0.001
 
 
-def quick() -> Pace:
+def quick() -> WriteTiming:
     """Return a pace that has seen quick writes only."""
-    pace = Pace(MAX_S)
+    timing = WriteTiming(MAX_S)
     for _ in range(8):
-        pace.wrote(MAX_S / 10)
-    return pace
+        timing.wrote(MAX_S / 10)
+    return timing
 
 
 def test_the_thread_writes_until_the_disk_is_known_to_be_quick() -> None:
-    pace = Pace(MAX_S)
-    assert not pace.is_quick
-    pace.wrote(MAX_S / 10)
-    assert not pace.is_quick
+    timing = WriteTiming(MAX_S)
+    assert not timing.is_quick
+    timing.wrote(MAX_S / 10)
+    assert not timing.is_quick
     assert quick().is_quick
 
 
 def test_after_a_slow_write_the_thread_writes_until_it_is_far_enough_back() -> None:
-    pace = quick()
-    pace.wrote(10 * MAX_S)
+    timing = quick()
+    timing.wrote(10 * MAX_S)
     count = 0
-    while not pace.is_quick:
-        pace.wrote(MAX_S / 10)
+    while not timing.is_quick:
+        timing.wrote(MAX_S / 10)
         count += 1
     assert count == 22  # 0.9 ** 22 is below a tenth
 
 
 def test_a_slow_disk_is_never_for_the_loop() -> None:
-    pace = quick()
+    timing = quick()
     for _ in range(100):
-        pace.wrote(2 * MAX_S)
-        assert not pace.is_quick
+        timing.wrote(2 * MAX_S)
+        assert not timing.is_quick
 
 
 def test_the_loop_writes_only_while_it_is_idle_a_part_of_the_time() -> None:
-    pace = quick()
-    assert pace.has_time(10.0, 1.0)
-    assert not pace.has_time(10.1, 1.095)  # 95 of 100 ms
-    assert not pace.has_time(10.11, 1.095)  # too soon to know better
-    assert pace.has_time(10.2, 1.175)  # 80 of 100 ms
-    assert pace.has_time(10.21, 1.185)
+    timing = quick()
+    assert timing.has_time(10.0, 1.0)
+    assert not timing.has_time(10.1, 1.095)  # 95 of 100 ms
+    assert not timing.has_time(10.11, 1.095)  # too soon to know better
+    assert timing.has_time(10.2, 1.175)  # 80 of 100 ms
+    assert timing.has_time(10.21, 1.185)
 
 
 def test_with_a_limit_of_nothing_the_loop_never_writes() -> None:
-    pace = Pace(0.0)
-    pace.wrote(0.0)
-    assert not pace.is_quick
+    timing = WriteTiming(0.0)
+    timing.wrote(0.0)
+    assert not timing.is_quick
 
 
-class Always(Pace):
+class Always(WriteTiming):
     """Every write is one for the loop, unless the thread has something to do."""
 
     @property
@@ -76,7 +76,7 @@ class Always(Pace):
 @pytest.mark.interpreted
 def test_a_write_on_the_loop_is_done_and_applied_in_the_turn_that_began_it() -> None:
     async def main() -> None:
-        rig = await Rig(bootstrapped([1]), pace=Always()).started()
+        rig = await Rig(bootstrapped([1]), timing=Always()).started()
         rig.driver.propose(b"a")
         await asyncio.sleep(0)
         assert rig.collector.datas == [b"a"]
@@ -89,7 +89,7 @@ def test_a_write_on_the_loop_is_done_and_applied_in_the_turn_that_began_it() -> 
 @pytest.mark.interpreted
 def test_what_does_not_wait_for_the_write_leaves_before_the_loop_writes() -> None:
     async def main() -> None:
-        rig = Rig(with_log([2], (1, 2), term=3, vote=1), pace=Always())
+        rig = Rig(with_log([2], (1, 2), term=3, vote=1), timing=Always())
         rig.driver.start()
         rig.driver.campaign()
         await rig.until(lambda: rig.collector.of_kind(MessageKind.PRE_VOTE))
@@ -114,7 +114,7 @@ def test_what_does_not_wait_for_the_write_leaves_before_the_loop_writes() -> Non
 @pytest.mark.interpreted
 def test_the_loop_writes_nothing_while_the_thread_has_a_job() -> None:
     async def main() -> None:
-        rig = await Rig(bootstrapped([1]), pace=Always()).started()
+        rig = await Rig(bootstrapped([1]), timing=Always()).started()
         rig.storage.threads.clear()
         gate = threading.Event()
         job = rig.driver.run_in_writer(lambda: assert_set(gate))
@@ -134,7 +134,7 @@ def test_the_loop_writes_nothing_while_the_thread_has_a_job() -> None:
 @pytest.mark.interpreted
 def test_a_write_on_the_loop_that_fails_ends_the_member() -> None:
     async def main() -> None:
-        rig = await Rig(bootstrapped([1]), pace=Always()).started()
+        rig = await Rig(bootstrapped([1]), timing=Always()).started()
         rig.storage.error = FatalError("no space left on device")
         rig.driver.propose(b"a")
         await asyncio.sleep(0)

@@ -4,7 +4,7 @@ import random
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from etcdpy.consensus.codec import PLACE_MAX
+from etcdpy.consensus.codec import POSITION_MAX
 from etcdpy.consensus.messages import (
     ConfState,
     Entry,
@@ -54,7 +54,7 @@ class Stranger:
     def _with_run(self, said: Message) -> Message:
         """Return an append whose entries follow on each other, which is all that a codec sees."""
         log_term = min(said.log_term, said.term)
-        index = min(said.index, PLACE_MAX - 10)
+        index = min(said.index, POSITION_MAX - 10)
         entries = []
         term = max(1, log_term)
         for position in range(1, self.source.randrange(1, 5)):
@@ -65,6 +65,6 @@ class Stranger:
 
     def _near(self, number: int) -> int:
         """Return a number around another one, or far from it."""
-        far = self.source.choice((0, 1, number + 2**32, PLACE_MAX))
+        far = self.source.choice((0, 1, number + 2**32, POSITION_MAX))
         drawn = self.source.choice((number + self.source.randrange(-2, 3), far))
-        return max(0, min(PLACE_MAX, drawn))
+        return max(0, min(POSITION_MAX, drawn))

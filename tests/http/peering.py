@@ -23,7 +23,7 @@ from etcdpy.consensus.messages import (
 from etcdpy.http.acceptor import Listener
 from etcdpy.peers.peer import Peer
 from etcdpy.peers.port import PeerPort
-from etcdpy.peers.protocol import Identity, PeerLimits, greet
+from etcdpy.peers.protocol import Identity, PeerLimits, handshake_headers
 from etcdpy.peers.transport import PeerTransport
 from etcdpy.run.route_tables import PEER_ROUTES
 from etcdpy.store.snapshot_file import PackedRows
@@ -332,9 +332,9 @@ def closed_port_url() -> str:
         return f"http://127.0.0.1:{sock.getsockname()[1]}"
 
 
-def greeting(sender: int, to: int, **changed: str) -> dict[str, str]:
+def handshake(sender: int, to: int, **changed: str) -> dict[str, str]:
     """Return the headers of a correct peer, but for `changed` ones (`_` for `-`; "" leaves out)."""
-    headers = greet(Identity(CLUSTER_ID, sender, "3.4.23", ("http://127.0.0.1:1",)), to)
+    headers = handshake_headers(Identity(CLUSTER_ID, sender, "3.4.23", ("http://127.0.0.1:1",)), to)
     for name, value in changed.items():
         headers[name.replace("_", "-")] = value
     return {name: value for name, value in headers.items() if value}

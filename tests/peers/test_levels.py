@@ -9,13 +9,13 @@ from etcdpy.peers.protocol import (
     STATUSES,
     STREAM_SEED,
     Cause,
-    Greeting,
+    Handshake,
     Identity,
-    RefusedError,
-    hear,
-    hear_acceptor,
+    PeerConnectionError,
+    read_handshake,
+    read_handshake_response,
 )
-from tests.http.peering import CLUSTER_ID, Node, greeting, run, stop_all, until
+from tests.http.peering import CLUSTER_ID, Node, handshake, run, stop_all, until
 
 ME = Identity(CLUSTER_ID, 1, "3.4.23", level=2, level_min=2)
 TOO_OLD = "the cluster is at level 2, a release of level 1 is too old"
@@ -25,27 +25,27 @@ TOO_OLD = "the cluster is at level 2, a release of level 1 is too old"
     ("said", "level"), [({}, 1), ({LEVEL: "2"}, 2), ({LEVEL: "3"}, 3), ({LEVEL: "-7"}, 1)]
 )
 def test_who_says_no_level_knows_the_first(said: dict[str, str], level: int) -> None:
-    headers = {**greeting(2, 1, X_Etcdpy_Level=""), **said}
-    heard = hear(headers, Identity(CLUSTER_ID, 1, "3.4.23"), ())
-    assert isinstance(heard, Greeting)
+    headers = {**handshake(2, 1, X_Etcdpy_Level=""), **said}
+    heard = read_handshake(headers, Identity(CLUSTER_ID, 1, "3.4.23"), ())
+    assert isinstance(heard, Handshake)
     assert heard.level == level
 
 
 def test_a_release_that_does_not_know_the_level_in_force_is_refused() -> None:
-    assert hear(greeting(2, 1, X_Etcdpy_Level="2"), ME, ()).level == 2
-    with pytest.raises(RefusedError) as refused:
-        hear(greeting(2, 1, X_Etcdpy_Level=""), ME, ())
+    assert read_handshake(handshake(2, 1, X_Etcdpy_Level="2"), ME, ()).level == 2
+    with pytest.raises(PeerConnectionError) as refused:
+        read_handshake(handshake(2, 1, X_Etcdpy_Level=""), ME, ())
     cause = refused.value.cause
     assert (STATUSES[cause], cause, str(refused.value)) == (426, Cause.VERSION, TOO_OLD)
 
 
 def test_one_that_accepts_and_is_too_old_is_left() -> None:
     headers = {PROTOCOL: "2", STREAM_SEED: "7"}
-    with pytest.raises(RefusedError, match=TOO_OLD) as refused:
-        hear_acceptor(headers, ME, 2)
+    with pytest.raises(PeerConnectionError, match=TOO_OLD) as refused:
+        read_handshake_response(headers, ME, 2)
     assert isinstance(refused.value, PeerError)
     assert refused.value.cause is Cause.VERSION
-    assert hear_acceptor(headers | {LEVEL: "2"}, ME, 2)[0].level == 2
+    assert read_handshake_response(headers | {LEVEL: "2"}, ME, 2)[0].level == 2
 
 
 def level_of(node: Node, other: Node) -> int:

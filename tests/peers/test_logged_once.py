@@ -4,7 +4,7 @@ import pytest
 
 from etcdpy.peers.logged_once import LOGGED_COUNT_MAX, LoggedOnce
 from etcdpy.peers.protocol import Cause
-from tests.http.peering import greeting, logged, run, until
+from tests.http.peering import handshake, logged, run, until
 from tests.peers.test_port import PING, ask, dial, lone
 from tests.peers.test_snapshot_stream import Body, good, post
 
@@ -77,7 +77,7 @@ def test_an_id_is_the_same_however_it_is_written(caplog: pytest.LogCaptureFixtur
     async def test() -> None:
         async with lone() as node:
             for text in ("bad", "BAD", "0bad"):
-                headers = greeting(0xBAD, 3, **{"X-Server-From": text})
+                headers = handshake(0xBAD, 3, **{"X-Server-From": text})
                 assert (await ask(node, "GET /raft/stream/etcdpy/bad", headers)).status == 421
 
     run(test)

@@ -71,7 +71,7 @@ def test_who_is_no_member_yet_has_nothing_to_say() -> None:
             two.transport.on_note = lambda _sender, note: heard.append(note)
             peer = two.find_peer(1)
             assert peer is not None
-            peer.is_guest = True
+            peer.is_unknown = True
             assert one.transport.send_note(2, b"a")
             one.send(heartbeat(1, 2, 7))
             await until(lambda: two.driver.contexts == [7], "what follows is heard")

@@ -25,7 +25,7 @@ from tests.http.peering import (
     append,
     cluster,
     faster,
-    greeting,
+    handshake,
     heartbeat,
     logged,
     run,
@@ -73,7 +73,7 @@ class Dialled:
         return Answer(int(first.split()[1]), headers, body)
 
     async def open_stream(self, sender: int, to: int, protocol: int = 2) -> None:
-        headers = greeting(sender, to) | {"Connection": "Upgrade", "Upgrade": "etcdpy-peer"}
+        headers = handshake(sender, to) | {"Connection": "Upgrade", "Upgrade": "etcdpy-peer"}
         spoken = ",".join(str(version) for version in range(1, protocol + 1))
         self.request(
             f"GET /raft/stream/etcdpy/{sender:x}", headers | {"X-Etcdpy-Protocols": spoken}
@@ -159,7 +159,7 @@ def refused(
     """Return a case: a greeting from and to `ids`, but for what is `changed`, and its refusal."""
     case = f"{cause}, {ids} {list(changed.values())}"
     sender, to = ids
-    headers = greeting(sender, to, **changed)
+    headers = handshake(sender, to, **changed)
     return pytest.param(headers, Refusal(status, cause, message), id=case[:60])
 
 
@@ -204,7 +204,7 @@ REFUSALS = [
 def test_a_guest_that_never_had_a_stream_is_forgotten() -> None:
     async def test() -> None:
         async with lone() as node:
-            stranger = greeting(9, 1) | {"Content-Length": "0"}
+            stranger = handshake(9, 1) | {"Content-Length": "0"}
             answer = await ask(node, "POST /raft/snapshot/etcdpy", stranger)
             assert answer.status == 400
             await until(lambda: node.find_peer(9) is None, "it is forgotten")
@@ -244,13 +244,13 @@ def test_each_cause_is_logged_once_until_the_peer_was_heard(
         async with lone() as node:
             path = "GET /raft/stream/etcdpy/2"
             for _ in range(2):
-                await ask(node, path, greeting(2, 3))
-                await ask(node, path, greeting(2, 1, **{"X-Etcd-Cluster-ID": "d"}))
+                await ask(node, path, handshake(2, 3))
+                await ask(node, path, handshake(2, 1, **{"X-Etcd-Cluster-ID": "d"}))
             assert logged(caplog, "request member ID mismatch") == 1
             assert logged(caplog, "request cluster ID mismatch") == 1
             async with dial(node) as dialled:
                 await dialled.open_stream(2, 1)
-            await ask(node, path, greeting(2, 3))
+            await ask(node, path, handshake(2, 3))
             assert logged(caplog, "request member ID mismatch") == 2
 
     run(test)
@@ -646,7 +646,7 @@ def test_a_request_that_comes_while_stopping_is_refused() -> None:
     async def test() -> None:
         async with lone() as node:
             await node.transport.stop()
-            answer = await ask(node, "GET /raft/stream/etcdpy/2", greeting(2, 1))
+            answer = await ask(node, "GET /raft/stream/etcdpy/2", handshake(2, 1))
             assert (answer.status, answer.message) == (503, "this member stops")
 
     run(test)

@@ -12,7 +12,7 @@ from etcdpy.base.errors import FatalError
 from etcdpy.consensus.codec import encode_messages
 from etcdpy.consensus.messages import Message, MessageKind, SnapshotRequest
 from etcdpy.peers.protocol import Cause
-from etcdpy.peers.snapshot_stream import Pace
+from etcdpy.peers.snapshot_stream import RateLimiter
 from tests.http.peering import (
     SNAPSHOT,
     Node,
@@ -20,7 +20,7 @@ from tests.http.peering import (
     Rows,
     cluster,
     faster,
-    greeting,
+    handshake,
     heartbeat,
     logged,
     raw_server,
@@ -112,7 +112,7 @@ def test_the_rate_is_held() -> None:
 
 
 def test_pace_saves_up_no_more_than_a_tenth_of_a_second() -> None:
-    pace = Pace(1000)
+    pace = RateLimiter(1000)
     assert pace.delay_s(100, 50.0) == 0
     assert pace.delay_s(100, 50.0) == 0
     assert pace.delay_s(100, 50.0) == pytest.approx(0.1)
@@ -157,7 +157,7 @@ def test_rows_that_the_disk_finds_wrong_are_refused() -> None:
             assert two.driver.messages == []
             peer = two.find_peer(1)
             assert peer is not None
-            assert peer.counters.snapshots_refused == 1
+            assert peer.counters.snapshots_rejected == 1
 
     run(test)
 
@@ -335,7 +335,7 @@ def flipped(body: Body) -> Body:
 
 
 def send(dialled: Dialled, body: bytes, sender: int = 2, missing: int = 0) -> None:
-    headers = greeting(sender, 1) | {"Content-Length": str(len(body) + missing)}
+    headers = handshake(sender, 1) | {"Content-Length": str(len(body) + missing)}
     dialled.request("POST /raft/snapshot/etcdpy", headers)
     dialled.writer.write(body)
 
@@ -493,7 +493,7 @@ def test_a_cut_request_leaves_nothing() -> None:
 def test_a_sender_that_stands_still_is_given_up() -> None:
     async def test() -> None:
         async with lone(snapshot_stall_s=0.2) as node, dial(node) as dialled:
-            headers = greeting(2, 1) | {"Content-Length": "100000"}
+            headers = handshake(2, 1) | {"Content-Length": "100000"}
             dialled.request("POST /raft/snapshot/etcdpy", headers)
             dialled.writer.write(Body().head().data)
             answer = await dialled.answer()

@@ -77,7 +77,7 @@ def test_latencies_are_the_textbooks(latencies_ms: list[int]) -> None:
     stats = FollowerStats()
     for index, latency_ms in enumerate(latencies_ms, start=1):
         stats.append_sent(index, 100.0)
-        stats.answered(index, 100.0 + latency_ms / 1000)
+        stats.append_acknowledged(index, 100.0 + latency_ms / 1000)
     latency = stats.render()["latency"]
     assert latency["current"] == pytest.approx(latencies_ms[-1], abs=1e-6)
     assert latency["average"] == pytest.approx(statistics.fmean(latencies_ms), abs=1e-6)
@@ -91,9 +91,9 @@ def test_one_answer_may_answer_several_appends() -> None:
     stats = FollowerStats()
     for index in (1, 5, 9):
         stats.append_sent(index, float(index))
-    stats.answered(5, 6.0)
+    stats.append_acknowledged(5, 6.0)
     assert stats.succeeded_count == 2
-    stats.answered(5, 7.0)
+    stats.append_acknowledged(5, 7.0)
     assert stats.succeeded_count == 2
 
 
@@ -101,8 +101,8 @@ def test_an_empty_append_has_an_answer_of_its_own() -> None:
     stats = FollowerStats()
     stats.append_sent(5, 0.0)
     stats.append_sent(5, 2.0)
-    stats.answered(5, 3.0)
-    stats.answered(5, 4.0)
+    stats.append_acknowledged(5, 3.0)
+    stats.append_acknowledged(5, 4.0)
     latency = stats.render()["latency"]
     assert (latency["minimum"], latency["maximum"]) == (2000, 3000)
 
@@ -113,5 +113,5 @@ def test_what_is_awaited_is_bounded_and_lost_with_the_connection() -> None:
         stats.append_sent(index, 0.0)
     stats.connection_lost()
     assert stats.failed_count == AWAITED_COUNT_MAX
-    stats.answered(10_000, 1.0)
+    stats.append_acknowledged(10_000, 1.0)
     assert stats.succeeded_count == 0

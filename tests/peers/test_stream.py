@@ -11,8 +11,8 @@ from etcdpy.base.histograms import ROUND_TRIP_BUCKETS, Histogram
 from etcdpy.consensus.codec import encode_messages
 from etcdpy.consensus.messages import Message, MessageKind
 from etcdpy.peers.frames import FrameEncoder, FrameKind
-from etcdpy.peers.protocol import Cause, Greeting
-from etcdpy.peers.stream import Ending, IncomingStream, OutgoingStream, PeerStream
+from etcdpy.peers.protocol import Cause, Handshake
+from etcdpy.peers.stream import CloseReason, IncomingStream, OutgoingStream, PeerStream
 from tests.harness.virtual_time import run_virtual
 from tests.http.peering import (
     DEADLINE_S,
@@ -133,7 +133,7 @@ class Backlog(asyncio.Transport):
 
 
 PING_S, SILENCE_S, TURNS = 0.05, 0.4, 100
-GREETING = Greeting(2, 1, "3.4.23", (), level=1, protocol=2)
+GREETING = Handshake(2, 1, "3.4.23", (), level=1, protocol=2)
 
 
 class Owner:
@@ -142,22 +142,22 @@ class Owner:
     def __init__(self, silence_s: float = SILENCE_S) -> None:
         self.limits = faster(ping_s=PING_S, silence_s=silence_s)
         self.round_trips = Histogram.of_durations(ROUND_TRIP_BUCKETS)
-        self.endings: list[Ending] = []
+        self.endings: list[CloseReason] = []
         self.messages: list[Message] = []
         self.notes: list[bytes] = []
 
-    def proven(self, stream: PeerStream) -> None: ...
+    def on_confirmed(self, stream: PeerStream) -> None: ...
 
-    def writable(self, stream: PeerStream) -> None: ...
+    def on_writable(self, stream: PeerStream) -> None: ...
 
-    def noted(self, payload: bytes) -> None:
+    def on_note(self, payload: bytes) -> None:
         self.notes.append(payload)
 
     def received(self, messages: Sequence[Message], size_bytes: int) -> None:
         self.messages += messages
 
-    def ended(self, stream: PeerStream, ending: Ending) -> None:
-        self.endings.append(ending)
+    def ended(self, stream: PeerStream, reason: CloseReason) -> None:
+        self.endings.append(reason)
 
 
 def outgoing(connection: asyncio.Transport, owner: Owner) -> PeerStream:
@@ -235,7 +235,7 @@ def test_a_pong_tells_how_far_the_peers_clock_is_off(
         await asyncio.sleep(trip_s)
         pong = b"1 time?" + told
         stream.data_received(FrameEncoder(1 ^ 0xFFFFFFFF).encode(FrameKind.PONG, pong) + pong)
-        assert stream.is_proven
+        assert stream.is_confirmed
         assert stream.clock_ahead_ns == (ahead_s and pytest.approx(ahead_s * 1e9))
 
     run_virtual(main)

@@ -6,7 +6,7 @@ import pytest
 
 from etcdpy.consensus.messages import Message, MessageKind, SnapshotRequest
 from etcdpy.peers.peer import Peer
-from etcdpy.peers.protocol import Cause, RefusedError
+from etcdpy.peers.protocol import Cause, PeerConnectionError
 from etcdpy.peers.stream import OutgoingStream
 from tests.http.peering import (
     DEADLINE_S,
@@ -121,7 +121,7 @@ def test_a_stopped_peer_is_missed_at_once_and_told_of() -> None:
 
 def test_active_means_both_ways_and_since_when(monkeypatch: pytest.MonkeyPatch) -> None:
     async def fail(to: int, url: str, peer: Peer) -> OutgoingStream:
-        raise RefusedError(Cause.UNREACHABLE, "not any more")
+        raise PeerConnectionError(Cause.UNREACHABLE, "not any more")
 
     async def test() -> None:
         async with cluster(1, 2) as (one, two):
@@ -206,10 +206,10 @@ def test_a_member_not_known_here_yet_is_heard_and_answered() -> None:
             await until(lambda: one.driver.contexts == [2], "answered")
             guest = two.find_peer(1)
             assert guest is not None
-            assert guest.is_guest
+            assert guest.is_unknown
             two.knows(one)
             assert two.find_peer(1) is guest
-            assert not guest.is_guest
+            assert not guest.is_unknown
         finally:
             await stop_all([one, two])
 
@@ -237,7 +237,7 @@ def test_a_guest_is_answered_at_the_address_that_it_says() -> None:
 
 def test_guests_are_few_and_leave_nothing_behind() -> None:
     async def test() -> None:
-        host = Node(1, faster(guests_max=1))
+        host = Node(1, faster(unknown_peers_max=1))
         guests = [Node(2), Node(3)]
         try:
             await host.start()

@@ -37,7 +37,7 @@ class Written(NamedTuple):
 Notes = tuple[Written, ...]
 
 
-class _UnderWay(NamedTuple):
+class _InProgress(NamedTuple):
     command: Note
     place: EntryPosition
     turns_left: int
@@ -57,7 +57,7 @@ class Ledger:
         self.notes = notes
         self.told_count = 0
         self._random = random
-        self._under_way: _UnderWay | None = None
+        self._in_progress: _InProgress | None = None
 
     def decode(self, data: bytes, /) -> Note:
         if not data:
@@ -70,21 +70,21 @@ class Ledger:
 
     def apply(self, command: Note, place: EntryPosition, /) -> object:
         """Write it down at its last turn; the result is how many there are then."""
-        under_way = self._under_way
+        under_way = self._in_progress
         if under_way is None:
-            under_way = _UnderWay(command, place, self._random.randrange(command.turns_max))
+            under_way = _InProgress(command, place, self._random.randrange(command.turns_max))
         assert (command, place) == (under_way.command, under_way.place)
         if under_way.turns_left:
-            self._under_way = under_way._replace(turns_left=under_way.turns_left - 1)
+            self._in_progress = under_way._replace(turns_left=under_way.turns_left - 1)
             return UNFINISHED
-        self._under_way = None
+        self._in_progress = None
         if self.notes and self.notes[-1].text == command.text:
             raise EtcdError(KEY_EXISTS, command.text)
         self.notes = (*self.notes, Written(place.index, place.term, place.level, command.text))
         return len(self.notes)
 
     def notify_watchers(self) -> None:
-        assert self._under_way is None
+        assert self._in_progress is None
         self.told_count += 1
 
     def capture(self) -> "LedgerCapture":
@@ -95,10 +95,10 @@ class Ledger:
 
     def replace(self, state: Notes, /) -> None:
         self.notes = state
-        self._under_way = None
+        self._in_progress = None
 
     def digest(self) -> bytes:
-        assert self._under_way is None  # its state is at no place in the log
+        assert self._in_progress is None  # its state is at no place in the log
         return hashlib.sha256(repr(self.notes).encode()).digest()
 
 

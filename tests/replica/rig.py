@@ -8,7 +8,7 @@ from etcdpy.base.errors import EtcdError
 from etcdpy.base.levels import V2
 from etcdpy.consensus.interfaces import Applied
 from etcdpy.consensus.messages import Entry, EntryKind
-from etcdpy.replica.apply import Applications
+from etcdpy.replica.apply import EntryApplier
 from etcdpy.replica.level import Level
 from etcdpy.replica.proposer import Proposer
 from tests.replica import ledger
@@ -54,7 +54,7 @@ class Rig:
         self.proposed: list[bytes] = []
         self.is_full = False
         self.level = Level(V2, self._prepare)
-        self.applications = Applications(
+        self.applier = EntryApplier(
             [self.ledger],
             self.level,
             member_id=1,
@@ -63,7 +63,7 @@ class Rig:
             on_conf_change=lambda _: True,
             pending_max=10,
         )
-        self.proposer = Proposer(self, self.applications, TIMEOUT_S, lambda: NOW_S)
+        self.proposer = Proposer(self, self.applier, TIMEOUT_S, lambda: NOW_S)
         self._entries: list[Entry] = []  # committed and not applied
         self._last_index = 0
 
@@ -95,7 +95,7 @@ class Rig:
 
     def turn(self) -> Applied:
         """Apply what is committed, as far as one turn comes."""
-        applied = self.applications.apply(self._entries)
+        applied = self.applier.apply(self._entries)
         self._entries = [entry for entry in self._entries if entry.index > applied.index]
         return applied
 

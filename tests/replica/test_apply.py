@@ -10,7 +10,7 @@ from etcdpy.base.errors import EtcdError, FatalError
 from etcdpy.base.levels import V2
 from etcdpy.consensus.codec import encode_conf_change
 from etcdpy.consensus.messages import ConfChange, ConfChangeKind, Entry, EntryKind
-from etcdpy.replica.apply import Applications, Outcome
+from etcdpy.replica.apply import EntryApplier, Outcome
 from etcdpy.replica.level import Level
 from etcdpy.tree.command import Command, CommandKind, encode
 from etcdpy.tree.event import Event
@@ -33,7 +33,7 @@ class Fixture:
         self.tree = Tree()
         machine = TreeMachine(self.tree, Notifier(self.tree.hub).notify)
         machine.on_sync = self.syncs.append
-        self.applications = Applications(
+        self.applier = EntryApplier(
             [machine],
             Level(V2, lambda _: True),
             member_id=member_id,
@@ -50,15 +50,15 @@ class Fixture:
 
     def commit(self, data: bytes, kind: int = EntryKind.NORMAL) -> list[int]:
         self.last_index += 1
-        applied = self.applications.apply([Entry(2, self.last_index, kind, data)])
+        applied = self.applier.apply([Entry(2, self.last_index, kind, data)])
         assert applied.index == self.last_index
-        return list(applied.refused)
+        return list(applied.rejected)
 
     def register(self, command: Command, result: Outcome, deadline_s: float = 1.0) -> bytes:
-        return self.applications.register(TREE, command, encode(command), result, deadline_s)
+        return self.applier.register(TREE, command, encode(command), result, deadline_s)
 
     def wrap(self, command: Command) -> bytes:
-        return self.applications.wrap(TREE, encode(command))
+        return self.applier.wrap(TREE, encode(command))
 
 
 def run(test: Callable[[asyncio.AbstractEventLoop], None]) -> None:
@@ -123,14 +123,14 @@ def test_what_is_withdrawn_may_still_be_applied() -> None:
         late: asyncio.Future[Event] = loop.create_future()
         data = fixture.register(set_key(b"early"), early, 1.0)
         fixture.register(set_key(b"late"), late, 2.0)
-        fixture.applications.withdraw(1.5, lambda deadline_s: b"too late for %d" % deadline_s)
+        fixture.applier.expire(1.5, lambda deadline_s: b"too late for %d" % deadline_s)
         error = early.exception()
         assert isinstance(error, EtcdError)
         assert (error.code, error.cause) == (300, b"too late for 1")
         assert not late.done()
         fixture.commit(data)
         assert fixture.tree.find_node(b"/1/early") is not None
-        fixture.applications.withdraw_all(b"stopped")
+        fixture.applier.fail_all(b"stopped")
         assert isinstance(late.exception(), EtcdError)
 
     run(test)
@@ -144,7 +144,7 @@ def test_proposals_that_wait_are_bounded() -> None:
         with pytest.raises(EtcdError, match="too many requests") as refused:
             fixture.register(set_key(b"a"), loop.create_future(), 1.0)
         assert refused.value.code == TOO_MANY_REQUESTS
-        assert fixture.applications.refused_count == 1
+        assert fixture.applier.rejected_count == 1
         fixture.commit(first)
         fixture.register(set_key(b"a"), loop.create_future(), 1.0)
 
@@ -155,8 +155,8 @@ def test_what_was_not_proposed_after_all_is_forgotten() -> None:
     def test(loop: asyncio.AbstractEventLoop) -> None:
         fixture = Fixture()
         result: asyncio.Future[Event] = loop.create_future()
-        fixture.applications.forget(fixture.register(set_key(b"a"), result, 1.0))
-        fixture.applications.withdraw_all(b"stopped")
+        fixture.applier.forget(fixture.register(set_key(b"a"), result, 1.0))
+        fixture.applier.fail_all(b"stopped")
         assert not result.done()
 
     run(test)
@@ -177,7 +177,7 @@ def test_a_vanished_client_does_not_stop_its_write() -> None:
 def test_a_leaders_empty_entry_changes_nothing() -> None:
     fixture = Fixture()
     fixture.commit(b"")
-    assert (fixture.applications.applied, fixture.tree.index) == (1, 0)
+    assert (fixture.applier.applied, fixture.tree.index) == (1, 0)
 
 
 def test_a_refused_configuration_change_is_reported_by_index() -> None:
@@ -206,7 +206,7 @@ def test_an_entry_that_cannot_be_read_stops_the_member(data: bytes, reason: str)
 def test_a_gap_in_the_log_stops_the_member() -> None:
     fixture = Fixture()
     with pytest.raises(FatalError, match="entry 3 was handed out after 0"):
-        fixture.applications.apply([Entry(2, 3, EntryKind.NORMAL, b"")])
+        fixture.applier.apply([Entry(2, 3, EntryKind.NORMAL, b"")])
 
 
 def test_a_sync_is_reported_after_it_was_applied() -> None:
@@ -238,9 +238,7 @@ def test_a_long_batch_does_not_overflow_a_watcher_that_is_read() -> None:
     reader.watcher = watcher
     watcher.owner = reader
     datas = [fixture.wrap(set_key(b"a")) for _ in range(1000)]
-    fixture.applications.apply(
-        [Entry(2, i, EntryKind.NORMAL, data) for i, data in enumerate(datas, 1)]
-    )
+    fixture.applier.apply([Entry(2, i, EntryKind.NORMAL, data) for i, data in enumerate(datas, 1)])
     assert [event.index for event in reader.events] == list(range(1, 1001))
     assert watcher.is_registered
 
@@ -269,14 +267,12 @@ def tree_of(commands: list[Command]) -> Tree:
 def test_a_snapshot_is_gone_on_from() -> None:
     fixture = Fixture()
     fixture.commit(fixture.wrap(set_key(b"old")))
-    fixture.applications.replace(
-        {TREE: tree_of([set_key(b"a"), set_key(b"b")])}, applied=7, level=V2
-    )
+    fixture.applier.replace({TREE: tree_of([set_key(b"a"), set_key(b"b")])}, applied=7, level=V2)
     assert fixture.tree.find_node(b"/1/old") is None
     with pytest.raises(FatalError, match="entry 9 was handed out after 7"):
-        fixture.applications.apply([Entry(2, 9, EntryKind.NORMAL, b"")])
+        fixture.applier.apply([Entry(2, 9, EntryKind.NORMAL, b"")])
     data = fixture.wrap(set_key(b"c"))
-    fixture.applications.apply([Entry(2, 8, EntryKind.NORMAL, data)])
+    fixture.applier.apply([Entry(2, 8, EntryKind.NORMAL, data)])
     assert fixture.tree.index == 3
 
 
@@ -285,9 +281,9 @@ def test_a_proposal_in_a_snapshot_has_no_result_and_runs_into_its_time_out() -> 
         fixture = Fixture()
         result: asyncio.Future[Event] = loop.create_future()
         fixture.register(set_key(b"a"), result, 1.0)
-        fixture.applications.replace({TREE: tree_of([set_key(b"a")])}, applied=5, level=V2)
+        fixture.applier.replace({TREE: tree_of([set_key(b"a")])}, applied=5, level=V2)
         assert not result.done()
-        fixture.applications.withdraw(2.0, lambda _: b"timed out")
+        fixture.applier.expire(2.0, lambda _: b"timed out")
         assert isinstance(result.exception(), EtcdError)
 
     run(test)
@@ -298,8 +294,8 @@ def test_a_proposal_after_a_snapshot_is_answered() -> None:
         fixture = Fixture()
         result: asyncio.Future[Event] = loop.create_future()
         data = fixture.register(set_key(b"mine"), result, 1.0)
-        fixture.applications.replace({TREE: tree_of([set_key(b"a")])}, applied=5, level=V2)
-        fixture.applications.apply([Entry(2, 6, EntryKind.NORMAL, data)])
+        fixture.applier.replace({TREE: tree_of([set_key(b"a")])}, applied=5, level=V2)
+        fixture.applier.apply([Entry(2, 6, EntryKind.NORMAL, data)])
         assert result.result().index == 2
 
     run(test)
@@ -309,7 +305,7 @@ def test_watchers_are_told_of_a_snapshots_events_as_they_are_read() -> None:
     fixture = Fixture()
     watcher = fixture.tree.watch(b"/1", is_recursive=True, is_stream=True, since=0)
     reader = CutReader(watcher)
-    fixture.applications.replace({TREE: tree_of([set_key(b"a")] * 500)}, applied=500, level=V2)
+    fixture.applier.replace({TREE: tree_of([set_key(b"a")] * 500)}, applied=500, level=V2)
     assert [event.index for event in reader.events] == list(range(1, 501))
     assert (watcher.is_registered, reader.is_cut) == (True, False)
 
@@ -321,7 +317,7 @@ def test_watchers_that_may_have_missed_an_event_are_cut() -> None:
         for since in (0, 1300)
     )
     fixture.tree.watch(b"/1/a", is_recursive=False, is_stream=False, since=0)  # nobody's any more
-    fixture.applications.replace({TREE: tree_of([set_key(b"a")] * 1400)}, applied=1400, level=V2)
+    fixture.applier.replace({TREE: tree_of([set_key(b"a")] * 1400)}, applied=1400, level=V2)
     assert (early.is_cut, early.events) == (True, [])
     assert (late.is_cut, [event.index for event in late.events]) == (False, [1300])
     assert fixture.tree.hub.count == 0
@@ -330,7 +326,7 @@ def test_watchers_that_may_have_missed_an_event_are_cut() -> None:
 def test_a_peers_entry_is_checked_by_its_kind() -> None:
     fixture = Fixture()
     changes: list[bytes] = []
-    checks = fixture.applications.entry_checks(changes.append)
+    checks = fixture.applier.entry_checks(changes.append)
     checks[EntryKind.NORMAL](fixture.wrap(set_key(b"a")))
     with pytest.raises(ValueError, match="no whole head"):
         checks[EntryKind.NORMAL](b"a")

@@ -6,13 +6,13 @@ from etcdpy.base.errors import EtcdError, FatalError
 from etcdpy.base.levels import LATEST, V2, V3
 from etcdpy.consensus.messages import Entry, EntryKind
 from etcdpy.replica import entries, level
-from etcdpy.replica.level import Raise, encode
+from etcdpy.replica.level import LevelUpgrade, encode
 from tests.replica.rig import Rig
 
 
 def propose_raise(rig: Rig, term: int = 2) -> None:
     """Entries of the rig are of term 2."""
-    rig.proposer.propose_for_nobody(level.NUMBER, encode(Raise(V3, term)))
+    rig.proposer.propose_without_result(level.NUMBER, encode(LevelUpgrade(V3, term)))
 
 
 def test_an_entry_raises_the_level_for_those_after_it() -> None:
@@ -62,9 +62,9 @@ def test_a_second_raise_does_nothing() -> None:
 
 def test_a_snapshot_brings_its_level_and_an_older_one_takes_none_away() -> None:
     rig = Rig()
-    rig.applications.replace({rig.ledger.number: ()}, applied=4, level=V3)
+    rig.applier.replace({rig.ledger.number: ()}, applied=4, level=V3)
     assert rig.level.current == V3
-    rig.applications.replace({rig.ledger.number: ()}, applied=5, level=V2)
+    rig.applier.replace({rig.ledger.number: ()}, applied=5, level=V2)
     assert rig.level.current == V3
 
 
@@ -73,7 +73,7 @@ def test_nothing_new_is_proposed_before_its_level_is_in_force() -> None:
     with pytest.raises(EtcdError, match="not capable"):
         rig.note(b"a")
     with pytest.raises(EtcdError, match="not capable"):
-        rig.proposer.propose_for_nobody(rig.ledger.number, b"\1a")
+        rig.proposer.propose_without_result(rig.ledger.number, b"\1a")
     assert rig.proposed == []
     propose_raise(rig)
     rig.commit()
@@ -88,18 +88,18 @@ def test_nothing_new_is_proposed_before_its_level_is_in_force() -> None:
     ("data", "reason"),
     [
         (b"", "not a raise"),
-        (encode(Raise(V3, 2)) + b"\0", "not a raise"),
-        (b"\x02" + encode(Raise(V3, 2))[1:], "command 2 for level 2"),
-        (encode(Raise(LATEST + 1, 2)), f"this release knows level {LATEST}"),
+        (encode(LevelUpgrade(V3, 2)) + b"\0", "not a raise"),
+        (b"\x02" + encode(LevelUpgrade(V3, 2))[1:], "command 2 for level 2"),
+        (encode(LevelUpgrade(LATEST + 1, 2)), f"this release knows level {LATEST}"),
     ],
 )
 def test_what_a_later_release_raises_stops_the_member_in_words(data: bytes, reason: str) -> None:
     rig = Rig()
-    entry = Entry(2, 1, EntryKind.NORMAL, rig.applications.wrap(level.NUMBER, data))
+    entry = Entry(2, 1, EntryKind.NORMAL, rig.applier.wrap(level.NUMBER, data))
     with pytest.raises(FatalError, match=reason):
-        rig.applications.apply([entry])
+        rig.applier.apply([entry])
 
 
 def test_a_raise_may_be_forwarded() -> None:
     rig = Rig()
-    entries.check({level.NUMBER: rig.level}, rig.applications.wrap(0, encode(Raise(V3, 2))))
+    entries.check({level.NUMBER: rig.level}, rig.applier.wrap(0, encode(LevelUpgrade(V3, 2))))

@@ -6,7 +6,7 @@ import pytest
 
 from etcdpy.base.error_texts import RAFT_INTERNAL
 from etcdpy.base.errors import EtcdError
-from etcdpy.consensus.waiting import Reader
+from etcdpy.consensus.pending_reads import Reader
 from etcdpy.replica.linearizer import Linearizer
 
 
@@ -16,7 +16,7 @@ class Reads:
     def __init__(self) -> None:
         self.readers: list[Reader] = []
 
-    def tell_index(self, reader: Reader) -> None:
+    def read_index(self, reader: Reader) -> None:
         self.readers.append(reader)
 
 
@@ -34,18 +34,18 @@ def test_only_reads_whose_time_is_up_are_failed_and_counted() -> None:
         first, second, third = (linearizer.read() for _ in range(3))
         reads.readers[0].set_result(7)
         now_s = loop.time()
-        linearizer.withdraw(now_s + 4, explain)
+        linearizer.expire(now_s + 4, explain)
         assert first.result() == 7
         assert not second.done()
         third.set_result(8)
-        linearizer.withdraw(now_s + 6, explain)
+        linearizer.expire(now_s + 6, explain)
         with pytest.raises(EtcdError) as refusal:
             await second
         assert (refusal.value.code, refusal.value.cause) == (RAFT_INTERNAL, b"why")
         assert third.result() == 8
         assert linearizer.failed_count == 1
         assert began == [pytest.approx(now_s, abs=1.0)]
-        linearizer.withdraw(now_s + 100, explain)  # nothing is left
+        linearizer.expire(now_s + 100, explain)  # nothing is left
         assert linearizer.failed_count == 1
 
     asyncio.run(test())

@@ -17,7 +17,7 @@ def test_the_machines_own_result_comes_back() -> None:
     assert (first.result, second.result) == (1, 2)
     assert third.error is not None
     assert third.error.code == KEY_EXISTS
-    assert rig.applications.pending_count == 0
+    assert rig.applier.pending_count == 0
 
 
 def test_what_the_log_has_no_room_for_is_forgotten() -> None:
@@ -25,22 +25,22 @@ def test_what_the_log_has_no_room_for_is_forgotten() -> None:
     rig.is_full = True
     with pytest.raises(EtcdError):
         rig.note(b"a")
-    assert (rig.applications.pending_count, rig.applications.refused_count) == (0, 1)
+    assert (rig.applier.pending_count, rig.applier.rejected_count) == (0, 1)
 
 
 def test_who_proposes_waits_for_so_long() -> None:
     rig = Rig()
     answer = rig.note(b"a")
-    rig.applications.withdraw(NOW_S + TIMEOUT_S - 0.1, lambda _: b"timed out")
+    rig.applier.expire(NOW_S + TIMEOUT_S - 0.1, lambda _: b"timed out")
     assert not answer.done()
-    rig.applications.withdraw(NOW_S + TIMEOUT_S, lambda _: b"timed out")
+    rig.applier.expire(NOW_S + TIMEOUT_S, lambda _: b"timed out")
     assert answer.error is not None
 
 
 def test_a_command_can_be_proposed_for_nobody() -> None:
     rig = Rig()
-    rig.proposer.propose_for_nobody(ledger.NUMBER, ledger.encode(Note(1, b"a")))
-    assert rig.applications.pending_count == 0
+    rig.proposer.propose_without_result(ledger.NUMBER, ledger.encode(Note(1, b"a")))
+    assert rig.applier.pending_count == 0
     rig.commit()
     rig.turn()
     assert [note.text for note in rig.ledger.notes] == [b"a"]

@@ -12,7 +12,7 @@ from etcdpy.consensus.driver import Driver
 from etcdpy.consensus.messages import ConfState, HardState, SnapshotMeta
 from etcdpy.replica import snapshot_taking
 from etcdpy.replica.snapshot_restore import restore
-from etcdpy.replica.snapshot_taking import REST_S, Counts, Snapshotter
+from etcdpy.replica.snapshot_taking import PAUSE_S, SnapshotPolicy, Snapshotter
 from etcdpy.store.wal import Limits
 from etcdpy.tree.machine import NUMBER as TREE
 from etcdpy.tree.machine import TreeMachine
@@ -37,7 +37,7 @@ class FakeDriver:
 
     def __init__(self) -> None:
         self.places: Callable[[], SnapshotMeta | None]
-        self.is_amid_entry = False
+        self.is_entry_in_progress = False
 
     def applied_meta(self) -> SnapshotMeta | None:
         return self.places()
@@ -70,7 +70,7 @@ class Rig:
             self.storage,
             cast(Driver, self.driver),
             [TreeMachine(self.tree, lambda: None), self.ledger],
-            Counts(SNAPSHOT_COUNT, TAIL_COUNT),
+            SnapshotPolicy(SNAPSHOT_COUNT, TAIL_COUNT),
             level=lambda: self.level,
             fail=self.fatal.append,
         )
@@ -157,11 +157,11 @@ def test_one_that_was_begun_at_another_level_is_given_up() -> None:
 def test_none_ends_amid_an_entry() -> None:
     async def test() -> None:
         rig = Rig()
-        rig.driver.is_amid_entry = True
+        rig.driver.is_entry_in_progress = True
         rig.snapshotter.note_applied(10)
-        await asyncio.sleep(10.5 * REST_S)
+        await asyncio.sleep(10.5 * PAUSE_S)
         assert rig.storage.snapshot_meta() == SnapshotMeta()
-        rig.driver.is_amid_entry = False
+        rig.driver.is_entry_in_progress = False
         await rig.settle()
         assert rig.storage.snapshot_meta().index == 10
 
@@ -171,10 +171,10 @@ def test_none_ends_amid_an_entry() -> None:
 def test_a_stop_does_not_wait_for_an_entry_that_nobody_goes_on_with() -> None:
     async def test() -> None:
         rig = Rig()
-        rig.driver.is_amid_entry = True  # for good: the driver is stopped first
+        rig.driver.is_entry_in_progress = True  # for good: the driver is stopped first
         rig.snapshotter.note_applied(10)
-        await asyncio.sleep(1.5 * REST_S)
-        async with asyncio.timeout(10 * REST_S):
+        await asyncio.sleep(1.5 * PAUSE_S)
+        async with asyncio.timeout(10 * PAUSE_S):
             await rig.snapshotter.stop()
         assert (rig.storage.snapshot_meta(), rig.fatal) == (SnapshotMeta(), [])
 
@@ -192,7 +192,7 @@ def test_others_have_the_loop_to_themselves_between_two_slices(
         began_s = asyncio.get_running_loop().time()
         assert await rig.take() == SnapshotMeta(10, 1, CONF)
         rested_s = asyncio.get_running_loop().time() - began_s
-        assert rested_s == pytest.approx(slices * REST_S)
+        assert rested_s == pytest.approx(slices * PAUSE_S)
 
     run_virtual(test)
 
@@ -230,7 +230,7 @@ def test_one_is_due_earlier_when_the_log_holds_much(monkeypatch: pytest.MonkeyPa
 @pytest.mark.interpreted
 def test_one_is_due_when_the_log_cannot_be_read(monkeypatch: pytest.MonkeyPatch) -> None:
     async def test(rig: Rig) -> None:
-        rig.snapshotter._counts = Counts(99, TAIL_COUNT)
+        rig.snapshotter._counts = SnapshotPolicy(99, TAIL_COUNT)
         failures = [FatalError("cannot read a segment"), None]
         monkeypatch.setattr(rig.storage, "take_read_failure", lambda: failures.pop(0))
         assert (await rig.take()).index == 10
@@ -295,9 +295,9 @@ def test_one_is_given_up_between_two_slices_when_the_member_stops(
             writes.set_(rig.tree, b"/1/more/%d" % number, value=b"v", now_ns=0)
         rig.snapshotter.note_applied(10)
         began_s = asyncio.get_running_loop().time()
-        await asyncio.sleep(2.5 * REST_S)
+        await asyncio.sleep(2.5 * PAUSE_S)
         await rig.snapshotter.stop()
-        assert asyncio.get_running_loop().time() - began_s == pytest.approx(3 * REST_S)
+        assert asyncio.get_running_loop().time() - began_s == pytest.approx(3 * PAUSE_S)
         assert rig.storage.snapshot_meta() == SnapshotMeta()
         assert rig.tree.journal is None
         assert rig.fatal == []

@@ -24,7 +24,7 @@ def test_who_waits_for_an_unfinished_entry_can_run_out_of_time() -> None:
     answer = rig.note(b"slow", turns=3)
     rig.commit()
     rig.turn()
-    rig.applications.withdraw(NOW_S + TIMEOUT_S, lambda _: b"timed out")
+    rig.applier.expire(NOW_S + TIMEOUT_S, lambda _: b"timed out")
     assert answer.error is not None
     rig.turn()
     rig.turn()
@@ -33,7 +33,7 @@ def test_who_waits_for_an_unfinished_entry_can_run_out_of_time() -> None:
 
 def test_an_entry_that_nobody_waits_for_is_gone_on_with_too() -> None:
     rig = Rig()
-    rig.proposer.propose_for_nobody(ledger.NUMBER, b"\3slow")
+    rig.proposer.propose_without_result(ledger.NUMBER, b"\3slow")
     rig.commit()
     assert [rig.turn().index for _ in range(3)] == [0, 0, 1]
 
@@ -43,7 +43,7 @@ def test_a_snapshot_takes_the_place_of_an_unfinished_entry() -> None:
     answer = rig.note(b"slow", turns=3)
     rig.commit()
     rig.turn()
-    rig.applications.replace(
+    rig.applier.replace(
         {ledger.NUMBER: (Written(3, 2, 1, b"slow"), Written(4, 2, 1, b"later"))},
         applied=4,
         level=V2,

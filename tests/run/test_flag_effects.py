@@ -152,7 +152,7 @@ def test_fast_lease_keep_alive_renews_a_known_lease_during_a_long_entry(tmp_path
         stream = await server.client.open(path_of("Lease/LeaseKeepAlive"))
         stream.send(rpc.LeaseKeepAliveRequest(ID=lease_id).SerializeToString())
         response = rpc.LeaseKeepAliveResponse.FromString(await stream.receive())
-        return response.TTL, server.member.replica.driver.is_amid_entry
+        return response.TTL, server.member.replica.driver.is_entry_in_progress
 
     async def test():
         async with running(tmp_path, f"--feature-gates=FastLeaseKeepAlive={is_enabled}") as server:
@@ -163,7 +163,7 @@ def test_fast_lease_keep_alive_renews_a_known_lease_during_a_long_entry(tmp_path
             learner = rpc.MemberAddRequest(peerURLs=peer_urls, isLearner=True)
             assert (await server.call("Cluster/MemberAdd", learner)).is_ok
             deleting = asyncio.ensure_future(server.call("KV/DeleteRange", EVERYTHING))
-            while not server.member.replica.driver.is_amid_entry:  # noqa: ASYNC110 - no event
+            while not server.member.replica.driver.is_entry_in_progress:  # noqa: ASYNC110 - no event
                 await asyncio.sleep(0)
             known, unknown = await asyncio.gather(renew(server, 7), renew(server, 8))
             assert (known, unknown) == ((100, is_enabled), (0, False))

@@ -185,7 +185,7 @@ def test_a_request_that_is_not_committed_in_time_is_refused(
     async def test() -> None:
         async with running(tmp_path / "d") as member:
             monkeypatch.setattr(member.replica.driver, "propose", lambda data: None)
-            monkeypatch.setattr(member.replica.driver, "tell_index", lambda reader: None)
+            monkeypatch.setattr(member.replica.driver, "read_index", lambda reader: None)
             member.replica.proposer._timeout_s = 0.05
             member.replica.linearizer._timeout_s = 0.05
             with pytest.raises(EtcdError) as refusal:

@@ -32,7 +32,7 @@ print(policy, nice, turn_ns)
 
 
 # A snapshot's slices are shorter, but it rests between them: a thread is heard then.
-@pytest.mark.parametrize("slice_s", [snapshot_taking.REST_S, listing.SLICE_S, notifier.SLICE_S])
+@pytest.mark.parametrize("slice_s", [snapshot_taking.PAUSE_S, listing.SLICE_S, notifier.SLICE_S])
 def test_a_waiting_thread_is_heard_within_a_slice(slice_s: float) -> None:
     assert 0 < INTERVAL_S < slice_s
     assert slice_s * 1e9 > TIME_SLICE_NS

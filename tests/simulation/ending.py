@@ -29,7 +29,7 @@ def restart_and_restore(world: World, members: Sequence[SimulatedMember]) -> Non
 def _take_snapshot(world: World, member: SimulatedMember) -> None:
     for _ in range(SNAPSHOT_TICKS_MAX):
         is_whole = member.storage.snapshot_meta().index == member.applied
-        if is_whole and not member.pump.is_amid_entry:
+        if is_whole and not member.pump.is_entry_in_progress:
             return
         member.want_snapshot()
         world.scheduler.run_until(world.scheduler.now + world.profile.tick)

@@ -47,10 +47,10 @@ from etcdpy.mvcc.machine import Keys
 from etcdpy.mvcc.slices import SLICE_KEYS
 from etcdpy.replica import level as levels
 from etcdpy.replica import snapshot_taking
-from etcdpy.replica.apply import Applications
+from etcdpy.replica.apply import EntryApplier
 from etcdpy.replica.apply import Outcome as Waiter
 from etcdpy.replica.level import Level
-from etcdpy.replica.level_raising import find_raise
+from etcdpy.replica.level_upgrade import find_upgrade
 from etcdpy.replica.snapshot_restore import restore
 from etcdpy.store.files import Files
 from etcdpy.store.snapshot_file import PackedRows
@@ -131,7 +131,7 @@ class SimulatedMember:
         self.machines = (tree_machine, self.keys, self.ledger)
         self.level = Level(level, self._prepare)
         assert level <= self.data_dir.format_version  # else an older release would read it
-        self.applications = self._new_applications(boot, meta.index)
+        self.applier = self._new_applier(boot, meta.index)
         profile = host.profile
         config = RaftConfig(
             member_id,
@@ -189,8 +189,8 @@ class SimulatedMember:
         self._has_input = False
         self._has_rare = False  # anything but messages and ticks
 
-    def _new_applications(self, boot: int, applied: int) -> Applications:
-        return Applications(
+    def _new_applier(self, boot: int, applied: int) -> EntryApplier:
+        return EntryApplier(
             self.machines,
             self.level,
             member_id=self.id,
@@ -227,7 +227,7 @@ class SimulatedMember:
     @property
     def applied(self) -> int:
         """The last index that is applied."""
-        return self.applications.applied
+        return self.applier.applied
 
     # ---- what comes in
 
@@ -264,13 +264,13 @@ class SimulatedMember:
 
     def _propose(self, machine: int, command: Any, data: bytes, promise: Waiter) -> None:
         deadline_s = (self._host.scheduler.now + CLIENT_PATIENCE) / SECOND
-        entry = self.applications.register(machine, command, data, promise, deadline_s)
+        entry = self.applier.register(machine, command, data, promise, deadline_s)
         self._proposals.append(entry)
         self._wake()
 
-    def propose_for_nobody(self, command: Command) -> None:
+    def propose_without_result(self, command: Command) -> None:
         """Replicate a command that nobody waits for."""
-        self._proposals.append(self.applications.wrap(TREE, encode(command)))
+        self._proposals.append(self.applier.wrap(TREE, encode(command)))
         self._wake()
 
     def propose_change(self, change: ConfChange) -> None:
@@ -297,18 +297,16 @@ class SimulatedMember:
     def tick(self) -> None:
         """Let its clock tick once."""
         self._ticks += 1
-        self.applications.withdraw(self._host.scheduler.now / SECOND, lambda _: b"timed out")
+        self.applier.expire(self._host.scheduler.now / SECOND, lambda _: b"timed out")
         if self._ticks % SYNC_TICKS == 0 and self.is_leader and self.tree.has_expiring:
-            self.propose_for_nobody(Command(CommandKind.SYNC, self.now_ns, limit=SYNC_LIMIT))
+            self.propose_without_result(Command(CommandKind.SYNC, self.now_ns, limit=SYNC_LIMIT))
         self.services.tick()
         profile = self._host.profile
         if self._ticks % RAISE_TICKS == 0 and (profile.turns_max or profile.slice_keys):
             said = self._host.levels_said(self)
-            command = find_raise(self.level, Status(self.core), said)
+            command = find_upgrade(self.level, Status(self.core), said)
             if command is not None:
-                self._proposals.append(
-                    self.applications.wrap(levels.NUMBER, levels.encode(command))
-                )
+                self._proposals.append(self.applier.wrap(levels.NUMBER, levels.encode(command)))
                 self._wake()
         self._has_ticked = True
         self._wake(is_rare=False)
@@ -316,7 +314,7 @@ class SimulatedMember:
     def start(self) -> None:
         """Begin: announce itself, and run a first batch."""
         urls = (f"http://{self.id:x}",)
-        self.propose_for_nobody(members.publish(self.id, f"m{self.id:x}", urls, self.now_ns))
+        self.propose_without_result(members.publish(self.id, f"m{self.id:x}", urls, self.now_ns))
 
     def pause(self, until: int) -> None:
         """Do nothing before `until`."""
@@ -331,7 +329,7 @@ class SimulatedMember:
             session.disconnect()
         self.sessions.clear()
         self.services.end()
-        self.applications.withdraw_all(b"server stopped")
+        self.applier.fail_all(b"server stopped")
         self._reads.clear()
 
     def write_in_part(self) -> None:
@@ -421,7 +419,7 @@ class SimulatedMember:
                 return
             if not self.pump.is_persisting:
                 break
-            must_apply = not self._proposals or self.pump.is_amid_entry
+            must_apply = not self._proposals or self.pump.is_entry_in_progress
             self._actions = self.pump.persisted(must_apply=must_apply)
             self._position = 0
             host.stepped(self)
@@ -443,7 +441,7 @@ class SimulatedMember:
         """Run the next batch in an event of its own: the loop does not starve its timers."""
         if not self._is_scheduled:
             self._is_scheduled = True
-            at = self._host.scheduler.now + (APPLY_SLICE if self.pump.is_amid_entry else 0)
+            at = self._host.scheduler.now + (APPLY_SLICE if self.pump.is_entry_in_progress else 0)
             self._host.scheduler.at(max(at, self.paused_until), self._turn, None)
 
     def draw_disk_time(self) -> int:
@@ -496,8 +494,8 @@ class SimulatedMember:
         while position < len(entries):
             stop = position + DIGEST_PERIOD - (first + position) % DIGEST_PERIOD
             part = entries[position:stop]
-            applied = self.applications.apply(part)
-            refused += applied.refused
+            applied = self.applier.apply(part)
+            refused += applied.rejected
             position = applied.index + 1 - first
             if applied.index >= part[0].index:
                 self._host.applied(self, part[: applied.index + 1 - part[0].index])
@@ -552,7 +550,7 @@ class SimulatedMember:
         is_due = self.applied > self._snapshot_after
         if not is_due or self._captures or self.saving is not None:
             return
-        if self.pump.is_amid_entry or self._applied_meta() is None:
+        if self.pump.is_entry_in_progress or self._applied_meta() is None:
             return
         self._captures = {
             machine.number: machine.capture()
@@ -586,7 +584,7 @@ class SimulatedMember:
         before = len(self._rows)
         self._rows += islice(self._moving_rows, count)
         # Amid an entry the machines' states are at no place in the log: none to end with.
-        if len(self._rows) == before + count or self.pump.is_amid_entry:
+        if len(self._rows) == before + count or self.pump.is_entry_in_progress:
             scheduler.after(self.draw_disk_time(), self._take_rows, captures)
             return
         self._captures = {}
@@ -640,7 +638,7 @@ class SimulatedMember:
         assert reader is not None
         with reader:
             states = restore(reader.rows(), RESTORERS)
-        self.applications.replace(states, action.meta.index, reader.level)
+        self.applier.replace(states, action.meta.index, reader.level)
         self._snapshot_after = action.meta.index + self._host.profile.snapshot_count
         self._host.installed(self)
 

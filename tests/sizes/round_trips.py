@@ -19,7 +19,7 @@ from etcdpy.mvcc.machine import Keys
 from etcdpy.mvcc.store import Store
 from etcdpy.mvcc.version import is_deletion, key_of
 from etcdpy.replica.snapshot_restore import restore
-from etcdpy.replica.snapshot_taking import write_at_once
+from etcdpy.replica.snapshot_taking import write_snapshot_now
 from etcdpy.startup.from_backup import rows_of
 from etcdpy.store.datadir import DataDir
 from etcdpy.store.storage import Storage
@@ -46,7 +46,7 @@ def restarted(machine: Any) -> Any:
     storage = Storage.create(data_dir, b"member", _LIMITS)
     storage.write(HardState(1, 0, 1), [Entry(1, 1, 0, b"")])
     data_dir.raise_format(LATEST)
-    write_at_once(storage, [machine], SnapshotMeta(1, 1, ConfState((1,))), LATEST)
+    write_snapshot_now(storage, [machine], SnapshotMeta(1, 1, ConfState((1,))), LATEST)
     files.kill()
     recovered = Storage.recover(DataDir.open(files, "/data"), _LIMITS)
     assert not recovered.findings

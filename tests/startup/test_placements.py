@@ -67,7 +67,7 @@ def write_and_restart(data: str, wal: str) -> None:
 def test_a_restart_has_what_was_written(data: str, wal: str) -> None:
     write_and_restart(data, wal)
     data_dir = DataDir.open(OsFiles(), data, wal)
-    assert set(data_dir.strangers) <= {"fixtures"}, "the log's place is none"
+    assert set(data_dir.unknown_files) <= {"fixtures"}, "the log's place is none"
     data_dir.close()
 
 

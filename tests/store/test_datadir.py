@@ -112,9 +112,9 @@ def test_strangers_are_told_and_left_alone() -> None:
     put(files, f"{DATA}/junk")
     put(files, f"{DATA}/member")
     data_dir, _ = open_store(files)
-    assert data_dir.strangers == ("junk", "member")
+    assert data_dir.unknown_files == ("junk", "member")
     data_dir.close()
-    assert DataDir.open(files, DATA).strangers == ("junk", "member")
+    assert DataDir.open(files, DATA).unknown_files == ("junk", "member")
 
 
 @pytest.mark.parametrize("path", ["member/findings", "member/snap/db", "snap", "proxy/cluster"])
@@ -122,7 +122,7 @@ def test_folders_with_etcds_names_are_strangers(path: str) -> None:
     files = simulated()
     make_dirs(files, f"{DATA}/{path}")
     put(files, f"{DATA}/{path}/mine")
-    assert DataDir.open(files, DATA).strangers == (path.partition("/")[0],)
+    assert DataDir.open(files, DATA).unknown_files == (path.partition("/")[0],)
 
 
 def test_what_may_not_be_looked_into_is_no_etcds() -> None:

@@ -18,7 +18,7 @@ from etcdpy.store.record import (
     find_frame,
 )
 from etcdpy.store.replay import LogEnd, Replay
-from etcdpy.store.segments import Place
+from etcdpy.store.segments import FrameLocation
 
 SALT = b"saltsalt"
 
@@ -32,7 +32,7 @@ def read(log: Replay, kind: int, value: object) -> None:
     data, _ = encode_frame(SALT, kind, 0, msgpack.packb(value))
     frame = find_frame(data, 0, SALT)
     assert frame is not None
-    log.read(data, frame, Place("", SALT, 0, frame.end))
+    log.read(data, frame, FrameLocation("", SALT, 0, frame.end))
 
 
 def entries(first: int, last: int, term: int = 1) -> list[EntryTuple]:

@@ -24,7 +24,7 @@ from etcdpy.store.snapshot_file import (
     FOOT_KIND,
     ROWS_KIND,
     SNAPSHOT_MAGIC,
-    Damage,
+    CorruptSnapshotError,
     PackedRows,
 )
 from etcdpy.store.snapshot_reader import SnapshotReader
@@ -194,7 +194,7 @@ def test_every_flipped_byte_is_found(first_meta: SnapshotMeta | None) -> None:
         damaged[position] ^= 0x41
         files.poke(PATH, bytes(damaged))
         is_version = 8 <= position < 12
-        with pytest.raises(FatalError if is_version else Damage, match=r"offset \d+"):
+        with pytest.raises(FatalError if is_version else CorruptSnapshotError, match=r"offset \d+"):
             read_all(files)
 
 
@@ -204,10 +204,14 @@ def test_every_prefix_and_every_byte_too_many_is_found(first_meta: SnapshotMeta 
     data = files.peek(PATH)
     for end in range(len(data)):
         files.poke(PATH, data[:end])
-        with pytest.raises(Damage, match=rf"it ends at offset {end}, before it is whole"):
+        with pytest.raises(
+            CorruptSnapshotError, match=rf"it ends at offset {end}, before it is whole"
+        ):
             read_all(files)
     files.poke(PATH, data + b"x")
-    with pytest.raises(Damage, match=rf"something follows its foot at offset {len(data)}"):
+    with pytest.raises(
+        CorruptSnapshotError, match=rf"something follows its foot at offset {len(data)}"
+    ):
         read_all(files)
 
 
@@ -228,7 +232,7 @@ def test_a_block_that_is_lost_or_moved_is_found() -> None:
     rest = data[start + sizes[0] + sizes[1] :]
     for changed in (first + rest, second + first + rest):
         files.poke(PATH, data[:start] + changed)
-        with pytest.raises(Damage, match="damaged block at offset"):
+        with pytest.raises(CorruptSnapshotError, match="damaged block at offset"):
             read_all(files)
 
 
@@ -251,7 +255,7 @@ def test_a_foot_that_counts_something_else_is_found() -> None:
         forged([STORE_ID], [b"\x01"], [*META, LEVEL, 2, 1, 1]),
         forged([STORE_ID, *META], [b"\x01"], [2, 1, 1], version=1),
     ):
-        with pytest.raises(Damage, match="does not count what it holds"):
+        with pytest.raises(CorruptSnapshotError, match="does not count what it holds"):
             read_all(files)
 
 
@@ -265,19 +269,19 @@ def test_a_place_that_makes_no_sense_is_found(place: tuple[Any, ...]) -> None:
         forged([STORE_ID, *place], [], [0, 0, 0], version=1),
         forged([STORE_ID], [], [*META, "5"]),
     ):
-        with pytest.raises(Damage, match="where it stands in the log makes no sense"):
+        with pytest.raises(CorruptSnapshotError, match="where it stands in the log makes no sense"):
             read_all(files)
 
 
 def test_a_head_or_foot_of_another_shape_is_found() -> None:
-    with pytest.raises(Damage, match="its head at offset 0 makes no sense"):
+    with pytest.raises(CorruptSnapshotError, match="its head at offset 0 makes no sense"):
         read_all(forged(3, [], [*META, LEVEL, 0, 0, 0]))
-    with pytest.raises(Damage, match=r"its foot at offset \d+ makes no sense"):
+    with pytest.raises(CorruptSnapshotError, match=r"its foot at offset \d+ makes no sense"):
         read_all(forged([STORE_ID], [], 3))
 
 
 def test_a_snapshot_of_another_store_is_not_ours() -> None:
-    with pytest.raises(Damage, match="belongs to another data directory"):
+    with pytest.raises(CorruptSnapshotError, match="belongs to another data directory"):
         SnapshotReader(written([]), PATH, b"other")
 
 

@@ -6,7 +6,7 @@ import pytest
 
 from etcdpy.base.errors import FatalError
 from etcdpy.consensus.messages import Entry, EntryTuple, HardState, SnapshotMeta
-from etcdpy.store.segments import Place
+from etcdpy.store.segments import FrameLocation
 from etcdpy.store.spans import Spans
 from tests.store.helpers import CONF, Member, log_of, save_snapshot, script, simulated
 
@@ -15,35 +15,35 @@ def entries(first: int, last: int, term: int = 1) -> list[EntryTuple]:
     return [(term, index, 0, b"") for index in range(first, last + 1)]
 
 
-def place(offset: int, path: str = "a") -> Place:
-    return Place(path, b"", offset, offset + 10)
+def location(offset: int, path: str = "a") -> FrameLocation:
+    return FrameLocation(path, b"", offset, offset + 10)
 
 
 def test_a_span_ends_where_something_else_begins() -> None:
     spans = Spans(4, 1, span_bytes=30)
-    spans.note(entries(5, 6), place(0))
-    spans.note(entries(7, 7), place(10))
-    assert spans.stretch(5, 8) == (5, 8, Place("a", b"", 0, 20))
-    spans.note(entries(7, 9), place(20))  # in place of another
-    assert spans.stretch(6, 10) == (6, 7, Place("a", b"", 0, 20))
-    assert spans.stretch(8, 10) == (8, 10, place(20))
-    spans.note(entries(10, 10, term=2) + entries(11, 11, term=3), place(30))
-    assert [spans.stretch(index, 99)[:2] for index in (10, 11)] == [(10, 11), (11, 99)]
+    spans.note(entries(5, 6), location(0))
+    spans.note(entries(7, 7), location(10))
+    assert spans.read_range(5, 8) == (5, 8, FrameLocation("a", b"", 0, 20))
+    spans.note(entries(7, 9), location(20))  # in place of another
+    assert spans.read_range(6, 10) == (6, 7, FrameLocation("a", b"", 0, 20))
+    assert spans.read_range(8, 10) == (8, 10, location(20))
+    spans.note(entries(10, 10, term=2) + entries(11, 11, term=3), location(30))
+    assert [spans.read_range(index, 99)[:2] for index in (10, 11)] == [(10, 11), (11, 99)]
     assert [spans.term(index) for index in range(4, 12)] == [1, 1, 1, 1, 1, 1, 2, 3]
-    spans.note(entries(12, 12, term=3), place(0, "b"))
-    assert spans.stretch(12, 13) == (12, 13, place(0, "b"))
+    spans.note(entries(12, 12, term=3), location(0, "b"))
+    assert spans.read_range(12, 13) == (12, 13, location(0, "b"))
     assert [spans.bytes_after(index) for index in (4, 6, 11, 12)] == [50, 30, 10, 0]
     spans.compact(10)
     assert spans.term(10) == 2
     with pytest.raises(LookupError):
-        spans.stretch(10, 12)
+        spans.read_range(10, 12)
 
 
 def test_a_span_has_a_size() -> None:
     spans = Spans(0, 0, span_bytes=20)
     for index in range(1, 6):
-        spans.note(entries(index, index), place(10 * index))
-    assert [spans.stretch(index, 9)[:2] for index in (1, 3, 5)] == [(1, 3), (3, 5), (5, 9)]
+        spans.note(entries(index, index), location(10 * index))
+    assert [spans.read_range(index, 9)[:2] for index in (1, 3, 5)] == [(1, 3), (3, 5), (5, 9)]
 
 
 def held(member: Member) -> list[Entry]:

@@ -63,7 +63,7 @@ def test_frames_are_written_over_zeros_and_the_file_grows_seldom() -> None:
             assert end <= len(data) <= max(end, 1000)
     assert len(set(sizes)) == 4
     assert len(sizes) > 8
-    assert scan(files, WAL, STORE_ID).tail.cut is None
+    assert scan(files, WAL, STORE_ID).tail.torn is None
 
 
 def test_a_log_goes_on_over_the_zeros_that_it_left() -> None:
@@ -275,4 +275,4 @@ def test_a_whole_frame_that_makes_no_sense_is_not_taken_for_a_tear() -> None:
     path, end = found.segments[0].path, found.tail.link.end
     frame, _ = encode_frame(found.segments[0].head.salt, BATCH, end, b"\x01")
     files.poke(path, files.peek(path) + frame)
-    assert scan(files, WAL, STORE_ID).tail.cut is None
+    assert scan(files, WAL, STORE_ID).tail.torn is None

@@ -9,7 +9,7 @@ import pytest
 
 from etcdpy.base.errors import FatalError
 from etcdpy.consensus.messages import HardState
-from etcdpy.store.findings import TailCut
+from etcdpy.store.findings import TornTail
 from etcdpy.store.record import FRAME_HEAD_BYTES, decode_segment_head
 from etcdpy.store.segments import frames
 from etcdpy.store.wal import Limits
@@ -55,12 +55,12 @@ def frame_offsets(data: bytes) -> list[int]:
     return [frame.offset for frame in frames(data, head.salt, link.end)]
 
 
-def recovered_state(files: SimulatedFiles) -> tuple[State, list[TailCut]]:
+def recovered_state(files: SimulatedFiles) -> tuple[State, list[TornTail]]:
     data_dir, recovered = open_store(files, KEEP_ALL)
     state = state_of(recovered)
     recovered.storage.close()
     data_dir.close()
-    return state, [note for note in recovered.findings if isinstance(note, TailCut)]
+    return state, [note for note in recovered.findings if isinstance(note, TornTail)]
 
 
 def test_the_log_has_segments_and_frames_enough_to_mean_something() -> None:
@@ -81,7 +81,7 @@ def test_every_prefix_of_the_last_frame_is_cut_and_said() -> None:
         state, cuts = recovered_state(files)
         assert state == states[-2]
         dropped = len(data[:end].rstrip(b"\0")) - last
-        assert cuts == ([TailCut(path, last, dropped)] if dropped > 0 else [])
+        assert cuts == ([TornTail(path, last, dropped)] if dropped > 0 else [])
         for cut in cuts:
             assert str(cut).endswith(f"{path}: {dropped} bytes from offset {last}")
         assert files.peek(path).rstrip(b"\0") == data[:last].rstrip(b"\0")
@@ -103,7 +103,7 @@ def test_every_prefix_with_a_lost_page_before_its_end_is_cut() -> None:
             state, cuts = recovered_state(files)
             assert state == states[-2]
             dropped = len(torn.rstrip(b"\0")) - last
-            assert cuts == ([TailCut(path, last, dropped)] if dropped > 0 else [])
+            assert cuts == ([TornTail(path, last, dropped)] if dropped > 0 else [])
             tried += 1
     assert tried > 100
 
@@ -155,7 +155,7 @@ def test_a_byte_in_the_zeros_is_cut_and_said() -> None:
     for position in range(end, len(data)):
         files = member.files.crash()
         files.poke(path, data[:position] + b"x" + data[position + 1 :])
-        cut = TailCut(path, end, position + 1 - end)
+        cut = TornTail(path, end, position + 1 - end)
         assert recovered_state(files) == (states[-1], [cut])
         assert len(files.peek(path)) == end
 
@@ -190,7 +190,7 @@ def test_a_flipped_byte_before_the_last_frame_stops_the_start(mask: int) -> None
             files.poke(path, bytes(damaged))
             if position >= last:
                 dropped = len(damaged.rstrip(b"\0")) - last
-                assert recovered_state(files) == (states[-2], [TailCut(path, last, dropped)])
+                assert recovered_state(files) == (states[-2], [TornTail(path, last, dropped)])
                 continue
             with pytest.raises(FatalError) as caught:
                 recovered_state(files)

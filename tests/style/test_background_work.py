@@ -20,7 +20,7 @@ UNSUPERVISED = {
 OWNED = {
     "base/system.py": (2, "sets up the supervised loop and its executor"),
     "base/tasks.py": (3, "the supervision itself"),
-    "consensus/recall.py": (1, "`_end` reads the result in a supervised callback"),
+    "consensus/log_reader.py": (1, "`_end` reads the result in a supervised callback"),
     "credentials/passwords.py": (1, "each request awaits the check"),
     "ctl/v2/importing.py": (1, "`import_snapshot` reads the result of each writer"),
     "http/server.py": (1, "`_served` logs it and responds with 500"),

@@ -140,7 +140,7 @@ ETCD: tuple[Metric[Parts], ...] = (
     counter(
         "etcd_server_heartbeat_send_failures_total",
         "The total number of leader heartbeat send failures (likely overloaded from slow disk).",
-        lambda m: m.driver.late_beats_count,
+        lambda m: m.driver.late_heartbeats_count,
     ),
     gauge(
         "etcd_server_proposals_committed_total",
@@ -155,12 +155,12 @@ ETCD: tuple[Metric[Parts], ...] = (
     gauge(
         "etcd_server_proposals_pending",
         "The current number of pending proposals to commit.",
-        lambda m: m.applications.pending_count,
+        lambda m: m.applier.pending_count,
     ),
     counter(
         "etcd_server_proposals_failed_total",
         "The total number of failed proposals seen.",
-        lambda m: m.applications.withdrawn_count,
+        lambda m: m.applier.failed_count,
     ),
     counter(
         "etcd_server_read_indexes_failed_total",
@@ -170,7 +170,7 @@ ETCD: tuple[Metric[Parts], ...] = (
     counter(
         "etcd_server_slow_apply_total",
         "The total number of slow apply requests (likely overloaded from slow disk).",
-        lambda m: m.applications.slow_count,
+        lambda m: m.applier.slow_count,
     ),
     counter(
         "etcd_server_health_success",
@@ -296,7 +296,7 @@ ETCD: tuple[Metric[Parts], ...] = (
     counter(
         "etcd_network_snapshot_receive_failures",
         "Total number of snapshot receive failures",
-        by_peer(lambda p: p.counters.snapshots_refused),
+        by_peer(lambda p: p.counters.snapshots_rejected),
         "From",
     ),
     histogram(

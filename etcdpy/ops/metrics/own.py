@@ -54,7 +54,7 @@ def _queues(member: Parts) -> Values:
 
 def _reached(member: Parts) -> Values:
     reached = member.traffic.reached + member.quota.rejected
-    reached[Limit.PROPOSALS] += member.applications.refused_count
+    reached[Limit.PROPOSALS] += member.applier.rejected_count
     for listener, server in member.servers.items():
         is_clients = listener == "client"
         reached[Limit.CONNECTIONS if is_clients else Limit.PEER_CONNECTIONS] += server.full_count
@@ -127,7 +127,7 @@ OWN: tuple[Metric[Parts], ...] = (
     counter(
         "etcdpy_raft_strangers_refused_total",
         "Claims to lead of who is not known as a member, which members contradict.",
-        lambda m: m.raft.counters.strangers_refused,
+        lambda m: m.raft.counters.unknown_leaders_rejected,
     ),
     gauge(
         "etcdpy_raft_proposals_held",

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 
 from etcdpy.base.histograms import Histogram
 from etcdpy.base.reported_version import ReportedVersion
-from etcdpy.clustering.clocks import ClockWatch
+from etcdpy.clustering.clocks import ClockDriftMonitor
 from etcdpy.consensus.driver import Driver
 from etcdpy.consensus.status import Status
 from etcdpy.http.http2.server import GrpcServer
@@ -18,7 +18,7 @@ from etcdpy.ops.metrics.exposition import Values
 from etcdpy.ops.pauses import GcMonitor, LoopMonitor
 from etcdpy.peers.peer import Peer
 from etcdpy.peers.transport import PeerTransport
-from etcdpy.replica.apply import Applications
+from etcdpy.replica.apply import EntryApplier
 from etcdpy.replica.linearizer import Linearizer
 from etcdpy.replica.snapshot_taking import Snapshotter
 from etcdpy.store.storage import Storage
@@ -57,12 +57,12 @@ class Parts:
     keys: Keys
     keys_size: KeysSize
     keys_quota_bytes: int
-    applications: Applications
+    applier: EntryApplier
     linearizer: Linearizer
     snapshotter: Snapshotter
     stats: ServerStats
     disk: DiskStats
-    clocks: ClockWatch
+    clocks: ClockDriftMonitor
     quota: Quota
     authority: Authority
     limits: Mapping[str, int]  # by flag

@@ -63,7 +63,7 @@ def _request_durations(member: Parts) -> Values:
 
 
 def _known_peers(member: Parts) -> Values:
-    others = (f"{peer.member_id:x}" for peer in member.transport.peers if not peer.is_guest)
+    others = (f"{peer.member_id:x}" for peer in member.transport.peers if not peer.is_unknown)
     return {(member.id, remote): 1 for remote in (member.id, *others)}
 
 

@@ -145,7 +145,7 @@ class GrpcProxy(Server):
             url = f"{'http' if self._tls is None else 'https'}://{url}"
         try:
             async with asyncio.timeout(METRICS_S), PeerClient(self._tls) as client:
-                answer = await client.ask("GET", f"{url}/metrics", headers=_PLAIN)
+                answer = await client.request("GET", f"{url}/metrics", headers=_PLAIN)
                 async with answer:
                     body = await answer.read()
         except (aiohttp.ClientError, OSError, TlsError) as error:

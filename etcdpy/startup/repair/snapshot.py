@@ -27,9 +27,9 @@ from etcdpy.store.datadir import DataDir
 from etcdpy.store.recovery import read_entries
 from etcdpy.store.replay import replay
 from etcdpy.store.segments import scan
-from etcdpy.store.snapshot_file import Damage, DroppedRowFinder, Packer
+from etcdpy.store.snapshot_file import CorruptSnapshotError, DroppedRowFinder, Packer
 from etcdpy.store.snapshot_reader import SnapshotReader
-from etcdpy.store.snapshots import Found, Snapshots
+from etcdpy.store.snapshots import SnapshotInfo, Snapshots
 
 log = logging.getLogger("etcdpy.etcdserver")
 
@@ -55,7 +55,10 @@ def repair_snapshot(data_dir: DataDir, restorers: Restorers) -> Repair:
     for found in candidates:
         if not kept_log.joins(found.index, found.term):
             continue
-        with suppress(Damage), SnapshotReader(files, found.path, snapshots.store_id) as reader:
+        with (
+            suppress(CorruptSnapshotError),
+            SnapshotReader(files, found.path, snapshots.store_id) as reader,
+        ):
             position = _find_dropped_row(reader)
             if position is None:
                 continue
@@ -129,13 +132,13 @@ def _v3_commands(entries: Iterable[Entry]) -> list[Command]:
 
 
 def _find_in_snapshots(
-    snapshots: Snapshots, candidates: Sequence[Found], timeline: Timeline
+    snapshots: Snapshots, candidates: Sequence[SnapshotInfo], timeline: Timeline
 ) -> bytes | None:
     """Return the version of the gap's revision that another snapshot has and this one lacks."""
     rest = set(timeline.changes.get(timeline.gap, ()))
     for found in candidates:
         with (
-            suppress(Damage, FatalError),
+            suppress(CorruptSnapshotError, FatalError),
             SnapshotReader(snapshots.files, found.path, snapshots.store_id) as reader,
         ):
             for _, row in _v3_rows(reader):

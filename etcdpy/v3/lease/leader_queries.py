@@ -19,7 +19,7 @@ from typing import Final
 
 from etcdpy.base.error_texts import RAFT_INTERNAL, TIMED_OUT
 from etcdpy.base.errors import EtcdError, PeerError
-from etcdpy.consensus.waiting import Reader
+from etcdpy.consensus.pending_reads import Reader
 from etcdpy.replica.apply import Outcome
 from etcdpy.v3.backend import Backend
 from etcdpy.v3.errors import NO_LEADER

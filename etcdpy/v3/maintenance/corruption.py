@@ -93,7 +93,7 @@ class Comparison:
 
     async def differs(self) -> bool:
         """Tell whether another member has other keys, and say so."""
-        peers = [peer for peer in self._transport.peers if not peer.is_guest]
+        peers = [peer for peer in self._transport.peers if not peer.is_unknown]
         own = await sum_up(self._backend.keys)
         async with PeerClient(self._tls, self._timeout_s) as client:
             found = await asyncio.gather(*(self._ask(client, peer, own.revision) for peer in peers))

@@ -166,7 +166,7 @@ _ON_APPEND = replication.on_append
 def _on_append_below_commit(state: State, message: Message) -> None:
     """Take an append that begins below the commit index instead of answering with that."""
     log = state.log
-    replication.hear_leader(state, message.sender)
+    replication.accept_leader(state, message.sender)
     last = log.maybe_append(message.index, message.log_term, message.entries)
     if last is None:
         _ON_APPEND(state, message)

@@ -9,8 +9,8 @@ from etcdpy.consensus.messages import Message, MessageKind
 from etcdpy.consensus.pump import Pump
 from etcdpy.consensus.quorum import majority
 from etcdpy.consensus.state import Held, State
-from etcdpy.replica import level_raising
-from etcdpy.replica.level import Level, Raise
+from etcdpy.replica import level_upgrade
+from etcdpy.replica.level import Level, LevelUpgrade
 from tests.simulation import member
 from tests.simulation.mutants.harness import Patches, mutant
 
@@ -75,12 +75,12 @@ def read_amid_entry(patches: Patches) -> None:
 
 @mutant("level raised before every member can go by it")
 def raised_early(patches: Patches) -> None:
-    before = level_raising.find_raise
+    before = level_upgrade.find_upgrade
 
-    def find_raise(level: Level, at: Any, said: Collection[int]) -> Raise | None:
+    def find_upgrade(level: Level, at: Any, said: Collection[int]) -> LevelUpgrade | None:
         return before(level, at, [max(said, default=0)])
 
-    patches.replace(member, "find_raise", find_raise)
+    patches.replace(member, "find_upgrade", find_upgrade)
 
 
 @mutant("proposal sent twice: a forward is kept and sent again")
@@ -110,7 +110,7 @@ def forward_taken_twice(patches: Patches) -> None:
 
 @mutant("proposal taken by the leader of another term")
 def forward_to_later_leader(patches: Patches) -> None:
-    before = core._answer_old_term
+    before = core._respond_to_old_term
 
     def answer_old_term(state: State, message: Message) -> None:
         if message.kind is MessageKind.PROPOSE and state.is_leader:
@@ -118,12 +118,12 @@ def forward_to_later_leader(patches: Patches) -> None:
         else:
             before(state, message)
 
-    def refuse_forward(state: State, message: Message) -> None:
+    def reject_forward(state: State, message: Message) -> None:
         until_tick = state.ticks + state.config.held_ticks_max
         state.held.extend(Held(entry.data, until_tick) for entry in message.entries)
 
-    patches.replace(core, "_answer_old_term", answer_old_term)
-    patches.replace_handler(HANDLERS, refuse_forward, proposals.refuse_forward)
+    patches.replace(core, "_respond_to_old_term", answer_old_term)
+    patches.replace_handler(HANDLERS, reject_forward, proposals.reject_forward)
 
 
 @mutant("quorum of the read round counts whoever answers")

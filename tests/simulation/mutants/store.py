@@ -64,7 +64,7 @@ def tail_cut_too_far(patches: Patches) -> None:
 
     def read_tail(path: str, data: bytes, salt: bytes, link: Any) -> Tail:
         tail = before(path, data, salt, link)
-        if tail.cut is None or not tail.last_frame:
+        if tail.torn is None or not tail.last_frame:
             return tail
         return before(path, data[: tail.link.end - len(tail.last_frame)], salt, link)
 

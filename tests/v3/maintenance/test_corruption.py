@@ -25,7 +25,7 @@ async def compare(ours: bytes, theirs: bytes | None, compacted: int = -1) -> lis
     other.keys.store.compacted = compacted
     proposed: list[Command] = []
     own.propose_own = proposed.append  # type: ignore[method-assign]
-    peer = SimpleNamespace(member_id=2, is_guest=False)
+    peer = SimpleNamespace(member_id=2, is_unknown=False)
     comparison = Comparison(own, cast("PeerTransport", SimpleNamespace(peers=[peer])), None)
 
     asked = asyncio.Queue[int]()

@@ -17,7 +17,7 @@ from etcdpy.ctl.errors import CtlError
 from etcdpy.ctl.invocation import Invocation
 from etcdpy.replica.entries import HEAD_BYTES
 from etcdpy.store.datadir import DataDir
-from etcdpy.store.recovery import Choice, choose, read_entries
+from etcdpy.store.recovery import RecoveryPoint, choose, read_entries
 from etcdpy.store.segments import scan
 from etcdpy.store.snapshot_reader import SnapshotReader
 from etcdpy.store.snapshots import Snapshots
@@ -61,7 +61,7 @@ def _load(data_dir: DataDir) -> Tree:
     return tree
 
 
-def _restore(data_dir: DataDir, choice: Choice) -> Tree:
+def _restore(data_dir: DataDir, choice: RecoveryPoint) -> Tree:
     """Return the v2 store of the chosen snapshot.  Raises: FatalError."""
     if choice.found is None:
         return Tree()

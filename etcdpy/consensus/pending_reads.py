@@ -28,19 +28,19 @@ class Reader(Protocol):
         """Hear why nobody will know."""
 
 
-class WaitingReads:
+class PendingReads:
     """The reads of one member that are not served yet.
 
     A question with a negative token only confirms leadership: the pump releases it without waiting
     for its index to be applied.
-    Invariant: `count` is how many are in `_asked`, `_new` and `_new_confirmations`.
+    Invariant: `count` is how many are in `_requested`, `_new` and `_new_confirmations`.
     """
 
-    __slots__ = ("_asked", "_last_token", "_new", "_new_confirmations", "count")
+    __slots__ = ("_last_token", "_new", "_new_confirmations", "_requested", "count")
 
     def __init__(self) -> None:
         self.count = 0
-        self._asked: dict[int, list[Reader]] = {}  # token -> who waits
+        self._requested: dict[int, list[Reader]] = {}  # token -> who waits
         self._new: list[Reader] = []  # in no question yet
         self._new_confirmations: list[Reader] = []
         self._last_token = 0
@@ -58,9 +58,9 @@ class WaitingReads:
         return self.count >= READS_COUNT_MAX
 
     @property
-    def may_ask(self) -> bool:
+    def can_request(self) -> bool:
         """Whether `ask` would."""
-        return bool(self._new or self._new_confirmations) and len(self._asked) < OPEN_READS_MAX
+        return bool(self._new or self._new_confirmations) and len(self._requested) < OPEN_READS_MAX
 
     def add(self, reader: Reader) -> None:
         """Let one more wait."""
@@ -72,24 +72,24 @@ class WaitingReads:
         self._new_confirmations.append(reader)
         self.count += 1
 
-    def ask(self) -> tuple[int, ...]:
+    def take_tokens(self) -> tuple[int, ...]:
         """Return the tokens of new questions for the readers that are not part of one yet."""
-        if not self.may_ask:
+        if not self.can_request:
             return ()
         self._last_token += 1
         token = self._last_token
         tokens: tuple[int, ...] = ()
         if self._new:
-            self._asked[token], self._new, tokens = self._new, [], (token,)
+            self._requested[token], self._new, tokens = self._new, [], (token,)
         if self._new_confirmations:
-            self._asked[-token], self._new_confirmations = self._new_confirmations, []
+            self._requested[-token], self._new_confirmations = self._new_confirmations, []
             tokens += (-token,)
         return tokens
 
     def release(self, tokens: Sequence[int], index: int) -> None:
         """Let go who waits for these questions: their reads are current at `index`."""
         for token in tokens:
-            readers = self._asked.pop(token)
+            readers = self._requested.pop(token)
             self.count -= len(readers)
             for reader in readers:
                 if not reader.done():
@@ -97,9 +97,9 @@ class WaitingReads:
 
     def fail(self, error: EtcdError) -> None:
         """Let all go with `error`."""
-        groups = (*self._asked.values(), self._new, self._new_confirmations)
+        groups = (*self._requested.values(), self._new, self._new_confirmations)
         waiting = [reader for readers in groups for reader in readers]
-        self._asked = {}
+        self._requested = {}
         self._new = []
         self._new_confirmations = []
         self.count = 0
@@ -108,6 +108,6 @@ class WaitingReads:
                 reader.set_exception(EtcdError(error.code, error.cause))
 
     def _forget_given_up(self) -> None:
-        for readers in (self._new, self._new_confirmations, *self._asked.values()):
+        for readers in (self._new, self._new_confirmations, *self._requested.values()):
             readers[:] = [reader for reader in readers if not reader.done()]
-        self.count = self.new_count + sum(map(len, self._asked.values()))
+        self.count = self.new_count + sum(map(len, self._requested.values()))

@@ -15,32 +15,32 @@ from etcdpy.base.levels import LATEST
 from etcdpy.base.tasks import spawn_restarting
 from etcdpy.consensus.messages import Role
 from etcdpy.consensus.status import Status
-from etcdpy.replica.level import NUMBER, Level, Raise, encode
+from etcdpy.replica.level import NUMBER, Level, LevelUpgrade, encode
 from etcdpy.replica.proposer import Proposer
 
 log = logging.getLogger("etcdpy.etcdserver")
 
 #: How often the leader looks whether all members are there.
-LOOK_INTERVAL_S = 0.5
+POLL_INTERVAL_S = 0.5
 
 
-def find_raise(level: Level, at: Status, known: Collection[int]) -> Raise | None:
+def find_upgrade(level: Level, at: Status, known: Collection[int]) -> LevelUpgrade | None:
     """Return what this member should propose now, None if nothing.
 
     `known` has the level that each member knows, 0 for one that is not connected.
     """
     if at.role is not Role.LEADER or not known or min(known) <= level.current:
         return None
-    return Raise(min(known), at.term)
+    return LevelUpgrade(min(known), at.term)
 
 
-class Raising:
+class LevelUpgrader:
     """Raises the level of a cluster as soon as it can be; on one loop."""
 
     def __init__(
         self, level: Level, at: Status, known: Callable[[], Collection[int]], proposer: Proposer
     ) -> None:
-        """`known` as in `find_raise`."""
+        """`known` as in `find_upgrade`."""
         self._level = level
         self._at = at
         self._known = known
@@ -52,7 +52,7 @@ class Raising:
 
         A cluster of one member is at the latest level on return.
         """
-        await self._look()
+        await self._poll()
         self._task = spawn_restarting(self._run, "feature level upgrade")
 
     def stop(self) -> None:
@@ -62,16 +62,16 @@ class Raising:
 
     async def _run(self) -> None:
         while self._level.current < LATEST:
-            await asyncio.sleep(LOOK_INTERVAL_S)
-            await self._look()
+            await asyncio.sleep(POLL_INTERVAL_S)
+            await self._poll()
 
-    async def _look(self) -> None:
+    async def _poll(self) -> None:
         """As leader, raise the level for as long as there is a reason to."""
-        while (command := find_raise(self._level, self._at, self._known())) is not None:
+        while (command := find_upgrade(self._level, self._at, self._known())) is not None:
             applied: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
             try:
                 self._proposer.propose(NUMBER, command, encode(command), applied)
                 await applied
             except EtcdError as error:
                 log.error("error raising the level of the cluster (%s)", error.cause.decode())
-                await asyncio.sleep(LOOK_INTERVAL_S)
+                await asyncio.sleep(POLL_INTERVAL_S)

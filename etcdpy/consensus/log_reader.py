@@ -14,7 +14,7 @@ from etcdpy.consensus.interfaces import Storage
 from etcdpy.consensus.messages import EntriesRequest, Entry
 
 
-class Recall:
+class LogReader:
     """Begins reads on the running loop, and tells `on_read` there what came of each."""
 
     def __init__(
