@@ -4,23 +4,38 @@ import gc
 import os
 import signal
 import sys
-from importlib import import_module
+from collections.abc import Callable
 from io import FileIO, TextIOWrapper
 from typing import NoReturn
 
 
 def main() -> NoReturn:
     """Run `etcdctl`, and end the process."""
-    package = "etcdpy.ctl.v2" if os.environ.get("ETCDCTL_API") == "2" else "etcdpy.ctl"
-    _run(f"{package}.etcdctl")
+    _run(_load_etcdctl)
 
 
 def etcdutl() -> NoReturn:
     """Run `etcdutl`, and end the process."""
-    _run("etcdpy.ctl.etcdutl")
+    _run(_load_etcdutl)
 
 
-def _run(module: str) -> NoReturn:
+def _load_etcdctl() -> Callable[[], int]:
+    if os.environ.get("ETCDCTL_API") == "2":
+        from etcdpy.ctl.v2.etcdctl import main as v2_main
+
+        return v2_main
+    from etcdpy.ctl.etcdctl import main as v3_main
+
+    return v3_main
+
+
+def _load_etcdutl() -> Callable[[], int]:
+    from etcdpy.ctl.etcdutl import main as etcdutl_main
+
+    return etcdutl_main
+
+
+def _run(load: Callable[[], Callable[[], int]]) -> NoReturn:
     # Both end a command, even if its parent ignores or blocks them, as a shell does for `&`.
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, signal.SIG_DFL)
@@ -31,11 +46,11 @@ def _run(module: str) -> NoReturn:
     if isinstance(sys.stdout.buffer, FileIO):  # PYTHONUNBUFFERED: each line would be a system call
         sys.stdout = os.fdopen(sys.stdout.fileno(), "w", closefd=False)
     gc.disable()  # what is loaded stays
-    program = import_module(module)
+    program = load()
     gc.enable()
     code = 1
     try:
-        code = program.main()
+        code = program()
         sys.stdout.flush()
         sys.stderr.flush()
     except BrokenPipeError:

@@ -7,6 +7,8 @@ NO_CONNECTION: Final = 2
 BAD_INPUT: Final = 3
 BAD_FEATURE: Final = 4
 INTERRUPTED: Final = 5
+#: The key does not exist; used by `get --must-exist`, `history` and `diff`.
+NOT_FOUND: Final = 6
 BAD_ARGUMENTS: Final = 128
 
 

@@ -6,13 +6,13 @@ Source: spec/v3/etcdctl3.md section 12.
 """
 
 import sys
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from functools import cached_property
-from importlib import import_module
 from typing import Final
 
 from etcdpy.base.durations import NS_PER_S
 from etcdpy.base.gotext import go_quote
+from etcdpy.ctl.commands.dispatch import load_handler
 from etcdpy.ctl.commands.shell.version import API_VERSION, VERSION
 from etcdpy.ctl.commands.storage.file_lock import lock_timeout_s
 from etcdpy.ctl.errors import ArgumentsError, CtlError
@@ -21,8 +21,8 @@ from etcdpy.ctl.output.formats import Output
 from etcdpy.ctl.parsing.command import Command
 from etcdpy.ctl.parsing.command_table import COMMANDS as CTL_COMMANDS
 from etcdpy.ctl.parsing.command_table import HELP
-from etcdpy.ctl.parsing.flags import Flag, FlagError, parse_flags, without_flags
-from etcdpy.ctl.runner import code_of
+from etcdpy.ctl.parsing.flags import Flag, FlagError, parse_flags, strip_flags
+from etcdpy.ctl.runner import run_main
 
 _OF_CTL: Final = {command.name: command for command in CTL_COMMANDS}
 _FORMAT: Final = Flag("write-out", "simple", "format: fields, json, simple or table", "w")
@@ -44,9 +44,9 @@ COMMANDS: Final = (
     Command("check v2store", "", "Fail if the v2 store holds keys, users or roles",
             "storage.v2_store_check.check", (_DATA_DIR, _WAL_DIR)),
     *(
-        one._replace(run="etcdutl.complete" if one.run else "")
+        one._replace(handler="etcdutl.complete" if one.handler else "")
         for one in CTL_COMMANDS
-        if one.name == "completion" or one.run == "shell.completion.write"
+        if one.name == "completion" or one.handler == "shell.completion.write"
     ),
     Command("defrag", "", "Tell what there is to defragment", "etcdutl.defragment", (_DATA_DIR,)),
     Command("hashkv", "<filename>", "Print the hash of the key-value history in a snapshot",
@@ -59,9 +59,9 @@ COMMANDS: Final = (
         Flag("target-version", "", "the etcd version to migrate to, as X.Y"),
     )),
     Command("snapshot", "", "Copies of all data"),
-    _OF_CTL["snapshot restore"]._replace(run="storage.snapshot.make_directory"),
+    _OF_CTL["snapshot restore"]._replace(handler="storage.snapshot.make_directory"),
     Command("snapshot save", "<filename>", "Is done by etcdctl", "etcdutl.refuse_to_save"),
-    _OF_CTL["snapshot status"]._replace(run="storage.snapshot.show_status"),
+    _OF_CTL["snapshot status"]._replace(handler="storage.snapshot.show_status"),
     Command("version", "", "Show the version of this command", "etcdutl.show_version"),
 )  # fmt: skip
 ROOT: Final = Command(
@@ -78,7 +78,7 @@ _REQUIRED: Final = {
 }
 
 
-class OfflineCall(Invocation):
+class OfflineInvocation(Invocation):
     """A command line of etcdutl."""
 
     @cached_property
@@ -89,7 +89,7 @@ class OfflineCall(Invocation):
 
 def main() -> int:
     """Run what was typed; return the exit code."""
-    return code_of(run)
+    return run_main(run)
 
 
 def run(words: Sequence[str]) -> int:
@@ -97,9 +97,9 @@ def run(words: Sequence[str]) -> int:
     command, left = ROOT, list(words)
     if left[:1] == ["help"]:
         left = [*left[1:], "--help"]
-    while not command.run and (typed := without_flags(left, _flags_of(command))):
-        inner = _commands_in(command)
-        found = next((one for one in inner if one.last_word == typed[0]), None)
+    while not command.handler and (typed := strip_flags(left, _flags_of(command))):
+        inner = _subcommands_of(command)
+        found = next((candidate for candidate in inner if candidate.last_word == typed[0]), None)
         if found is None and command is ROOT:
             text = f"unknown command {go_quote(typed[0])} for {go_quote(_NAME)}"
             print(f"Error: {text}\nRun '{_NAME} --help' for usage.", file=sys.stderr)
@@ -112,22 +112,26 @@ def run(words: Sequence[str]) -> int:
         options, arguments = parse_flags(left, _flags_of(command))
     except FlagError as error:
         raise _usage_error(command, str(error)) from None
-    if options.is_on("help") or not command.run:
+    if options.is_on("help") or not command.handler:
         print(_usage(command))
         return 0
     if missing := [name for name in _REQUIRED.get(command.name, ()) if name not in options.given]:
         raise _usage_error(command, f"required flag(s) {', '.join(map(go_quote, missing))} not set")
-    file, _, name = command.run.rpartition(".")
-    function = getattr(
-        import_module(f"etcdpy.ctl.{file}" if file == "etcdutl" else f"etcdpy.ctl.commands.{file}"),
-        name,
-    )
-    function(OfflineCall(command, options, arguments, left))
+    _load_handler(command.handler)(OfflineInvocation(command, options, arguments, left))
     return 0
 
 
-def _commands_in(group: Command) -> list[Command]:
-    return [one for one in COMMANDS if one.name.rpartition(" ")[0] == group.name]
+def _load_handler(name: str) -> Callable[[Invocation], object]:
+    """Return the function that a row of the command table names."""
+    module, _, function = name.rpartition(".")
+    if module == "etcdutl":
+        handler: Callable[[Invocation], object] = globals()[function]
+        return handler
+    return load_handler(name)
+
+
+def _subcommands_of(group: Command) -> list[Command]:
+    return [candidate for candidate in COMMANDS if candidate.name.rpartition(" ")[0] == group.name]
 
 
 def _flags_of(command: Command) -> tuple[Flag, ...]:
@@ -142,8 +146,8 @@ def _usage_error(command: Command, text: str) -> CtlError:
 
 def _usage(command: Command) -> str:
     name = f"{_NAME} {command.name}".rstrip()
-    inner = _commands_in(command) if not command.run else []
-    words = [command.arguments, "[flags]"] if command.run else ["[command]"]
+    inner = _subcommands_of(command) if not command.handler else []
+    words = [command.arguments, "[flags]"] if command.handler else ["[command]"]
     lines = ["Usage:", " ".join(["  " + name, *filter(None, words)]), ""]
     if inner:
         width = max(len(one.last_word) for one in inner)
@@ -151,7 +155,7 @@ def _usage(command: Command) -> str:
         lines += [f"  {one.last_word:{width}}  {one.summary}" for one in inner]
         lines.append("")
     flags = sorted(_flags_of(command))
-    names = [f"{f'-{f.letter}, ' if f.letter else '    '}--{f.name}{_kind(f)}" for f in flags]
+    names = [f"{f'-{f.shorthand}, ' if f.shorthand else '    '}--{f.name}{_kind(f)}" for f in flags]
     width = max(map(len, names))
     rows = zip(names, flags, strict=True)
     return "\n".join([*lines, "Flags:", *(f"  {text:{width}}  {f.help}" for text, f in rows)])
@@ -160,39 +164,42 @@ def _usage(command: Command) -> str:
 def _kind(flag: Flag) -> str:
     if flag.is_duration:
         return " duration"
-    return "" if flag.is_switch else " uint" if isinstance(flag.default, int) else " string"
+    return "" if flag.is_boolean else " uint" if isinstance(flag.default, int) else " string"
 
 
 def backup(call: Invocation) -> None:
     """Copy a data directory."""
-    import_module("etcdpy.ctl.commands.storage.data_dir").backup(
-        call.options, lock_timeout_s(call.options)
-    )
+    from etcdpy.ctl.commands.storage import data_dir
+
+    data_dir.backup(call.options, lock_timeout_s(call.options))
 
 
 def defragment(call: Invocation) -> None:
     """Tell what there is to defragment."""
-    import_module("etcdpy.ctl.commands.storage.data_dir").defragment(
-        call.options.text("data-dir"), lock_timeout_s(call.options)
-    )
+    from etcdpy.ctl.commands.storage import data_dir
+
+    data_dir.defragment(call.options.text("data-dir"), lock_timeout_s(call.options))
 
 
 def migrate(call: Invocation) -> None:
     """Explain why a data directory cannot be migrated.  Raises: CtlError, always."""
     options = call.options
-    import_module("etcdpy.ctl.commands.storage.data_dir").migrate(
+    from etcdpy.ctl.commands.storage import data_dir
+
+    data_dir.migrate(
         options.text("data-dir"), options.text("target-version"), is_forced=options.is_on("force")
     )
 
 
 def complete(call: Invocation) -> None:
     """Write a shell's script for completion."""
-    completion = import_module("etcdpy.ctl.commands.shell.completion")
-    program = completion.Program(_NAME, ROOT, COMMANDS, _commands_in, _flags_of)
+    from etcdpy.ctl.commands.shell import completion
+
+    program = completion.Program(_NAME, ROOT, COMMANDS, _subcommands_of, _flags_of)
     completion.write(call, program)
 
 
-def refuse_to_save(call: Invocation) -> None:
+def reject_save(call: Invocation) -> None:
     """Name the command that asks a server.  Raises: ArgumentsError."""
     print(f'Command "save" is deprecated, {_SAVED_ELSEWHERE}', file=sys.stderr)
     raise ArgumentsError("In order to download snapshot use: `etcdctl snapshot save ...`")

@@ -8,7 +8,6 @@ Source: spec/v3/etcdctl3.md sections 2 to 5.
 import os
 import sys
 from functools import cached_property
-from importlib import import_module
 from typing import Final
 
 from etcdpy.base.durations import NS_PER_S
@@ -44,15 +43,17 @@ class Invocation:
         self._clients: list[Client] = []
 
     @property
-    def is_unreached(self) -> bool:
+    def is_unreachable(self) -> bool:
         """Whether servers were asked, and none could be reached."""
         found = {client.was_reached for client in self._clients}
         return False in found and True not in found
 
-    def take(self, least: int, most: int | None, refusal: str) -> list[str]:
+    def require_arguments(self, count_min: int, count_max: int | None, message: str) -> list[str]:
         """Return the arguments if there are as many.  Raises: ArgumentsError."""
-        if len(self.arguments) < least or (most is not None and len(self.arguments) > most):
-            raise ArgumentsError(refusal)
+        if len(self.arguments) < count_min or (
+            count_max is not None and len(self.arguments) > count_max
+        ):
+            raise ArgumentsError(message)
         return self.arguments
 
     @cached_property
@@ -79,7 +80,7 @@ class Invocation:
             key=options.text("key"),
             cacert=options.text("cacert"),
             is_plain=options.is_on("insecure-transport"),
-            is_trusting=options.is_on("insecure-skip-tls-verify"),
+            skips_verification=options.is_on("insecure-skip-tls-verify"),
             user=user,
             password=password,
             token=options.text("auth-jwt-token"),
@@ -112,24 +113,29 @@ class Invocation:
         assert isinstance(endpoints, tuple)
         if domain := self.options.text("discovery-srv"):
             name = self.options.text("discovery-srv-name")
-            is_plain_taken = self.options.is_on("insecure-discovery")
-            find = import_module("etcdpy.ctl.client.discovery").find
-            found: list[str] = find(domain, name, is_plain_taken=is_plain_taken)
+            allows_insecure = self.options.is_on("insecure-discovery")
+            from etcdpy.ctl.client import discovery
+
+            found = discovery.find(domain, name, allows_insecure=allows_insecure)
             return found or list(endpoints)
         return list(endpoints)
 
     @cached_property
     def client(self) -> Client:
         """The connection to the cluster.  Raises: CtlError."""
-        return self.client_for([one.strip() for one in self.endpoints])
+        return self.client_for([endpoint.strip() for endpoint in self.endpoints])
 
     def client_for(self, endpoints: list[str]) -> Client:
         """Return a connection to some of the servers.  Raises: CtlError."""
         if endpoints in ([], [""]):
             raise CtlError("etcdclient: no available endpoints", NO_CONNECTION)
-        is_patient = "command-timeout" in self.options.given
+        keeps_dialing = "command-timeout" in self.options.given
         client = Client(
-            endpoints, self.security, self.timeout_s, self.channel_options, is_patient=is_patient
+            endpoints,
+            self.security,
+            self.timeout_s,
+            self.channel_options,
+            keeps_dialing=keeps_dialing,
         )
         self._clients.append(client)
         return client
@@ -156,8 +162,10 @@ class Invocation:
                     continue  # etcdctl goes on with the default
         if context := self.options.text("context"):
             # One that was typed is meant, whatever variables say; one of a variable is a default.
-            stronger = typed if "context" in typed else set(self.options.given)
-            import_module("etcdpy.ctl.parsing.contexts").apply(context, self.options, stronger)
+            overridden = typed if "context" in typed else set(self.options.given)
+            from etcdpy.ctl.parsing import contexts
+
+            contexts.apply(context, self.options, overridden)
         if self.options.is_on("debug"):
             self._show_settings()
 

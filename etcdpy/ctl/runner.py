@@ -2,12 +2,11 @@
 
 import sys
 from collections.abc import Callable, Sequence
-from importlib import import_module
 
 from etcdpy.ctl.errors import FAILED, CtlError
 
 
-def code_of(run: Callable[[Sequence[str]], int]) -> int:
+def run_main(run: Callable[[Sequence[str]], int]) -> int:
     """Run what was typed; return the exit code."""
     for stream in (sys.stdout, sys.stderr):  # keys are bytes, whatever the locale
         stream.reconfigure(encoding="utf-8", errors="surrogateescape")  # type: ignore[union-attr]
@@ -16,7 +15,9 @@ def code_of(run: Callable[[Sequence[str]], int]) -> int:
     except CtlError as error:
         sys.stdout.flush()
         if "etcdserver" in str(error):
-            import_module("etcdpy.ctl.client.diagnostics").advise(str(error))
+            from etcdpy.ctl.client import diagnostics
+
+            diagnostics.advise(str(error))
         if str(error):
             print(f"Error: {error}", file=sys.stderr)
         return error.code

@@ -127,7 +127,7 @@ def find_unread(program: Program) -> list[str]:
         if not any(
             flag.name in strings_reached_from(f"{package}.{function}")
             for package in (program.package, f"{program.package}.commands")
-            for function in ((command.run,) if command.run else program.entries)
+            for function in ((command.handler,) if command.handler else program.entries)
         )
     ]
 
@@ -201,7 +201,7 @@ def test_every_flag_of_the_real_program_is_accepted(program: Program) -> None:
     name, api = ("etcdctl", "2") if program.name == "v2" else (program.name, "3")
     assert real_flags(name, api=api)
     missing = {}
-    for command in (program.root, *(one for one in program.commands if one.run)):
+    for command in (program.root, *(one for one in program.commands if one.handler)):
         ours = {flag.name for one, flag in flags_in(program) if one in (command, program.root)}
         if theirs := real_flags(name, *command.name.split(), api=api) - ours:
             missing[command.name] = theirs

@@ -18,7 +18,7 @@ from pathlib import Path
 import pytest
 import uvloop
 
-from etcdpy.ctl.client.tls import context_of
+from etcdpy.ctl.client.tls import make_tls_context
 from etcdpy.tls import chains
 from etcdpy.tls.chains import TrustStore
 from etcdpy.tls.contexts import ClientTls, ServerTls
@@ -195,7 +195,7 @@ def dial_in_a_loop(context, address, host="127.0.0.1"):
 def dial(request, servers):
     """A function that connects as members and proxies do, or as etcdctl does."""
     if request.param == "etcdctl":
-        context = context_of("", "", str(servers.trusted), is_trusting=False)
+        context = make_tls_context("", "", str(servers.trusted), skips_verification=False)
         return lambda *where: dial_blocking(context, *where)
     context = ClientTls(TlsSettings(trusted_ca_file=str(servers.trusted))).context()
     return lambda *where: dial_in_a_loop(context, *where)

@@ -7,7 +7,6 @@ import os
 import sys
 import time
 from binascii import b2a_base64
-from importlib import import_module
 from typing import Final, NamedTuple, TypeVar
 
 from etcdpy.base.grpc_codes import Code, describe_status
@@ -43,7 +42,7 @@ class Security(NamedTuple):
         key: str,
         cacert: str,
         is_plain: bool,
-        is_trusting: bool,
+        skips_verification: bool,
         user: str,
         password: str,
         token: str = "",
@@ -51,15 +50,18 @@ class Security(NamedTuple):
         """Return it from what was given.  Raises: ArgumentsError for files that can't be used."""
         context = None
         has_tls = bool(cert or key or cacert or not is_plain)
-        if has_tls or is_trusting:
-            make = import_module("etcdpy.ctl.client.tls").context_of
-            context = make(cert, key, cacert, is_trusting=is_trusting)
+        if has_tls or skips_verification:
+            from etcdpy.ctl.client.tls import make_tls_context
+
+            context = make_tls_context(cert, key, cacert, skips_verification=skips_verification)
         if token:
             return Security(has_tls, context, "", "", token)
         if user and not password:
             user, colon, password = user.partition(":")
             if not colon:
-                password = import_module("etcdpy.ctl.output.prompts").ask("Password: ")
+                from etcdpy.ctl.output import prompts
+
+                password = prompts.read_password("Password: ")
         return Security(has_tls, context, user, password)
 
 
@@ -73,22 +75,22 @@ class Client:
         timeout_s: float | None,
         options: ChannelOptions,
         *,
-        is_patient: bool = False,
+        keeps_dialing: bool = False,
     ) -> None:
         """`timeout_s` limits a short call and the wait for the first server; None is no limit.
 
-        `is_patient`: keep dialling even after errors that waiting rarely cures, such as TLS errors.
+        `keeps_dialing`: keep dialling even after errors that waiting rarely cures, such as TLS errors.
         """
         self.timeout_s = timeout_s
         #: Whether a server was ever reached; None until one was dialled.
         self.was_reached: bool | None = None
-        self._is_patient = is_patient
+        self._keeps_dialing = keeps_dialing
         self._endpoints = endpoints
         self._dial_s = options.dial_s
         self._is_explained = False
         self._security = security
         login = map(os.fsencode, (security.user, security.password, security.token))
-        usable = [one for one in map(_full, endpoints) if _is_usable(one)]
+        usable = [endpoint for endpoint in map(_normalize, endpoints) if _is_usable(endpoint)]
         self._transport = (
             BlockingChannel(
                 usable, security.tls, options, Credentials(*login), has_tls=security.has_tls
@@ -101,9 +103,9 @@ class Client:
         self,
         method: str,
         request: Message | bytes,
-        answer: type[_M],
+        response_type: type[_M],
         *,
-        has_limit: bool = True,
+        has_deadline: bool = True,
         is_idempotent: bool = False,
     ) -> _M:
         """Make a call such as `KV/Range`.  Raises: CallError.
@@ -115,9 +117,9 @@ class Client:
         if error := self.transport.options.find_size_error(message):
             raise error_of(error)
         began_s = time.monotonic()
-        limit_s = self.timeout_s if has_limit else None
+        limit_s = self.timeout_s if has_deadline else None
         if not self.transport.credentials.needs_login:  # a login has a time limit of its own
-            self._reach(self.timeout_s)
+            self._wait_for_server(self.timeout_s)
             limit_s = None if limit_s is None else limit_s - (time.monotonic() - began_s)
         channel, path = self.connect(), _path(method)
         response = channel.call(path, message, timeout_s=limit_s, is_idempotent=is_idempotent)
@@ -129,26 +131,26 @@ class Client:
             self._explain()
         if not response.status.is_ok:
             raise error_of(response.status)
-        return answer.read(response.message)
+        return response_type.read(response.message)
 
     def open(
-        self, method: str, request: Message | None = None, *, has_limit: bool = False
+        self, method: str, request: Message | None = None, *, has_deadline: bool = False
     ) -> BlockingStream:
-        """Open a stream; `has_limit` applies to the wait for a server.  Raises: CallError."""
-        stream = self.connect(has_limit=has_limit).open(_path(method))
+        """Open a stream; `has_deadline` applies to the wait for a server.  Raises: CallError."""
+        stream = self.connect(has_deadline=has_deadline).open(_path(method))
         if request is not None:
             stream.send(request.encode(), is_last=True)
         return stream
 
-    def connect(self, *, has_limit: bool = True) -> BlockingChannel:
+    def connect(self, *, has_deadline: bool = True) -> BlockingChannel:
         """Wait for the first server and log in; return the channel.  Raises: CallError."""
         if not self.transport.credentials.needs_login:
-            self._reach(self.timeout_s if has_limit else None)
+            self._wait_for_server(self.timeout_s if has_deadline else None)
             return self.transport
         # etcd's etcdctl limits the login by --dial-timeout, so scripts may have raised that one.
         limit_s = None if self.timeout_s is None else max(self.timeout_s, self._dial_s)
         deadline_s = None if limit_s is None else time.monotonic() + limit_s
-        self._reach(limit_s)
+        self._wait_for_server(limit_s)
         if status := self.transport.log_in(deadline_s):
             if status.code == Code.DEADLINE_EXCEEDED:
                 self._explain()
@@ -169,7 +171,7 @@ class Client:
         if self._transport is not None:
             self._transport.close()
 
-    def _reach(self, limit_s: float | None) -> None:
+    def _wait_for_server(self, limit_s: float | None) -> None:
         """Dial until a server responds, because it may be starting.  Raises: CallError."""
         if self.was_reached:
             return
@@ -178,7 +180,7 @@ class Client:
         channel = self.transport
         end_s = time.monotonic() + (_EXPLAIN_AFTER_S if limit_s is None else limit_s)
         error = channel.connect(end_s, tries_once=True)
-        if error and error.code == Code.UNAVAILABLE and not self._is_hopeless():
+        if error and error.code == Code.UNAVAILABLE and not self._is_failure_permanent():
             error = channel.connect(end_s)
         if error and error != CANCELED:
             self._explain()
@@ -187,12 +189,16 @@ class Client:
         if error:
             raise error_of(error)
 
-    def _is_hopeless(self) -> bool:
+    def _is_failure_permanent(self) -> bool:
         """Return whether each endpoint fails in a way that waiting does not cure."""
-        if self._is_patient:
+        if self._keeps_dialing:
             return False
-        security, reasons = self._security, import_module("etcdpy.ctl.client.diagnostics")
-        return bool(reasons.are_final(self._endpoints, security.tls, has_tls=security.has_tls))
+        security = self._security
+        from etcdpy.ctl.client import diagnostics
+
+        return diagnostics.are_failures_permanent(
+            self._endpoints, security.tls, has_tls=security.has_tls
+        )
 
     def _explain(self) -> None:
         """Say once why no server responds."""
@@ -200,7 +206,9 @@ class Client:
             return
         self._is_explained = True
         sys.stdout.flush()
-        import_module("etcdpy.ctl.client.diagnostics").explain(
+        from etcdpy.ctl.client import diagnostics
+
+        diagnostics.explain(
             self._endpoints,
             self._security.tls,
             has_tls=self._security.has_tls,
@@ -213,12 +221,12 @@ def error_of(status: Status) -> CallError:
     text = status.text
     if status.code == Code.DEADLINE_EXCEEDED:
         text = "context deadline exceeded"
-    elif status != CANCELED and not _is_refusal(status):
+    elif status != CANCELED and not _is_etcd_error(status):
         text = describe_status(status.code, text)
     return CallError(text, status.code)
 
 
-def _is_refusal(status: Status) -> bool:
+def _is_etcd_error(status: Status) -> bool:
     """Tell whether etcd itself has refused, and not what carries its answers."""
     return status.text.startswith("etcdserver: ")
 
@@ -227,7 +235,7 @@ def _path(method: str) -> str:
     return f"/etcdserverpb.{method}"
 
 
-def _full(endpoint: str) -> str:
+def _normalize(endpoint: str) -> str:
     """Return an endpoint with the slashes that a socket's file may lack."""
     scheme, colon, rest = endpoint.partition(":")
     if colon and scheme in ("unix", "unixs") and not rest.startswith("//"):

@@ -15,20 +15,22 @@ from etcdpy.base.os_errors import reason_of
 from etcdpy.ctl.output.terminal import printable
 from etcdpy.http.http2.endpoints import Endpoint, context_for
 
-_GREETING: Final = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0"
+_PREFACE: Final = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0"
 #: What the first frame of HTTP/2 has behind the three bytes of its length.
 _SETTINGS: Final = b"\x04"
 #: Who answers slower than this is not asked any longer.
-_ANSWER_S: Final = 1.0
+_TIMEOUT_S: Final = 1.0
 
 #: What certificates are refused for, by OpenSSL's numbers.
-_CERTIFICATES: Final = {
+_CERTIFICATE_ERRORS: Final = {
     10: "its certificate has expired",
     9: "its certificate is not valid yet: is the clock right?",
     62: "its certificate is for another name: use one that is in it",
     64: "its certificate is for another address: use one that is in it",
 }
-_UNKNOWN: Final = "certificate signed by an unknown authority: pass its file with --cacert"
+_UNKNOWN_AUTHORITY: Final = (
+    "certificate signed by an unknown authority: pass its file with --cacert"
+)
 
 #: What to do about refusals of servers, by a part of their text.
 _ADVICE: Final = {
@@ -45,10 +47,10 @@ _ADVICE: Final = {
 
 
 class _Reason(NamedTuple):
-    """Why a server can't be asked; `is_final`: waiting does not help."""
+    """Why a server can't be asked; `is_permanent`: waiting does not help."""
 
     text: str
-    is_final: bool = True
+    is_permanent: bool = True
 
 
 def advise(error: str) -> None:
@@ -70,19 +72,21 @@ def explain(
         sys.stderr.write(f"etcdctl: {printable(text)}: {reason.text}\n")
 
 
-def are_final(endpoints: Sequence[str], tls: "ssl.SSLContext | None", *, has_tls: bool) -> bool:
+def are_failures_permanent(
+    endpoints: Sequence[str], tls: "ssl.SSLContext | None", *, has_tls: bool
+) -> bool:
     """Return whether each endpoint fails in a way that waiting does not cure."""
-    return all(_diagnose(text, tls, has_tls=has_tls).is_final for text in endpoints)
+    return all(_diagnose(text, tls, has_tls=has_tls).is_permanent for text in endpoints)
 
 
 def _diagnose(text: str, tls: "ssl.SSLContext | None", *, has_tls: bool) -> _Reason:
     try:
-        return _look_at(Endpoint.parse(text, has_tls=has_tls), tls)
+        return _probe(Endpoint.parse(text, has_tls=has_tls), tls)
     except ValueError:
         return _Reason("no address of a server: write HOST:PORT or https://HOST:PORT")
 
 
-def _look_at(endpoint: Endpoint, tls: "ssl.SSLContext | None") -> _Reason:
+def _probe(endpoint: Endpoint, tls: "ssl.SSLContext | None") -> _Reason:
     """Return what is wrong with a server."""
     try:
         sock = _dial(endpoint)
@@ -92,39 +96,41 @@ def _look_at(endpoint: Endpoint, tls: "ssl.SSLContext | None") -> _Reason:
         with sock:
             context = context_for(endpoint, tls)
             if context is None:
-                reason = _greet(sock)
-                return _SECURED if reason is not _SLOW and _has_tls(endpoint) else reason
+                reason = _send_preface(sock)
+                return _NEEDS_TLS if reason is not _SLOW and _has_tls(endpoint) else reason
             with context.wrap_socket(sock, server_hostname=endpoint.host) as secured:
-                return _greet(secured)
+                return _send_preface(secured)
     except OSError as error:
-        return _PLAIN if endpoint.is_tls and _is_plain(endpoint) else _broken(error)
+        return (
+            _HAS_NO_TLS if endpoint.is_tls and _is_plain(endpoint) else _diagnose_handshake(error)
+        )
 
 
 _SLOW: Final = _Reason(
     "the server is there, but has not answered in time; it may still do what it was asked."
     " --command-timeout waits longer",
-    is_final=False,
+    is_permanent=False,
 )
 _SILENT: Final = _Reason(
     "the port is open, but the server has not answered in time: is it starting, or does it hang?"
     " --command-timeout waits longer",
-    is_final=False,
+    is_permanent=False,
 )
-_SECURED: Final = _Reason("the server speaks TLS: use https://")
-_PLAIN: Final = _Reason("the server speaks no TLS: use http://")
-_OTHER: Final = _Reason("what answers there is no etcd with the v3 API")
+_NEEDS_TLS: Final = _Reason("the server speaks TLS: use https://")
+_HAS_NO_TLS: Final = _Reason("the server speaks no TLS: use http://")
+_NOT_ETCD: Final = _Reason("what answers there is no etcd with the v3 API")
 _CLOSED: Final = _Reason(
     "the connection is closed at once: does the server behind a proxy or a container's port run?",
-    is_final=False,
+    is_permanent=False,
 )
 
 
 def _dial(endpoint: Endpoint) -> socket.socket:
     """Raises: OSError."""
     if not endpoint.path:
-        return socket.create_connection((endpoint.host, endpoint.port), _ANSWER_S)
+        return socket.create_connection((endpoint.host, endpoint.port), _TIMEOUT_S)
     sock = socket.socket(socket.AF_UNIX)
-    sock.settimeout(_ANSWER_S)
+    sock.settimeout(_TIMEOUT_S)
     try:
         sock.connect(endpoint.path)
     except OSError:
@@ -133,23 +139,23 @@ def _dial(endpoint: Endpoint) -> socket.socket:
     return sock
 
 
-def _greet(sock: socket.socket) -> _Reason:
+def _send_preface(sock: socket.socket) -> _Reason:
     """Return what is wrong with who answers; etcd speaks HTTP/2.  Raises: OSError."""
     try:
-        sock.sendall(_GREETING)
-        answer = sock.recv(64)
+        sock.sendall(_PREFACE)
+        response = sock.recv(64)
     except ConnectionError:
-        answer = b""
-    if not answer:
+        response = b""
+    if not response:
         return _CLOSED
-    return _SLOW if answer[3:4] == _SETTINGS else _OTHER
+    return _SLOW if response[3:4] == _SETTINGS else _NOT_ETCD
 
 
 def _is_plain(endpoint: Endpoint) -> bool:
     """Tell whether a server that was asked with TLS has none."""
     try:
         with _dial(endpoint) as sock:
-            return _greet(sock) is _SLOW
+            return _send_preface(sock) is _SLOW
     except OSError:
         return False
 
@@ -171,22 +177,24 @@ def _unreachable(endpoint: Endpoint, error: OSError) -> _Reason:
     """Return why there is no connection."""
     if isinstance(error, ConnectionRefusedError):
         text = "connection refused: is the server running, and is this its port?"
-        return _Reason(text, is_final=False)
+        return _Reason(text, is_permanent=False)
     if isinstance(error, TimeoutError):
-        return _Reason("no answer: is the address right, and no firewall between?", is_final=False)
+        return _Reason(
+            "no answer: is the address right, and no firewall between?", is_permanent=False
+        )
     if isinstance(error, socket.gaierror):
         # The name of a container exists only once the container has started.
         text = f"no address is known for {printable(endpoint.host)}: is the name right?"
-        return _Reason(text, is_final=False)
-    return _Reason(reason_of(error), is_final=isinstance(error, PermissionError))
+        return _Reason(text, is_permanent=False)
+    return _Reason(reason_of(error), is_permanent=isinstance(error, PermissionError))
 
 
-def _broken(error: OSError) -> _Reason:
+def _diagnose_handshake(error: OSError) -> _Reason:
     """Return why a connection is of no use."""
     if isinstance(error, TimeoutError):
         return _SLOW
     if isinstance(error, ssl.SSLCertVerificationError):
-        return _Reason(_CERTIFICATES.get(error.verify_code, _UNKNOWN))
+        return _Reason(_CERTIFICATE_ERRORS.get(error.verify_code, _UNKNOWN_AUTHORITY))
     if "CERTIFICATE" in (getattr(error, "reason", None) or ""):
         return _Reason("the server wants a certificate that it knows: pass --cert and --key")
     return _Reason(reason_of(error))

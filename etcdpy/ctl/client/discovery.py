@@ -7,7 +7,7 @@ from etcdpy.base.libraries import exception, resolver
 _SERVICES = (("etcd-client-ssl", "https"), ("etcd-client", "http"))
 
 
-def find(domain: str, name: str, *, is_plain_taken: bool) -> list[str]:
+def find(domain: str, name: str, *, allows_insecure: bool) -> list[str]:
     """Return the endpoints of a domain, none if it has none; `name` ends the service's name."""
     endpoints = []
     for service, scheme in _SERVICES:
@@ -18,7 +18,7 @@ def find(domain: str, name: str, *, is_plain_taken: bool) -> list[str]:
             continue
         for record in found:
             url = f"{scheme}://{record.target.to_text(omit_final_dot=True)}:{record.port}"
-            if scheme == "http" and not is_plain_taken:
+            if scheme == "http" and not allows_insecure:
                 print(f'ignoring discovered insecure endpoint "{url}"', file=sys.stderr)
             else:
                 endpoints.append(url)

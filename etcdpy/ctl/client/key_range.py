@@ -4,8 +4,8 @@ from collections.abc import Iterator
 from typing import Self
 
 from etcdpy.ctl.client.connection import Client
-from etcdpy.ctl.client.pages import ask, pages
-from etcdpy.ctl.commands.kv.keys import end_of
+from etcdpy.ctl.client.pages import fetch_range, pages
+from etcdpy.ctl.client.prefixes import prefix_end
 from etcdpy.ctl.messages import KeyValue
 from etcdpy.pb.requests import RangeRequest
 
@@ -19,14 +19,14 @@ class KeyRange:
         self._key, self._end = key, end
         request = self._request(revision)
         request.count_only = True
-        answer = ask(client, request)
-        self.revision = revision or answer.header.revision
-        self.count = answer.count
+        response = fetch_range(client, request)
+        self.revision = revision or response.header.revision
+        self.count = response.count
 
     @classmethod
     def of_prefix(cls, client: Client, prefix: bytes, revision: int = 0) -> Self:
         """Return all keys that begin with a prefix.  Raises: CallError."""
-        return cls(client, prefix or b"\0", end_of(prefix), revision)
+        return cls(client, prefix or b"\0", prefix_end(prefix), revision)
 
     def read(self, *, keys_only: bool = False) -> Iterator[KeyValue]:
         """Yield them in order.  Raises: CallError."""

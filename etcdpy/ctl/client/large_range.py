@@ -11,7 +11,7 @@ from etcdpy.ctl.messages import Header, KeyValue, RangeAnswer
 from etcdpy.pb.rpc_pb2 import RangeResponse
 
 
-class ManyKeys(RangeAnswer):
+class LargeRangeResponse(RangeAnswer):
     """What was found.  Its keys have all fields of `KeyValue`, but can't be shown as JSON."""
 
     size_bytes = 0

@@ -1,7 +1,6 @@
 """Pages: many keys, some at a time and all as of one revision, so that none has to be kept."""
 
 from collections.abc import Iterator
-from importlib import import_module
 from typing import Final
 
 from etcdpy.ctl.client.connection import Client
@@ -14,8 +13,8 @@ _FIRST: Final = 500
 _PAGE_MAX: Final = 20_000
 #: What a page is to have: the next one's keys are as large as this one's, more or less.
 _PAGE_BYTES: Final = 4 * 1024 * 1024
-#: For more keys `ManyKeys` is worth its loading.
-_MANY: Final = 5_000
+#: For more keys `LargeRangeResponse` is worth its loading.
+_LARGE_RANGE_KEYS: Final = 5_000
 
 
 class Key(KeyValue):
@@ -24,7 +23,7 @@ class Key(KeyValue):
     fields = tuple(field for field in KeyValue.fields if field[1] != "value")
 
 
-class KeysAnswer(RangeAnswer):
+class KeysOnlyResponse(RangeAnswer):
     """Keys without values."""
 
     fields = tuple(
@@ -33,14 +32,16 @@ class KeysAnswer(RangeAnswer):
     )
 
 
-def ask(client: Client, request: RangeRequest, expected: int = 0) -> RangeAnswer:
+def fetch_range(client: Client, request: RangeRequest, expected: int = 0) -> RangeAnswer:
     """Return the answer to one request; `expected`: so many keys come now or later.
 
     Raises: CallError.
     """
-    kind: type[RangeAnswer] = KeysAnswer if request.keys_only else RangeAnswer
-    if expected > _MANY:
-        kind = import_module("etcdpy.ctl.client.large_range").ManyKeys
+    kind: type[RangeAnswer] = KeysOnlyResponse if request.keys_only else RangeAnswer
+    if expected > _LARGE_RANGE_KEYS:
+        from etcdpy.ctl.client import large_range
+
+        kind = large_range.LargeRangeResponse
     return client.call("KV/Range", request.encode(), kind)
 
 
@@ -58,13 +59,13 @@ def pages(
     while True:
         if request.range_end:
             request.limit = min(size, left) if left else size
-        answer = ask(client, request, expected)
-        yield answer
-        found = len(answer.kvs)
-        if not answer.more or found == left:
+        response = fetch_range(client, request, expected)
+        yield response
+        found = len(response.kvs)
+        if not response.more or found == left:
             return
         left = left and left - found
-        expected = 0 if is_for_json else left or answer.count - found
-        request.revision = request.revision or answer.header.revision
-        request.select(answer.kvs[-1].key + b"\0", request.range_end)
-        size = max(1, min(_PAGE_MAX, found * _PAGE_BYTES // answer.size_bytes))
+        expected = 0 if is_for_json else left or response.count - found
+        request.revision = request.revision or response.header.revision
+        request.select(response.kvs[-1].key + b"\0", request.range_end)
+        size = max(1, min(_PAGE_MAX, found * _PAGE_BYTES // response.size_bytes))

@@ -7,9 +7,11 @@ from etcdpy.tls.contexts import ClientTls
 from etcdpy.tls.settings import TlsError, TlsSettings
 
 
-def context_of(cert: str, key: str, cacert: str, *, is_trusting: bool) -> ssl.SSLContext:
-    """Return it; `is_trusting` believes any server.  Raises: ArgumentsError."""
-    settings = TlsSettings(cert, key, cacert, is_self_signed=is_trusting)
+def make_tls_context(
+    cert: str, key: str, cacert: str, *, skips_verification: bool
+) -> ssl.SSLContext:
+    """Return it; `skips_verification` believes any server.  Raises: ArgumentsError."""
+    settings = TlsSettings(cert, key, cacert, is_self_signed=skips_verification)
     try:
         return ClientTls(settings, is_blocking=True).context()
     except TlsError as error:

@@ -26,7 +26,7 @@ def stream_responses(
     """
     client = call.client
     end_s = time.monotonic() + call.timeout_s if has_timeout(call) else None
-    stream = client.open(method, has_limit=True)
+    stream = client.open(method, has_deadline=True)
     stream.send(request.encode() if isinstance(request, Message) else request, is_last=True)
     while True:
         next_s = None if gap_s is None else time.monotonic() + gap_s

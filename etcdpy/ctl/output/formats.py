@@ -8,14 +8,13 @@ Source: spec/v3/etcdctl3.md section 6.
 import sys
 from binascii import b2a_base64
 from collections.abc import Iterable, Mapping, Sequence
-from importlib import import_module
 from typing import Final
 
 from etcdpy.base.gojson.writer import quote
 from etcdpy.base.gotext import go_quote_bytes
 from etcdpy.ctl.errors import BAD_FEATURE, CtlError
 from etcdpy.ctl.messages import Header, KeyValue, Message
-from etcdpy.ctl.output.terminal import is_terminal, shown
+from etcdpy.ctl.output.terminal import escape_text, is_terminal
 
 _FORMATS: Final = (
     "simple", "json", "fields", "table", "protobuf", "text-json", "jsonl", "k8s",
@@ -29,17 +28,17 @@ Lines = Iterable[bytes]
 class Output:
     """Writes results to stdout."""
 
-    def __init__(self, form: str, *, is_hex: bool) -> None:
+    def __init__(self, format_name: str, *, is_hex: bool) -> None:
         """Raises: CtlError for a format that nobody has."""
-        if form not in _FORMATS:
+        if format_name not in _FORMATS:
             raise CtlError("unsupported output format", BAD_FEATURE)
-        self.form = form
+        self.format_name = format_name
         self.is_hex = is_hex
-        self.is_seen = is_terminal()
+        self.is_terminal = is_terminal()
 
     def show(
         self,
-        answer: Message | None,
+        response: Message | None,
         simple: Lines,
         fields: Lines | None = None,
         table: Lines | None = None,
@@ -47,23 +46,23 @@ class Output:
         **others: Lines,
     ) -> None:
         """Write a result; `json` where it is not the answer.  Raises: CtlError."""
-        if self.form == "json":
-            self.write([to_json(answer if json is None else json)])
-        elif self.form == "text-json":
-            self.write(readable_lines([answer if json is None else json]))
-        elif self.form == "protobuf" and answer is not None:
-            sys.stdout.buffer.write(answer.encode())
+        if self.format_name == "json":
+            self.write([to_json(response if json is None else json)])
+        elif self.format_name == "text-json":
+            self.write(readable_lines([response if json is None else json]))
+        elif self.format_name == "protobuf" and response is not None:
+            sys.stdout.buffer.write(response.encode())
             sys.stdout.buffer.flush()
         else:
             given = {"simple": simple, "fields": fields, "table": table, **others}
-            lines = given.get(self.form)
+            lines = given.get(self.format_name)
             if lines is None:
-                raise self.refusal()
+                raise self.unsupported_format_error()
             self.write(lines)
 
-    def refusal(self) -> CtlError:
+    def unsupported_format_error(self) -> CtlError:
         """Return what is said of a format that the command does not have."""
-        return CtlError(f"{self.form} not supported as output format", BAD_FEATURE)
+        return CtlError(f"{self.format_name} not supported as output format", BAD_FEATURE)
 
     def text(self, data: bytes) -> bytes:
         """Return a key or a value as the simple format shows it."""
@@ -84,13 +83,15 @@ class Output:
     def write_raw(self, parts: Lines) -> None:
         """Write bytes as they are and nothing between them; a terminal gets what it can show."""
         for part in parts:
-            sys.stdout.buffer.write(shown(part, "\n\t") if self.is_seen else part)
+            sys.stdout.buffer.write(escape_text(part, "\n\t") if self.is_terminal else part)
         sys.stdout.buffer.flush()
 
 
 def readable_lines(values: Iterable[object]) -> Lines:
     """Yield each value as a line of readable JSON."""
-    yield from import_module("etcdpy.ctl.output.text_json").lines(values)
+    from etcdpy.ctl.output import text_json
+
+    yield from text_json.lines(values)
 
 
 def header_fields(header: Header) -> Lines:
@@ -143,7 +144,7 @@ def _fields_of(message: Message) -> dict[str, object]:
     """Return the fields that a message has, in their order."""
     given = vars(message)
     found = {name: given.get(name) for _, name, _ in message.fields}
-    return {name: one for name, one in found.items() if one or isinstance(one, Message)}
+    return {name: value for name, value in found.items() if value or isinstance(value, Message)}
 
 
 def header_object(header: Header) -> dict[str, object]:

@@ -12,7 +12,7 @@ from typing import Final
 from etcdpy.base.durations import NS_PER_S
 from etcdpy.base.gojson.writer import format_time
 from etcdpy.ctl.messages import BOOL, BYTES, INT, TEXT, KeyValue, Message
-from etcdpy.ctl.output.terminal import shown
+from etcdpy.ctl.output.terminal import escape_text
 from etcdpy.ctl.output.yaml import to_yaml
 from etcdpy.pb.wire import MalformedError, sized
 
@@ -94,7 +94,7 @@ def lines(kvs: Iterable[KeyValue]) -> Iterator[bytes]:
     """Yield a YAML document for each key."""
     for kv in kvs:
         yield b"---"
-        yield b"# " + shown(kv.key)
+        yield b"# " + escape_text(kv.key)
         try:
             yield from [line.encode("utf-8", "surrogateescape") for line in _object(kv.value)]
         except (MalformedError, ValueError, RecursionError):
@@ -105,7 +105,7 @@ def _object(value: bytes) -> Iterator[str]:
     """Yield an object's lines.  Raises: ValueError, RecursionError."""
     if value.startswith(_ENCRYPTED):
         provider = b":".join(value.split(b":", 5)[2:5])
-        yield f"# encrypted with {shown(provider[:100]).decode()}: {len(value)} bytes"
+        yield f"# encrypted with {escape_text(provider[:100]).decode()}: {len(value)} bytes"
     elif value.startswith(_MAGIC):
         envelope = Envelope.read(value[len(_MAGIC) :])
         metadata = Stored.read(envelope.raw).metadata
@@ -131,7 +131,7 @@ def _plain_value(value: object) -> object:
         is_date = 0 <= value.seconds < _YEAR_10000_S
         return format_time(value.seconds * NS_PER_S) if is_date else value.seconds
     if isinstance(value, list) and isinstance(value[0], Entry):
-        return {one.key: one.value for one in value}
+        return {item.key: item.value for item in value}
     if isinstance(value, list):
-        return [_plain(one) if isinstance(one, Message) else one for one in value]
+        return [_plain(item) if isinstance(item, Message) else item for item in value]
     return value

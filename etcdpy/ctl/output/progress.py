@@ -15,7 +15,7 @@ class Progress:
     def __init__(self, show: Callable[[int], str]) -> None:
         """`show` returns a number with its unit."""
         self._show = show
-        self._is_seen = sys.stderr.isatty()
+        self._is_terminal = sys.stderr.isatty()
         self._begin_s = time.monotonic()
         self._next_s = self._begin_s + _PAUSE_S
         self._count = 0
@@ -25,7 +25,7 @@ class Progress:
         """Count what is done; `left`: how much is still to be done, if that is known."""
         self._count += count
         now_s = time.monotonic()
-        if not self._is_seen or now_s < self._next_s:
+        if not self._is_terminal or now_s < self._next_s:
             return
         self._next_s = now_s + _PAUSE_S
         rate = int(self._count / (now_s - self._begin_s))

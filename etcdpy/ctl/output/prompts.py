@@ -6,7 +6,7 @@ import termios
 from etcdpy.ctl.errors import ArgumentsError
 
 
-def ask(prompt: str) -> str:
+def read_password(prompt: str) -> str:
     """Return what was typed, empty at the end of input."""
     print(prompt, end="", flush=True)
     settings = None
@@ -34,11 +34,11 @@ def confirm(warning: str) -> bool:
     return sys.stdin.readline().strip().lower() in ("y", "yes")
 
 
-def ask_for_new(name: str) -> str:
+def read_new_password(name: str) -> str:
     """Return a new password, typed twice.  Raises: ArgumentsError."""
-    password = ask(f"Password of {name}: ")
+    password = read_password(f"Password of {name}: ")
     if not password:
         raise ArgumentsError("empty password")
-    if ask(f"Type password of {name} again for confirmation: ") != password:
+    if read_password(f"Type password of {name} again for confirmation: ") != password:
         raise ArgumentsError("given passwords are different")
     return password

@@ -5,7 +5,7 @@ from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
 from etcdpy.ctl.output.formats import Output, readable_lines
-from etcdpy.ctl.output.terminal import shown
+from etcdpy.ctl.output.terminal import escape_text
 
 
 class Row(NamedTuple):
@@ -17,25 +17,27 @@ class Row(NamedTuple):
 
 def show_rows(output: Output, rows: Iterable[Row]) -> None:
     """Write rows: as lines, or in one JSON array, or each as JSON.  Raises: CtlError."""
-    if output.form == "simple":
+    if output.format_name == "simple":
         lines: Iterable[bytes] = (row.line + b"\n" for row in rows)
-    elif output.form == "jsonl":
+    elif output.format_name == "jsonl":
         lines = (line + b"\n" for line in readable_lines(row.fields for row in rows))
-    elif output.form in ("json", "text-json"):
+    elif output.format_name in ("json", "text-json"):
         lines = _array(row.fields for row in rows)
     else:
-        raise output.refusal()
+        raise output.unsupported_format_error()
     out = sys.stdout.buffer
     for line in lines:
         out.write(line)
-        if output.is_seen:
+        if output.is_terminal:
             out.flush()
     out.flush()
 
 
 def text_for(output: Output, data: bytes, kept: str = "") -> bytes:
     """Return a key or a value for a line of text; a terminal gets it escaped, but for `kept`."""
-    return shown(data, kept) if output.is_seen and not output.is_hex else output.text(data)
+    return (
+        escape_text(data, kept) if output.is_terminal and not output.is_hex else output.text(data)
+    )
 
 
 def _array(values: Iterable[object]) -> Iterable[bytes]:

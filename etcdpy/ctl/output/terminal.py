@@ -14,16 +14,16 @@ def is_terminal() -> bool:
     return sys.stdout.isatty()
 
 
-def shown(data: bytes, kept: str = "") -> bytes:
+def escape_text(data: bytes, kept: str = "") -> bytes:
     """Return a text with `\\x1b` for what cannot be seen, but for the characters `kept`."""
     text = data.decode("utf-8", "surrogateescape")
     if text.isprintable():
         return data
     return "".join(
-        [one if one.isprintable() or one in kept else go_quote(one)[1:-1] for one in text]
+        [char if char.isprintable() or char in kept else go_quote(char)[1:-1] for char in text]
     ).encode()
 
 
 def printable(text: bytes | str) -> str:
     """Return a key, a name or a path as it can stand in a message."""
-    return shown(os.fsencode(text)).decode()
+    return escape_text(os.fsencode(text)).decode()

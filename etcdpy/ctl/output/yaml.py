@@ -8,22 +8,22 @@ from etcdpy.base.gotext import go_quote
 
 #: Texts that need no quotes, but for those that would be another thing.
 _PLAIN: Final = re.compile(r"[A-Za-z/][\w./-]*", re.ASCII)
-_OTHERS: Final = ("true", "false", "null", "yes", "no", "on", "off", "y", "n")
+_RESERVED: Final = ("true", "false", "null", "yes", "no", "on", "off", "y", "n")
 _WORDS: Final = {None: "null", True: "true", False: "false"}
 
 
 def to_yaml(value: object, indent: str = "") -> Iterator[str]:
     """Yield the lines of a value.  Raises: RecursionError for one that is too deep."""
     if isinstance(value, Mapping) and value:
-        for name, one in value.items():
-            if isinstance(one, Mapping | list) and one:
+        for name, item in value.items():
+            if isinstance(item, Mapping | list) and item:
                 yield f"{indent}{_scalar(name)}:"
-                yield from to_yaml(one, indent + "  " * isinstance(one, Mapping))
+                yield from to_yaml(item, indent + "  " * isinstance(item, Mapping))
             else:
-                yield f"{indent}{_scalar(name)}: {_scalar(one)}"
+                yield f"{indent}{_scalar(name)}: {_scalar(item)}"
     elif isinstance(value, list) and value:
-        for one in value:
-            first, *others = to_yaml(one, indent + "  ")
+        for item in value:
+            first, *others = to_yaml(item, indent + "  ")
             yield f"{indent}- {first[len(indent) + 2 :]}"
             yield from others
     else:
@@ -32,7 +32,7 @@ def to_yaml(value: object, indent: str = "") -> Iterator[str]:
 
 def _scalar(value: object) -> str:
     if isinstance(value, str):
-        is_plain = _PLAIN.fullmatch(value) and value.lower() not in _OTHERS
+        is_plain = _PLAIN.fullmatch(value) and value.lower() not in _RESERVED
         return value if is_plain else go_quote(value)
     if isinstance(value, Mapping | Sequence):
         return "{}" if isinstance(value, Mapping) else "[]"

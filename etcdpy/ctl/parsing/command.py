@@ -11,7 +11,7 @@ class Command(NamedTuple):
     name: str
     arguments: str
     summary: str
-    run: str = ""
+    handler: str = ""
     flags: tuple[Flag, ...] = ()
     shared_flags: tuple[Flag, ...] = ()  # a group's, which all of its commands have
 

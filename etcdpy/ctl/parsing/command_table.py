@@ -4,13 +4,14 @@ Help, completion and suggestions come from here.  A function is named by its fil
 when it is to run.  A name of two words belongs to the group that the first one names.
 """
 
+from collections.abc import Sequence
 from typing import Final
 
 from etcdpy.base.durations import NS_PER_S
 from etcdpy.ctl.parsing.browse_table import BROWSING, GET_FLAGS
 from etcdpy.ctl.parsing.command import Command
 from etcdpy.ctl.parsing.edit_table import DELETE_FLAGS, EDITING, PUT_FLAGS, STATE_FLAGS
-from etcdpy.ctl.parsing.flags import Flag
+from etcdpy.ctl.parsing.flags import Flag, strip_flags
 
 HELP: Final = Flag("help", False, "show this help", "h")
 
@@ -70,7 +71,7 @@ _CONSISTENCY: Final = Flag(
     "consistency", "l", "l(inearizable), or s(erializable): what this member has"
 )
 _RANGE: Final = "[options] <key> [range_end]"
-_ASKING: Final = Flag("interactive", True, "ask for the password; else it is read from stdin")
+_INTERACTIVE: Final = Flag("interactive", True, "ask for the password; else it is read from stdin")
 _PEER_URLS: Final = Flag("peer-urls", "", "URLs for the other members, separated by commas")
 _CHECK_FLAGS: Final = (
     Flag("auto-compact", False, "compact the history afterwards"),
@@ -217,7 +218,7 @@ COMMANDS: Final = (
     Command("auth status", "", "Show whether it is so", "auth.users.auth_status"),
     Command("user", "<subcommand>", "Users"),
     Command("user add", "<user name or user:password> [options]", "Add a user", "auth.users.add", (
-        _ASKING,
+        _INTERACTIVE,
         Flag("new-user-password", "", "the new user's password"),
         Flag("no-password", False, "a user who logs in by a certificate alone"),
     )),
@@ -229,7 +230,7 @@ COMMANDS: Final = (
     Command("user list", "", "Show all users", "auth.users.list_users"),
     Command("user passwd", "<user name> [options]", "Give a user another password",
             "auth.users.passwd", (
-        _ASKING,
+        _INTERACTIVE,
     )),
     Command("user revoke-role", "<user name> <role name>", "Take a role from a user",
             "auth.users.revoke_role"),
@@ -265,7 +266,7 @@ COMMANDS: Final = (
 )  # fmt: skip
 
 #: Flags of etcd's commands that etcd's own etcdctl does not have.
-MORE_FLAGS: Final = {
+EXTENSION_FLAGS: Final = {
     "": (CONTEXT,),
     "get": GET_FLAGS,
     "put": PUT_FLAGS,
@@ -281,12 +282,12 @@ ROOT: Final = Command("", "", "A client for etcd's v3 API", shared_flags=GLOBAL_
 def group_of(command: Command) -> Command:
     """Return what a command belongs to."""
     name = command.name.rpartition(" ")[0]
-    return next((one for one in COMMANDS if one.name == name), ROOT)
+    return next((candidate for candidate in COMMANDS if candidate.name == name), ROOT)
 
 
-def commands_in(group: Command) -> list[Command]:
+def subcommands_of(group: Command) -> list[Command]:
     """Return a group's commands, in the table's order."""
-    return [one for one in COMMANDS if one.name.rpartition(" ")[0] == group.name]
+    return [candidate for candidate in COMMANDS if candidate.name.rpartition(" ")[0] == group.name]
 
 
 def flags_of(command: Command) -> tuple[Flag, ...]:
@@ -298,14 +299,31 @@ def flags_of(command: Command) -> tuple[Flag, ...]:
     ))  # fmt: skip
 
 
-def find_next(group: Command, word: str) -> Command | None:
+def find_subcommand(group: Command, word: str) -> Command | None:
     """Return the one command of a group that a word means, or the beginning of one of etcd's."""
-    commands = commands_in(group)
-    exact = [one for one in commands if one.last_word == word]
-    near = exact or [one for one in commands if one.last_word.startswith(word) and is_etcds(one)]
+    commands = subcommands_of(group)
+    exact = [candidate for candidate in commands if candidate.last_word == word]
+    near = exact or [
+        candidate
+        for candidate in commands
+        if candidate.last_word.startswith(word) and is_upstream(candidate)
+    ]
     return near[0] if len(near) == 1 else None
 
 
-def is_etcds(command: Command) -> bool:
+def find(words: Sequence[str]) -> tuple[Command, list[str]]:
+    """Return the command that a command line names, and the remaining words."""
+    command, rest = ROOT, list(words)
+    while not command.handler:
+        names = strip_flags(rest, flags_of(command))
+        subcommand = find_subcommand(command, names[0]) if names else None
+        if subcommand is None:
+            break
+        rest.remove(names[0])
+        command = subcommand
+    return command, rest
+
+
+def is_upstream(command: Command) -> bool:
     """Tell whether etcd's own etcdctl has a command: what is short for one there stays so."""
     return command not in (*BROWSING, *EDITING)

@@ -21,7 +21,7 @@ from etcdpy.ctl.parsing.flags import FlagError, Options
 _FILES: Final = ("cacert", "cert", "key")
 
 
-def apply(name: str, options: Options, stronger: set[str]) -> None:
+def apply(name: str, options: Options, overridden: set[str]) -> None:
     """Take a context's settings, but for those that something stronger has set.
 
     Raises: ArgumentsError.
@@ -43,7 +43,7 @@ def apply(name: str, options: Options, stronger: set[str]) -> None:
         where = f"{shown}: {printable(name)}"
         if setting not in flags or not isinstance(text, str):
             raise ArgumentsError(f"{where}: {printable(setting)} is no global flag with a value")
-        if setting in stronger:
+        if setting in overridden:
             continue
         value = str(path.parent / Path(text).expanduser()) if setting in _FILES else text
         options.given.pop(setting, None)  # endpoints would be added to those of a variable

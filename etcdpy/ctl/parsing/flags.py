@@ -25,11 +25,11 @@ class Flag(NamedTuple):
     name: str
     default: Value
     help: str
-    letter: str = ""
+    shorthand: str = ""
     is_duration: bool = False
 
     @property
-    def is_switch(self) -> bool:
+    def is_boolean(self) -> bool:
         """Whether it stands alone."""
         return isinstance(self.default, bool)
 
@@ -64,7 +64,7 @@ class Options:
         try:
             value = flag.parse(text)
         except ValueError as error:
-            shown = f"-{flag.letter}, --{flag.name}" if flag.letter else f"--{flag.name}"
+            shown = f"-{flag.shorthand}, --{flag.name}" if flag.shorthand else f"--{flag.name}"
             problem = f"invalid argument {go_quote(text)} for {go_quote(shown)} flag: {error}"
             raise FlagError(problem) from None
         before = self.given.get(flag.name)
@@ -96,7 +96,7 @@ class Options:
 def parse_flags(words: Sequence[str], flags: Sequence[Flag]) -> tuple[Options, list[str]]:
     """Return the flags and the other words.  Raises: FlagError."""
     options, arguments = Options(flags), list[str]()
-    letters = {flag.letter: flag for flag in flags if flag.letter}
+    letters = {flag.shorthand: flag for flag in flags if flag.shorthand}
     rest = list(reversed(words))
     while rest:
         word = rest.pop()
@@ -119,7 +119,7 @@ def _take_long(word: str, options: Options, rest: list[str]) -> None:
     if flag is None:
         raise FlagError(f"unknown flag: --{name}")
     if not equals:
-        if flag.is_switch:
+        if flag.is_boolean:
             text = "true"
         elif not rest:
             raise FlagError(f"flag needs an argument: --{name}")
@@ -134,27 +134,27 @@ def _take_letters(
     """Take `-x`, `-xvalue`, `-x=value`, or several switches in one word."""
     left = word[1:]
     while left:
-        letter, behind = left[0], left[1:]
+        letter, remainder = left[0], left[1:]
         flag = letters.get(letter)
         if flag is None:
             raise FlagError(f"unknown shorthand flag: '{letter}' in -{left}")
-        if behind.startswith("="):
-            options.set(flag, behind[1:])
+        if remainder.startswith("="):
+            options.set(flag, remainder[1:])
             return
-        if flag.is_switch:
+        if flag.is_boolean:
             options.set(flag, "true")
-            left = behind
+            left = remainder
             continue
-        if not behind and not rest:
+        if not remainder and not rest:
             raise FlagError(f"flag needs an argument: '{letter}' in -{left}")
-        options.set(flag, behind or rest.pop())
+        options.set(flag, remainder or rest.pop())
         return
 
 
-def without_flags(words: Sequence[str], flags: Iterable[Flag]) -> list[str]:
+def strip_flags(words: Sequence[str], flags: Iterable[Flag]) -> list[str]:
     """Return those words that may name a command: no flags, and no values as far as is known."""
-    switches = {flag.name for flag in flags if flag.is_switch}
-    letters = {flag.letter for flag in flags if flag.is_switch}
+    switches = {flag.name for flag in flags if flag.is_boolean}
+    letters = {flag.shorthand for flag in flags if flag.is_boolean}
     found, rest = list[str](), list(reversed(words))
     while rest:
         word = rest.pop()

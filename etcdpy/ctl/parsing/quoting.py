@@ -29,10 +29,10 @@ def unquote(word: str) -> bytes:
     data = os.fsencode(word)
     if len(data) < 2 or data[:1] != data[-1:] or data[:1] not in (b'"', b"'"):
         return data
-    return data[1:-1] if data[:1] == b"'" else _ESCAPE.sub(_meaning, data[1:-1])
+    return data[1:-1] if data[:1] == b"'" else _ESCAPE.sub(_unescape, data[1:-1])
 
 
-def _meaning(found: re.Match[bytes]) -> bytes:
+def _unescape(found: re.Match[bytes]) -> bytes:
     byte, short, long, octal, letter = found.groups()
     if letter:
         return _LETTERS.get(letter, letter)

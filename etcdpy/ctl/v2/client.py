@@ -17,7 +17,7 @@ from etcdpy.base.gotext import go_quote
 from etcdpy.base.lazy import ssl
 from etcdpy.base.urls import UrlError, split_url
 from etcdpy.ctl.errors import CtlError
-from etcdpy.ctl.v2.http1 import Answer, Deadlines, HttpError, Server, ask
+from etcdpy.ctl.v2.http1 import Deadlines, HttpError, Response, Server, send_request
 
 _PORTS = {"http": 80, "https": 443}
 _REDIRECTS_MAX = 10
@@ -38,7 +38,7 @@ class RequestError(Exception):
     """A request has failed; the text is etcd's client's."""
 
     code = SERVER_FAILED
-    is_of_network = False
+    is_network_error = False
     detail = ""
 
 
@@ -50,14 +50,14 @@ class UnavailableError(RequestError):
         text = "client: etcd cluster is unavailable or misconfigured"
         super().__init__("; ".join([text, *lines]))
         self.detail = "".join(lines)
-        self.is_of_network = all(error.is_of_network for error in errors)
-        self.is_late = any(isinstance(error, HttpError) and error.is_late for error in errors)
+        self.is_network_error = all(error.is_network_error for error in errors)
+        self.is_timeout = any(isinstance(error, HttpError) and error.is_timeout for error in errors)
 
 
-class LateError(RequestError):
+class DeadlineExceededError(RequestError):
     """The time for the whole command is over."""
 
-    is_of_network = True
+    is_network_error = True
 
     def __init__(self) -> None:
         super().__init__("context deadline exceeded")
@@ -101,53 +101,53 @@ class Client:
 
     def sync(self) -> None:
         """Take the members' own URLs for endpoints.  Raises: CtlError, RequestError."""
-        members = read_json(self.ask(Request("GET", "/v2/members")).body)["members"]
+        members = read_json(self.send(Request("GET", "/v2/members")).body)["members"]
         found = [url for member in members for url in member["clientURLs"]]
         if not found:
             given = ",".join(self.endpoints)
             raise CtlError(_UNPUBLISHED.format(given), SERVER_FAILED)
         self.endpoints = sorted(found, key=lambda _: os.urandom(4))
 
-    def ask(self, request: Request) -> Answer:
+    def send(self, request: Request) -> Response:
         """Return the first answer.  Raises: RequestError."""
         if request.is_watch and len(self.endpoints) > 1:
             # A member sends the headers of a watch at once, so one that does not is skipped.  A
             # proxy may hold them back until the first event: then the wait has no limit after all.
             try:
-                return self.ask(request._replace(is_watch=False))
+                return self.send(request._replace(is_watch=False))
             except UnavailableError as error:
-                if not error.is_late:
+                if not error.is_timeout:
                     raise
         errors: list[RequestError | HttpError] = []
         for endpoint in list(self.endpoints):
             try:
-                answer = self.ask_one(endpoint, request)
+                response = self.send_to(endpoint, request)
             except HttpError as error:
                 if self.deadline_s is not None and time.monotonic() >= self.deadline_s:
-                    raise LateError from None
-                late = f"client: endpoint {endpoint} exceeded header timeout"
-                errors.append(HttpError(late, is_late=True) if error.is_late else error)
+                    raise DeadlineExceededError from None
+                text = f"client: endpoint {endpoint} exceeded header timeout"
+                errors.append(HttpError(text, is_timeout=True) if error.is_timeout else error)
             else:
-                if answer.status < _SERVER_ERROR:
+                if response.status < _SERVER_ERROR:
                     self._prefer(endpoint)
-                    return answer
-                errors.append(_refusal(endpoint, answer.status))
+                    return response
+                errors.append(_server_error(endpoint, response.status))
             if request.is_once:
-                raise _alone(errors[0])
+                raise _as_request_error(errors[0])
         raise UnavailableError(errors)
 
-    def ask_one(self, endpoint: str, request: Request) -> Answer:
+    def send_to(self, endpoint: str, request: Request) -> Response:
         """Ask one server, and where it sends us.  Raises: HttpError."""
         url = endpoint.rstrip("/") + request.target
         for _ in range(_REDIRECTS_MAX):
-            answer = self._ask(url, request)
-            place = answer.headers.get("location")
-            if answer.status // 100 != 3 or not place:
-                return answer
-            url = place if "://" in place else endpoint.rstrip("/") + place
+            response = self._send_once(url, request)
+            location = response.headers.get("location")
+            if response.status // 100 != 3 or not location:
+                return response
+            url = location if "://" in location else endpoint.rstrip("/") + location
         raise HttpError("client: too many redirects")
 
-    def _ask(self, url: str, request: Request) -> Answer:
+    def _send_once(self, url: str, request: Request) -> Response:
         if self._is_verbose:
             data = f" -d {go_quote(request.body)}" if request.body is not None else ""
             print(f"cURL Command: curl -X {request.method} {url}{data}", file=sys.stderr)
@@ -162,7 +162,9 @@ class Client:
         if request.body is not None:
             head += f"Content-Type: {request.media_type}\r\nContent-Length: {len(body)}\r\n"
         sent = os.fsencode(head) + self._login + b"Connection: close\r\n\r\n" + body
-        return ask(Server(host, port, tls), sent, self._deadlines(is_watch=request.is_watch))
+        return send_request(
+            Server(host, port, tls), sent, self._deadlines(is_watch=request.is_watch)
+        )
 
     def _deadlines(self, *, is_watch: bool) -> Deadlines:
         head_s = None if is_watch or not self._request_s else time.monotonic() + self._request_s
@@ -171,17 +173,17 @@ class Client:
 
     def _prefer(self, endpoint: str) -> None:
         """Ask the one that has answered first from now on."""
-        self.endpoints.sort(key=lambda one: one != endpoint)
+        self.endpoints.sort(key=lambda other: other != endpoint)
 
 
-def _refusal(endpoint: str, status: int) -> RequestError:
+def _server_error(endpoint: str, status: int) -> RequestError:
     if status in (500, 503):
         return RequestError(f"client: etcd member {endpoint} has no leader")
     name = _SERVER_ERRORS.get(status, "")
     return RequestError(f"client: etcd member {endpoint} returns server error [{name}]")
 
 
-def _alone(error: RequestError | HttpError) -> RequestError:
+def _as_request_error(error: RequestError | HttpError) -> RequestError:
     return error if isinstance(error, RequestError) else RequestError(str(error))
 
 

@@ -38,7 +38,7 @@ _SORT: Final = Flag("sort", False, "in the order of their names")
 _QUORUM: Final = Flag("quorum", False, "as a majority of members knows it", "q")
 _AFTER: Final = Flag("after-index", 0, "begin behind this index")
 _ROLES: Final = Flag("roles", (), "a role; can be given several times")
-_RIGHTS: Final = (
+_PERMISSION_FLAGS: Final = (
     Flag("path", "", "the key, or all that begin with what stands before a last *"),
     Flag("read", False, "to read"),
     Flag("write", False, "to write"),
@@ -117,8 +117,8 @@ COMMANDS: Final = (
     Command("role get", "<role>", "show what a role may do", "users.get_role"),
     Command("role list", "", "show all roles", "users.list_roles"),
     Command("role remove", "<role>", "remove a role", "users.remove_role"),
-    Command("role grant", "<role>", "let a role read or write keys", "users.grant_role", _RIGHTS),
-    Command("role revoke", "<role>", "take keys from a role", "users.revoke_role", _RIGHTS),
+    Command("role grant", "<role>", "let a role read or write keys", "users.grant_role", _PERMISSION_FLAGS),
+    Command("role revoke", "<role>", "take keys from a role", "users.revoke_role", _PERMISSION_FLAGS),
     Command("auth", "", "whether users have to log in"),
     Command("auth enable", "", "from now on", "users.enable_auth"),
     Command("auth disable", "", "no longer", "users.disable_auth"),
@@ -129,12 +129,12 @@ COMMANDS: Final = (
 ROOT: Final = Command("", "", "a client for etcd's v2 API", flags=GLOBAL_FLAGS)
 
 
-def commands_in(group: Command) -> list[Command]:
+def subcommands_of(group: Command) -> list[Command]:
     """Return a group's commands, in the table's order."""
-    return [one for one in COMMANDS if one.name.rpartition(" ")[0] == group.name]
+    return [command for command in COMMANDS if command.name.rpartition(" ")[0] == group.name]
 
 
-def find_next(group: Command, word: str) -> Command | None:
+def find_subcommand(group: Command, word: str) -> Command | None:
     """Return the command of a group that a word names."""
     word = "help" if word == "h" and group is ROOT else word
-    return next((one for one in commands_in(group) if one.last_word == word), None)
+    return next((command for command in subcommands_of(group) if command.last_word == word), None)

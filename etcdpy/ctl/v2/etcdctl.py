@@ -4,24 +4,23 @@ Source: spec/v2/etcdctl2.md sections 1 and 2.
 """
 
 import sys
-from collections.abc import Sequence
-from importlib import import_module
+from collections.abc import Callable, Sequence
 
 from etcdpy.ctl.errors import FAILED, CtlError
 from etcdpy.ctl.parsing.command import Command
 from etcdpy.ctl.parsing.flags import FlagError
-from etcdpy.ctl.runner import code_of
+from etcdpy.ctl.runner import run_main
 from etcdpy.ctl.v2.client import RequestError
-from etcdpy.ctl.v2.command_table import HELP, ROOT, find_next
+from etcdpy.ctl.v2.command_table import HELP, ROOT, find_subcommand
 from etcdpy.ctl.v2.flags import in_order, parse
-from etcdpy.ctl.v2.invocation import Call
+from etcdpy.ctl.v2.invocation import Invocation
 
 _UNKNOWN = 3
 
 
 def main() -> int:
     """Run what was typed; return the exit code."""
-    return code_of(run)
+    return run_main(run)
 
 
 def run(words: Sequence[str]) -> int:
@@ -46,39 +45,75 @@ def _run(words: Sequence[str]) -> int:
     try:
         settings, rest = parse(words, ROOT.flags)
     except FlagError as error:
-        return _refuse(ROOT, f"Incorrect Usage. {error}", error)
+        return _usage_error(ROOT, f"Incorrect Usage. {error}", error)
     if settings.is_on("version"):
-        import_module("etcdpy.ctl.v2.help").show_version()
+        from etcdpy.ctl.v2 import help
+
+        help.show_version()
         return 0
     command = ROOT
-    while rest and not settings.is_on("help") and not command.run:
+    while rest and not settings.is_on("help") and not command.handler:
         if command is not ROOT and rest[0] in ("-h", "--help", "-help", "help", "h"):
             break
-        found = find_next(command, rest[0])
+        found = find_subcommand(command, rest[0])
         if found is None:
             raise CtlError(f"No help topic for '{rest[0]}'", _UNKNOWN)
         command, rest = found, rest[1:]
-    if not command.run:
+    if not command.handler:
         return _show_help(command)
     flags = (*command.flags, HELP)
     try:
         options, arguments = parse(in_order(rest, flags), flags)
     except FlagError as error:
-        return _refuse(command, f"Incorrect Usage: {error}", error)
+        return _usage_error(command, f"Incorrect Usage: {error}", error)
     if options.is_on("help"):
         return _show_help(command)
-    file, _, name = command.run.partition(".")
-    function = getattr(import_module(f"etcdpy.ctl.v2.{file}"), name)
-    code: int | None = function(Call(settings, options, arguments))
+    code = load_handler(command.handler)(Invocation(settings, options, arguments))
     return code or 0
 
 
+def load_handler(name: str) -> Callable[[Invocation], int | None]:
+    """Return the function that a row of the command table names, importing only its module."""
+    module_name, _, function = name.partition(".")
+    match module_name:
+        case "help":
+            from etcdpy.ctl.v2 import help
+
+            module: object = help
+        case "importing":
+            from etcdpy.ctl.v2 import importing
+
+            module = importing
+        case "keys":
+            from etcdpy.ctl.v2 import keys
+
+            module = keys
+        case "members":
+            from etcdpy.ctl.v2 import members
+
+            module = members
+        case "users":
+            from etcdpy.ctl.v2 import users
+
+            module = users
+        case "watch":
+            from etcdpy.ctl.v2 import watch
+
+            module = watch
+        case _:
+            raise AssertionError(f"no module for the handler {name}")
+    handler: Callable[[Invocation], int | None] = getattr(module, function)
+    return handler
+
+
 def _show_help(command: Command) -> int:
-    import_module("etcdpy.ctl.v2.help").show(command)
+    from etcdpy.ctl.v2 import help
+
+    help.show(command)
     return 0
 
 
-def _refuse(command: Command, text: str, error: FlagError) -> int:
+def _usage_error(command: Command, text: str, error: FlagError) -> int:
     print(f"{text}\n")
     _show_help(command)
     print(error, file=sys.stderr)

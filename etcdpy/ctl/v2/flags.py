@@ -28,9 +28,9 @@ def parse(words: Sequence[str], flags: Sequence[Flag]) -> tuple[Options, list[st
         if flag is None:
             raise FlagError(f"flag provided but not defined: -{name}")
         if not equals:
-            if not flag.is_switch and not rest:
+            if not flag.is_boolean and not rest:
                 raise FlagError(f"flag needs an argument: -{name}")
-            text = "true" if flag.is_switch else rest.pop(0)
+            text = "true" if flag.is_boolean else rest.pop(0)
         _set(options, flag, name, text)
     return options, rest
 
@@ -61,7 +61,7 @@ def in_order(words: Sequence[str], flags: Sequence[Flag]) -> list[str]:
 
 
 def _by_name(flags: Sequence[Flag]) -> Mapping[str, Flag]:
-    return {name: flag for flag in flags for name in (flag.name, flag.letter) if name}
+    return {name: flag for flag in flags for name in (flag.name, flag.shorthand) if name}
 
 
 def _set(options: Options, flag: Flag, name: str, text: str) -> None:
@@ -75,6 +75,6 @@ def _set(options: Options, flag: Flag, name: str, text: str) -> None:
         options.given[flag.name] = flag.parse(text)
     except ValueError as error:
         reason = error.brief if isinstance(error, StrconvError) else "parse error"
-        kind = "boolean value" if flag.is_switch else "value"
-        at = "for" if flag.is_switch else "for flag"
+        kind = "boolean value" if flag.is_boolean else "value"
+        at = "for" if flag.is_boolean else "for flag"
         raise FlagError(f"invalid {kind} {go_quote(text)} {at} -{name}: {reason}") from None

@@ -6,8 +6,8 @@ from etcdpy.ctl.commands.shell.version import VERSION
 from etcdpy.ctl.errors import CtlError
 from etcdpy.ctl.parsing.command import Command
 from etcdpy.ctl.parsing.flags import Flag
-from etcdpy.ctl.v2.command_table import ROOT, commands_in, find_next
-from etcdpy.ctl.v2.invocation import Call
+from etcdpy.ctl.v2.command_table import ROOT, find_subcommand, subcommands_of
+from etcdpy.ctl.v2.invocation import Invocation
 
 NO_TOPIC_CODE = 3
 
@@ -22,11 +22,11 @@ def show_version() -> None:
     print(f"etcdctl version: {VERSION}\nAPI version: 2")
 
 
-def help_on(call: Call) -> None:
+def help_on(call: Invocation) -> None:
     """Write the help of the command that the arguments name.  Raises: CtlError."""
     command = ROOT
     for word in call.arguments:
-        found = find_next(command, word)
+        found = find_subcommand(command, word)
         if found is None:
             raise CtlError(f"No help topic for '{word}'", NO_TOPIC_CODE)
         command = found
@@ -36,16 +36,20 @@ def help_on(call: Call) -> None:
 def _lines(command: Command) -> list[str]:
     name = f"etcdctl {command.name}".rstrip()
     usage = f"{name} [options] {command.arguments}".rstrip()
-    if not command.run:
+    if not command.handler:
         usage = (
             f"{name} {'[global options] ' if command is ROOT else ''}command [options] [args...]"
         )
     lines = ["NAME:", f"   {name} - {command.summary}", "", "USAGE:", f"   {usage}", ""]
     if command is ROOT:
         lines += ["VERSION:", f"   {VERSION}", ""]
-    if not command.run:
-        inner = commands_in(command)
-        lines += ["COMMANDS:", *_columns([(one.last_word, one.summary) for one in inner]), ""]
+    if not command.handler:
+        inner = subcommands_of(command)
+        lines += [
+            "COMMANDS:",
+            *_columns([(subcommand.last_word, subcommand.summary) for subcommand in inner]),
+            "",
+        ]
     if command.flags:
         title = "GLOBAL OPTIONS:" if command is ROOT else "OPTIONS:"
         lines += [title, *_flag_lines(command.flags)]
@@ -56,9 +60,11 @@ def _flag_lines(flags: Iterable[Flag]) -> list[str]:
     rows = []
     for flag in flags:
         names = [f"--{flag.name}" if len(flag.name) > 1 else f"-{flag.name}"]
-        if flag.letter:
-            names.append(f"-{flag.letter}" if len(flag.letter) == 1 else f"--{flag.letter}")
-        value = "" if flag.is_switch else " value"
+        if flag.shorthand:
+            names.append(
+                f"-{flag.shorthand}" if len(flag.shorthand) == 1 else f"--{flag.shorthand}"
+            )
+        value = "" if flag.is_boolean else " value"
         shown = "" if flag.default in (False, "", 0, ()) else f" (default: {_default(flag)})"
         rows.append((", ".join(name + value for name in names), flag.help + shown))
     return _columns(rows)

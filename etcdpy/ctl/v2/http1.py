@@ -11,7 +11,7 @@ from typing import NamedTuple
 from etcdpy.base.lazy import ssl
 from etcdpy.base.os_errors import describe_dial
 
-_PORTION_BYTES = 256 * 1024
+_READ_BYTES = 256 * 1024
 _HEAD_BYTES_MAX = 1024 * 1024
 _NO_CONTENT = 204
 
@@ -19,10 +19,12 @@ _NO_CONTENT = 204
 class HttpError(Exception):
     """There is no answer; the text is Go's."""
 
-    def __init__(self, text: str, *, is_late: bool = False, is_of_network: bool = False) -> None:
+    def __init__(
+        self, text: str, *, is_timeout: bool = False, is_network_error: bool = False
+    ) -> None:
         super().__init__(text)
-        self.is_late = is_late
-        self.is_of_network = is_of_network
+        self.is_timeout = is_timeout
+        self.is_network_error = is_network_error
 
 
 class Server(NamedTuple):
@@ -33,7 +35,7 @@ class Server(NamedTuple):
     tls: "ssl.SSLContext | None"
 
 
-class Answer(NamedTuple):
+class Response(NamedTuple):
     """What a server has said; names of headers are in small letters."""
 
     status: int
@@ -48,7 +50,7 @@ class Deadlines(NamedTuple):
     end_s: float | None = None
 
 
-def ask(server: Server, request: bytes, deadlines: Deadlines) -> Answer:
+def send_request(server: Server, request: bytes, deadlines: Deadlines) -> Response:
     """Send a request and read what comes.  Raises: HttpError."""
     with _connect(server, deadlines.head_s) as connection:
         try:
@@ -56,9 +58,9 @@ def ask(server: Server, request: bytes, deadlines: Deadlines) -> Answer:
             reader = _Reader(connection, deadlines.head_s)
             status, headers = _read_head(reader)
             reader.deadline_s = deadlines.end_s
-            return Answer(status, headers, _read_body(reader, status, headers))
+            return Response(status, headers, _read_body(reader, status, headers))
         except TimeoutError:
-            raise HttpError("i/o timeout", is_late=True) from None
+            raise HttpError("i/o timeout", is_timeout=True) from None
         except (ConnectionError, ssl.SSLError):
             raise HttpError("EOF") from None
 
@@ -72,11 +74,11 @@ def _connect(server: Server, deadline_s: float | None) -> socket.socket:
         found = socket.getaddrinfo(name, server.port, type=socket.SOCK_STREAM)
     except (OSError, UnicodeError):
         text = f"dial tcp: lookup {server.host}: no such host"
-        raise HttpError(text, is_of_network=True) from None
+        raise HttpError(text, is_network_error=True) from None
     for family, kind, protocol, _, address in found:
         plain = socket.socket(family, kind, protocol)
         try:
-            plain.settimeout(_left(deadline_s))
+            plain.settimeout(_remaining_s(deadline_s))
             plain.connect(address)
             plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             return _secure(plain, server)
@@ -88,8 +90,8 @@ def _connect(server: Server, deadline_s: float | None) -> socket.socket:
             host = f"[{address[0]}]" if family == socket.AF_INET6 else address[0]
             first = first or HttpError(
                 describe_dial(f"{host}:{server.port}", error),
-                is_late=isinstance(error, TimeoutError),
-                is_of_network=True,
+                is_timeout=isinstance(error, TimeoutError),
+                is_network_error=True,
             )
     assert first is not None
     raise first
@@ -126,7 +128,7 @@ class _Reader:
             at = max(0, len(self._data) - len(mark))
             if at > _HEAD_BYTES_MAX:
                 raise HttpError("net/http: server response headers exceeded 1048576 bytes; aborted")
-            if not self._more():
+            if not self._read_more():
                 raise HttpError("unexpected EOF" if self._data else "EOF")
         before = bytes(self._data[:found])
         del self._data[: found + len(mark)]
@@ -135,7 +137,7 @@ class _Reader:
     def exactly(self, count: int) -> bytes:
         """Return so many bytes.  Raises: HttpError, OSError."""
         while len(self._data) < count:
-            if not self._more():
+            if not self._read_more():
                 raise HttpError("unexpected EOF")
         taken = bytes(self._data[:count])
         del self._data[:count]
@@ -143,13 +145,13 @@ class _Reader:
 
     def rest(self) -> bytes:
         """Return all that comes.  Raises: OSError."""
-        while self._more():
+        while self._read_more():
             pass
         return bytes(self._data)
 
-    def _more(self) -> bool:
-        self._connection.settimeout(_left(self.deadline_s))
-        data = self._connection.recv(_PORTION_BYTES)
+    def _read_more(self) -> bool:
+        self._connection.settimeout(_remaining_s(self.deadline_s))
+        data = self._connection.recv(_READ_BYTES)
         self._data += data
         return bool(data)
 
@@ -187,7 +189,7 @@ def _number(text: bytes, base: int) -> int:
         raise HttpError("invalid length in the answer") from None
 
 
-def _left(deadline_s: float | None) -> float | None:
+def _remaining_s(deadline_s: float | None) -> float | None:
     """Return how long may be waited.  Raises: TimeoutError when that is over."""
     if deadline_s is None:
         return None

@@ -18,12 +18,12 @@ from typing import Any, Final, NamedTuple
 
 from etcdpy.ctl.errors import CtlError
 from etcdpy.ctl.v2.client import Client, Request
-from etcdpy.ctl.v2.invocation import Call
-from etcdpy.ctl.v2.keys import ask, form_of, target_of
+from etcdpy.ctl.v2.invocation import Invocation
+from etcdpy.ctl.v2.keys import form_of, request_keys, target_of
 
 #: What would end sooner lives as long: whoever renews it has to find the new cluster first.
 _TTL_S_MIN: Final = 300
-_FOR_EVER: Final = "0001-01-01T00:00:00Z"
+_NO_EXPIRY: Final = "0001-01-01T00:00:00Z"
 _CHECKSUM_DIGITS: Final = 8
 #: Each writer is a thread with a connection; a larger `-c` would only exhaust descriptors.
 _WRITERS_MAX: Final = 100
@@ -37,7 +37,7 @@ class _Key(NamedTuple):
     ttl_s: int  # 0: for ever
 
 
-def import_snapshot(call: Call) -> None:
+def import_snapshot(call: Invocation) -> None:
     """Write all keys, but hidden ones only where they are named."""
     name, writer_count = call.options.text("snap"), call.options.number("c")
     if writer_count < 1:
@@ -72,7 +72,9 @@ def _write(shared: Client, keys: list[_Key], failed: Event) -> None:
     try:
         for key in keys:
             if not failed.is_set():
-                ask(client, Request("PUT", target_of(key.name, {}), form_of(key.value, key.ttl_s)))
+                request_keys(
+                    client, Request("PUT", target_of(key.name, {}), form_of(key.value, key.ttl_s))
+                )
     except Exception:
         failed.set()
         raise
@@ -110,7 +112,7 @@ def _keys_in(node: Node) -> Iterator[_Key]:
 
 def _ttl_of(end: str) -> int:
     """Return how many seconds a key is to live.  Raises: ValueError."""
-    if end == _FOR_EVER:
+    if end == _NO_EXPIRY:
         return 0
     moment = datetime.fromisoformat(end)
     left_s = moment.replace(tzinfo=moment.tzinfo or UTC).timestamp() - time.time()

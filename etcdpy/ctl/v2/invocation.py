@@ -6,7 +6,6 @@ Source: spec/v2/etcdctl2.md sections 1 and 2.
 import os
 import sys
 from functools import cached_property
-from importlib import import_module
 
 from etcdpy.base.durations import NS_PER_S
 from etcdpy.base.lazy import ssl
@@ -17,7 +16,7 @@ from etcdpy.ctl.v2.client import Client, RequestError, full_endpoint
 _DEFAULT = "http://127.0.0.1:2379,http://127.0.0.1:4001"
 
 
-class Call:
+class Invocation:
     """One command line; `settings` are the flags before the command."""
 
     def __init__(self, settings: Options, options: Options, arguments: list[str]) -> None:
@@ -33,7 +32,7 @@ class Call:
     @cached_property
     def client(self) -> Client:
         """The cluster, all members of which are known.  Raises: CtlError, RequestError."""
-        client, is_verbose = self.own_client, self.settings.is_on("debug")
+        client, is_verbose = self.unsynced_client, self.settings.is_on("debug")
         if not self.settings.is_on("no-sync"):
             self._sync(client, is_verbose)
         if is_verbose:
@@ -42,12 +41,14 @@ class Call:
         return client
 
     @cached_property
-    def own_client(self) -> Client:
+    def unsynced_client(self) -> Client:
         """The servers that were given, with no bound for the whole command.  Raises: CtlError."""
         endpoints, tls = self._endpoints(), self._tls()
         user = self._text("username")
         if user and ":" not in user:
-            user = f"{user}:{import_module('etcdpy.ctl.output.prompts').ask('Password: ')}"
+            from etcdpy.ctl.output import prompts
+
+            user += ":" + prompts.read_password("Password: ")
         request_s = self.settings.number("timeout") / NS_PER_S
         is_verbose = self.settings.is_on("debug")
         return Client(endpoints, tls, user, request_s, is_verbose=is_verbose)
@@ -61,7 +62,7 @@ class Call:
         try:
             client.sync()
         except RequestError as error:
-            if error.is_of_network:
+            if error.is_network_error:
                 error.code = NO_CONNECTION
             raise
         if is_verbose:
@@ -81,22 +82,22 @@ class Call:
         return [full_endpoint(text) for text in given]
 
     def _discover(self, domain: str) -> list[str]:
-        find = import_module("etcdpy.ctl.client.discovery").find
-        is_plain_taken = self.settings.is_on("insecure-discovery") or bool(
+        from etcdpy.ctl.client import discovery
+
+        allows_insecure = self.settings.is_on("insecure-discovery") or bool(
             os.environ.get("ETCDCTL_INSECURE_DISCOVERY")
         )
         name = os.environ.get("ETCDCTL_DISCOVERY_SRV_NAME", "")
-        found: list[str] = find(domain, name, is_plain_taken=is_plain_taken)
-        return found
+        return discovery.find(domain, name, allows_insecure=allows_insecure)
 
     def _tls(self) -> "ssl.SSLContext | None":
         """Raises: CtlError."""
         cert, key, authorities = map(self._text, ("cert-file", "key-file", "ca-file"))
         if not (cert or key or authorities):
             return None
-        make = import_module("etcdpy.ctl.client.tls").context_of
+        from etcdpy.ctl.client.tls import make_tls_context
+
         try:
-            context: ssl.SSLContext = make(cert, key, authorities, is_trusting=False)
+            return make_tls_context(cert, key, authorities, skips_verification=False)
         except CtlError as error:
             raise CtlError(str(error)) from None
-        return context

@@ -11,7 +11,7 @@ from etcdpy.base.gojson.writer import dumps
 from etcdpy.ctl.errors import ArgumentsError, CtlError
 from etcdpy.ctl.v2.client import Client, Request, RequestError, read_json
 from etcdpy.ctl.v2.http1 import escape
-from etcdpy.ctl.v2.invocation import Call
+from etcdpy.ctl.v2.invocation import Invocation
 
 #: What stands unescaped in a path.
 _PATH = "$&+,/:;=@"
@@ -31,7 +31,7 @@ _ALWAYS = {"key": "", "value": "", "nodes": None, "createdIndex": 0, "modifiedIn
 Node = dict[str, Any]
 
 
-def put(call: Call) -> None:
+def put(call: Invocation) -> None:
     """Give a key a value."""
     key, value = key_of(call), _value(call)
     index = call.options.number("swap-with-index")
@@ -42,7 +42,7 @@ def put(call: Call) -> None:
     _show(call, _write(call, "PUT", key, query, value))
 
 
-def make(call: Call) -> None:
+def make(call: Invocation) -> None:
     """Make a key, or one of the next number."""
     key, value = key_of(call), _value(call)
     if call.options.is_on("in-order"):
@@ -51,33 +51,33 @@ def make(call: Call) -> None:
         _show(call, _write(call, "PUT", key, {"prevExist": "false"}, value))
 
 
-def update(call: Call) -> None:
+def update(call: Invocation) -> None:
     """Give a key that is there a value."""
     _show(call, _write(call, "PUT", key_of(call), {"prevExist": "true"}, _value(call)))
 
 
-def make_dir(call: Call) -> None:
+def make_dir(call: Invocation) -> None:
     """Make a directory."""
     _put_dir(call, {"dir": "true", "prevExist": "false"})
 
 
-def put_dir(call: Call) -> None:
+def put_dir(call: Invocation) -> None:
     """Make a directory, in the place of a key too."""
     _put_dir(call, {"dir": "true"})
 
 
-def update_dir(call: Call) -> None:
+def update_dir(call: Invocation) -> None:
     """Give a directory a time to live."""
     _put_dir(call, {"dir": "true", "prevExist": "true"})
 
 
-def _put_dir(call: Call, query: dict[str, str]) -> None:
+def _put_dir(call: Invocation, query: dict[str, str]) -> None:
     result = _write(call, "PUT", key_of(call), query, None)
     if call.output != "simple":
         _show(call, result)
 
 
-def remove(call: Call) -> None:
+def remove(call: Invocation) -> None:
     """Remove a key or a directory."""
     key, options = key_of(call), call.options
     index = options.number("with-index")
@@ -90,18 +90,18 @@ def remove(call: Call) -> None:
     _remove(call, key, query)
 
 
-def remove_dir(call: Call) -> None:
+def remove_dir(call: Invocation) -> None:
     """Remove a key or an empty directory."""
     _remove(call, key_of(call), {"dir": "true"})
 
 
-def _remove(call: Call, key: str, query: dict[str, str]) -> None:
-    result = ask(call.client, Request("DELETE", target_of(key, query), is_once=True))
+def _remove(call: Invocation, key: str, query: dict[str, str]) -> None:
+    result = request_keys(call.client, Request("DELETE", target_of(key, query), is_once=True))
     if call.output != "simple" or not result["node"].get("dir"):
         _show(call, result)
 
 
-def get(call: Call) -> None:
+def get(call: Invocation) -> None:
     """Show the value of a key."""
     result = _read(call, key_of(call), is_recursive=False)
     if result["node"].get("dir"):
@@ -109,7 +109,7 @@ def get(call: Call) -> None:
     _show(call, result)
 
 
-def list_keys(call: Call) -> None:
+def list_keys(call: Invocation) -> None:
     """Show the keys in a directory."""
     key = call.arguments[0] if call.arguments else "/"
     result = _read(call, key, is_recursive=call.options.is_on("recursive"))
@@ -120,27 +120,29 @@ def list_keys(call: Call) -> None:
     lines = [] if node.get("dir") else [node["key"]]
     left = list(reversed(node.get("nodes") or []))
     while left:
-        one = left.pop()
-        lines.append(one["key"] + (mark if one.get("dir") else ""))
-        left += reversed(one.get("nodes") or [])
+        child = left.pop()
+        lines.append(child["key"] + (mark if child.get("dir") else ""))
+        left += reversed(child.get("nodes") or [])
     sys.stdout.write("".join(f"{line}\n" for line in lines))
 
 
-def _read(call: Call, key: str, *, is_recursive: bool) -> Node:
+def _read(call: Invocation, key: str, *, is_recursive: bool) -> Node:
     query = {
         "quorum": str(call.options.is_on("quorum")).lower(),
         "recursive": str(is_recursive).lower(),
         "sorted": str(call.options.is_on("sort")).lower(),
     }
-    return ask(call.client, Request("GET", target_of(key, query)))
+    return request_keys(call.client, Request("GET", target_of(key, query)))
 
 
-def _write(call: Call, method: str, key: str, query: dict[str, str], value: str | None) -> Node:
+def _write(
+    call: Invocation, method: str, key: str, query: dict[str, str], value: str | None
+) -> Node:
     """Write a value, or a directory if there is none."""
     body = form_of(value, call.options.number("ttl"))
     # Done twice it would find what it has made itself.
     is_once = method == "POST" or query.get("prevExist") == "false"
-    return ask(call.client, Request(method, target_of(key, query), body, is_once=is_once))
+    return request_keys(call.client, Request(method, target_of(key, query), body, is_once=is_once))
 
 
 def form_of(value: str | None, ttl_s: int) -> str:
@@ -151,14 +153,14 @@ def form_of(value: str | None, ttl_s: int) -> str:
     return "&".join(f"{name}={escape(text, ' ').replace(' ', '+')}" for name, text in form.items())
 
 
-def key_of(call: Call) -> str:
+def key_of(call: Invocation) -> str:
     """Return the key that was typed.  Raises: CtlError."""
     if not call.arguments:
         raise ArgumentsError("Error:  key required")
     return call.arguments[0]
 
 
-def _value(call: Call) -> str:
+def _value(call: Invocation) -> str:
     """Return the value that was typed, or all of stdin.  Raises: CtlError."""
     value = call.arguments[1] if len(call.arguments) > 1 else None
     if value is None:
@@ -176,22 +178,22 @@ def target_of(key: str, query: dict[str, str]) -> str:
     return f"/v2/keys{escape(path + slash, _PATH)}{'?' if text else ''}{text}"
 
 
-def ask(client: Client, request: Request) -> Node:
+def request_keys(client: Client, request: Request) -> Node:
     """Return what the store answers, with its index.  Raises: RequestError."""
-    answer = client.ask(request)
-    if not answer.body:
+    response = client.send(request)
+    if not response.body:
         raise RequestError("client: response body is empty")
-    found: Node = read_json(answer.body)
+    found: Node = read_json(response.body)
     if not isinstance(found, dict) or ("errorCode" not in found and "node" not in found):
         read_json(b"")  # as any other that is no store's
     if "errorCode" in found:
         cause, index = found.get("cause", ""), found.get("index", 0)
         raise RequestError(f"{found['errorCode']}: {found['message']} ({cause}) [{index}]")
-    found["index"] = answer.headers.get("x-etcd-index", "0")
+    found["index"] = response.headers.get("x-etcd-index", "0")
     return found
 
 
-def _show(call: Call, result: Node) -> None:
+def _show(call: Invocation, result: Node) -> None:
     show(result, call.output)
 
 
@@ -225,5 +227,5 @@ def _full(node: Node) -> Node:
     """Return a node as etcdctl writes it, with all below it."""
     full = {name: node.get(name, _ALWAYS.get(name)) for name in _NODE_FIELDS}
     if node.get("nodes"):
-        full["nodes"] = [_full(one) for one in node["nodes"]]
+        full["nodes"] = [_full(child) for child in node["nodes"]]
     return {name: value for name, value in full.items() if value or name in _ALWAYS}

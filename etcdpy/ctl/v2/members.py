@@ -9,7 +9,6 @@ import signal
 import sys
 import time
 from collections.abc import Mapping
-from importlib import import_module
 from typing import Any
 
 from etcdpy.base.gojson.writer import dumps
@@ -18,7 +17,7 @@ from etcdpy.base.urls import UrlError, parse_urls
 from etcdpy.ctl.errors import INTERRUPTED, CtlError
 from etcdpy.ctl.v2.client import Client, Request, RequestError, read_json
 from etcdpy.ctl.v2.http1 import HttpError, escape
-from etcdpy.ctl.v2.invocation import Call
+from etcdpy.ctl.v2.invocation import Invocation
 
 _JSON = "application/json"
 _PAUSE_S = 10
@@ -26,95 +25,101 @@ _PAUSE_S = 10
 Member = Mapping[str, Any]
 
 
-def ask(client: Client, method: str, path: str, value: object = None, *, gone: int = 0) -> Any:
-    """Return what a part of the API but the keys answers; `gone` is a status that is good, too.
+def request_api(
+    client: Client, method: str, path: str, value: object = None, *, accepted_status: int = 0
+) -> Any:
+    """Return what a part of the API but the keys answers; `accepted_status` is a status that is good, too.
 
     Raises: CtlError with the server's words.
     """
     body = None if value is None else dumps(value).decode("utf-8", "surrogateescape")
     try:
-        answer = client.ask(Request(method, f"/v2/{path}", body, _JSON))
-        if answer.status // 100 == 2 or answer.status == gone:
-            return read_json(answer.body) if answer.body and answer.status != gone else None
+        response = client.send(Request(method, f"/v2/{path}", body, _JSON))
+        if response.status // 100 == 2 or response.status == accepted_status:
+            return (
+                read_json(response.body)
+                if response.body and response.status != accepted_status
+                else None
+            )
     except RequestError as error:
         raise CtlError(str(error)) from None
     try:
-        said = json.loads(answer.body)["message"]
+        message = json.loads(response.body)["message"]
     except (ValueError, LookupError, TypeError):
-        said = f"unexpected status code {answer.status}"
-    raise CtlError(said)
+        message = f"unexpected status code {response.status}"
+    raise CtlError(message)
 
 
 def _members_of(client: Client) -> list[Member]:
     """Raises: CtlError."""
-    members: list[Member] = ask(client, "GET", "members")["members"]
+    members: list[Member] = request_api(client, "GET", "members")["members"]
     return members
 
 
-def list_members(call: Call) -> None:
+def list_members(call: Invocation) -> None:
     """Show all members."""
     if call.arguments:
         raise CtlError("No arguments accepted")
     members = _members_of(call.client)
     try:
-        leader = ask(call.client, "GET", "members/leader")["id"]
+        leader = request_api(call.client, "GET", "members/leader")["id"]
     except CtlError as error:
         raise CtlError(f"Failed to get leader:  {error}") from None
-    for one in members:
-        peer_urls, client_urls = ",".join(one["peerURLs"]), ",".join(one["clientURLs"])
-        if one["name"]:
+    for member in members:
+        peer_urls, client_urls = ",".join(member["peerURLs"]), ",".join(member["clientURLs"])
+        if member["name"]:
             print(
-                f"{one['id']}: name={one['name']} peerURLs={peer_urls} clientURLs={client_urls}"
-                f" isLeader={str(one['id'] == leader).lower()}"
+                f"{member['id']}: name={member['name']} peerURLs={peer_urls} clientURLs={client_urls}"
+                f" isLeader={str(member['id'] == leader).lower()}"
             )
         else:
-            print(f"{one['id']}[unstarted]: peerURLs={peer_urls}")
+            print(f"{member['id']}[unstarted]: peerURLs={peer_urls}")
 
 
-def add(call: Call) -> None:
+def add(call: Invocation) -> None:
     """Announce a member, and show what it has to be started with."""
     if len(call.arguments) != 2:
         raise CtlError("Provide a name and a single member peerURL")
     name, url = call.arguments
     client = call.client
-    new = ask(client, "POST", "members", {"peerURLs": _urls(url)})["id"]
+    new = request_api(client, "POST", "members", {"peerURLs": _urls(url)})["id"]
     print(f"Added member named {name} with ID {new} to cluster")
     cluster = [
-        f"{name if one['id'] == new else one['name']}={url}"
-        for one in _members_of(client)
-        for url in one["peerURLs"]
+        f"{name if member['id'] == new else member['name']}={url}"
+        for member in _members_of(client)
+        for url in member["peerURLs"]
     ]
     print(f"\nETCD_NAME={go_quote(name)}\nETCD_INITIAL_CLUSTER={go_quote(','.join(cluster))}")
     print('ETCD_INITIAL_CLUSTER_STATE="existing"')
 
 
-def remove(call: Call) -> None:
+def remove(call: Invocation) -> None:
     """Remove a member."""
     if len(call.arguments) != 1:
         raise CtlError("Provide a single member ID")
     (id_,) = call.arguments
     client = call.client
     members = _members_of(client)
-    for one in members:
-        if one["name"] == id_:
+    for member in members:
+        if member["name"] == id_:
             text = f"Found a member named {id_}; if this is correct, please use its ID, eg:"
-            print(f"{text}\n\tetcdctl member remove {one['id']}\n", file=sys.stderr)
-    if id_ not in [one["id"] for one in members]:
+            print(f"{text}\n\tetcdctl member remove {member['id']}\n", file=sys.stderr)
+    if id_ not in [member["id"] for member in members]:
         raise CtlError(f"Couldn't find a member in the cluster with an ID of {id_}.")
     try:
-        ask(client, "DELETE", f"members/{escape(id_)}", gone=410)
+        request_api(client, "DELETE", f"members/{escape(id_)}", accepted_status=410)
     except CtlError as error:
         raise CtlError(f"Received an error trying to remove member {id_}: {error}") from None
     print(f"Removed member {id_} from cluster")
 
 
-def update(call: Call) -> None:
+def update(call: Invocation) -> None:
     """Give a member other URLs."""
     if len(call.arguments) != 2:
         example = "(0xabcd http://example.com,http://example1.com)"
         raise CtlError(f"Provide an ID and a list of comma separated peerURL {example}")
     id_, urls = call.arguments
-    ask(call.client, "PUT", f"members/{escape(id_)}", {"peerURLs": _urls(urls)})
+    request_api(call.client, "PUT", f"members/{escape(id_)}", {"peerURLs": _urls(urls)})
     print(f"Updated member with ID {id_} in cluster")
 
 
@@ -126,27 +131,27 @@ def _urls(text: str) -> tuple[str, ...]:
         raise CtlError(str(error)) from None
 
 
-def health(call: Call) -> int:
+def health(call: Invocation) -> int:
     """Tell whether each member is well; return the exit code."""
     if call.options.is_on("forever"):
         signal.signal(signal.SIGINT, lambda *_: os._exit(0))
-    client = call.own_client
+    client = call.unsynced_client
     try:
-        members = read_json(client.ask(Request("GET", "/v2/members")).body)["members"]
+        members = read_json(client.send(Request("GET", "/v2/members")).body)["members"]
     except RequestError:
         print("cluster may be unhealthy: failed to list members")
         raise
     while True:
-        well = [_is_well(client, one) for one in members]
-        state = "healthy" if all(well) else "degraded" if any(well) else "unavailable"
+        healthy = [_is_healthy(client, member) for member in members]
+        state = "healthy" if all(healthy) else "degraded" if any(healthy) else "unavailable"
         print(f"cluster is {state}", flush=True)
         if not call.options.is_on("forever"):
-            return 0 if all(well) else INTERRUPTED
+            return 0 if all(healthy) else INTERRUPTED
         print(f"\nnext check after {_PAUSE_S} second...\n", flush=True)
         time.sleep(_PAUSE_S)
 
 
-def _is_well(client: Client, member: Member) -> bool:
+def _is_healthy(client: Client, member: Member) -> bool:
     """Ask a member at each of its URLs until it says how it is; tell that."""
     name, urls = f"member {member['id']}", member["clientURLs"]
     if not urls:
@@ -154,7 +159,7 @@ def _is_well(client: Client, member: Member) -> bool:
         return False
     for url in urls:
         try:
-            body = client.ask_one(url, Request("GET", "/health")).body
+            body = client.send_to(url, Request("GET", "/health")).body
             found = json.loads(body)["health"]
         except (HttpError, ValueError, LookupError, TypeError) as error:
             reason = f'Get "{url}/health": {error}' if isinstance(error, HttpError) else error
@@ -167,6 +172,8 @@ def _is_well(client: Client, member: Member) -> bool:
     return False
 
 
-def backup(call: Call) -> None:
+def backup(call: Invocation) -> None:
     """Copy the data directory of a member that is stopped."""
-    import_module("etcdpy.ctl.commands.storage.data_dir").backup(call.options)
+    from etcdpy.ctl.commands.storage import data_dir
+
+    data_dir.backup(call.options)

@@ -9,147 +9,149 @@ from typing import Any
 
 from etcdpy.base.api_warnings import V3_IS_OPEN
 from etcdpy.ctl.errors import CtlError
-from etcdpy.ctl.output.prompts import ask as prompt
+from etcdpy.ctl.output.prompts import read_password
 from etcdpy.ctl.v2.http1 import escape
-from etcdpy.ctl.v2.invocation import Call
-from etcdpy.ctl.v2.members import ask
+from etcdpy.ctl.v2.invocation import Invocation
+from etcdpy.ctl.v2.members import request_api
 
 _NEW_PASSWORD = "New password: "
-_NOTHING = {"read": None, "write": None}
+_NO_PERMISSIONS = {"read": None, "write": None}
 
 
-def _user(call: Call, method: str, name: str, value: object = None) -> Any:
-    return ask(call.client, method, f"auth/users/{escape(name)}", value)
+def _user(call: Invocation, method: str, name: str, value: object = None) -> Any:
+    return request_api(call.client, method, f"auth/users/{escape(name)}", value)
 
 
-def _role(call: Call, method: str, name: str, value: object = None) -> Any:
-    return ask(call.client, method, f"auth/roles/{escape(name)}", value)
+def _role(call: Invocation, method: str, name: str, value: object = None) -> Any:
+    return request_api(call.client, method, f"auth/roles/{escape(name)}", value)
 
 
-def _only(call: Call, what: str) -> str:
+def _single_argument(call: Invocation, what: str) -> str:
     """Return the one argument.  Raises: CtlError."""
     if len(call.arguments) != 1:
         raise CtlError(f"Please provide a {what}")
     return call.arguments[0]
 
 
-def _none(call: Call) -> None:
+def _require_no_arguments(call: Invocation) -> None:
     """Raises: CtlError."""
     if call.arguments:
         raise CtlError("No arguments accepted")
 
 
-def add(call: Call) -> None:
+def add(call: Invocation) -> None:
     """Add a user; one that is there gets the password."""
-    text = _only(call, "username")
+    text = _single_argument(call, "username")
     name, colon, password = text.partition(":")
     _ = call.client  # what can be wrong with it is said before anybody types
     if not colon:
-        password = prompt(_NEW_PASSWORD)
+        password = read_password(_NEW_PASSWORD)
     _user(call, "PUT", name, {"user": name, "password": password, "roles": None})
     print(f"User {name} created")
 
 
-def get(call: Call) -> None:
+def get(call: Invocation) -> None:
     """Show a user's roles."""
-    found = _user(call, "GET", _only(call, "username"))
+    found = _user(call, "GET", _single_argument(call, "username"))
     roles = [role["role"] for role in found.get("roles") or ()]
     print(f"User: {found['user']}\nRoles: {' '.join(roles)}")
 
 
-def list_users(call: Call) -> None:
+def list_users(call: Invocation) -> None:
     """Show all users."""
-    _none(call)
+    _require_no_arguments(call)
     for name in _names(call):
         print(name)
 
 
-def _names(call: Call) -> list[str]:
-    return [one["user"] for one in ask(call.client, "GET", "auth/users")["users"] or ()]
+def _names(call: Invocation) -> list[str]:
+    return [user["user"] for user in request_api(call.client, "GET", "auth/users")["users"] or ()]
 
 
-def remove(call: Call) -> None:
+def remove(call: Invocation) -> None:
     """Remove a user."""
-    name = _only(call, "username")
+    name = _single_argument(call, "username")
     _user(call, "DELETE", name)
     print(f"User {name} removed")
 
 
-def change_password(call: Call) -> None:
+def change_password(call: Invocation) -> None:
     """Give a user another password."""
-    name = _only(call, "username")
+    name = _single_argument(call, "username")
     if name not in _names(call):  # the server would add one
         raise CtlError(f"auth: User {name} does not exist.")
-    _user(call, "PUT", name, {"user": name, "password": prompt(_NEW_PASSWORD), "roles": None})
+    _user(
+        call, "PUT", name, {"user": name, "password": read_password(_NEW_PASSWORD), "roles": None}
+    )
     print("Password updated")
 
 
-def grant(call: Call) -> None:
+def grant(call: Invocation) -> None:
     """Give a user roles."""
     _change_user(call, "grant")
 
 
-def revoke(call: Call) -> None:
+def revoke(call: Invocation) -> None:
     """Take roles from a user."""
     _change_user(call, "revoke")
 
 
-def _change_user(call: Call, change: str) -> None:
+def _change_user(call: Invocation, change: str) -> None:
     roles = call.options.value("roles")
     if not roles:
         raise CtlError("No roles specified; please use `--roles`")
-    name = _only(call, "username")
+    name = _single_argument(call, "username")
     _user(call, "PUT", name, {"user": name, "roles": None, change: roles})
     print(f"User {name} updated")
 
 
-def add_role(call: Call) -> None:
+def add_role(call: Invocation) -> None:
     """Add a role."""
-    name = _only(call, "role name")
+    name = _single_argument(call, "role name")
     _ = call.client
     try:
         _role(call, "GET", name)
     except CtlError:
-        _role(call, "PUT", name, {"role": name, "permissions": {"kv": _NOTHING}})
+        _role(call, "PUT", name, {"role": name, "permissions": {"kv": _NO_PERMISSIONS}})
         print(f"Role {name} created")
     else:
         raise CtlError(f"Role {name} already exists")
 
 
-def get_role(call: Call) -> None:
+def get_role(call: Invocation) -> None:
     """Show what a role may do."""
-    found = _role(call, "GET", _only(call, "role name"))
+    found = _role(call, "GET", _single_argument(call, "role name"))
     keys = found["permissions"]["kv"]
     print(f"Role: {found['role']}")
     for kind in ("read", "write"):
         print(f"KV {kind.title()}:", *(keys[kind] or ()), sep="\n\t")
 
 
-def list_roles(call: Call) -> None:
+def list_roles(call: Invocation) -> None:
     """Show all roles."""
-    _none(call)
-    for one in ask(call.client, "GET", "auth/roles")["roles"] or ():
-        print(one["role"])
+    _require_no_arguments(call)
+    for role in request_api(call.client, "GET", "auth/roles")["roles"] or ():
+        print(role["role"])
 
 
-def remove_role(call: Call) -> None:
+def remove_role(call: Invocation) -> None:
     """Remove a role."""
-    name = _only(call, "role name")
+    name = _single_argument(call, "role name")
     _role(call, "DELETE", name)
     print(f"Role {name} removed")
 
 
-def grant_role(call: Call) -> None:
+def grant_role(call: Invocation) -> None:
     """Let a role read or write keys."""
     _change_role(call, "grant")
 
 
-def revoke_role(call: Call) -> None:
+def revoke_role(call: Invocation) -> None:
     """Take keys from a role."""
     _change_role(call, "revoke")
 
 
-def _change_role(call: Call, change: str) -> None:
+def _change_role(call: Invocation, change: str) -> None:
     path, options = call.options.text("path"), call.options
     if not path:
         raise CtlError("No path specified; please use `--path`")
@@ -157,32 +159,37 @@ def _change_role(call: Call, change: str) -> None:
     clean += "/" if path.endswith("/") and clean != "/" else ""
     if clean != path:
         raise CtlError(f"Not canonical path; please use `--path={clean}`")
-    rights = [right for right in ("read", "write", "readwrite") if options.is_on(right)]
-    if len(rights) != 1:
+    permissions = [right for right in ("read", "write", "readwrite") if options.is_on(right)]
+    if len(permissions) != 1:
         raise CtlError("Please specify exactly one of --read, --write or --readwrite")
-    name = _only(call, "role name")
+    name = _single_argument(call, "role name")
     _role(call, "GET", name)
-    keys = {kind: [path] if kind in rights[0] else None for kind in ("read", "write")}
-    _role(call, "PUT", name, {"role": name, "permissions": {"kv": _NOTHING}, change: {"kv": keys}})
+    keys = {kind: [path] if kind in permissions[0] else None for kind in ("read", "write")}
+    _role(
+        call,
+        "PUT",
+        name,
+        {"role": name, "permissions": {"kv": _NO_PERMISSIONS}, change: {"kv": keys}},
+    )
     print(f"Role {name} updated")
 
 
-def enable_auth(call: Call) -> None:
+def enable_auth(call: Invocation) -> None:
     """Have users log in from now on."""
-    _none(call)
+    _require_no_arguments(call)
     client = call.client
-    ask(client, "PUT", "auth/enable")
+    request_api(client, "PUT", "auth/enable")
     print("Authentication Enabled", flush=True)
     try:
-        is_v3_open = ask(client, "GET", "auth/v3") == {"enabled": False}
+        is_v3_open = request_api(client, "GET", "auth/v3") == {"enabled": False}
     except CtlError:  # etcd has no such route
         return
     if is_v3_open:
         print(f"Warning: {V3_IS_OPEN}.", file=sys.stderr)
 
 
-def disable_auth(call: Call) -> None:
+def disable_auth(call: Invocation) -> None:
     """Let everybody do everything."""
-    _none(call)
-    ask(call.client, "DELETE", "auth/enable")
+    _require_no_arguments(call)
+    request_api(call.client, "DELETE", "auth/enable")
     print("Authentication Disabled")

@@ -12,11 +12,11 @@ from collections.abc import Iterator
 from etcdpy.base.os_errors import reason_of
 from etcdpy.ctl.errors import ArgumentsError, CtlError
 from etcdpy.ctl.v2.client import Request
-from etcdpy.ctl.v2.invocation import Call
-from etcdpy.ctl.v2.keys import Node, ask, key_of, show, target_of
+from etcdpy.ctl.v2.invocation import Invocation
+from etcdpy.ctl.v2.keys import Node, key_of, request_keys, show, target_of
 
 
-def watch(call: Call) -> None:
+def watch(call: Invocation) -> None:
     """Show the next change, or each one."""
     key = key_of(call)
     is_recursive = call.options.is_on("recursive")
@@ -31,7 +31,7 @@ def watch(call: Call) -> None:
             return
 
 
-def run_each(call: Call) -> None:
+def run_each(call: Invocation) -> None:
     """Run a command for each change, without waiting for its end."""
     words = call.arguments
     if len(words) < 2:
@@ -58,7 +58,7 @@ def run_each(call: Call) -> None:
             raise CtlError(f"{command[0]}: {reason_of(error)}") from None
 
 
-def _changes(call: Call, key: str) -> Iterator[Node]:
+def _changes(call: Invocation, key: str) -> Iterator[Node]:
     """Yield each change of a key, until Ctrl-C.  Raises: CtlError, RequestError."""
     client = call.client
     client.deadline_s = None
@@ -68,6 +68,6 @@ def _changes(call: Call, key: str) -> Iterator[Node]:
     is_recursive = str(call.options.is_on("recursive")).lower()
     while True:
         query = {"recursive": is_recursive, "wait": "true", "waitIndex": str(index)}
-        event = ask(client, Request("GET", target_of(key, query), is_watch=True))
+        event = request_keys(client, Request("GET", target_of(key, query), is_watch=True))
         index = event["node"]["modifiedIndex"] + 1
         yield event

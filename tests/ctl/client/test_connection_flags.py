@@ -111,7 +111,7 @@ def test_a_v2_watch_skips_a_member_that_hangs():
     with silent_address() as silent, ScriptedMember(respond) as member:
         client = V2Client([f"http://{silent}", member.url], None, "", 0.2, is_verbose=False)
         client.begin(DEADLINE_S)
-        assert client.ask(Request("GET", "/v2/keys/k?wait=true", is_watch=True)).body == event
+        assert client.send(Request("GET", "/v2/keys/k?wait=true", is_watch=True)).body == event
 
 
 @pytest.mark.parametrize("name", ["CA signed again", "extended usage any", "expired"])

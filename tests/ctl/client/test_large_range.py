@@ -1,6 +1,6 @@
 """Protobuf reads an answer with many keys as our own messages do."""
 
-from etcdpy.ctl.client.large_range import ManyKeys
+from etcdpy.ctl.client.large_range import LargeRangeResponse
 from etcdpy.ctl.messages import Header, KeyValue, RangeAnswer
 
 
@@ -11,7 +11,7 @@ def test_both_ways_to_read_find_the_same() -> None:
     ]
     header = Header(cluster_id=2**64 - 1, revision=9)
     data = RangeAnswer(header=header, kvs=kvs, more=True, count=5).encode()
-    slow, fast = RangeAnswer.read(data), ManyKeys.read(data)
+    slow, fast = RangeAnswer.read(data), LargeRangeResponse.read(data)
     assert vars(fast.header) == vars(slow.header)
     assert (fast.more, fast.count) == (slow.more, slow.count)
     names = [name for _, name, _ in KeyValue.fields]

@@ -8,7 +8,7 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 
 from etcdpy.ctl.commands.edit.document_parser import load
-from etcdpy.ctl.commands.edit.export_reader import Exported
+from etcdpy.ctl.commands.edit.export_reader import ExportFile
 from etcdpy.ctl.errors import CtlError
 from tests.ctl.commands.test_documents import DATA, KEYS, lines
 
@@ -19,7 +19,7 @@ def test_pairs_are_those_of_the_document(pairs: dict[bytes, bytes], is_json: boo
     with tempfile.NamedTemporaryFile() as file:
         file.write(lines(pairs, is_json=is_json))
         file.flush()
-        found = Exported(Path(file.name))
+        found = ExportFile(Path(file.name))
         for _ in range(2):
             assert list(found) == sorted(load(lines(pairs, is_json=is_json)).pairs.items())
         assert found.prefix == b"/"
@@ -45,17 +45,17 @@ WRITTEN = lines({b"/a": b"1", b"/b": b"2"}, is_json=True)
 def test_others_are_not(old: bytes, new: bytes, tmp_path: Path) -> None:
     path = tmp_path / "keys.json"
     path.write_bytes(WRITTEN)
-    assert len(list(Exported(path))) == 2
+    assert len(list(ExportFile(path))) == 2
     path.write_bytes(WRITTEN.replace(old, new))
     with pytest.raises(ValueError, match=r"\w"):
-        Exported(path)
+        ExportFile(path)
 
 
 def test_a_file_that_is_written_anew_meanwhile_never_seems_to_have_ended(tmp_path: Path) -> None:
     """With --prune that would delete what it no longer has."""
     path = tmp_path / "keys.json"
     path.write_bytes(WRITTEN)
-    found = Exported(path)
+    found = ExportFile(path)
     path.write_bytes(b"")
     with pytest.raises(CtlError, match="changed while it was read"):
         list(found)
@@ -66,6 +66,6 @@ def test_yaml_of_earlier_releases_is_streamed_but_not_known_to_be_complete(tmp_p
     marked = lines({b"/a": b"1", b"/b": b"x\ny\n"}, is_json=False).splitlines(keepends=True)
     for kept, is_complete in ((marked, True), (marked[1:-1], False)):
         path.write_bytes(b"".join(kept))
-        found = Exported(path)
+        found = ExportFile(path)
         assert list(found) == [(b"/a", b"1"), (b"/b", b"x\ny\n")]
         assert found.is_complete is is_complete

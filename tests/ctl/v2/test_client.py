@@ -54,21 +54,21 @@ def test_the_next_is_asked_until_one_answers_and_that_stays_first(serve: Servers
     without_leader = serve(b"HTTP/1.1 503 Service Unavailable\r\nContent-Length: 0\r\n\r\n")
     good = serve(GOOD)
     client = client_of(serve(None), without_leader, serve(b""), good)
-    assert client.ask(Request("GET", "/")).body == b"yes!!"
+    assert client.send(Request("GET", "/")).body == b"yes!!"
     assert client.endpoints[0] == good
 
 
 def test_a_redirect_is_followed(serve: Servers) -> None:
     place = serve(GOOD).encode()
     first = serve(b"HTTP/1.1 307 X\r\nContent-Length: 0\r\nLocation: %b/x\r\n\r\n" % place)
-    assert client_of(first).ask(Request("GET", "/")).body == b"yes!!"
+    assert client_of(first).send(Request("GET", "/")).body == b"yes!!"
 
 
 def test_all_failures_are_named(serve: Servers) -> None:
     broken = serve(b"HTTP/1.1 502 Bad Gateway\r\nContent-Length: 0\r\n\r\n")
     silent = serve(None)
     with pytest.raises(RequestError) as found:
-        client_of(broken, silent).ask(Request("GET", "/"))
+        client_of(broken, silent).send(Request("GET", "/"))
     assert found.value.detail == (
         f"error #0: client: etcd member {broken} returns server error [Bad Gateway]\n"
         f"error #1: client: endpoint {silent} exceeded header timeout\n"
@@ -77,7 +77,7 @@ def test_all_failures_are_named(serve: Servers) -> None:
 
 def test_what_must_not_be_done_twice_is_asked_of_one(serve: Servers) -> None:
     with pytest.raises(RequestError, match=r"^EOF$"):
-        client_of(serve(b""), serve(GOOD)).ask(Request("PUT", "/", "", is_once=True))
+        client_of(serve(b""), serve(GOOD)).send(Request("PUT", "/", "", is_once=True))
 
 
 def test_an_endpoint_is_a_url() -> None:

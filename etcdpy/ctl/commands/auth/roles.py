@@ -15,7 +15,7 @@ from etcdpy.ctl.admin_messages import (
     RoleRequest,
     RolesAnswer,
 )
-from etcdpy.ctl.commands.kv.keys import end_of
+from etcdpy.ctl.client.prefixes import prefix_end
 from etcdpy.ctl.commands.timeouts import has_timeout
 from etcdpy.ctl.errors import ArgumentsError
 from etcdpy.ctl.invocation import Invocation
@@ -29,37 +29,37 @@ _OPEN: Final = b"\0"
 
 def add(call: Invocation) -> None:
     """Add a role."""
-    (role,) = call.take(1, 1, "role add command requires role name as its argument")
-    _do(call, "RoleAdd", Name(name=role), f"Role {role} created")
+    (role,) = call.require_arguments(1, 1, "role add command requires role name as its argument")
+    _apply(call, "RoleAdd", Name(name=role), f"Role {role} created")
 
 
 def delete(call: Invocation) -> None:
     """Delete a role."""
-    (role,) = call.take(1, 1, "role delete command requires role name as its argument")
-    _do(call, "RoleDelete", Name(name=role), f"Role {role} deleted")
+    (role,) = call.require_arguments(1, 1, "role delete command requires role name as its argument")
+    _apply(call, "RoleDelete", Name(name=role), f"Role {role} deleted")
 
 
 def get(call: Invocation) -> None:
     """Show what a role may do."""
-    (role,) = call.take(1, 1, "role get command requires role name as its argument")
-    answer = call.client.call(
-        "Auth/RoleGet", RoleRequest(role=role), RoleAnswer, has_limit=has_timeout(call)
+    (role,) = call.require_arguments(1, 1, "role get command requires role name as its argument")
+    response = call.client.call(
+        "Auth/RoleGet", RoleRequest(role=role), RoleAnswer, has_deadline=has_timeout(call)
     )
-    call.output.show(answer, role_lines(role, answer), _fields(answer))
+    call.output.show(response, role_lines(role, response), _fields(response))
 
 
 def list_roles(call: Invocation) -> None:
     """Show all roles."""
-    call.take(0, 0, "role list command requires no arguments")
-    answer = call.client.call("Auth/RoleList", b"", RolesAnswer, has_limit=has_timeout(call))
-    names = "".join(f" {go_quote(role)}" for role in answer.roles)
-    fields = [*header_fields(answer.header), f'"Roles" :{names}'.encode()]
-    call.output.show(answer, [role.encode() for role in answer.roles], fields)
+    call.require_arguments(0, 0, "role list command requires no arguments")
+    response = call.client.call("Auth/RoleList", b"", RolesAnswer, has_deadline=has_timeout(call))
+    names = "".join(f" {go_quote(role)}" for role in response.roles)
+    fields = [*header_fields(response.header), f'"Roles" :{names}'.encode()]
+    call.output.show(response, [role.encode() for role in response.roles], fields)
 
 
 def grant(call: Invocation) -> None:
     """Let a role use keys."""
-    role, kind, *keys = call.take(
+    role, kind, *keys = call.require_arguments(
         3,
         4,
         "role grant command requires role name, permission type, and key [endkey] as its argument",
@@ -68,12 +68,12 @@ def grant(call: Invocation) -> None:
         raise ArgumentsError(f"invalid permission type: {kind}")
     key, end = _interval(call, keys)
     allowed = Permission(permType=_TYPES.index(kind.upper()), key=key, range_end=end)
-    _do(call, "RoleGrantPermission", RoleGrant(name=role, perm=allowed), f"Role {role} updated")
+    _apply(call, "RoleGrantPermission", RoleGrant(name=role, perm=allowed), f"Role {role} updated")
 
 
 def revoke(call: Invocation) -> None:
     """Take keys from a role."""
-    role, *keys = call.take(
+    role, *keys = call.require_arguments(
         2,
         3,
         "role revoke-permission command requires role name and key [endkey] as its argument",
@@ -82,24 +82,24 @@ def revoke(call: Invocation) -> None:
     what = f"range {os.fsdecode(_range(key, end))}" if end else f"key {os.fsdecode(key)}"
     request = RoleRequest(role=role, key=key, range_end=end)
     text = f"Permission of {what} is revoked from role {role}"
-    _do(call, "RoleRevokePermission", request, text)
+    _apply(call, "RoleRevokePermission", request, text)
 
 
-def role_lines(role: str, answer: RoleAnswer) -> Lines:
+def role_lines(role: str, response: RoleAnswer) -> Lines:
     """Yield a role and what it may do."""
     yield f"Role {role}".encode()
     for head, other in ((b"KV Read:", _WRITE), (b"KV Write:", _READ)):
         yield head
-        for one in answer.perm:
-            if one.permType != other:
-                yield b"\t" + _shown(one)
+        for permission in response.perm:
+            if permission.permType != other:
+                yield b"\t" + _format_permission(permission)
 
 
-def _do(call: Invocation, method: str, request: Message, done: str) -> None:
+def _apply(call: Invocation, method: str, request: Message, done: str) -> None:
     """Make a change that is told in one line."""
-    answer = call.client.call(f"Auth/{method}", request, Answer, has_limit=has_timeout(call))
+    response = call.client.call(f"Auth/{method}", request, Answer, has_deadline=has_timeout(call))
     line = done.encode("utf-8", "surrogateescape")
-    call.output.show(answer, [line], header_fields(answer.header))
+    call.output.show(response, [line], header_fields(response.header))
 
 
 def _interval(call: Invocation, keys: list[str]) -> tuple[bytes, bytes]:
@@ -112,27 +112,27 @@ def _interval(call: Invocation, keys: list[str]) -> tuple[bytes, bytes]:
         raise ArgumentsError(f"unexpected endkey argument with --{flag} flag")
     key = os.fsencode(keys[0])
     if is_prefix:
-        return key or b"\0", end_of(key)
+        return key or b"\0", prefix_end(key)
     if is_from:
         return key or b"\0", _OPEN
     return key, os.fsencode(keys[1]) if len(keys) > 1 else b""
 
 
-def _shown(one: Permission) -> bytes:
-    if not one.range_end:
-        return one.key
-    shown = _range(one.key, one.range_end)
-    is_prefix = one.range_end != _OPEN and end_of(one.key) == one.range_end
-    return shown + b" (prefix %b)" % one.key if is_prefix else shown
+def _format_permission(permission: Permission) -> bytes:
+    if not permission.range_end:
+        return permission.key
+    shown = _range(permission.key, permission.range_end)
+    is_prefix = permission.range_end != _OPEN and prefix_end(permission.key) == permission.range_end
+    return shown + b" (prefix %b)" % permission.key if is_prefix else shown
 
 
 def _range(key: bytes, end: bytes) -> bytes:
     return b"[%b, <open ended>" % key if end == _OPEN else b"[%b, %b)" % (key, end)
 
 
-def _fields(answer: RoleAnswer) -> Lines:
-    yield from header_fields(answer.header)
-    for one in answer.perm:
-        yield b'"PermType" :  ' + _TYPES[one.permType].encode()
-        yield b'"Key" : ' + go_quote_bytes(one.key)
-        yield b'"RangeEnd" : ' + go_quote_bytes(one.range_end)
+def _fields(response: RoleAnswer) -> Lines:
+    yield from header_fields(response.header)
+    for permission in response.perm:
+        yield b'"PermType" :  ' + _TYPES[permission.permType].encode()
+        yield b'"Key" : ' + go_quote_bytes(permission.key)
+        yield b'"RangeEnd" : ' + go_quote_bytes(permission.range_end)

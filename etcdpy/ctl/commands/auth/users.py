@@ -25,7 +25,7 @@ from etcdpy.ctl.errors import ArgumentsError, CallError
 from etcdpy.ctl.invocation import Invocation
 from etcdpy.ctl.messages import Answer, Login, Message
 from etcdpy.ctl.output.formats import header_fields
-from etcdpy.ctl.output.prompts import ask_for_new
+from etcdpy.ctl.output.prompts import read_new_password
 from etcdpy.pb.errors import NO_ROOT_ROLE
 
 _ROOT = "root"
@@ -33,7 +33,7 @@ _ROOT = "root"
 
 def enable_auth(call: Invocation) -> None:
     """Judge each call by its user; give `root` its role if that is what lacks."""
-    call.take(0, 0, "auth enable command does not accept any arguments")
+    call.require_arguments(0, 0, "auth enable command does not accept any arguments")
     _ = call.output
     client = call.client
     try:
@@ -51,32 +51,32 @@ def enable_auth(call: Invocation) -> None:
 
 def disable_auth(call: Invocation) -> None:
     """Let everybody do everything."""
-    call.take(0, 0, "auth disable command does not accept any arguments")
+    call.require_arguments(0, 0, "auth disable command does not accept any arguments")
     call.client.call("Auth/AuthDisable", b"", Answer)
     print("Authentication Disabled")
 
 
 def auth_status(call: Invocation) -> None:
     """Show whether users have to log in."""
-    call.take(0, 0, "auth status command does not accept any arguments")
+    call.require_arguments(0, 0, "auth status command does not accept any arguments")
     client = call.client
-    answer = client.call("Auth/AuthStatus", b"", AuthStatusAnswer)
+    response = client.call("Auth/AuthStatus", b"", AuthStatusAnswer)
     simple = (
-        f"Authentication Status: {str(answer.enabled).lower()}",
-        f"AuthRevision: {answer.authRevision}",
+        f"Authentication Status: {str(response.enabled).lower()}",
+        f"AuthRevision: {response.authRevision}",
     )
-    call.output.show(answer, [line.encode() for line in simple])
+    call.output.show(response, [line.encode() for line in simple])
     warn_of_open_api(client)
 
 
 def add(call: Invocation) -> None:
     """Add a user."""
-    (user,) = call.take(1, 1, "user add command requires user name as its argument")
+    (user,) = call.require_arguments(1, 1, "user add command requires user name as its argument")
     options = call.options
-    is_without = options.is_on("no-password")
+    has_no_password = options.is_on("no-password")
     client = call.client
     password = options.text("new-user-password")
-    if not is_without and not password:
+    if not has_no_password and not password:
         name, colon, password = user.partition(":")
         if colon and not name:
             raise ArgumentsError("empty user name is not allowed")
@@ -84,74 +84,78 @@ def add(call: Invocation) -> None:
             password = _read_password(call, name)
         user = name
     request = UserAdd(name=user, password=password)
-    if is_without:
+    if has_no_password:
         request = UserAdd(name=user, options=UserOptions(no_password=True))
-    _do(call, "UserAdd", request, f"User {user} created", client)
+    _apply(call, "UserAdd", request, f"User {user} created", client)
 
 
 def passwd(call: Invocation) -> None:
     """Give a user another password."""
-    (user,) = call.take(1, 1, "user passwd command requires user name as its argument")
+    (user,) = call.require_arguments(1, 1, "user passwd command requires user name as its argument")
     client = call.client
     request = Login(name=user, password=_read_password(call, user))
-    _do(call, "UserChangePassword", request, "Password updated", client)
+    _apply(call, "UserChangePassword", request, "Password updated", client)
 
 
 def delete(call: Invocation) -> None:
     """Delete a user."""
-    (user,) = call.take(1, 1, "user delete command requires user name as its argument")
-    _do(call, "UserDelete", Name(name=user), f"User {user} deleted", call.client)
+    (user,) = call.require_arguments(1, 1, "user delete command requires user name as its argument")
+    _apply(call, "UserDelete", Name(name=user), f"User {user} deleted", call.client)
 
 
 def get(call: Invocation) -> None:
     """Show a user's roles, perhaps with what these may do."""
-    (user,) = call.take(1, 1, "user get command requires user name as its argument")
+    (user,) = call.require_arguments(1, 1, "user get command requires user name as its argument")
     client = call.client
-    answer = client.call("Auth/UserGet", Name(name=user), RolesAnswer, has_limit=has_timeout(call))
+    response = client.call(
+        "Auth/UserGet", Name(name=user), RolesAnswer, has_deadline=has_timeout(call)
+    )
     if call.options.is_on("detail"):
         call.output.write([f"User: {user}".encode()])
-        for role in answer.roles:
+        for role in response.roles:
             request = RoleRequest(role=role)
-            rights = client.call("Auth/RoleGet", request, RoleAnswer, has_limit=has_timeout(call))
-            call.output.write([b"", *role_lines(role, rights)])
+            permissions = client.call(
+                "Auth/RoleGet", request, RoleAnswer, has_deadline=has_timeout(call)
+            )
+            call.output.write([b"", *role_lines(role, permissions)])
         return
-    roles = "".join(f" {role}" for role in answer.roles)
-    call.output.show(answer, [f"User: {user}".encode(), f"Roles:{roles}".encode()])
+    roles = "".join(f" {role}" for role in response.roles)
+    call.output.show(response, [f"User: {user}".encode(), f"Roles:{roles}".encode()])
 
 
 def list_users(call: Invocation) -> None:
     """Show all users."""
-    call.take(0, 0, "user list command requires no arguments")
-    answer = call.client.call("Auth/UserList", b"", UsersAnswer, has_limit=has_timeout(call))
-    call.output.show(answer, [user.encode() for user in answer.users])
+    call.require_arguments(0, 0, "user list command requires no arguments")
+    response = call.client.call("Auth/UserList", b"", UsersAnswer, has_deadline=has_timeout(call))
+    call.output.show(response, [user.encode() for user in response.users])
 
 
 def grant_role(call: Invocation) -> None:
     """Give a user a role."""
-    user, role = call.take(
+    user, role = call.require_arguments(
         2, 2, "user grant command requires user name and role name as its argument"
     )
     text = f"Role {role} is granted to user {user}"
-    _do(call, "UserGrantRole", UserRole(name=user, role=role), text, call.client)
+    _apply(call, "UserGrantRole", UserRole(name=user, role=role), text, call.client)
 
 
 def revoke_role(call: Invocation) -> None:
     """Take a role from a user."""
-    user, role = call.take(
+    user, role = call.require_arguments(
         2, 2, "user revoke-role requires user name and role name as its argument"
     )
     text = f"Role {role} is revoked from user {user}"
-    _do(call, "UserRevokeRole", UserRole(name=user, role=role), text, call.client)
+    _apply(call, "UserRevokeRole", UserRole(name=user, role=role), text, call.client)
 
 
-def _do(call: Invocation, method: str, request: Message, done: str, client: Client) -> None:
+def _apply(call: Invocation, method: str, request: Message, done: str, client: Client) -> None:
     """Make a change that is told in one line."""
-    answer = client.call(f"Auth/{method}", request, Answer, has_limit=has_timeout(call))
-    call.output.show(answer, [done.encode()], header_fields(answer.header))
+    response = client.call(f"Auth/{method}", request, Answer, has_deadline=has_timeout(call))
+    call.output.show(response, [done.encode()], header_fields(response.header))
 
 
 def _read_password(call: Invocation, name: str) -> str:
     """Return the password that is typed, or stdin's first word."""
     if call.options.is_on("interactive"):
-        return ask_for_new(name)
+        return read_new_password(name)
     return next(iter(sys.stdin.readline().split()), "")

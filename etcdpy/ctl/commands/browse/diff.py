@@ -8,13 +8,12 @@ from io import StringIO
 from etcdpy.base.gotext import go_quote
 from etcdpy.base.strconv import parse_int
 from etcdpy.ctl.client.connection import Client
-from etcdpy.ctl.client.pages import ask
-from etcdpy.ctl.commands.kv.keys import NOT_FOUND
-from etcdpy.ctl.errors import ArgumentsError, CtlError
+from etcdpy.ctl.client.pages import fetch_range
+from etcdpy.ctl.errors import NOT_FOUND, ArgumentsError, CtlError
 from etcdpy.ctl.invocation import Invocation
 from etcdpy.ctl.messages import KeyValue
 from etcdpy.ctl.output.rows import text_for
-from etcdpy.ctl.output.terminal import shown
+from etcdpy.ctl.output.terminal import escape_text
 from etcdpy.pb.requests import RangeRequest
 
 _NOTHING = KeyValue()
@@ -22,17 +21,17 @@ _NOTHING = KeyValue()
 
 def diff(call: Invocation) -> None:
     """Show what differs."""
-    (name,) = call.take(1, 1, "diff command needs one key")
+    (name,) = call.require_arguments(1, 1, "diff command needs one key")
     output, client, key = call.output, call.client, os.fsencode(name)
-    if output.form != "simple":
-        raise output.refusal()
+    if output.format_name != "simple":
+        raise output.unsupported_format_error()
     first, last = _revisions_of(call.options.text("rev"))
     after = _value_at(client, key, last)
     first = first or after.mod_revision - 1
     before = _value_at(client, key, first) if first > 0 else _NOTHING
     if not (before.version or after.version):
         raise CtlError(f"there is no key {go_quote(name)}", NOT_FOUND)
-    output.write(text_for(output, line, "\t") for line in _lines(shown(key), before, after))
+    output.write(text_for(output, line, "\t") for line in _lines(escape_text(key), before, after))
 
 
 def _revisions_of(text: str) -> tuple[int, int]:
@@ -51,7 +50,7 @@ def _value_at(client: Client, key: bytes, revision: int) -> KeyValue:
     """Return the key as it was; of version 0 if it was not there.  Raises: CallError."""
     request = RangeRequest(key)
     request.revision = revision
-    return next(iter(ask(client, request).kvs), _NOTHING)
+    return next(iter(fetch_range(client, request).kvs), _NOTHING)
 
 
 def _lines(name: bytes, before: KeyValue, after: KeyValue) -> Iterator[bytes]:

@@ -4,9 +4,9 @@ import os
 from collections.abc import Iterator
 
 from etcdpy.ctl.client.connection import Client
-from etcdpy.ctl.client.pages import ask, pages
-from etcdpy.ctl.client.prefixes import directory_in
-from etcdpy.ctl.commands.kv.keys import end_of, range_fields
+from etcdpy.ctl.client.pages import fetch_range, pages
+from etcdpy.ctl.client.prefixes import directory_in, prefix_end
+from etcdpy.ctl.commands.kv.keys import range_fields
 from etcdpy.ctl.errors import ArgumentsError
 from etcdpy.ctl.invocation import Invocation
 from etcdpy.ctl.output.formats import size_text
@@ -33,8 +33,8 @@ def count(call: Invocation) -> None:
     request = _request(call)
     request.count_only = True
     output = call.output
-    answer = ask(call.client, request)
-    output.show(answer, [b"%d" % answer.count], range_fields(answer))
+    response = fetch_range(call.client, request)
+    output.show(response, [b"%d" % response.count], range_fields(response))
 
 
 def disk_usage(call: Invocation) -> None:
@@ -43,13 +43,13 @@ def disk_usage(call: Invocation) -> None:
     depth = options.number("depth")
     if depth < 0:
         raise ArgumentsError("--depth cannot be negative")
-    is_short = options.is_on("human") if "human" in options.given else output.is_seen
+    is_short = options.is_on("human") if "human" in options.given else output.is_terminal
     prefix = os.fsencode("".join(call.arguments))
 
-    def row(one: Usage) -> Row:
-        size = size_text(one.size) if is_short else str(one.size)
-        line = b"%b\t%d\t%b" % (size.encode(), one.keys, text_for(output, one.name))
-        return Row(line, {"prefix": one.name, "keys": one.keys, "bytes": one.size})
+    def row(usage: Usage) -> Row:
+        size = size_text(usage.size) if is_short else str(usage.size)
+        line = b"%b\t%d\t%b" % (size.encode(), usage.keys, text_for(output, usage.name))
+        return Row(line, {"prefix": usage.name, "keys": usage.keys, "bytes": usage.size})
 
     show_rows(output, map(row, _usages(call.client, request, prefix, depth)))
 
@@ -57,9 +57,9 @@ def disk_usage(call: Invocation) -> None:
 def _request(call: Invocation) -> RangeRequest:
     """Return one for all keys with the prefix that was given.  Raises: ArgumentsError."""
     name = call.command.name
-    words = call.take(0, 1, f"{name} command takes one prefix at most")
+    words = call.require_arguments(0, 1, f"{name} command takes one prefix at most")
     prefix = os.fsencode("".join(words))
-    request = RangeRequest(prefix or b"\0", end_of(prefix))
+    request = RangeRequest(prefix or b"\0", prefix_end(prefix))
     request.revision = max(0, call.options.number("rev"))
     return request
 
@@ -67,8 +67,8 @@ def _request(call: Invocation) -> RangeRequest:
 def _usages(client: Client, request: RangeRequest, prefix: bytes, depth: int) -> Iterator[Usage]:
     """Yield each directory behind those in it, and last the prefix.  Raises: CallError."""
     path = [Usage(prefix)]  # of directories, to the one where the last key was
-    for answer in pages(client, request):
-        for kv in answer.kvs:
+    for response in pages(client, request):
+        for kv in response.kvs:
             while not kv.key.startswith(path[-1].name):
                 yield _leave(path)
             while len(path) <= depth and (below := directory_in(path[-1].name, kv.key)):

@@ -12,9 +12,8 @@ from typing import Final
 from etcdpy.base.gotext import go_quote
 from etcdpy.client.blocking import BlockingStream
 from etcdpy.ctl.client.connection import Client, error_of
-from etcdpy.ctl.client.pages import ask
-from etcdpy.ctl.commands.kv.keys import NOT_FOUND
-from etcdpy.ctl.errors import CtlError
+from etcdpy.ctl.client.pages import fetch_range
+from etcdpy.ctl.errors import NOT_FOUND, CtlError
 from etcdpy.ctl.invocation import Invocation
 from etcdpy.ctl.messages import (
     KeyValue,
@@ -34,18 +33,18 @@ _QUIET_S: Final = 0.3
 
 def history(call: Invocation) -> None:
     """Show all revisions of a key."""
-    (key,) = call.take(1, 1, "history command needs one key")
+    (key,) = call.require_arguments(1, 1, "history command needs one key")
     output = call.output
-    past = Past(call.client, os.fsencode(key))
-    show_rows(output, (_row(kv, output) for kv in past.revisions()))
+    key_history = KeyHistory(call.client, os.fsencode(key))
+    show_rows(output, (_row(kv, output) for kv in key_history.revisions()))
     sys.stdout.flush()
-    if past.compacted:
-        print(f"History before revision {past.compacted} is compacted", file=sys.stderr)
-    if past.is_empty:
+    if key_history.compacted:
+        print(f"History before revision {key_history.compacted} is compacted", file=sys.stderr)
+    if key_history.is_empty:
         raise CtlError(f"there is no revision of key {go_quote(key)}", NOT_FOUND)
 
 
-class Past:
+class KeyHistory:
     """A key's revisions; `compacted`: from which one on all are there, 0 if from the first."""
 
     def __init__(self, client: Client, key: bytes) -> None:
@@ -59,46 +58,46 @@ class Past:
 
         Raises: CtlError.
         """
-        answer = ask(self._client, RangeRequest(self._key))
-        now = answer.kvs[0] if answer.kvs else KeyValue()
-        for kv in self._told(is_there=bool(now.version)):
-            if kv.mod_revision > answer.header.revision:
+        response = fetch_range(self._client, RangeRequest(self._key))
+        now = response.kvs[0] if response.kvs else KeyValue()
+        for kv in self._watch_revisions(exists=bool(now.version)):
+            if kv.mod_revision > response.header.revision:
                 break
             self.is_empty = False
             yield kv
             if kv.mod_revision == now.mod_revision:
                 break
 
-    def _told(self, *, is_there: bool) -> Iterator[KeyValue]:
+    def _watch_revisions(self, *, exists: bool) -> Iterator[KeyValue]:
         """Yield what a watch tells, for ever if the key is there.  Raises: CtlError."""
         stream, last = self._watch(1), KeyValue()
         while True:
-            answer = self._next_answer(stream)
-            if answer.compact_revision:
-                self.compacted = answer.compact_revision
+            response = self._next_response(stream)
+            if response.compact_revision:
+                self.compacted = response.compact_revision
                 request = RangeRequest(self._key)
                 request.revision = self.compacted
-                for last in ask(self._client, request).kvs:
+                for last in fetch_range(self._client, request).kvs:
                     yield last
                 # On a stream with a watch that has failed, etcd 3.5 does not tell how far it is.
                 stream.cancel()
                 stream = self._watch(self.compacted + 1)
-            elif answer.canceled:
-                raise CtlError(answer.cancel_reason)
-            for event in answer.events:
+            elif response.canceled:
+                raise CtlError(response.cancel_reason)
+            for event in response.events:
                 last = event.kv
                 yield last
-            is_progress = not (answer.events or answer.created or answer.canceled)
-            if is_progress and not is_there and not last.version:
+            is_progress = not (response.events or response.created or response.canceled)
+            if is_progress and not exists and not last.version:
                 return
 
     def _watch(self, revision: int) -> BlockingStream:
-        wish = WatchCreate(key=self._key, start_revision=revision, fragment=True)
+        request = WatchCreate(key=self._key, start_revision=revision, fragment=True)
         stream = self._client.open("Watch/Watch")
-        stream.send(WatchRequest(create_request=wish).encode())
+        stream.send(WatchRequest(create_request=request).encode())
         return stream
 
-    def _next_answer(self, stream: BlockingStream) -> WatchAnswer:
+    def _next_response(self, stream: BlockingStream) -> WatchAnswer:
         """Return what the server says next; ask how far it is while it says nothing."""
         end_s = time.monotonic() + _QUIET_S
         while (data := stream.take()) is None:

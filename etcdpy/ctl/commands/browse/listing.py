@@ -7,9 +7,8 @@ from itertools import count
 from typing import Final
 
 from etcdpy.ctl.client.connection import Client
-from etcdpy.ctl.client.pages import ask, pages
-from etcdpy.ctl.client.prefixes import directory_in
-from etcdpy.ctl.commands.kv.keys import end_of
+from etcdpy.ctl.client.pages import fetch_range, pages
+from etcdpy.ctl.client.prefixes import directory_in, prefix_end
 from etcdpy.ctl.invocation import Invocation
 from etcdpy.ctl.output.rows import Row, show_rows, text_for
 from etcdpy.pb.requests import RangeRequest
@@ -23,76 +22,76 @@ _GROWTH: Final = 4
 _KEY_S: Final = 15e-6
 
 #: A name, and whether it is a directory's.
-_Thing = tuple[bytes, bool]
-_Look = Callable[[Client, bytes, int], Iterator[_Thing]]
+_Entry = tuple[bytes, bool]
+_Lister = Callable[[Client, bytes, int], Iterator[_Entry]]
 
 
 def ls(call: Invocation) -> None:
     """Show what is in a directory."""
-    words = call.take(0, 1, "ls command takes one directory at most")
+    words = call.require_arguments(0, 1, "ls command takes one directory at most")
     name, output = os.fsencode(words[0]) if words else b"", call.output
     revision = max(0, call.options.number("rev"))
-    look = keys_below if call.options.is_on("recursive") else children
-    found = _things_at(call.client, name, revision, look)
+    lister = keys_below if call.options.is_on("recursive") else children
+    found = _entries_at(call.client, name, revision, lister)
     show_rows(output, (
-        Row(text_for(output, one), {"directory" if is_directory else "key": one})
-        for one, is_directory in found
+        Row(text_for(output, entry), {"directory" if is_directory else "key": entry})
+        for entry, is_directory in found
     ))  # fmt: skip
 
 
-def _things_at(client: Client, name: bytes, revision: int, look: _Look) -> Iterator[_Thing]:
+def _entries_at(client: Client, name: bytes, revision: int, lister: _Lister) -> Iterator[_Entry]:
     """Yield what is in a directory, or the key if it is none.  Raises: CallError."""
     is_key = True
     directory = name if name.endswith(b"/") or not name else name + b"/"
-    for one in look(client, directory, revision):
+    for entry in lister(client, directory, revision):
         is_key = False
-        yield one
+        yield entry
     if is_key and directory != name:
         request = RangeRequest(name)
         request.revision, request.keys_only = revision, True
-        if ask(client, request).kvs:
+        if fetch_range(client, request).kvs:
             yield name, False
 
 
-def keys_below(client: Client, directory: bytes, revision: int = 0) -> Iterator[_Thing]:
+def keys_below(client: Client, directory: bytes, revision: int = 0) -> Iterator[_Entry]:
     """Yield each key in a directory and in those below it.  Raises: CallError."""
-    request = RangeRequest(directory or b"\0", end_of(directory))
+    request = RangeRequest(directory or b"\0", prefix_end(directory))
     request.revision, request.keys_only = revision, True
-    for answer in pages(client, request):
-        yield from [(kv.key, False) for kv in answer.kvs]
+    for response in pages(client, request):
+        yield from [(kv.key, False) for kv in response.kvs]
 
 
-def children(client: Client, directory: bytes, revision: int = 0) -> Iterator[_Thing]:
+def children(client: Client, directory: bytes, revision: int = 0) -> Iterator[_Entry]:
     """Yield each key and each directory in one, and whether it is a directory.
 
     Keys are asked for some at a time; what is left of the last one's directory is passed over.
     Raises: CallError.
     """
-    request = RangeRequest(directory or b"\0", end_of(directory))
+    request = RangeRequest(directory or b"\0", prefix_end(directory))
     request.revision, request.keys_only, request.limit = revision, True, _FEW
     last, few, left = b"", _FEW, 0
     for number in count():
         began_s = time.monotonic()
-        answer = ask(client, request, min(left, request.limit))
+        response = fetch_range(client, request, min(left, request.limit))
         took_s = time.monotonic() - began_s
-        things = 0
-        for kv in answer.kvs:
+        entry_count = 0
+        for kv in response.kvs:
             key = kv.key
             below = directory_in(directory, key)
             if not below:
                 yield key, False
-                things += 1
+                entry_count += 1
             elif below != last:
                 yield below, True
-                things += 1
+                entry_count += 1
             last = below
-        if not answer.more:
+        if not response.more:
             return
-        request.revision = request.revision or answer.header.revision
-        request.select(end_of(below) if below else key + b"\0", request.range_end)
-        found = len(answer.kvs)
-        left = answer.count - found
+        request.revision = request.revision or response.header.revision
+        request.select(prefix_end(below) if below else key + b"\0", request.range_end)
+        found = len(response.kvs)
+        left = response.count - found
         if number and found <= _FEW * _GROWTH:  # the first one had to connect
             few = max(_FEW, int(took_s / _KEY_S) - found)
-        is_flat = things > 1 and found < things * few
+        is_flat = entry_count > 1 and found < entry_count * few
         request.limit = min(request.limit * _GROWTH if is_flat else few, _MANY)

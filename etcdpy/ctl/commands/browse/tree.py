@@ -8,11 +8,10 @@ from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple
 
 from etcdpy.ctl.client.connection import Client
-from etcdpy.ctl.client.pages import ask
-from etcdpy.ctl.client.prefixes import directory_in
-from etcdpy.ctl.commands.kv.keys import end_of
+from etcdpy.ctl.client.pages import fetch_range
+from etcdpy.ctl.client.prefixes import directory_in, prefix_end
 from etcdpy.ctl.messages import RangeAnswer
-from etcdpy.ctl.output.terminal import shown
+from etcdpy.ctl.output.terminal import escape_text
 from etcdpy.pb.requests import RangeRequest
 
 #: So many characters of a value are shown.
@@ -36,29 +35,29 @@ class Tree:
         self._path = [_Directory(root, b"")]  # that leads to the last key
         self._is_begun = False
 
-    def lines(self, answer: RangeAnswer) -> Iterator[bytes]:
+    def lines(self, response: RangeAnswer) -> Iterator[bytes]:
         """Yield what the keys of the next page add.  Raises: CallError."""
-        self._revision = self._revision or answer.header.revision
-        if answer.kvs and self._path[0].name and not self._is_begun:
-            yield shown(self._path[0].name)
+        self._revision = self._revision or response.header.revision
+        if response.kvs and self._path[0].name and not self._is_begun:
+            yield escape_text(self._path[0].name)
             self._is_begun = True
-        keys = [kv.key for kv in answer.kvs]
-        for kv in answer.kvs:
+        keys = [kv.key for kv in response.kvs]
+        for kv in response.kvs:
             while not kv.key.startswith(self._path[-1].name):
                 self._path.pop()
             while below := directory_in(self._path[-1].name, kv.key):
-                is_last = self._is_last(end_of(below), keys, has_more=answer.more)
+                is_last = self._is_last(prefix_end(below), keys, has_more=response.more)
                 yield self._branch(below, is_last=is_last)
                 indent = self._path[-1].indent + ("    " if is_last else "│   ").encode()
                 self._path.append(_Directory(below, indent))
-            is_last = self._is_last(kv.key + b"\0", keys, has_more=answer.more)
+            is_last = self._is_last(kv.key + b"\0", keys, has_more=response.more)
             text = b": " + _value(kv.value) if self._has_values else b""
             yield self._branch(kv.key, is_last=is_last) + text
 
     def _branch(self, name: bytes, *, is_last: bool) -> bytes:
         directory = self._path[-1]
         line = "└── " if is_last else "├── "
-        return directory.indent + line.encode() + shown(name[len(directory.name) :])
+        return directory.indent + line.encode() + escape_text(name[len(directory.name) :])
 
     def _is_last(self, after: bytes, keys: Sequence[bytes], *, has_more: bool) -> bool:
         """Tell whether the open directory has no key from `after` on.  Raises: CallError."""
@@ -68,16 +67,16 @@ class Tree:
             return not keys[place].startswith(directory)
         if not has_more:
             return True
-        end = end_of(directory)
+        end = prefix_end(directory)
         request = RangeRequest(after, self._end if end == b"\0" else end)
         request.revision, request.keys_only, request.limit = self._revision, True, 1
-        return not ask(self._client, request).kvs
+        return not fetch_range(self._client, request).kvs
 
 
 def _value(value: bytes) -> bytes:
     """Return a value, or how it begins."""
     text = value.decode("utf-8", "surrogateescape")
     if len(text) <= _VALUE_MAX:
-        return shown(value)
+        return escape_text(value)
     begin = text[:_VALUE_MAX].encode("utf-8", "surrogateescape")
-    return shown(begin) + b"... (%d bytes)" % len(value)
+    return escape_text(begin) + b"... (%d bytes)" % len(value)

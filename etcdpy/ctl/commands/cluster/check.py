@@ -12,8 +12,8 @@ from contextlib import closing
 from http.client import HTTPConnection, HTTPException, HTTPSConnection
 from typing import Final, NamedTuple
 
-from etcdpy.ctl.commands.cluster.load_generator import Load
-from etcdpy.ctl.commands.kv.keys import end_of
+from etcdpy.ctl.client.prefixes import prefix_end
+from etcdpy.ctl.commands.cluster.load_generator import LoadGenerator
 from etcdpy.ctl.errors import BAD_FEATURE, BAD_INPUT, CtlError
 from etcdpy.ctl.invocation import Invocation
 from etcdpy.ctl.messages import Answer, DeleteAnswer, RangeAnswer
@@ -50,7 +50,7 @@ _NAMES: Final = {"small": "s", "medium": "m", "large": "l", "xLarge": "xl"}
 def perf(call: Invocation) -> None:
     """Write for a minute and judge the times."""
     size, prefix = _prepare(call, "'etcdctl del --prefix {}'")
-    load = Load(call.client, prefix, size.clients)
+    load = LoadGenerator(call.client, prefix, size.clients)
     begin_s = time.monotonic()
     # Ctrl-C ends the load early; the keys are still deleted and the results shown.
     with closing(Signals((signal.SIGINT,))) as signals:
@@ -92,7 +92,7 @@ def scale(call: Invocation) -> None:
         f"Start data scale check for work load [{size.pairs} key-value pairs,"
         f" 1024 bytes per key-value, {size.clients} concurrent clients]."
     )
-    load, written = Load(call.client, prefix, size.clients), 0
+    load, written = LoadGenerator(call.client, prefix, size.clients), 0
     while written < size.pairs:
         load.write(size.pairs // 100, 0.0, 0.0)
         written += size.pairs // 100
@@ -114,7 +114,7 @@ def _prepare(call: Invocation, command: str) -> tuple[_Size, str]:
     if size is None:
         raise CtlError(f"unknown load option {name}", BAD_FEATURE)
     prefix = call.options.text("prefix")
-    request = RangeRequest(os.fsencode(prefix), end_of(os.fsencode(prefix)))
+    request = RangeRequest(os.fsencode(prefix), prefix_end(os.fsencode(prefix)))
     request.limit = 1
     if call.client.call("KV/Range", request.encode(), RangeAnswer).kvs:
         text = f'prefix "{prefix}" has keys. Delete with {command.format(prefix)} first'
@@ -125,16 +125,16 @@ def _prepare(call: Invocation, command: str) -> tuple[_Size, str]:
 def _clean_up(call: Invocation, prefix: str) -> None:
     """Delete what was written; compact and defragment where that is wished."""
     key, client = os.fsencode(prefix), call.client
-    request = DeleteRangeRequest(key, end_of(key))
-    answer = client.call("KV/DeleteRange", request.encode(), DeleteAnswer, has_limit=False)
+    request = DeleteRangeRequest(key, prefix_end(key))
+    response = client.call("KV/DeleteRange", request.encode(), DeleteAnswer, has_deadline=False)
     if call.options.is_on("auto-compact"):
-        compaction = CompactionRequest(answer.header.revision)
+        compaction = CompactionRequest(response.header.revision)
         compaction.physical = True
-        client.call("KV/Compact", compaction.encode(), Answer, has_limit=False)
+        client.call("KV/Compact", compaction.encode(), Answer, has_deadline=False)
     if call.options.is_on("auto-defrag"):
         for endpoint in call.endpoints:
-            one = call.client_for([endpoint])
-            one.call("Maintenance/Defragment", b"", Answer, has_limit=False)
+            member_client = call.client_for([endpoint])
+            member_client.call("Maintenance/Defragment", b"", Answer, has_deadline=False)
 
 
 def _show_progress(done: int, count: int) -> None:

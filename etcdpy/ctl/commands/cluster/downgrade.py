@@ -43,9 +43,9 @@ def downgrade(call: Invocation) -> None:
 def _target_version(call: Invocation) -> str:
     """Return the version argument, which `cancel` does not have.  Raises: ArgumentsError."""
     if call.command.last_word == "cancel":
-        call.take(0, 0, "too many arguments")
+        call.require_arguments(0, 0, "too many arguments")
         return ""
-    version, *others = call.take(1, None, "TARGET_VERSION not provided")
+    version, *others = call.require_arguments(1, None, "TARGET_VERSION not provided")
     if others:
         raise ArgumentsError("too many arguments")
     if not version:

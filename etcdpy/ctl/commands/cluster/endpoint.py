@@ -56,46 +56,49 @@ def endpoints_of(call: Invocation) -> list[str]:
     if not call.options.is_on("cluster"):
         return endpoints
     try:
-        answer = call.client.call(
+        response = call.client.call(
             "Cluster/MemberList", MemberList(linearizable=True), MembersAnswer
         )
     except CallError as error:
         text = f"failed to fetch endpoints from etcd cluster member list: {error}"
         raise CtlError(text) from None
-    return [url for member in answer.members for url in member.clientURLs]
+    return [url for member in response.members for url in member.clientURLs]
 
 
 def health(call: Invocation) -> None:
     """Tell whether each endpoint answers, in the order in which they do."""
     output, endpoints = call.output, endpoints_of(call)
-    if output.form == "protobuf":
-        raise output.refusal()
+    if output.format_name == "protobuf":
+        raise output.unsupported_format_error()
     _ = call.security  # who has to type a password is asked before the threads begin
-    answers: SimpleQueue[_Health] = SimpleQueue()
+    responses: SimpleQueue[_Health] = SimpleQueue()
     for endpoint in endpoints:
-        Thread(target=lambda one=endpoint: answers.put(_ask(call, one)), daemon=True).start()
-    found = [answers.get() for _ in endpoints]
-    rows = [(one.endpoint, str(not one.error).lower(), one.took, one.error) for one in found]
-    if output.form == "simple":
-        for one in found:
-            if one.error:
-                text = f"{one.endpoint} is unhealthy: failed to commit proposal: {one.error}"
+        Thread(
+            target=lambda result=endpoint: responses.put(_check_health(call, result)), daemon=True
+        ).start()
+    found = [responses.get() for _ in endpoints]
+    rows = [
+        (result.endpoint, str(not result.error).lower(), result.took, result.error)
+        for result in found
+    ]
+    if output.format_name == "simple":
+        for result in found:
+            if result.error:
+                text = f"{result.endpoint} is unhealthy: failed to commit proposal: {result.error}"
                 print(text, file=sys.stderr)
             else:
-                text = (
-                    f"{one.endpoint} is healthy: successfully committed proposal: took = {one.took}"
-                )
+                text = f"{result.endpoint} is healthy: successfully committed proposal: took = {result.took}"
                 print(text, flush=True)
     else:
         output.show(
             None, (), _health_fields(found), table(("ENDPOINT", "HEALTH", "TOOK", "ERROR"), rows),
-            json=[_health_object(one) for one in found],
+            json=[_health_object(result) for result in found],
         )  # fmt: skip
-    if any(one.error for one in found):
+    if any(result.error for result in found):
         raise CtlError("unhealthy cluster")
 
 
-def _ask(call: Invocation, endpoint: str) -> _Health:
+def _check_health(call: Invocation, endpoint: str) -> _Health:
     """Read a key through one endpoint, and ask for alarms."""
     begin_ns, error = time.monotonic_ns(), ""
     try:
@@ -117,17 +120,17 @@ def _ask(call: Invocation, endpoint: str) -> _Health:
     return _Health(endpoint, took, error)
 
 
-def _health_object(one: _Health) -> dict[str, object]:
-    shown = {"endpoint": one.endpoint, "health": not one.error, "took": one.took}
-    return {**shown, "error": one.error} if one.error else shown
+def _health_object(result: _Health) -> dict[str, object]:
+    shown = {"endpoint": result.endpoint, "health": not result.error, "took": result.took}
+    return {**shown, "error": result.error} if result.error else shown
 
 
 def _health_fields(found: list[_Health]) -> Lines:
-    for one in found:
-        yield f'"Endpoint" : {go_quote(one.endpoint)}'.encode()
-        yield b'"Health" : ' + to_json(not one.error)
-        yield f'"Took" : {one.took}'.encode()
-        yield f'"Error" : {one.error}'.encode()
+    for result in found:
+        yield f'"Endpoint" : {go_quote(result.endpoint)}'.encode()
+        yield b'"Health" : ' + to_json(not result.error)
+        yield f'"Took" : {result.took}'.encode()
+        yield f'"Error" : {result.error}'.encode()
         yield b""
 
 
@@ -142,52 +145,54 @@ def status(call: Invocation) -> None:
         except CallError as error:
             failure = f"Failed to get the status of endpoint {endpoint} ({error})"
             print(failure, file=sys.stderr)
-    if output.form == "protobuf":
-        raise output.refusal()
-    rows = [_status_row(endpoint, answer) for endpoint, answer in found]
+    if output.format_name == "protobuf":
+        raise output.unsupported_format_error()
+    rows = [_status_row(endpoint, response) for endpoint, response in found]
     output.show(
         None,
         (", ".join(row).encode() for row in rows),
         _status_fields(found),
         table(_STATUS_COLUMNS, rows),
-        json=[{"Endpoint": endpoint, "Status": answer} for endpoint, answer in found],
+        json=[{"Endpoint": endpoint, "Status": response} for endpoint, response in found],
     )
     if failure:
         raise CtlError("")
 
 
-def _status_row(endpoint: str, answer: StatusAnswer) -> tuple[str, ...]:
+def _status_row(endpoint: str, response: StatusAnswer) -> tuple[str, ...]:
     return (
         endpoint,
-        f"{answer.header.member_id:x}",
-        answer.version,
-        size_text(answer.dbSize),
-        str(answer.leader == answer.header.member_id).lower(),
-        str(answer.isLearner).lower(),
-        str(answer.raftTerm),
-        str(answer.raftIndex),
-        str(answer.raftAppliedIndex),
-        ", ".join(answer.errors),
+        f"{response.header.member_id:x}",
+        response.version,
+        size_text(response.dbSize),
+        str(response.leader == response.header.member_id).lower(),
+        str(response.isLearner).lower(),
+        str(response.raftTerm),
+        str(response.raftIndex),
+        str(response.raftAppliedIndex),
+        ", ".join(response.errors),
     )
 
 
 def _status_fields(found: list[tuple[str, StatusAnswer]]) -> Lines:
-    for endpoint, answer in found:
-        yield from header_fields(answer.header)
-        yield f'"Version" : {go_quote(answer.version)}'.encode()
-        yield b'"DBSize" : %d' % answer.dbSize
-        yield b'"Leader" : %d' % answer.leader
-        yield b'"IsLearner" : ' + to_json(answer.isLearner)
-        yield b'"RaftIndex" : %d' % answer.raftIndex
-        yield b'"RaftTerm" : %d' % answer.raftTerm
-        yield b'"RaftAppliedIndex" : %d' % answer.raftAppliedIndex
-        yield f'"Errors" : [{" ".join(map(go_quote, answer.errors))}]'.encode()
+    for endpoint, response in found:
+        yield from header_fields(response.header)
+        yield f'"Version" : {go_quote(response.version)}'.encode()
+        yield b'"DBSize" : %d' % response.dbSize
+        yield b'"Leader" : %d' % response.leader
+        yield b'"IsLearner" : ' + to_json(response.isLearner)
+        yield b'"RaftIndex" : %d' % response.raftIndex
+        yield b'"RaftTerm" : %d' % response.raftTerm
+        yield b'"RaftAppliedIndex" : %d' % response.raftAppliedIndex
+        yield f'"Errors" : [{" ".join(map(go_quote, response.errors))}]'.encode()
         yield f'"Endpoint" : {go_quote(endpoint)}'.encode()
-        if answer.storageVersion:  # etcd 3.6 or later; last, so that the lines above stay in place
-            downgrade = answer.downgradeInfo
-            yield f'"StorageVersion" : {go_quote(answer.storageVersion)}'.encode()
-            yield b'"DBSizeInUse" : %d' % answer.dbSizeInUse
-            yield b'"DBSizeQuota" : %d' % answer.dbSizeQuota
+        if (
+            response.storageVersion
+        ):  # etcd 3.6 or later; last, so that the lines above stay in place
+            downgrade = response.downgradeInfo
+            yield f'"StorageVersion" : {go_quote(response.storageVersion)}'.encode()
+            yield b'"DBSizeInUse" : %d' % response.dbSizeInUse
+            yield b'"DBSizeQuota" : %d' % response.dbSizeQuota
             yield f'"DowngradeTargetVersion" : {go_quote(downgrade.targetVersion)}'.encode()
             yield b'"DowngradeEnabled" : ' + to_json(downgrade.enabled)
         yield b""
@@ -205,25 +210,25 @@ def hashkv(call: Invocation) -> None:
             failure = str(error)
             text = f"Failed to get the hash of endpoint {endpoint} ({error})"
             print(text, file=sys.stderr)
-    if output.form == "protobuf":
-        raise output.refusal()
-    rows = [(endpoint, str(answer.hash)) for endpoint, answer in found]
+    if output.format_name == "protobuf":
+        raise output.unsupported_format_error()
+    rows = [(endpoint, str(response.hash)) for endpoint, response in found]
     output.show(
         None,
         (", ".join(row).encode() for row in rows),
         _hash_fields(found),
         table(("ENDPOINT", "HASH"), rows),
-        json=[{"Endpoint": endpoint, "HashKV": answer} for endpoint, answer in found],
+        json=[{"Endpoint": endpoint, "HashKV": response} for endpoint, response in found],
     )
     if failure:
         raise CtlError(failure)
 
 
 def _hash_fields(found: list[tuple[str, HashAnswer]]) -> Lines:
-    for endpoint, answer in found:
-        yield from header_fields(answer.header)
+    for endpoint, response in found:
+        yield from header_fields(response.header)
         yield f'"Endpoint" : {go_quote(endpoint)}'.encode()
-        yield b'"Hash" : %d' % answer.hash
-        if answer.hash_revision:
-            yield b'"HashRevision" : %d' % answer.hash_revision
+        yield b'"Hash" : %d' % response.hash
+        if response.hash_revision:
+            yield b'"HashRevision" : %d' % response.hash_revision
         yield b""

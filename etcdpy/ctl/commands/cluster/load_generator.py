@@ -12,7 +12,7 @@ _KEY_BYTES: Final = 16
 _VALUE: Final = b"v" * 1024
 
 
-class Load:
+class LoadGenerator:
     """Writes keys under a prefix; `took_s` has the seconds of each write, `errors` the rest."""
 
     def __init__(self, client: Client, prefix: str, clients: int) -> None:
@@ -55,7 +55,7 @@ class Load:
         """Hear of the next answers, but no longer than this."""
         self._client.transport.wait(timeout_s=None if limit_s is None else max(0.0, limit_s))
         now_s = time.monotonic()
-        for stream in [one for one in self._open if one.status is not None]:
+        for stream in [stream for stream in self._open if stream.status is not None]:
             sent_s = self._open.pop(stream)
             assert stream.status is not None
             if stream.status.is_ok:

@@ -4,7 +4,6 @@ Source: spec/v3/etcdctl3.md section 10.
 """
 
 import sys
-from importlib import import_module
 
 from etcdpy.ctl.admin_messages import Alarm, AlarmRequest, AlarmsAnswer
 from etcdpy.ctl.commands.cluster.endpoint import ALARM_NAMES, endpoints_of
@@ -18,28 +17,30 @@ _GET, _DEACTIVATE = 0, 2
 
 def list_alarms(call: Invocation) -> None:
     """Show all alarms."""
-    call.take(0, 0, "alarm list command accepts no arguments")
-    answer = call.client.call("Maintenance/Alarm", AlarmRequest(action=_GET), AlarmsAnswer)
-    _show(call, answer, answer)
+    call.require_arguments(0, 0, "alarm list command accepts no arguments")
+    response = call.client.call("Maintenance/Alarm", AlarmRequest(action=_GET), AlarmsAnswer)
+    _show(call, response, response)
 
 
 def disarm(call: Invocation) -> None:
     """End all alarms; show which these were."""
-    call.take(0, 0, "alarm disarm command accepts no arguments")
+    call.require_arguments(0, 0, "alarm disarm command accepts no arguments")
     client, ended = call.client, list[Alarm]()
     last: Message = Message()
     found = client.call("Maintenance/Alarm", AlarmRequest(action=_GET), AlarmsAnswer)
     for alarm in found.alarms:
         request = AlarmRequest(action=_DEACTIVATE, memberID=alarm.memberID, alarm=alarm.alarm)
-        last = answer = client.call("Maintenance/Alarm", request, AlarmsAnswer)
-        ended += answer.alarms
+        last = response = client.call("Maintenance/Alarm", request, AlarmsAnswer)
+        ended += response.alarms
     _show(call, AlarmsAnswer(header=found.header, alarms=ended), last)
 
 
 def defragment(call: Invocation) -> None:
     """Defragment the members at the endpoints."""
-    if data_dir := call.options.text("data-dir"):
-        import_module("etcdpy.ctl.commands.storage.data_dir").defragment(data_dir)
+    if path := call.options.text("data-dir"):
+        from etcdpy.ctl.commands.storage import data_dir
+
+        data_dir.defragment(path)
         return
     has_failed = False
     for endpoint in endpoints_of(call):
@@ -55,16 +56,17 @@ def defragment(call: Invocation) -> None:
         raise CtlError("")
 
 
-def _show(call: Invocation, answer: AlarmsAnswer, json: Message) -> None:
+def _show(call: Invocation, response: AlarmsAnswer, json: Message) -> None:
     simple = [
-        f"memberID:{one.memberID} alarm:{ALARM_NAMES[one.alarm]} ".encode() for one in answer.alarms
+        f"memberID:{alarm.memberID} alarm:{ALARM_NAMES[alarm.alarm]} ".encode()
+        for alarm in response.alarms
     ]
-    call.output.show(answer, simple, _fields(answer), json=json)
+    call.output.show(response, simple, _fields(response), json=json)
 
 
-def _fields(answer: AlarmsAnswer) -> Lines:
-    yield from header_fields(answer.header)
-    for one in answer.alarms:
-        yield b'"MemberID" : %d' % one.memberID
-        yield f'"AlarmType" : {ALARM_NAMES[one.alarm]}'.encode()
+def _fields(response: AlarmsAnswer) -> Lines:
+    yield from header_fields(response.header)
+    for alarm in response.alarms:
+        yield b'"MemberID" : %d' % alarm.memberID
+        yield f'"AlarmType" : {ALARM_NAMES[alarm.alarm]}'.encode()
         yield b""

@@ -31,13 +31,13 @@ _COLUMNS: Final = ("ID", "STATUS", "NAME", "PEER ADDRS", "CLIENT ADDRS", "IS LEA
 def list_members(call: Invocation) -> None:
     """Show all members."""
     request = MemberList(linearizable=not is_serializable(call.options))
-    answer = call.client.call("Cluster/MemberList", request, MembersAnswer)
-    rows = [_row(member) for member in answer.members]
-    json = _with_hex_ids(answer) if call.output.is_hex else None
+    response = call.client.call("Cluster/MemberList", request, MembersAnswer)
+    rows = [_row(member) for member in response.members]
+    json = _with_hex_ids(response) if call.output.is_hex else None
     call.output.show(
-        answer,
+        response,
         (", ".join(row).encode() for row in rows),
-        _fields(answer),
+        _fields(response),
         table(_COLUMNS, rows),
         json=json,
     )
@@ -45,7 +45,7 @@ def list_members(call: Invocation) -> None:
 
 def add(call: Invocation) -> None:
     """Add a member; show what it has to be started with."""
-    name, *others = call.take(1, None, "member name not provided")
+    name, *others = call.require_arguments(1, None, "member name not provided")
     if others:
         text = "too many arguments"
         if others[0].startswith("http"):
@@ -57,23 +57,25 @@ def add(call: Invocation) -> None:
         raise CtlError(str(error)) from None
     request = MemberAdd(peerURLs=urls, isLearner=call.options.is_on("learner"))
     client = call.client
-    answer = client.call("Cluster/MemberAdd", request, MemberAddAnswer)
-    simple = [b"Member %16x added to cluster %16x" % (answer.member.ID, answer.header.cluster_id)]
-    if call.output.form == "simple":
+    response = client.call("Cluster/MemberAdd", request, MemberAddAnswer)
+    simple = [
+        b"Member %16x added to cluster %16x" % (response.member.ID, response.header.cluster_id)
+    ]
+    if call.output.format_name == "simple":
         cluster = [
-            f"{name if one.ID == answer.member.ID else one.name}={url}"
-            for one in answer.members
-            for url in one.peerURLs
+            f"{name if member.ID == response.member.ID else member.name}={url}"
+            for member in response.members
+            for url in member.peerURLs
         ]
         lines = (
             "",
             f'ETCD_NAME="{name}"',
             f'ETCD_INITIAL_CLUSTER="{",".join(cluster)}"',
-            f'ETCD_INITIAL_ADVERTISE_PEER_URLS="{",".join(answer.member.peerURLs)}"',
+            f'ETCD_INITIAL_ADVERTISE_PEER_URLS="{",".join(response.member.peerURLs)}"',
             'ETCD_INITIAL_CLUSTER_STATE="existing"',
         )
         simple += [line.encode() for line in lines]
-    call.output.show(answer, simple)
+    call.output.show(response, simple)
 
 
 def remove(call: Invocation) -> None:
@@ -90,13 +92,13 @@ def update(call: Invocation) -> None:
     """Give a member other URLs."""
     member = _member_of(call)
     request = MemberRequest(ID=member, peerURLs=_peer_urls(call))
-    answer = call.client.call("Cluster/MemberUpdate", request, MembersAnswer)
-    call.output.show(answer, [_done(member, "updated in", answer)])
+    response = call.client.call("Cluster/MemberUpdate", request, MembersAnswer)
+    call.output.show(response, [_done(member, "updated in", response)])
 
 
 def move_leader(call: Invocation) -> None:
     """Let another member lead."""
-    (text,) = call.take(1, 1, "move-leader command needs 1 argument")
+    (text,) = call.require_arguments(1, 1, "move-leader command needs 1 argument")
     try:
         target = parse_uint(text, 16)
     except ValueError as error:
@@ -117,17 +119,17 @@ def move_leader(call: Invocation) -> None:
 
 def _change(call: Invocation, method: str, done: str) -> None:
     member = _member_of(call)
-    answer = call.client.call(method, MemberRequest(ID=member), MembersAnswer)
-    call.output.show(answer, [_done(member, done, answer)])
+    response = call.client.call(method, MemberRequest(ID=member), MembersAnswer)
+    call.output.show(response, [_done(member, done, response)])
 
 
-def _done(member: int, done: str, answer: MembersAnswer) -> bytes:
-    return b"Member %16x %b cluster %16x" % (member, done.encode(), answer.header.cluster_id)
+def _done(member: int, done: str, response: MembersAnswer) -> bytes:
+    return b"Member %16x %b cluster %16x" % (member, done.encode(), response.header.cluster_id)
 
 
 def _member_of(call: Invocation) -> int:
     """Return the member that the argument names.  Raises: ArgumentsError."""
-    (text,) = call.take(1, 1, "member ID is not provided")
+    (text,) = call.require_arguments(1, 1, "member ID is not provided")
     try:
         return parse_uint(text, 16)
     except ValueError as error:
@@ -153,9 +155,9 @@ def _row(member: Member) -> Sequence[str]:
     )
 
 
-def _fields(answer: MembersAnswer) -> Lines:
-    yield from header_fields(answer.header)
-    for member in answer.members:
+def _fields(response: MembersAnswer) -> Lines:
+    yield from header_fields(response.header)
+    for member in response.members:
         yield b'"ID" : %d' % member.ID
         yield f'"Name" : {go_quote(member.name)}'.encode()
         yield from (f'"PeerURL" : {go_quote(url)}'.encode() for url in member.peerURLs)
@@ -164,9 +166,9 @@ def _fields(answer: MembersAnswer) -> Lines:
         yield b""
 
 
-def _with_hex_ids(answer: MembersAnswer) -> dict[str, object]:
+def _with_hex_ids(response: MembersAnswer) -> dict[str, object]:
     """Return the answer for `-w json --hex`, with etcdctl's own spelling of one name."""
-    header = answer.header
+    header = response.header
     return {
         "header": {
             "cluster_id": f"{header.cluster_id:x}",
@@ -180,6 +182,6 @@ def _with_hex_ids(answer: MembersAnswer) -> dict[str, object]:
                 "peerURLs": member.peerURLs,
                 "clientURLS": member.clientURLs,
             }
-            for member in answer.members
+            for member in response.members
         ],
     }

@@ -29,19 +29,19 @@ _A = TypeVar("_A", bound=Answer)
 
 def grant(call: Invocation) -> None:
     """Make a lease."""
-    (text,) = call.take(1, 1, "lease grant command needs TTL argument")
+    (text,) = call.require_arguments(1, 1, "lease grant command needs TTL argument")
     try:
         ttl_s = parse_int(text, 10)
     except ValueError as error:
         raise ArgumentsError(f"bad TTL ({error})") from None
     client = call.client
     try:
-        answer = client.call("Lease/LeaseGrant", LeaseGrant(TTL=ttl_s), LeaseAnswer)
+        response = client.call("Lease/LeaseGrant", LeaseGrant(TTL=ttl_s), LeaseAnswer)
     except CallError as error:
         raise CtlError(f"failed to grant lease ({error})", error.code) from None
-    simple = b"lease %016x granted with TTL(%ds)" % (answer.ID, answer.TTL)
-    shown = {**header_object(answer.header), "ID": answer.ID, "TTL": answer.TTL, "Error": ""}
-    call.output.show(answer, [simple], _fields(answer), json=shown)
+    simple = b"lease %016x granted with TTL(%ds)" % (response.ID, response.TTL)
+    shown = {**header_object(response.header), "ID": response.ID, "TTL": response.TTL, "Error": ""}
+    call.output.show(response, [simple], _fields(response), json=shown)
 
 
 def new_lease(call: Invocation) -> int:
@@ -56,62 +56,66 @@ def new_lease(call: Invocation) -> int:
 
 def revoke(call: Invocation) -> None:
     """End a lease."""
-    (text,) = call.take(1, 1, "lease revoke command needs 1 argument")
+    (text,) = call.require_arguments(1, 1, "lease revoke command needs 1 argument")
     lease = _id_of(text)
     client = call.client
     try:
-        answer = client.call("Lease/LeaseRevoke", LeaseRequest(ID=lease), Answer)
+        response = client.call("Lease/LeaseRevoke", LeaseRequest(ID=lease), Answer)
     except CallError as error:
         raise CtlError(f"failed to revoke lease ({error})", error.code) from None
-    call.output.show(answer, [b"lease %016x revoked" % lease], header_fields(answer.header))
+    call.output.show(response, [b"lease %016x revoked" % lease], header_fields(response.header))
 
 
 def time(call: Invocation) -> None:
     """Show how long a lease lives."""
-    (text,) = call.take(1, 1, "lease timetolive command needs lease ID as argument")
+    (text,) = call.require_arguments(1, 1, "lease timetolive command needs lease ID as argument")
     lease, has_keys = _id_of(text), call.options.is_on("keys")
     request = LeaseRequest(ID=lease, keys=has_keys)
-    answer = _patient(call, "Lease/LeaseTimeToLive", request, LeaseTimeAnswer)
-    granted, left = answer.grantedTTL, answer.TTL
+    response = _call_without_default_timeout(
+        call, "Lease/LeaseTimeToLive", request, LeaseTimeAnswer
+    )
+    granted, left = response.grantedTTL, response.TTL
     if left <= 0 and granted == 0:
         simple = b"lease %016x already expired" % lease
     else:
         simple = b"lease %016x granted with TTL(%ds), remaining(%ds)" % (lease, granted, left)
         if has_keys:
-            simple += b", attached keys([%b])" % b" ".join(answer.keys)
+            simple += b", attached keys([%b])" % b" ".join(response.keys)
     shown = {
-        **header_object(answer.header),
-        "id": answer.ID,
+        **header_object(response.header),
+        "id": response.ID,
         "ttl": left,
         "granted-ttl": granted,
-        "keys": answer.keys or None,
+        "keys": response.keys or None,
     }
-    call.output.show(answer, [simple], _time_fields(answer), json=shown)
+    call.output.show(response, [simple], _time_fields(response), json=shown)
 
 
 def list_leases(call: Invocation) -> None:
     """Show all leases."""
-    answer = _patient(call, "Lease/LeaseLeases", LeaseRequest(), LeasesAnswer)
-    ids = [one.ID for one in answer.leases]
-    simple = [b"found %d leases" % len(ids), *[b"%016x" % one for one in ids]]
-    fields = [*header_fields(answer.header), *[b'"ID" : %d' % one for one in ids]]
-    shown = {**header_object(answer.header), "leases": [{"id": one} for one in ids]}
-    call.output.show(answer, simple, fields, json=shown)
+    response = _call_without_default_timeout(
+        call, "Lease/LeaseLeases", LeaseRequest(), LeasesAnswer
+    )
+    ids = [lease.ID for lease in response.leases]
+    simple = [b"found %d leases" % len(ids), *[b"%016x" % lease for lease in ids]]
+    fields = [*header_fields(response.header), *[b'"ID" : %d' % lease for lease in ids]]
+    shown = {**header_object(response.header), "leases": [{"id": lease} for lease in ids]}
+    call.output.show(response, simple, fields, json=shown)
 
 
 def keep_alive(call: Invocation) -> None:
     """Renew a lease, again and again."""
-    (text,) = call.take(1, 1, "lease keep-alive command needs lease ID as argument")
+    (text,) = call.require_arguments(1, 1, "lease keep-alive command needs lease ID as argument")
     lease, is_once = _id_of(text), call.options.is_on("once")
     client = call.client
     deadline_s = clock.monotonic() + call.timeout_s if is_once and has_timeout(call) else None
     try:
-        keeper = LeaseKeeper(client.connect(has_limit=deadline_s is not None), lease)
+        keeper = LeaseKeeper(client.connect(has_deadline=deadline_s is not None), lease)
         while (data := keeper.renew(deadline_s)) is not None:
-            answer = LeaseAnswer.read(data)
-            simple = b"lease %016x keepalived with TTL(%d)" % (answer.ID, answer.TTL)
-            shown = {**header_object(answer.header), "ID": answer.ID, "TTL": answer.TTL}
-            call.output.show(answer, [simple], _fields(answer), json=shown)
+            response = LeaseAnswer.read(data)
+            simple = b"lease %016x keepalived with TTL(%d)" % (response.ID, response.TTL)
+            shown = {**header_object(response.header), "ID": response.ID, "TTL": response.TTL}
+            call.output.show(response, [simple], _fields(response), json=shown)
             if is_once:
                 return
             keeper.sleep()
@@ -122,11 +126,13 @@ def keep_alive(call: Invocation) -> None:
     print(f"lease {lease:016x} expired or revoked.")
 
 
-def _patient(call: Invocation, method: str, request: LeaseRequest, answer: type[_A]) -> _A:
+def _call_without_default_timeout(
+    call: Invocation, method: str, request: LeaseRequest, response: type[_A]
+) -> _A:
     """Make a call that waits for a server.  Raises: CtlError."""
     client = call.client
     try:
-        return client.call(method, request, answer, has_limit=has_timeout(call))
+        return client.call(method, request, response, has_deadline=has_timeout(call))
     except CallError as error:
         raise CtlError(str(error), NO_CONNECTION) from None
 
@@ -139,14 +145,14 @@ def _id_of(text: str) -> int:
         raise ArgumentsError(f"bad lease ID arg ({error}), expecting ID in Hex") from None
 
 
-def _fields(answer: LeaseAnswer) -> Lines:
-    yield from header_fields(answer.header)
-    yield b'"ID" : %d' % answer.ID
-    yield b'"TTL" : %d' % answer.TTL
+def _fields(response: LeaseAnswer) -> Lines:
+    yield from header_fields(response.header)
+    yield b'"ID" : %d' % response.ID
+    yield b'"TTL" : %d' % response.TTL
 
 
-def _time_fields(answer: LeaseTimeAnswer) -> Lines:
-    yield from _fields(answer)
-    yield b'"GrantedTTL" : %d' % answer.grantedTTL
-    for key in answer.keys:
+def _time_fields(response: LeaseTimeAnswer) -> Lines:
+    yield from _fields(response)
+    yield b'"GrantedTTL" : %d' % response.grantedTTL
+    for key in response.keys:
         yield b'"Key" : ' + go_quote_bytes(key)

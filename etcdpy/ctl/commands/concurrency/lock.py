@@ -14,8 +14,9 @@ from typing import Final, NamedTuple
 from etcdpy.client.cancellation import Cancellation
 from etcdpy.client.streams import StreamError, Watcher
 from etcdpy.ctl.client.connection import Client, error_of
+from etcdpy.ctl.client.prefixes import prefix_end
 from etcdpy.ctl.commands.concurrency.session import Session
-from etcdpy.ctl.commands.kv.keys import end_of, range_fields, range_lines
+from etcdpy.ctl.commands.kv.keys import range_fields, range_lines
 from etcdpy.ctl.errors import ArgumentsError, CallError, CtlError
 from etcdpy.ctl.invocation import Invocation
 from etcdpy.ctl.messages import (
@@ -36,7 +37,7 @@ from etcdpy.pb.requests import Compare, DeleteRangeRequest, PutRequest, RangeReq
 _ELECTION_TTL_S: Final = 60
 
 
-class _Place(NamedTuple):
+class _OwnKey(NamedTuple):
     """Our key among those of one name, and the revision that made it."""
 
     key: bytes
@@ -45,41 +46,44 @@ class _Place(NamedTuple):
 
 def lock(call: Invocation) -> None:
     """Hold a lock, or run a command while it is held."""
-    name, *command = call.take(
+    name, *command = call.require_arguments(
         1, None, "lock takes a lock name argument and an optional command to execute"
     )
     with _acquired(call, os.fsencode(name), b"", call.options.number("ttl"), "mutex") as held:
-        session, place = held
+        session, own_key = held
         if command:
-            with _noticing_revocation(call, session, place):
-                session.run(command, _variables(place))
+            with _watch_for_revocation(call, session, own_key):
+                session.run(command, _variables(own_key))
         else:
-            _show(call, place.key)
+            _show(call, own_key.key)
             session.hold("session expired")
 
 
 def elect(call: Invocation) -> None:
     """Be elected, or show who is."""
-    name, *proposals = call.take(
+    name, *proposals = call.require_arguments(
         1, 2, "elect takes one election name argument and an optional proposal argument"
     )
     if call.options.is_on("listen"):
         if proposals:
             raise ArgumentsError("proposal given but -l is set")
-        _listen(call, os.fsencode(name))
+        _observe_until_signal(call, os.fsencode(name))
         return
     if not proposals:
         raise ArgumentsError("no proposal argument but -l not set")
     value = os.fsencode(proposals[0])
-    with _acquired(call, os.fsencode(name), value, _ELECTION_TTL_S, "election") as (session, place):
-        _show(call, place.key)
+    with _acquired(call, os.fsencode(name), value, _ELECTION_TTL_S, "election") as (
+        session,
+        own_key,
+    ):
+        _show(call, own_key.key)
         session.hold("elect: session expired")
 
 
 @contextmanager
 def _acquired(
     call: Invocation, name: bytes, value: bytes, ttl_s: int, recipe: str
-) -> Iterator[tuple[Session, _Place]]:
+) -> Iterator[tuple[Session, _OwnKey]]:
     """Wait until our key is the oldest, and delete it at the end.  Raises: CtlError."""
     client = call.client
     with closing(Session(_another_client(call), ttl_s)) as session:
@@ -87,29 +91,29 @@ def _acquired(
         client.transport.cancellation = session.wakeup
         try:
             try:
-                place = _enter(client, key, value, session.lease_id)
-                _wait_for_turn(client, name, place, recipe)
+                own_key = _create_key(client, key, value, session.lease_id)
+                _wait_for_turn(client, name, own_key, recipe)
             except CallError:
                 if session.is_lost:
                     raise CtlError(f"{recipe}: session is expired") from None
                 raise
             client.transport.cancellation = None
-            yield session, place
+            yield session, own_key
         except BaseException:
             if not session.is_lost:  # otherwise the key expires, and no server may be reachable
                 with suppress(CallError):
-                    _leave(client, key)
+                    _delete_key(client, key)
             raise
-        _leave(client, key)
+        _delete_key(client, key)
 
 
 def _another_client(call: Invocation) -> Client:
     """Return a client for another thread."""
-    return call.client_for([one.strip() for one in call.endpoints])
+    return call.client_for([endpoint.strip() for endpoint in call.endpoints])
 
 
 @contextmanager
-def _noticing_revocation(call: Invocation, session: Session, place: _Place) -> Iterator[None]:
+def _watch_for_revocation(call: Invocation, session: Session, own_key: _OwnKey) -> Iterator[None]:
     """End the session as soon as its lease is revoked, because the next owner starts at once."""
     client = _another_client(call)
     client.timeout_s = None
@@ -117,7 +121,7 @@ def _noticing_revocation(call: Invocation, session: Session, place: _Place) -> I
 
     def watch() -> None:
         with closing(client), suppress(CallError):  # the next renewal notices it as well
-            _wait_for_deletion(client, place.key, place.revision + 1)
+            _wait_for_deletion(client, own_key.key, own_key.revision + 1)
             request = LeaseRequest(ID=session.lease_id)
             if client.call("Lease/LeaseTimeToLive", request, LeaseTimeAnswer).TTL < 0:
                 session.lose()
@@ -129,7 +133,7 @@ def _noticing_revocation(call: Invocation, session: Session, place: _Place) -> I
         finished.set()
 
 
-def _enter(client: Client, key: bytes, value: bytes, lease_id: int) -> _Place:
+def _create_key(client: Client, key: bytes, value: bytes, lease_id: int) -> _OwnKey:
     """Make our key."""
     request = TxnRequest()
     absent = Compare(key)
@@ -137,30 +141,34 @@ def _enter(client: Client, key: bytes, value: bytes, lease_id: int) -> _Place:
     request.compare = [absent]
     request.success = [PutRequest(key, value, lease_id)]
     request.failure = [RangeRequest(key)]
-    answer = client.call("KV/Txn", request.encode(), TxnAnswer, has_limit=False, is_idempotent=True)
-    found = answer.responses[0].response_range
-    return _Place(key, found.kvs[0].create_revision if found else answer.header.revision)
+    response = client.call(
+        "KV/Txn", request.encode(), TxnAnswer, has_deadline=False, is_idempotent=True
+    )
+    found = response.responses[0].response_range
+    return _OwnKey(key, found.kvs[0].create_revision if found else response.header.revision)
 
 
-def _wait_for_turn(client: Client, name: bytes, place: _Place, recipe: str) -> None:
+def _wait_for_turn(client: Client, name: bytes, own_key: _OwnKey, recipe: str) -> None:
     """Wait until no older key is there.  Raises: CtlError if ours has gone meanwhile."""
     while True:
-        request = RangeRequest(name + b"/", end_of(name + b"/"))
-        request.max_create_revision = place.revision - 1
+        request = RangeRequest(name + b"/", prefix_end(name + b"/"))
+        request.max_create_revision = own_key.revision - 1
         request.sort_order, request.sort_target = requests.SORT_DESCEND, requests.BY_CREATE
         request.limit = 1
-        answer = client.call("KV/Range", request.encode(), RangeAnswer, has_limit=False)
-        if not answer.kvs:
+        response = client.call("KV/Range", request.encode(), RangeAnswer, has_deadline=False)
+        if not response.kvs:
             break
-        _wait_for_deletion(client, answer.kvs[0].key, answer.header.revision + 1)
-    own = client.call("KV/Range", RangeRequest(place.key).encode(), RangeAnswer, has_limit=False)
-    if not own.kvs or own.kvs[0].create_revision != place.revision:
+        _wait_for_deletion(client, response.kvs[0].key, response.header.revision + 1)
+    own = client.call(
+        "KV/Range", RangeRequest(own_key.key).encode(), RangeAnswer, has_deadline=False
+    )
+    if not own.kvs or own.kvs[0].create_revision != own_key.revision:
         raise CtlError(f"{recipe}: session is expired")
 
 
 def _wait_for_deletion(client: Client, key: bytes, revision: int) -> None:
-    for answer in _changes(client, key, b"", revision):
-        if any(event.type for event in answer.events):
+    for response in _changes(client, key, b"", revision):
+        if any(event.type for event in response.events):
             return
 
 
@@ -170,30 +178,30 @@ def _changes(client: Client, key: bytes, end: bytes, revision: int) -> Iterator[
         watcher.add(WatchCreate(key=key, range_end=end).encode(), revision)
         try:
             while (data := watcher.receive()) is not None:
-                answer = WatchAnswer.read(data)
-                if answer.canceled:
+                response = WatchAnswer.read(data)
+                if response.canceled:
                     return
-                yield answer
+                yield response
         except StreamError as error:
             raise error_of(error.status) from None
 
 
-def _leave(client: Client, key: bytes) -> None:
+def _delete_key(client: Client, key: bytes) -> None:
     client.transport.cancellation = None
     request = DeleteRangeRequest(key).encode()
     client.call("KV/DeleteRange", request, DeleteAnswer, is_idempotent=True)
 
 
-def _variables(place: _Place) -> dict[bytes, bytes]:
-    return {b"ETCD_LOCK_KEY": place.key, b"ETCD_LOCK_REV": b"%d" % place.revision}
+def _variables(own_key: _OwnKey) -> dict[bytes, bytes]:
+    return {b"ETCD_LOCK_KEY": own_key.key, b"ETCD_LOCK_REV": b"%d" % own_key.revision}
 
 
 def _show(call: Invocation, key: bytes) -> None:
-    answer = call.client.call("KV/Range", RangeRequest(key).encode(), RangeAnswer)
-    call.output.show(answer, range_lines(answer, call.output), range_fields(answer))
+    response = call.client.call("KV/Range", RangeRequest(key).encode(), RangeAnswer)
+    call.output.show(response, range_lines(response, call.output), range_fields(response))
 
 
-def _listen(call: Invocation, name: bytes) -> None:
+def _observe_until_signal(call: Invocation, name: bytes) -> None:
     """Observe an election until a signal arrives."""
     channel = call.client.connect()
     with closing(Signals()) as signals:
@@ -209,16 +217,20 @@ def _observe(call: Invocation, name: bytes) -> None:
     """Show each new leader."""
     client, shown, prefix = call.client, None, name + b"/"
     while True:
-        request = RangeRequest(prefix, end_of(prefix))
+        request = RangeRequest(prefix, prefix_end(prefix))
         request.sort_order, request.sort_target = requests.SORT_ASCEND, requests.BY_CREATE
         request.limit = 1
-        answer = client.call("KV/Range", request.encode(), RangeAnswer, has_limit=False)
-        leader: KeyValue | None = answer.kvs[0] if answer.kvs else None
+        response = client.call("KV/Range", request.encode(), RangeAnswer, has_deadline=False)
+        leader: KeyValue | None = response.kvs[0] if response.kvs else None
         now = (leader.key, leader.mod_revision) if leader else None
         if leader and now != shown:
-            one = RangeAnswer(header=answer.header, kvs=[leader])
-            call.output.show(one, range_lines(one, call.output), range_fields(one))
+            leader_response = RangeAnswer(header=response.header, kvs=[leader])
+            call.output.show(
+                leader_response,
+                range_lines(leader_response, call.output),
+                range_fields(leader_response),
+            )
         shown = now
-        for change in _changes(client, prefix, end_of(prefix), answer.header.revision + 1):
+        for change in _changes(client, prefix, prefix_end(prefix), response.header.revision + 1):
             if change.events:
                 break

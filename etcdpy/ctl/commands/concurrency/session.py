@@ -32,7 +32,7 @@ class Session:
         sent_s, request = monotonic(), LeaseGrant(TTL=ttl_s)
         # A lease that was granted twice leaves an unused one, which expires.
         lease = client.call(
-            "Lease/LeaseGrant", request, LeaseAnswer, has_limit=False, is_idempotent=True
+            "Lease/LeaseGrant", request, LeaseAnswer, has_deadline=False, is_idempotent=True
         )
         self.lease_id = lease.ID
         self._keeper = LeaseKeeper(channel, lease.ID, LeaseTimer(sent_s, lease.TTL))

@@ -34,12 +34,12 @@ class Change(NamedTuple):
         return 2 * len(self.key) + len(self.value or b"")
 
     @property
-    def seen(self) -> int:
+    def expected_revision(self) -> int:
         """The revision of the key, 0 where there was none."""
         return self.before.mod_revision if self.before else 0
 
 
-class Tally:
+class ChangeCounts:
     """How many keys were added, changed, removed, and left as they were."""
 
     def __init__(self) -> None:
@@ -60,23 +60,25 @@ class Tally:
         return self.added + self.changed + self.removed
 
 
-def make(client: Client, changes: Iterable[Change], tally: Tally, *, is_dry: bool) -> None:
+def apply_changes(
+    client: Client, changes: Iterable[Change], counts: ChangeCounts, *, is_dry_run: bool
+) -> None:
     """Make changes, or show what they would be; say at the end how many.  Raises: CtlError."""
-    if is_dry:
+    if is_dry_run:
         for change in changes:
-            tally.count(change)
+            counts.count(change)
             sign = "-" if change.value is None else "~" if change.before else "+"
             print(sign, printable(change.key))
-        forms = ("to add", "to change", "to remove")
+        labels = ("to add", "to change", "to remove")
     else:
-        write(client, changes, tally)
-        forms = ("added", "changed", "removed")
-    numbers = (tally.added, tally.changed, tally.removed)
-    shown = [f"{number} {form}" for number, form in zip(numbers, forms, strict=True)]
-    print(", ".join([*shown, f"{tally.unchanged} unchanged"]))
+        write_changes(client, changes, counts)
+        labels = ("added", "changed", "removed")
+    numbers = (counts.added, counts.changed, counts.removed)
+    shown = [f"{number} {format_name}" for number, format_name in zip(numbers, labels, strict=True)]
+    print(", ".join([*shown, f"{counts.unchanged} unchanged"]))
 
 
-def write(client: Client, changes: Iterable[Change], tally: Tally) -> None:
+def write_changes(client: Client, changes: Iterable[Change], counts: ChangeCounts) -> None:
     """Make changes.  Raises: CtlError if a key is no longer as it was seen."""
     progress = Progress("{} keys".format)
     for batch in _batches(changes):
@@ -84,11 +86,11 @@ def write(client: Client, changes: Iterable[Change], tally: Tally) -> None:
             _write_batch(client, batch)
         except CtlError:
             progress.end()
-            if tally.total:
-                print(f"{tally.total} changes before were made", file=sys.stderr)
+            if counts.total:
+                print(f"{counts.total} changes before were made", file=sys.stderr)
             raise
         for change in batch:
-            tally.count(change)
+            counts.count(change)
         progress.add(len(batch))
     progress.end()
 
@@ -111,18 +113,18 @@ def _write_batch(client: Client, batch: list[Change]) -> None:
     request = TxnRequest()
     for change in batch:
         compare = Compare(change.key)
-        compare.target, compare.number = requests.TARGET_MOD, change.seen
+        compare.target, compare.number = requests.TARGET_MOD, change.expected_revision
         request.compare.append(compare)
         request.success.append(_request_of(change))
-        look = RangeRequest(change.key)
-        look.keys_only = True
-        request.failure.append(look)
-    answer = client.call("KV/Txn", request.encode(), TxnAnswer)
-    if answer.succeeded:
+        query = RangeRequest(change.key)
+        query.keys_only = True
+        request.failure.append(query)
+    response = client.call("KV/Txn", request.encode(), TxnAnswer)
+    if response.succeeded:
         return
-    for change, one in zip(batch, answer.responses, strict=True):
-        kvs = one.response_range.kvs if one.response_range else ()
-        if (kvs[0].mod_revision if kvs else 0) != change.seen:
+    for change, result in zip(batch, response.responses, strict=True):
+        kvs = result.response_range.kvs if result.response_range else ()
+        if (kvs[0].mod_revision if kvs else 0) != change.expected_revision:
             raise ConflictError(change.key)
     raise AssertionError("all keys are as they were seen")
 

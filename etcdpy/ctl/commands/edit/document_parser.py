@@ -19,8 +19,8 @@ yaml: Final = LazyModule("yaml")
 
 _TAG: Final = "tag:yaml.org,2002:"
 _JSON: Final = re.compile(r"(?://[^\n]*+|#[^\n]*+|/\*(?s:.*?)\*/|\s++)*+\{")
-_REMARKS: Final = re.compile(r'("(?:\\.|[^"\\])*+")|//[^\n]*+|#[^\n]*+|/\*(?s:.*?)\*/')
-_LAST_COMMAS: Final = re.compile(r'("(?:\\.|[^"\\])*+")|,(?=\s*+[}\]])')
+_COMMENTS: Final = re.compile(r'("(?:\\.|[^"\\])*+")|//[^\n]*+|#[^\n]*+|/\*(?s:.*?)\*/')
+_TRAILING_COMMAS: Final = re.compile(r'("(?:\\.|[^"\\])*+")|,(?=\s*+[}\]])')
 _MEMBERS: Final = ("prefix", "revision", "keys", "base64_keys")
 _BASE64: Final = "base64"
 
@@ -101,10 +101,10 @@ def _decode(data: bytes) -> str:
 def _from_json(text: str) -> Tree:
     """Raises: DocumentError."""
 
-    def without(found: re.Match[str]) -> str:
+    def blank_out(found: re.Match[str]) -> str:
         return found[1] or " " * len(found[0])  # errors keep their places
 
-    text = _LAST_COMMAS.sub(without, _REMARKS.sub(without, text))
+    text = _TRAILING_COMMAS.sub(blank_out, _COMMENTS.sub(blank_out, text))
     try:
         found: Tree = json.loads(
             text,
@@ -128,7 +128,7 @@ def _members_of(pairs: list[tuple[str, object]]) -> dict[str, object]:
         if name in found:
             raise DocumentError(f"{printable(name)} stands there twice")
         if value is None or isinstance(value, list):
-            _refuse_value(name, "null" if value is None else "a list")
+            _reject_value(name, "null" if value is None else "a list")
         found[name] = str(value).lower() if isinstance(value, bool) else value
     return found
 
@@ -158,10 +158,10 @@ def _tree_of(node: object, name: str, level: int) -> Tree:
         if tag != "str":
             raise DocumentError(f"line {line}: {printable(name)} has the unknown tag {tag}")
         if not node.style and value.lower() in ("", "~", "null"):
-            _refuse_value(name, value or "nothing")
+            _reject_value(name, value or "nothing")
         return str(value)
     if not isinstance(node, yaml.MappingNode) or level > 2:
-        _refuse_value(name, "a list" if level <= 2 else "several levels")
+        _reject_value(name, "a list" if level <= 2 else "several levels")
     found = dict[str, Tree]()
     for key_node, value_node in value:
         key = _tree_of(key_node, name, 3)
@@ -174,7 +174,7 @@ def _tree_of(node: object, name: str, level: int) -> Tree:
     return found
 
 
-def _refuse_value(name: str, what: str) -> NoReturn:
+def _reject_value(name: str, what: str) -> NoReturn:
     raise DocumentError(f"{printable(name)} has {what} for a value: write a text between quotes")
 
 
@@ -185,7 +185,7 @@ def _bytes_of(value: Tree, name: str) -> bytes:
     if isinstance(value, dict):
         data = value.get(_BASE64)
         if len(value) != 1 or not isinstance(data, str):
-            _refuse_value(name, "several levels")
+            _reject_value(name, "several levels")
         return _from_base64(data, name)
     try:
         # JSON writes what needs more than 16 bits as two characters, which YAML leaves apart.

@@ -13,7 +13,7 @@ from typing import Final
 
 from etcdpy.base.os_errors import reason_of
 from etcdpy.ctl.client.connection import Client
-from etcdpy.ctl.commands.edit.changes import Change, Tally, write
+from etcdpy.ctl.commands.edit.changes import Change, ChangeCounts, write_changes
 from etcdpy.ctl.errors import CtlError
 from etcdpy.ctl.invocation import Invocation
 from etcdpy.ctl.messages import RangeAnswer
@@ -21,19 +21,19 @@ from etcdpy.ctl.output.terminal import printable
 from etcdpy.pb.requests import RangeRequest
 
 #: By what follows the last dot editors know the kind of a text.
-_KIND: Final = re.compile(rb"\.[A-Za-z0-9]{1,10}$")
+_EXTENSION: Final = re.compile(rb"\.[A-Za-z0-9]{1,10}$")
 
 
 def edit(call: Invocation) -> None:
     """Let somebody change a value."""
-    (name,) = call.take(1, 1, "edit needs a key")
+    (name,) = call.require_arguments(1, 1, "edit needs a key")
     key, client = os.fsencode(name), call.client
     kvs = client.call("KV/Range", RangeRequest(key).encode(), RangeAnswer).kvs
     before = kvs[0] if kvs else None
     old = before.value if before else b""
     directory = Path(tempfile.mkdtemp(prefix="etcdctl-"))  # nobody else can look into it
-    kind = _KIND.search(key)
-    path = directory / f"value{kind[0].decode() if kind else ''}"
+    extension = _EXTENSION.search(key)
+    path = directory / f"value{extension[0].decode() if extension else ''}"
     path.write_bytes(old)
     is_done = False
     try:
@@ -55,7 +55,7 @@ def _edit(client: Client, change: Change, path: Path) -> bool:
     if new == old:
         print("unchanged")
     else:
-        write(client, [change._replace(value=new)], Tally())
+        write_changes(client, [change._replace(value=new)], ChangeCounts())
         print("OK")
     return True
 

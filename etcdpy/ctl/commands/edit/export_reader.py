@@ -22,9 +22,9 @@ _HEAD: Final = re.compile(
     rb'"?revision"?: (\d{1,19}),?\n"?keys"?:[^\n]*\n'
 )
 _HEAD_LINES: Final = 4
-_OTHERS: Final = (b"base64_keys:\n", b'"base64_keys": {\n')
+_BINARY_SECTION: Final = (b"base64_keys:\n", b'"base64_keys": {\n')
 #: What goes on with the pair that began in a line before.
-_MORE: Final = (b"    ", b"  : ", b"\n")
+_CONTINUATION: Final = (b"    ", b"  : ", b"\n")
 _BASE64: Final = '{"base64": '
 _read_string: Final[Callable[[str, int], tuple[str, int]]] = JSONDecoder().raw_decode
 
@@ -36,7 +36,7 @@ class Pair(NamedTuple):
     value: bytes
 
 
-class Moved:
+class ReprefixedPairs:
     """Pairs as they are for another prefix, read anew as often as they are asked for."""
 
     def __init__(self, pairs: Iterable[Pair], old_length: int, prefix: bytes) -> None:
@@ -47,19 +47,19 @@ class Moved:
             yield Pair(self._prefix + key[self._old_length :], value)
 
 
-class Exported:
+class ExportFile:
     """The pairs of a file in the order of keys, read anew as often as they are asked for."""
 
     def __init__(self, path: Path) -> None:
         """Raises: OSError, ValueError if the file is not as `export` writes it."""
         self._path = path
-        self._others_at = 0  # 0: all keys are texts
+        self._binary_offset = 0  # 0: all keys are texts
         self._count = 0
         with path.open("rb") as file:
             head = _HEAD.match(b"".join(file.readline() for _ in range(_HEAD_LINES)))
             if not head:
                 raise ValueError("no head of an export")
-            self._texts_at = head.end()
+            self._text_offset = head.end()
             self.prefix = None if head[2] is None else _value(head[2].decode())
             #: False for the YAML of earlier releases, which could be truncated unnoticed.
             self.is_complete = bool(head[1])
@@ -76,10 +76,10 @@ class Exported:
 
     def __iter__(self) -> Iterator[Pair]:
         """Raises: CtlError before the end if the file has other pairs by now."""
-        others = self._section(self._others_at, is_text=False) if self._others_at else ()
+        binary = self._section(self._binary_offset, is_text=False) if self._binary_offset else ()
         count = 0
         try:
-            for pair in merge(self._section(self._texts_at, is_text=True), others):
+            for pair in merge(self._section(self._text_offset, is_text=True), binary):
                 yield pair
                 count += 1
         except ValueError:
@@ -91,7 +91,7 @@ class Exported:
         """Yield all keys as they stand there, and learn where those are that are no texts."""
         self._count = 0
         for is_text in (True, False):
-            at = self._texts_at if is_text else self._others_at
+            at = self._text_offset if is_text else self._binary_offset
             for key, value in self._section(at, is_text=is_text) if at else ():
                 self._count += 1
                 yield KeyValue(key=key, value=value)
@@ -112,7 +112,7 @@ class Exported:
         """Yield each pair of a list as it stands there, with all its lines."""
         entry = list[bytes]()
         for line in file:
-            if entry and line.startswith(_MORE):
+            if entry and line.startswith(_CONTINUATION):
                 entry.append(line)
                 continue
             if entry:
@@ -120,8 +120,8 @@ class Exported:
                 entry = []
             if line.startswith(b"  "):
                 entry = [line]
-            elif line in _OTHERS:
-                self._others_at = file.tell()
+            elif line in _BINARY_SECTION:
+                self._binary_offset = file.tell()
                 return
         if entry:
             yield b"".join(entry).decode()

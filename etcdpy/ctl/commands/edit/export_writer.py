@@ -36,7 +36,7 @@ END_MARKER: Final = "# end of etcdctl export"
 _KEY_MAX: Final = 1000
 #: So many keys are counted at once.
 _STEP: Final = 1000
-_UNSEEN: Final = re.compile(r"[^\x20-\x7e]")
+_NOT_PRINTABLE_ASCII: Final = re.compile(r"[^\x20-\x7e]")
 
 Pairs = Iterable[KeyValue]
 
@@ -75,13 +75,13 @@ def document(
 
     Without `has_markers`, YAML is written as earlier releases wrote it.
     """
-    others = 0
+    binary_count = 0
 
     def texts() -> Iterator[KeyValue]:
-        nonlocal others
+        nonlocal binary_count
         for kv in read():
             if _text_of(kv.key) is None:
-                others += 1
+                binary_count += 1
             else:
                 yield kv
 
@@ -91,9 +91,9 @@ def document(
             yield f'"prefix": {_value(prefix)},'
         yield f'"revision": {revision},'
         yield from _json_members("keys", texts())
-        if others:
+        if binary_count:
             yield "},"
-            yield from _json_members("base64_keys", _no_texts(read()))
+            yield from _json_members("base64_keys", _binary_keys(read()))
         yield "}"
         yield "}"
     else:
@@ -103,13 +103,13 @@ def document(
             yield f"prefix: {_value(prefix)}"
         yield f"revision: {revision}"
         yield from _yaml_members("keys", texts())
-        if others:
-            yield from _yaml_members("base64_keys", _no_texts(read()))
+        if binary_count:
+            yield from _yaml_members("base64_keys", _binary_keys(read()))
         if has_markers:
             yield END_MARKER
 
 
-def _no_texts(pairs: Pairs) -> Iterator[KeyValue]:
+def _binary_keys(pairs: Pairs) -> Iterator[KeyValue]:
     return (kv for kv in pairs if _text_of(kv.key) is None)
 
 
@@ -160,7 +160,9 @@ def _value(data: bytes) -> str:
 def quoted(text: str) -> str:
     """Return a string of JSON, and of YAML, in which nothing is hidden."""
     shown = encode_basestring(text)
-    return shown if text.isascii() and text.isprintable() else _UNSEEN.sub(_escape, shown)
+    return (
+        shown if text.isascii() and text.isprintable() else _NOT_PRINTABLE_ASCII.sub(_escape, shown)
+    )
 
 
 def _escape(found: re.Match[str]) -> str:

@@ -4,7 +4,6 @@ import os
 import sys
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
-from importlib import import_module
 from itertools import chain
 from pathlib import Path
 from typing import NamedTuple
@@ -12,8 +11,14 @@ from typing import NamedTuple
 from etcdpy.base.os_errors import reason_of
 from etcdpy.ctl.client.connection import Client
 from etcdpy.ctl.client.key_range import KeyRange
-from etcdpy.ctl.commands.edit.changes import BATCH_BYTES_MAX, BATCH_MAX, Change, Tally, make
-from etcdpy.ctl.commands.edit.export_reader import Exported, Moved, Pair
+from etcdpy.ctl.commands.edit.changes import (
+    BATCH_BYTES_MAX,
+    BATCH_MAX,
+    Change,
+    ChangeCounts,
+    apply_changes,
+)
+from etcdpy.ctl.commands.edit.export_reader import ExportFile, Pair, ReprefixedPairs
 from etcdpy.ctl.commands.edit.export_writer import END_MARKER, write_document
 from etcdpy.ctl.errors import ArgumentsError, CtlError
 from etcdpy.ctl.invocation import Invocation
@@ -33,43 +38,45 @@ class _Contents(NamedTuple):
 
 def export(call: Invocation) -> None:
     """Write a document of all keys that begin with a prefix."""
-    (prefix,) = map(os.fsencode, call.take(1, 1, "export needs a prefix; '' is all keys"))
+    (prefix,) = map(
+        os.fsencode, call.require_arguments(1, 1, "export needs a prefix; '' is all keys")
+    )
     output = call.output
-    if output.form not in ("simple", "json"):
-        raise output.refusal()
+    if output.format_name not in ("simple", "json"):
+        raise output.unsupported_format_error()
     keys = KeyRange.of_prefix(call.client, prefix, max(0, call.options.number("rev")))
-    write_document(sys.stdout.buffer, prefix, keys, is_json=output.form == "json")
+    write_document(sys.stdout.buffer, prefix, keys, is_json=output.format_name == "json")
 
 
 def import_file(call: Invocation) -> None:
     """Make keys what a document says."""
-    (name,) = call.take(1, 1, "import needs a file; - is stdin")
+    (name,) = call.require_arguments(1, 1, "import needs a file; - is stdin")
     prefix, wanted, is_complete = _read(name)
     if "dest-prefix" in call.options.given:
-        there = os.fsencode(call.options.text("dest-prefix"))
+        dest_prefix = os.fsencode(call.options.text("dest-prefix"))
         if prefix is None or not all(key.startswith(prefix) for key, _ in wanted):
             raise ArgumentsError(
                 "--dest-prefix needs a file with a prefix that all keys begin with"
             )
-        wanted = Moved(wanted, len(prefix), there)
-        prefix = there
-    client, tally, is_dry = call.client, Tally(), call.options.is_on("dry-run")
-    changes = _changes_to(client, wanted, tally)
+        wanted = ReprefixedPairs(wanted, len(prefix), dest_prefix)
+        prefix = dest_prefix
+    client, counts, is_dry_run = call.client, ChangeCounts(), call.options.is_on("dry-run")
+    changes = _changes_to(client, wanted, counts)
     if call.options.is_on("prune"):
         if prefix is None:
             raise ArgumentsError("--prune needs a file with a prefix: it says which keys are meant")
-        if not (is_complete or is_dry or call.options.is_on("yes")):
+        if not (is_complete or is_dry_run or call.options.is_on("yes")):
             _confirm_prune(name, _removals(client, prefix, wanted))
         changes = chain(changes, _removals(client, prefix, wanted))
-    make(client, changes, tally, is_dry=is_dry)
+    apply_changes(client, changes, counts, is_dry_run=is_dry_run)
 
 
 def _confirm_prune(name: str, removals: Iterable[Change]) -> None:
     """Ask before pruning by a file that may be truncated.  Raises: CtlError unless confirmed."""
-    doubt = f"{printable(name)} does not end with `{END_MARKER}`, so it may be truncated"
+    warning = f"{printable(name)} does not end with `{END_MARKER}`, so it may be truncated"
     if not can_confirm():
-        raise ArgumentsError(f"{doubt}: check --prune with --dry-run, then add --yes")
-    if not confirm(f"{doubt}. --prune deletes {sum(1 for _ in removals)} keys."):
+        raise ArgumentsError(f"{warning}: check --prune with --dry-run, then add --yes")
+    if not confirm(f"{warning}. --prune deletes {sum(1 for _ in removals)} keys."):
         raise CtlError("nothing was imported or deleted")
 
 
@@ -78,50 +85,51 @@ def _read(name: str) -> _Contents:
     path = Path(name)
     if name != "-" and path.is_file():
         with suppress(OSError, ValueError):
-            exported = Exported(path)
+            exported = ExportFile(path)
             return _Contents(exported.prefix, exported, exported.is_complete)
-    loading = import_module("etcdpy.ctl.commands.edit.document_parser")
+    from etcdpy.ctl.commands.edit import document_parser
+
     try:
         with open(0 if name == "-" else name, "rb", closefd=name != "-") as file:
-            found = loading.load(file.read())
+            found = document_parser.load(file.read())
     except OSError as error:
         raise CtlError(f"{printable(name)}: {reason_of(error)}") from None
-    except loading.DocumentError as error:
+    except document_parser.DocumentError as error:
         raise CtlError(f"{printable(name)}: {error}") from None
     pairs = [Pair(*pair) for pair in sorted(found.pairs.items())]
     return _Contents(found.prefix, pairs, found.is_complete)
 
 
-def _changes_to(client: Client, wanted: Iterable[Pair], tally: Tally) -> Iterator[Change]:
+def _changes_to(client: Client, wanted: Iterable[Pair], counts: ChangeCounts) -> Iterator[Change]:
     """Yield what makes keys what they should be."""
-    for pairs in _portions(wanted):
+    for pairs in _batches(wanted):
         request = TxnRequest()
         request.success = [RangeRequest(pair.key) for pair in pairs]
-        answer = client.call("KV/Txn", request.encode(), TxnAnswer)
-        for (key, value), one in zip(pairs, answer.responses, strict=True):
-            kvs = one.response_range.kvs if one.response_range else ()
-            yield from _change(key, value, kvs[0] if kvs else None, tally)
+        response = client.call("KV/Txn", request.encode(), TxnAnswer)
+        for (key, value), result in zip(pairs, response.responses, strict=True):
+            kvs = result.response_range.kvs if result.response_range else ()
+            yield from _change(key, value, kvs[0] if kvs else None, counts)
 
 
-def _portions(wanted: Iterable[Pair]) -> Iterator[list[Pair]]:
+def _batches(wanted: Iterable[Pair]) -> Iterator[list[Pair]]:
     """Yield pairs by as many as are asked for at once: what is there may be as large."""
-    portion, size = list[Pair](), 0
+    batch, size = list[Pair](), 0
     for pair in wanted:
-        if portion and (len(portion) == BATCH_MAX or size > BATCH_BYTES_MAX):
-            yield portion
-            portion, size = [], 0
-        portion.append(pair)
+        if batch and (len(batch) == BATCH_MAX or size > BATCH_BYTES_MAX):
+            yield batch
+            batch, size = [], 0
+        batch.append(pair)
         size += len(pair.key) + len(pair.value)
-    if portion:
-        yield portion
+    if batch:
+        yield batch
 
 
 def _change(
-    key: bytes, value: bytes | None, before: KeyValue | None, tally: Tally
+    key: bytes, value: bytes | None, before: KeyValue | None, counts: ChangeCounts
 ) -> Iterator[Change]:
     """Yield the change that a key needs, if any."""
     if value == (before.value if before else None):
-        tally.unchanged += 1
+        counts.unchanged += 1
     else:
         yield Change(key, value, before)
 
@@ -139,19 +147,21 @@ def _removals(client: Client, prefix: bytes, wanted: Iterable[Pair]) -> Iterator
 
 def restore(call: Invocation) -> None:
     """Bring a prefix back to what it was at a revision."""
-    (prefix,) = map(os.fsencode, call.take(1, 1, "restore needs a prefix; '' is all keys"))
+    (prefix,) = map(
+        os.fsencode, call.require_arguments(1, 1, "restore needs a prefix; '' is all keys")
+    )
     revision = call.options.number("rev")
     if revision <= 0:
         raise ArgumentsError("restore needs --rev, the revision whose state is wanted")
-    client, tally = call.client, Tally()
+    client, counts = call.client, ChangeCounts()
     then = KeyRange.of_prefix(client, prefix, revision)
     now = KeyRange.of_prefix(client, prefix)
-    changes = _differences(then.read(), now.read(), tally)
-    make(client, changes, tally, is_dry=call.options.is_on("dry-run"))
+    changes = _differences(then.read(), now.read(), counts)
+    apply_changes(client, changes, counts, is_dry_run=call.options.is_on("dry-run"))
 
 
 def _differences(
-    then: Iterator[KeyValue], now: Iterator[KeyValue], tally: Tally
+    then: Iterator[KeyValue], now: Iterator[KeyValue], counts: ChangeCounts
 ) -> Iterator[Change]:
     """Yield what makes the present what the past was; both are in the order of keys."""
     old, new = next(then, None), next(now, None)
@@ -164,5 +174,5 @@ def _differences(
             yield Change(new.key, None, new)
             new = next(now, None)
         else:
-            yield from _change(new.key, old.value, new, tally)
+            yield from _change(new.key, old.value, new, counts)
             old, new = next(then, None), next(now, None)

@@ -6,13 +6,13 @@ Source: spec/v3/etcdctl3.md section 8.
 import os
 import sys
 from collections.abc import Callable, Iterable
-from importlib import import_module
 from typing import Final
 
 from etcdpy.base.gotext import go_quote
 from etcdpy.base.strconv import parse_int
-from etcdpy.ctl.client.pages import ask, pages
-from etcdpy.ctl.errors import BAD_FEATURE, ArgumentsError, CtlError
+from etcdpy.ctl.client.pages import fetch_range, pages
+from etcdpy.ctl.client.prefixes import prefix_end
+from etcdpy.ctl.errors import BAD_FEATURE, NOT_FOUND, ArgumentsError, CtlError
 from etcdpy.ctl.invocation import Invocation
 from etcdpy.ctl.messages import Answer, DeleteAnswer, PutAnswer, RangeAnswer
 from etcdpy.ctl.output.formats import Lines, Output, header_fields, pair_fields, readable_lines
@@ -36,8 +36,6 @@ _TARGETS: Final = {
 _ALL_FROM: Final = b"\0"
 #: Output formats that can print a range part by part.
 _INCREMENTAL: Final = ("simple", "jsonl", "k8s")
-#: The exit code of `get --must-exist` for what is not there.
-NOT_FOUND: Final = 6
 
 
 def get(call: Invocation) -> None:
@@ -45,10 +43,10 @@ def get(call: Invocation) -> None:
     options = call.options
     request = range_request(call.arguments, options)
     output = call.output
-    if options.is_on("count-only") and output.form != "fields":
+    if options.is_on("count-only") and output.format_name != "fields":
         raise ArgumentsError("--count-only is only for `--write-out=fields`")
     for name in ("print-value-only", "raw", "tree"):
-        if options.is_on(name) and output.form != "simple":
+        if options.is_on(name) and output.format_name != "simple":
             raise ArgumentsError(f"{name} is only for `--write-out=simple`")
         if name != "tree" and options.is_on(name) and options.is_on("tree"):
             raise ArgumentsError(f"`--tree` and `--{name}` cannot be set at the same time")
@@ -56,30 +54,33 @@ def get(call: Invocation) -> None:
         raise ArgumentsError("tree is only for keys in their order")
     has_keys = False
     show = _display(call, request)
-    for answer in _answers(call, request):
+    for response in _responses(call, request):
         # The count is that of the whole range, whatever the revision filters have left of it.
-        has_keys = has_keys or bool(answer.count if request.count_only else answer.kvs)
-        show(answer)
+        has_keys = has_keys or bool(response.count if request.count_only else response.kvs)
+        show(response)
     if not has_keys and sys.stdout.isatty() and sys.stderr.isatty():
-        import_module("etcdpy.ctl.commands.kv.v2_lookup").look_for(call, call.arguments[0])
+        from etcdpy.ctl.commands.kv import v2_lookup
+
+        v2_lookup.hint_if_in_v2(call, call.arguments[0])
     if options.is_on("must-exist") and not has_keys:
         raise CtlError(f"there is no key {go_quote(call.arguments[0])}", NOT_FOUND)
 
 
-def _answers(call: Invocation, request: RangeRequest) -> Iterable[RangeAnswer]:
+def _responses(call: Invocation, request: RangeRequest) -> Iterable[RangeAnswer]:
     """Return pages where keys can be shown so, else one answer with all.  Raises: CallError."""
-    options, form = call.options, call.output.form
+    options, format_name = call.options, call.output.format_name
     # A tree looks beyond the end of a page with a plain Range, which would find other keys.
-    is_whole = form not in _INCREMENTAL or (
+    needs_single_response = format_name not in _INCREMENTAL or (
         options.is_on("tree") and (options.is_on("stream") or _has_filter(request))
     )
     if options.is_on("stream"):
-        range_stream = import_module("etcdpy.ctl.commands.kv.range_stream")
+        from etcdpy.ctl.commands.kv import range_stream
+
         parts: Iterable[RangeAnswer] = range_stream.parts(call, request)
-        return [range_stream.merge(parts)] if is_whole else parts
-    if is_whole or not _is_by_key(request):
-        return [ask(call.client, request)]
-    return pages(call.client, request, is_for_json=form == "jsonl")
+        return [range_stream.merge(parts)] if needs_single_response else parts
+    if needs_single_response or not _is_by_key(request):
+        return [fetch_range(call.client, request)]
+    return pages(call.client, request, is_for_json=format_name == "jsonl")
 
 
 def _has_filter(request: RangeRequest) -> bool:
@@ -102,34 +103,40 @@ def _display(call: Invocation, request: RangeRequest) -> Callable[[RangeAnswer],
     """Return what shows each answer."""
     options, output = call.options, call.output
     if options.is_on("raw"):
-        return lambda answer: output.write_raw(kv.value for kv in answer.kvs)
+        return lambda response: output.write_raw(kv.value for kv in response.kvs)
     if options.is_on("print-value-only"):
-        return lambda answer: output.write(output.text(kv.value) for kv in answer.kvs)
+        return lambda response: output.write(output.text(kv.value) for kv in response.kvs)
     if options.is_on("tree"):
+        from etcdpy.ctl.commands.browse.tree import Tree
+
         root = os.fsencode(call.arguments[0]) if options.is_on("prefix") else b""
-        tree = import_module("etcdpy.ctl.commands.browse.tree").Tree(call.client, request, root)
-        return lambda answer: output.write(tree.lines(answer))
-    return lambda answer: output.show(
-        answer,
-        range_lines(answer, output),
-        range_fields(answer),
-        jsonl=readable_lines(answer.kvs),
-        k8s=_objects(answer),
+        tree = Tree(call.client, request, root)
+        return lambda response: output.write(tree.lines(response))
+    return lambda response: output.show(
+        response,
+        range_lines(response, output),
+        range_fields(response),
+        jsonl=readable_lines(response.kvs),
+        k8s=_objects(response),
     )
 
 
-def _objects(answer: RangeAnswer) -> Lines:
+def _objects(response: RangeAnswer) -> Lines:
     """Yield what Kubernetes has stored."""
-    yield from import_module("etcdpy.ctl.output.kubernetes").lines(answer.kvs)
+    from etcdpy.ctl.output import kubernetes
+
+    yield from kubernetes.lines(response.kvs)
 
 
 def put(call: Invocation) -> None:
     """Store a value."""
     request = put_request(call.arguments, call.options, sys.stdin.buffer.read)
     if "ttl" in call.options.given:
-        request.lease = import_module("etcdpy.ctl.commands.concurrency.lease").new_lease(call)
-    answer = call.client.call("KV/Put", request.encode(), PutAnswer)
-    call.output.show(answer, put_lines(answer, call.output), put_fields(answer))
+        from etcdpy.ctl.commands.concurrency import lease
+
+        request.lease = lease.new_lease(call)
+    response = call.client.call("KV/Put", request.encode(), PutAnswer)
+    call.output.show(response, put_lines(response, call.output), put_fields(response))
 
 
 def delete(call: Invocation) -> None:
@@ -145,17 +152,19 @@ def delete(call: Invocation) -> None:
         )
     has_terminal = bool(request.range_end) and sys.stdin.isatty() and sys.stderr.isatty()
     if has_terminal or call.options.given.keys() & {"backup", "dry-run"}:
-        answer = import_module("etcdpy.ctl.commands.kv.safe_delete").delete(call, request)
-        if answer is None:
+        from etcdpy.ctl.commands.kv import safe_delete
+
+        response = safe_delete.delete(call, request)
+        if response is None:
             return
     else:
-        answer = client.call("KV/DeleteRange", request.encode(), DeleteAnswer)
-    call.output.show(answer, delete_lines(answer, call.output), delete_fields(answer))
+        response = client.call("KV/DeleteRange", request.encode(), DeleteAnswer)
+    call.output.show(response, delete_lines(response, call.output), delete_fields(response))
 
 
 def compact(call: Invocation) -> None:
     """Forget history."""
-    (text,) = call.take(1, 1, "compaction command needs 1 argument")
+    (text,) = call.require_arguments(1, 1, "compaction command needs 1 argument")
     try:
         request = CompactionRequest(parse_int(text, 10))
     except ValueError as error:
@@ -222,8 +231,8 @@ def put_request(arguments: list[str], options: Options, read: Callable[[], bytes
     needed = "put command needs 1 argument and input from stdin or 2 arguments"
     if not arguments:
         raise ArgumentsError(needed)
-    is_kept = options.is_on("ignore-value")
-    if is_kept and len(arguments) > 1:
+    keeps_value = options.is_on("ignore-value")
+    if keeps_value and len(arguments) > 1:
         raise ArgumentsError("put command needs only 1 argument when 'ignore-value' is set")
     try:
         lease = parse_int(options.text("lease"), 16)
@@ -232,13 +241,13 @@ def put_request(arguments: list[str], options: Options, read: Callable[[], bytes
     value = b""
     if len(arguments) > 1:
         value = os.fsencode(arguments[1])
-    elif not is_kept:
+    elif not keeps_value:
         value = read()
         if not value:
             raise ArgumentsError(needed)
     request = PutRequest(os.fsencode(arguments[0]), value, lease)
     request.prev_kv = options.is_on("prev-kv")
-    request.ignore_value = is_kept
+    request.ignore_value = keeps_value
     request.ignore_lease = options.is_on("ignore-lease")
     return request
 
@@ -267,60 +276,54 @@ def interval(arguments: list[str], options: Options) -> tuple[bytes, bytes]:
         )
     key = os.fsencode(arguments[0])
     if is_prefix:
-        return key or b"\0", end_of(key)
+        return key or b"\0", prefix_end(key)
     if is_from:
         return key or b"\0", _ALL_FROM
     return key, os.fsencode(arguments[1]) if len(arguments) > 1 else b""
 
 
-def end_of(prefix: bytes) -> bytes:
-    """Return the first key behind all that begin with a prefix."""
-    left = prefix.rstrip(b"\xff")
-    return left[:-1] + bytes((left[-1] + 1,)) if left else _ALL_FROM
-
-
 # Answers
 
 
-def range_lines(answer: RangeAnswer, output: Output) -> Lines:
+def range_lines(response: RangeAnswer, output: Output) -> Lines:
     """Yield keys and values."""
-    for kv in answer.kvs:
+    for kv in response.kvs:
         yield output.pair(kv)
 
 
-def range_fields(answer: RangeAnswer) -> Lines:
+def range_fields(response: RangeAnswer) -> Lines:
     """Yield the answer for `-w fields`."""
-    yield from header_fields(answer.header)
-    for kv in answer.kvs:
+    yield from header_fields(response.header)
+    for kv in response.kvs:
         yield from pair_fields(kv)
-    yield b'"More" : ' + (b"true" if answer.more else b"false")
-    yield b'"Count" : %d' % answer.count
+    yield b'"More" : ' + (b"true" if response.more else b"false")
+    yield b'"Count" : %d' % response.count
 
 
-def put_lines(answer: PutAnswer, output: Output) -> Lines:
+def put_lines(response: PutAnswer, output: Output) -> Lines:
     """Yield `OK` and what was there before."""
     yield b"OK"
-    if answer.prev_kv is not None:
-        yield output.pair(answer.prev_kv)
+    if response.prev_kv is not None:
+        yield output.pair(response.prev_kv)
 
 
-def put_fields(answer: PutAnswer) -> Lines:
+def put_fields(response: PutAnswer) -> Lines:
     """Yield the answer for `-w fields`."""
-    yield from header_fields(answer.header)
-    if answer.prev_kv is not None:
-        yield from pair_fields(answer.prev_kv, b"Prev")
+    yield from header_fields(response.header)
+    if response.prev_kv is not None:
+        yield from pair_fields(response.prev_kv, b"Prev")
 
 
-def delete_lines(answer: DeleteAnswer, output: Output) -> Lines:
+def delete_lines(response: DeleteAnswer, output: Output) -> Lines:
     """Yield how many keys are gone, and these."""
-    yield b"%d" % answer.deleted
-    for kv in answer.prev_kvs:
+    yield b"%d" % response.deleted
+    for kv in response.prev_kvs:
         yield output.pair(kv)
 
 
-def delete_fields(answer: DeleteAnswer) -> Lines:
+def delete_fields(response: DeleteAnswer) -> Lines:
     """Yield the answer for `-w fields`."""
-    yield from header_fields(answer.header)
-    yield b'"Deleted" : %d' % answer.deleted
-    for kv in answer.prev_kvs:
+    yield from header_fields(response.header)
+    yield b'"Deleted" : %d' % response.deleted
+    for kv in response.prev_kvs:
         yield from pair_fields(kv, b"Prev")

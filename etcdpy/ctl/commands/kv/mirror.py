@@ -12,7 +12,7 @@ from typing import Final
 from etcdpy.client.streams import StreamError, Watcher
 from etcdpy.ctl.client.connection import Client, Security, error_of
 from etcdpy.ctl.client.pages import pages
-from etcdpy.ctl.commands.kv.keys import end_of
+from etcdpy.ctl.client.prefixes import prefix_end
 from etcdpy.ctl.commands.kv.state_file import StateFile
 from etcdpy.ctl.errors import INTERRUPTED, ArgumentsError, CtlError
 from etcdpy.ctl.invocation import Invocation
@@ -25,10 +25,10 @@ _REPORT_S: Final = 30.0
 
 def mirror(call: Invocation) -> None:
     """Copy keys and follow them, until somebody ends it."""
-    (destination,) = call.take(1, 1, "make-mirror takes one destination argument")
+    (destination,) = call.require_arguments(1, 1, "make-mirror takes one destination argument")
     options = call.options
-    prefix, there = options.text("prefix"), options.text("dest-prefix")
-    if there and options.is_on("no-dest-prefix"):
+    prefix, dest_prefix = options.text("prefix"), options.text("dest-prefix")
+    if dest_prefix and options.is_on("no-dest-prefix"):
         raise ArgumentsError(
             "`--dest-prefix` and `--no-dest-prefix` cannot be set at the same time, choose one"
         )
@@ -40,7 +40,7 @@ def mirror(call: Invocation) -> None:
         key=options.text("dest-key"),
         cacert=options.text("dest-cacert"),
         is_plain=options.is_on("dest-insecure-transport"),
-        is_trusting=False,
+        skips_verification=False,
         user=options.text("dest-user"),
         password=options.text("dest-password"),
     )
@@ -48,11 +48,13 @@ def mirror(call: Invocation) -> None:
     # It runs for long: clusters come and go.
     source.timeout_s = None
     target = Client([destination], security, None, call.channel_options)
-    if not there and not options.is_on("no-dest-prefix"):
-        there = prefix
-    keys = os.fsencode(f"{prefix} to {there} at {destination}")
+    if not dest_prefix and not options.is_on("no-dest-prefix"):
+        dest_prefix = prefix
+    keys = os.fsencode(f"{prefix} to {dest_prefix} at {destination}")
     state = StateFile(name, keys) if (name := options.text("state")) else None
-    _Mirror(source, target, os.fsencode(prefix), os.fsencode(there), state, ops_max=ops_max).run()
+    _Mirror(
+        source, target, os.fsencode(prefix), os.fsencode(dest_prefix), state, ops_max=ops_max
+    ).run()
 
 
 def _revision_of(event: Event) -> int:
@@ -67,7 +69,7 @@ class _Mirror:
         source: Client,
         target: Client,
         prefix: bytes,
-        there: bytes,
+        dest_prefix: bytes,
         state: StateFile | None,
         *,
         ops_max: int,
@@ -75,7 +77,7 @@ class _Mirror:
         self._source = source
         self._target = target
         self._prefix = prefix
-        self._there = there
+        self._dest_prefix = dest_prefix
         self._state = state
         self._ops_max = ops_max
         self._count = 0
@@ -93,7 +95,7 @@ class _Mirror:
 
     def _copy(self) -> int:
         """Copy all keys as they are at one revision, which is returned."""
-        request = RangeRequest(self._prefix or b"\0", end_of(self._prefix))
+        request = RangeRequest(self._prefix or b"\0", prefix_end(self._prefix))
         progress = Progress("{} keys".format)
         for page in pages(self._source, request):
             self._write(PutRequest(self._key(kv.key), kv.value) for kv in page.kvs)
@@ -108,23 +110,23 @@ class _Mirror:
     def _follow(self, revision: int) -> None:
         """Copy all changes after a revision.  Raises: CtlError, StreamError."""
         watcher = Watcher(self._source.connect())
-        request = WatchCreate(key=self._prefix or b"\0", range_end=end_of(self._prefix))
+        request = WatchCreate(key=self._prefix or b"\0", range_end=prefix_end(self._prefix))
         watcher.add(request.encode(), revision + 1)
         while True:
             if (data := watcher.receive(until_s=self._report_s)) is not None:
                 self._apply(WatchAnswer.read(data))
             self._report()
 
-    def _apply(self, answer: WatchAnswer) -> None:
+    def _apply(self, response: WatchAnswer) -> None:
         """Raises: CtlError."""
-        if answer.canceled:
-            if self._state is not None and answer.compact_revision:
+        if response.canceled:
+            if self._state is not None and response.compact_revision:
                 self._state.explain_compaction()
-            reason = answer.cancel_reason or "required revision has been compacted"
+            reason = response.cancel_reason or "required revision has been compacted"
             raise CtlError(reason, INTERRUPTED)
-        if answer.created and self._state is not None:
-            self._state.check(answer.header.cluster_id)
-        for revision, events in groupby(answer.events, _revision_of):
+        if response.created and self._state is not None:
+            self._state.check(response.header.cluster_id)
+        for revision, events in groupby(response.events, _revision_of):
             self._write(self._changes(events))
             if self._state is not None:
                 self._state.save(revision)
@@ -145,7 +147,7 @@ class _Mirror:
             self._target.call("KV/Txn", request.encode(), TxnAnswer)
 
     def _key(self, key: bytes) -> bytes:
-        return self._there + key[len(self._prefix) :]
+        return self._dest_prefix + key[len(self._prefix) :]
 
     def _report(self) -> None:
         """Show from time to time how many changes were copied."""

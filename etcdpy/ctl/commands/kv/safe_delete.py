@@ -9,7 +9,7 @@ from typing import Final
 from etcdpy.base.os_errors import reason_of
 from etcdpy.ctl.client.connection import Client
 from etcdpy.ctl.client.key_range import KeyRange
-from etcdpy.ctl.client.pages import ask
+from etcdpy.ctl.client.pages import fetch_range
 from etcdpy.ctl.commands.edit.changes import ConflictError
 from etcdpy.ctl.commands.edit.export_writer import write_document
 from etcdpy.ctl.errors import ArgumentsError, CtlError
@@ -17,12 +17,12 @@ from etcdpy.ctl.invocation import Invocation
 from etcdpy.ctl.messages import DeleteAnswer, TxnAnswer
 from etcdpy.ctl.output.prompts import can_confirm, confirm
 from etcdpy.ctl.output.rows import Row, show_rows
-from etcdpy.ctl.output.terminal import printable, shown
+from etcdpy.ctl.output.terminal import escape_text, printable
 from etcdpy.pb import requests
 from etcdpy.pb.requests import Compare, DeleteRangeRequest, RangeRequest, TxnRequest
 
 #: As many keys go without a question.
-_UNASKED_MAX: Final = 100
+_UNCONFIRMED_MAX: Final = 100
 
 
 def delete(call: Invocation, request: DeleteRangeRequest) -> DeleteAnswer | None:
@@ -32,8 +32,10 @@ def delete(call: Invocation, request: DeleteRangeRequest) -> DeleteAnswer | None
     if options.is_on("dry-run"):
         _show(call, keys)
         return None
-    must_ask = keys.count > _UNASKED_MAX and can_confirm() and not options.is_on("yes")
-    if must_ask and not confirm(f"This deletes {keys.count} keys."):
+    needs_confirmation = (
+        keys.count > _UNCONFIRMED_MAX and can_confirm() and not options.is_on("yes")
+    )
+    if needs_confirmation and not confirm(f"This deletes {keys.count} keys."):
         raise CtlError("nothing was deleted")
     name = options.text("backup")
     if name == "-":  # elsewhere that is stdout, which has the number of keys
@@ -48,10 +50,10 @@ def delete(call: Invocation, request: DeleteRangeRequest) -> DeleteAnswer | None
 def _show(call: Invocation, keys: KeyRange) -> None:
     """Show what would go.  Raises: CtlError."""
     show_rows(call.output, (
-        Row(b"- " + shown(kv.key), {"key": kv.key})
+        Row(b"- " + escape_text(kv.key), {"key": kv.key})
         for kv in keys.read(keys_only=True)
     ))  # fmt: skip
-    if call.output.form == "simple":
+    if call.output.format_name == "simple":
         print(f"{keys.count} to remove")
 
 
@@ -72,15 +74,15 @@ def _delete_unchanged(client: Client, request: DeleteRangeRequest, revision: int
     compare = Compare(request.key, request.range_end)
     compare.target, compare.result = requests.TARGET_MOD, requests.LESS
     compare.number = revision + 1
-    both = TxnRequest()
-    both.compare, both.success = [compare], [request]
-    answer = client.call("KV/Txn", both.encode(), TxnAnswer)
-    if answer.succeeded:
-        (done,) = answer.responses
+    txn = TxnRequest()
+    txn.compare, txn.success = [compare], [request]
+    response = client.call("KV/Txn", txn.encode(), TxnAnswer)
+    if response.succeeded:
+        (done,) = response.responses
         assert done.response_delete_range is not None
-        done.response_delete_range.header = answer.header
+        done.response_delete_range.header = response.header
         return done.response_delete_range
-    look = RangeRequest(request.key, request.range_end)
-    look.min_mod_revision, look.limit, look.keys_only = revision + 1, 1, True
-    changed = ask(client, look).kvs
+    query = RangeRequest(request.key, request.range_end)
+    query.min_mod_revision, query.limit, query.keys_only = revision + 1, 1, True
+    changed = fetch_range(client, query).kvs
     raise ConflictError(changed[0].key if changed else request.key)

@@ -21,21 +21,21 @@ class StateFile:
         try:
             found = json.loads(self._path.read_bytes())
             self.revision, self._cluster = int(found["revision"]), str(found["cluster"])
-            keys_there = found["keys"]
+            saved_keys = found["keys"]
         except FileNotFoundError:
             return
         except OSError as error:
-            raise self._refusal(reason_of(error)) from None
+            raise self._error(reason_of(error)) from None
         except (KeyError, TypeError, ValueError):
-            raise self._refusal("this is no state of a watch or a mirror") from None
-        if keys_there != self._keys:
-            raise self._refusal(f"this is the state for {printable(str(keys_there))}")
+            raise self._error("this is no state of a watch or a mirror") from None
+        if saved_keys != self._keys:
+            raise self._error(f"this is the state for {printable(str(saved_keys))}")
 
     def check(self, cluster_id: int) -> None:
         """See whether this is the cluster that the revision belongs to.  Raises: CtlError."""
         cluster = f"{cluster_id:x}"
         if self._cluster not in ("", cluster):
-            raise self._refusal(f"this is the state for the cluster {printable(self._cluster)}")
+            raise self._error(f"this is the state for the cluster {printable(self._cluster)}")
         self._cluster = cluster
 
     def save(self, revision: int) -> None:
@@ -51,5 +51,5 @@ class StateFile:
         text = f"{printable(str(self._path))} is too old: remove it to begin anew"
         print(f"etcdctl: {text}", file=sys.stderr)
 
-    def _refusal(self, problem: str) -> CtlError:
+    def _error(self, problem: str) -> CtlError:
         return CtlError(f"{printable(str(self._path))}: {problem}")

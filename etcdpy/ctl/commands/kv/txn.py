@@ -19,7 +19,7 @@ from etcdpy.ctl.errors import BAD_INPUT, CtlError
 from etcdpy.ctl.invocation import Invocation
 from etcdpy.ctl.messages import OneAnswer, TxnAnswer
 from etcdpy.ctl.output.formats import Lines, Output, header_fields
-from etcdpy.ctl.parsing.command_table import COMMANDS, MORE_FLAGS, flags_of
+from etcdpy.ctl.parsing.command_table import COMMANDS, EXTENSION_FLAGS, flags_of
 from etcdpy.ctl.parsing.flags import FlagError, parse_flags
 from etcdpy.ctl.parsing.quoting import split_words, unquote
 from etcdpy.pb import requests
@@ -48,22 +48,22 @@ _UNFINISHED: Final = "etcdctl: an empty line ends each of the three parts, the l
 
 def txn(call: Invocation) -> None:
     """Do what stdin says."""
-    call.take(0, 0, "txn command does not accept argument")
-    request, is_asking = TxnRequest(), call.options.is_on("interactive")
+    call.require_arguments(0, 0, "txn command does not accept argument")
+    request, is_interactive = TxnRequest(), call.options.is_on("interactive")
     given = _read_lines()
-    _ask(is_asking, "compares:")
+    _prompt(is_interactive, "compares:")
     request.compare = [_compare_of(line) for line in _read_part(given)]
-    _ask(is_asking, "success requests (get, put, del):")
+    _prompt(is_interactive, "success requests (get, put, del):")
     request.success = [_request_of(line) for line in _read_part(given)]
-    _ask(is_asking, "failure requests (get, put, del):")
+    _prompt(is_interactive, "failure requests (get, put, del):")
     request.failure = [_request_of(line) for line in _read_part(given)]
     client = call.client
-    answer = client.call("KV/Txn", request.encode(), TxnAnswer, has_limit=has_timeout(call))
-    call.output.show(answer, _lines(answer, call.output), _fields(answer))
+    response = client.call("KV/Txn", request.encode(), TxnAnswer, has_deadline=has_timeout(call))
+    call.output.show(response, _lines(response, call.output), _fields(response))
 
 
-def _ask(is_asking: bool, text: str) -> None:
-    if is_asking:
+def _prompt(is_interactive: bool, text: str) -> None:
+    if is_interactive:
         print(text, flush=True)
 
 
@@ -130,9 +130,9 @@ def _request_of(line: str) -> Request:
     invalid = CtlError(f"invalid txn request: {line}", BAD_INPUT)
     if words[0] not in ("get", _PUT, "del"):
         raise invalid
-    command = next(one for one in COMMANDS if one.name == words[0])
+    command = next(command for command in COMMANDS if command.name == words[0])
     # What is done around a request by `get`, `put` and `del` is nothing for a transaction.
-    more = MORE_FLAGS[command.name]
+    more = EXTENSION_FLAGS[command.name]
     flags = [flag for flag in flags_of(command) if flag not in more and flag.name != "stream"]
     try:
         options, arguments = parse_flags(words[1:], flags)
@@ -146,28 +146,28 @@ def _request_of(line: str) -> Request:
     return keys.delete_request(arguments, options)
 
 
-def _lines(answer: TxnAnswer, output: Output) -> Lines:
-    yield b"SUCCESS" if answer.succeeded else b"FAILURE"
-    for one in answer.responses:
+def _lines(response: TxnAnswer, output: Output) -> Lines:
+    yield b"SUCCESS" if response.succeeded else b"FAILURE"
+    for result in response.responses:
         yield b""
-        if one.response_range is not None:
-            yield from keys.range_lines(one.response_range, output)
-        elif one.response_put is not None:
-            yield from keys.put_lines(one.response_put, output)
-        elif one.response_delete_range is not None:
-            yield from keys.delete_lines(one.response_delete_range, output)
+        if result.response_range is not None:
+            yield from keys.range_lines(result.response_range, output)
+        elif result.response_put is not None:
+            yield from keys.put_lines(result.response_put, output)
+        elif result.response_delete_range is not None:
+            yield from keys.delete_lines(result.response_delete_range, output)
 
 
-def _fields(answer: TxnAnswer) -> Lines:
-    yield from header_fields(answer.header)
-    yield b'"Succeeded" : ' + (b"true" if answer.succeeded else b"false")
-    for one in answer.responses:
-        yield from _fields_of(one)
+def _fields(response: TxnAnswer) -> Lines:
+    yield from header_fields(response.header)
+    yield b'"Succeeded" : ' + (b"true" if response.succeeded else b"false")
+    for result in response.responses:
+        yield from _fields_of(result)
 
 
-def _fields_of(one: OneAnswer) -> Lines:
-    if one.response_range is not None:
-        return keys.range_fields(one.response_range)
-    if one.response_put is not None:
-        return keys.put_fields(one.response_put)
-    return keys.delete_fields(one.response_delete_range) if one.response_delete_range else ()
+def _fields_of(result: OneAnswer) -> Lines:
+    if result.response_range is not None:
+        return keys.range_fields(result.response_range)
+    if result.response_put is not None:
+        return keys.put_fields(result.response_put)
+    return keys.delete_fields(result.response_delete_range) if result.response_delete_range else ()

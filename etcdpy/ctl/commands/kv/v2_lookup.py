@@ -7,15 +7,15 @@ from urllib.parse import quote
 
 from etcdpy.ctl.invocation import Invocation
 from etcdpy.ctl.output.terminal import printable
-from etcdpy.ctl.v2.http1 import Deadlines, HttpError, Server, ask
+from etcdpy.ctl.v2.http1 import Deadlines, HttpError, Server, send_request
 from etcdpy.http.http2.endpoints import Endpoint, context_for
 
 #: Nobody waits long for a remark.
-_ANSWER_S: Final = 0.5
+_TIMEOUT_S: Final = 0.5
 _FOUND: Final = 200
 
 
-def look_for(call: Invocation, key: str) -> None:
+def hint_if_in_v2(call: Invocation, key: str) -> None:
     """Say if the v2 tree of the same server has a key which was not found here."""
     path = key.strip("/")
     if not path:  # the root is always there
@@ -27,9 +27,9 @@ def look_for(call: Invocation, key: str) -> None:
             context.set_alpn_protocols(["http/1.1"])
         target = quote(path, errors="surrogateescape")
         request = f"GET /v2/keys/{target} HTTP/1.1\r\nHost: {endpoint.authority}\r\n\r\n".encode()
-        until_s = time.monotonic() + _ANSWER_S
+        until_s = time.monotonic() + _TIMEOUT_S
         server = Server(endpoint.host, endpoint.port, context)
-        if ask(server, request, Deadlines(until_s, until_s)).status != _FOUND:
+        if send_request(server, request, Deadlines(until_s, until_s)).status != _FOUND:
             return
     except (HttpError, OSError, ValueError):
         return  # it was a remark only

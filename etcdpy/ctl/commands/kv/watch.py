@@ -7,14 +7,13 @@ Source: spec/v3/etcdctl3.md section 8, "watch".
 import os
 import sys
 from collections.abc import Mapping, Sequence
-from importlib import import_module
 from typing import TYPE_CHECKING, Final
 
 from etcdpy.base.gotext import go_quote, go_quote_bytes
 from etcdpy.client.retry import NO_LEADER
 from etcdpy.client.streams import StreamError, Watcher
 from etcdpy.ctl.client.connection import error_of
-from etcdpy.ctl.commands.kv.keys import end_of
+from etcdpy.ctl.client.prefixes import prefix_end
 from etcdpy.ctl.errors import BAD_INPUT, INTERRUPTED, ArgumentsError, CtlError
 from etcdpy.ctl.invocation import Invocation
 from etcdpy.ctl.messages import Event, WatchAnswer, WatchCreate
@@ -37,7 +36,7 @@ _KEY: Final = "ETCDCTL_WATCH_KEY"
 _RANGE_END: Final = "ETCDCTL_WATCH_RANGE_END"
 _TYPES: Final = (b"PUT", b"DELETE")
 _STDIN: Final = 0
-_PORTION_BYTES: Final = 65536
+_READ_BYTES: Final = 65536
 
 
 class Watch:
@@ -48,15 +47,15 @@ class Watch:
     ) -> None:
         """`words` has the arguments and all that stands behind `--`.  Raises: ArgumentsError."""
         self.revision = options.number("rev")
-        self._has_before = options.is_on("prev-kv")
-        self._has_progress = options.is_on("progress-notify")
+        self._wants_prev_kv = options.is_on("prev-kv")
+        self._wants_progress = options.is_on("progress-notify")
         keys, self.command = _arguments_of(words, options, variables)
         self._key = os.fsencode(keys[0])
         self._end = os.fsencode(keys[1]) if len(keys) == 2 else b""
         if options.is_on("prefix"):
             if len(keys) > 1:
                 raise ArgumentsError("`range_end` and `--prefix` are mutually exclusive")
-            self._key, self._end = self._key or b"\0", end_of(self._key)
+            self._key, self._end = self._key or b"\0", prefix_end(self._key)
 
     @property
     def keys(self) -> bytes:
@@ -68,26 +67,28 @@ class Watch:
         request = WatchCreate(
             key=self._key,
             range_end=self._end,
-            progress_notify=self._has_progress,
-            prev_kv=self._has_before,
+            progress_notify=self._wants_progress,
+            prev_kv=self._wants_prev_kv,
         )
         watcher.add(request.encode(), self.revision)
 
 
 def watch(call: Invocation) -> None:
     """Show changes."""
-    is_asking, name = call.options.is_on("interactive"), call.options.text("state")
-    if is_asking and name:
+    is_interactive, name = call.options.is_on("interactive"), call.options.text("state")
+    if is_interactive and name:
         raise ArgumentsError("`--state` is for one watch, and not for `--interactive`")
-    watches = [] if is_asking else [Watch(call.words, call.options, os.environ)]
+    watches = [] if is_interactive else [Watch(call.words, call.options, os.environ)]
     state = None
     if name:
-        state = import_module("etcdpy.ctl.commands.kv.state_file").StateFile(name, watches[0].keys)
+        from etcdpy.ctl.commands.kv import state_file
+
+        state = state_file.StateFile(name, watches[0].keys)
         watches[0].revision = state.revision + 1 if state.revision else watches[0].revision
-    _Watching(call, watches, state, is_asking=is_asking).run()
+    _WatchLoop(call, watches, state, is_interactive=is_interactive).run()
 
 
-class _Watching:
+class _WatchLoop:
     """The stream, its watches by number from 1 on, and what stdin says."""
 
     def __init__(
@@ -96,17 +97,17 @@ class _Watching:
         watches: list[Watch],
         state: "StateFile | None",
         *,
-        is_asking: bool,
+        is_interactive: bool,
     ) -> None:
         self._call = call
         self._state = state
         self._output = call.output
         self._watches = watches
-        self._files = [_STDIN] if is_asking else []
-        self._typed = b""
-        self._watcher = Watcher(call.client.connect(has_limit=False), needs_leader=True)
-        for one in watches:
-            one.start(self._watcher)
+        self._files = [_STDIN] if is_interactive else []
+        self._partial_line = b""
+        self._watcher = Watcher(call.client.connect(has_deadline=False), needs_leader=True)
+        for watch in watches:
+            watch.start(self._watcher)
 
     def run(self) -> None:
         """Go on until something ends it.  Raises: CtlError."""
@@ -115,26 +116,25 @@ class _Watching:
                 if (data := self._watcher.receive(self._files)) is None:
                     self._read_stdin()
                 else:
-                    self._tell(WatchAnswer.read(data))
+                    self._handle_response(WatchAnswer.read(data))
         except StreamError as error:
             if error.status != NO_LEADER:
                 raise error_of(error.status) from None
         self._end(WatchAnswer(canceled=True, cancel_reason=NO_LEADER.text))
 
     def _read_stdin(self) -> None:
-        data = os.read(_STDIN, _PORTION_BYTES)
-        *lines, self._typed = (self._typed + data).split(b"\n")
+        data = os.read(_STDIN, _READ_BYTES)
+        *lines, self._partial_line = (self._partial_line + data).split(b"\n")
         for line in lines:
-            self._obey(os.fsdecode(line.rstrip(b"\r")))
+            self._run_line(os.fsdecode(line.rstrip(b"\r")))
         if not data:
             raise CtlError("error reading watch request line: EOF", BAD_INPUT)
 
-    def _obey(self, line: str) -> None:
+    def _run_line(self, line: str) -> None:
         """Do what a line of stdin says."""
-        words = [
-            os.fsdecode(word)
-            for word in import_module("etcdpy.ctl.parsing.quoting").split_words(line)
-        ]
+        from etcdpy.ctl.parsing import quoting
+
+        words = [os.fsdecode(word) for word in quoting.split_words(line)]
         problem = ""
         if not words:
             problem = f"Invalid command: {line} (watch and progress supported)"
@@ -146,7 +146,7 @@ class _Watching:
             problem = f"Invalid command {line} (command type or key is not provided)"
         else:
             try:
-                flags = [one for one in self._call.command.flags if one not in STATE_FLAGS]
+                flags = [flag for flag in self._call.command.flags if flag not in STATE_FLAGS]
                 options, _ = parse_flags(_before_dashes(words[1:]), flags)
                 self._watches.append(Watch(words[1:], options, os.environ))
                 self._watches[-1].start(self._watcher)
@@ -155,47 +155,47 @@ class _Watching:
         if problem:
             print(problem, file=sys.stderr)
 
-    def _tell(self, answer: WatchAnswer) -> None:
+    def _handle_response(self, response: WatchAnswer) -> None:
         """Show what the server says."""
-        if answer.created and not answer.canceled:
-            one = self._watches[answer.watch_id - 1]
+        if response.created and not response.canceled:
+            watch = self._watches[response.watch_id - 1]
             if self._state is not None:
-                self._state.check(answer.header.cluster_id)
-            if not one.revision:
-                self._remember(answer.watch_id)
+                self._state.check(response.header.cluster_id)
+            if not watch.revision:
+                self._save_position(response.watch_id)
             return
-        if answer.canceled:
-            self._end(answer)
-        is_progress = not answer.events
+        if response.canceled:
+            self._end(response)
+        is_progress = not response.events
         if is_progress:
-            print(f"progress notify: {answer.header.revision}", flush=True)
+            print(f"progress notify: {response.header.revision}", flush=True)
         self._output.show(
-            answer,
-            _lines(answer, self._output),
-            _fields(answer),
-            json=_json(answer),
-            jsonl=readable_lines(answer.events),
+            response,
+            _lines(response, self._output),
+            _fields(response),
+            json=_json(response),
+            jsonl=readable_lines(response.events),
         )
-        if answer.watch_id > 0:
-            one = self._watches[answer.watch_id - 1]
-            for event in answer.events:
-                _run(one.command, event, answer.header.revision)
-            self._remember(answer.watch_id)
+        if response.watch_id > 0:
+            watch = self._watches[response.watch_id - 1]
+            for event in response.events:
+                _run(watch.command, event, response.header.revision)
+            self._save_position(response.watch_id)
 
-    def _remember(self, watch_id: int) -> None:
+    def _save_position(self, watch_id: int) -> None:
         """Let the next command continue after what this one has shown."""
         if self._state is not None:
             self._state.save(self._watcher.position_of(watch_id))
 
-    def _end(self, answer: WatchAnswer) -> None:
+    def _end(self, response: WatchAnswer) -> None:
         """Say why a watch has ended.  Raises: CtlError."""
-        reason = answer.cancel_reason
-        if answer.compact_revision:
+        reason = response.cancel_reason
+        if response.compact_revision:
             if self._state is not None:
                 self._state.explain_compaction()
             reason = COMPACTED.text
-            if self._output.form != "simple":
-                self._output.show(answer, (), _fields(answer), json=_json(answer))
+            if self._output.format_name != "simple":
+                self._output.show(response, (), _fields(response), json=_json(response))
         print(f"watch was canceled ({reason})", file=sys.stderr)
         raise CtlError("watch is canceled by the server", INTERRUPTED)
 
@@ -234,34 +234,36 @@ def _run(command: list[str], event: Event, revision: int) -> None:
         b"ETCD_WATCH_KEY": go_quote_bytes(event.kv.key),
         b"ETCD_WATCH_VALUE": go_quote_bytes(event.kv.value),
     }
-    code, reason = import_module("etcdpy.ctl.process.children").run(command, variables)
+    from etcdpy.ctl.process import children
+
+    code, reason = children.run(command, variables)
     if code:
         shown = " ".join(map(go_quote, command))
         print(f"command [{shown}] error ({reason})", file=sys.stderr)
         raise CtlError("")
 
 
-def _json(answer: WatchAnswer) -> dict[str, object]:
+def _json(response: WatchAnswer) -> dict[str, object]:
     return {
-        "Header": header_object(answer.header),
-        "Events": answer.events,
-        "CompactRevision": answer.compact_revision,
-        "Canceled": answer.canceled,
-        "Created": answer.created,
+        "Header": header_object(response.header),
+        "Events": response.events,
+        "CompactRevision": response.compact_revision,
+        "Canceled": response.canceled,
+        "Created": response.created,
     }
 
 
-def _lines(answer: WatchAnswer, output: Output) -> Lines:
-    for event in answer.events:
+def _lines(response: WatchAnswer, output: Output) -> Lines:
+    for event in response.events:
         yield _TYPES[event.type]
         if event.prev_kv is not None:
             yield output.pair(event.prev_kv)
         yield output.pair(event.kv)
 
 
-def _fields(answer: WatchAnswer) -> Lines:
-    yield from header_fields(answer.header)
-    for event in answer.events:
+def _fields(response: WatchAnswer) -> Lines:
+    yield from header_fields(response.header)
+    for event in response.events:
         yield b'"Type" : ' + _TYPES[event.type]
         if event.prev_kv is not None:
             yield from pair_fields(event.prev_kv, b"Prev")

@@ -11,19 +11,18 @@ from itertools import islice
 from typing import Final, NamedTuple
 
 from etcdpy.ctl.client.connection import Client
-from etcdpy.ctl.client.pages import ask
-from etcdpy.ctl.commands.kv.keys import end_of
+from etcdpy.ctl.client.pages import fetch_range
+from etcdpy.ctl.client.prefixes import prefix_end
 from etcdpy.ctl.errors import CtlError
-from etcdpy.ctl.etcdctl import find
 from etcdpy.ctl.invocation import Invocation
 from etcdpy.ctl.parsing.command import Command
-from etcdpy.ctl.parsing.command_table import commands_in, flags_of
+from etcdpy.ctl.parsing.command_table import find, flags_of, subcommands_of
 from etcdpy.ctl.parsing.flags import FlagError, Options, parse_flags
 from etcdpy.pb.requests import RangeRequest
 
 #: Commands whose first argument is a key or the beginning of some.
-_ABOUT_KEYS: Final = re.compile(r"^(\[options\] )?[<\[](key|prefix|directory)\b")
-_ANSWER_S: Final = 1.0
+_TAKES_KEY: Final = re.compile(r"^(\[options\] )?[<\[](key|prefix|directory)\b")
+_TIMEOUT_S: Final = 1.0
 #: Nobody reads more.
 _KEYS_MAX: Final = 200
 _PAGE: Final = 100
@@ -38,9 +37,13 @@ class _Candidate(NamedTuple):
 
 def show(call: Invocation) -> None:
     """Write the candidates, one a line, for the last argument."""
-    has_text = not call.options.is_on("no-descriptions")
-    for one in _candidates(call.arguments or [""]):
-        print(f"{one.word}\t{one.text}" if has_text and one.text else one.word)
+    has_descriptions = not call.options.is_on("no-descriptions")
+    for candidate in _candidates(call.arguments or [""]):
+        print(
+            f"{candidate.word}\t{candidate.text}"
+            if has_descriptions and candidate.text
+            else candidate.word
+        )
 
 
 def _candidates(words: list[str]) -> Iterator[_Candidate]:
@@ -53,11 +56,11 @@ def _candidates(words: list[str]) -> Iterator[_Candidate]:
         return  # what comes is a flag's value
     if current.startswith("-"):
         found = {f"--{flag.name}": flag.help for flag in flags}
-    elif not command.run:
-        found = {one.last_word: one.summary for one in commands_in(command)}
+    elif not command.handler:
+        found = {subcommand.last_word: subcommand.summary for subcommand in subcommands_of(command)}
     else:
         found = {}
-        if not arguments and _ABOUT_KEYS.match(command.arguments):
+        if not arguments and _TAKES_KEY.match(command.arguments):
             yield from map(_Candidate, _keys(command, options, current))
     for word, text in sorted(found.items()):
         if word.startswith(current):
@@ -72,7 +75,7 @@ def _keys(command: Command, options: Options, current: str) -> Iterator[str]:
         if options.text("user") and not (options.text("password") or ":" in options.text("user")):
             return  # it would ask for the password
         client = call.client
-        client.timeout_s = _ANSWER_S
+        client.timeout_s = _TIMEOUT_S
         for name in islice(_names(client, os.fsencode(current)), _KEYS_MAX):
             text = name.decode("utf-8", "replace")
             if text.isprintable() and "\ufffd" not in text:
@@ -83,17 +86,17 @@ def _keys(command: Command, options: Options, current: str) -> Iterator[str]:
 
 def _names(client: Client, typed: bytes) -> Iterator[bytes]:
     """Yield how a word may go on, up to the next slash.  Raises: CallError."""
-    request = RangeRequest(typed or b"\0", end_of(typed))
+    request = RangeRequest(typed or b"\0", prefix_end(typed))
     request.keys_only, request.limit = True, _PAGE
-    end_s, last = time.monotonic() + _ANSWER_S, b""
+    end_s, last = time.monotonic() + _TIMEOUT_S, b""
     while time.monotonic() < end_s:
-        answer = ask(client, request)
-        for kv in answer.kvs:
+        response = fetch_range(client, request)
+        for kv in response.kvs:
             name = kv.key[: kv.key.find(b"/", len(typed)) + 1] or kv.key
             if name != last:
                 yield name
                 last = name
-        if not answer.more:
+        if not response.more:
             return
-        behind = end_of(last) if last.endswith(b"/") else last + b"\0"
-        request.select(behind, request.range_end)
+        next_key = prefix_end(last) if last.endswith(b"/") else last + b"\0"
+        request.select(next_key, request.range_end)

@@ -45,7 +45,7 @@ complete -c etcdctl -f -a '(__etcdctl_words)'
 complete -c etcdctl -n '__fish_seen_subcommand_from import snapshot' -F"""
 
 
-def script_for(shell: str, has_text: bool) -> str:
+def script_for(shell: str, has_descriptions: bool) -> str:
     """Return the script for bash, fish or zsh; fish shows what each word is."""
     script = {"bash": _BASH, "fish": _FISH, "zsh": _ZSH}[shell]
-    return script if has_text else script.replace("words --", "words --no-descriptions --")
+    return script if has_descriptions else script.replace("words --", "words --no-descriptions --")

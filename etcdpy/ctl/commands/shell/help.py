@@ -10,13 +10,13 @@ from etcdpy.ctl.parsing.command import Command
 from etcdpy.ctl.parsing.command_table import (
     COMMANDS,
     CONTEXT,
+    EXTENSION_FLAGS,
     GLOBAL_FLAGS,
     HELP,
-    MORE_FLAGS,
     ROOT,
-    commands_in,
-    find_next,
+    find_subcommand,
     group_of,
+    subcommands_of,
 )
 from etcdpy.ctl.parsing.flags import Flag
 
@@ -30,7 +30,7 @@ def help_on(call: Invocation) -> None:
     """Write the help of the command that the arguments name."""
     command = ROOT
     for word in call.arguments:
-        found = find_next(command, word)
+        found = find_subcommand(command, word)
         if found is None:
             topics = " ".join(f"`{word}`" for word in call.arguments)
             print(f"Unknown help topic [{topics}]", file=sys.stderr)
@@ -42,7 +42,7 @@ def help_on(call: Invocation) -> None:
 
 def show_options(call: Invocation) -> None:
     """Print the flags that every command accepts."""
-    call.take(0, 0, "options command does not accept any arguments")
+    call.require_arguments(0, 0, "options command does not accept any arguments")
     flags = [flag for flag in GLOBAL_FLAGS if flag is not HELP]
     print("The following options can be passed to any command:\n", *_flag_lines(flags), sep="\n")
 
@@ -59,12 +59,12 @@ def _lines(command: Command) -> list[str]:
     lines = ["NAME:", f"\t{name} - {command.summary}", "", "USAGE:", f"\t{words} [flags]", ""]
     if command is ROOT:
         lines += ["VERSION:", f"\t{VERSION}", "", "API VERSION:", f"\t{API_VERSION}", ""]
-    if not command.run:
-        shown = COMMANDS if command is ROOT else commands_in(command)
+    if not command.handler:
+        shown = COMMANDS if command is ROOT else subcommands_of(command)
         rows = [
-            (one.name if command is ROOT else one.last_word, one.summary)
-            for one in sorted(shown, key=lambda one: one.name)
-            if one.run
+            (subcommand.name if command is ROOT else subcommand.last_word, subcommand.summary)
+            for subcommand in sorted(shown, key=lambda subcommand: subcommand.name)
+            if subcommand.handler
         ]
         lines += ["COMMANDS:", *_columns(rows), ""]
     lines += ["OPTIONS:", *_flag_lines(_own_flags(command))]
@@ -74,25 +74,25 @@ def _lines(command: Command) -> list[str]:
         lines += ["", "GLOBAL OPTIONS:", *_flag_lines(distinct.values())]
     if command is ROOT:
         lines += ["", "CLUSTERS BY NAME:", f"\tetcdctl --{CONTEXT.name} NAME …: a {CONTEXT.help}"]
-    elif more := MORE_FLAGS.get(command.name):
+    elif more := EXTENSION_FLAGS.get(command.name):
         lines += ["", "MORE OPTIONS, WHICH ETCD'S OWN ETCDCTL DOES NOT HAVE:", *_flag_lines(more)]
     return lines
 
 
 def _own_flags(command: Command) -> Iterable[Flag]:
     own = {flag.name: flag for flag in (*command.flags, *command.shared_flags, HELP)}
-    more = MORE_FLAGS.get(command.name, ())
+    more = EXTENSION_FLAGS.get(command.name, ())
     return [flag for flag in own.values() if flag not in more]
 
 
 def _flag_lines(flags: Iterable[Flag]) -> list[str]:
     rows = []
     for flag in sorted(flags):
-        letter = f"-{flag.letter}, " if flag.letter else "    "
+        letter = f"-{flag.shorthand}, " if flag.shorthand else "    "
         value = flag.show(flag.default)
         if isinstance(flag.default, str):
             value = go_quote(value)
-        value = f"[={value}]" if flag.is_switch else f"={value}"
+        value = f"[={value}]" if flag.is_boolean else f"={value}"
         rows.append((f"{letter}--{flag.name}{value}", flag.help))
     return _columns(rows)
 

@@ -34,7 +34,7 @@ from etcdpy.store.snapshots import RECEIVED_SUFFIX
 from etcdpy.store.snapshots import SUFFIX as SNAPSHOT_SUFFIX
 
 #: Files are copied in pieces of this size, so that a large snapshot need not fit in memory.
-_PIECE_BYTES: Final = 1 << 20
+_CHUNK_BYTES: Final = 1 << 20
 
 
 def backup(options: Options, timeout_s: float | None = 0.0) -> None:
@@ -154,8 +154,8 @@ def _copy_file(files: Files, source: str, target: str) -> None:
     with opened(files, source, "read") as original, attempt(f"copy {source} to", target):
         handle = files.create(target)
         try:
-            for offset in range(0, files.size(original), _PIECE_BYTES):
-                files.write(handle, offset, files.read(original, offset, _PIECE_BYTES))
+            for offset in range(0, files.size(original), _CHUNK_BYTES):
+                files.write(handle, offset, files.read(original, offset, _CHUNK_BYTES))
             files.fdatasync(handle)
         finally:
             files.close(handle)

@@ -7,7 +7,6 @@ import errno
 import os
 import sys
 from contextlib import AbstractContextManager, nullcontext
-from importlib import import_module
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -30,7 +29,7 @@ _REVISION_BYTES: Final = 8
 
 def save(call: Invocation) -> None:
     """Copy all data of one member to a file."""
-    (name,) = call.take(1, 1, "snapshot save expects one argument")
+    (name,) = call.require_arguments(1, 1, "snapshot save expects one argument")
     if len(call.endpoints) != 1:
         shown = " ".join(call.endpoints)
         text = f"snapshot must be requested to one selected node, not multiple [{shown}]"
@@ -126,14 +125,14 @@ def status(call: Invocation) -> None:
 
 def show_status(call: Invocation) -> None:
     """Do so for etcdutl, whose command it is now."""
-    (name,) = call.take(1, 1, "snapshot status requires exactly one argument")
+    (name,) = call.require_arguments(1, 1, "snapshot status requires exactly one argument")
     output = call.output
     lock: AbstractContextManager[None] = nullcontext()
     if "timeout" in call.options.flags:  # etcdutl's
         lock = shared_lock(name, call.options)
     try:
         with lock:
-            found = _look_at(Path(name))
+            found = _read_status(Path(name))
     except OSError as error:
         raise CtlError(f"stat {name}: {reason_of(error)}") from None
     except ValueError as error:
@@ -159,7 +158,7 @@ def show_status(call: Invocation) -> None:
     )
 
 
-def _look_at(path: Path) -> _Status:
+def _read_status(path: Path) -> _Status:
     """Read a whole copy.  Raises: OSError, ValueError."""
     checksum = revision = count = 0
     with BoltFile(path) as file:
@@ -177,21 +176,23 @@ def _look_at(path: Path) -> _Status:
 def restore(call: Invocation) -> None:
     """Make a data directory for a member of ours."""
     _point_to_etcdutl("restore")
-    make_directory(call)
+    restore_data_dir(call)
 
 
-def make_directory(call: Invocation) -> None:
+def restore_data_dir(call: Invocation) -> None:
     """Do so for etcdutl, whose command it is now."""
-    (name,) = call.take(1, 1, "snapshot restore requires exactly one argument")
+    (name,) = call.require_arguments(1, 1, "snapshot restore requires exactly one argument")
     options = call.options
-    is_raised, is_marked = options.number("bump-revision") > 0, options.is_on("mark-compacted")
-    if is_raised != is_marked:
+    is_bumped, is_marked = options.number("bump-revision") > 0, options.is_on("mark-compacted")
+    if is_bumped != is_marked:
         raise ArgumentsError("--mark-compacted required if --revision-bump > 0")
     if "initial-memory-map-size" in options.given:
         text = "--initial-memory-map-size has no effect: etcdpy does not map its data into memory"
         print(f"Warning: {text}.", file=sys.stderr)
     # Loaded here: the parts of a server take longer than all other commands.
-    import_module("etcdpy.ctl.commands.storage.snapshot_restore").restore(Path(name), options)
+    from etcdpy.ctl.commands.storage import snapshot_restore
+
+    snapshot_restore.restore(Path(name), options)
 
 
 def _point_to_etcdutl(command: str) -> None:

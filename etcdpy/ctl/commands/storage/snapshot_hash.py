@@ -29,7 +29,7 @@ class _Hash(NamedTuple):
 
 def hashkv(call: Invocation) -> None:
     """Print the checksum of the history up to `--rev`."""
-    (name,) = call.take(1, 1, "hashkv requires exactly one argument")
+    (name,) = call.require_arguments(1, 1, "hashkv requires exactly one argument")
     output, revision = call.output, call.options.number("rev")
     if revision < 0:
         raise ArgumentsError(f"--rev must not be negative, got {revision}")

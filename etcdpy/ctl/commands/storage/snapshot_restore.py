@@ -37,7 +37,7 @@ def restore(backup: Path, options: Options) -> None:
         "initial_cluster_token": options.text("initial-cluster-token"),
     }
     is_checked = not options.is_on("skip-hash-check")
-    raised_by = options.number("bump-revision")
+    revision_bump = options.number("bump-revision")
     try:
         if name not in parse_initial_cluster(options.text("initial-cluster")):
             text = f"couldn't find local name {go_quote(name)} in the initial cluster configuration"
@@ -45,7 +45,7 @@ def restore(backup: Path, options: Options) -> None:
         urls = parse_urls(options.text("initial-advertise-peer-urls").split(","))
         config = Config(**values, initial_advertise_peer_urls=urls)
         with _logging_to_stderr():
-            restore_command.run(config, restore_command.Backup(backup, is_checked, raised_by))
+            restore_command.run(config, restore_command.Backup(backup, is_checked, revision_bump))
     except (ConfigError, FatalError, UrlError) as error:
         raise CtlError(str(error)) from error
 

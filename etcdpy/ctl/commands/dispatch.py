@@ -1,0 +1,168 @@
+"""Maps the handler names in the command tables to functions.
+
+Each module is imported only when one of its commands runs, which keeps start-up fast. The imports
+are spelled out so that mypy and the layer check see them.
+"""
+
+from collections.abc import Callable
+from types import ModuleType
+
+from etcdpy.ctl.invocation import Invocation
+
+#: Runs a command and returns its exit code, or None for success.
+Handler = Callable[[Invocation], int | None]
+
+
+def load_handler(name: str) -> Handler:
+    """Return the handler with a name such as `kv.keys.get`."""
+    family, module, function = name.split(".")
+    handler: Handler = getattr(_FAMILIES[family](module), function)
+    return handler
+
+
+def _auth(name: str) -> ModuleType:
+    if name == "roles":
+        from etcdpy.ctl.commands.auth import roles
+
+        return roles
+    if name == "users":
+        from etcdpy.ctl.commands.auth import users
+
+        return users
+    raise KeyError(name)
+
+
+def _browse(name: str) -> ModuleType:
+    if name == "diff":
+        from etcdpy.ctl.commands.browse import diff
+
+        return diff
+    if name == "disk_usage":
+        from etcdpy.ctl.commands.browse import disk_usage
+
+        return disk_usage
+    if name == "history":
+        from etcdpy.ctl.commands.browse import history
+
+        return history
+    if name == "listing":
+        from etcdpy.ctl.commands.browse import listing
+
+        return listing
+    raise KeyError(name)
+
+
+def _cluster(name: str) -> ModuleType:
+    if name == "check":
+        from etcdpy.ctl.commands.cluster import check
+
+        return check
+    if name == "downgrade":
+        from etcdpy.ctl.commands.cluster import downgrade
+
+        return downgrade
+    if name == "endpoint":
+        from etcdpy.ctl.commands.cluster import endpoint
+
+        return endpoint
+    if name == "maintenance":
+        from etcdpy.ctl.commands.cluster import maintenance
+
+        return maintenance
+    if name == "member":
+        from etcdpy.ctl.commands.cluster import member
+
+        return member
+    raise KeyError(name)
+
+
+def _concurrency(name: str) -> ModuleType:
+    if name == "lease":
+        from etcdpy.ctl.commands.concurrency import lease
+
+        return lease
+    if name == "lock":
+        from etcdpy.ctl.commands.concurrency import lock
+
+        return lock
+    raise KeyError(name)
+
+
+def _edit(name: str) -> ModuleType:
+    if name == "editor":
+        from etcdpy.ctl.commands.edit import editor
+
+        return editor
+    if name == "import_export":
+        from etcdpy.ctl.commands.edit import import_export
+
+        return import_export
+    raise KeyError(name)
+
+
+def _kv(name: str) -> ModuleType:
+    if name == "keys":
+        from etcdpy.ctl.commands.kv import keys
+
+        return keys
+    if name == "mirror":
+        from etcdpy.ctl.commands.kv import mirror
+
+        return mirror
+    if name == "txn":
+        from etcdpy.ctl.commands.kv import txn
+
+        return txn
+    if name == "watch":
+        from etcdpy.ctl.commands.kv import watch
+
+        return watch
+    raise KeyError(name)
+
+
+def _shell(name: str) -> ModuleType:
+    if name == "candidates":
+        from etcdpy.ctl.commands.shell import candidates
+
+        return candidates
+    if name == "completion":
+        from etcdpy.ctl.commands.shell import completion
+
+        return completion
+    if name == "help":
+        from etcdpy.ctl.commands.shell import help
+
+        return help
+    if name == "version":
+        from etcdpy.ctl.commands.shell import version
+
+        return version
+    raise KeyError(name)
+
+
+def _storage(name: str) -> ModuleType:
+    if name == "snapshot":
+        from etcdpy.ctl.commands.storage import snapshot
+
+        return snapshot
+    if name == "snapshot_hash":
+        from etcdpy.ctl.commands.storage import snapshot_hash
+
+        return snapshot_hash
+    if name == "v2_store_check":
+        from etcdpy.ctl.commands.storage import v2_store_check
+
+        return v2_store_check
+    raise KeyError(name)
+
+
+_FAMILIES = {
+    "auth": _auth,
+    "browse": _browse,
+    "cluster": _cluster,
+    "concurrency": _concurrency,
+    "edit": _edit,
+    "kv": _kv,
+    "shell": _shell,
+    "storage": _storage,
+}
