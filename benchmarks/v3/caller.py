@@ -6,10 +6,10 @@ import time
 from collections.abc import Iterable, Iterator
 
 from benchmarks.probe import PAUSE_S
-from etcdpy.http.http2.blocking_client import BlockingClient
-from etcdpy.http.http2.client_connection import ClientConnection
+from etcdpy.http.grpc.client_connection import ClientConnection
 from etcdpy.pb.requests import PutRequest, RangeRequest, Request
 from tests.harness.background import Background
+from tests.harness.blocking_client import BlockingClient
 from tests.harness.process import Member, ServerError
 
 DEADLINE_S = 600.0

@@ -18,7 +18,7 @@ from benchmarks.units import cpu_us
 from benchmarks.v3 import h2load
 from benchmarks.v3.bare import PORTION_BYTES, BareConnection
 from benchmarks.v3.caller import path_of
-from etcdpy.http.http2.messages import pack
+from etcdpy.http.grpc.messages import pack
 from etcdpy.pb.requests import PutRequest
 from etcdpy.pb.rpc_pb2 import WatchRequest
 from tests.harness.process import Member, ServerError

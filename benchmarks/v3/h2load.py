@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from benchmarks.wrk import Load
-from etcdpy.http.http2.messages import pack
+from etcdpy.http.grpc.messages import pack
 from tests.harness.process import tied
 
 _FIELDS = ("content-type: application/grpc", "te: trailers")

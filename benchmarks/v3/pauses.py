@@ -27,11 +27,11 @@ from benchmarks.units import cpu_us
 from benchmarks.v3.bare import PORTION_BYTES, BareConnection
 from benchmarks.v3.caller import DEADLINE_S, pour
 from benchmarks.v3.versions import PREFIX, transactions
-from etcdpy.http.http2.blocking_client import BlockingClient, BlockingStream
-from etcdpy.http.http2.fields import Field
-from etcdpy.http.http2.messages import pack
+from etcdpy.http.grpc.messages import pack
+from etcdpy.http.http2.hpack import Field
 from etcdpy.pb import rpc_pb2 as rpc
 from etcdpy.pb.requests import PutRequest
+from tests.harness.blocking_client import BlockingClient, BlockingStream
 from tests.harness.process import Kind, Member, ServerError
 
 #: What a server does after its response, such as freeing memory, is measured for this long.

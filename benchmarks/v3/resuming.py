@@ -11,9 +11,9 @@ from functools import partial
 
 from benchmarks.samples import Sample
 from benchmarks.units import cpu_us
-from etcdpy.http.http2.blocking_client import BlockingClient, BlockingStream
 from etcdpy.pb.requests import PutRequest
 from etcdpy.pb.rpc_pb2 import PutResponse, WatchCreateRequest, WatchRequest, WatchResponse
+from tests.harness.blocking_client import BlockingClient, BlockingStream
 from tests.harness.process import Member, ServerError
 
 WATCHES = 500

@@ -11,7 +11,7 @@ from benchmarks.v3.bare import PORTION_BYTES, BareConnection
 from benchmarks.v3.caller import path_of
 from benchmarks.v3.versions import VALUE, key_of
 from benchmarks.wrk import Load
-from etcdpy.http.http2.messages import pack
+from etcdpy.http.grpc.messages import pack
 from etcdpy.pb.requests import PutRequest, RangeRequest
 from tests.harness.process import Member
 

@@ -9,8 +9,8 @@ import hpack
 
 from benchmarks.v3.bare import GREETING
 from benchmarks.wrk import Load
+from etcdpy.http.grpc.messages import pack
 from etcdpy.http.http2 import frames
-from etcdpy.http.http2.messages import pack
 from tests.harness.certificates import Pair
 from tests.harness.process import ROOT, tied
 

@@ -18,7 +18,6 @@ from benchmarks.settling import BEGUN, wait_for_snapshots
 from benchmarks.starts import seconds_to_health
 from benchmarks.v3 import h2load
 from benchmarks.v3.caller import CallProbe, call, path_of, pour, probing
-from etcdpy.http.http2.blocking_client import BlockingClient
 from etcdpy.pb.requests import (
     CompactionRequest,
     DeleteRangeRequest,
@@ -28,6 +27,7 @@ from etcdpy.pb.requests import (
     TxnRequest,
 )
 from etcdpy.pb.rpc_pb2 import RangeResponse, StatusResponse
+from tests.harness.blocking_client import BlockingClient
 from tests.harness.process import Member, ServerError, wait_until
 
 VALUE = b"v" * 100

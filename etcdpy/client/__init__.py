@@ -10,7 +10,7 @@ The policy modules make every decision.  They do no I/O and take the time as an 
 
 Two transports carry them out.  `blocking` (with `sockets`, `streams` and `cancellation`) needs no
 event loop and loads in a few milliseconds; `aio` runs on asyncio.  Keepalive pings belong to an
-HTTP/2 connection, so their policy is in `http.http2.keepalive`, which both use as well.
+HTTP/2 connection, so their policy is in `http.grpc.keepalive`, which both use as well.
 
 A request that may have changed something is never sent twice.
 """

@@ -17,14 +17,14 @@ from etcdpy.base.tasks import spawn
 from etcdpy.client.balancer import HEALTH_PATH, SILENCE_S, Balancer, DialSchedule
 from etcdpy.client.options import ChannelOptions
 from etcdpy.client.retry import CallRetry, is_alive
-from etcdpy.http.http2.client import Client, Stream
-from etcdpy.http.http2.client_connection import LATE, Answer, ClientCall, Status
-from etcdpy.http.http2.fields import Field
+from etcdpy.http.grpc.client import Client, Stream
+from etcdpy.http.grpc.client_connection import TIMED_OUT, CallResult, ClientCall, Status
+from etcdpy.http.http2.hpack import Field
 
 log = logging.getLogger("etcdpy.grpcproxy")
 
 #: How long a call is retried after its first failure, if its caller has that much time.
-PATIENCE_S: Final = 2.5
+RETRY_WINDOW_S: Final = 2.5
 
 
 class AsyncChannel:
@@ -77,20 +77,20 @@ class AsyncChannel:
         *,
         fields: Sequence[Field] = (),
         timeout_s: float | None = None,
-    ) -> Answer:
+    ) -> CallResult:
         """Make a unary call, with the retries that are safe."""
         if error := self._options.find_size_error(message):
-            return Answer(error)
+            return CallResult(error)
         deadline_s = None if timeout_s is None else asyncio.get_running_loop().time() + timeout_s
         try:
             async with asyncio.timeout_at(deadline_s):
                 return await self._call(path, message, fields, deadline_s)
         except TimeoutError:
-            return Answer(LATE)
+            return CallResult(TIMED_OUT)
 
     async def open(self, path: str, *, fields: Sequence[Field] = ()) -> Stream:
         """Open a stream, which has already ended if no endpoint could be reached."""
-        stream = Stream(None, ClientCall.failed(LATE))
+        stream = Stream(None, ClientCall.failed(TIMED_OUT))
         for _ in range(len(self.endpoints)):
             if error := await self._select():
                 return Stream(None, ClientCall.failed(error))
@@ -99,29 +99,29 @@ class AsyncChannel:
             if stream.status is None:
                 self._streams[stream] = endpoint
                 break
-            self._balancer.leave(endpoint)
+            self._balancer.fail_over(endpoint)
         return stream
 
-    def leave(self, stream: object) -> None:
+    def fail_over(self, stream: object) -> None:
         """Move on from the endpoint of a stream that ended because its member does not serve."""
         endpoint = self._streams.pop(stream, "")
-        self._balancer.leave(endpoint)
+        self._balancer.fail_over(endpoint)
         if endpoint in self._clients:
             self._check(endpoint)  # other calls may be waiting for the same member
 
-    def leave_current(self) -> None:
+    def fail_over_current(self) -> None:
         """Move on to the next endpoint."""
-        self._balancer.leave(self._balancer.current)
+        self._balancer.fail_over(self._balancer.current)
 
     async def _call(
         self, path: str, message: bytes, fields: Sequence[Field], deadline_s: float | None
-    ) -> Answer:
+    ) -> CallResult:
         now_s = asyncio.get_running_loop().time
         retry = CallRetry(self._balancer, path, message)
         give_up_s = math.inf
         while True:
             if deadline_s is not None and deadline_s <= now_s():
-                return Answer(LATE)
+                return CallResult(TIMED_OUT)
             error = await self._select() if self._balancer.needs_check(now_s()) else None
             endpoint = self._balancer.current
             if error is None:
@@ -129,11 +129,11 @@ class AsyncChannel:
                 sent = (*fields, *retry.fields_for(endpoint))
                 response = await self._send(endpoint, path, message, sent, left_s)
             else:
-                response = Answer(error, is_untouched=True)
+                response = CallResult(error, is_unprocessed=True)
             pause_s = retry.find_pause_s(endpoint, response, now_s())
             if pause_s is None:
                 return response
-            give_up_s = min(give_up_s, now_s() + PATIENCE_S)
+            give_up_s = min(give_up_s, now_s() + RETRY_WINDOW_S)
             if now_s() >= give_up_s:
                 return response
             await asyncio.sleep(pause_s)
@@ -145,23 +145,23 @@ class AsyncChannel:
         message: bytes,
         fields: Sequence[Field],
         timeout_s: float | None,
-    ) -> Answer:
+    ) -> CallResult:
         try:
             stream = await self._clients[endpoint].open(path, fields=fields, timeout_s=timeout_s)
             stream.send(message, is_last=True)
-            response = await stream.read_answer()
+            response = await stream.read_response()
         except asyncio.CancelledError:  # the caller has stopped waiting: the member may hang
             if endpoint in self._clients:
                 self._check(endpoint)
             raise
-        return response._replace(is_untouched=True) if stream.is_untouched else response
+        return response._replace(is_unprocessed=True) if stream.is_unprocessed else response
 
     async def _select(self) -> Status | None:
         """Select the first endpoint that passes a health check; return the error if none does."""
         now_s = asyncio.get_running_loop().time
         schedule = DialSchedule(self.endpoints, now_s())
         checks: dict[asyncio.Task[None], str] = {}
-        failure = LATE
+        failure = TIMED_OUT
         while self._balancer.needs_check(now_s()):
             if schedule.have_all_failed:
                 return failure
@@ -202,10 +202,10 @@ class AsyncChannel:
             async with asyncio.timeout(SILENCE_S):
                 stream = await client.open(HEALTH_PATH)
                 stream.send(b"", is_last=True)
-                status = (await stream.read_answer()).status
+                status = (await stream.read_response()).status
         except TimeoutError:
             log.warning("%s is silent: another member is asked", endpoint)
-            self._balancer.leave(endpoint)
+            self._balancer.fail_over(endpoint)
             await client.close()  # its reads and streams continue at another endpoint
             status = Status(Code.UNAVAILABLE, f"{endpoint} does not respond")
         finally:

@@ -72,7 +72,7 @@ class Balancer:
         if endpoint == self.current:
             self._responded_s = now_s
 
-    def leave(self, endpoint: str) -> None:
+    def fail_over(self, endpoint: str) -> None:
         """Move on from an endpoint that failed, unless another call has already done so."""
         if endpoint == self.current:
             self._rotate(1)

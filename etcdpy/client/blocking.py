@@ -17,9 +17,9 @@ from etcdpy.client.credentials import LOGIN_PATH, Credentials
 from etcdpy.client.options import ChannelOptions
 from etcdpy.client.retry import CallRetry, is_alive
 from etcdpy.client.sockets import SocketLink
-from etcdpy.http.http2.client_connection import LATE, Answer, ClientCall, Status
-from etcdpy.http.http2.endpoints import Endpoint
-from etcdpy.http.http2.fields import Field
+from etcdpy.http.grpc.client_connection import TIMED_OUT, CallResult, ClientCall, Status
+from etcdpy.http.grpc.endpoints import Endpoint
+from etcdpy.http.http2.hpack import Field
 
 CANCELED: Final = Status(Code.CANCELED, "context canceled")
 
@@ -45,7 +45,7 @@ class BlockingChannel:
         self.options = options
         self._links: dict[SocketLink, str] = {}  # each with its endpoint
         self._link: SocketLink | None = None  # the one for new calls
-        self._failure = LATE  # of the last dial
+        self._failure = TIMED_OUT  # of the last dial
 
     def close(self) -> None:
         """Close all connections; a later call opens a new one."""
@@ -61,17 +61,17 @@ class BlockingChannel:
         timeout_s: float | None = None,
         fields: Sequence[Field] | None = None,
         is_idempotent: bool = False,
-    ) -> Answer:
+    ) -> CallResult:
         """Make a unary call, with the retries that are safe; `fields` replace the credentials."""
         if error := self.options.find_size_error(message):
-            return Answer(error)
+            return CallResult(error)
         deadline_s = None if timeout_s is None else monotonic() + timeout_s
         credentials = self.credentials if fields is None else None
         retry = CallRetry(self.balancer, path, message, credentials, is_idempotent=is_idempotent)
         while True:
             error = self.log_in(deadline_s) if fields is None else None
             if error := error or self.connect(deadline_s):
-                return Answer(error)
+                return CallResult(error)
             endpoint = self.balancer.current
             sent = self.credentials.fields if fields is None else tuple(fields)
             stream = self._begin(path, sent + retry.fields_for(endpoint), _left(deadline_s))
@@ -150,7 +150,7 @@ class BlockingChannel:
         """Return why the caller has to stop waiting, if it has to."""
         if self.cancellation is not None and self.cancellation.is_set:
             return CANCELED
-        return LATE if deadline_s is not None and monotonic() >= deadline_s else None
+        return TIMED_OUT if deadline_s is not None and monotonic() >= deadline_s else None
 
     def _begin(
         self, path: str, fields: Sequence[Field], timeout_s: float | None
@@ -183,7 +183,7 @@ class BlockingChannel:
                 self.wait(timeout_s=_left(earliest(schedule.due_s, deadline_s)))
             for link, check in list(attempts.items()):
                 endpoint = self._links[link]
-                if check is None and not (link.connection.is_greeted or link.failure):
+                if check is None and not (link.connection.has_preface or link.failure):
                     continue
                 if check is not None and check.status is None:
                     continue
@@ -235,25 +235,27 @@ class BlockingStream:
         if self._link is not None:
             self._link.connection.send(self._call, message, is_last=is_last)
 
-    def take(self) -> bytes | None:
+    def next_message(self) -> bytes | None:
         """Return the next message if it has already arrived."""
-        return None if self._link is None else self._link.connection.take(self._call)
+        return None if self._link is None else self._link.connection.next_message(self._call)
 
     def receive(self, deadline_s: float | None = None) -> bytes | None:
         """Wait for the next message.  The deadline or a cancellation ends the call."""
-        while (message := self.take()) is None and self.status is None:
+        while (message := self.next_message()) is None and self.status is None:
             if error := self._channel.find_interruption(deadline_s):
                 self.cancel(error)
             else:
                 self._channel.wait(timeout_s=_left(deadline_s))
         return message
 
-    def read_response(self, deadline_s: float | None) -> Answer:
+    def read_response(self, deadline_s: float | None) -> CallResult:
         """Wait for the single message of a unary call."""
         message = self.receive(deadline_s)
         while self.receive(deadline_s) is not None:
             pass
-        return Answer.of(self.status or LATE, message, is_untouched=self._call.is_untouched)
+        return CallResult.of(
+            self.status or TIMED_OUT, message, is_unprocessed=self._call.is_unprocessed
+        )
 
     def cancel(self, status: Status = CANCELED) -> None:
         """End the call, unless it has ended already."""

@@ -3,8 +3,8 @@
 from typing import Final
 
 from etcdpy.client.responses import LastFields
-from etcdpy.http.http2.client_connection import Answer, Status
-from etcdpy.http.http2.fields import Field
+from etcdpy.http.grpc.client_connection import CallResult, Status
+from etcdpy.http.http2.hpack import Field
 from etcdpy.pb.errors import AUTH_DISABLED, INVALID_TOKEN, OLD_AUTH_REVISION, USER_EMPTY
 from etcdpy.pb.wire import bytes_field
 
@@ -27,7 +27,7 @@ class Credentials:
         self.fields: tuple[Field, ...] = ((b"token", token),) if token else ()
         self.login_request = bytes_field(b"\x0a", user) + bytes_field(b"\x12", password)
 
-    def on_login(self, response: Answer) -> Status | None:
+    def on_login(self, response: CallResult) -> Status | None:
         """Take the response to `login_request`; return the error if the login failed."""
         if not response.status.is_ok and response.status.text != AUTH_DISABLED.text:
             return response.status

@@ -3,8 +3,8 @@
 from typing import NamedTuple
 
 from etcdpy.base.grpc_codes import Code
-from etcdpy.http.http2.client_connection import MESSAGE_BYTES_MAX, Status
-from etcdpy.http.http2.keepalive import Pings
+from etcdpy.http.grpc.client_connection import MESSAGE_BYTES_MAX, Status
+from etcdpy.http.grpc.keepalive import Pings
 
 
 class ChannelOptions(NamedTuple):

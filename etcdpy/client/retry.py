@@ -11,8 +11,8 @@ from etcdpy.base.error_texts import NOT_CAPABLE
 from etcdpy.base.grpc_codes import Code
 from etcdpy.client.balancer import Backoff, Balancer
 from etcdpy.client.credentials import LOGIN_PATH, LOGINS_MAX, Credentials
-from etcdpy.http.http2.client_connection import Answer, Status
-from etcdpy.http.http2.fields import Field
+from etcdpy.http.grpc.client_connection import CallResult, Status
+from etcdpy.http.http2.hpack import Field
 from etcdpy.pb.readers import read_range
 from etcdpy.pb.wire import MalformedError
 
@@ -96,7 +96,7 @@ class CallRetry:
         """
         return (REQUIRE_LEADER,) if self._prefers_leader and endpoint not in self._failed else ()
 
-    def find_pause_s(self, endpoint: str, response: Answer, now_s: float) -> float | None:
+    def find_pause_s(self, endpoint: str, response: CallResult, now_s: float) -> float | None:
         """Return the pause before the next attempt, or None if this response is final."""
         status = response.status
         if status.code != Code.UNAVAILABLE and status.text not in (_LEARNER, _STARTING):
@@ -107,8 +107,8 @@ class CallRetry:
         if status == NO_LEADER and self._prefers_leader and self._is_serializable():
             self._prefers_leader = False
             return 0.0
-        self._balancer.leave(endpoint)
-        self._attempts_count += not response.is_untouched
+        self._balancer.fail_over(endpoint)
+        self._attempts_count += not response.is_unprocessed
         if self._attempts_count >= ATTEMPTS_MAX or not self._is_safe(response, is_new=is_new):
             return None
         if is_new:
@@ -116,13 +116,13 @@ class CallRetry:
             return 0.0
         return self._backoff.next_s()
 
-    def _is_safe(self, response: Answer, *, is_new: bool) -> bool:
+    def _is_safe(self, response: CallResult, *, is_new: bool) -> bool:
         status = response.status
         if status.text == _LEARNER:
             return is_new and self._balancer.has_choice
         if status == NO_LEADER and is_new and self._prefers_leader:
             return True
-        return self._is_repeatable or response.is_untouched or status.text == _STARTING
+        return self._is_repeatable or response.is_unprocessed or status.text == _STARTING
 
     def _logs_in_again(self, status: Status) -> bool:
         self._logins_count += 1

@@ -17,9 +17,9 @@ from etcdpy.base.lazy import ssl
 from etcdpy.base.os_errors import reason_of
 from etcdpy.client.balancer import CONNECT_S
 from etcdpy.client.options import ChannelOptions
-from etcdpy.http.http2.client_connection import ClientConnection, Status
-from etcdpy.http.http2.endpoints import Endpoint, check_protocol, context_for, describe_failure
-from etcdpy.http.http2.keepalive import PING_FAILED, Keepalive
+from etcdpy.http.grpc.client_connection import ClientConnection, Status
+from etcdpy.http.grpc.endpoints import Endpoint, check_protocol, context_for, describe_failure
+from etcdpy.http.grpc.keepalive import PING_FAILED, Keepalive
 
 _PORTION_BYTES: Final = 256 * 1024
 
@@ -54,7 +54,7 @@ class SocketLink:
     @property
     def due_s(self) -> float | None:
         """When `advance` has to be called even if the socket is not ready."""
-        if not self.connection.is_greeted:
+        if not self.connection.has_preface:
             return self._limit_s
         return None if self._keepalive is None else self._keepalive.due_s
 
@@ -84,7 +84,7 @@ class SocketLink:
             return
         if is_ready:
             self._receive(now_s)
-        if not self.connection.is_greeted:
+        if not self.connection.has_preface:
             if now_s >= self._limit_s:
                 self.close(describe_failure(self._endpoint, TimeoutError()))
         elif self._keepalive is not None and not self._keepalive.poll(self.connection, now_s):
@@ -108,7 +108,7 @@ class SocketLink:
         self._drop_socket()
         if self.failure is None:
             self.failure = Status(Code.UNAVAILABLE, reason)
-            self.connection.lose(reason)
+            self.connection.fail_calls(reason)
 
     def _drop_socket(self) -> None:
         if self._socket is not None:
@@ -193,7 +193,7 @@ class SocketLink:
         if self._keepalive is not None:
             self._keepalive.on_data(now_s)
         self.connection.receive(data)
-        if self.connection.is_leaving and not self.connection.has_calls:
+        if self.connection.is_draining and not self.connection.has_calls:
             self.close("the connection is draining")
 
     def _would_block(self, error: OSError) -> bool:

@@ -14,7 +14,7 @@ from etcdpy.client.leases import LeaseTimer
 from etcdpy.client.responses import LastFields
 from etcdpy.client.retry import REQUIRE_LEADER, StreamRetry, is_transient
 from etcdpy.client.watches import PROGRESS_REQUEST, WATCH_PATH, Watches
-from etcdpy.http.http2.client_connection import LATE, Status
+from etcdpy.http.grpc.client_connection import TIMED_OUT, Status
 from etcdpy.pb.wire import number_field
 
 _KEEP_ALIVE_PATH: Final = "/etcdserverpb.Lease/LeaseKeepAlive"
@@ -71,7 +71,7 @@ class Watcher:
                 raise StreamError(error)
             if self._watches.cursors:
                 stream = self._open()
-                if (message := stream.take()) is not None:
+                if (message := stream.next_message()) is not None:
                     if self._watches.on_response(message):
                         return message
                     self.close()
@@ -98,7 +98,7 @@ class Watcher:
         )
         if pause_s is None:
             raise StreamError(status)
-        self._channel.balancer.leave(endpoint)
+        self._channel.balancer.fail_over(endpoint)
         self._channel.sleep_until(now_s + pause_s)
 
 
@@ -142,12 +142,12 @@ class LeaseKeeper:
                     return None
                 self.timer = LeaseTimer(sent_s, ttl_s)
                 return message
-            self._stream, status = None, stream.status or LATE
+            self._stream, status = None, stream.status or TIMED_OUT
             if self._retry.logs_in_again(status.text):
                 continue
             if not is_transient(status) and status.code != Code.DEADLINE_EXCEEDED:
                 raise StreamError(status)
-            channel.balancer.leave(stream.endpoint)
+            channel.balancer.fail_over(stream.endpoint)
             channel.sleep_until(earliest(end_s, monotonic() + self._retry.on_loss(monotonic())))
         if error := channel.find_interruption(deadline_s):
             raise StreamError(error)

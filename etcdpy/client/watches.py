@@ -9,7 +9,7 @@ from etcdpy.base.grpc_codes import Code
 from etcdpy.client.credentials import Credentials
 from etcdpy.client.responses import LastFields
 from etcdpy.client.retry import LEADERLESS_S, NO_LEADER, StreamRetry, is_transient
-from etcdpy.http.http2.client_connection import Status
+from etcdpy.http.grpc.client_connection import Status
 from etcdpy.pb.errors import INVALID_TOKEN, PERMISSION_DENIED
 from etcdpy.pb.wire import number_field, sized
 

@@ -20,8 +20,8 @@ from etcdpy.ctl.output.formats import Output
 from etcdpy.ctl.parsing.command import Command
 from etcdpy.ctl.parsing.command_table import CONTEXT, GLOBAL_FLAGS, HELP
 from etcdpy.ctl.parsing.flags import FlagError, Options
-from etcdpy.http.http2.client_connection import MESSAGE_BYTES_MAX
-from etcdpy.http.http2.keepalive import Pings
+from etcdpy.http.grpc.client_connection import MESSAGE_BYTES_MAX
+from etcdpy.http.grpc.keepalive import Pings
 
 #: The default of --max-request-bytes, as in etcd's Go client.
 _REQUEST_BYTES_MAX: Final = 2 * 1024 * 1024

@@ -22,9 +22,13 @@ from typing import cast
 from etcdpy.base.addresses import join_host_port, plain_ip
 from etcdpy.base.tasks import report, spawn
 from etcdpy.http.handshakes import HandshakeQueue
+from etcdpy.tls.alerts import set_alert_socket
 from etcdpy.tls.contexts import HTTP2, ServerTls
-from etcdpy.tls.farewells import send_alerts_by
-from etcdpy.tls.verification import NotAdmittedError, describe_refusal, log_refusal
+from etcdpy.tls.verification import (
+    NotAdmittedError,
+    describe_handshake_error,
+    log_rejected_connection,
+)
 
 #: Connections taken in one turn of the loop, so that a flood of them does not starve the others.
 ACCEPTS_PER_TURN_MAX = 64
@@ -55,7 +59,7 @@ class Listener:
 
 
 @dataclass(frozen=True, slots=True)
-class Arrival:
+class ConnectionInfo:
     """What is known of a connection before its first request.
 
     `certificate_names` are the common names of the client's verified certificates, its own first,
@@ -67,7 +71,7 @@ class Arrival:
     certificate_names: tuple[str, ...] = ()
 
 
-PLAIN = Arrival()
+PLAIN = ConnectionInfo()
 
 
 class NoTlsError(Exception):
@@ -87,7 +91,7 @@ class Acceptor:
     def __init__(
         self,
         listeners: Sequence[Listener],
-        make_protocol: Callable[[Arrival], asyncio.Protocol],
+        make_protocol: Callable[[ConnectionInfo], asyncio.Protocol],
         connections_max: int,
         tls: ServerTls | None,
     ) -> None:
@@ -177,28 +181,28 @@ class Acceptor:
 
     async def _connect(self, accepted: socket.socket, listener: Listener, address: object) -> None:
         """Give an accepted socket its transport and its protocol."""
-        is_protocol_told = False
+        is_connected = False
         try:
             accepted.setblocking(False)
             _keep_alive(accepted)
             began_s = self._loop.time()
             if listener.is_tls and await self._speaks_tls(accepted, listener):
                 silent_s = 0.0 if listener.is_plain else self._loop.time() - began_s
-                is_protocol_told = await self._connect_tls(accepted, host_of(address), silent_s)
+                is_connected = await self._connect_tls(accepted, host_of(address), silent_s)
             else:
-                is_protocol_told = await self._connect_plain(accepted)
+                is_connected = await self._connect_plain(accepted)
         except ProbeError as error:
             accepted.close()
-            log_refusal(show_source(address), error, logging.DEBUG)
+            log_rejected_connection(show_source(address), error, logging.DEBUG)
         except (OSError, NoTlsError, NotAdmittedError) as error:
             accepted.close()
             if listener.is_tls:
-                log_refusal(show_source(address), error)
+                log_rejected_connection(show_source(address), error)
         except Exception as error:
             accepted.close()
             report("failed to set up a connection; closing it", error)
         finally:
-            if not is_protocol_told:  # else it tells us when the connection ends
+            if not is_connected:  # else it tells us when the connection ends
                 self.connection_closed()
 
     async def _speaks_tls(self, accepted: socket.socket, listener: Listener) -> bool:
@@ -207,7 +211,7 @@ class Acceptor:
             async with asyncio.timeout(FIRST_BYTE_S if listener.is_plain else HANDSHAKE_S):
                 first = await self._peek(accepted)
         except OSError as error:  # a reset, or the timeout
-            raise ProbeError(describe_refusal(error)) from None
+            raise ProbeError(describe_handshake_error(error)) from None
         if not first:
             raise ProbeError("EOF")
         if first != _HANDSHAKE_RECORD and not listener.is_plain:
@@ -234,7 +238,7 @@ class Acceptor:
         assert self._tls is not None
         await self._handshakes.wait()
         gate = _Gate()
-        send_alerts_by(accepted)
+        set_alert_socket(accepted)
         left_s = max(HANDSHAKE_S - silent_s, 0.001)  # the loop wants a positive number
         transport, _ = await self._loop.connect_accepted_socket(
             lambda: gate, accepted, ssl=self._tls.context(), ssl_handshake_timeout=left_s
@@ -249,7 +253,7 @@ class Acceptor:
             transport.abort()
             return False
         is_http2 = session.selected_alpn_protocol() == HTTP2
-        protocol = self._make_protocol(Arrival(True, is_http2, names))
+        protocol = self._make_protocol(ConnectionInfo(True, is_http2, names))
         transport.set_protocol(protocol)
         protocol.connection_made(transport)
         transport.resume_reading()

@@ -7,8 +7,8 @@ has it whole.  Who takes slowly makes the client wait.  How large one may be is 
 import asyncio
 from collections.abc import Callable
 
-from etcdpy.http.heads import CHUNKED
 from etcdpy.http.receiver import BodyPart
+from etcdpy.http.request_head import CHUNKED
 
 #: So much may wait to be taken before the client has to wait.
 HELD_BYTES_MAX = 1 << 20
@@ -25,7 +25,7 @@ class BodyError(Exception):
 class Body:
     """A body that is being received; it `is_over` when nothing more of it comes.
 
-    It `is_wanted` as soon as somebody waits for all of it: then it may not stand still.
+    It `is_awaited` as soon as somebody waits for all of it: then it may not stand still.
     """
 
     __slots__ = (
@@ -33,52 +33,52 @@ class Body:
         "_on_over",
         "_parts",
         "_waiter",
+        "buffered_bytes",
+        "expects_continue",
         "fault",
-        "held_bytes",
-        "is_asked_for",
+        "is_awaited",
         "is_chunked",
         "is_over",
-        "is_wanted",
         "left_bytes",
     )
 
     def __init__(
-        self, size: int, on_change: Callable[[], None], *, is_asked_for: bool = False
+        self, size: int, on_change: Callable[[], None], *, expects_continue: bool = False
     ) -> None:
         """`size` may be CHUNKED; `on_change` is called when it is wanted, and when there is room.
 
-        `is_asked_for` says that the client waits with it for a "100 Continue".
+        `expects_continue` says that the client waits with it for a "100 Continue".
         """
         self._on_change = on_change
         self._on_over: Callable[[], None] | None = None
         self._parts: list[bytes | memoryview] = []
         self._waiter: asyncio.Future[None] | None = None
-        self.held_bytes = 0
+        self.buffered_bytes = 0
         self.is_chunked = size == CHUNKED
         self.left_bytes = 0 if size == CHUNKED else size  # as far as that is known
         self.is_over = False
-        self.is_asked_for = is_asked_for
-        self.is_wanted = False
+        self.expects_continue = expects_continue
+        self.is_awaited = False
         self.fault = b""  # why it broke off, in Go's words
 
     @property
-    def is_held(self) -> bool:
+    def is_full(self) -> bool:
         """Whether so much waits to be taken that the client has to wait."""
-        return self.held_bytes > HELD_BYTES_MAX
+        return self.buffered_bytes > HELD_BYTES_MAX
 
     @property
-    def is_taken(self) -> bool:
+    def is_consumed(self) -> bool:
         """Whether nothing more of it is there or will come."""
         return self.is_over and not self._parts
 
     # What the connection calls
 
-    def take_part(self, part: BodyPart) -> None:
+    def feed(self, part: BodyPart) -> None:
         """Take what has come."""
         data = part.data
         if data:
             self._parts.append(data)
-            self.held_bytes += len(data)
+            self.buffered_bytes += len(data)
             if not self.is_chunked:
                 self.left_bytes -= len(data)
         if part.is_last or part.fault:
@@ -96,7 +96,7 @@ class Body:
         if on_over is not None:
             on_over()
 
-    def give_up(self, fault: bytes) -> None:
+    def abort(self, fault: bytes) -> None:
         """Hear that the client is gone, and its request with it."""
         self._on_over = None
         if not self.is_over:
@@ -104,12 +104,12 @@ class Body:
 
     # What its reader calls
 
-    def when_over(self, on_over: Callable[[], None]) -> None:
+    def call_when_over(self, on_over: Callable[[], None]) -> None:
         """Have `on_over` called when nothing more comes, unless the client is gone by then."""
         self._on_over = on_over
         self._want()
 
-    def take(self) -> bytes:
+    def read_available(self) -> bytes:
         """Return what is there."""
         parts = self._parts
         data = bytes(parts[0]) if len(parts) == 1 else b"".join(parts)
@@ -124,9 +124,9 @@ class Body:
         """
         self._want()
         parts, size = [], 0
-        while size <= bytes_max and not self.is_taken:
-            await self.more()
-            parts.append(self.take())
+        while size <= bytes_max and not self.is_consumed:
+            await self.wait_readable()
+            parts.append(self.read_available())
             size += len(parts[-1])
         if self.fault and size <= bytes_max:
             raise BodyError(self.fault)
@@ -140,7 +140,7 @@ class Body:
         taken: list[bytes | memoryview] = []
         left = count
         while left:
-            await self.more()
+            await self.wait_readable()
             if not self._parts:
                 if self.fault:
                     raise BodyError(self.fault)
@@ -154,27 +154,27 @@ class Body:
             self._make_room(len(part))
         return b"".join(taken)
 
-    async def gathered(self) -> bool:
+    async def wait_buffered(self) -> bool:
         """Wait until the body is here whole, or as much of it as is held; return whether whole."""
         self._want()
-        while not self.is_over and not self.is_held:
+        while not self.is_over and not self.is_full:
             await self._change()
         return self.is_over
 
-    async def more(self) -> None:
+    async def wait_readable(self) -> None:
         """Wait until there is something to take, or it is over."""
         while not self.is_over and not self._parts:
             await self._change()
 
     def _want(self) -> None:
-        if not self.is_wanted and not self.is_over:
-            self.is_wanted = True
+        if not self.is_awaited and not self.is_over:
+            self.is_awaited = True
             self._on_change()
 
     def _make_room(self, size: int) -> None:
-        was_held = self.is_held
-        self.held_bytes -= size
-        if was_held and not self.is_held:
+        was_full = self.is_full
+        self.buffered_bytes -= size
+        if was_full and not self.is_full:
             self._on_change()
 
     async def _change(self) -> None:

@@ -8,8 +8,8 @@ Source: spec/v2/errors.md section 4; RFC 9112 section 7.1.
 import re
 from enum import Enum
 
-from etcdpy.http import heads
-from etcdpy.http.heads import FieldError
+from etcdpy.http import request_head
+from etcdpy.http.request_head import FieldError
 
 TRUNCATED = b"unexpected EOF"
 _TRUNCATED_TRAILER = b"http: unexpected EOF reading trailer"
@@ -153,9 +153,9 @@ class ChunkReader:
             return position + 2
         if data.find(b"\r\n\r\n", position, position + LINE_BYTES_MAX) < 0:
             return self._need(data, position, _LONG_TRAILER)
-        end = heads.find_end(data, position)
+        end = request_head.find_end(data, position)
         try:
-            list(heads.split_fields(data[position:end]))
+            list(request_head.split_fields(data[position:end]))
         except FieldError as error:
             return self._break(error.cause)
         self._part = _Part.NOTHING

@@ -13,13 +13,13 @@ from typing import TYPE_CHECKING, cast
 
 from etcdpy.base.tasks import report
 from etcdpy.http import wire
-from etcdpy.http.acceptor import Arrival, host_of
+from etcdpy.http.acceptor import ConnectionInfo, host_of
 from etcdpy.http.body_buffer import Body
 from etcdpy.http.exchange import Exchange
-from etcdpy.http.heads import Head, HeadReader
 from etcdpy.http.limit_tracking import Limit
-from etcdpy.http.receiver import BodyPart, Receiver, Refusal
-from etcdpy.http.stalls import StallWatch
+from etcdpy.http.receiver import BodyPart, Receiver, Rejection
+from etcdpy.http.request_head import Head, HeadReader
+from etcdpy.http.send_timeout import SendTimeout
 from etcdpy.http.wire import Framing, Response
 
 if TYPE_CHECKING:
@@ -41,30 +41,32 @@ class Connection(asyncio.Protocol):
     __slots__ = (
         "_exchange",
         "_is_closing",
-        "_is_held",
-        "_is_in_turn",
-        "_is_leaving",
+        "_is_draining",
+        "_is_processing",
+        "_is_reading_paused",
         "_receiver",
-        "_stall_watch",
+        "_send_timeout",
         "_timer",
-        "arrival",
+        "info",
         "is_half_closed",
         "is_writing_paused",
         "server",
         "transport",
     )
 
-    def __init__(self, server: "Server", arrival: Arrival, heads: HeadReader) -> None:
+    def __init__(self, server: "Server", info: ConnectionInfo, heads: HeadReader) -> None:
         self.server = server
         self._receiver = Receiver(heads, server.limits.head_bytes_max)
         self.transport: asyncio.Transport | None = None
-        self.arrival = arrival
+        self.info = info
         self._exchange: Exchange | None = None
         self._timer: asyncio.TimerHandle | None = None  # of a head, a body, or of lingering
-        self._stall_watch: StallWatch | None = None  # since the client did not read at first
-        self._is_in_turn = False  # `_take_events` runs: whoever ends an exchange returns to it
-        self._is_held = False  # the transport does not read
-        self._is_leaving = False  # to be closed as soon as nothing is owed
+        self._send_timeout: SendTimeout | None = None  # since the client did not read at first
+        self._is_processing = (
+            False  # `_process_events` runs: whoever ends an exchange returns to it
+        )
+        self._is_reading_paused = False  # the transport does not read
+        self._is_draining = False  # to be closed as soon as nothing is owed
         self._is_closing = False  # what comes is thrown away
         self.is_half_closed = False
         self.is_writing_paused = False
@@ -75,7 +77,7 @@ class Connection(asyncio.Protocol):
         return self.transport is not None
 
     @property
-    def is_answering(self) -> bool:
+    def has_pending_request(self) -> bool:
         """Whether a request has come that is not answered."""
         return self._exchange is not None
 
@@ -89,62 +91,62 @@ class Connection(asyncio.Protocol):
     def write(self, data: bytes) -> None:
         """Send bytes, if the client is still there."""
         if self.transport is not None:
-            self.server.outgoing.settle(self.transport)
+            self.server.write_batch.flush(self.transport)
             self.transport.write(data)
 
-    def answer_soon(self, exchange: Exchange, data: bytes) -> None:
+    def respond_soon(self, exchange: Exchange, data: bytes) -> None:
         """Send a whole answer at the end of the loop's turn, and end its exchange.
 
         It is for a request with plain framing.
         """
         if not exchange.is_done and self.transport is not None:
             exchange.is_done = True
-            self.server.outgoing.add(self.transport, data)
+            self.server.write_batch.add(self.transport, data)
             self.exchange_done(exchange, True)
 
-    def exchange_done(self, exchange: Exchange, is_kept: bool) -> None:
+    def exchange_done(self, exchange: Exchange, is_keep_alive: bool) -> None:
         """Go on to the next request, or close."""
         self._exchange = None
         self.server.serving_count -= 1
         body = exchange.body
-        if not is_kept or self._is_leaving or (body is not None and body.fault):
+        if not is_keep_alive or self._is_draining or (body is not None and body.fault):
             self._close(is_more_due=body is not None and not body.is_over)
-        elif not self._is_in_turn and (
-            self._is_held or self.is_half_closed or not self._receiver.is_idle
+        elif not self._is_processing and (
+            self._is_reading_paused or self.is_half_closed or not self._receiver.is_idle
         ):
             self.server.loop.call_soon(self._read_pipelined)
 
     def _read_pipelined(self) -> None:
-        """Call `read_on`; as in `data_received`, an exception closes only this connection."""
+        """Call `process_input`; as in `data_received`, an exception closes only this connection."""
         try:
-            self.read_on()
+            self.process_input()
         except Exception as error:
             report("failed to read a pipelined request; closing the connection", error)
-            self.cut()
+            self.abort()
 
-    def refuse(self, words: bytes) -> None:
+    def reject(self, response: bytes) -> None:
         """Say the last words, maybe none, to a client that sends what is no request."""
         self._leave_exchange()
-        self.write(words)
-        self._close(is_more_due=bool(words))
+        self.write(response)
+        self._close(is_more_due=bool(response))
 
-    def cut(self) -> None:
+    def abort(self) -> None:
         """End the connection now, in the middle of whatever it does."""
         self._is_closing = True
         self._stop_timer()
         transport, self.transport = self.transport, None
         self._leave_exchange()
         if transport is not None:
-            self.server.outgoing.settle(transport)
+            self.server.write_batch.flush(transport)
             if transport.get_write_buffer_size():
                 self._timer = self.server.loop.call_later(LINGER_S, transport.abort)
             transport.close()
 
-    def cut_when_answered(self) -> None:
+    def close_gracefully(self) -> None:
         """End the connection now, or as soon as it has answered what it was asked."""
-        self._is_leaving = True
+        self._is_draining = True
         if self._exchange is None:
-            self.cut()
+            self.abort()
 
     def _leave_exchange(self) -> None:
         """Tell whatever has the request that nobody reads an answer."""
@@ -154,10 +156,10 @@ class Connection(asyncio.Protocol):
         self.server.serving_count -= 1
         exchange.is_done = True
         if exchange.body is not None:
-            exchange.body.give_up(self._receiver.truncation)
-        holder, exchange.holder = exchange.holder, None
-        if holder is not None:
-            holder.leave()
+            exchange.body.abort(self._receiver.truncation)
+        responder, exchange.responder = exchange.responder, None
+        if responder is not None:
+            responder.on_disconnect()
 
     # What the transport calls
 
@@ -168,30 +170,30 @@ class Connection(asyncio.Protocol):
 
     def data_received(self, data: bytes) -> None:
         """Take what has arrived."""
-        self.server.outgoing.busy_wait.arrivals += 1
+        self.server.write_batch.busy_wait.arrivals += 1
         if not self._is_closing:
             self._receiver.feed(data)
-            self.read_on()
+            self.process_input()
 
     def eof_received(self) -> bool:
         """Keep the sending side open for as long as an answer is due."""
         self.is_half_closed = True
-        if self._exchange is not None and self._exchange.holder is not None:
-            self._exchange.holder.half_close()
-        self.read_on()
+        if self._exchange is not None and self._exchange.responder is not None:
+            self._exchange.responder.on_half_close()
+        self.process_input()
         if self.transport is None or self.transport.is_closing():
             return False
         # With TLS the transport closes both sides, whatever is said here.
-        self.server.outgoing.settle(self.transport)
-        return not self.arrival.is_tls
+        self.server.write_batch.flush(self.transport)
+        return not self.info.is_tls
 
     def connection_lost(self, exc: BaseException | None) -> None:
         """Forget the connection."""
         self.transport = None
         self._is_closing = True
         self._stop_timer()
-        if self._stall_watch is not None:
-            self._stall_watch.end()
+        if self._send_timeout is not None:
+            self._send_timeout.stop()
         self._leave_exchange()
         self.server.connection_lost(self)
 
@@ -199,49 +201,49 @@ class Connection(asyncio.Protocol):
         """Hear that the client does not read."""
         self.is_writing_paused = True
         server = self.server
-        if self._stall_watch is None and self.transport is not None:
-            self._stall_watch = StallWatch(
+        if self._send_timeout is None and self.transport is not None:
+            self._send_timeout = SendTimeout(
                 server.loop, self.transport, server.limits, server.reached
             )
-        if self._stall_watch is not None:
-            self._stall_watch.begin()
-        if self._exchange is not None and self._exchange.holder is not None:
-            self._exchange.holder.pause()
+        if self._send_timeout is not None:
+            self._send_timeout.start()
+        if self._exchange is not None and self._exchange.responder is not None:
+            self._exchange.responder.pause_writing()
 
     def resume_writing(self) -> None:
         """Hear that the client reads again."""
         self.is_writing_paused = False
-        if self._stall_watch is not None:
-            self._stall_watch.end()
+        if self._send_timeout is not None:
+            self._send_timeout.stop()
         if self._is_closing:
             self._linger()
         elif self._exchange is None:
-            self.read_on()
-        elif self._exchange.holder is not None:
-            self._exchange.holder.resume()
+            self.process_input()
+        elif self._exchange.responder is not None:
+            self._exchange.responder.resume_writing()
 
     # Reading
 
-    def read_on(self) -> None:
+    def process_input(self) -> None:
         """Take requests and bodies, until what follows has to wait."""
-        if self._is_in_turn:
+        if self._is_processing:
             return
         receiver = self._receiver
         if self.server.is_ready:
-            self._is_in_turn = True
-            self._take_events(receiver)
-            self._is_in_turn = False
+            self._is_processing = True
+            self._process_events(receiver)
+            self._is_processing = False
         if self._is_closing:
             return
         exchange = self._exchange
         has_body = exchange is not None and exchange.body is not None
-        if has_body or self._timer is not None or not receiver.is_idle or self._is_held:
-            self._watch_pace()
-            self._bound_unread()
+        if has_body or self._timer is not None or not receiver.is_idle or self._is_reading_paused:
+            self._update_timeout()
+            self._update_reading()
         if self.is_half_closed and not receiver.unread_bytes:
             self._end_input()
 
-    def _take_events(self, receiver: Receiver) -> None:
+    def _process_events(self, receiver: Receiver) -> None:
         while not self._is_closing:
             exchange = self._exchange
             if exchange is None:
@@ -257,9 +259,9 @@ class Connection(asyncio.Protocol):
                 if not receiver.unread_bytes:
                     break
             elif isinstance(event, BodyPart):
-                self._take_body(event)
+                self._handle_body(event)
             else:
-                self._take_refusal(event)
+                self._handle_rejection(event)
 
     def _begin(self, head: Head) -> None:
         """Have a request answered, with as much of its body as is here."""
@@ -267,8 +269,8 @@ class Connection(asyncio.Protocol):
             self._stop_timer()  # this head is whole; the next one has its own time
         server, fields = self.server, head.fields
         framing = wire.PLAIN
-        if head.method == "HEAD" or head.is_http10 or not fields.is_kept:
-            framing = Framing(head.method == "HEAD", head.is_http10, fields.is_kept)
+        if head.method == "HEAD" or head.is_http10 or not fields.is_keep_alive:
+            framing = Framing(head.method == "HEAD", head.is_http10, fields.is_keep_alive)
         data: bytes | None = b""
         body = None
         if fields.body_size:
@@ -278,7 +280,7 @@ class Connection(asyncio.Protocol):
                 body = self._begin_body(head)
         self._exchange = exchange = Exchange(self, head, framing, data or b"", body)
         server.serving_count += 1
-        if fields.has_expectation and not _is_known(fields.headers.get("Expect", "")):
+        if fields.has_expectation and not _is_supported(fields.headers.get("Expect", "")):
             close = b"Connection: close\r\n" if head.is_http10 else b""
             exchange.respond(Response(417, close, b"", True, True))
         else:
@@ -286,26 +288,26 @@ class Connection(asyncio.Protocol):
 
     def _begin_body(self, head: Head) -> Body:
         """Return a body with as much of it as is here."""
-        is_asked_for = bool(head.fields.headers.get("Expect")) and not head.is_http10
-        body = Body(head.fields.body_size, self.read_on, is_asked_for=is_asked_for)
+        expects_continue = bool(head.fields.headers.get("Expect")) and not head.is_http10
+        body = Body(head.fields.body_size, self.process_input, expects_continue=expects_continue)
         while not body.is_over:
             part = self._receiver.next_event()
             if not isinstance(part, BodyPart):
                 break
-            body.take_part(part)
+            body.feed(part)
         return body
 
-    def _take_body(self, part: BodyPart) -> None:
+    def _handle_body(self, part: BodyPart) -> None:
         exchange = self._exchange
         if exchange is not None and exchange.body is not None:
-            exchange.body.take_part(part)
+            exchange.body.feed(part)
         elif part.fault:  # the request was answered, and nobody reads the rest
             self._close(is_more_due=False)
 
-    def _take_refusal(self, refusal: Refusal) -> None:
-        if refusal.is_too_long:
+    def _handle_rejection(self, rejection: Rejection) -> None:
+        if rejection.is_too_long:
             self.server.reached[Limit.HEAD_BYTES] += 1
-        self.refuse(refusal.data)
+        self.reject(rejection.data)
 
     def _end_input(self) -> None:
         """Judge what is left when nothing more comes, and close if nothing is owed."""
@@ -314,20 +316,24 @@ class Connection(asyncio.Protocol):
             if exchange.body is not None and not exchange.body.is_over:
                 exchange.body.end(self._receiver.truncation)
             return
-        refusal = self._receiver.end()
-        if refusal is not None:
-            self._take_refusal(refusal)
+        rejection = self._receiver.end()
+        if rejection is not None:
+            self._handle_rejection(rejection)
         else:
             self._close(is_more_due=False)
 
-    def _bound_unread(self) -> None:
+    def _update_reading(self) -> None:
         """Read nothing while there is enough that has to wait, else read on."""
         exchange = self._exchange
         is_much = self._receiver.unread_bytes > _AHEAD_BYTES_MAX or (
-            exchange is not None and exchange.body is not None and exchange.body.is_held
+            exchange is not None and exchange.body is not None and exchange.body.is_full
         )
-        if is_much != self._is_held and self.transport is not None and not self.is_half_closed:
-            self._is_held = is_much
+        if (
+            is_much != self._is_reading_paused
+            and self.transport is not None
+            and not self.is_half_closed
+        ):
+            self._is_reading_paused = is_much
             if is_much:
                 self.transport.pause_reading()
             else:
@@ -335,7 +341,7 @@ class Connection(asyncio.Protocol):
 
     # The pace, and the end
 
-    def _watch_pace(self) -> None:
+    def _update_timeout(self) -> None:
         """Give a head or a body that has begun its time; a body anew whenever some of it has come.
 
         It has none while what has come of it has to wait here, nor has a body that nobody wants.
@@ -346,21 +352,21 @@ class Connection(asyncio.Protocol):
             if not is_due:
                 self._stop_timer()
             elif self._timer is None:
-                self._give_time(limits.head_s, Limit.HEAD_TIMEOUT)
+                self._start_timer(limits.head_s, Limit.HEAD_TIMEOUT)
             return
         body = self._exchange.body
         self._stop_timer()
-        if body is not None and body.is_wanted and not body.is_over and not body.is_held:
-            self._give_time(limits.body_s, Limit.BODY_TIMEOUT)
+        if body is not None and body.is_awaited and not body.is_over and not body.is_full:
+            self._start_timer(limits.body_s, Limit.BODY_TIMEOUT)
 
-    def _give_time(self, time_s: float | None, limit: Limit) -> None:
+    def _start_timer(self, time_s: float | None, limit: Limit) -> None:
         if time_s is not None:
             self._timer = self.server.loop.call_later(time_s, self._drop_slow, limit)
 
     def _drop_slow(self, limit: Limit) -> None:
         """Cut a client that has begun a request and does not go on."""
         self.server.reached[limit] += 1
-        self.cut()
+        self.abort()
 
     def _stop_timer(self) -> None:
         if self._timer is not None:
@@ -377,7 +383,7 @@ class Connection(asyncio.Protocol):
         transport = self.transport
         if transport is None or transport.is_closing():
             return
-        self.server.outgoing.settle(transport)
+        self.server.write_batch.flush(transport)
         if transport.get_write_buffer_size():
             # Whoever does not read it is watched, and `resume_writing` says that all has left.
             transport.set_write_buffer_limits(high=0)
@@ -385,8 +391,8 @@ class Connection(asyncio.Protocol):
         if not is_more_due or self.is_half_closed or not transport.can_write_eof():
             transport.close()
             return
-        if self._is_held:
-            self._is_held = False
+        if self._is_reading_paused:
+            self._is_reading_paused = False
             transport.resume_reading()
         transport.write_eof()
         self._linger()
@@ -399,6 +405,6 @@ class Connection(asyncio.Protocol):
             self._timer = self.server.loop.call_later(LINGER_S, transport.abort)
 
 
-def _is_known(expectation: str) -> bool:
+def _is_supported(expectation: str) -> bool:
     """Tell whether what a client expects can be done."""
     return not expectation or "100-continue" in expectation.lower().replace(",", " ").split()

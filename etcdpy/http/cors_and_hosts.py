@@ -32,7 +32,7 @@ This requirement has been added to help prevent "DNS Rebinding" attacks (CVE-201
 """
 
 
-class Access:
+class AccessPolicy:
     """The two lists of a member; either lets everybody in where it holds `*`."""
 
     def __init__(self, origins: Iterable[str] = (ANY,), hosts: Iterable[str] = (ANY,)) -> None:
@@ -47,7 +47,7 @@ class Access:
         """Return the lines with which a page of `origin` may read the answer."""
         return wire.CORS if self._headers is None else self._headers.get(origin, b"")
 
-    def find_refusal(self, host: str) -> Response | None:
+    def find_rejection(self, host: str) -> Response | None:
         """Return the answer to a request for another `Host` than we may be called by."""
         if self._hosts is None or _name_of(host) in self._hosts:
             return None
@@ -64,7 +64,7 @@ def _name_of(host: str) -> str:
         return host
 
 
-def make_access(origins: Iterable[str], hosts: Iterable[str]) -> Access | None:
+def make_access(origins: Iterable[str], hosts: Iterable[str]) -> AccessPolicy | None:
     """Return the access that two settings describe, None if everybody is let in."""
     origins, hosts = tuple(origins), tuple(hosts)
-    return None if ANY in origins and ANY in hosts else Access(origins, hosts)
+    return None if ANY in origins and ANY in hosts else AccessPolicy(origins, hosts)

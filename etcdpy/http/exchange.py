@@ -1,7 +1,7 @@
 """One request of a client, and the way back for its answer; whatever holds it meanwhile.
 
 This is all that those who answer know of a client.  Each exchange is ended once, by whoever has it:
-with a whole answer (`respond`, `finish`), with words to what is no request (`refuse`), or in the
+with a whole answer (`respond`, `finish`), with words to what is no request (`reject`), or in the
 middle (`cut`).  Until then no other request of that connection is looked at.  Once the client is
 gone nothing of it does anything.  Over HTTP/2 a `stream.HttpStream` stands for the connection.
 Source: RFC 9112.
@@ -12,9 +12,9 @@ from typing import TYPE_CHECKING, Protocol
 
 from etcdpy.http import wire
 from etcdpy.http.body_buffer import Body, BodyError
-from etcdpy.http.heads import Head
 from etcdpy.http.limit_tracking import Limit
 from etcdpy.http.receiver import BodyPart
+from etcdpy.http.request_head import Head
 from etcdpy.http.wire import Caller, Framing, Response
 
 if TYPE_CHECKING:
@@ -27,19 +27,19 @@ _UNREAD_BYTES_MAX = 256 * 1024
 BODY_TOO_LARGE = b"http: request body too large"
 
 
-class Holder(Protocol):
+class Responder(Protocol):
     """What holds a request that is not answered yet, and wants to hear of its client."""
 
-    def leave(self) -> None:
+    def on_disconnect(self) -> None:
         """Hear that the client is gone: nobody reads an answer."""
 
-    def half_close(self) -> None:
+    def on_half_close(self) -> None:
         """Hear that the client sends nothing more."""
 
-    def pause(self) -> None:
+    def pause_writing(self) -> None:
         """Hear that the client does not read."""
 
-    def resume(self) -> None:
+    def resume_writing(self) -> None:
         """Hear that it reads again."""
 
 
@@ -54,11 +54,11 @@ class Exchange:
         "data",
         "framing",
         "head",
-        "holder",
         "is_begun",
         "is_done",
         "path",
         "query",
+        "responder",
     )
 
     def __init__(
@@ -78,7 +78,7 @@ class Exchange:
         self.data = data
         self.body = body
         self.cors = connection.server.cors  # what tells a browser who may read the answer
-        self.holder: Holder | None = None
+        self.responder: Responder | None = None
         self.is_begun = False  # some of an answer without a known end was sent
         self.is_done = False
         self.began_ns = monotonic_ns()  # a wall clock can be set
@@ -91,7 +91,7 @@ class Exchange:
     @property
     def caller(self) -> Caller:
         """Who asks, as far as head and connection tell."""
-        return Caller(self.head.fields.authorization, self.connection.arrival.certificate_names)
+        return Caller(self.head.fields.authorization, self.connection.info.certificate_names)
 
     def header(self, name: str) -> str:
         """Return the first header of that name, empty where there is none."""
@@ -111,22 +111,22 @@ class Exchange:
         if body is None:
             return self.framing
         # Who waits to be asked for a body that nobody takes may never send it, or has already.
-        is_lost = body.is_asked_for and not (body.is_taken and not body.fault)
+        is_lost = body.expects_continue and not (body.is_consumed and not body.fault)
         is_lost = is_lost or (body.is_chunked and bool(body.fault))
-        if is_lost or body.held_bytes + body.left_bytes >= _UNREAD_BYTES_MAX:
+        if is_lost or body.buffered_bytes + body.left_bytes >= _UNREAD_BYTES_MAX:
             return self.framing._replace(is_keep_alive=False)
         return self.framing
 
-    def ask_for_body(self) -> None:
+    def send_continue(self) -> None:
         """Tell a client that waits with its body that it is wanted."""
-        if self.body is not None and self.body.is_asked_for:
+        if self.body is not None and self.body.expects_continue:
             self.write(wire.CONTINUE)
 
     def open_body(self) -> Body:
         """Return the body, to be read in parts."""
         if self.body is None:
-            self.body = Body(len(self.data), self.connection.read_on)
-            self.body.take_part(BodyPart(self.data, is_last=True))
+            self.body = Body(len(self.data), self.connection.process_input)
+            self.body.feed(BodyPart(self.data, is_last=True))
         return self.body
 
     async def read_body(self, bytes_max: int) -> bytes:
@@ -136,7 +136,7 @@ class Exchange:
         """
         if self.body is None:
             return self.data
-        self.ask_for_body()
+        self.send_continue()
         try:
             return await self.body.read(bytes_max)
         finally:
@@ -162,7 +162,7 @@ class Exchange:
         """Send a whole answer, and end the exchange."""
         framing = self.frame()
         self.write(wire.encode(response, framing, self.date, self.cors))
-        self.finish(is_kept=wire.is_kept(response, framing))
+        self.finish(is_keep_alive=wire.is_keep_alive(response, framing))
 
     def begin(self, headers: bytes, data: bytes = b"") -> None:
         """Begin an answer that goes on for as long as there is something to `send`."""
@@ -183,7 +183,7 @@ class Exchange:
         """End an answer that was begun, and the exchange."""
         framing = self.framing
         self.write(data if framing.is_http10 else self.pack(data) + wire.LAST_CHUNK)
-        self.finish(is_kept=framing.is_keep_alive and not framing.is_http10)
+        self.finish(is_keep_alive=framing.is_keep_alive and not framing.is_http10)
 
     def write(self, data: bytes) -> None:
         """Send bytes as they are."""
@@ -192,20 +192,20 @@ class Exchange:
 
     # Ends
 
-    def finish(self, *, is_kept: bool) -> None:
-        """End the exchange after its whole answer; `is_kept` says that another may follow."""
+    def finish(self, *, is_keep_alive: bool) -> None:
+        """End the exchange after its whole answer; `is_keep_alive` says that another may follow."""
         if not self.is_done:
             self.is_done = True
-            self.holder = None
-            self.connection.exchange_done(self, is_kept)
+            self.responder = None
+            self.connection.exchange_done(self, is_keep_alive)
 
-    def refuse(self, status: int) -> None:
+    def reject(self, status: int) -> None:
         """Answer a request that is none, and end the connection."""
         if not self.is_done:
             self.is_done = True
-            self.connection.refuse(wire.refusal(status))
+            self.connection.reject(wire.rejection(status))
 
-    def cut(self) -> None:
+    def abort(self) -> None:
         """End the connection in the middle of the answer, so that the client notices."""
         if not self.is_done:
-            self.connection.cut()
+            self.connection.abort()

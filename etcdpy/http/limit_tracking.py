@@ -39,7 +39,7 @@ class Limit(StrEnum):
 
 
 #: How often somebody was refused, kept waiting or cut off, by why.
-Reached = Counter[Limit]
+LimitCounts = Counter[Limit]
 
 
 @dataclass(frozen=True, slots=True)

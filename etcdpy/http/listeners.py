@@ -71,12 +71,12 @@ def close_listeners(listeners: Iterable[Listener]) -> None:
 
 
 @contextlib.contextmanager
-def turning_away(listeners: Iterable[Listener]) -> Iterator[None]:
+def rejecting_connections(listeners: Iterable[Listener]) -> Iterator[None]:
     """Close whatever connects meanwhile: who would wait for an answer can go on without."""
     loop = asyncio.get_running_loop()
     sockets = [listener.socket for listener in listeners]
     for each in sockets:
-        loop.add_reader(each, _turn_away, each)
+        loop.add_reader(each, _reject_one, each)
     try:
         yield
     finally:
@@ -84,7 +84,7 @@ def turning_away(listeners: Iterable[Listener]) -> Iterator[None]:
             loop.remove_reader(each)
 
 
-def _turn_away(listener: socket.socket) -> None:
+def _reject_one(listener: socket.socket) -> None:
     with contextlib.suppress(OSError):
         listener.accept()[0].close()
 

@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from etcdpy.http import wire
 from etcdpy.http.chunks import TRUNCATED, ChunkReader
-from etcdpy.http.heads import CHUNKED, Head, HeadReader, find_end
+from etcdpy.http.request_head import CHUNKED, Head, HeadReader, find_end
 from etcdpy.settings.flags.limits import HEAD_BYTES_MAX
 
 # So many CR and LF after the body of a POST are skipped, for the sake of very old clients.
@@ -25,14 +25,14 @@ class BodyPart(NamedTuple):
     fault: bytes = b""
 
 
-class Refusal(NamedTuple):
+class Rejection(NamedTuple):
     """The end: what comes is no request; `data` are the last words, maybe none."""
 
     data: bytes
     is_too_long: bool = False
 
 
-Event = Head | BodyPart | Refusal
+Event = Head | BodyPart | Rejection
 
 
 class Receiver:
@@ -92,13 +92,13 @@ class Receiver:
         self._data = data
         self._position = 0
 
-    def end(self) -> Refusal | None:
+    def end(self) -> Rejection | None:
         """Hear that nothing more comes; returns what is to be said of a head that is not whole."""
         if self._is_over or not self._head:
             return None
         line = bytes(self._head).partition(b"\n")[0]
-        refusal = self._heads.refuse_line(line, is_first=self._is_first)
-        return self._refuse(wire.refusal(400) if refusal is None else refusal)
+        rejection = self._heads.check_line(line, is_first=self._is_first)
+        return self._reject(wire.rejection(400) if rejection is None else rejection)
 
     def next_event(self) -> Event | None:
         """Return what comes next, None when that needs more bytes."""
@@ -135,11 +135,11 @@ class Receiver:
 
     # Heads
 
-    def _next_head(self) -> Head | Refusal | None:
+    def _next_head(self) -> Head | Rejection | None:
         if self._stray_bytes:
             self._skip_stray_bytes()
         if self._head:
-            whole = self._go_on()
+            whole = self._continue_head()
         else:
             end = find_end(self._data, self._position)
             whole = None if end < 0 else self._data[self._position : end]
@@ -147,7 +147,7 @@ class Receiver:
                 self._head += self._data[self._position :]
             self._position = len(self._data) if end < 0 else end
         if len(self._head if whole is None else whole) > self._head_bytes_max:
-            return self._refuse(wire.refusal(431), is_too_long=True)
+            return self._reject(wire.rejection(431), is_too_long=True)
         return self._wait() if whole is None else self._begin(whole)
 
     def _skip_stray_bytes(self) -> None:
@@ -158,7 +158,7 @@ class Receiver:
                 return
         self._stray_bytes = 0
 
-    def _go_on(self) -> bytes | None:
+    def _continue_head(self) -> bytes | None:
         """Add what has come to the head that has begun; returns it when it is whole."""
         searched = max(0, len(self._head) - 2)
         self._head += self._data[self._position :]
@@ -172,7 +172,7 @@ class Receiver:
         self._head = bytearray()
         return whole
 
-    def _wait(self) -> Refusal | None:
+    def _wait(self) -> Rejection | None:
         """Look at the first line of a head that is not whole, once it is there."""
         if self._is_line_seen or not self._head:
             return None
@@ -181,14 +181,14 @@ class Receiver:
             return None
         self._is_line_seen = True
         line = bytes(self._head[:newline])
-        refusal = self._heads.refuse_line(line, is_first=self._is_first)
-        return None if refusal is None else self._refuse(refusal)
+        rejection = self._heads.check_line(line, is_first=self._is_first)
+        return None if rejection is None else self._reject(rejection)
 
-    def _begin(self, whole: bytes) -> Head | Refusal:
+    def _begin(self, whole: bytes) -> Head | Rejection:
         head = self._heads.read(whole, is_first=self._is_first)
         self._is_line_seen = False
         if isinstance(head, bytes):
-            return self._refuse(head)
+            return self._reject(head)
         self._is_first = False
         self._stray_bytes = _STRAY_BYTES_MAX if head.method == "POST" else 0
         size = head.fields.body_size
@@ -198,7 +198,7 @@ class Receiver:
             self._left = size
         return head
 
-    def _refuse(self, data: bytes, *, is_too_long: bool = False) -> Refusal:
+    def _reject(self, data: bytes, *, is_too_long: bool = False) -> Rejection:
         self._is_over = True
         self._head.clear()
-        return Refusal(data, is_too_long)
+        return Rejection(data, is_too_long)

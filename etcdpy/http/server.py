@@ -11,20 +11,20 @@ from functools import partial
 from typing import Any, cast
 
 from etcdpy.base.spare_time import SpareTime
-from etcdpy.http.acceptor import Acceptor, Arrival, Listener
+from etcdpy.http.acceptor import Acceptor, ConnectionInfo, Listener
 from etcdpy.http.connection import Connection
 from etcdpy.http.exchange import Exchange
-from etcdpy.http.front import Front
-from etcdpy.http.heads import HeadReader
-from etcdpy.http.http2.connection import Connection as Http2Connection
-from etcdpy.http.http2.heads import Head as Http2Head
-from etcdpy.http.http2.http_call import HttpCall
-from etcdpy.http.http2.sender import Sender
-from etcdpy.http.http2.server import Grpc, GrpcServer
-from etcdpy.http.limit_tracking import Limits, Reached
-from etcdpy.http.outgoing import Outgoing
+from etcdpy.http.grpc.connection import Connection as Http2Connection
+from etcdpy.http.grpc.http_call import HttpCall
+from etcdpy.http.grpc.request_head import Head as Http2Head
+from etcdpy.http.grpc.sender import Sender
+from etcdpy.http.grpc.server import Grpc, GrpcServer
+from etcdpy.http.limit_tracking import LimitCounts, Limits
+from etcdpy.http.protocol_detection import ProtocolDetector
+from etcdpy.http.request_head import HeadReader
 from etcdpy.http.stream import HttpStream, StreamEvents
 from etcdpy.http.wire import DateLine
+from etcdpy.http.write_batch import WriteBatch
 from etcdpy.tls.contexts import ServerTls
 
 #: Without a caller's bound: as many as a process can have descriptors on a stock Linux.
@@ -47,7 +47,7 @@ class Server:
         self,
         *,
         limits: Limits,
-        reached: Reached,
+        reached: LimitCounts,
         connections_max: int,
         cors: bytes = b"",
         grpc: Grpc | None = None,
@@ -60,13 +60,13 @@ class Server:
         the first line tells gRPC and HTTP/1 apart, as on etcd's port for clients.
         """
         self.loop = asyncio.get_running_loop()
-        self.outgoing = Outgoing(self.loop, spare_time or SpareTime())
+        self.write_batch = WriteBatch(self.loop, spare_time or SpareTime())
         self.date = DateLine()
         self.cors = cors
         self.limits = limits
         self.reached = reached
         self._connections_max = connections_max
-        self._connections: set[Connection | Http2Connection | Front] = set()
+        self._connections: set[Connection | Http2Connection | ProtocolDetector] = set()
         self.is_ready = False
         self.serving_count = 0  # exchanges that are not ended, watches too
         self._heads = {
@@ -74,10 +74,12 @@ class Server:
         }
         self._stream_events = StreamEvents()
         self._http2 = GrpcServer(
-            self, grpc, self.loop, self.outgoing.busy_wait, serve_http=self._serve_stream
+            self, grpc, self.loop, self.write_batch.busy_wait, serve_http=self._serve_stream
         )
         self.grpc = None if grpc is None else self._http2
-        self._early: dict[Front, bytes] = {}  # speak HTTP/2, and came before `set_ready`
+        self._waiting_for_ready: dict[
+            ProtocolDetector, bytes
+        ] = {}  # speak HTTP/2, and came before `set_ready`
         self._tasks: set[asyncio.Task[None]] = set()  # of exchanges that take their time
         self._acceptor: Acceptor | None = None
         self._is_stopping = False
@@ -88,7 +90,7 @@ class Server:
         """Answer a request, now or later; raises nothing."""
         raise NotImplementedError
 
-    def say_failed(self, error: BaseException) -> None:
+    def log_failure(self, error: BaseException) -> None:
         """Log that a request met a bug of ours."""
         raise NotImplementedError
 
@@ -104,12 +106,12 @@ class Server:
         self.is_ready = True
         for connection in list(self._connections):
             if isinstance(connection, Connection):
-                connection.read_on()
-        early, self._early = self._early, {}
-        for front, data in early.items():
-            if front.transport is not None and not front.transport.is_closing():
-                front.transport.resume_reading()
-                self.hand_over(front, data, is_http2=True)
+                connection.process_input()
+        early, self._waiting_for_ready = self._waiting_for_ready, {}
+        for detector, data in early.items():
+            if detector.transport is not None and not detector.transport.is_closing():
+                detector.transport.resume_reading()
+                self.hand_over(detector, data, is_http2=True)
 
     async def stop(self, drain_s: float = 0.0) -> None:
         """Close listeners and connections; returns when all tasks have ended.
@@ -124,7 +126,7 @@ class Server:
         connections = list(self._connections)
         transports = [c.transport for c in connections if c.transport is not None]
         for connection in connections:
-            connection.cut()
+            connection.abort()
         tasks = list(self._tasks)
         for task in tasks:
             task.cancel()
@@ -133,13 +135,11 @@ class Server:
 
     async def _drain(self, drain_s: float) -> None:
         """Cut connections with TLS or gRPC when they have answered what they were asked."""
-        serving = {
-            c for c in self._connections if c.arrival.is_tls or isinstance(c, Http2Connection)
-        }
+        serving = {c for c in self._connections if c.info.is_tls or isinstance(c, Http2Connection)}
         for connection in serving:
-            connection.cut_when_answered()
+            connection.close_gracefully()
         deadline_s = self.loop.time() + drain_s
-        while any(c.is_answering and c.is_open for c in serving):
+        while any(c.has_pending_request and c.is_open for c in serving):
             if self.loop.time() >= deadline_s:
                 return
             await asyncio.sleep(_DRAIN_INTERVAL_S)
@@ -165,45 +165,45 @@ class Server:
 
     # What connections call
 
-    def hand_over(self, connection: Front, data: bytes, *, is_http2: bool) -> None:
+    def hand_over(self, connection: ProtocolDetector, data: bytes, *, is_http2: bool) -> None:
         """Take a client whose first bytes are `data`, now or when clients are served."""
         transport = connection.transport
         if transport is None or transport.is_closing():
             return
         if is_http2 and not self.is_ready:
             transport.pause_reading()
-            self._early[connection] = data
+            self._waiting_for_ready[connection] = data
             return
         successor: Connection | Http2Connection
         if is_http2:
-            successor = Http2Connection(self._http2, connection.arrival)
+            successor = Http2Connection(self._http2, connection.info)
         else:
-            successor = self._make_http1(connection.arrival)
+            successor = self._make_http1(connection.info)
         self._connections.discard(connection)
         transport.set_protocol(cast(asyncio.BaseProtocol, successor))
         successor.connection_made(transport)
         successor.data_received(data)
 
-    def connection_made(self, connection: Connection | Http2Connection | Front) -> None:
+    def connection_made(self, connection: Connection | Http2Connection | ProtocolDetector) -> None:
         """Take note of a new connection."""
         self._connections.add(connection)
         if self._is_stopping:  # accepted before, made known after the others were cut
-            connection.cut()
+            connection.abort()
 
-    def connection_lost(self, connection: Connection | Http2Connection | Front) -> None:
+    def connection_lost(self, connection: Connection | Http2Connection | ProtocolDetector) -> None:
         """Take note that a connection has ended."""
         self._connections.discard(connection)
         assert self._acceptor is not None
         self._acceptor.connection_closed()
 
-    def _make_connection(self, arrival: Arrival) -> Connection | Front:
+    def _make_connection(self, info: ConnectionInfo) -> Connection | ProtocolDetector:
         """Return the protocol of a connection that was just accepted."""
-        if arrival.is_http2 or (self.grpc is not None and not arrival.is_tls):
-            return Front(self, self.loop, arrival)
-        return self._make_http1(arrival)
+        if info.is_http2 or (self.grpc is not None and not info.is_tls):
+            return ProtocolDetector(self, self.loop, info)
+        return self._make_http1(info)
 
-    def _make_http1(self, arrival: Arrival) -> Connection:
-        return Connection(self, arrival, self._heads[arrival.is_tls])
+    def _make_http1(self, info: ConnectionInfo) -> Connection:
+        return Connection(self, info, self._heads[info.is_tls])
 
     def _serve_stream(self, sender: Sender, stream: bytes, head: Http2Head, is_last: bool) -> None:
         """Serve an ordinary HTTP request that has arrived over HTTP/2."""
@@ -213,15 +213,15 @@ class Server:
         try:
             HttpStream(self, call).start(self._heads[True])
         except Exception as error:  # the other streams of the connection continue
-            call.abort_by(error)
+            call.abort_with_error(error)
 
     # Requests that take their time
 
     def spawn(self, exchange: Exchange, serving: Coroutine[Any, Any, None]) -> None:
         """Run in a task what ends an exchange in its own time."""
-        self.keep(exchange, self.loop.create_task(serving))
+        self.track_task(exchange, self.loop.create_task(serving))
 
-    def keep(self, exchange: Exchange, task: "asyncio.Task[None]") -> None:
+    def track_task(self, exchange: Exchange, task: "asyncio.Task[None]") -> None:
         """End an exchange with its task, whatever becomes of that."""
         self._tasks.add(task)
         task.add_done_callback(partial(self._served, exchange))
@@ -230,14 +230,14 @@ class Server:
         self._tasks.discard(task)
         error = None if task.cancelled() else task.exception()
         if task.cancelled() or isinstance(error, ConnectionError):  # we stop, or the client is gone
-            exchange.cut()
+            exchange.abort()
         elif error is not None:
             self.fail(exchange, error)
 
     def fail(self, exchange: Exchange, error: BaseException) -> None:
         """Answer a request that met a bug of ours."""
-        self.say_failed(error)
+        self.log_failure(error)
         if exchange.is_begun:
-            exchange.cut()
+            exchange.abort()
         else:
-            exchange.refuse(500)
+            exchange.reject(500)

@@ -11,7 +11,7 @@ from etcdpy.base.logs import fields
 
 log = logging.getLogger("etcdpy.etcdserver")
 
-SAID_AGAIN_S: Final = 1.0
+LOG_INTERVAL_S: Final = 1.0
 #: A key can be megabytes long; its beginning identifies it well enough.
 SHOWN_BYTES_MAX: Final = 256
 
@@ -22,13 +22,13 @@ class SlowLog:
     def __init__(self, limit_ns: int) -> None:
         """A request is slow if it takes longer than `limit_ns`."""
         self.limit_ns = limit_ns
-        self._logged_s = -SAID_AGAIN_S
+        self._logged_s = -LOG_INTERVAL_S
         self._skipped_count = 0
 
     def is_due(self) -> bool:
         """Return whether to `log` a slow request now; otherwise count it for the next line."""
         now_s = time.monotonic()
-        if now_s - self._logged_s < SAID_AGAIN_S:
+        if now_s - self._logged_s < LOG_INTERVAL_S:
             self._skipped_count += 1
             return False
         self._logged_s = now_s

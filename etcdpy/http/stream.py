@@ -12,15 +12,15 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from etcdpy.http import wire
-from etcdpy.http.acceptor import Arrival, host_of
+from etcdpy.http.acceptor import ConnectionInfo, host_of
 from etcdpy.http.exchange import Exchange
-from etcdpy.http.heads import Head, HeadReader
+from etcdpy.http.grpc.calls import Call
+from etcdpy.http.grpc.http_call import HttpCall
+from etcdpy.http.grpc.methods import Method
 from etcdpy.http.http2 import frames
-from etcdpy.http.http2.calls import Call
-from etcdpy.http.http2.http_call import HttpCall
-from etcdpy.http.http2.methods import Method
 from etcdpy.http.http2.translation import encode_response, format_request
 from etcdpy.http.limit_tracking import Limit
+from etcdpy.http.request_head import Head, HeadReader
 from etcdpy.http.wire import Framing
 
 if TYPE_CHECKING:
@@ -43,7 +43,7 @@ class HttpStream:
         "_exchange",
         "_has_response_body",
         "_is_head_sent",
-        "arrival",
+        "info",
         "is_half_closed",
         "is_writing_paused",
         "server",
@@ -55,7 +55,7 @@ class HttpStream:
         self._exchange: Exchange | None = None
         self._is_head_sent = False
         self._has_response_body = True
-        self.arrival = Arrival(call.sender.is_tls, True, call.certificate_names)
+        self.info = ConnectionInfo(call.sender.is_tls, True, call.certificate_names)
         self.is_half_closed = False  # always: a client that leaves resets the stream
         self.is_writing_paused = False
         call.state = self
@@ -82,11 +82,11 @@ class HttpStream:
             return
         if len(text) > self.server.limits.head_bytes_max:
             self.server.reached[Limit.HEAD_BYTES] += 1
-            self.refuse(wire.refusal(431))
+            self.reject(wire.rejection(431))
             return
         head = heads.read(text, is_first=False)
         if isinstance(head, bytes):
-            self.refuse(head)
+            self.reject(head)
         elif call.is_input_over and head.fields.body_size:
             call.reset(frames.PROTOCOL_ERROR)
         else:
@@ -95,8 +95,8 @@ class HttpStream:
     def _serve(self, head: Head) -> None:
         body = None
         if not self._call.is_input_over:
-            is_asked_for = head.fields.headers.get("Expect", "").lower() == "100-continue"
-            body = self._call.open_body(head.fields.body_size, is_asked_for=is_asked_for)
+            expects_continue = head.fields.headers.get("Expect", "").lower() == "100-continue"
+            body = self._call.open_body(head.fields.body_size, expects_continue=expects_continue)
         self._has_response_body = head.method != "HEAD"
         framing = _FRAMING if self._has_response_body else _HEAD_FRAMING
         self._exchange = exchange = Exchange(self, head, framing, b"", body)
@@ -114,39 +114,39 @@ class HttpStream:
             call.send_head(encode_response(head))
         if self._has_response_body:
             call.send_body(data)
-        is_crowded = call.sender.kept_bytes > CONNECTION_QUEUED_BYTES_MAX
+        is_crowded = call.sender.buffered_bytes > CONNECTION_QUEUED_BYTES_MAX
         if call.waiting_bytes > (0 if is_crowded else QUEUED_BYTES_MAX):
             self._pause()
 
-    def answer_soon(self, exchange: Exchange, data: bytes) -> None:
+    def respond_soon(self, exchange: Exchange, data: bytes) -> None:
         """Send a whole response, and end its exchange."""
         exchange.write(data)
-        exchange.finish(is_kept=True)
+        exchange.finish(is_keep_alive=True)
 
-    def exchange_done(self, exchange: Exchange, is_kept: bool) -> None:
+    def exchange_done(self, exchange: Exchange, is_keep_alive: bool) -> None:
         """End the stream after the response; the connection stays open in any case."""
         self._exchange = None
         self.server.serving_count -= 1
         self._call.finish()
 
-    def refuse(self, words: bytes) -> None:
+    def reject(self, response: bytes) -> None:
         """Send the error response to an invalid request, and end the stream."""
         self.leave_exchange()
-        self.write(words)
+        self.write(response)
         self._call.finish()
 
-    def cut(self) -> None:
+    def abort(self) -> None:
         """Reset the stream, so that the client does not take half a response for all of it."""
         self._call.reset(frames.INTERNAL_ERROR)
 
-    def read_on(self) -> None:
+    def process_input(self) -> None:
         """Do nothing: no request waits behind this one."""
 
     def _pause(self) -> None:
         if not self.is_writing_paused:
             self.is_writing_paused = True
-            if self._exchange is not None and self._exchange.holder is not None:
-                self._exchange.holder.pause()
+            if self._exchange is not None and self._exchange.responder is not None:
+                self._exchange.responder.pause_writing()
 
     # What the call reports
 
@@ -154,8 +154,8 @@ class HttpStream:
         """Resume the handler because all of the queued response has been sent."""
         if self.is_writing_paused:
             self.is_writing_paused = False
-            if self._exchange is not None and self._exchange.holder is not None:
-                self._exchange.holder.resume()
+            if self._exchange is not None and self._exchange.responder is not None:
+                self._exchange.responder.resume_writing()
 
     def leave_exchange(self) -> None:
         """Notify the handler that no client reads its response any more."""
@@ -164,21 +164,21 @@ class HttpStream:
             return
         self.server.serving_count -= 1
         exchange.is_done = True
-        holder, exchange.holder = exchange.holder, None
-        if holder is not None:
-            holder.leave()
+        responder, exchange.responder = exchange.responder, None
+        if responder is not None:
+            responder.on_disconnect()
 
 
 class StreamEvents(Method):
     """Passes the events of an `HttpCall` to its `HttpStream`."""
 
-    def resume(self, call: Call) -> None:
+    def resume_writing(self, call: Call) -> None:
         """Resume the handler."""
         stream = call.state
         if isinstance(stream, HttpStream):
             stream.resume_writing()
 
-    def cut(self, call: Call) -> None:
+    def on_cancel(self, call: Call) -> None:
         """Cancel the handler."""
         stream = call.state
         if isinstance(stream, HttpStream):

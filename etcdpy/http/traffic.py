@@ -8,7 +8,7 @@ Source: spec/v2/observability.md section 4 (`etcd_http_…`).
 from collections import Counter
 
 from etcdpy.base.histograms import HTTP_BUCKETS, Histogram
-from etcdpy.http.limit_tracking import Reached
+from etcdpy.http.limit_tracking import LimitCounts
 from etcdpy.http.slow_log import SlowLog
 
 #: What a quorum read is called.
@@ -28,7 +28,7 @@ class Traffic:
     def __init__(self) -> None:
         self.received = dict.fromkeys(METHODS, 0)
         self.failed: Counter[tuple[int, str]] = Counter()
-        self.reached = Reached()
+        self.reached = LimitCounts()
         self.durations = {method: Histogram.of_durations(HTTP_BUCKETS) for method in METHODS}
         self.recursive_reads_count = 0
         self.watches_count = 0

@@ -123,13 +123,13 @@ def encode(response: Response, framing: Framing, date: bytes, cors: bytes = CORS
 
 
 def _connection_line(response: Response, framing: Framing) -> bytes:
-    """Return the Connection header that tells what `is_kept` decides, where etcd sends one."""
+    """Return the Connection header that tells what `is_keep_alive` decides, where etcd sends one."""
     if framing.is_http10:
-        return b"Connection: keep-alive\r\n" if is_kept(response, framing) else b""
-    return b"" if is_kept(response, framing) else b"Connection: close\r\n"
+        return b"Connection: keep-alive\r\n" if is_keep_alive(response, framing) else b""
+    return b"" if is_keep_alive(response, framing) else b"Connection: close\r\n"
 
 
-def is_kept(response: Response, framing: Framing) -> bool:
+def is_keep_alive(response: Response, framing: Framing) -> bool:
     """Tell whether the connection can take another request after this response."""
     if response.is_closing or not framing.is_keep_alive:
         return False
@@ -151,7 +151,7 @@ def chunk(data: bytes) -> bytes:
     return b"%x\r\n%b\r\n" % (len(data), data)
 
 
-def refusal(status: int, detail: str = "") -> bytes:
+def rejection(status: int, detail: str = "") -> bytes:
     """Return the whole answer to a request that is not HTTP enough for a handler; it ends all."""
     reason = f"{status} {_REASONS[status]}{detail}"
     return (

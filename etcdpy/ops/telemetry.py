@@ -14,7 +14,7 @@ from etcdpy.base import logs
 from etcdpy.base.durations import NS_PER_S, format_duration
 from etcdpy.consensus.messages import Role
 from etcdpy.consensus.progress import ProgressState
-from etcdpy.http.http2.server import GrpcServer
+from etcdpy.http.grpc.server import GrpcServer
 from etcdpy.http.server import Server
 from etcdpy.ops import process_stats
 from etcdpy.ops.health import Health

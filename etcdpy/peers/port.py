@@ -110,7 +110,7 @@ class PeerPort:
         """Accept a stream, which takes the connection over, and wait until it ends."""
         socket = exchange.connection.transport
         if socket is None or exchange.connection.is_half_closed:
-            exchange.cut()
+            exchange.abort()
             return
         seed = self.transport.random_source.randrange(2**32)
         exchange.write(self._acceptance(seed, handshake.protocol))

@@ -16,7 +16,7 @@ from etcdpy.base.os_errors import describe_dial
 from etcdpy.base.srv import NameLookupError, Record
 from etcdpy.tls.contexts import ClientTls
 from etcdpy.tls.settings import TlsError, TlsSettings
-from etcdpy.tls.verification import describe_refusal
+from etcdpy.tls.verification import describe_handshake_error
 
 log = logging.getLogger("etcdpy.etcdmain")
 
@@ -99,7 +99,9 @@ async def _find_doubt(url: str, record: Record, tls: ClientTls) -> str:
             )
     except OSError as error:
         is_systems = error.errno and not isinstance(error, ssl.SSLError)  # it has other numbers
-        words = describe_dial(record.address, error) if is_systems else describe_refusal(error)
+        words = (
+            describe_dial(record.address, error) if is_systems else describe_handshake_error(error)
+        )
         return f"{go_quote(url)} failed to dial ({words})"
     transport.abort()
     return ""

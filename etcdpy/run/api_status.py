@@ -3,8 +3,8 @@
 import logging
 
 from etcdpy.base.api_warnings import find_open_api_warning
-from etcdpy.http.http2.calls import Call
-from etcdpy.http.http2.methods import Method
+from etcdpy.http.grpc.calls import Call
+from etcdpy.http.grpc.methods import Method
 from etcdpy.pb.wire import varint
 from etcdpy.v2.auth.store import USERS
 from etcdpy.v2.backend import Backend
@@ -26,7 +26,7 @@ class ApiStatus(Method):
         self._serves_v2 = serves_v2
         self._logged = ""
 
-    def take(self, call: Call, message: bytes) -> None:
+    def on_message(self, call: Call, message: bytes) -> None:
         """Respond with the current state."""
         tree = self._v2.tree
         users = tree.find_node(USERS)

@@ -15,8 +15,8 @@ from typing import Final
 
 from etcdpy.base.errors import EtcdError
 from etcdpy.base.tasks import spawn
-from etcdpy.http.http2.calls import Call
-from etcdpy.http.http2.methods import Method
+from etcdpy.http.grpc.calls import Call
+from etcdpy.http.grpc.methods import Method
 from etcdpy.http.wire import Caller
 from etcdpy.pb import rpc_pb2
 from etcdpy.pb.errors import V2_ROOT_NEEDED, V3Error
@@ -82,14 +82,14 @@ class _NeedsV2Root(Method):
         self._v3 = v3
         self._is_exempt = is_exempt
 
-    def take(self, call: Call, message: bytes) -> None:
+    def on_message(self, call: Call, message: bytes) -> None:
         """Pass the request on, after checking the caller if that is needed."""
         if (
             self._v3.is_enabled()
             or not self._v2.authority.store.peek_enabled()
             or (self._is_exempt is not None and self._is_exempt(message))
         ):
-            self._method.take(call, message)
+            self._method.on_message(call, message)
         else:
             call.state = _Checking(spawn(self._check(call, message), "v2 root check"))
 
@@ -97,17 +97,17 @@ class _NeedsV2Root(Method):
         """Return the wrapped method's description of a slow call."""
         return self._method.describe(call)
 
-    def resume(self, call: Call) -> None:
+    def resume_writing(self, call: Call) -> None:
         """Notify the wrapped method that the client has read everything."""
         if not isinstance(call.state, _Checking):
-            self._method.resume(call)
+            self._method.resume_writing(call)
 
-    def cut(self, call: Call) -> None:
+    def on_cancel(self, call: Call) -> None:
         """Cancel the check, or the wrapped method if it already has the call."""
         if isinstance(call.state, _Checking):
             call.state.task.cancel()
         else:
-            self._method.cut(call)
+            self._method.on_cancel(call)
 
     async def _check(self, call: Call, message: bytes) -> None:
         # A token that is left over from v3 authentication must not hide a client certificate.
@@ -120,11 +120,11 @@ class _NeedsV2Root(Method):
             if not await self._v2.authority.is_root(caller, call.head.path):
                 raise V3Error(V2_ROOT_NEEDED)
             call.state = None
-            self._method.take(call, message)
+            self._method.on_message(call, message)
         except EtcdError as error:
-            call.fail_by(failure_of(error))
+            call.fail_with_error(failure_of(error))
         except Exception as error:
-            call.fail_by(error)
+            call.fail_with_error(error)
         finally:
             if isinstance(call.state, _Checking):
                 call.state = None  # the task refers to the call

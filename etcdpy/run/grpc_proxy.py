@@ -28,8 +28,8 @@ from etcdpy.base.tasks import spawn_restarting
 from etcdpy.client.aio import AsyncChannel
 from etcdpy.client.options import ChannelOptions
 from etcdpy.http.acceptor import Listener
-from etcdpy.http.http2.keepalive import Pings
-from etcdpy.http.http2.server import STREAMS_MAX, Grpc, GrpcLimits
+from etcdpy.http.grpc.keepalive import Pings
+from etcdpy.http.grpc.server import STREAMS_MAX, Grpc, GrpcLimits
 from etcdpy.http.listeners import close_listeners, listen_tcp, open_listeners
 from etcdpy.ops.metrics.exposition import render
 from etcdpy.pb import rpc_pb2
@@ -162,7 +162,7 @@ def limits_of(settings: Settings) -> GrpcLimits:
         streams_max=min(settings.max_concurrent_streams or STREAMS_MAX, STREAMS_MAX),
         ping_min_s=settings.grpc_keepalive_min_time_s,
         idle_s=settings.grpc_keepalive_interval_s or GrpcLimits().idle_s,
-        answer_s=settings.grpc_keepalive_timeout_s or GrpcLimits().answer_s,
+        ping_timeout_s=settings.grpc_keepalive_timeout_s or GrpcLimits().ping_timeout_s,
     )
 
 
@@ -171,7 +171,7 @@ def pings_of(settings: Settings) -> Pings | None:
     return Pings.from_flags(
         settings.dial_keepalive_time_s,
         settings.dial_keepalive_timeout_s,
-        is_idle_too=settings.permit_without_stream,
+        permit_without_stream=settings.permit_without_stream,
     )
 
 
@@ -286,7 +286,7 @@ def _refuse_user(path: str) -> None:
     Raises: TlsError.
     """
     if path:
-        from etcdpy.tls.own_name import find_common_name  # noqa: PLC0415 - as above
+        from etcdpy.tls.common_name import find_common_name  # noqa: PLC0415 - as above
 
         name = find_common_name(path)
         if name:

@@ -20,7 +20,7 @@ from etcdpy.clustering.versions import VersionMonitor
 from etcdpy.consensus.messages import Role
 from etcdpy.credentials.password_service import PasswordService
 from etcdpy.credentials.tokens import open_tokens
-from etcdpy.http.http2.methods import Method
+from etcdpy.http.grpc.methods import Method
 from etcdpy.http.server import CONNECTIONS_MAX
 from etcdpy.ops.disk import DiskStats
 from etcdpy.ops.metrics.parts import Parts

@@ -26,7 +26,12 @@ from etcdpy.base.system import (
 )
 from etcdpy.base.tasks import spawn
 from etcdpy.http.acceptor import Listener
-from etcdpy.http.listeners import close_listeners, listening_address, open_listeners, turning_away
+from etcdpy.http.listeners import (
+    close_listeners,
+    listening_address,
+    open_listeners,
+    rejecting_connections,
+)
 from etcdpy.ops.disk import DiskStats, MeasuredFiles, MeasuredUnsyncedFiles
 from etcdpy.run.member import Member
 from etcdpy.run.scheduler_tuning import tune_scheduling
@@ -109,7 +114,7 @@ async def _serve(
     Raises: FatalError when the reason was a fault.
     """
     # Founders ask each other whether the cluster runs already: none is to wait for one that asks.
-    with turning_away(listeners.peers) if data_dir.is_fresh else nullcontext():
+    with rejecting_connections(listeners.peers) if data_dir.is_fresh else nullcontext():
         start = await start_up(config, data_dir, tls.dialing)
     for note in start.findings:
         store_log.warning("%s", note)

@@ -11,10 +11,10 @@ from dataclasses import dataclass
 from etcdpy.base.spare_time import SpareTime
 from etcdpy.http.acceptor import Listener
 from etcdpy.http.cors_and_hosts import make_access
-from etcdpy.http.http2.health import health_methods
-from etcdpy.http.http2.local import LocalPort
-from etcdpy.http.http2.methods import Method
-from etcdpy.http.http2.server import STREAMS_MAX, Grpc, GrpcLimits
+from etcdpy.http.grpc.health import health_methods
+from etcdpy.http.grpc.local import LocalPort
+from etcdpy.http.grpc.methods import Method
+from etcdpy.http.grpc.server import STREAMS_MAX, Grpc, GrpcLimits
 from etcdpy.http.limit_tracking import Limits
 from etcdpy.http.server import CONNECTIONS_MAX
 from etcdpy.peers.port import PeerPort
@@ -125,6 +125,6 @@ def _grpc_limits_of(config: Config) -> GrpcLimits:
         streams_max=min(config.max_concurrent_streams or STREAMS_MAX, STREAMS_MAX),
         ping_min_s=config.ping_min_s,
         idle_s=config.client_idle_s,
-        answer_s=config.ping_timeout_s,
+        ping_timeout_s=config.ping_timeout_s,
         slow_ns=config.slow_request_ns,
     )

@@ -27,7 +27,7 @@ from etcdpy.base.system import (
     run_on_loop,
 )
 from etcdpy.base.urls import parse_initial_cluster
-from etcdpy.http.cors_and_hosts import Access
+from etcdpy.http.cors_and_hosts import AccessPolicy
 from etcdpy.http.limit_tracking import Limits
 from etcdpy.http.listeners import close_listeners, open_listeners
 from etcdpy.ops.metrics.exposition import render
@@ -160,7 +160,7 @@ def _make_members(config: Config, tls: ClientTls, connections_max: int) -> Membe
 def make_server(config: Config, members: Members, connections_max: int) -> ProxyServer:
     """Return the server of a proxy with these settings; its caller starts and stops it."""
     routing = Routing(
-        Access(config.cors),
+        AccessPolicy(config.cors),
         is_readonly=config.proxy == READONLY,
         render_metrics=lambda: render(PROXY, server),
         endpoints=lambda: [endpoint.url for endpoint in members.available()],

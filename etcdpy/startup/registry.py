@@ -21,7 +21,7 @@ from etcdpy.base.libraries import aiohttp, yarl
 from etcdpy.base.os_errors import describe_dial
 from etcdpy.base.srv import NameLookupError
 from etcdpy.peers.client import TooLongError, open_session, read_body
-from etcdpy.tls.verification import describe_refusal
+from etcdpy.tls.verification import describe_handshake_error
 
 #: How long a question may take that is not a wait, and how long connecting; etcd's numbers.
 REQUEST_TIMEOUT_S = 5.0
@@ -218,7 +218,7 @@ async def _words(error: Exception, target: "yarl.URL") -> str:
     if isinstance(error, aiohttp.ServerTimeoutError):
         return f"{prefix}dial tcp {target.host}:{target.port}: i/o timeout"
     if isinstance(error, aiohttp.ClientSSLError):  # its errno is OpenSSL's, not the system's
-        return describe_refusal(error.os_error)
+        return describe_handshake_error(error.os_error)
     if isinstance(error, aiohttp.ClientConnectorError):
         cause = error.os_error
         if isinstance(cause, socket.gaierror):

@@ -14,11 +14,11 @@ from etcdpy.base.errors import ConfigError
 from etcdpy.base.grpc_codes import Code, describe_status
 from etcdpy.client.balancer import CONNECT_S
 from etcdpy.client.retry import REQUIRE_LEADER
-from etcdpy.http.http2.client import Client
-from etcdpy.http.http2.client_connection import LATE, Status
-from etcdpy.http.http2.endpoints import Endpoint
-from etcdpy.http.http2.fields import Field
-from etcdpy.http.http2.keepalive import Pings
+from etcdpy.http.grpc.client import Client
+from etcdpy.http.grpc.client_connection import TIMED_OUT, Status
+from etcdpy.http.grpc.endpoints import Endpoint
+from etcdpy.http.grpc.keepalive import Pings
+from etcdpy.http.http2.hpack import Field
 from etcdpy.pb import rpc_pb2
 from etcdpy.pb.wire import bytes_field
 from etcdpy.settings.config import Config
@@ -117,7 +117,7 @@ class V3Registry:
                     return
                 if response.canceled:
                     raise RequestFailedError("Watch", Status(Code.CANCELED, response.cancel_reason))
-            raise RequestFailedError("Watch", stream.status or LATE)
+            raise RequestFailedError("Watch", stream.status or TIMED_OUT)
         finally:
             stream.cancel()
 

@@ -46,7 +46,7 @@ def to_openssl(names: Sequence[str]) -> str:
     return ":".join(SUITES[name] for name in names if SUITES[name])
 
 
-def bound_versions(context: ssl.SSLContext, lowest: str, highest: str) -> None:
+def limit_versions(context: ssl.SSLContext, lowest: str, highest: str) -> None:
     """Let `context` speak these versions and those in between; an empty one is the widest."""
     context.minimum_version = _VERSIONS[lowest or "TLS1.2"]
     if highest:

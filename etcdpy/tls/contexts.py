@@ -14,12 +14,12 @@ from dataclasses import replace
 from functools import partial
 
 from etcdpy.base.gotext import go_strings
-from etcdpy.tls.ciphers import bound_versions, to_openssl
-from etcdpy.tls.farewells import AlertingContext
+from etcdpy.tls.alerts import AlertingContext
+from etcdpy.tls.ciphers import limit_versions, to_openssl
 from etcdpy.tls.pem import (
     decode_authorities,
     describe_no_authority,
-    describe_pair_refusal,
+    describe_pair_error,
     find_authorities,
     find_certificate_fault,
     find_key_fault,
@@ -46,7 +46,7 @@ class _Tls:
         paths = (settings.cert_file, settings.key_file, settings.trusted_ca_file)
         self._files = FromFiles(paths, make)
         self._last: ssl.SSLContext | None = None
-        self._complaint = ""  # said last
+        self._logged_error = ""  # said last
 
     def check(self) -> None:
         """Read the files now.  Raises: TlsError, with etcd's text."""
@@ -59,11 +59,11 @@ class _Tls:
         except TlsError as error:
             if self._last is None:
                 raise
-            if str(error) != self._complaint:
-                self._complaint = str(error)
+            if str(error) != self._logged_error:
+                self._logged_error = str(error)
                 log.warning("%s (the former certificates stay in use)", error)
         else:
-            self._complaint = ""
+            self._logged_error = ""
         return self._last
 
 
@@ -142,7 +142,7 @@ def _client_context(settings: TlsSettings, *, is_blocking: bool = False) -> ssl.
 
 def _set_up(context: ssl.SSLContext, settings: TlsSettings) -> None:
     """Set what both sides have in common.  Raises: TlsError."""
-    bound_versions(context, settings.min_version, settings.max_version)
+    limit_versions(context, settings.min_version, settings.max_version)
     context.options |= ssl.OP_NO_RENEGOTIATION  # as with Go; OpenSSL 3 has it so by itself
     if settings.cipher_suites:
         ciphers = to_openssl(settings.cipher_suites)
@@ -159,7 +159,7 @@ def _set_up(context: ssl.SSLContext, settings: TlsSettings) -> None:
     try:
         context.load_cert_chain(cert, key, password=_no_password)
     except ssl.SSLError as error:
-        raise TlsError(describe_pair_refusal(error.reason or str(error), cert, key)) from error
+        raise TlsError(describe_pair_error(error.reason or str(error), cert, key)) from error
     except (OSError, ValueError) as error:
         raise TlsError(f"tls: failed to parse private key ({key}: {error})") from error
 

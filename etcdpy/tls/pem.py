@@ -19,7 +19,7 @@ _AUTHORITIES = (b"CERTIFICATE", b"X509 CERTIFICATE")
 _REISSUE = "have it issued again"
 
 #: What OpenSSL refuses of a pair: etcd's words, or those for what etcd takes, then the cause.
-_REFUSALS = {
+_PAIR_ERRORS = {
     "KEY_VALUES_MISMATCH": (
         "tls: private key does not match public key",
         "{key} is not the key of the first certificate in {cert}",
@@ -118,9 +118,9 @@ def describe_no_authority(path: str, content: bytes) -> str:
     return f"x509: malformed certificate in {path} ({cause})"
 
 
-def describe_pair_refusal(reason: str, cert: str, key: str) -> str:
+def describe_pair_error(reason: str, cert: str, key: str) -> str:
     """Return what OpenSSL's `reason` to refuse the files `cert` and `key` means."""
-    words, cause = _REFUSALS.get(
+    words, cause = _PAIR_ERRORS.get(
         reason, (f"tls: failed to parse certificate or key: {reason}", "{cert}, {key}")
     )
     return f"{words} ({cause.format(cert=cert, key=key)})"

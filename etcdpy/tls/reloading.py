@@ -30,13 +30,13 @@ class FromFiles(Generic[_T]):
 
     def get(self) -> _T:
         """Return the value; raises what `make` raises, and then again until the files change."""
-        stamp = self._look()
+        stamp = self._stat()
         if stamp != self._stamp or not _is_settled(stamp):
             self._value = self._make()
             self._stamp = stamp
         return self._value
 
-    def _look(self) -> tuple[tuple[int, int, int], ...]:
+    def _stat(self) -> tuple[tuple[int, int, int], ...]:
         """Return inode, size and time of each file; zeros for one that is not there."""
         found = []
         for path in self._paths:

@@ -11,9 +11,9 @@ from collections.abc import Sequence
 from OpenSSL import SSL
 
 from etcdpy.base.addresses import is_ip
+from etcdpy.tls.alerts import send_alert
 from etcdpy.tls.chains import Verified
 from etcdpy.tls.engine import Engine, Notes, der_of, reason_of
-from etcdpy.tls.farewells import send_alert
 from etcdpy.tls.records import RECORD_BYTES_MAX, Records, drain, failure, find_record_end
 from etcdpy.tls.verdicts import Verdict, rejection
 
@@ -152,7 +152,7 @@ class Session:
         while self.read(RECORD_BYTES_MAX):
             pass
 
-    def say_goodbye(self) -> None:
+    def send_close_notify(self) -> None:
         """Send close_notify at once, just before the connection is aborted."""
         with contextlib.suppress(ssl.SSLError):
             self.unwrap()

@@ -79,25 +79,25 @@ class Verification:
             return ()
         presented, chain = session.verified
         leaf = chain[0].names
-        complaint = self._find_complaint(leaf)
-        if not complaint and settings.has_source_check and source:
-            complaint = await _find_source_mismatch(leaf, source)
-        if not complaint and settings.crl_file:
-            complaint = self._find_revoked(presented)
-        if complaint:
-            session.say_goodbye()
-            raise NotAdmittedError(complaint, leaf)
+        error_text = self._find_name_error(leaf)
+        if not error_text and settings.has_source_check and source:
+            error_text = await _find_source_mismatch(leaf, source)
+        if not error_text and settings.crl_file:
+            error_text = self._find_revoked(presented)
+        if error_text:
+            session.send_close_notify()
+            raise NotAdmittedError(error_text, leaf)
         return tuple(each.names.common_name for each in chain) if settings.client_cert_auth else ()
 
-    def _find_complaint(self, leaf: CertificateNames) -> str:
+    def _find_name_error(self, leaf: CertificateNames) -> str:
         settings = self._settings
-        is_refused = False
+        is_rejected = False
         if settings.allowed_cn:
-            is_refused = leaf.common_name not in settings.allowed_cn.split(",")
+            is_rejected = leaf.common_name not in settings.allowed_cn.split(",")
         if settings.allowed_hostname:
             hosts = settings.allowed_hostname.split(",")
-            is_refused = all(find_host_mismatch(leaf, host) for host in hosts)
-        return "client certificate authentication failed" if is_refused else ""
+            is_rejected = all(find_host_mismatch(leaf, host) for host in hosts)
+        return "client certificate authentication failed" if is_rejected else ""
 
     def _find_revoked(self, presented: "Chain") -> str:
         """Return why one of the presented certificates does not count, or that nobody can know."""
@@ -114,7 +114,7 @@ class Verification:
         return ""
 
 
-def describe_refusal(error: BaseException) -> str:
+def describe_handshake_error(error: BaseException) -> str:
     """Return why a handshake failed, in Go's words where there are some."""
     if isinstance(error, NotAdmittedError):
         return str(error)
@@ -131,9 +131,9 @@ def describe_refusal(error: BaseException) -> str:
     return "EOF" if isinstance(error, ConnectionError) else str(error) or type(error).__name__
 
 
-def log_refusal(remote: str, error: BaseException, level: int = logging.INFO) -> None:
+def log_rejected_connection(remote: str, error: BaseException, level: int = logging.INFO) -> None:
     """Say who was not let in, and why, in etcd's line."""
-    line = f'rejected connection from "{remote}" (error {go_quote(describe_refusal(error))}'
+    line = f'rejected connection from "{remote}" (error {go_quote(describe_handshake_error(error))}'
     line += ', ServerName ""'
     if isinstance(error, NotAdmittedError):
         names = error.names
@@ -147,9 +147,9 @@ async def _find_source_mismatch(names: CertificateNames, source: str) -> str:
     Certificates without alternative names may be used from anywhere.
     """
     if names.ips:
-        complaint = find_host_mismatch(names, source)
-        if not complaint or not names.hosts:
-            return complaint
+        error_text = find_host_mismatch(names, source)
+        if not error_text or not names.hosts:
+            return error_text
     if not names.hosts or await _is_one_of(source, names.hosts):
         return ""
     return f"tls: {go_quote(source)} does not match any of DNSNames {go_strings(names.hosts)}"

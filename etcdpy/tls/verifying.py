@@ -9,7 +9,7 @@ import ssl
 from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Any, cast
 
-from etcdpy.tls.farewells import find_route
+from etcdpy.tls.alerts import find_alert_socket
 from etcdpy.tls.settings import TlsSettings
 from etcdpy.tls.verdicts import DISPUTED
 
@@ -58,7 +58,7 @@ class VerifyingContext(ssl.SSLContext):
         assert server_side == (self.protocol == ssl.PROTOCOL_TLS_SERVER)
         made = self._open(incoming, outgoing, server_hostname)
         if server_side:
-            made.route = find_route()
+            made.route = find_alert_socket()
         return cast(ssl.SSLObject, made)
 
     def _open(

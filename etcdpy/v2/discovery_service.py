@@ -52,7 +52,7 @@ async def make_token(backend: Backend, exchange: Exchange) -> Response:
             return wire.text(401, INSUFFICIENT_CREDENTIALS + b"\n")
         return wire.text(500, b"unable to generate token\n")
     log.info("made a discovery token for %d members: %s", size, key.decode())
-    scheme = b"https://" if exchange.connection.arrival.is_tls else b"http://"
+    scheme = b"https://" if exchange.connection.info.is_tls else b"http://"
     return Response(200, TEXT_TYPE, scheme + host + keys.PREFIX + key)
 
 

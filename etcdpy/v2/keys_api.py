@@ -98,12 +98,12 @@ class KeysApi:
     def _wait_for_form(self, exchange: Exchange) -> None:
         """Have a request served when its body is here, without a task for a short one."""
         body = exchange.body
-        if body is None or body.is_over or body.is_chunked or body.is_asked_for:
+        if body is None or body.is_over or body.is_chunked or body.expects_continue:
             is_short = False
         else:
-            is_short = body.held_bytes + body.left_bytes <= self._short_bytes_max
+            is_short = body.buffered_bytes + body.left_bytes <= self._short_bytes_max
         if body is not None and is_short:
-            body.when_over(partial(self._serve_short, exchange))
+            body.call_when_over(partial(self._serve_short, exchange))
         else:
             self._spawn(exchange, self._serve_long(exchange))
 
@@ -114,7 +114,7 @@ class KeysApi:
         if body.fault:
             self._spawn(exchange, self._serve_long(exchange))
         else:
-            exchange.data, exchange.body = body.take(), None
+            exchange.data, exchange.body = body.read_available(), None
             self.serve(exchange)
 
     async def _serve_long(self, exchange: Exchange) -> None:
@@ -227,7 +227,7 @@ class KeysApi:
     ) -> None:
         """Read, now that this member has all that was acknowledged before it was asked."""
         if linearized.cancelled():  # the member stops
-            exchange.cut()
+            exchange.abort()
             return
         error = linearized.exception()
         if isinstance(error, EtcdError):
@@ -264,7 +264,7 @@ class KeysApi:
             connection = exchange.connection
             date = connection.server.date()
             data = renderer.encode_plain(status, index, raft, body, date=date, cors=exchange.cors)
-            connection.answer_soon(exchange, data)
+            connection.respond_soon(exchange, data)
         else:
             exchange.respond(Response(status, renderer.head_lines(index, raft), body))
 
@@ -300,7 +300,7 @@ class _Pending:
             self._api.succeed(event, exchange, exchange.head.method, self._is_value_hidden)
         except Exception:  # an edge: whoever applies entries must not stumble over one answer
             log.exception(_UNWRITTEN)
-            exchange.cut()
+            exchange.abort()
 
     def set_exception(self, error: EtcdError) -> None:
         """Answer with why it was not done."""
@@ -309,4 +309,4 @@ class _Pending:
             self._api.fail(error, exchange, exchange.head.method)
         except Exception:  # as above: entries are refused where they are applied
             log.exception(_UNWRITTEN)
-            exchange.cut()
+            exchange.abort()

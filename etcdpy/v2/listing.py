@@ -12,7 +12,7 @@ import time
 from collections.abc import Iterator
 
 from etcdpy.http.exchange import Exchange
-from etcdpy.http.pace import Pace
+from etcdpy.http.flow_control import FlowControl
 from etcdpy.http.wire import Response
 from etcdpy.tree.frozen_listing import FrozenListing
 from etcdpy.v2.backend import Backend
@@ -55,18 +55,18 @@ class ListingSender:
     async def _send_body(self, listing: FrozenListing, exchange: Exchange) -> None:
         """Send the body, as fast as the client takes it."""
         pieces = render_rows(listing.rows())
-        pace = Pace(exchange)
+        pace = FlowControl(exchange)
         is_last = False
         while not is_last and not exchange.is_done:
             async with self._turn:
                 data, is_last = _take_slice(pieces)
                 if listing.is_invalidated:
                     log.warning("gave up a listing: its client reads more slowly than keys change")
-                    exchange.cut()
+                    exchange.abort()
                     return
                 exchange.send(data)
                 await asyncio.sleep(0)  # the others' part of this turn of the loop
-            await pace.ready()
+            await pace.drain()
         exchange.end()
 
 

@@ -16,7 +16,7 @@ import logging
 from etcdpy.base.error_texts import QUOTA_EXCEEDED
 from etcdpy.base.errors import EtcdError
 from etcdpy.base.logs import NOTICE
-from etcdpy.http.limit_tracking import Limit, Reached
+from etcdpy.http.limit_tracking import Limit, LimitCounts
 from etcdpy.settings.config import Config
 from etcdpy.tree.command import Command, CommandKind
 from etcdpy.tree.paths import KEYS_PART, below
@@ -67,7 +67,7 @@ class Quota:
         self._bytes_max = bytes_max
         self._is_bounded = bool(keys_max or bytes_max)
         self.exceeded: tuple[Limit, ...] = ()  # which ones, when looked at last
-        self.rejected = Reached()
+        self.rejected = LimitCounts()
 
     def admit(self, command: Command) -> None:
         """Let a command pass, unless it adds to what is too much.  Raises: EtcdError 120."""

@@ -13,9 +13,9 @@ from typing import Any, Protocol
 from etcdpy.base.spare_time import SpareTime
 from etcdpy.http import wire
 from etcdpy.http.acceptor import show_source
-from etcdpy.http.cors_and_hosts import Access
+from etcdpy.http.cors_and_hosts import AccessPolicy
 from etcdpy.http.exchange import Exchange
-from etcdpy.http.http2.server import Grpc
+from etcdpy.http.grpc.server import Grpc
 from etcdpy.http.limit_tracking import DEFAULT_LIMITS, Limits
 from etcdpy.http.server import CONNECTIONS_MAX, Server
 from etcdpy.http.target import TargetError, host_of
@@ -55,7 +55,7 @@ class HttpServer(Server):
         limits: Limits = DEFAULT_LIMITS,
         connections_max: int = CONNECTIONS_MAX,
         others: Mapping[AsyncRoute, ExchangeHandler] | None = None,
-        access: Access | None = None,
+        access: AccessPolicy | None = None,
         grpc: Grpc | None = None,
         spare_time: SpareTime | None = None,
     ) -> None:
@@ -108,7 +108,7 @@ class HttpServer(Server):
         try:
             match = self._routes.resolve(head.method, head.target)
         except TargetError:
-            exchange.refuse(400)
+            exchange.reject(400)
             return
         if self._access is not None and not self._is_admitted(self._access, exchange):
             return
@@ -127,16 +127,16 @@ class HttpServer(Server):
         else:
             exchange.respond(wire.NOT_FOUND)
 
-    def _is_admitted(self, access: Access, exchange: Exchange) -> bool:
+    def _is_admitted(self, access: AccessPolicy, exchange: Exchange) -> bool:
         """Refuse who calls us by a wrong name, and see to the CORS lines of all others."""
         head = exchange.head
         if (head.target, head.method) == _ASK_THE_SERVER:
             return True
         exchange.cors = access.cors_for(exchange.header("Origin"))
-        if exchange.connection.arrival.is_tls:
+        if exchange.connection.info.is_tls:
             return True
         host = host_of(head.target, head.method)
-        refusal = access.find_refusal(_shown(host) if host else exchange.header("Host"))
+        refusal = access.find_rejection(_shown(host) if host else exchange.header("Host"))
         if refusal is not None:
             exchange.respond(refusal)
         return refusal is None
@@ -144,7 +144,7 @@ class HttpServer(Server):
     async def _handle(self, exchange: Exchange, handler: Handler) -> None:
         exchange.respond(await handler(self._backend, exchange))
 
-    def say_failed(self, error: BaseException) -> None:
+    def log_failure(self, error: BaseException) -> None:
         """Log that a request met a bug of ours."""
         log.error("a request could not be answered", exc_info=error)
 

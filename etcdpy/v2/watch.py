@@ -54,11 +54,11 @@ class WatchFeed:
     def start(self, headers: bytes) -> None:
         """Send the head, and with it what is known already, if the client reads."""
         self.watcher.owner = self
-        self._exchange.holder = self
+        self._exchange.responder = self
         self._exchange.begin(headers)
         self.wake()
         if self._exchange.connection.is_half_closed:
-            self.half_close()
+            self.on_half_close()
 
     # What the member calls
 
@@ -71,31 +71,31 @@ class WatchFeed:
         if self.watcher.is_stream:
             exchange.write(b"".join([exchange.pack(self._render(event)) for event in events]))
         else:
-            self.leave()
+            self.on_disconnect()
             exchange.end(self._render(events[0]))
 
     def cut(self) -> None:
         """End in the middle of the answer: events may be missing."""
-        self._exchange.cut()
+        self._exchange.abort()
 
     # What the client does
 
-    def pause(self) -> None:
+    def pause_writing(self) -> None:
         """Stop taking events: they stay in the watcher, whose own bound ends it."""
         self._is_paused = True
 
-    def resume(self) -> None:
+    def resume_writing(self) -> None:
         """Take events again."""
         self._is_paused = False
         self.wake()
 
-    def half_close(self) -> None:
+    def on_half_close(self) -> None:
         """End the answer properly, events or not: the client sends nothing more."""
         if not self._exchange.is_done:
-            self.leave()
+            self.on_disconnect()
             self._exchange.end()
 
-    def leave(self) -> None:
+    def on_disconnect(self) -> None:
         """Be told nothing any more."""
         if self.watcher.owner is not None:
             self.watcher.owner = None

@@ -1,6 +1,6 @@
 """v3: the services of etcd's v3 API, from message to message.
 
-    methods = services.methods_of(backend, loop)      # by path, for `http2.server.Grpc`
+    methods = services.methods_of(backend, loop)      # by path, for `http.grpc.server.Grpc`
 
 Each service is a module (`kv`, `watch`, `lease`, …) with a function that returns its methods;
 `services` is the table of all.  What they need of the member stands in `backend.Backend`, and

@@ -6,8 +6,8 @@ from dataclasses import dataclass
 from typing import Any
 
 from etcdpy.base.tasks import spawn
-from etcdpy.http.http2.calls import Call
-from etcdpy.http.http2.methods import Method
+from etcdpy.http.grpc.calls import Call
+from etcdpy.http.grpc.methods import Method
 from etcdpy.pb.wire import MalformedError
 from etcdpy.v3.errors import failure_to_read
 
@@ -40,16 +40,16 @@ class Lengthy(Method):
         """Answer a call.  Raises: MalformedError, RpcError."""
         raise NotImplementedError
 
-    def take(self, call: Call, message: bytes) -> None:
+    def on_message(self, call: Call, message: bytes) -> None:
         """Begin."""
         call.state = _Running(spawn(self._serve(call, message), "gRPC call"))
 
-    def resume(self, call: Call) -> None:
+    def resume_writing(self, call: Call) -> None:
         """Hear that the client has taken all."""
         if taken := _running(call).taken:
             taken.set()
 
-    def cut(self, call: Call) -> None:
+    def on_cancel(self, call: Call) -> None:
         """Hear that nobody waits any more."""
         _running(call).task.cancel()
 
@@ -57,6 +57,6 @@ class Lengthy(Method):
         try:
             await self.run(call, message)
         except MalformedError as error:
-            call.fail_by(failure_to_read(error))
+            call.fail_with_error(failure_to_read(error))
         except Exception as error:
-            call.fail_by(error)
+            call.fail_with_error(error)

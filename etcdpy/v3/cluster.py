@@ -14,8 +14,8 @@ from etcdpy.base.grpc_codes import Code
 from etcdpy.base.urls import UrlError, parse_urls
 from etcdpy.clustering.handover import BAD_TRANSFEREE, NOT_LEADER
 from etcdpy.clustering.reconfiguration import NOT_ENOUGH_STARTED, TOO_MANY_LEARNERS
-from etcdpy.http.http2.calls import Call
-from etcdpy.http.http2.methods import Method, RpcError
+from etcdpy.http.grpc.calls import Call
+from etcdpy.http.grpc.methods import Method, RpcError
 from etcdpy.pb import rpc_pb2
 from etcdpy.tree.members import Member, MembershipFailure
 from etcdpy.v3.async_methods import Lengthy

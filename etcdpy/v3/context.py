@@ -12,8 +12,8 @@ from typing import Any, Final
 from etcdpy.base.errors import EtcdError
 from etcdpy.base.grpc_codes import Code
 from etcdpy.credentials.simple_tokens import ANONYMOUS, Bearer, index_of
-from etcdpy.http.http2.calls import Call
-from etcdpy.http.http2.methods import Method, RpcError
+from etcdpy.http.grpc.calls import Call
+from etcdpy.http.grpc.methods import Method, RpcError
 from etcdpy.mvcc.alarms import NOSPACE, AlarmRequest
 from etcdpy.mvcc.auth.authorization import judge_request
 from etcdpy.mvcc.auth.users import Users
@@ -62,7 +62,7 @@ class Desk:
             raise RpcError(Code.UNAVAILABLE, NOT_CAPABLE)
         if not is_for_learners and backend.is_learner:
             raise RpcError(Code.UNAVAILABLE, NOT_FOR_LEARNER)
-        if call.head.has_leader and not backend.raft.leader_id:
+        if call.head.requires_leader and not backend.raft.leader_id:
             raise RpcError(Code.UNAVAILABLE, NO_LEADER)
 
     # Who asks
@@ -208,7 +208,7 @@ class Unary(Method):
     def __init__(self, desk: Desk) -> None:
         self._desk = desk
 
-    def take(self, call: Call, message: bytes) -> None:
+    def on_message(self, call: Call, message: bytes) -> None:
         """Take the message."""
         try:
             try:
@@ -251,7 +251,7 @@ class Proposal:
         try:
             self.finish(result)
         except Exception as error:
-            self.call.fail_by(error)
+            self.call.fail_with_error(error)
 
     def finish(self, result: Result) -> None:
         """Answer with the result."""
@@ -270,7 +270,7 @@ class Proposal:
             and not self.desk.backend.raft.leader_id
         ):
             failure = RpcError(Code.DEADLINE_EXCEEDED, "context deadline exceeded")
-        self.call.fail_by(failure)
+        self.call.fail_with_error(failure)
 
 
 class _Full(Proposal):
@@ -310,13 +310,13 @@ class Waiting:
         try:
             self.go_on()
         except EtcdError as error:
-            self.call.fail_by(failure_of(error))
+            self.call.fail_with_error(failure_of(error))
         except Exception as error:
-            self.call.fail_by(error)
+            self.call.fail_with_error(error)
 
     def set_exception(self, error: EtcdError, /) -> None:
         """Tell why nobody knows what is current."""
-        self.call.fail_by(failure_of(error))
+        self.call.fail_with_error(failure_of(error))
 
 
 class _Deferred(Waiting):
@@ -351,10 +351,10 @@ class Answering:
             self._send(done.value)
             return False
         except EtcdError as error:
-            self._call.fail_by(failure_of(error))
+            self._call.fail_with_error(failure_of(error))
             return False
         except Exception as error:
-            self._call.fail_by(error)
+            self._call.fail_with_error(error)
             return False
         return True
 

@@ -10,7 +10,7 @@ from etcdpy.base import error_texts
 from etcdpy.base.error_texts import TOO_MANY_REQUESTS
 from etcdpy.base.errors import EtcdError
 from etcdpy.base.grpc_codes import Code
-from etcdpy.http.http2.methods import RpcError
+from etcdpy.http.grpc.methods import RpcError
 from etcdpy.pb.errors import TOO_MANY_OPERATIONS, V3Error
 from etcdpy.pb.readers import NestingError
 from etcdpy.pb.wire import MalformedError

@@ -5,8 +5,8 @@ Source: spec/v3/kv.md.  What a request may not be is `mvcc.checks`; the order th
 
 from functools import partial
 
-from etcdpy.http.http2.calls import Call
-from etcdpy.http.http2.methods import Method
+from etcdpy.http.grpc.calls import Call
+from etcdpy.http.grpc.methods import Method
 from etcdpy.mvcc.checks import check_request
 from etcdpy.mvcc.command import COMPACT, DELETE_RANGE, PUT, TXN, Command
 from etcdpy.mvcc.results import Result

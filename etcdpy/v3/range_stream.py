@@ -10,8 +10,8 @@ from typing import Final
 
 from etcdpy.base.errors import EtcdError
 from etcdpy.base.grpc_codes import Code
-from etcdpy.http.http2.calls import Call
-from etcdpy.http.http2.methods import RpcError
+from etcdpy.http.grpc.calls import Call
+from etcdpy.http.grpc.methods import RpcError
 from etcdpy.mvcc.checks import check_request
 from etcdpy.mvcc.range_cursor import RangeCursor
 from etcdpy.pb.readers import read_range
@@ -53,7 +53,7 @@ class RangeStream(Unary):
         call.state = stream = _Stream(desk, call, RangeCursor(desk.keys.store, request))
         desk.turns.add(stream)
 
-    def resume(self, call: Call) -> None:
+    def resume_writing(self, call: Call) -> None:
         """Continue, because the client has read everything that was sent."""
         stream = call.state
         if isinstance(stream, _Stream) and stream.is_blocked:
@@ -94,9 +94,9 @@ class _Stream:
         try:
             return self._send_next()
         except EtcdError as error:
-            call.fail_by(failure_of(error))
+            call.fail_with_error(failure_of(error))
         except Exception as error:
-            call.fail_by(error)
+            call.fail_with_error(error)
         return False
 
     def _send_next(self) -> bool:

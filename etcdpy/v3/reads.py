@@ -10,7 +10,7 @@ from typing import Final
 
 from etcdpy.base.errors import EtcdError
 from etcdpy.base.histograms import Histogram
-from etcdpy.http.http2.calls import Call
+from etcdpy.http.grpc.calls import Call
 from etcdpy.mvcc.reading import Reading
 from etcdpy.pb.errors import INVALID_SORT, V3Error
 from etcdpy.pb.requests import (
@@ -106,9 +106,9 @@ class _SlicedRead:
         try:
             return self._read_on()
         except EtcdError as error:
-            self.call.fail_by(failure_of(error))
+            self.call.fail_with_error(failure_of(error))
         except Exception as error:
-            self.call.fail_by(error)
+            self.call.fail_with_error(error)
         self._observe(self.desk.keys.figures.failed_ranges)
         return False
 

@@ -7,7 +7,7 @@ Source: spec/v3/rpc.md section 5.
 from collections.abc import Callable
 from typing import Final
 
-from etcdpy.http.http2.calls import Call
+from etcdpy.http.grpc.calls import Call
 from etcdpy.v3.backend import Backend
 from etcdpy.v3.loop import Loop, Timer
 
@@ -27,7 +27,7 @@ class Guard:
 
     def add(self, call: Call, end: Callable[[], None]) -> None:
         """Call `end` when there is no leader, if the call's client wants to hear of that."""
-        if call.head.has_leader:
+        if call.head.requires_leader:
             self._looks = 0  # it was let in, so there is a leader
             self._streams[call] = end
             self._look_later()

@@ -8,7 +8,7 @@ from collections.abc import Callable
 from time import perf_counter
 
 from etcdpy.consensus.pending_reads import Reader
-from etcdpy.http.http2.methods import Method
+from etcdpy.http.grpc.methods import Method
 from etcdpy.v3.auth.service import auth_methods
 from etcdpy.v3.backend import Backend
 from etcdpy.v3.cluster import cluster_methods

@@ -4,8 +4,8 @@ import socket
 import threading
 from contextlib import contextmanager
 
-from etcdpy.http.http2.methods import Method, RpcError
-from etcdpy.http.http2.server import Grpc
+from etcdpy.http.grpc.methods import Method, RpcError
+from etcdpy.http.grpc.server import Grpc
 from tests.http.server import ServerThread
 
 GET = "/etcdserverpb.KV/Range"
@@ -25,7 +25,7 @@ class Scripted(Method):
     def address(self):
         return f"127.0.0.1:{self._thread.port}"
 
-    def take(self, call, message):
+    def on_message(self, call, message):
         self.heads.append(call.head)
         if self.errors:
             raise RpcError(*self.errors.pop(0))

@@ -10,9 +10,9 @@ from etcdpy.client.credentials import LOGINS_MAX, Credentials
 from etcdpy.client.leases import LeaseTimer
 from etcdpy.client.retry import ATTEMPTS_MAX, LEADERLESS_S, NO_LEADER, CallRetry
 from etcdpy.client.watches import Watches
+from etcdpy.http.grpc.client_connection import CallResult, ClientConnection, Status
+from etcdpy.http.grpc.keepalive import Keepalive, Pings
 from etcdpy.http.http2 import frames
-from etcdpy.http.http2.client_connection import Answer, ClientConnection, Status
-from etcdpy.http.http2.keepalive import Keepalive, Pings
 from etcdpy.pb import rpc_pb2
 from tests.client.servers import GET, PUT
 
@@ -70,7 +70,7 @@ def test_only_an_idle_endpoint_with_an_alternative_is_checked():
     balancer = Balancer(["a", "b"])
     assert balancer.needs_check(0.0)
     balancer.select("b", 0.0)
-    balancer.leave("a")  # a late failure elsewhere
+    balancer.fail_over("a")  # a late failure elsewhere
     assert (balancer.current, balancer.needs_check(FRESH_S)) == ("b", False)
     assert balancer.needs_check(FRESH_S + 0.1)
 
@@ -78,10 +78,10 @@ def test_only_an_idle_endpoint_with_an_alternative_is_checked():
 @pytest.mark.parametrize(
     ("path", "result", "count"),
     [
-        (GET, Answer(LOST), ATTEMPTS_MAX),
-        (PUT, Answer(LOST), 1),
-        (PUT, Answer(INVALID_TOKEN), LOGINS_MAX + 1),
-        (GET, Answer(Status(Code.UNAVAILABLE, "etcdserver: rpc not supported for learner")), 1),
+        (GET, CallResult(LOST), ATTEMPTS_MAX),
+        (PUT, CallResult(LOST), 1),
+        (PUT, CallResult(INVALID_TOKEN), LOGINS_MAX + 1),
+        (GET, CallResult(Status(Code.UNAVAILABLE, "etcdserver: rpc not supported for learner")), 1),
     ],
 )
 def test_the_attempts_at_a_single_endpoint_are_limited(path, result, count):
@@ -92,7 +92,7 @@ def test_the_attempts_at_a_single_endpoint_are_limited(path, result, count):
 def test_a_given_token_is_never_replaced():
     credentials = Credentials(b"user", b"password", b"jwt")
     retry = CallRetry(Balancer(["a"]), GET, b"", credentials)
-    assert attempts_count(retry, Answer(INVALID_TOKEN)) == 1
+    assert attempts_count(retry, CallResult(INVALID_TOKEN)) == 1
     assert (credentials.fields, credentials.needs_login) == (((b"token", b"jwt"),), False)
 
 
@@ -116,7 +116,7 @@ def test_a_watch_has_no_gap_or_duplicate_across_members_that_lag(seed):
 @pytest.mark.parametrize("error", ["invalid auth token", "permission denied"])
 def test_a_resumed_watch_logs_in_again_a_limited_number_of_times(error):
     watches = watching(5, credentials := Credentials(b"user", b"password"))
-    credentials.on_login(Answer(Status(Code.OK), b"\x12\x01t"))
+    credentials.on_login(CallResult(Status(Code.OK), b"\x12\x01t"))
     watches.on_response(response(9, created=True))
     rejection = response(9, watch_id=-1, canceled=True, cancel_reason=f"desc = etcdserver: {error}")
     delivered = [watches.on_response(rejection) for _ in range(LOGINS_MAX + 1)]

@@ -11,7 +11,7 @@ from etcdpy.client.aio import AsyncChannel
 from etcdpy.client.blocking import BlockingChannel
 from etcdpy.client.credentials import Credentials
 from etcdpy.client.options import ChannelOptions
-from etcdpy.http.http2.keepalive import PING_FAILED, Pings
+from etcdpy.http.grpc.keepalive import PING_FAILED, Pings
 from etcdpy.pb.requests import RangeRequest
 from tests.client.servers import GET, PUT, Scripted, silent_address
 
@@ -100,7 +100,7 @@ def test_a_write_waits_for_an_election_once_no_endpoint_has_a_leader(connect):
     with Scripted(NO_LEADER) as one, Scripted(NO_LEADER) as two:
         with connect(one.address, two.address) as channel:
             assert channel.call(PUT, b"", timeout_s=DEADLINE_S).status.is_ok
-        assert [head.has_leader for head in one.heads + two.heads] == [True, False, True]
+        assert [head.requires_leader for head in one.heads + two.heads] == [True, False, True]
 
 
 @pytest.mark.usefixtures("in_order")
@@ -109,7 +109,7 @@ def test_a_serializable_read_stays_with_a_member_without_a_leader(connect, good)
     request.serializable = True
     with Scripted(NO_LEADER) as alone, connect(alone.address, good.address) as channel:
         assert channel.call(GET, request.encode(), timeout_s=DEADLINE_S).status.is_ok
-        assert ([head.has_leader for head in alone.heads], good.heads) == ([True, False], [])
+        assert ([head.requires_leader for head in alone.heads], good.heads) == ([True, False], [])
 
 
 def test_a_missing_ping_response_ends_a_large_write_without_a_retry(connect, good):

@@ -6,12 +6,12 @@ from pathlib import Path
 from random import Random
 from typing import Any, NamedTuple
 
-from etcdpy.http.http2.blocking_client import BlockingClient
 from etcdpy.mvcc import command
 from etcdpy.pb import rpc_pb2 as rpc
 from etcdpy.pb.errors import LEASE_EXISTS, REQUEST_TOO_LARGE, TOO_MANY_OPERATIONS
 from etcdpy.store.snapshot_file import BLOCK_BYTES
 from tests.cluster.v3_sessions import UNKNOWN, is_refused
+from tests.harness.blocking_client import BlockingClient
 from tests.harness.cluster import Cluster
 from tests.harness.process import Kind, Member, ServerError, run_to_end
 from tests.sizes.draws import draw_bytes, near_bytes

@@ -18,9 +18,9 @@ from google.protobuf.message import Message
 
 from etcdpy import CLUSTER_VERSION
 from etcdpy.base.reported_version import ReportedVersion
-from etcdpy.http.http2.blocking_client import BlockingClient
 from etcdpy.pb import rpc_pb2 as rpc
 from tests.cluster.v3_sessions import NOT_CAPABLE
+from tests.harness.blocking_client import BlockingClient
 from tests.harness.client import Answer
 from tests.harness.process import Kind, Member, wait_until
 

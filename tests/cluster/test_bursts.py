@@ -1,7 +1,7 @@
 """Bursts on one connection at full size, with real clients, against etcdpy and etcd.
 
 `pytest -s` prints the time and the server's peak memory of each case.  The same thresholds are
-crossed cheaply in `tests/http/http2/test_bursts.py` and `tests/v3/watch/test_memory.py`.
+crossed cheaply in `tests/http/grpc/test_bursts.py` and `tests/v3/watch/test_memory.py`.
 """
 
 import json
@@ -16,7 +16,7 @@ from pathlib import Path
 import grpc
 import pytest
 
-from etcdpy.http.http2.messages import pack
+from etcdpy.http.grpc.messages import pack
 from etcdpy.pb import rpc_pb2 as rpc
 from tests.harness import go
 from tests.harness.link_proxy import ANYBODY, Rule

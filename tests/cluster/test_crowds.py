@@ -14,7 +14,7 @@ import psutil
 import pytest
 from google.protobuf.message import Message
 
-from etcdpy.http.http2.client import Client, Stream
+from etcdpy.http.grpc.client import Client, Stream
 from etcdpy.pb import rpc_pb2 as rpc
 from tests.conformance.v3.player import start
 from tests.harness.cluster import Cluster

@@ -21,11 +21,11 @@ from google.protobuf.json_format import MessageToJson
 from google.protobuf.message import Message
 
 from etcdpy.base.grpc_codes import Code
-from etcdpy.http.http2.blocking_client import BlockingClient
-from etcdpy.http.http2.client_connection import Answer, ClientConnection, Status
+from etcdpy.http.grpc.client_connection import CallResult, ClientConnection, Status
 from etcdpy.pb import election_pb2 as election
 from etcdpy.pb import lock_pb2 as lock
 from etcdpy.pb import rpc_pb2 as rpc
+from tests.harness.blocking_client import BlockingClient
 from tests.harness.ports import free_port
 from tests.harness.process import Kind, Member
 from tests.harness.proxy import GrpcProxy
@@ -231,7 +231,7 @@ def _by_grpc(server: Member, kind: Rpc, ending: str) -> None:
                 data = sock.recv(1 << 20)
                 assert data
                 connection.receive(data)
-                while is_read_to_end and connection.take(call) is not None:
+                while is_read_to_end and connection.next_message(call) is not None:
                     pass
                 sock.sendall(connection.take_output())
 
@@ -242,7 +242,9 @@ def _by_grpc(server: Member, kind: Rpc, ending: str) -> None:
             assert call.status is not None
             assert ending != "completed" or call.status.code == kind.status, call.status
         elif kind.responds:
-            exchange(lambda: call.status or connection.take(call) is not None or _is_large(kind))
+            exchange(
+                lambda: call.status or connection.next_message(call) is not None or _is_large(kind)
+            )
             if _is_large(kind):
                 _wait_for_bytes(sock)
         else:
@@ -434,7 +436,7 @@ def test_tls_and_authentication(tmp_path: Path) -> None:
         def connect() -> BlockingClient:
             return BlockingClient([member.client_url], files.context())
 
-        def auth(method: str, request: Message) -> Answer:
+        def auth(method: str, request: Message) -> CallResult:
             with connect() as client:
                 return client.call(f"/etcdserverpb.Auth/{method}", request.SerializeToString())
 

@@ -12,14 +12,14 @@ from pathlib import Path
 import pytest
 
 from etcdpy.base.levels import LATEST, V2
-from etcdpy.http.http2.blocking_client import BlockingClient
-from etcdpy.http.http2.client_connection import Status
+from etcdpy.http.grpc.client_connection import Status
 from etcdpy.pb import rpc_pb2 as rpc
 from etcdpy.store.datadir import FORMAT_NAME
 from tests.cluster import recovered
 from tests.cluster.campaign import FAST, Clients, Plan, Round, header, rest
 from tests.cluster.nemesis import INSTALLED, raft_metric
 from tests.cluster.v3_sessions import NOT_CAPABLE
+from tests.harness.blocking_client import BlockingClient
 from tests.harness.cluster import Cluster, ClusterMember
 from tests.harness.process import ROOT, Kind, Member, wait_until
 from tests.harness.releases import V2_ONLY, unpack_release

@@ -10,13 +10,13 @@ import time
 from collections.abc import Sequence
 
 from etcdpy.base.grpc_codes import Code
-from etcdpy.http.http2.blocking_client import BlockingClient
-from etcdpy.http.http2.client_connection import Status
+from etcdpy.http.grpc.client_connection import Status
 from etcdpy.pb import rpc_pb2 as rpc
 from tests.cluster.revisions import Ask, History
 from tests.cluster.sessions import Targets
 from tests.cluster.v3_calls import note_answer
 from tests.cluster.v3_sessions import UNKNOWN, is_refused
+from tests.harness.blocking_client import BlockingClient
 
 FOLDER = b"l/"
 #: The least that members with the default timers grant is 2 s.

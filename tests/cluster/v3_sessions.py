@@ -11,11 +11,11 @@ from collections.abc import Sequence
 from google.protobuf.message import DecodeError
 
 from etcdpy.base.grpc_codes import Code
-from etcdpy.http.http2.blocking_client import BlockingClient
-from etcdpy.http.http2.client_connection import Status
+from etcdpy.http.grpc.client_connection import Status
 from tests.cluster.revisions import HALVES, Ask, Call, History
 from tests.cluster.sessions import PATIENCE_S, PAUSE_S, Target, Targets
 from tests.cluster.v3_calls import note_answer, request_of
+from tests.harness.blocking_client import BlockingClient
 from tests.harness.process import ServerError
 from tests.sizes.draws import NO_PADDING, Padding
 

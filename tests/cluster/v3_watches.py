@@ -11,14 +11,14 @@ from collections.abc import Sequence
 
 from google.protobuf.message import DecodeError
 
-from etcdpy.http.http2.blocking_client import BlockingClient, BlockingStream
-from etcdpy.http.http2.client_connection import LATE
+from etcdpy.http.grpc.client_connection import TIMED_OUT
 from etcdpy.pb import kv_pb2
 from etcdpy.pb import rpc_pb2 as rpc
 from tests.cluster.revisions import Event, History, Watched
 from tests.cluster.sessions import Target, Targets
 from tests.cluster.v3_calls import version_of
 from tests.cluster.v3_sessions import UNKNOWN, is_refused
+from tests.harness.blocking_client import BlockingClient, BlockingStream
 
 PATH = "/etcdserverpb.Watch/Watch"
 #: How long a client stays at a member, and how often.
@@ -63,9 +63,11 @@ class KeysWatch(threading.Thread):
                     return
             except DecodeError as error:
                 self._history.blame(f"{self.name} was told by {target}: {error}")
-        status = stream.status or LATE
+        status = stream.status or TIMED_OUT
         is_usual = status.code in UNKNOWN or is_refused(status)
-        if not is_usual and status.text != LATE.text:  # for which etcd 3.4 has a code of its own
+        if (
+            not is_usual and status.text != TIMED_OUT.text
+        ):  # for which etcd 3.4 has a code of its own
             self._history.blame(f"{self.name} was refused by {target}: {status}")
 
     def _take(self, response: rpc.WatchResponse) -> bool:

@@ -12,7 +12,7 @@ import grpc
 import pytest
 
 from etcdpy.base.errors import ConfigError
-from etcdpy.http.http2 import keepalive
+from etcdpy.http.grpc import keepalive
 from etcdpy.pb import rpc_pb2 as rpc
 from etcdpy.settings import sources
 from etcdpy.settings.config import Config

@@ -21,9 +21,9 @@ PER_REQUEST = frozenset(
     {
         "etcdpy.http.connection.Connection",
         "etcdpy.http.exchange.Exchange",
-        "etcdpy.http.http2.calls.Call",
-        "etcdpy.http.http2.client_connection.ClientCall",
-        "etcdpy.http.http2.connection.Connection",
+        "etcdpy.http.grpc.calls.Call",
+        "etcdpy.http.grpc.client_connection.ClientCall",
+        "etcdpy.http.grpc.connection.Connection",
         "etcdpy.mvcc.watch.groups.Watcher",
         "etcdpy.proxy.grpc.shared_watches.Watcher",
         "etcdpy.tree.watch.Watcher",

@@ -115,8 +115,8 @@ class TreeBackend:
         self.commit += 1
         try:
             event = apply(self.tree, command)
-        except EtcdError as refusal:
-            outcome.set_exception(refusal)
+        except EtcdError as rejection:
+            outcome.set_exception(rejection)
         else:
             assert isinstance(event, Event)
             outcome.set_result(event)
@@ -182,17 +182,17 @@ class TreeBackend:
         return member
 
     async def update_member(self, member_id: int, peer_urls: tuple[str, ...]) -> None:
-        refusal = tree_members.update_member_urls(self.tree, member_id, peer_urls, self.now_ns())
-        self._settle(member_id, refusal)
+        rejection = tree_members.update_member_urls(self.tree, member_id, peer_urls, self.now_ns())
+        self._settle(member_id, rejection)
 
     async def remove_member(self, member_id: int) -> None:
         self._settle(member_id, tree_members.remove_member(self.tree, member_id, self.now_ns()))
 
-    def _settle(self, member_id: int, refusal: MembershipFailure | None) -> None:
+    def _settle(self, member_id: int, rejection: MembershipFailure | None) -> None:
         """End a change of the configuration, which has its place in the log either way."""
         self.commit += 1
-        if refusal is not None:
-            raise ReconfigurationError(refusal.value, member_id)
+        if rejection is not None:
+            raise ReconfigurationError(rejection.value, member_id)
 
     def leader(self) -> Member | None:
         if not self.has_leader:

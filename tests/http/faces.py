@@ -5,13 +5,13 @@ from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import TypeVar
 
-from etcdpy.http.acceptor import PLAIN, Arrival
+from etcdpy.http.acceptor import PLAIN, ConnectionInfo
 from etcdpy.http.body_buffer import Body
 from etcdpy.http.connection import Connection
 from etcdpy.http.exchange import Exchange
-from etcdpy.http.heads import Head, HeadReader, read_fields
-from etcdpy.http.limit_tracking import DEFAULT_LIMITS, Reached
+from etcdpy.http.limit_tracking import DEFAULT_LIMITS, LimitCounts
 from etcdpy.http.receiver import BodyPart
+from etcdpy.http.request_head import Head, HeadReader, read_fields
 from etcdpy.http.server import Server
 from etcdpy.http.wire import Framing, Request, Response
 from etcdpy.v2.backend import Backend
@@ -24,17 +24,17 @@ def hand(
     take: Callable[[Exchange], Awaitable[T]],
     request: Request,
     headers: bytes = b"",
-    arrival: Arrival = PLAIN,
+    info: ConnectionInfo = PLAIN,
 ) -> T:
     """Return what is made of a request that has these header lines too."""
     fields = read_fields(headers + b"\r\n", is_http10=False, needs_host=False)
     fields.content_type = request.content_type
     body = Body(len(request.body), lambda: None)
-    body.take_part(BodyPart(request.body, is_last=True, fault=request.body_error))
+    body.feed(BodyPart(request.body, is_last=True, fault=request.body_error))
 
     async def run() -> T:
-        server = Server(limits=DEFAULT_LIMITS, reached=Reached(), connections_max=1)
-        connection = Connection(server, arrival, HeadReader(is_muxed=False))
+        server = Server(limits=DEFAULT_LIMITS, reached=LimitCounts(), connections_max=1)
+        connection = Connection(server, info, HeadReader(is_muxed=False))
         head = Head(request.method, request.path, False, fields)
         exchange = Exchange(connection, head, Framing(), body=body)
         exchange.query = request.raw_query

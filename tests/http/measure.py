@@ -11,8 +11,8 @@ from collections.abc import Callable
 from functools import partial
 
 from etcdpy.http import wire
-from etcdpy.http.heads import HeadReader
 from etcdpy.http.receiver import Receiver
+from etcdpy.http.request_head import HeadReader
 from etcdpy.http.wire import Request, Response
 from etcdpy.run.route_tables import CLIENT_ROUTES
 from etcdpy.v2 import keys

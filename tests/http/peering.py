@@ -140,15 +140,15 @@ class Disk:
         self.damaged_at: int | None = None
         self.open_readers = 0
         self.received: list[Received] = []
-        self.refusal: FatalError | None = None
+        self.rejection: FatalError | None = None
 
     def open_snapshot(self) -> "Reader":
         self.open_readers += 1
         return Reader(self)
 
     def begin(self, meta: SnapshotMeta, version: int) -> "Received":
-        if self.refusal is not None:
-            raise self.refusal
+        if self.rejection is not None:
+            raise self.rejection
         received = Received(meta, version)
         self.received.append(received)
         return received

@@ -5,7 +5,7 @@ import socket
 
 from etcdpy.http import wire
 from etcdpy.http.acceptor import Listener
-from etcdpy.http.http2.server import Grpc
+from etcdpy.http.grpc.server import Grpc
 from etcdpy.http.limit_tracking import Limits
 from etcdpy.run.route_tables import CLIENT_ROUTES
 from etcdpy.tls.contexts import ServerTls

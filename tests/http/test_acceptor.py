@@ -154,8 +154,8 @@ def test_an_unexpected_error_costs_one_connection_at_most() -> None:
         loop = asyncio.get_running_loop()
         loop.set_exception_handler(lambda _, context: reported.append(context["message"]))
 
-        def make_protocol(arrival: object) -> Greeter:
-            arrivals.append(arrival)
+        def make_protocol(info: object) -> Greeter:
+            arrivals.append(info)
             if len(arrivals) == 1:
                 raise ValueError("injected")
             return Greeter()

@@ -7,7 +7,7 @@ from typing import Any, cast
 import pytest
 
 from etcdpy.base.spare_time import SpareTime
-from etcdpy.http.busy_wait import LOOK_S, MISSES_MAX, BusyWait
+from etcdpy.http.busy_wait import MISSES_MAX, POLL_S, BusyWait
 
 
 class Turns:
@@ -43,7 +43,7 @@ def looks(turns: Turns, busy_wait: BusyWait, answers: int) -> int:
         busy_wait.begin()
         count += len(turns.due)
         while turns.due:
-            turns.run(LOOK_S)
+            turns.run(POLL_S)
     return count
 
 
@@ -51,10 +51,10 @@ def test_the_loop_is_kept_awake_until_something_comes() -> None:
     turns, busy_wait = new_busy_wait()
     busy_wait.begin()
     for _ in range(3):
-        turns.run(LOOK_S / 10)
+        turns.run(POLL_S / 10)
         assert turns.due
     busy_wait.arrivals += 1
-    turns.run(LOOK_S / 10)
+    turns.run(POLL_S / 10)
     assert not turns.due
 
 
@@ -62,12 +62,12 @@ def test_the_time_is_counted_as_spare() -> None:
     spare_time = SpareTime()
     turns, busy_wait = new_busy_wait(spare_time)
     busy_wait.begin()
-    turns.run(LOOK_S / 4)
+    turns.run(POLL_S / 4)
     busy_wait.arrivals += 1
-    turns.run(LOOK_S / 4)
-    assert spare_time.total_s == pytest.approx(LOOK_S / 2)
+    turns.run(POLL_S / 4)
+    assert spare_time.total_s == pytest.approx(POLL_S / 2)
     assert looks(turns, busy_wait, 1) == 1
-    assert spare_time.total_s == pytest.approx(LOOK_S * 3 / 2)
+    assert spare_time.total_s == pytest.approx(POLL_S * 3 / 2)
 
 
 def test_the_processor_is_left_to_a_flush() -> None:
@@ -82,9 +82,9 @@ def test_the_processor_is_left_to_a_flush() -> None:
 def test_the_loop_sleeps_when_nothing_comes() -> None:
     turns, busy_wait = new_busy_wait()
     busy_wait.begin()
-    turns.run(LOOK_S / 2)
+    turns.run(POLL_S / 2)
     assert turns.due
-    turns.run(LOOK_S)
+    turns.run(POLL_S)
     assert not turns.due
 
 
@@ -118,6 +118,6 @@ def test_a_look_finds_the_first_arrival_and_no_other() -> None:
     assert not busy_wait.has_found
     turns.run(0)
     busy_wait.begin()
-    turns.run(LOOK_S)
+    turns.run(POLL_S)
     busy_wait.arrivals += 1
     assert not busy_wait.has_found

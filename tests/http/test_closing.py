@@ -6,8 +6,8 @@ import pytest
 
 from etcdpy.http.acceptor import PLAIN
 from etcdpy.http.connection import Connection
-from etcdpy.http.heads import HeadReader
-from etcdpy.http.limit_tracking import Limit, Limits, Reached
+from etcdpy.http.limit_tracking import Limit, LimitCounts, Limits
+from etcdpy.http.request_head import HeadReader
 from etcdpy.run.route_tables import CLIENT_ROUTES
 from etcdpy.v2.server import HttpServer
 from tests.harness.virtual_time import run_virtual
@@ -56,7 +56,7 @@ class NotingTransport(asyncio.Transport):
         self.protocol.connection_lost(None)
 
 
-async def connect(reached: Reached) -> NotingTransport:
+async def connect(reached: LimitCounts) -> NotingTransport:
     backend = TreeBackend()
     backend.monitor.traffic.reached = reached
     server = HttpServer(backend, CLIENT_ROUTES, cors=b"", limits=Limits(head_s=60.0, send_s=600.0))
@@ -70,7 +70,7 @@ async def connect(reached: Reached) -> NotingTransport:
 
 def test_each_head_has_its_whole_time() -> None:
     async def main() -> None:
-        reached = Reached()
+        reached = LimitCounts()
         transport = await connect(reached)
         transport.protocol.data_received(OPTIONS[:9])
         for _ in range(3):
@@ -89,7 +89,7 @@ def test_each_head_has_its_whole_time() -> None:
 
 def test_a_head_that_is_not_read_on_has_its_time_when_it_is() -> None:
     async def main() -> None:
-        reached = Reached()
+        reached = LimitCounts()
         transport = await connect(reached)
         transport.protocol.data_received(OPTIONS[:9])
         transport.protocol.pause_writing()
@@ -110,7 +110,7 @@ def test_a_head_that_is_not_read_on_has_its_time_when_it_is() -> None:
 
 def test_a_client_lingers_from_when_the_last_byte_has_left() -> None:
     async def main() -> None:
-        transport = await connect(Reached())
+        transport = await connect(LimitCounts())
         transport.left_bytes = 9
         transport.protocol.data_received(LARGE)
         assert transport.is_eof_written
@@ -129,7 +129,7 @@ def test_a_client_lingers_from_when_the_last_byte_has_left() -> None:
 @pytest.mark.parametrize("last", [LAST, LARGE])
 def test_who_does_not_read_its_last_answer_is_cut_off(last: bytes) -> None:
     async def main() -> None:
-        reached = Reached()
+        reached = LimitCounts()
         transport = await connect(reached)
         transport.left_bytes = 9
         transport.protocol.data_received(last)

@@ -9,7 +9,7 @@ import pytest
 
 from etcdpy.http.connection import Connection
 from etcdpy.http.limit_tracking import Limit, Limits
-from etcdpy.http.outgoing import HELD_BYTES_MAX
+from etcdpy.http.write_batch import HELD_BYTES_MAX
 from etcdpy.replica.apply import Outcome
 from etcdpy.tree.command import Command, CommandKind
 from etcdpy.tree.node import NODES_AT_ONCE_MAX
@@ -121,13 +121,13 @@ def test_an_empty_body_is_not_asked_for(server: ServerThread, lines: bytes) -> N
     assert statuses(exchange(server.port, data + request()).data)[1:] == [200]
 
 
-@pytest.mark.parametrize(("size", "is_kept"), [(200_000, True), (300_000, False)])
+@pytest.mark.parametrize(("size", "is_keep_alive"), [(200_000, True), (300_000, False)])
 def test_a_large_body_that_nobody_reads_ends_the_connection(
-    server: ServerThread, size: int, is_kept: bool
+    server: ServerThread, size: int, is_keep_alive: bool
 ) -> None:
     data = request(b"PUT", b"/none", b"", b"v" * size, is_last=False)
     found = statuses(exchange(server.port, data + request()).data)
-    assert found == ([404, 200] if is_kept else [404])
+    assert found == ([404, 200] if is_keep_alive else [404])
 
 
 def test_only_the_last_answer_before_a_broken_body_says_close(server: ServerThread) -> None:
@@ -395,7 +395,7 @@ def test_a_connection_that_is_to_be_left_ends_with_the_answer_that_is_due(
         backend, transport = TreeBackend(), Transport()
         server, connection = await connect_alone(backend, transport)
         connection.data_received(asked)
-        connection.cut_when_answered()
+        connection.close_gracefully()
         assert not transport.is_closed
         await asyncio.sleep(1)
         before_bytes = transport.written_bytes

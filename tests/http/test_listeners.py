@@ -11,7 +11,7 @@ from etcdpy.http.listeners import (
     close_listeners,
     listening_address,
     open_listeners,
-    turning_away,
+    rejecting_connections,
 )
 from tests.harness.ports import free_port
 
@@ -62,10 +62,10 @@ def test_a_taken_port_is_named_and_nothing_stays_open() -> None:
         other.listen()
         taken = other.getsockname()[1]
         free = free_port()
-        with pytest.raises(ConfigError) as refusal:
+        with pytest.raises(ConfigError) as rejection:
             open_listeners([f"http://127.0.0.1:{free}", f"http://127.0.0.1:{taken}"])
         message = f"listen tcp 127.0.0.1:{taken}: bind: address already in use"
-        assert str(refusal.value) == message
+        assert str(rejection.value) == message
         close_listeners(open_listeners([f"http://127.0.0.1:{free}"]))
 
 
@@ -108,9 +108,9 @@ def test_what_else_a_url_may_have_is_no_part_of_the_address(url: str) -> None:
 
 
 def test_a_port_that_cannot_be_is_refused() -> None:
-    with pytest.raises(ConfigError) as refusal:
+    with pytest.raises(ConfigError) as rejection:
         open_listeners(["http://127.0.0.1:99999"])
-    assert str(refusal.value) == "listen tcp: address 99999: invalid port"
+    assert str(rejection.value) == "listen tcp: address 99999: invalid port"
 
 
 def test_plain_and_tls_share_a_socket_unless_they_may_not() -> None:
@@ -143,9 +143,9 @@ def test_a_socket_left_behind_is_replaced_where_it_may_be(
     monkeypatch.chdir(tmp_path)
     with socket.socket(socket.AF_UNIX) as left:
         left.bind("a:1")
-    with pytest.raises(ConfigError) as refusal:
+    with pytest.raises(ConfigError) as rejection:
         open_listeners(["unix://a:1"])
-    assert str(refusal.value) == "listen unix a:1: bind: address already in use"
+    assert str(rejection.value) == "listen unix a:1: bind: address already in use"
     close_listeners(open_listeners(["unix://a:1"], is_unix_replaced=True))
 
 
@@ -169,7 +169,7 @@ def test_who_connects_before_the_start_is_turned_away_at_once_and_served_after_i
     async def scenario() -> None:
         port = free_port()
         listeners = open_listeners([f"http://127.0.0.1:{port}"])
-        with turning_away(listeners):
+        with rejecting_connections(listeners):
             assert await ask(port) == b""
         asked = asyncio.create_task(ask(port))
         accepted, _ = await asyncio.get_running_loop().sock_accept(listeners[0].socket)

@@ -5,8 +5,8 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 
 from etcdpy.http import wire
-from etcdpy.http.heads import Head, HeadReader
-from etcdpy.http.receiver import BodyPart, Event, Receiver, Refusal
+from etcdpy.http.receiver import BodyPart, Event, Receiver, Rejection
+from etcdpy.http.request_head import Head, HeadReader
 from etcdpy.settings.flags.limits import HEAD_BYTES_MAX
 from tests.http.rawsocket import put, request
 from tests.http.test_fuzz import PIECES
@@ -63,7 +63,7 @@ def said(event: Event) -> object:
     if not isinstance(event, Head):
         return event
     fields = event.fields
-    lines = (list(fields.headers.items()), fields.body_size, fields.is_kept)
+    lines = (list(fields.headers.items()), fields.body_size, fields.is_keep_alive)
     return event.method, event.target, event.is_http10, lines
 
 
@@ -74,7 +74,7 @@ def test_requests_before_a_bad_one_are_whole_and_none_comes_after_it(portion: in
     assert [head.method for head in heads] == ["GET", "PUT", "PUT", "FOO"]
     assert events[2] == BodyPart(b"value=1", True)
     assert events[4] == BodyPart(b"abc", True)
-    assert events[-1] == Refusal(wire.refusal(400))
+    assert events[-1] == Rejection(wire.rejection(400))
 
 
 def test_a_first_line_is_judged_before_the_head_is_whole() -> None:
@@ -83,7 +83,7 @@ def test_a_first_line_is_judged_before_the_head_is_whole() -> None:
     assert drain(receiver) == []
     assert receiver.has_begun_head
     receiver.feed(b" /a b HTTP/1.1\r\n")
-    assert drain(receiver) == [Refusal(b"")]
+    assert drain(receiver) == [Rejection(b"")]
     assert not receiver.has_begun_head
 
 
@@ -94,7 +94,7 @@ def test_a_head_over_the_limit_is_refused_in_any_portions(portion: int, is_ended
     filler = b"v" * (HEAD_BYTES_MAX - len(start) - 4)
     assert isinstance(receive(start + filler + b"\r\n\r\n", portion)[0], Head)
     over = start + filler + b"v" + b"\r\n\r\n" * is_ended + b"v" * 5 * (not is_ended)
-    assert receive(over, portion) == [Refusal(wire.refusal(431), is_too_long=True)]
+    assert receive(over, portion) == [Rejection(wire.rejection(431), is_too_long=True)]
 
 
 def test_nothing_follows_a_broken_body() -> None:
@@ -104,26 +104,26 @@ def test_nothing_follows_a_broken_body() -> None:
 
 
 @pytest.mark.parametrize(
-    ("data", "refusal"),
+    ("data", "rejection"),
     [
         (b"", None),
-        (b"GET /a", Refusal(b"")),
-        (b"GET /a HTTP/1.1\r\nHost", Refusal(wire.refusal(400))),
+        (b"GET /a", Rejection(b"")),
+        (b"GET /a HTTP/1.1\r\nHost", Rejection(wire.rejection(400))),
         (GET, None),
-        (GET + b"GET /a", Refusal(wire.refusal(400))),
+        (GET + b"GET /a", Rejection(wire.rejection(400))),
         (PUT[:-1], None),
     ],
 )
-def test_the_end_inside_a_head_is_refused(data: bytes, refusal: Refusal | None) -> None:
+def test_the_end_inside_a_head_is_refused(data: bytes, rejection: Rejection | None) -> None:
     receiver = new_receiver()
     receiver.feed(data)
     drain(receiver)
-    assert receiver.end() == refusal
+    assert receiver.end() == rejection
 
 
 def test_stray_line_ends_are_skipped_after_a_post_only() -> None:
     post = request(b"POST", b"/a", b"", b"v", is_last=False)
     for portion in (1, 10_000):
         assert len(receive(post + b"\r\n\r\n" + GET, portion)) == 3
-        assert isinstance(receive(post + b"\r\n\r\n\n" + GET, portion)[2], Refusal)
-        assert isinstance(receive(PUT + b"\r\n" + GET, portion)[2], Refusal)
+        assert isinstance(receive(post + b"\r\n\r\n\n" + GET, portion)[2], Rejection)
+        assert isinstance(receive(PUT + b"\r\n" + GET, portion)[2], Rejection)

@@ -53,8 +53,8 @@ def test_http_1_0_is_never_chunked_and_closes_what_has_no_length() -> None:
     assert b"Content-Length" not in head
     assert b"Connection" not in head
     assert body == LONG
-    assert not wire.is_kept(Response(200, b"", LONG), kept)
-    assert wire.is_kept(Response(200, b"", SHORT), kept)
+    assert not wire.is_keep_alive(Response(200, b"", LONG), kept)
+    assert wire.is_keep_alive(Response(200, b"", SHORT), kept)
     assert b"Connection: keep-alive\r\n" in encode(Response(200, b"", SHORT), kept)
     closed = Framing(is_http10=True, is_keep_alive=False)
     assert b"Connection" not in encode(Response(200, b"", SHORT), closed)
@@ -64,7 +64,7 @@ def test_a_closing_response_says_so() -> None:
     response = Response(417, is_bare=True, is_closing=True)
     assert b"Connection: close\r\n" in encode(response)
     assert b"Access-Control" not in encode(response)
-    assert not wire.is_kept(response, wire.PLAIN)
+    assert not wire.is_keep_alive(response, wire.PLAIN)
     assert b"Connection: close\r\n" in encode(Response(200), Framing(is_keep_alive=False))
     assert b"Connection" not in encode(Response(200))
 
@@ -90,7 +90,7 @@ def test_a_chunk_has_its_size_in_hexadecimal() -> None:
 
 
 def test_refusals_are_text_and_repeat_their_reason() -> None:
-    assert wire.refusal(400, ": why") == (
+    assert wire.rejection(400, ": why") == (
         b"HTTP/1.1 400 Bad Request: why\r\nContent-Type: text/plain; charset=utf-8\r\n"
         b"Connection: close\r\n\r\n400 Bad Request: why"
     )

@@ -7,9 +7,9 @@ import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
 from etcdpy.base.grpc_codes import Code
+from etcdpy.http.grpc.client import Client
+from etcdpy.http.grpc.client_connection import ClientConnection
 from etcdpy.http.http2 import frames
-from etcdpy.http.http2.client import Client
-from etcdpy.http.http2.client_connection import ClientConnection
 from etcdpy.http.listeners import open_listeners
 from etcdpy.mvcc.alarms import CORRUPT
 from etcdpy.pb import rpc_pb2 as rpc

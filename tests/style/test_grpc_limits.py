@@ -2,8 +2,9 @@
 
 import re
 
-from etcdpy.http.http2 import fields, header_blocks, intake, patience, pings, reader
-from etcdpy.http.http2.server import DEFAULT_GRPC_LIMITS as DEFAULTS
+from etcdpy.http.grpc import admission, ping_policy, reader
+from etcdpy.http.grpc.server import DEFAULT_GRPC_LIMITS as DEFAULTS
+from etcdpy.http.http2 import header_blocks, hpack, rate_limit
 from etcdpy.http.limit_tracking import DEFAULT_LIMITS
 from etcdpy.proxy.grpc import keep_alives, shared_watches, watch
 from etcdpy.v3.lease import service
@@ -16,32 +17,32 @@ _NUMBER = re.compile(r"(\d(?:[\d,]*\d)?)(?: (KiB|MiB|min|h)\b)?")
 #: The numbers in the second column, by the first.
 ROWS = {
     "request message": [DEFAULTS.message_bytes_max],
-    "request metadata": [fields.FIELDS_BYTES_MAX, header_blocks.CONTINUATIONS_MAX],
+    "request metadata": [hpack.FIELDS_BYTES_MAX, header_blocks.CONTINUATIONS_MAX],
     "open streams": [DEFAULTS.streams_max],
-    "request data in flight": [intake.STREAM_WINDOW, reader.CONNECTION_WINDOW],
+    "request data in flight": [admission.STREAM_WINDOW, reader.CONNECTION_WINDOW],
     "unary calls being served": [
-        intake.ACTIVE_BYTES_MAX,
-        intake.CALL_BYTES,
-        intake.ACTIVE_BYTES_MAX // intake.CALL_BYTES,
+        admission.ACTIVE_BYTES_MAX,
+        admission.CALL_BYTES,
+        admission.ACTIVE_BYTES_MAX // admission.CALL_BYTES,
     ],
-    "incomplete and queued requests": [intake.THROTTLE_BYTES],
-    "request data while throttled": [intake.THROTTLED_WINDOW, intake.GRANTED_BYTES_MAX],
-    "buffered requests": [intake.UNREAD_BYTES_MAX],
-    "unread responses of streams": [reader.KEPT_BYTES_MAX],
+    "incomplete and queued requests": [admission.THROTTLE_BYTES],
+    "request data while throttled": [admission.THROTTLED_WINDOW, admission.GRANTED_BYTES_MAX],
+    "buffered requests": [admission.UNREAD_BYTES_MAX],
+    "unread responses of streams": [reader.BUFFERED_BYTES_MAX],
     "silence within a request": [DEFAULT_LIMITS.body_s],
     "a connection that is not read": [DEFAULT_LIMITS.send_s],
-    "a silent connection": [DEFAULTS.idle_s, DEFAULTS.answer_s],
-    "pings without TLS": [DEFAULTS.ping_min_s, pings.IDLE_S, pings.STRIKES_MAX],
+    "a silent connection": [DEFAULTS.idle_s, DEFAULTS.ping_timeout_s],
+    "pings without TLS": [DEFAULTS.ping_min_s, ping_policy.IDLE_S, ping_policy.STRIKES_MAX],
     "control frames": [
-        patience.FRAMES_MAX,
-        patience.FRAMES_PER_STREAM,
-        patience.FRAMES_PER_S,
-        patience.EARNED,
+        rate_limit.FRAMES_MAX,
+        rate_limit.FRAMES_PER_STREAM,
+        rate_limit.FRAMES_PER_S,
+        rate_limit.EARNED,
     ],
     "what counts as a control frame": [
-        patience.UPDATE_BYTES_MIN,
-        patience.RAPID_RESET_S,
-        patience.SETTINGS_COST,
+        rate_limit.UPDATE_BYTES_MIN,
+        rate_limit.RAPID_RESET_S,
+        rate_limit.SETTINGS_COST,
     ],
     "pending requests of a stream": [
         service.RENEWALS_MAX,

@@ -58,7 +58,7 @@ def test_a_certificate_is_for_nobody_else(host: str) -> None:
 
 
 @pytest.mark.parametrize(
-    ("names", "host", "complaint"),
+    ("names", "host", "error_text"),
     [
         (
             CertificateNames(ips=("10.9.9.9",)),
@@ -83,9 +83,9 @@ def test_a_certificate_is_for_nobody_else(host: str) -> None:
     ],
 )
 def test_a_mismatch_is_told_in_gos_words(
-    names: CertificateNames, host: str, complaint: str
+    names: CertificateNames, host: str, error_text: str
 ) -> None:
-    assert find_host_mismatch(names, host) == complaint
+    assert find_host_mismatch(names, host) == error_text
 
 
 def test_a_star_in_a_peers_certificate_stands_for_any_depth() -> None:

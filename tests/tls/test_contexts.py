@@ -307,7 +307,7 @@ def test_who_may_come_is_a_matter_of_names(
 
 
 @pytest.mark.parametrize(
-    ("names", "complaint"),
+    ("names", "error_text"),
     [
         (((), ()), ""),
         ((("10.9.9.9", "127.0.0.1"), ()), ""),
@@ -323,18 +323,18 @@ def test_a_peers_certificate_is_one_of_its_address(
     authority: Authority,
     pair: Pair,
     names: tuple[tuple[str, ...], tuple[str, ...]],
-    complaint: str,
+    error_text: str,
     logged: pytest.LogCaptureFixture,
 ) -> None:
     peer = authority.issue("peer", "peer", ips=names[0], dns=names[1])
     tls = ServerTls(settings(pair, trusted_ca_file=authority.path, has_source_check=True))
     with ServerThread(PEER_ROUTES, tls=tls, is_plain=False) as server:
-        if not complaint:
+        if not error_text:
             assert ask(server.port, client_context(authority, peer)) == 200
             return
         with pytest.raises(REFUSED):
             ask(server.port, client_context(authority, peer))
-        assert reason_in(logged) == complaint
+        assert reason_in(logged) == error_text
 
 
 @pytest.mark.parametrize("is_user", [True, False])

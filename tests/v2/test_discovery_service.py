@@ -5,7 +5,7 @@ from functools import partial
 import pytest
 
 from etcdpy.base.errors import EtcdError
-from etcdpy.http.acceptor import Arrival
+from etcdpy.http.acceptor import ConnectionInfo
 from etcdpy.http.wire import Caller, Request, Response
 from etcdpy.run.route_tables import CLIENT_ROUTES, CLIENT_ROUTES_WITH_DISCOVERY
 from etcdpy.tree.command import Command
@@ -19,7 +19,7 @@ from tests.http.server import ServerThread
 
 def ask(backend: TreeBackend, query: bytes = b"", host: bytes = b"Host: h:1\r\n") -> Response:
     request = Request("GET", b"/new", query)
-    return hand(partial(make_token, backend), request, host, Arrival(is_tls=True))
+    return hand(partial(make_token, backend), request, host, ConnectionInfo(is_tls=True))
 
 
 def size_at(backend: TreeBackend, url: bytes) -> bytes:

@@ -10,7 +10,7 @@ import pytest
 from etcdpy.http import wire
 from etcdpy.http.connection import Connection
 from etcdpy.http.exchange import Exchange
-from etcdpy.http.heads import Head, read_fields
+from etcdpy.http.request_head import Head, read_fields
 from etcdpy.http.wire import Framing
 from etcdpy.tree.event import Event
 from etcdpy.tree.tree import Tree
@@ -59,12 +59,12 @@ class Client:
     def write(self, data: bytes) -> None:
         self.data += data
 
-    def exchange_done(self, exchange: Exchange, is_kept: bool) -> None:
-        self.ends.append(is_kept)
+    def exchange_done(self, exchange: Exchange, is_keep_alive: bool) -> None:
+        self.ends.append(is_keep_alive)
 
     def cut(self) -> None:
         self.exchange.is_done = True
-        self.feed.leave()
+        self.feed.on_disconnect()
         self.ends.append(False)
 
 
@@ -123,10 +123,10 @@ def test_a_paused_feed_takes_nothing_and_goes_on_where_it_was() -> None:
     tree = Tree()
     client = Client(tree, is_stream=True)
     client.start()
-    client.feed.pause()
+    client.feed.pause_writing()
     events = [set_key(tree, b"%d" % n) for n in range(3)]
     assert client.body == b""
-    client.feed.resume()
+    client.feed.resume_writing()
     assert client.body == b"".join(wire.chunk(render_event(event)) for event in events)
 
 
@@ -135,11 +135,11 @@ def test_a_feed_that_begins_paused_sends_its_head_and_nothing_of_the_past() -> N
     tree = Tree()
     event = set_key(tree)
     client = Client(tree, is_stream=True, since=1)
-    client.feed.pause()
+    client.feed.pause_writing()
     client.start()
     set_key(tree, key=b"/1/other")
     assert client.data.endswith(b"\r\n\r\n")
-    client.feed.resume()
+    client.feed.resume_writing()
     assert client.body == wire.chunk(render_event(event))
 
 
@@ -148,11 +148,11 @@ def test_a_client_that_never_reads_loses_its_watcher_after_100_events() -> None:
     tree = Tree()
     client = Client(tree, is_stream=True)
     client.start()
-    client.feed.pause()
+    client.feed.pause_writing()
     for number in range(150):
         set_key(tree, b"%d" % number)
     assert tree.hub.count == 0
-    client.feed.resume()
+    client.feed.resume_writing()
     assert client.data.count(b'"action":"set"') == 100
     assert client.ends == []
 
@@ -163,14 +163,14 @@ def test_a_client_that_sends_no_more_gets_the_end_of_the_body_and_a_cut_does_not
     first, second = Client(tree), Client(tree)
     for client in (first, second):
         client.start()
-    first.feed.half_close()
+    first.feed.on_half_close()
     second.feed.cut()
     assert (first.body, first.ends) == (wire.LAST_CHUNK, [True])
     assert (second.body, second.ends) == (b"", [False])
     for client in (first, second):
-        client.feed.half_close()
+        client.feed.on_half_close()
         client.feed.cut()
-        client.feed.leave()
+        client.feed.on_disconnect()
         client.feed.wake()
         assert len(client.ends) == len(client.unwatched) == 1
 

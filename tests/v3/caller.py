@@ -6,9 +6,9 @@ from typing import TypeVar
 
 from google.protobuf.message import Message
 
-from etcdpy.http.acceptor import PLAIN, Arrival
+from etcdpy.http.acceptor import PLAIN, ConnectionInfo
 from etcdpy.v3.services import methods_of
-from tests.http.http2.client import Client
+from tests.http.grpc.client import Client
 from tests.v3.backend import SmallBackend
 
 M = TypeVar("M", bound=Message)
@@ -21,7 +21,7 @@ class Caller(Client):
         self,
         backend: SmallBackend,
         clock: Callable[[], float] = perf_counter,
-        arrival: Arrival = PLAIN,
+        arrival: ConnectionInfo = PLAIN,
     ) -> None:
         """`clock` tells for how long the loop is kept from others."""
         super().__init__(arrival=arrival)

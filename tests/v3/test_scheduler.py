@@ -1,7 +1,7 @@
 """Turns: what is short is done at once, what is long shares a millisecond of each turn."""
 
 from etcdpy.v3.scheduler import TURN_S, Turns
-from tests.http.http2.client import Loop
+from tests.http.grpc.client import Loop
 
 
 class Job:

@@ -3,7 +3,7 @@
 from etcdpy.mvcc.compaction import compact
 from etcdpy.mvcc.machine import Keys
 from etcdpy.v3.sweeping import PAUSE_S, SLICE_CHANGES, KeysSweeper
-from tests.http.http2.client import Loop
+from tests.http.grpc.client import Loop
 
 
 def test_the_past_goes_in_slices() -> None:

@@ -16,8 +16,8 @@ from etcdpy.client.credentials import Credentials
 from etcdpy.client.options import ChannelOptions
 from etcdpy.ctl.errors import NO_CONNECTION, CallError
 from etcdpy.ctl.messages import Message
-from etcdpy.http.http2.client_connection import LATE, Status
-from etcdpy.http.http2.endpoints import Endpoint
+from etcdpy.http.grpc.client_connection import TIMED_OUT, Status
+from etcdpy.http.grpc.endpoints import Endpoint
 from etcdpy.pb.errors import V2_ROOT_NEEDED
 
 _M = TypeVar("_M", bound=Message)
@@ -163,7 +163,7 @@ class Client:
         if self._transport is None:
             self.was_reached = False
             self._explain()
-            raise error_of(LATE)
+            raise error_of(TIMED_OUT)
         return self._transport
 
     def close(self) -> None:
@@ -176,7 +176,7 @@ class Client:
         if self.was_reached:
             return
         if limit_s is not None and limit_s <= 0:
-            raise error_of(LATE)
+            raise error_of(TIMED_OUT)
         channel = self.transport
         end_s = time.monotonic() + (_EXPLAIN_AFTER_S if limit_s is None else limit_s)
         error = channel.connect(end_s, tries_once=True)
@@ -184,7 +184,7 @@ class Client:
             error = channel.connect(end_s)
         if error and error != CANCELED:
             self._explain()
-            error = channel.connect(None) if limit_s is None else LATE
+            error = channel.connect(None) if limit_s is None else TIMED_OUT
         self.was_reached = None if error == CANCELED else error is None
         if error:
             raise error_of(error)

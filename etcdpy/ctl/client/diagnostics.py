@@ -13,7 +13,7 @@ from typing import Final, NamedTuple
 from etcdpy.base.lazy import ssl
 from etcdpy.base.os_errors import reason_of
 from etcdpy.ctl.output.terminal import printable
-from etcdpy.http.http2.endpoints import Endpoint, context_for
+from etcdpy.http.grpc.endpoints import Endpoint, context_for
 
 _PREFACE: Final = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0"
 #: What the first frame of HTTP/2 has behind the three bytes of its length.

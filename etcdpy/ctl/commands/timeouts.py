@@ -7,7 +7,7 @@ from etcdpy.client.balancer import earliest
 from etcdpy.ctl.client.connection import error_of
 from etcdpy.ctl.invocation import Invocation
 from etcdpy.ctl.messages import Message
-from etcdpy.http.http2.client_connection import LATE
+from etcdpy.http.grpc.client_connection import TIMED_OUT
 
 
 def has_timeout(call: Invocation) -> bool:
@@ -34,4 +34,4 @@ def stream_responses(
             break
         yield data
     if stream.status is None or not stream.status.is_ok:
-        raise error_of(stream.status or LATE)
+        raise error_of(stream.status or TIMED_OUT)

@@ -7,8 +7,8 @@ Source: RFC 9113 sections 6.2, 6.3 and 6.10.
 from typing import Final
 
 from etcdpy.http.http2 import frames
-from etcdpy.http.http2.fields import FIELDS_BYTES_MAX
 from etcdpy.http.http2.frames import ConnectionFault
+from etcdpy.http.http2.hpack import FIELDS_BYTES_MAX
 
 #: As many frames as the longest list of fields needs, and as many again: each is joined to those
 #: before it.

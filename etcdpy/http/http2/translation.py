@@ -10,7 +10,7 @@ import re
 from functools import lru_cache
 from typing import Final
 
-from etcdpy.http.http2.fields import Field, literal, sized
+from etcdpy.http.http2.hpack import Field, literal, sized
 
 _NAME: Final = re.compile(rb"[!#$%&'*+\-.^_`|~0-9a-z]+").fullmatch
 _METHOD: Final = re.compile(rb"[!#$%&'*+\-.^_`|~0-9A-Za-z]+").fullmatch

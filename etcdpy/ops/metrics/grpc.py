@@ -9,8 +9,8 @@ from typing import Final, TypeVar
 
 from etcdpy.base.grpc_codes import name_of
 from etcdpy.base.histograms import Histogram
-from etcdpy.http.http2.figures import CALL_BUCKETS, CallFigures
-from etcdpy.http.http2.server import GrpcServer
+from etcdpy.http.grpc.metrics import CALL_BUCKETS, CallMetrics
+from etcdpy.http.grpc.server import GrpcServer
 from etcdpy.ops.metrics.exposition import Metric, Values, counter, histogram
 
 S = TypeVar("S")
@@ -29,7 +29,7 @@ _METHOD: Final = ("grpc_method", "grpc_service", "grpc_type")
 def grpc_metrics(find: Callable[[S], GrpcServer | None]) -> tuple[Metric[S], ...]:
     """Return the rows of a source in which `find` finds the server, if there is one."""
 
-    def of_each(read: Callable[[CallFigures], int | Histogram]) -> Callable[[S], Values]:
+    def of_each(read: Callable[[CallMetrics], int | Histogram]) -> Callable[[S], Values]:
         return lambda source: {
             labels: read(figures) for labels, figures in methods_of(find(source))
         }
@@ -90,10 +90,10 @@ def grpc_metrics(find: Callable[[S], GrpcServer | None]) -> tuple[Metric[S], ...
     )
 
 
-def methods_of(server: GrpcServer | None) -> Iterator[tuple[tuple[str, ...], CallFigures]]:
+def methods_of(server: GrpcServer | None) -> Iterator[tuple[tuple[str, ...], CallMetrics]]:
     """Yield method, service and type of what clients can call, with what was counted."""
     if server is None:
         return
-    for path, figures in server.figures.items():
+    for path, figures in server.metrics.items():
         service, _, name = path.decode()[1:].partition("/")
         yield (name, service, _STREAMS.get(name, "unary")), figures

@@ -9,7 +9,7 @@ from etcdpy.base.reported_version import ReportedVersion
 from etcdpy.clustering.clocks import ClockDriftMonitor
 from etcdpy.consensus.driver import Driver
 from etcdpy.consensus.status import Status
-from etcdpy.http.http2.server import GrpcServer
+from etcdpy.http.grpc.server import GrpcServer
 from etcdpy.http.server import Server
 from etcdpy.http.traffic import Traffic
 from etcdpy.mvcc.machine import Keys

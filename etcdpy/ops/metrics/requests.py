@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator
 from typing import Final
 
 from etcdpy.base.histograms import Histogram
-from etcdpy.http.http2.figures import REQUEST_BUCKETS, CallFigures
+from etcdpy.http.grpc.metrics import REQUEST_BUCKETS, CallMetrics
 from etcdpy.mvcc.alarms import ALARM_NAMES
 from etcdpy.mvcc.metrics import RANGE_BUCKETS, WATCH_SEND_BUCKETS
 from etcdpy.ops.metrics.exposition import Metric, Values, counter, gauge, histogram
@@ -31,7 +31,7 @@ _TYPES: Final = {
 _WATCH_LOOP: Final = "etcd_debugging_server_watch_send_loop"
 
 
-def _methods(member: Parts) -> Iterator[tuple[tuple[str, ...], CallFigures]]:
+def _methods(member: Parts) -> Iterator[tuple[tuple[str, ...], CallMetrics]]:
     """Yield the counters of each method, for gRPC clients and for calls within the process."""
     for server in member.grpc_servers:
         yield from methods_of(server)

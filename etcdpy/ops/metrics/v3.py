@@ -5,7 +5,7 @@ Source: the `/metrics` of etcd 3.5.16.
 
 from dataclasses import replace
 
-from etcdpy.http.http2.server import GrpcServer
+from etcdpy.http.grpc.server import GrpcServer
 from etcdpy.ops.metrics.exposition import Metric, counter, gauge
 from etcdpy.ops.metrics.grpc import grpc_metrics, methods_of
 from etcdpy.ops.metrics.parts import Parts

@@ -19,11 +19,11 @@ from etcdpy.base import logs
 from etcdpy.base.durations import NS_PER_S, format_duration
 from etcdpy.base.grpc_codes import Code
 from etcdpy.base.tasks import spawn
-from etcdpy.http.http2.calls import Call
-from etcdpy.http.http2.client import Stream
-from etcdpy.http.http2.client_connection import LATE, Status
-from etcdpy.http.http2.local import LocalClient, LocalPort
-from etcdpy.http.http2.methods import Method
+from etcdpy.http.grpc.calls import Call
+from etcdpy.http.grpc.client import Stream
+from etcdpy.http.grpc.client_connection import TIMED_OUT, Status
+from etcdpy.http.grpc.local import LocalClient, LocalPort
+from etcdpy.http.grpc.methods import Method
 from etcdpy.proxy.grpc.forwarding import fields_of
 from etcdpy.v3.gateway.paths import TARGETS
 
@@ -59,32 +59,32 @@ class _Logged(Method):
     def __init__(self, path: str, method: Method, port: LocalPort, numbers: "count[int]") -> None:
         self.is_stream = method.is_stream
         self.is_endless = method.is_endless
-        self.is_patient = method.is_patient
+        self.may_block = method.may_block
         self._path = path
         self._port = port
         self._numbers = numbers
         shown = (one for one in TARGETS.values() if not one.path.startswith(_AUTH))
         self._target = next((one for one in shown if one.path == path), None)
 
-    def take(self, call: Call, message: bytes) -> None:
+    def on_message(self, call: Call, message: bytes) -> None:
         """Log a request and relay it."""
         relay = call.state if isinstance(call.state, _Relay) else self._open(call)
         self._log_message("request", relay, message, self._target and self._target.request)
         relay.stream.send(message, is_last=not self.is_stream)
 
-    def end(self, call: Call) -> None:
+    def on_half_close(self, call: Call) -> None:
         """Relay the end of the client's requests."""
         if isinstance(call.state, _Relay):
             call.state.stream.finish()
         else:
             call.finish()
 
-    def resume(self, call: Call) -> None:
+    def resume_writing(self, call: Call) -> None:
         """Continue, now that the client has read all responses."""
         if isinstance(call.state, _Relay):
             call.state.is_drained.set()
 
-    def cut(self, call: Call) -> None:
+    def on_cancel(self, call: Call) -> None:
         """Cancel the relayed call."""
         if isinstance(relay := call.state, _Relay) and relay.task is not None:
             relay.task.cancel()
@@ -105,7 +105,7 @@ class _Logged(Method):
             if call.waiting_bytes:
                 relay.is_drained.clear()
                 await relay.is_drained.wait()
-        status = relay.stream.status or LATE
+        status = relay.stream.status or TIMED_OUT
         self._close(call, relay, status)
         if status.is_ok:
             call.finish()

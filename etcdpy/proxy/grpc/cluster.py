@@ -14,9 +14,9 @@ from contextlib import suppress
 from typing import Final
 
 from etcdpy.base import logs
-from etcdpy.http.http2.calls import Call
-from etcdpy.http.http2.client_connection import Answer
-from etcdpy.http.http2.methods import RpcError
+from etcdpy.http.grpc.calls import Call
+from etcdpy.http.grpc.client_connection import CallResult
+from etcdpy.http.grpc.methods import RpcError
 from etcdpy.pb import rpc_pb2
 from etcdpy.proxy.grpc.forwarding import ForwardedMethod, message_of
 from etcdpy.proxy.grpc.members import Cluster
@@ -99,12 +99,12 @@ class Registry:
             stream = await self._cluster.open("/etcdserverpb.Lease/LeaseKeepAlive")
             stream.send(message, is_last=True)
             async with asyncio.timeout(self._ttl_s):
-                answer = message_of(await stream.read_answer())
+                answer = message_of(await stream.read_response())
             if not rpc_pb2.LeaseKeepAliveResponse.FromString(answer).TTL:
                 return
             await asyncio.sleep(self._ttl_s / RENEWALS)
 
-    async def _ask(self, method: str, message: bytes) -> Answer:
+    async def _ask(self, method: str, message: bytes) -> CallResult:
         return await self._cluster.call(
             f"/etcdserverpb.{method}", message, timeout_s=max(self._ttl_s, PAUSE_S)
         )

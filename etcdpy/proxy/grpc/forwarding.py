@@ -7,10 +7,10 @@ from typing import Final
 
 from etcdpy.base.durations import NS_PER_S
 from etcdpy.base.grpc_codes import Code
-from etcdpy.http.http2.calls import Call
-from etcdpy.http.http2.client_connection import LATE, Answer, Status
-from etcdpy.http.http2.fields import Field
-from etcdpy.http.http2.methods import RpcError
+from etcdpy.http.grpc.calls import Call
+from etcdpy.http.grpc.client_connection import TIMED_OUT, CallResult, Status
+from etcdpy.http.grpc.methods import RpcError
+from etcdpy.http.http2.hpack import Field
 from etcdpy.proxy.grpc.members import Cluster
 from etcdpy.v3.async_methods import Lengthy, send
 
@@ -53,7 +53,7 @@ class ForwardedStream(ForwardedMethod):
                 await send(call, part)
         finally:
             stream.cancel()
-        status = stream.status or LATE
+        status = stream.status or TIMED_OUT
         if not status.is_ok:
             raise error_of(status)
         call.finish()
@@ -64,12 +64,12 @@ def fields_of(call: Call) -> list[Field]:
     fields: list[Field] = []
     if call.head.token is not None:
         fields.append((b"token", call.head.token))
-    if call.head.has_leader:
+    if call.head.requires_leader:
         fields.append((b"hasleader", b"true"))
     return fields
 
 
-def message_of(answer: Answer) -> bytes:
+def message_of(answer: CallResult) -> bytes:
     """Return what a member has answered.  Raises: RpcError where it has refused."""
     if not answer.status.is_ok:
         raise error_of(answer.status)

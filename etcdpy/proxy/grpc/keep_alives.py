@@ -16,12 +16,12 @@ from typing import Final
 
 from etcdpy.base.grpc_codes import Code
 from etcdpy.base.tasks import report, spawn
-from etcdpy.client.aio import PATIENCE_S
+from etcdpy.client.aio import RETRY_WINDOW_S
 from etcdpy.client.balancer import SILENCE_S
 from etcdpy.client.retry import REQUIRE_LEADER, StreamRetry
-from etcdpy.http.http2.calls import Call
-from etcdpy.http.http2.client_connection import Status
-from etcdpy.http.http2.methods import Method, RpcError
+from etcdpy.http.grpc.calls import Call
+from etcdpy.http.grpc.client_connection import Status
+from etcdpy.http.grpc.methods import Method, RpcError
 from etcdpy.pb import rpc_pb2
 from etcdpy.pb.wire import MalformedError
 from etcdpy.proxy.grpc.forwarding import AUTH_ERRORS, error_of
@@ -158,9 +158,9 @@ class _SharedStream:
             if stream.status is not None and stream.status.code in AUTH_ERRORS:
                 self._reject(stream.status)
                 continue
-            self._cluster.leave(stream)
+            self._cluster.fail_over(stream)
             pause_s = retry.on_loss(now_s())
-            if retry.outage_s(now_s()) > PATIENCE_S:
+            if retry.outage_s(now_s()) > RETRY_WINDOW_S:
                 status = stream.status
                 if status is None or status.code == Code.CANCELED:  # it was silent
                     status = Status(Code.UNAVAILABLE, NO_LEADER)
@@ -191,7 +191,7 @@ class _SharedStream:
             return
         rejected = self._renewals.pop(next(iter(self._renewals)))
         for question in rejected.asked + rejected.later:
-            question.stream.call.fail_by(error)
+            question.stream.call.fail_with_error(error)
         # Otherwise each further lease of a rejected call would cost another stream.
         self._renewals = {
             lease: renewal
@@ -204,7 +204,7 @@ class _SharedStream:
         renewals, self._renewals = self._renewals, {}
         for renewal in renewals.values():
             for question in renewal.asked + renewal.later:
-                question.stream.call.fail_by(error)
+                question.stream.call.fail_with_error(error)
 
 
 class KeepAliveStream:
@@ -221,7 +221,7 @@ class KeepAliveStream:
         """Send what is known, and the end behind the last answer."""
         while self.questions and self.questions[0].answer is not None:
             self.call.send(self.questions.popleft().answer or b"")
-            self.call.resume_input()
+            self.call.resume_reading()
         if self.is_ending and not self.questions:
             self.call.finish()
 
@@ -234,7 +234,7 @@ class KeepAlive(Method):
     def __init__(self, keep_alives: KeepAlives) -> None:
         self._keep_alives = keep_alives
 
-    def take(self, call: Call, message: bytes) -> None:
+    def on_message(self, call: Call, message: bytes) -> None:
         """Take a LeaseKeepAliveRequest."""
         stream = _stream_of(call)
         try:
@@ -244,10 +244,10 @@ class KeepAlive(Method):
         question = PendingRequest(stream)
         stream.questions.append(question)
         if len(stream.questions) >= REQUESTS_MAX:
-            call.pause_input()
+            call.pause_reading()
         self._keep_alives.renew(lease, question)
 
-    def end(self, call: Call) -> None:
+    def on_half_close(self, call: Call) -> None:
         """Answer what is asked, and end."""
         stream = _stream_of(call)
         stream.is_ending = True

@@ -8,8 +8,8 @@ from collections.abc import Callable, Iterable
 from functools import partial
 from typing import Final
 
-from etcdpy.http.http2.calls import Call
-from etcdpy.http.http2.methods import Method
+from etcdpy.http.grpc.calls import Call
+from etcdpy.http.grpc.methods import Method
 from etcdpy.pb.interval import NO_END, KeyInterval
 from etcdpy.pb.readers import read_compaction, read_delete_range, read_put, read_range, read_txn
 from etcdpy.pb.requests import DeleteRangeRequest, PutRequest, Request, TxnRequest

@@ -10,9 +10,9 @@ from typing import Final
 
 from etcdpy.base.grpc_codes import Code
 from etcdpy.base.tasks import spawn
-from etcdpy.http.http2.calls import Call
-from etcdpy.http.http2.methods import Method, RpcError
-from etcdpy.http.http2.stream_method import StreamMethod
+from etcdpy.http.grpc.calls import Call
+from etcdpy.http.grpc.methods import Method, RpcError
+from etcdpy.http.grpc.stream_method import StreamMethod
 from etcdpy.proxy.grpc.members import Cluster
 from etcdpy.v3.errors import NO_LEADER
 
@@ -54,7 +54,7 @@ class LeaderMonitor:
                 elif self._lost_s is None or now_s() - self._lost_s >= OUTAGE_MAX_S:
                     calls, self._calls = self._calls, []
                     for call in calls:
-                        call.give_up(Code.UNAVAILABLE, NO_LEADER)
+                        call.abort(Code.UNAVAILABLE, NO_LEADER)
                     return
                 await asyncio.sleep(POLL_INTERVAL_S)
                 self._calls = [call for call in self._calls if not call.is_over]
@@ -78,21 +78,21 @@ class Monitored(StreamMethod):
 
     def open(self, call: Call) -> None:
         """Monitor the stream if its client requires a leader.  Raises: RpcError."""
-        if call.head.has_leader:
+        if call.head.requires_leader:
             self._monitor.add(call)
 
-    def take(self, call: Call, message: bytes) -> None:
+    def on_message(self, call: Call, message: bytes) -> None:
         """Pass a request to the wrapped method."""
-        self._method.take(call, message)
+        self._method.on_message(call, message)
 
-    def end(self, call: Call) -> None:
+    def on_half_close(self, call: Call) -> None:
         """Notify the wrapped method that the client sends no more."""
-        self._method.end(call)
+        self._method.on_half_close(call)
 
-    def resume(self, call: Call) -> None:
+    def resume_writing(self, call: Call) -> None:
         """Notify the wrapped method that the client has read everything."""
-        self._method.resume(call)
+        self._method.resume_writing(call)
 
-    def cut(self, call: Call) -> None:
+    def on_cancel(self, call: Call) -> None:
         """Notify the wrapped method that the stream has ended."""
-        self._method.cut(call)
+        self._method.on_cancel(call)

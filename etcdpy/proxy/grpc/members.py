@@ -3,8 +3,8 @@
 from collections.abc import Sequence
 from typing import Protocol
 
-from etcdpy.http.http2.client_connection import Answer, Status
-from etcdpy.http.http2.fields import Field
+from etcdpy.http.grpc.client_connection import CallResult, Status
+from etcdpy.http.http2.hpack import Field
 
 
 class OpenCall(Protocol):
@@ -20,7 +20,7 @@ class OpenCall(Protocol):
     async def receive(self) -> bytes | None:
         """Wait for the next answer; None when no more come."""
 
-    async def read_answer(self) -> Answer:
+    async def read_response(self) -> CallResult:
         """Wait for the one answer of a call that has no more."""
 
     def cancel(self) -> None:
@@ -37,11 +37,11 @@ class Cluster(Protocol):
         *,
         fields: Sequence[Field] = (),
         timeout_s: float | None = None,
-    ) -> Answer:
+    ) -> CallResult:
         """Make a unary call."""
 
     async def open(self, path: str, *, fields: Sequence[Field] = ()) -> OpenCall:
         """Begin a call with any number of messages; where nobody can be reached it is over."""
 
-    def leave(self, stream: OpenCall) -> None:
+    def fail_over(self, stream: OpenCall) -> None:
         """Hear that such a call has ended because its member does not serve: go elsewhere."""

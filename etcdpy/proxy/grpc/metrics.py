@@ -6,7 +6,7 @@ Source: the `/proxy/metrics` of the real proxy.
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from etcdpy.http.http2.server import GrpcServer
+from etcdpy.http.grpc.server import GrpcServer
 from etcdpy.ops.metrics.etcd import PROCESS
 from etcdpy.ops.metrics.exposition import Metric, counter, gauge
 from etcdpy.ops.metrics.grpc import grpc_metrics

@@ -11,8 +11,8 @@ from typing import Any, Final
 
 from google.protobuf.message import Message
 
-from etcdpy.http.http2.client_connection import Answer, Status
-from etcdpy.http.http2.fields import Field
+from etcdpy.http.grpc.client_connection import CallResult, Status
+from etcdpy.http.http2.hpack import Field
 from etcdpy.pb import kv_pb2, rpc_pb2
 from etcdpy.pb.interval import NO_END
 from etcdpy.proxy.grpc.members import Cluster, OpenCall
@@ -37,7 +37,7 @@ class Namespace:
         *,
         fields: Sequence[Field] = (),
         timeout_s: float | None = None,
-    ) -> Answer:
+    ) -> CallResult:
         """Make a unary call.  Raises: MalformedError."""
         target = _BY_PATH[path]
         inner = self._keys.translate(target.request, message, self._keys.add)
@@ -45,15 +45,15 @@ class Namespace:
         if not answer.status.is_ok:
             return answer
         shown = self._keys.translate(target.answer, answer.message, self._keys.strip)
-        return Answer(answer.status, shown)
+        return CallResult(answer.status, shown)
 
     async def open(self, path: str, *, fields: Sequence[Field] = ()) -> OpenCall:
         """Begin a call with any number of messages."""
         stream = await self._cluster.open(path, fields=fields)
         return PrefixedWatch(stream, self._keys) if path == _WATCH else stream
 
-    def leave(self, stream: OpenCall) -> None:
-        self._cluster.leave(stream.inner if isinstance(stream, PrefixedWatch) else stream)
+    def fail_over(self, stream: OpenCall) -> None:
+        self._cluster.fail_over(stream.inner if isinstance(stream, PrefixedWatch) else stream)
 
 
 class PrefixedWatch:
@@ -79,8 +79,8 @@ class PrefixedWatch:
             return None
         return keys.translate(rpc_pb2.WatchResponse, message, keys.strip)
 
-    async def read_answer(self) -> Answer:
-        return await self.inner.read_answer()
+    async def read_response(self) -> CallResult:
+        return await self.inner.read_response()
 
     def cancel(self) -> None:
         self.inner.cancel()

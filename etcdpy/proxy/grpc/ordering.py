@@ -10,8 +10,8 @@ from typing import Final
 
 from etcdpy.base.grpc_codes import Code
 from etcdpy.client.aio import AsyncChannel
-from etcdpy.http.http2.client_connection import Answer, Status
-from etcdpy.http.http2.fields import Field
+from etcdpy.http.grpc.client_connection import CallResult, Status
+from etcdpy.http.http2.hpack import Field
 from etcdpy.proxy.grpc.headers import revision_of
 from etcdpy.proxy.grpc.members import OpenCall
 
@@ -39,7 +39,7 @@ class Ordered:
         *,
         fields: Sequence[Field] = (),
         timeout_s: float | None = None,
-    ) -> Answer:
+    ) -> CallResult:
         """Make a unary call; a read is made again elsewhere if its answer is too old."""
         shown = self._revision  # not what others are shown meanwhile: writes overtake a long read
         for _ in range(ROUNDS_MAX * len(self._members.endpoints)):
@@ -50,12 +50,12 @@ class Ordered:
             if revision >= shown or path != _RANGE:
                 self._revision = max(revision, self._revision)
                 return answer
-            self._members.leave_current()
-        return Answer(Status(Code.UNAVAILABLE, _BEHIND))
+            self._members.fail_over_current()
+        return CallResult(Status(Code.UNAVAILABLE, _BEHIND))
 
     async def open(self, path: str, *, fields: Sequence[Field] = ()) -> OpenCall:
         """Begin a call with any number of messages."""
         return await self._members.open(path, fields=fields)
 
-    def leave(self, stream: OpenCall) -> None:
-        self._members.leave(stream)
+    def fail_over(self, stream: OpenCall) -> None:
+        self._members.fail_over(stream)

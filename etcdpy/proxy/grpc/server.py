@@ -14,10 +14,10 @@ from etcdpy.base.grpc_codes import Code
 from etcdpy.base.libraries import aiohttp
 from etcdpy.http import target, wire
 from etcdpy.http.exchange import Exchange
-from etcdpy.http.http2.client_connection import LATE
-from etcdpy.http.http2.local import LocalClient
-from etcdpy.http.http2.server import Grpc
-from etcdpy.http.limit_tracking import Limits, Reached
+from etcdpy.http.grpc.client_connection import TIMED_OUT
+from etcdpy.http.grpc.local import LocalClient
+from etcdpy.http.grpc.server import Grpc
+from etcdpy.http.limit_tracking import LimitCounts, Limits
 from etcdpy.http.server import Server
 from etcdpy.http.target import TargetError
 from etcdpy.http.wire import Response
@@ -66,7 +66,7 @@ class GrpcProxy(Server):
         """
         super().__init__(
             limits=Limits(),
-            reached=Reached(),
+            reached=LimitCounts(),
             connections_max=connections_max,
             grpc=grpc,
             is_muxed=grpc is not None,
@@ -82,7 +82,7 @@ class GrpcProxy(Server):
         try:
             path, _ = target.split(exchange.head.target, exchange.head.method)
         except TargetError:
-            exchange.refuse(400)
+            exchange.reject(400)
             return
         if path == b"/proxy/metrics":
             accepted = exchange.header("Accept-Encoding")
@@ -96,7 +96,7 @@ class GrpcProxy(Server):
         else:
             self.spawn(exchange, self._show_health(exchange, has_watch=path == b"/proxy/health"))
 
-    def say_failed(self, error: BaseException) -> None:
+    def log_failure(self, error: BaseException) -> None:
         """Log that a request met a bug of ours."""
         log.error("a request could not be answered", exc_info=error)
 
@@ -114,7 +114,7 @@ class GrpcProxy(Server):
 
     async def _find_fault(self) -> str:
         """Return why the cluster does not serve, nothing if it does."""
-        status = LATE
+        status = TIMED_OUT
         try:
             async with asyncio.timeout(READ_S):
                 answer = await self._caller.call("/etcdserverpb.KV/Range", _READ, timeout_s=READ_S)

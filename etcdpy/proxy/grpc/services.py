@@ -6,8 +6,8 @@ namespace too, and who waits shares a watch.
 
 from etcdpy.base.api_warnings import API_STATUS_PATH
 from etcdpy.base.grpc_codes import Code
-from etcdpy.http.http2.calls import Call
-from etcdpy.http.http2.methods import Method, RpcError
+from etcdpy.http.grpc.calls import Call
+from etcdpy.http.grpc.methods import Method, RpcError
 from etcdpy.proxy.grpc.cache import RangeCache
 from etcdpy.proxy.grpc.cluster import MemberList, Registry
 from etcdpy.proxy.grpc.forwarding import ForwardedMethod, ForwardedStream
@@ -35,7 +35,7 @@ class Shared:
 class _NoRangeStream(Method):
     """Rejects RangeStream as etcd's proxy does; clients then fall back to Range."""
 
-    def take(self, call: Call, message: bytes) -> None:
+    def on_message(self, call: Call, message: bytes) -> None:
         """Raises: RpcError."""
         raise RpcError(Code.UNIMPLEMENTED, "RangeStream is not supported by the gRPC proxy")
 

@@ -18,7 +18,7 @@ from etcdpy.base.grpc_codes import Code
 from etcdpy.base.tasks import spawn
 from etcdpy.client.retry import LEADERLESS_S, REQUIRE_LEADER, StreamRetry
 from etcdpy.client.watches import PROGRESS_REQUEST, WATCH_PATH, WatchCursor
-from etcdpy.http.http2.calls import Call
+from etcdpy.http.grpc.calls import Call
 from etcdpy.mvcc.watch.events import event_revision
 from etcdpy.pb import rpc_pb2
 from etcdpy.pb.interval import KeyInterval
@@ -190,7 +190,7 @@ class SharedWatch:
                 stream = await self._follow(self._cursor.start_revision, retry)
             assert stream is not None
             log.debug("a shared watch was lost: %s", stream.status)
-            self._owner.cluster.leave(stream)
+            self._owner.cluster.fail_over(stream)
             pause_s = retry.on_loss(now_s())
             if retry.outage_s(now_s()) > LEADERLESS_S:
                 self._cut(NO_LEADER, is_for_all=False)
@@ -295,8 +295,8 @@ class SharedWatch:
     def _cut(self, reason: str, *, is_for_all: bool) -> None:
         """End the calls of clients, which then come back; else of those that want a leader."""
         for call in {watcher.call for watcher in self.watchers}:
-            if is_for_all or call.head.has_leader:
-                call.give_up(Code.UNAVAILABLE, reason)
+            if is_for_all or call.head.requires_leader:
+                call.abort(Code.UNAVAILABLE, reason)
 
 
 class SharedWatches:

@@ -12,8 +12,8 @@ from typing import Final
 
 from etcdpy.base.grpc_codes import Code, describe_status
 from etcdpy.base.tasks import spawn
-from etcdpy.http.http2.calls import Call
-from etcdpy.http.http2.methods import Method, RpcError
+from etcdpy.http.grpc.calls import Call
+from etcdpy.http.grpc.methods import Method, RpcError
 from etcdpy.pb import rpc_pb2
 from etcdpy.pb.errors import COMPACTED
 from etcdpy.pb.wire import MalformedError, number_field, sized
@@ -44,7 +44,7 @@ class Watch(Method):
         self._watches = watches
         self._asking = ForwardedMethod(watches.cluster, "/etcdserverpb.KV/Range")
 
-    def take(self, call: Call, message: bytes) -> None:
+    def on_message(self, call: Call, message: bytes) -> None:
         """Take a WatchRequest."""
         if call.state is None:
             call.state = WatchStream(call, self._watches, self._asking)
@@ -53,14 +53,14 @@ class Watch(Method):
         except MalformedError as error:
             raise failure_to_read_on(error) from None
 
-    def end(self, call: Call) -> None:
+    def on_half_close(self, call: Call) -> None:
         """Go on: events are told until the client cancels the call."""
 
-    def resume(self, call: Call) -> None:
+    def resume_writing(self, call: Call) -> None:
         """Go on with those who had to rest."""
         _stream_of(call).go_on()
 
-    def cut(self, call: Call) -> None:
+    def on_cancel(self, call: Call) -> None:
         """Forget all watches of a call."""
         _stream_of(call).close()
 
@@ -93,7 +93,7 @@ class WatchStream:
             judging.add_done_callback(_take_note)
         self._requests.put_nowait((request, judging))
         if self._requests.qsize() >= REQUESTS_MAX:
-            self._call.pause_input()
+            self._call.pause_reading()
 
     def go_on(self) -> None:
         """Have the watches that rest go on."""
@@ -119,7 +119,7 @@ class WatchStream:
         try:
             while True:
                 request, judging = await self._requests.get()
-                self._call.resume_input()
+                self._call.resume_reading()
                 if judging is not None:
                     await self._create(request.create_request, judging)
                 elif request.HasField("cancel_request"):
@@ -127,7 +127,7 @@ class WatchStream:
                 elif request.HasField("progress_request"):
                     self._ask_for_progress()
         except Exception as error:
-            self._call.fail_by(error)
+            self._call.fail_with_error(error)
             self.close()
 
     async def _judge(self, create: rpc_pb2.WatchCreateRequest) -> None:

@@ -44,12 +44,12 @@ class ClientWatch:
             return
         self.is_gone = True
         self._exchange.write(events[0].last if is_chunked else events[0].body)
-        self._exchange.finish(is_kept=self._exchange.framing.is_keep_alive)
+        self._exchange.finish(is_keep_alive=self._exchange.framing.is_keep_alive)
 
     def cut(self) -> None:
         """Break the answer off, so that the client comes back and asks."""
         self.is_gone = True
-        self._exchange.cut()
+        self._exchange.abort()
 
     def refuse(self, error: NoResponseError | WatchRejectedError) -> None:
         """Send why there is no watch, in the proxy's own words or in a member's."""
@@ -60,7 +60,7 @@ class ClientWatch:
             return
         head = headers.response_head(error.answer, framing, exchange.date, exchange.cors)
         exchange.write(head + error.body)
-        exchange.finish(is_kept=framing.is_keep_alive)
+        exchange.finish(is_keep_alive=framing.is_keep_alive)
 
     def go_alone(self) -> None:
         """Share nothing: have a member answer the request."""
@@ -69,7 +69,7 @@ class ClientWatch:
 
     # What the client does
 
-    def leave(self) -> None:
+    def on_disconnect(self) -> None:
         """Be told nothing any more."""
         if not self.is_gone:
             self.is_gone = True
@@ -77,21 +77,21 @@ class ClientWatch:
                 self.home.leave(self)
             self._on_leave(self)
 
-    def half_close(self) -> None:
+    def on_half_close(self) -> None:
         """End the answer properly if it has begun, else have a member give what there is."""
         has_begun = self.home is not None
-        self.leave()
+        self.on_disconnect()
         if has_begun:
             self._exchange.write(wire.LAST_CHUNK)
-            self._exchange.finish(is_kept=False)
+            self._exchange.finish(is_keep_alive=False)
         else:
             self.go_alone()
 
-    def pause(self) -> None:
+    def pause_writing(self) -> None:
         """Be told nothing for now."""
         self.is_paused = True
 
-    def resume(self) -> None:
+    def resume_writing(self) -> None:
         """Be told what has happened meanwhile."""
         self.is_paused = False
         if self.home is not None:

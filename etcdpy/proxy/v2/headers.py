@@ -11,7 +11,7 @@ from operator import itemgetter
 from typing import NamedTuple
 
 from etcdpy.http import wire
-from etcdpy.http.heads import CHUNKED, Head
+from etcdpy.http.request_head import CHUNKED, Head
 from etcdpy.http.wire import Framing
 from etcdpy.proxy.v2.response_parser import ResponseHead
 

@@ -13,7 +13,7 @@ import time
 from etcdpy.http import wire
 from etcdpy.http.body_buffer import Body, BodyError
 from etcdpy.http.exchange import Exchange
-from etcdpy.http.heads import CHUNKED
+from etcdpy.http.request_head import CHUNKED
 from etcdpy.proxy.v2 import headers
 from etcdpy.proxy.v2.failover import Endpoint, Members, NoResponseError
 from etcdpy.proxy.v2.headers import Outgoing
@@ -48,29 +48,29 @@ class Relay:
         self._is_ending = False  # as soon as it has its end
         self._is_kept = False
         self.task = asyncio.ensure_future(self._run())  # until the answer is through
-        exchange.holder = self
-        exchange.ask_for_body()
+        exchange.responder = self
+        exchange.send_continue()
 
     # What the client does
 
-    def leave(self) -> None:
+    def on_disconnect(self) -> None:
         """End the request at the member too."""
         if self._method in _HARMLESS and self._connection is not None:
             log.info("client %s closed request prematurely", self._client_host)
         self.task.cancel()
 
-    def half_close(self) -> None:
+    def on_half_close(self) -> None:
         """End a watch as soon as it has begun; whatever else was asked is still answered."""
         self._is_ending = self._is_endless
         if self._is_ending and not self._is_mid_event:
             self.end(is_whole=True)
 
-    def pause(self) -> None:
+    def pause_writing(self) -> None:
         """Have the member wait for the client."""
         if self._connection is not None:
             self._connection.pause()
 
-    def resume(self) -> None:
+    def resume_writing(self) -> None:
         """Go on."""
         if self._connection is not None:
             self._connection.resume()
@@ -94,9 +94,9 @@ class Relay:
         exchange, members = self._exchange, self._members
         body, data = exchange.body, exchange.data
         if body is not None:
-            if await body.gathered() and body.fault:
+            if await body.wait_buffered() and body.fault:
                 raise BodyError(body.fault)
-            data = body.take()
+            data = body.read_available()
         request = headers.outgoing(exchange.head, self._client_host)
         began_ns = time.perf_counter_ns()
 
@@ -135,9 +135,9 @@ class Relay:
         """Raises: UpstreamError."""
         self._connection = connection
         body = self._exchange.body
-        size, is_whole = len(data), body is None or body.is_taken
+        size, is_whole = len(data), body is None or body.is_consumed
         if body is not None and not is_whole:
-            size = CHUNKED if body.is_chunked else size + body.held_bytes + body.left_bytes
+            size = CHUNKED if body.is_chunked else size + body.buffered_bytes + body.left_bytes
         connection.begin(is_for_head=self._method == "HEAD")
         head = request.head(endpoint.host, size)
         first = wire.chunk(data) if size == CHUNKED and data else data
@@ -154,8 +154,8 @@ class Relay:
         Raises: UpstreamError, BodyError.
         """
         while not connection.has_responded:
-            await body.more()
-            is_over, data = body.is_over, body.take()
+            await body.wait_readable()
+            is_over, data = body.is_over, body.read_available()
             if body.fault:
                 raise BodyError(body.fault)
             if data:
@@ -186,7 +186,7 @@ class Relay:
         if exchange.connection.is_writing_paused:  # perhaps since the head was written
             connection.pause()
         if exchange.connection.is_half_closed:
-            self.half_close()
+            self.on_half_close()
         await self._over
         if self._is_all_sent:
             self._connection = None
@@ -209,9 +209,9 @@ class Relay:
         if is_whole:
             if self._is_chunked:
                 self._exchange.write(wire.LAST_CHUNK)
-            self._exchange.finish(is_kept=self._is_kept)
+            self._exchange.finish(is_keep_alive=self._is_kept)
         else:
-            self._exchange.cut()
+            self._exchange.abort()
 
     def _refuse(self, error: NoResponseError) -> None:
         log.info("%s", error)

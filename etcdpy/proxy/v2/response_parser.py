@@ -8,8 +8,8 @@ Source: RFC 9112.
 from typing import NamedTuple
 
 from etcdpy.http.chunks import ChunkReader
-from etcdpy.http.heads import CHUNKED, FieldError, find_end, split_fields
 from etcdpy.http.receiver import BodyPart
+from etcdpy.http.request_head import CHUNKED, FieldError, find_end, split_fields
 
 #: A longer head is no answer of a member.
 HEAD_BYTES_MAX = 1 << 20
@@ -22,12 +22,12 @@ _LENGTH_DIGITS_MAX = 19
 class ResponseHead(NamedTuple):
     """The first part of an answer; names and values are as they came.
 
-    `is_kept` says whether the connection takes another request after it.
+    `is_keep_alive` says whether the connection takes another request after it.
     """
 
     status: int
     fields: tuple[tuple[bytes, bytes], ...]
-    is_kept: bool
+    is_keep_alive: bool
 
     def find(self, name: bytes) -> bytes | None:
         """Return the value of the first header of that lower-case name, None for none."""
@@ -105,8 +105,8 @@ class ResponseParser:
             self.is_done = True
         options = [v.lower() for n, v in fields if n.lower() == b"connection"]
         is_closing = any(b"close" in option for option in options)
-        is_kept = not is_http10 and not is_closing and self._left != _UNTIL_CLOSED
-        return ResponseHead(status, fields, is_kept)
+        is_keep_alive = not is_http10 and not is_closing and self._left != _UNTIL_CLOSED
+        return ResponseHead(status, fields, is_keep_alive)
 
     def _next_chunks(self, chunks: ChunkReader) -> BodyPart | None:
         parts, self._data = chunks.feed(self._data)

@@ -10,8 +10,8 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 
 from etcdpy.http import target, wire
-from etcdpy.http.cors_and_hosts import Access
-from etcdpy.http.heads import Head
+from etcdpy.http.cors_and_hosts import AccessPolicy
+from etcdpy.http.request_head import Head
 from etcdpy.http.wire import Response
 from etcdpy.ops.handlers import show_metrics
 from etcdpy.v2.routes import redirect, respond_to_asterisk
@@ -27,7 +27,7 @@ _OPTIONS = Response(200)
 class Routing:
     """The proxy's own answers."""
 
-    access: Access
+    access: AccessPolicy
     is_readonly: bool
     render_metrics: Callable[[], bytes]
     endpoints: Callable[[], Iterable[str]]  # the URLs of the members that are asked now

@@ -52,7 +52,7 @@ class ProxyServer(Server):
         try:
             answer = self._routing.answer(exchange.head)
         except TargetError:
-            exchange.refuse(400)
+            exchange.reject(400)
             return
         exchange.cors = self._routing.access.cors_for(exchange.header("Origin"))
         if answer is not None:
@@ -63,8 +63,8 @@ class ProxyServer(Server):
             self._relay(exchange)
 
     def _relay(self, exchange: Exchange) -> None:
-        self.keep(exchange, Relay(exchange, self.members).task)
+        self.track_task(exchange, Relay(exchange, self.members).task)
 
-    def say_failed(self, error: BaseException) -> None:
+    def log_failure(self, error: BaseException) -> None:
         """Log that a request met a bug of ours."""
         log.error("a request could not be forwarded", exc_info=error)

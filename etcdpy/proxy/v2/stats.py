@@ -8,7 +8,7 @@ from collections import Counter, defaultdict
 from dataclasses import dataclass, field
 
 from etcdpy.base.histograms import HTTP_BUCKETS, Histogram
-from etcdpy.http.limit_tracking import Reached
+from etcdpy.http.limit_tracking import LimitCounts
 
 ZERO_ENDPOINTS = "zero_endpoints"
 FAILED_SENDING = "failed_sending_request"
@@ -41,4 +41,4 @@ class ProxyStats:
     shared_events_count: int = 0  # events that members told shared watches
     shared_sent_count: int = 0  # events that clients were told from these
     shared_aborted_count: int = 0  # watches that were cut since an event may be missing
-    reached: Reached = field(default_factory=Reached)  # time-outs of clients
+    reached: LimitCounts = field(default_factory=LimitCounts)  # time-outs of clients

@@ -203,7 +203,7 @@ class UpstreamConnection(asyncio.Protocol):
 
     def _take_head(self, head: ResponseHead, *, is_last: bool) -> None:
         assert self._head is not None
-        self._is_kept = head.is_kept
+        self._is_kept = head.is_keep_alive
         if not self._head.done():
             self._head.set_result(head)
         if is_last:

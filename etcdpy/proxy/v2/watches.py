@@ -55,7 +55,7 @@ class Watches:
             self._groups[question] = group
         self._members.stats.shared_joined_count += 1
         watch = ClientWatch(exchange, plan.since, group.left, self._relay, plan.is_stream)
-        exchange.holder = watch
+        exchange.responder = watch
         group.arrive(watch)
         return True
 

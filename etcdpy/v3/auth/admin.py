@@ -8,8 +8,8 @@ from functools import partial
 from typing import Final
 
 from etcdpy.base.grpc_codes import Code
-from etcdpy.http.http2.calls import Call
-from etcdpy.http.http2.methods import RpcError
+from etcdpy.http.grpc.calls import Call
+from etcdpy.http.grpc.methods import RpcError
 from etcdpy.pb.errors import (
     INVALID_TOKEN,
     PERMISSION_DENIED,

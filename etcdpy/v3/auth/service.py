@@ -15,8 +15,8 @@ from etcdpy.base.grpc_codes import Code
 from etcdpy.credentials.passwords import PASSWORD_BYTES_MAX
 from etcdpy.credentials.signed_tokens import VerifyOnlyError
 from etcdpy.credentials.simple_tokens import ANONYMOUS, Bearer, SimpleTokens, digest_of
-from etcdpy.http.http2.calls import Call
-from etcdpy.http.http2.methods import Method, RpcError
+from etcdpy.http.grpc.calls import Call
+from etcdpy.http.grpc.methods import Method, RpcError
 from etcdpy.mvcc.auth.commands import LoginResult
 from etcdpy.mvcc.auth.requests import Action, UserRequest
 from etcdpy.mvcc.auth.users import Users
@@ -127,11 +127,11 @@ class _Answered:
         except EtcdError as error:
             self.set_exception(error)
         except Exception as error:
-            self._call.fail_by(error)
+            self._call.fail_with_error(error)
 
     def set_exception(self, error: EtcdError, /) -> None:
         """Say why not."""
-        self._call.fail_by(failure_of(error))
+        self._call.fail_with_error(failure_of(error))
 
 
 def _add_user(asked: Any) -> UserRequest:

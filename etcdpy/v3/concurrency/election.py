@@ -6,9 +6,9 @@ Source: spec/v3/lease.md section 5.
 from typing import Final, TypeVar
 
 from etcdpy.base.grpc_codes import Code
-from etcdpy.http.http2.calls import Call
-from etcdpy.http.http2.local import LocalPort
-from etcdpy.http.http2.methods import Method, RpcError
+from etcdpy.http.grpc.calls import Call
+from etcdpy.http.grpc.local import LocalPort
+from etcdpy.http.grpc.methods import Method, RpcError
 from etcdpy.pb import election_pb2, kv_pb2, rpc_pb2
 from etcdpy.v3.async_methods import send
 from etcdpy.v3.concurrency.recipes import (

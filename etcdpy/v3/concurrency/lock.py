@@ -6,9 +6,9 @@ Source: spec/v3/lease.md section 4.
 from typing import Final
 
 from etcdpy.base.grpc_codes import Code
-from etcdpy.http.http2.calls import Call
-from etcdpy.http.http2.local import LocalPort
-from etcdpy.http.http2.methods import Method, RpcError
+from etcdpy.http.grpc.calls import Call
+from etcdpy.http.grpc.local import LocalPort
+from etcdpy.http.grpc.methods import Method, RpcError
 from etcdpy.pb import lock_pb2, rpc_pb2
 from etcdpy.v3.concurrency.recipes import (
     Caller,

@@ -13,11 +13,11 @@ from typing import Final, TypeVar
 from google.protobuf.message import Message
 
 from etcdpy.base.grpc_codes import Code
-from etcdpy.http.http2.calls import Call
-from etcdpy.http.http2.client import Stream
-from etcdpy.http.http2.fields import Field
-from etcdpy.http.http2.local import LocalClient, LocalPort
-from etcdpy.http.http2.methods import RpcError
+from etcdpy.http.grpc.calls import Call
+from etcdpy.http.grpc.client import Stream
+from etcdpy.http.grpc.local import LocalClient, LocalPort
+from etcdpy.http.grpc.methods import RpcError
+from etcdpy.http.http2.hpack import Field
 from etcdpy.pb import kv_pb2, rpc_pb2
 from etcdpy.pb.errors import COMPACTED
 from etcdpy.v3.async_methods import Lengthy
@@ -41,7 +41,7 @@ RangeRequest = rpc_pb2.RangeRequest
 class Recipe(Lengthy):
     """A method that makes calls in the name of its caller."""
 
-    is_patient = True
+    may_block = True
 
     def __init__(
         self, port: LocalPort, answer: Callable[["Caller", Call, bytes], Awaitable[None]]
@@ -73,7 +73,7 @@ class Caller:
         self._client = client
         self._fields: list[Field] = [] if token is None else [(b"token", token)]
         self._later_fields = self._fields
-        if call.head.has_leader:
+        if call.head.requires_leader:
             self._fields = [*self._fields, (b"hasleader", b"true")]
             if is_stream:
                 self._later_fields = self._fields

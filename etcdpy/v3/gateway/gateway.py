@@ -16,10 +16,10 @@ from etcdpy.base.grpc_codes import Code
 from etcdpy.http import wire
 from etcdpy.http.body_buffer import BodyError
 from etcdpy.http.exchange import Exchange
-from etcdpy.http.http2.client import Stream
-from etcdpy.http.http2.client_connection import LATE, Answer, Status
-from etcdpy.http.http2.fields import Field
-from etcdpy.http.http2.local import LocalClient, LocalPort
+from etcdpy.http.grpc.client import Stream
+from etcdpy.http.grpc.client_connection import TIMED_OUT, CallResult, Status
+from etcdpy.http.grpc.local import LocalClient, LocalPort
+from etcdpy.http.http2.hpack import Field
 from etcdpy.http.wire import Response
 from etcdpy.pb.rpc_pb2 import AuthStatusResponse
 from etcdpy.v3.gateway import websocket
@@ -79,7 +79,7 @@ class Gateway:
         if exchange.head.method != "POST" and not has_socket:
             exchange.respond(failure(_BAD_METHOD))
             return
-        if exchange.connection.arrival.certificate_names and await _has_users(client):
+        if exchange.connection.info.certificate_names and await _has_users(client):
             exchange.respond(_WITH_NAME)
             return
         if has_socket and not self._is_websocket_loaded:
@@ -120,7 +120,7 @@ class Gateway:
         responses = Responses(stream, output, self._turn)
         stream.send(message, is_last=True)
         if not await responses.has_next():
-            exchange.respond(failure(Answer.of(stream.status or LATE, None).status))
+            exchange.respond(failure(CallResult.of(stream.status or TIMED_OUT, None).status))
             return
         try:
             rest = await responses.convert(target.answer, is_stream=False)

@@ -16,7 +16,7 @@ from google.protobuf.message import Message
 
 from etcdpy.base.gojson.reader import JsonError
 from etcdpy.base.grpc_codes import Code
-from etcdpy.http.http2.client_connection import Status
+from etcdpy.http.grpc.client_connection import Status
 from etcdpy.http.wire import JSON_TYPE, Response
 from etcdpy.v3.gateway.documents import parse_values
 from etcdpy.v3.gateway.mapping import MappingError, encode_message

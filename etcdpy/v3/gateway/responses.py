@@ -16,9 +16,9 @@ from google.protobuf.descriptor import Descriptor, FieldDescriptor
 from google.protobuf.message import DecodeError, Message
 from google.protobuf.message_factory import GetMessageClass
 
-from etcdpy.http.http2.client import Stream
-from etcdpy.http.http2.client_connection import MESSAGE_BYTES_MAX
-from etcdpy.http.http2.messages import PREFIX_BYTES, MessageReader
+from etcdpy.http.grpc.client import Stream
+from etcdpy.http.grpc.client_connection import MESSAGE_BYTES_MAX
+from etcdpy.http.grpc.messages import PREFIX_BYTES, MessageReader
 from etcdpy.pb.wire import SIZED, VARINT
 from etcdpy.v3.gateway.json_codec import SHORT_BYTES, write_fields, write_message, write_result
 

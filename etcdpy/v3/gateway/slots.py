@@ -10,8 +10,8 @@ from functools import partial
 
 from etcdpy.base.grpc_codes import Code
 from etcdpy.http.exchange import Exchange
-from etcdpy.http.http2.client_connection import LATE, Status
-from etcdpy.http.pace import Pace
+from etcdpy.http.flow_control import FlowControl
+from etcdpy.http.grpc.client_connection import TIMED_OUT, Status
 
 
 class CallSlots:
@@ -30,13 +30,13 @@ class CallSlots:
             return None
         try:
             async with asyncio.timeout_at(deadline_s) as timeout:
-                Pace(exchange, on_leave=partial(_expire, timeout))
+                FlowControl(exchange, on_disconnect=partial(_expire, timeout))
                 await self._free.acquire()
         except TimeoutError:
             has_left = timeout.when() != deadline_s
-            return Status(Code.CANCELED, "context canceled") if has_left else LATE
+            return Status(Code.CANCELED, "context canceled") if has_left else TIMED_OUT
         finally:
-            exchange.holder = None
+            exchange.responder = None
         return None
 
     def release(self) -> None:

@@ -12,9 +12,9 @@ from typing import Final, Protocol
 from etcdpy.base.grpc_codes import Code
 from etcdpy.http.body_buffer import BodyError
 from etcdpy.http.exchange import Exchange
-from etcdpy.http.http2.client import Stream
-from etcdpy.http.http2.client_connection import LATE, Status
-from etcdpy.http.pace import Pace
+from etcdpy.http.flow_control import FlowControl
+from etcdpy.http.grpc.client import Stream
+from etcdpy.http.grpc.client_connection import TIMED_OUT, Status
 from etcdpy.http.wire import Response
 from etcdpy.v3.gateway.json_codec import (
     HEADERS,
@@ -62,7 +62,7 @@ async def talk(client: Client, stream: Stream, target: Target, turn: asyncio.Loc
             await client.ready()
         refusal = listening.result() if listening.done() else None
         if refusal is None:
-            client.end(stream.status or LATE)
+            client.end(stream.status or TIMED_OUT)
         else:
             client.refuse(refusal)
     except TruncatedError:
@@ -135,7 +135,7 @@ class HttpOutput:
     def __init__(self, exchange: Exchange, stream: Stream) -> None:
         """`stream` is cancelled when the client leaves."""
         self._exchange = exchange
-        self._pace = Pace(exchange, on_leave=stream.cancel)
+        self._pace = FlowControl(exchange, on_disconnect=stream.cancel)
 
     def send_part(self, part: bytes) -> None:
         """Send some of the body at once."""
@@ -145,18 +145,18 @@ class HttpOutput:
 
     async def ready(self) -> None:
         """Wait while the client does not read."""
-        await self._pace.ready()
+        await self._pace.drain()
 
     def abort(self) -> None:
         """Close the connection without ending the body."""
-        self._exchange.cut()
+        self._exchange.abort()
 
 
 class HttpClient(HttpOutput):
     """A client that speaks by the body of its request, and hears a line for each answer."""
 
     def __init__(self, exchange: Exchange, stream: Stream, text_bytes_max: int) -> None:
-        exchange.ask_for_body()
+        exchange.send_continue()
         super().__init__(exchange, stream)
         self._body = exchange.open_body()
         self._splitter = Splitter()
@@ -165,9 +165,9 @@ class HttpClient(HttpOutput):
     async def receive(self) -> bytes | None:
         """Return what came whole; what is last may be anything."""
         body, splitter = self._body, self._splitter
-        while not body.is_taken:
-            await body.more()
-            text = splitter.feed(body.take())
+        while not body.is_consumed:
+            await body.wait_readable()
+            text = splitter.feed(body.read_available())
             if splitter.size > self._text_bytes_max:
                 raise BodyError(b"http: request body too large")
             if text:

@@ -11,9 +11,9 @@ from typing import Any, Final, cast
 
 from etcdpy.http.body_buffer import BodyError
 from etcdpy.http.exchange import Exchange
-from etcdpy.http.http2.client import Stream
-from etcdpy.http.http2.client_connection import Status
-from etcdpy.http.pace import Pace
+from etcdpy.http.flow_control import FlowControl
+from etcdpy.http.grpc.client import Stream
+from etcdpy.http.grpc.client_connection import Status
 from etcdpy.http.wire import TEXT_TYPE, Response
 from etcdpy.v3.gateway.json_codec import write_broken_result
 from etcdpy.v3.gateway.streaming import Splitter
@@ -50,7 +50,7 @@ def accept(exchange: Exchange, stream: Stream, text_bytes_max: int) -> "WebSocke
     )
     events = protocol.events_received()
     if not events:
-        exchange.refuse(400)
+        exchange.reject(400)
         _discard(protocol)
         return None
     response = protocol.accept(events[0])
@@ -82,7 +82,7 @@ class WebSocketClient(asyncio.Protocol):
         text_bytes_max: int,
     ) -> None:
         """`protocol` is the library's, with the answer that accepts the client."""
-        self._pace = Pace(exchange, on_leave=stream.cancel)
+        self._pace = FlowControl(exchange, on_disconnect=stream.cancel)
         self._protocol = protocol
         self._socket = socket
         self._splitter = Splitter()
@@ -177,7 +177,7 @@ class WebSocketClient(asyncio.Protocol):
 
     async def ready(self) -> None:
         """Wait while the client does not read."""
-        await self._pace.ready()
+        await self._pace.drain()
 
     def refuse(self, status: Status) -> None:
         """Say why, and leave."""

@@ -10,9 +10,9 @@ from typing import Final
 from etcdpy.base.errors import EtcdError
 from etcdpy.base.grpc_codes import Code
 from etcdpy.credentials.simple_tokens import Bearer
-from etcdpy.http.http2.calls import Call
-from etcdpy.http.http2.methods import Method, RpcError
-from etcdpy.http.http2.stream_method import StreamMethod
+from etcdpy.http.grpc.calls import Call
+from etcdpy.http.grpc.methods import Method, RpcError
+from etcdpy.http.grpc.stream_method import StreamMethod
 from etcdpy.mvcc.auth.authorization import judge_request
 from etcdpy.mvcc.auth.permissions import Rights
 from etcdpy.mvcc.auth.users import ROOT
@@ -134,7 +134,7 @@ class KeepAlive(StreamMethod):
         self._desk.admit(call)
         self._guard.add(call, partial(call.fail, Code.UNAVAILABLE, NO_LEADER))
 
-    def take(self, call: Call, message: bytes) -> None:
+    def on_message(self, call: Call, message: bytes) -> None:
         """Take a LeaseKeepAliveRequest."""
         if call.state is None:
             self._begin(call)
@@ -181,7 +181,7 @@ class KeepAlive(StreamMethod):
         else:
             self._times.renew(id_, renewal)
 
-    def end(self, call: Call) -> None:
+    def on_half_close(self, call: Call) -> None:
         """Answer what waits, and that was all."""
         if call.state is None:
             call.finish()
@@ -235,7 +235,7 @@ class _Renewals:
         """Return who waits for an answer that begins so."""
         self._asked_count += 1
         if self._asked_count - self._sent_count >= RENEWALS_MAX:
-            self.call.pause_input()
+            self.call.pause_reading()
         return _Renewal(self, self._asked_count, head)
 
     def finish(self) -> None:
@@ -248,7 +248,7 @@ class _Renewals:
         """End the call with an error once the renewals before `number` are answered."""
         self._refused_number, self.refusal = number, refusal
         if number == self._sent_count + 1:
-            self.call.fail_by(refusal)
+            self.call.fail_with_error(refusal)
 
     def send(self, number: int, answer: bytes) -> None:
         """Send an answer when it is its turn, and those that have waited for it."""
@@ -259,7 +259,7 @@ class _Renewals:
             self._sent_count += 1
             self.call.send(answer)
             answer = self._early.pop(self._sent_count + 1, b"") if self._early else b""
-        self.call.resume_input()
+        self.call.resume_reading()
         if self.refusal is not None:
             self.refuse(self._refused_number, self.refusal)
         elif self._is_finished:
@@ -287,7 +287,7 @@ class _Renewal:
 
     def set_exception(self, error: EtcdError, /) -> None:
         """End the call: its client asks elsewhere."""
-        self._renewals.call.fail_by(failure_of(error))
+        self._renewals.call.fail_with_error(failure_of(error))
 
 
 class TimeToLive(Unary):
@@ -331,7 +331,7 @@ class _Inquiry:
 
     def set_exception(self, error: EtcdError, /) -> None:
         """Say that nobody knows."""
-        self._call.fail_by(failure_of(error))
+        self._call.fail_with_error(failure_of(error))
 
     def _answer(self, left: TimeLeft) -> None:
         self._desk.turns.add(Answering(self._call, self._lay_out(left)))

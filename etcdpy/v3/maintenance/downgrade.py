@@ -10,8 +10,8 @@ from functools import partial
 from typing import Final
 
 from etcdpy.base.grpc_codes import Code
-from etcdpy.http.http2.calls import Call
-from etcdpy.http.http2.methods import RpcError
+from etcdpy.http.grpc.calls import Call
+from etcdpy.http.grpc.methods import RpcError
 from etcdpy.pb import rpc_pb2
 from etcdpy.v3.context import Unary
 from etcdpy.v3.messages import parse

@@ -13,7 +13,7 @@ import google_crc32c
 
 from etcdpy.base.errors import EtcdError
 from etcdpy.base.histograms import Histogram
-from etcdpy.http.http2.calls import Call
+from etcdpy.http.grpc.calls import Call
 from etcdpy.mvcc.etcd_layout import hashed_entries
 from etcdpy.mvcc.ranges import check_revision
 from etcdpy.mvcc.slices import Slice
@@ -80,9 +80,9 @@ class _Hashing:
         except StopIteration:
             self._durations.observe(perf_counter_ns() - self._began_ns)
         except EtcdError as error:
-            self._call.fail_by(failure_of(error))
+            self._call.fail_with_error(failure_of(error))
         except Exception as error:
-            self._call.fail_by(error)
+            self._call.fail_with_error(error)
         return False
 
 

@@ -12,8 +12,8 @@ from typing import Final
 from etcdpy.base.durations import format_duration
 from etcdpy.base.grpc_codes import Code
 from etcdpy.base.logs import fields
-from etcdpy.http.http2.calls import Call
-from etcdpy.http.http2.methods import Method, RpcError
+from etcdpy.http.grpc.calls import Call
+from etcdpy.http.grpc.methods import Method, RpcError
 from etcdpy.mvcc.alarms import AlarmRequest, name_alarm
 from etcdpy.mvcc.command import ALARM, Command
 from etcdpy.mvcc.results import AlarmResult, Result

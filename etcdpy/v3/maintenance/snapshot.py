@@ -16,8 +16,8 @@ from etcdpy.base.bolt.writer import measure, pages_of
 from etcdpy.base.durations import format_duration
 from etcdpy.base.errors import EtcdError
 from etcdpy.base.logs import fields
-from etcdpy.http.http2.calls import Call
-from etcdpy.http.http2.methods import Method
+from etcdpy.http.grpc.calls import Call
+from etcdpy.http.grpc.methods import Method
 from etcdpy.mvcc.store import Store
 from etcdpy.pb import rpc_pb2
 from etcdpy.pb.wire import MalformedError
@@ -41,7 +41,7 @@ class Snapshot(Method):
     def __init__(self, desk: Desk) -> None:
         self._desk = desk
 
-    def take(self, call: Call, message: bytes) -> None:
+    def on_message(self, call: Call, message: bytes) -> None:
         """Begin."""
         try:
             parse(rpc_pb2.SnapshotRequest, message)
@@ -54,12 +54,12 @@ class Snapshot(Method):
         except EtcdError as error:
             raise failure_of(error) from None
 
-    def resume(self, call: Call) -> None:
+    def resume_writing(self, call: Call) -> None:
         """Go on: the client has taken all."""
         assert isinstance(call.state, _Sending)
         self._desk.turns.add(call.state)
 
-    def cut(self, call: Call) -> None:
+    def on_cancel(self, call: Call) -> None:
         """Forget it."""
         assert isinstance(call.state, _Sending)
         call.state.close()
@@ -89,7 +89,7 @@ class _Sending:
             return False
         except Exception as error:
             self.close()
-            self._call.fail_by(error)
+            self._call.fail_with_error(error)
             return False
         return not self._call.waiting_bytes
 

@@ -15,7 +15,7 @@ one before.  They are gathered for a moment, so that they too share one pass.
 from collections import OrderedDict
 from typing import Final, Protocol
 
-from etcdpy.http.http2.calls import Call
+from etcdpy.http.grpc.calls import Call
 from etcdpy.v3.loop import Loop, Timer
 from etcdpy.v3.scheduler import Turns
 from etcdpy.v3.watch.dispatcher import Notice
@@ -46,7 +46,7 @@ class Blocked(Protocol):
     def go_on(self) -> None:
         """Watch again, from the first revision that was not sent."""
 
-    def fail_by(self, error: Exception) -> None:
+    def fail_with_error(self, error: Exception) -> None:
         """End its stream with an error."""
 
 
@@ -177,7 +177,7 @@ class BlockedWatches:
             try:
                 self._serve(watch)
             except Exception as error:  # a boundary: other streams share the scheduler
-                watch.fail_by(error)
+                watch.fail_with_error(error)
         return True
 
     @property

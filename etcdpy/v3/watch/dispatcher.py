@@ -13,7 +13,7 @@ from time import perf_counter_ns
 from typing import Final, Protocol
 
 from etcdpy.base.grpc_codes import Code
-from etcdpy.http.http2.methods import RpcError
+from etcdpy.http.grpc.methods import RpcError
 from etcdpy.mvcc.machine import Keys
 from etcdpy.mvcc.watch.events import News, event_revision
 from etcdpy.mvcc.watch.groups import Audience, Watcher
@@ -87,7 +87,7 @@ class Listener(Protocol):
     def fall_behind(self, news: News) -> None:
         """Hear these news, and those after them, from the history."""
 
-    def fail_by(self, error: Exception) -> None:
+    def fail_with_error(self, error: Exception) -> None:
         """End, since what was to be told can't be."""
 
 
@@ -159,7 +159,7 @@ class Teller:
             failure = RpcError(Code.UNAVAILABLE, f"etcdserver: failed to read the history: {error}")
             for watcher in hub.abandon_catch_up():
                 listener: Listener = watcher.owner  # type: ignore[assignment]
-                listener.fail_by(failure)
+                listener.fail_with_error(failure)
         self._take_news(is_history=True)
 
     def _take_news(self, *, is_history: bool) -> None:
@@ -202,4 +202,4 @@ class Teller:
             else:
                 listener.hear(notice)
         except Exception as error:  # an edge: others are to be told as well
-            listener.fail_by(error)
+            listener.fail_with_error(error)

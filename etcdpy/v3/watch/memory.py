@@ -18,9 +18,9 @@ from collections import deque
 from collections.abc import Callable
 from typing import Final, NamedTuple
 
-from etcdpy.http.http2.calls import Call
+from etcdpy.http.grpc.calls import Call
+from etcdpy.http.grpc.sender import Sender
 from etcdpy.http.http2.frames import INTERNAL_ERROR
-from etcdpy.http.http2.sender import Sender
 from etcdpy.mvcc.watch.events import event_revision
 from etcdpy.v3.responses import PIECE_BYTES, Body, Versions
 

@@ -11,9 +11,9 @@ from typing import Final
 
 from etcdpy.base.errors import EtcdError
 from etcdpy.base.grpc_codes import Code, describe_status
-from etcdpy.http.http2.calls import Call
-from etcdpy.http.http2.methods import Method
-from etcdpy.http.http2.stream_method import StreamMethod
+from etcdpy.http.grpc.calls import Call
+from etcdpy.http.grpc.methods import Method
+from etcdpy.http.grpc.stream_method import StreamMethod
 from etcdpy.mvcc.watch.groups import Watcher
 from etcdpy.pb import rpc_pb2
 from etcdpy.pb.errors import COMPACTED, V3Error
@@ -58,9 +58,9 @@ class Watch(StreamMethod):
     def open(self, call: Call) -> None:
         """Accept a stream, before its first request.  Raises: RpcError."""
         self._desk.admit(call)
-        self._guard.add(call, partial(call.give_up, Code.UNAVAILABLE, NO_LEADER))
+        self._guard.add(call, partial(call.abort, Code.UNAVAILABLE, NO_LEADER))
 
-    def take(self, call: Call, message: bytes) -> None:
+    def on_message(self, call: Call, message: bytes) -> None:
         """Take a WatchRequest."""
         if call.state is None:
             stream = WatchStream(call, self._desk, self._teller, self._loop, self.memory)
@@ -72,14 +72,14 @@ class Watch(StreamMethod):
         except MalformedError as error:
             raise failure_to_read_on(error) from None
 
-    def end(self, call: Call) -> None:
+    def on_half_close(self, call: Call) -> None:
         """Go on: events are told until the client cancels the call."""
 
-    def resume(self, call: Call) -> None:
+    def resume_writing(self, call: Call) -> None:
         """Go on with those who had to rest."""
         _stream_of(call).go_on()
 
-    def cut(self, call: Call) -> None:
+    def on_cancel(self, call: Call) -> None:
         """Forget all watches of a call."""
         _stream_of(call).close()
 
@@ -138,7 +138,7 @@ class WatchStream:
             for request in held:
                 self.take(request)
         except Exception as error:  # the watches that it has created have to end too
-            self._call.abort_by(error)
+            self._call.abort_with_error(error)
 
     def close(self) -> None:
         """End all watches, in slices; the call has ended and sends nothing of them any more."""
@@ -215,7 +215,7 @@ class WatchStream:
             else:  # one has caught up meanwhile, and its history waits behind this
                 self._when_told(tell)
         except Exception as error:  # a boundary: the dispatcher serves all other streams too
-            self._call.abort_by(error)
+            self._call.abort_with_error(error)
 
     def _current(self) -> set[Watcher | None]:
         return {each.watcher for each in self._subscriptions.values() if each.is_current}

@@ -176,9 +176,9 @@ class Subscription:
         self._leave()
         self.listen(news.since)
 
-    def fail_by(self, error: Exception) -> None:
+    def fail_with_error(self, error: Exception) -> None:
         """End the whole stream: its client would miss something."""
-        self._call.abort_by(error)
+        self._call.abort_with_error(error)
 
     # Messages
 

@@ -11,9 +11,9 @@ import psutil
 import pytest
 from websockets.sync.client import connect
 
-from etcdpy.http.http2.blocking_client import BlockingClient
 from etcdpy.pb import rpc_pb2 as rpc
 from etcdpy.v3.gateway.json_codec import write_message
+from tests.harness.blocking_client import BlockingClient
 from tests.harness.process import Kind, Member
 
 DEADLINE_S = 60.0

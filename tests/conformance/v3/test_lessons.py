@@ -13,7 +13,6 @@ import grpc
 import psutil
 import pytest
 
-from etcdpy.http.http2.blocking_client import BlockingClient
 from etcdpy.pb import election_pb2
 from etcdpy.pb import rpc_pb2 as rpc
 from tests.cluster.nemesis import INSTALLED
@@ -23,6 +22,7 @@ from tests.cluster.test_upgrade import let_forget
 from tests.conformance.v3.player import DEADLINE_S, Player, messages_of, start
 from tests.conformance.v3.rights import NOBODY, PASSWORD, Asker
 from tests.conformance.v3.test_golden import FOUND
+from tests.harness.blocking_client import BlockingClient
 from tests.harness.boltfile import BoltFile
 from tests.harness.cluster import Cluster
 from tests.harness.link_proxy import Cut

@@ -10,11 +10,11 @@ from typing import Any
 import pytest
 
 from etcdpy.base.grpc_codes import Code
-from etcdpy.http.http2.blocking_client import BlockingClient
 from etcdpy.pb.wire import sized, varint
 from etcdpy.v3.gateway.paths import TARGETS
 from tests.conformance.v3.player import DEADLINE_S, Player
 from tests.conformance.v3.test_gateway import ask
+from tests.harness.blocking_client import BlockingClient
 from tests.harness.process import Kind, Member
 
 DEPTH = 1000

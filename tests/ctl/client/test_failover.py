@@ -28,7 +28,7 @@ NO_LEADER = "watch was canceled (etcdserver: no leader)\nError: watch is cancele
 QUICK_PINGS = (
     OURS[0],
     "-c",
-    "from etcdpy.http.http2 import keepalive; keepalive.INTERVAL_MIN_S = 0\n"
+    "from etcdpy.http.grpc import keepalive; keepalive.INTERVAL_MIN_S = 0\n"
     "from etcdpy.ctl.__main__ import main; main()",
 )
 

@@ -7,7 +7,7 @@ import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
 from etcdpy.base.histograms import Histogram
-from etcdpy.http.http2.figures import CALL_BUCKETS, REQUEST_BUCKETS, VERSIONS_MAX, Latencies
+from etcdpy.http.grpc.metrics import CALL_BUCKETS, REQUEST_BUCKETS, VERSIONS_MAX, Latencies
 from etcdpy.pb import rpc_pb2 as rpc
 from tests.conformance.v3.player import Player, path_of
 from tests.harness.process import Kind, Member

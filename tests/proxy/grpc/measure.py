@@ -11,7 +11,7 @@ from pathlib import Path
 import psutil
 from google.protobuf.message import Message
 
-from etcdpy.http.http2.client import Client, Stream
+from etcdpy.http.grpc.client import Client, Stream
 from etcdpy.pb import rpc_pb2
 from tests.harness.process import Kind, Member, kinds_present
 from tests.harness.proxy import GrpcProxy

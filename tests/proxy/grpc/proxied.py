@@ -12,11 +12,11 @@ from typing import TypeVar
 from google.protobuf.message import Message
 
 from etcdpy.base.grpc_codes import Code
-from etcdpy.http.http2.client import Stream
-from etcdpy.http.http2.client_connection import Answer, ClientCall, Status
-from etcdpy.http.http2.fields import Field
-from etcdpy.http.http2.local import LocalClient, LocalPort
-from etcdpy.http.http2.server import GrpcLimits
+from etcdpy.http.grpc.client import Stream
+from etcdpy.http.grpc.client_connection import CallResult, ClientCall, Status
+from etcdpy.http.grpc.local import LocalClient, LocalPort
+from etcdpy.http.grpc.server import GrpcLimits
+from etcdpy.http.http2.hpack import Field
 from etcdpy.pb import kv_pb2, rpc_pb2
 from etcdpy.proxy.grpc.cluster import Registry
 from etcdpy.proxy.grpc.members import Cluster, OpenCall
@@ -54,7 +54,7 @@ class OneMember:
         *,
         fields: Sequence[Field] = (),
         timeout_s: float | None = None,
-    ) -> Answer:
+    ) -> CallResult:
         self.asked[path.rpartition("/")[2]] += 1
         return await self._client.call(path, message, fields=fields, timeout_s=timeout_s)
 
@@ -64,7 +64,7 @@ class OneMember:
             return Stream(None, ClientCall.failed(Status(Code.UNAVAILABLE, "nobody there")))
         return self._client.open(path, fields=fields)
 
-    def leave(self, stream: OpenCall) -> None:
+    def fail_over(self, stream: OpenCall) -> None:
         self.left_count += 1
 
 

@@ -5,7 +5,7 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
 
-from etcdpy.http.http2.client import Client, Stream
+from etcdpy.http.grpc.client import Client, Stream
 from etcdpy.pb import rpc_pb2
 from tests.conformance.v3.player import start
 from tests.harness.cluster import Cluster

@@ -19,7 +19,7 @@ from cryptography import x509
 
 from etcdpy.base import srv
 from etcdpy.base.srv import NameLookupError, Record
-from etcdpy.http.http2.keepalive import Pings
+from etcdpy.http.grpc.keepalive import Pings
 from etcdpy.pb import rpc_pb2
 from etcdpy.proxy.grpc.call_log import CONTENT_BYTES_MAX
 from etcdpy.proxy.grpc.settings import Settings

@@ -2,7 +2,7 @@
 
 import pytest
 
-from etcdpy.http.http2.client import Stream
+from etcdpy.http.grpc.client import Stream
 from etcdpy.pb import rpc_pb2
 from etcdpy.proxy.grpc import keep_alives
 from tests.proxy.grpc.proxied import Proxied, run

@@ -11,10 +11,10 @@ from etcdpy.base.grpc_codes import Code
 from etcdpy.client import aio as module
 from etcdpy.client.aio import AsyncChannel
 from etcdpy.client.options import ChannelOptions
-from etcdpy.http.http2.calls import Call
-from etcdpy.http.http2.client_connection import LATE, Answer
-from etcdpy.http.http2.methods import Method, RpcError
-from etcdpy.http.http2.server import Grpc
+from etcdpy.http.grpc.calls import Call
+from etcdpy.http.grpc.client_connection import TIMED_OUT, CallResult
+from etcdpy.http.grpc.methods import Method, RpcError
+from etcdpy.http.grpc.server import Grpc
 from tests.http.server import ServerThread
 from tests.proxy.grpc.proxied import until
 
@@ -30,7 +30,7 @@ class Moody(Method):
         self.is_ill = False
         self.asked_count = 0
 
-    def take(self, call: Call, message: bytes) -> None:
+    def on_message(self, call: Call, message: bytes) -> None:
         self.asked_count += 1
         if self.is_ill:
             raise RpcError(Code.UNAVAILABLE, "etcdserver: request timed out")
@@ -57,10 +57,10 @@ def places() -> Iterator[list[Place]]:
         yield found
 
 
-def ask(endpoints: list[str], *paths: str, **options: int) -> list[Answer]:
+def ask(endpoints: list[str], *paths: str, **options: int) -> list[CallResult]:
     """Return the answers to calls that are made one after the other."""
 
-    async def run() -> list[Answer]:
+    async def run() -> list[CallResult]:
         members = AsyncChannel(endpoints, None, ChannelOptions(**options))
         try:
             return [await members.call(path, b"message") for path in paths]
@@ -113,7 +113,7 @@ def test_a_member_that_is_silent_is_left_once_somebody_has_waited_in_vain(
     async def run(silent: str) -> None:
         members = AsyncChannel([silent, places[0].address])
         waiting = asyncio.create_task(members.call(GET, b""))  # for as long as it takes
-        assert (await members.call(PUT, b"", timeout_s=0.05)).status == LATE
+        assert (await members.call(PUT, b"", timeout_s=0.05)).status == TIMED_OUT
         assert (await asyncio.wait_for(waiting, 10)).message == b"one"
         assert (await members.call(PUT, b"")).message == b"one"
         await members.close()

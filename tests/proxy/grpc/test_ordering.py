@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from etcdpy.base.grpc_codes import Code
-from etcdpy.http.http2.client_connection import Answer, Status
+from etcdpy.http.grpc.client_connection import CallResult, Status
 from etcdpy.pb import rpc_pb2
 from etcdpy.proxy.grpc.ordering import Ordered
 
@@ -19,11 +19,11 @@ class Uneven:
         self.endpoints: Sequence[str] = [f"m{revision}:1" for revision in revisions]
         self._revisions = list(revisions)
 
-    async def call(self, path: str, message: bytes, **_: Any) -> Answer:
+    async def call(self, path: str, message: bytes, **_: Any) -> CallResult:
         header = rpc_pb2.ResponseHeader(revision=self._revisions[0])
-        return Answer(Status(0), rpc_pb2.RangeResponse(header=header).SerializeToString())
+        return CallResult(Status(0), rpc_pb2.RangeResponse(header=header).SerializeToString())
 
-    def leave_current(self) -> None:
+    def fail_over_current(self) -> None:
         self._revisions.append(self._revisions.pop(0))
 
 
@@ -38,7 +38,7 @@ def revisions_of(members: Uneven, reads_count: int) -> list[int]:
             assert is_ok or answer.status.code == Code.UNAVAILABLE
             header = rpc_pb2.RangeResponse.FromString(answer.message).header
             shown.append(header.revision if is_ok else -1)
-            members.leave_current()
+            members.fail_over_current()
         return shown
 
     return asyncio.run(run())
@@ -63,7 +63,7 @@ def test_if_all_are_behind_the_read_fails() -> None:
 
 def test_a_read_that_writes_overtake_is_not_behind() -> None:
     class Busy(Uneven):
-        async def call(self, path: str, message: bytes, **_: Any) -> Answer:
+        async def call(self, path: str, message: bytes, **_: Any) -> CallResult:
             answer = await super().call(path, message)
             if path == GET:
                 self._revisions[0] += 1

@@ -2,8 +2,8 @@
 
 import pytest
 
-from etcdpy.http.http2.client import Stream
-from etcdpy.http.http2.fields import Field
+from etcdpy.http.grpc.client import Stream
+from etcdpy.http.http2.hpack import Field
 from etcdpy.pb import rpc_pb2 as rpc
 from etcdpy.proxy.grpc import cache
 from tests.proxy.grpc.proxied import Proxied, Watching, run, until

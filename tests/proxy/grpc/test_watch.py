@@ -9,7 +9,7 @@ import pytest
 
 from etcdpy.base.grpc_codes import Code
 from etcdpy.credentials.simple_tokens import SimpleTokens
-from etcdpy.http.http2.client_connection import STREAM_WINDOW, Answer, Status
+from etcdpy.http.grpc.client_connection import STREAM_WINDOW, CallResult, Status
 from etcdpy.mvcc.machine import Keys
 from etcdpy.pb import rpc_pb2
 from etcdpy.proxy.grpc import shared_watches
@@ -399,11 +399,11 @@ def test_a_member_that_is_behind_is_no_restored_cluster(
         proxied = Proxied()
         revision, ask = await proxied.put(b"a"), proxied.member.call
 
-        async def ask_behind(path: str, message: bytes, **_: object) -> Answer:
+        async def ask_behind(path: str, message: bytes, **_: object) -> CallResult:
             if rpc_pb2.RangeRequest.FromString(message).serializable:
                 old = rpc_pb2.RangeResponse(header=rpc_pb2.ResponseHeader(revision=1))
-                return Answer(Status(Code.OK), old.SerializeToString())
-            return await ask(path, message) if has_leader else Answer(Status(Code.UNAVAILABLE))
+                return CallResult(Status(Code.OK), old.SerializeToString())
+            return await ask(path, message) if has_leader else CallResult(Status(Code.UNAVAILABLE))
 
         monkeypatch.setattr(proxied.member, "call", ask_behind)
         assert (await Watching(proxied.client).begin(b"a")).header.revision == revision

@@ -41,7 +41,7 @@ def test_every_split_gives_the_same(data: bytes) -> None:
         assert (head.status, body, is_done) == (200, b"hello", True)
     head, body, is_done = read(*(data[i : i + 1] for i in range(len(data))))
     assert (head.status, body, is_done) == (200, b"hello", True)
-    assert head.is_kept
+    assert head.is_keep_alive
 
 
 def test_headers_are_found_whatever_their_case() -> None:
@@ -67,7 +67,7 @@ def test_a_body_without_a_length_ends_with_the_connection() -> None:
     reader.feed(b"HTTP/1.0 200 OK\r\n\r\nhello")
     head, part = reader.next_event(), reader.next_event()
     assert isinstance(head, ResponseHead)
-    assert not head.is_kept
+    assert not head.is_keep_alive
     assert part == BodyPart(b"hello", is_last=False)
     assert reader.end()
 

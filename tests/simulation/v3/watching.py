@@ -22,7 +22,7 @@ from tests.simulation.v3.keyspace import ALL, KEYS, PAIR
 from tests.simulation.violation import Violation
 
 if TYPE_CHECKING:
-    from etcdpy.http.http2.calls import Call
+    from etcdpy.http.grpc.calls import Call
     from tests.simulation.member import SimulatedMember
     from tests.simulation.v3.backend import Services
 
@@ -67,11 +67,11 @@ class Connection:
         assert len(message) == size
         self.send(message)
 
-    def fail_by(self, error: Exception) -> None:
+    def fail_with_error(self, error: Exception) -> None:
         """See Call: no error is expected, and what `hear` raises is a finding."""
         raise error
 
-    abort_by = fail_by
+    abort_with_error = fail_with_error
 
     def rest(self) -> None:
         """Take nothing for a while."""

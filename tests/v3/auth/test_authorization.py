@@ -7,7 +7,7 @@ import pytest
 
 from etcdpy.base.machine import EntryPosition
 from etcdpy.credentials.signed_tokens import SignedTokens
-from etcdpy.http.acceptor import Arrival
+from etcdpy.http.acceptor import ConnectionInfo
 from etcdpy.mvcc.alarms import NOSPACE, AlarmRequest
 from etcdpy.mvcc.command import ALARM, COMPACT, LEASE_GRANT, LEASE_REVOKE, Command
 from etcdpy.mvcc.lease.requests import LeaseGrant, LeaseRevoke
@@ -132,7 +132,7 @@ def test_a_member_that_lags_waits_for_the_login(method, message) -> None:
 def test_a_certificate_without_a_common_name_is_not_a_user() -> None:
     """A gRPC proxy presents such a certificate for all its anonymous clients."""
     backend = Guarded().backend
-    caller = Caller(backend, arrival=Arrival(certificate_names=("",)))
+    caller = Caller(backend, arrival=ConnectionInfo(certificate_names=("",)))
     assert caller.refusal("Lease/LeaseGrant", rpc.LeaseGrantRequest(TTL=60)) == ANONYMOUS
     assert caller.refusal("KV/Compact", rpc.CompactionRequest(revision=1)) == ANONYMOUS
 

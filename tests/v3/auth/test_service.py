@@ -6,7 +6,7 @@ import pytest
 
 from etcdpy.credentials.password_service import Waiter
 from etcdpy.credentials.signed_tokens import SignedTokens
-from etcdpy.http.acceptor import Arrival
+from etcdpy.http.acceptor import ConnectionInfo
 from etcdpy.pb import rpc_pb2 as rpc
 from tests.v3.backend import SmallBackend
 from tests.v3.caller import Caller
@@ -116,7 +116,7 @@ def test_a_certificate_stands_for_the_user_that_it_names(
 ) -> None:
     backend = SmallBackend()
     log_in(Caller(backend))
-    caller = Caller(backend, arrival=Arrival(certificate_names=(name, "authority")))
+    caller = Caller(backend, arrival=ConnectionInfo(certificate_names=(name, "authority")))
     backend.tokens = SmallBackend().tokens
     for method, request, expected in (
         ("KV/Range", rpc.RangeRequest(key=b"a"), of_keys),

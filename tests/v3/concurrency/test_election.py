@@ -7,8 +7,8 @@ from unittest.mock import Mock
 
 import pytest
 
-from etcdpy.http.http2.local import LocalPort
-from etcdpy.http.http2.server import GrpcLimits
+from etcdpy.http.grpc.local import LocalPort
+from etcdpy.http.grpc.server import GrpcLimits
 from etcdpy.pb import election_pb2, kv_pb2
 from etcdpy.pb import rpc_pb2 as rpc
 from etcdpy.v3.concurrency.election import _observe

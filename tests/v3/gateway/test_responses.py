@@ -7,11 +7,11 @@ from random import Random
 import pytest
 from google.protobuf.message import Message
 
-from etcdpy.http.http2.calls import Call
-from etcdpy.http.http2.client_connection import STREAM_WINDOW
-from etcdpy.http.http2.local import LocalPort
-from etcdpy.http.http2.methods import Method
-from etcdpy.http.http2.server import GrpcLimits
+from etcdpy.http.grpc.calls import Call
+from etcdpy.http.grpc.client_connection import STREAM_WINDOW
+from etcdpy.http.grpc.local import LocalPort
+from etcdpy.http.grpc.methods import Method
+from etcdpy.http.grpc.server import GrpcLimits
 from etcdpy.pb import rpc_pb2 as rpc
 from etcdpy.pb.kv_pb2 import Event, KeyValue
 from etcdpy.v3.gateway.json_codec import SHORT_BYTES, write_message, write_result
@@ -29,7 +29,7 @@ class Service(Method):
         self.messages = [message.SerializeToString() for message in messages]
         self.drawn_bytes = 0
 
-    def take(self, call: Call, message: bytes) -> None:
+    def on_message(self, call: Call, message: bytes) -> None:
         for data in self.messages:
             if len(data) < 4096:
                 call.send(data)

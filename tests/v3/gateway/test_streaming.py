@@ -7,11 +7,11 @@ from typing import Any
 
 import pytest
 
-from etcdpy.http.http2.calls import Call
-from etcdpy.http.http2.client_connection import Status
-from etcdpy.http.http2.local import LocalPort
-from etcdpy.http.http2.methods import Method
-from etcdpy.http.http2.server import GrpcLimits
+from etcdpy.http.grpc.calls import Call
+from etcdpy.http.grpc.client_connection import Status
+from etcdpy.http.grpc.local import LocalPort
+from etcdpy.http.grpc.methods import Method
+from etcdpy.http.grpc.server import GrpcLimits
 from etcdpy.v3.gateway.paths import TARGETS
 from etcdpy.v3.gateway.streaming import Splitter, talk
 
@@ -61,7 +61,7 @@ def heard_of(name: str, answer: bytes) -> list[bytes | Status]:
     class Answering(Method):
         is_stream = name == "lease/keepalive"
 
-        def take(self, call: Call, message: bytes) -> None:
+        def on_message(self, call: Call, message: bytes) -> None:
             call.reply(answer)
 
     async def run() -> None:

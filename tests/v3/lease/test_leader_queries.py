@@ -7,7 +7,7 @@ from etcdpy.mvcc.command import LEASE_GRANT, Command
 from etcdpy.mvcc.lease.requests import LeaseGrant
 from etcdpy.v3.lease.leader_queries import LeaseTimes
 from etcdpy.v3.lease.lessor import NO_LEASE, Lessor, TimeLeft
-from tests.http.http2.client import Loop
+from tests.http.grpc.client import Loop
 from tests.v3.backend import Nobody, SmallBackend
 
 

@@ -100,7 +100,7 @@ class KeyHistory:
     def _next_response(self, stream: BlockingStream) -> WatchAnswer:
         """Return what the server says next; ask how far it is while it says nothing."""
         end_s = time.monotonic() + _QUIET_S
-        while (data := stream.take()) is None:
+        while (data := stream.next_message()) is None:
             if stream.status is not None:
                 raise error_of(stream.status)
             if time.monotonic() >= end_s:

@@ -18,7 +18,7 @@ from etcdpy.ctl.errors import BAD_FEATURE, BAD_INPUT, CtlError
 from etcdpy.ctl.invocation import Invocation
 from etcdpy.ctl.messages import Answer, DeleteAnswer, RangeAnswer
 from etcdpy.ctl.process.signals import Signals
-from etcdpy.http.http2.endpoints import Endpoint
+from etcdpy.http.grpc.endpoints import Endpoint
 from etcdpy.pb.requests import CompactionRequest, DeleteRangeRequest, RangeRequest
 
 _SECONDS: Final = 60

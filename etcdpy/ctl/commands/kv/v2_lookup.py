@@ -8,7 +8,7 @@ from urllib.parse import quote
 from etcdpy.ctl.invocation import Invocation
 from etcdpy.ctl.output.terminal import printable
 from etcdpy.ctl.v2.http1 import Deadlines, HttpError, Server, send_request
-from etcdpy.http.http2.endpoints import Endpoint, context_for
+from etcdpy.http.grpc.endpoints import Endpoint, context_for
 
 #: Nobody waits long for a remark.
 _TIMEOUT_S: Final = 0.5

@@ -1,0 +1,452 @@
+"""Call: one client's call, which is a stream of HTTP/2.
+
+A short answer that is whole is three frames in one piece of bytes; everything else takes the long
+way, frame by frame as the client takes them (`sender`).
+"""
+
+import logging
+from collections.abc import Iterator
+from time import perf_counter_ns
+from typing import Final
+
+from etcdpy.base.grpc_codes import Code
+from etcdpy.http.grpc.admission import CALL_BYTES, may_be_delayed
+from etcdpy.http.grpc.messages import pack
+from etcdpy.http.grpc.methods import Method, RpcError
+from etcdpy.http.grpc.metrics import CallMetrics
+from etcdpy.http.grpc.receive_queue import ReceiveQueue
+from etcdpy.http.grpc.request_head import GZIP, Head
+from etcdpy.http.grpc.send_queue import SendQueue
+from etcdpy.http.grpc.sender import HEAD_KNOWN, OK_KNOWN, Sender
+from etcdpy.http.grpc.trailers import status_block
+from etcdpy.http.http2 import frames
+from etcdpy.http.http2.frames import FRAME_BYTES_MAX, WINDOW_MAX, ConnectionFault
+from etcdpy.http.http2.rate_limit import UPDATE_BYTES_MIN
+
+log = logging.getLogger("etcdpy.etcdserver.api.v2http")
+
+#: A longer answer is sent as it is to a client that would take it compressed: to compress a
+#: megabyte stops the loop for thirty milliseconds.
+PACKED_BYTES_MAX: Final = 64 * 1024
+
+# A short answer's constant bytes: each piece goes before the stream's four.
+_BEGIN: Final = b"\x00\x00\x02\x01\x04"
+_END: Final = b"\x00\x00\x01\x01\x05"
+_SHORT_MAX: Final = 4096
+# By the size of a message: how its frame begins, and how it does itself.
+_DATA: Final[list[bytes]] = [(size + 5 << 16).to_bytes(5, "big") for size in range(_SHORT_MAX)]
+_PREFIXES: Final[list[bytes]] = [size.to_bytes(5, "big") for size in range(_SHORT_MAX)]
+
+
+class Call:
+    """One call.  Services read `head`, `state`, `is_over` and `waiting_bytes`, and answer it."""
+
+    __slots__ = (
+        "_ending",
+        "_receive_queue",
+        "_send_queue",
+        "began_ns",
+        "charged_bytes",
+        "has_message",
+        "head",
+        "is_begun",
+        "is_input_over",
+        "is_over",
+        "is_read_only",
+        "method",
+        "metrics",
+        "opened_bytes",
+        "received_bytes",
+        "request",
+        "response_bytes",
+        "sender",
+        "state",
+        "stream",
+        "waiting_bytes",
+        "window",
+    )  # fmt: skip
+
+    def __init__(
+        self, sender: Sender, stream: bytes, head: Head, method: Method, metrics: CallMetrics
+    ) -> None:
+        """`stream` is the number's four bytes, as they go into frames."""
+        self.metrics = metrics
+        if head.fields:
+            metrics.count_version(head.fields)
+        self.began_ns = perf_counter_ns()
+        self.request = b""  # kept for the slow-request log until the call ends
+        self.response_bytes = 0
+        self.is_read_only = False  # set by a method whose reads are measured apart from its writes
+        self.sender = sender
+        self.stream = stream
+        self.head = head
+        self.method = method
+        self.state: object = None  # the service's own; dropped at the end, as it refers back here
+        self.window = sender.initial_window
+        self.received_bytes = 0  # of DATA frames, except a whole request in one frame
+        self.opened_bytes = 0  # the sum of the stream's window updates
+        self.charged_bytes = 0  # to the connection's `admission`
+        self.has_message = False
+        self.is_input_over = False
+        self.is_begun = False
+        self.is_over = False
+        self.waiting_bytes = 0  # were sent, and the client has not taken them
+        self._receive_queue: ReceiveQueue | None = None
+        self._send_queue: SendQueue | None = None
+        self._ending: bytes | None = None  # goes behind it
+
+    @property
+    def certificate_names(self) -> tuple[str, ...]:
+        """The common names of the client's verified certificates, its own first."""
+        return self.sender.certificate_names
+
+    @property
+    def is_incomplete(self) -> bool:
+        """Whether a message has begun that is not whole, and nothing here keeps it from coming."""
+        return self._receive_queue is not None and self._receive_queue.is_incomplete
+
+    @property
+    def buffered_bytes(self) -> int:
+        """The part of `waiting_bytes` that is buffered, rather than produced on demand."""
+        return 0 if self._send_queue is None else self._send_queue.buffered_bytes
+
+    # What the client sends
+
+    def on_whole_message(self, message: bytes) -> None:
+        """Take the one message of a client that sends no more."""
+        sender, method = self.sender, self.method
+        if sender.admission.is_busy:
+            self.on_data(pack(message), is_last=True)
+            return
+        self.has_message = self.is_input_over = True
+        self.request = message
+        sender.dispatched_count += 1
+        self.metrics.received += 1
+        try:
+            method.on_message(self, message)
+            if self.is_over:
+                return
+            if may_be_delayed(method):
+                sender.admission.charge(self, CALL_BYTES + len(message) + self.buffered_bytes)
+            elif method.is_stream:
+                method.on_half_close(self)
+        except Exception as error:
+            self.abort_with_error(error)
+
+    def on_data(self, data: bytes, *, is_last: bool) -> None:
+        """Take a part of the client's messages."""
+        if self._receive_queue is None:
+            self._receive_queue = ReceiveQueue(self)
+        self.is_input_over = is_last
+        self._receive_queue.feed(data)
+
+    def dispatch(self) -> None:
+        """Pass a request that `admission` has delayed to its method."""
+        assert self._receive_queue is not None
+        self._receive_queue.drain(True)
+
+    def request_window(self) -> None:
+        """Let the client send more, if the call is ready for it."""
+        if self._receive_queue is not None:
+            self._receive_queue.request_window()
+
+    def pause_reading(self) -> None:
+        """Deliver no more messages of a stream; flow control then stops the client."""
+        if self._receive_queue is not None:
+            self._receive_queue.is_reading_paused = True
+
+    def resume_reading(self) -> None:
+        """Deliver messages again, from the next event loop iteration on."""
+        if self._receive_queue is not None and self._receive_queue.is_reading_paused:
+            self._receive_queue.is_reading_paused = False
+            self.sender.soon(self._receive_queue.drain)
+
+    def end_input(self) -> None:
+        """Hear that the client sends no more."""
+        self.is_input_over = True
+        if self._receive_queue is not None:
+            self._receive_queue.drain()
+            return
+        try:
+            self.complete_input(0)
+        except Exception as error:
+            self.abort_with_error(error)
+
+    def complete_input(self, left_bytes: int) -> None:
+        """Handle the end of the messages; `left_bytes` are of an incomplete one."""
+        if self.method.is_stream and not left_bytes:
+            self.method.on_half_close(self)
+        elif not self.has_message or self.method.is_stream:
+            self.abort(Code.UNKNOWN, "unexpected EOF" if left_bytes else "EOF")
+
+    # What the client gets
+
+    def reply(self, message: bytes) -> None:
+        """Answer with one message, and that was all."""
+        sender = self.sender
+        size = len(message)
+        if (
+            size >= _SHORT_MAX
+            or size + 5 > sender.window
+            or size + 5 > self.window
+            or self.is_begun
+            or not sender.has_fast_path
+            or not self.is_input_over
+            or not self.head.is_usual
+        ):
+            self.send(message)
+            self.finish()
+            return
+        if self.is_over:
+            return
+        self.is_over = True
+        self.state = None
+        self.response_bytes = size
+        self.metrics.sent += 1
+        self.metrics.finish(self)
+        sender.window -= size + 5
+        sender.sent_count += 1
+        stream = self.stream
+        del sender.calls[stream]
+        data, prefix = _DATA[size], _PREFIXES[size]
+        parts = [_BEGIN, stream, HEAD_KNOWN, data, stream, prefix, message, _END, stream, OK_KNOWN]
+        sender.put(b"".join(parts))
+        if self.charged_bytes:
+            sender.admission.release(self)
+        if self._receive_queue is not None:
+            self.drop_receive_queue()
+
+    def reply_parts(self, size: int, parts: Iterator[bytes]) -> None:
+        """Answer with one message of `size` bytes, drawn from `parts` as the client takes it."""
+        self.send_parts(size, parts)
+        self.finish()
+
+    def send(self, message: bytes) -> None:
+        """Send one message of an answer that has more."""
+        if self.is_over or self._ending is not None:
+            return
+        self.metrics.sent += 1
+        self.begin()
+        size = self.response_bytes = len(message)
+        if size < _SHORT_MAX and self.head.is_usual and self._reserve_window(size + 5):
+            self.sender.put(b"".join([_DATA[size], self.stream, _PREFIXES[size], message]))
+            return
+        data = pack(message, is_gzip=self.head.encoding == GZIP and size <= PACKED_BYTES_MAX)
+        if self._reserve_window(len(data)):
+            self.sender.put(frames.frame(frames.DATA, 0, self.stream, data))
+        else:
+            self._enqueue(data)
+
+    def send_parts(self, size: int, parts: Iterator[bytes]) -> None:
+        """Send one message of `size` bytes, drawn from `parts` as the client takes it."""
+        if self.is_over or self._ending is not None:
+            return
+        self.metrics.sent += 1
+        self.begin()
+        self.response_bytes = size
+        self._enqueue(b"\x00" + size.to_bytes(4, "big"))
+        assert self._send_queue is not None
+        self._send_queue.add_parts(size, parts)
+        self.waiting_bytes += size
+
+    def begin(self) -> None:
+        """Send the head of an answer."""
+        if not self.is_begun and not self.is_over:
+            self.is_begun = True
+            self.sender.put(frames.headers(0, self.stream, self._begin_block()))
+
+    def finish(self) -> None:
+        """End an answer well."""
+        if not self.is_over and self._ending is None:
+            self.metrics.finish(self)
+        self.begin()
+        self._end(b"")
+
+    def fail(self, code: int, text: str) -> None:
+        """End a call with an error; if nothing was sent yet, that is the whole answer."""
+        if not self.is_over and self._ending is None:
+            self.metrics.fail(self, code)
+        self._end(status_block(code, text))
+
+    def fail_with_headers(self, block: bytes) -> None:
+        """Send the whole of an answer that is no gRPC."""
+        self.is_begun = True
+        self._end(block)
+
+    def fail_with_error(self, error: Exception) -> None:
+        """End a call whose method raised something."""
+        if isinstance(error, ConnectionFault):
+            raise error
+        if isinstance(error, RpcError):
+            self.fail(error.code, error.text)
+        else:
+            log.error("a call failed: %s", self.head.path, exc_info=error)
+            self.fail(Code.INTERNAL, "internal error")
+
+    def abort_with_error(self, error: Exception) -> None:
+        """Do what `fail_with_error` does, and have the method cancel what it has begun for the call."""
+        state = self.state
+        self.fail_with_error(error)
+        if state is not None:
+            self._cancel_handler(state)
+
+    def _begin_block(self) -> bytes:
+        head = self.head
+        if head.is_usual:
+            return self.sender.take_head_block()
+        return self.sender.take_block(head.begin_block)
+
+    def _reserve_window(self, size: int) -> bool:
+        """Count a frame of so many bytes as sent, if nothing is in its way; return whether."""
+        sender = self.sender
+        if (
+            size > FRAME_BYTES_MAX
+            or size > self.window
+            or size > sender.window
+            or self.waiting_bytes
+            or sender.is_writing_paused
+            or sender.ready
+        ):
+            return False
+        self.window -= size
+        sender.window -= size
+        sender.sent_count += 1
+        return True
+
+    def _enqueue(self, data: bytes) -> None:
+        if self._send_queue is None:
+            self._send_queue = SendQueue()
+        self._send_queue.add(data)
+        self.sender.buffered_bytes += len(data)
+        if self.charged_bytes:
+            self.sender.admission.charge(self, len(data))
+        self.waiting_bytes += len(data)
+        if self.window > 0:
+            self.sender.queue(self)
+
+    def _end(self, block: bytes) -> None:
+        if not self.is_over and self._ending is None:
+            self._ending = block
+            if not self.waiting_bytes:
+                self._close()
+
+    def _close(self) -> None:
+        """Send the end of an answer."""
+        sender, block = self.sender, self._ending
+        assert block is not None
+        if block:
+            block = (b"" if self.is_begun else self._begin_block()) + block
+            block = sender.take_block(block)
+        elif self.head.is_usual:
+            block = sender.take_ok_block()
+        else:
+            block = sender.take_block(status_block(Code.OK, ""))
+        sender.put(frames.headers(frames.END_STREAM, self.stream, block))
+        sender.sent_count += 1
+        if not self.is_input_over:  # the client need not send the rest
+            sender.put(frames.reset(self.stream, frames.NO_ERROR))
+        self.is_over = True
+        self.state = None
+        sender.calls.pop(self.stream, None)
+        self._release()
+
+    # Turns
+
+    def send_frame(self, room_bytes: int) -> int:
+        """Send at most so much of what waits, and the end behind it; return how much it was."""
+        send_queue, size = self._send_queue, min(room_bytes, self.window, self.waiting_bytes)
+        if send_queue is None or size <= 0:  # the window was made smaller meanwhile
+            return 0
+        buffered_before = send_queue.buffered_bytes
+        try:
+            pieces = send_queue.pop(size)
+        except Exception as error:
+            log.error("an answer broke off: %s", self.head.path, exc_info=error)
+            self.reset(frames.INTERNAL_ERROR)
+            return 0
+        self.window -= size
+        self.waiting_bytes -= size
+        self.sender.buffered_bytes -= buffered_before - send_queue.buffered_bytes
+        self.sender.put_data(self.stream, pieces, size)
+        if size >= UPDATE_BYTES_MIN or not self.waiting_bytes:
+            self.sender.sent_count += 1
+        if self.waiting_bytes:
+            if self.window > 0:
+                self.sender.ready[self.stream] = self
+        elif self._ending is not None:
+            self._close()
+        else:
+            self._resume()
+        return size
+
+    def _resume(self) -> None:
+        """Go on, now that the client has taken all."""
+        try:
+            self.method.resume_writing(self)
+        except Exception as error:
+            self.abort_with_error(error)
+        if self._receive_queue is not None:
+            self._receive_queue.drain()
+
+    def open_window(self, size: int) -> None:
+        """Hear that the client takes `size` bytes more of this call."""
+        self.window += size
+        if self.window > WINDOW_MAX:
+            self.reset(frames.FLOW_CONTROL_ERROR)
+        elif self.waiting_bytes and self.window > 0:
+            self.sender.queue(self)
+
+    # Ends that are no answers
+
+    def reset(self, code: int) -> None:
+        """End the call without an answer."""
+        if not self.is_over:
+            self.sender.put(frames.reset(self.stream, code))
+            self.cancel()
+
+    def cancel(self) -> None:
+        """Forget the call: its client has done so, or is gone."""
+        if not self.is_over:
+            self.is_over = True
+            if self._ending is None:
+                self.metrics.fail(self, Code.CANCELED)
+            self.sender.calls.pop(self.stream, None)
+            self._release()
+            self._cancel_handler(self.state)
+
+    def abort(self, code: int, text: str) -> None:
+        """End the call with an error that its method does not know of."""
+        if not self.is_over:
+            state = self.state
+            self.fail(code, text)
+            self._cancel_handler(state)
+
+    def _cancel_handler(self, state: object) -> None:
+        """Tell the method that nobody waits any more, if it knows of the call."""
+        if not self.has_message:
+            return
+        self.state = state  # the method finds it there once more
+        try:
+            self.method.on_cancel(self)
+        except Exception as error:  # others are to be cut as well
+            log.error("a call was not given up: %s", self.head.path, exc_info=error)
+        if self.is_over:
+            self.state = None
+
+    def _release(self) -> None:
+        """Give back what the connection counts of this call."""
+        sender = self.sender
+        sender.unqueue(self.stream)
+        self.drop_receive_queue()
+        if self.charged_bytes:
+            sender.admission.release(self)
+        if self._send_queue is not None:
+            sender.buffered_bytes -= self._send_queue.buffered_bytes
+            self._send_queue = None
+        self.waiting_bytes = 0
+
+    def drop_receive_queue(self) -> None:
+        """Discard what is left of the client's messages."""
+        receive_queue, self._receive_queue = self._receive_queue, None
+        if receive_queue is not None:
+            receive_queue.close()

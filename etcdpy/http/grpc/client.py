@@ -1,0 +1,301 @@
+"""Client: gRPC on an event loop, for programs that make many calls at once.
+
+All calls share one connection, made when it is needed, to the first of several endpoints that can
+be reached; there are more only if the server bounds the calls of one.  What a server or the network
+does is told by a status, never raised.
+"""
+
+import asyncio
+import ssl
+from collections.abc import Callable, Sequence
+from typing import Final, cast
+
+from etcdpy.base.grpc_codes import Code
+from etcdpy.http.grpc.client_connection import (
+    MESSAGE_BYTES_MAX,
+    TIMED_OUT,
+    CallResult,
+    ClientCall,
+    ClientConnection,
+    Status,
+)
+from etcdpy.http.grpc.endpoints import (
+    Endpoint,
+    Rotation,
+    check_protocol,
+    context_for,
+    describe_failure,
+)
+from etcdpy.http.grpc.keepalive import PING_FAILED, Keepalive, Pings
+from etcdpy.http.http2.hpack import Field
+
+#: How long a server that is left may take to read the rest: a silent one would take for ever.
+CLOSE_S: Final = 1.0
+
+
+class Client:
+    """Makes calls; `close` it at the end."""
+
+    def __init__(
+        self,
+        endpoints: Sequence[str],
+        tls: Callable[[], ssl.SSLContext] | None = None,
+        *,
+        connect_s: float = 5.0,
+        size_max: int = MESSAGE_BYTES_MAX,
+        pings: Pings | None = None,
+    ) -> None:
+        """`tls` gives the context for each dial.  Raises: ValueError for what is no endpoint."""
+        self._rotation = Rotation(endpoints, has_tls=tls is not None)
+        self._tls = tls
+        self._connect_s = connect_s
+        self._size_max = size_max
+        self._pings = pings
+        self._links: list[Link] = []
+        self._connecting = asyncio.Lock()
+        self._failure = TIMED_OUT  # of the last dials; another object each time
+
+    async def close(self) -> None:
+        """Leave the server; calls under way end with a status."""
+        links, self._links = self._links, []
+        for link in links:
+            link.close()
+        for link in links:
+            abort_timer = asyncio.get_running_loop().call_later(CLOSE_S, link.abort)
+            await link.closed.wait()
+            abort_timer.cancel()
+
+    async def call(
+        self,
+        path: str,
+        message: bytes,
+        *,
+        fields: Sequence[Field] = (),
+        timeout_s: float | None = None,
+    ) -> CallResult:
+        """Make a unary call; once more, elsewhere, if the server has done nothing of it."""
+        answer = CallResult(TIMED_OUT)
+        try:
+            async with asyncio.timeout(timeout_s):
+                for _ in range(self._rotation.count):
+                    stream = await self.open(path, fields=fields, timeout_s=timeout_s)
+                    stream.send(message, is_last=True)
+                    answer = await stream.read_response()
+                    if not stream.is_unprocessed:
+                        break
+                    self._rotation.advance()
+        except TimeoutError:
+            return CallResult(TIMED_OUT)
+        return answer
+
+    async def open(
+        self, path: str, *, fields: Sequence[Field] = (), timeout_s: float | None = None
+    ) -> "Stream":
+        """Begin a call with any number of messages both ways; the server heeds `timeout_s`."""
+        known = self._failure
+        async with self._connecting:
+            # A dial fails for all who wait: else the hundredth would wait for a hundred of them.
+            link = await self._connect() if self._failure is known else self._failure
+        if isinstance(link, Status):
+            self._failure = link
+            return Stream(None, ClientCall.failed(link))
+        return Stream(link, link.connection.begin(path, fields, timeout_s))
+
+    async def _connect(self) -> "Link | Status":
+        """Return a connection that takes a call, or why there is none."""
+        for link in self._links:
+            if link.connection.can_begin:
+                return link
+        for link in [one for one in self._links if not one.connection.has_calls]:
+            self._links.remove(link)
+            link.close()
+            self._pings = self._pings and self._pings.after(link.connection)
+        status = TIMED_OUT
+        for _ in range(self._rotation.count):
+            endpoint = self._rotation.current
+            try:
+                async with asyncio.timeout(self._connect_s):
+                    link = await self._dial(endpoint)
+            except OSError as error:
+                status = Status(Code.UNAVAILABLE, describe_failure(endpoint, error))
+                self._rotation.advance()
+            else:
+                self._links.append(link)
+                return link
+        return status
+
+    async def _dial(self, endpoint: Endpoint) -> "Link":
+        """Raises: OSError."""
+        loop = asyncio.get_running_loop()
+        connection = ClientConnection(
+            endpoint.authority, is_tls=endpoint.is_tls, size_max=self._size_max
+        )
+        tls = context_for(endpoint, self._tls and self._tls())
+        name = endpoint.host if endpoint.is_tls else None
+        if endpoint.path:
+            transport, link = await loop.create_unix_connection(
+                lambda: Link(connection, self._pings), endpoint.path, ssl=tls, server_hostname=name
+            )
+        else:
+            transport, link = await loop.create_connection(
+                lambda: Link(connection, self._pings),
+                endpoint.host,
+                endpoint.port,
+                ssl=tls,
+                server_hostname=name,
+            )
+        if tls is not None:
+            try:
+                check_protocol(transport.get_extra_info("ssl_object").selected_alpn_protocol())
+            except OSError:
+                transport.abort()
+                raise
+        return link
+
+
+class Link(asyncio.Protocol):
+    """A connection with its transport, and who waits for which call."""
+
+    def __init__(self, connection: ClientConnection, pings: Pings | None = None) -> None:
+        self.connection = connection
+        self.closed = asyncio.Event()
+        self._pings = pings
+        self._is_flush_due = False
+        self._timer: asyncio.TimerHandle | None = None
+        self._keepalive: Keepalive | None = None
+        self._transport: asyncio.Transport | None = None
+        self._waiting: dict[ClientCall, asyncio.Future[None]] = {}
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        """Greet the server."""
+        self._transport = cast(asyncio.Transport, transport)
+        self.flush()
+        if self._pings is not None:
+            self._keepalive = Keepalive(self._pings, asyncio.get_running_loop().time())
+            self._poll_keepalive()
+
+    def data_received(self, data: bytes) -> None:
+        """Take what has come, and wake who waits for it."""
+        if self._keepalive is not None:
+            self._keepalive.on_data(asyncio.get_running_loop().time())
+        self._wake(self.connection.receive(data))
+        self.flush()
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        """End all calls."""
+        self._transport = None
+        if self._timer is not None:
+            self._timer.cancel()
+        self._wake(self.connection.fail_calls(f"error reading from server: {exc or 'EOF'}"))
+        self.closed.set()
+
+    def flush(self) -> None:
+        """Send what is to be sent, with all else of this turn: one write wakes a server once."""
+        if not self._is_flush_due:
+            self._is_flush_due = True
+            asyncio.get_running_loop().call_soon(self._flush_now)
+
+    def _flush_now(self) -> None:
+        self._is_flush_due = False
+        output = self.connection.take_output()
+        if output and self._transport is not None:
+            self._transport.write(output)
+
+    def close(self) -> None:
+        """Leave."""
+        self._flush_now()
+        self._wake(self.connection.fail_calls("grpc: the client connection is closing"))
+        if self._transport is not None:
+            self._transport.close()
+
+    def abort(self) -> None:
+        """End the connection now, whatever has not left."""
+        if self._transport is not None:
+            self._transport.abort()
+
+    def _poll_keepalive(self) -> None:
+        assert self._keepalive is not None
+        loop = asyncio.get_running_loop()
+        if self._keepalive.poll(self.connection, loop.time()):
+            self.flush()
+            self._timer = loop.call_at(self._keepalive.due_s, self._poll_keepalive)
+        else:
+            self._wake(self.connection.fail_calls(PING_FAILED))
+            self.abort()
+
+    def cancel(self, call: ClientCall) -> None:
+        """Give a call up; who waits for it hears of that."""
+        self.connection.cancel(call, Status(Code.CANCELED, "context canceled"))
+        self._wake([call])
+        self.flush()
+
+    async def wait(self, call: ClientCall) -> None:
+        """Wait for news of a call."""
+        future = self._waiting[call] = asyncio.get_running_loop().create_future()
+        try:
+            await future
+        finally:
+            self._waiting.pop(call, None)
+
+    def _wake(self, calls: list[ClientCall]) -> None:
+        for call in calls:
+            future = self._waiting.get(call)
+            if future is not None and not future.done():
+                future.set_result(None)
+
+
+class Stream:
+    """One call.  `receive` until it returns None; then `status` tells how it has ended."""
+
+    def __init__(self, link: Link | None, call: ClientCall) -> None:
+        self._link = link
+        self._call = call
+
+    @property
+    def status(self) -> Status | None:
+        """How it has ended, None while it goes on."""
+        return self._call.status
+
+    @property
+    def is_unprocessed(self) -> bool:
+        """Whether the server has done nothing of it, so that it can be made again."""
+        return self._call.is_unprocessed
+
+    def send(self, message: bytes, *, is_last: bool = False) -> None:
+        """Send a message as the server lets it through."""
+        if self._link is not None:
+            self._link.connection.send(self._call, message, is_last=is_last)
+            self._link.flush()
+
+    def finish(self) -> None:
+        """Say that no more messages come."""
+        if self._link is not None:
+            self._link.connection.finish(self._call)
+            self._link.flush()
+
+    async def receive(self) -> bytes | None:
+        """Wait for the next message; None when no more come."""
+        link, call = self._link, self._call
+        while link is not None:
+            message = link.connection.next_message(call)
+            link.flush()
+            if message is not None or call.status is not None:
+                return message
+            await link.wait(call)
+        return None
+
+    async def read_response(self) -> CallResult:
+        """Wait for the one message of a unary call; who is cancelled gives the call up."""
+        try:
+            message = await self.receive()
+            while await self.receive() is not None:
+                pass
+        except asyncio.CancelledError:
+            self.cancel()
+            raise
+        return CallResult.of(self.status or TIMED_OUT, message)
+
+    def cancel(self) -> None:
+        """Give the call up."""
+        if self._link is not None:
+            self._link.cancel(self._call)

@@ -1,0 +1,449 @@
+"""ClientConnection: the client's side of HTTP/2 and gRPC, without I/O.
+
+Bytes go in and out, calls get messages and a status; whoever has a socket, in a loop or blocking,
+carries the bytes.  Nothing is raised for what a server does: a call ends with a status, whose words
+are grpc-go's where there are some, since people search for them.
+Source: RFC 9113; gRPC over HTTP/2.
+"""
+
+from collections import deque
+from collections.abc import Sequence
+from typing import Final, NamedTuple
+
+from etcdpy.base.grpc_codes import Code
+from etcdpy.http.grpc.messages import MessageReader, pack
+from etcdpy.http.grpc.methods import RpcError
+from etcdpy.http.http2 import frames
+from etcdpy.http.http2.frames import FRAME_BYTES_MAX, NO_STREAM, ConnectionFault
+from etcdpy.http.http2.header_blocks import OpenBlock, strip
+from etcdpy.http.http2.hpack import Field, FieldReader, literal
+
+#: What the server may send of one answer before it is read, and of all together.
+STREAM_WINDOW: Final = 4 * 1024 * 1024
+CONNECTION_WINDOW: Final = 64 * 1024 * 1024
+#: As much as gRPC can say; who calls decides what is too much.
+MESSAGE_BYTES_MAX: Final = 2**31 - 1
+
+_PREFACE: Final = (
+    frames.PREFACE
+    + frames.settings({frames.ENABLE_PUSH: 0, frames.INITIAL_WINDOW_SIZE: STREAM_WINDOW})
+    + frames.window_update(NO_STREAM, CONNECTION_WINDOW - frames.WINDOW_DEFAULT)
+)
+_GRPC: Final = literal(b"content-type", b"application/grpc") + literal(b"te", b"trailers")
+_HEX: Final = b"0123456789ABCDEFabcdef"
+_CODES_BY_HTTP: Final = {
+    400: Code.INTERNAL,
+    401: Code.UNAUTHENTICATED,
+    403: Code.PERMISSION_DENIED,
+    404: Code.UNIMPLEMENTED,
+    429: Code.UNAVAILABLE,
+    502: Code.UNAVAILABLE,
+    503: Code.UNAVAILABLE,
+    504: Code.UNAVAILABLE,
+}
+_CODES_BY_RESET: Final = {
+    frames.REFUSED_STREAM: Code.UNAVAILABLE,
+    frames.CANCEL: Code.CANCELED,
+    frames.ENHANCE_YOUR_CALM: Code.RESOURCE_EXHAUSTED,
+}
+
+
+class Status(NamedTuple):
+    """How a call has ended."""
+
+    code: int
+    text: str = ""
+
+    @property
+    def is_ok(self) -> bool:
+        """Whether it did what it was asked for."""
+        return self.code == Code.OK
+
+
+class CallResult(NamedTuple):
+    """What came of a unary call; the message counts where the status is good."""
+
+    status: Status
+    message: bytes = b""
+    is_unprocessed: bool = False  # the server has done nothing of it: it can be made again
+
+    @staticmethod
+    def of(status: Status, message: bytes | None, *, is_unprocessed: bool = False) -> "CallResult":
+        """Return it from what a stream has brought."""
+        if status.is_ok and message is None:
+            status = Status(Code.INTERNAL, "the answer has no message")
+        return CallResult(status, message or b"", is_unprocessed)
+
+
+#: How a call ends whose time is over.
+TIMED_OUT: Final = Status(Code.DEADLINE_EXCEEDED, "context deadline exceeded")
+
+
+class ClientCall:
+    """One call; `status` is None until it is over, and messages may still be there then."""
+
+    __slots__ = (
+        "_messages",
+        "_reader",
+        "_size_max",
+        "_unread_bytes",
+        "http_status",
+        "is_finished",
+        "is_raw",
+        "is_unprocessed",
+        "received_bytes",
+        "status",
+        "stream",
+        "unsent",
+        "window",
+    )
+
+    def __init__(self, stream: bytes, window: int, size_max: int) -> None:
+        self.stream = stream
+        self.window = window
+        self.status: Status | None = None
+        self.is_finished = False  # all of our messages have left
+        self.is_unprocessed = False  # the server has done nothing of it: it can be made again
+        self.is_raw = False  # the caller takes bytes as they come, and finds the messages itself
+        self.http_status = 0
+        self.unsent: deque[memoryview | None] = deque()  # None: the end
+        self.received_bytes = 0  # since the window was opened last
+        self._size_max = size_max
+        self._messages: deque[bytes] = deque()
+        self._unread_bytes = 0
+        self._reader: MessageReader | None = None
+
+    def on_headers(self, fields: list[Field]) -> None:
+        """Take the head of an answer."""
+        found = dict(fields)
+        status = found.get(b":status", b"")
+        self.http_status = int(status) if status.isdigit() else 0
+        is_gzip = found.get(b"grpc-encoding") == b"gzip"
+        self._reader = MessageReader(self._size_max, is_gzip=is_gzip)
+
+    def on_data(self, data: bytes) -> None:
+        """Take a part of the answer.  Raises: RpcError."""
+        self.received_bytes += len(data)
+        if self._reader is None:
+            raise RpcError(Code.INTERNAL, "server sent data before its headers")
+        if self.is_raw:
+            self._messages.append(data)
+            self._unread_bytes += len(data)
+            return
+        self._reader.feed(data)
+        while (message := self._reader.next()) is not None:
+            self._messages.append(message)
+            self._unread_bytes += len(message)
+
+    @staticmethod
+    def failed(status: Status) -> "ClientCall":
+        """Return a call that could not even begin."""
+        call = ClientCall(NO_STREAM, 0, 0)
+        call.status = status
+        call.is_unprocessed = True
+        return call
+
+    def next_message(self) -> bytes | None:
+        """Return the next message, None if there is none now."""
+        if not self._messages:
+            return None
+        message = self._messages.popleft()
+        self._unread_bytes -= len(message)
+        return message
+
+    @property
+    def needs_window(self) -> bool:
+        """Whether the server should be allowed more: not while much of it lies here unread."""
+        return self.received_bytes >= STREAM_WINDOW // 2 and self._unread_bytes < STREAM_WINDOW
+
+
+class ClientConnection:
+    """One connection.  `receive` says which calls have news; `take_output` is for the server."""
+
+    def __init__(self, authority: str, *, is_tls: bool, size_max: int = MESSAGE_BYTES_MAX) -> None:
+        self._fixed = literal(b":method", b"POST")
+        self._fixed += literal(b":scheme", b"https" if is_tls else b"http")
+        self._fixed += literal(b":authority", authority.encode())
+        self._size_max = size_max
+        self._output = [_PREFACE]
+        self._unread = b""
+        self._reader = FieldReader()
+        self._block: OpenBlock | None = None
+        self._calls: dict[bytes, ClientCall] = {}
+        self._next_stream = 1
+        self._window = self._initial_window = frames.WINDOW_DEFAULT
+        self._streams_max = 2**32 - 1
+        self._received_bytes = 0
+        self.has_too_many_pings = False  # the server gave this as its reason to disconnect
+        self.has_preface = False  # the server speaks HTTP/2: it has sent its settings
+        self.is_draining = False  # the server takes no more calls here
+
+    @property
+    def can_begin(self) -> bool:
+        """Whether a call can be made here."""
+        return (
+            not self.is_draining
+            and len(self._calls) < self._streams_max
+            and self._next_stream <= frames.WINDOW_MAX
+        )
+
+    @property
+    def has_calls(self) -> bool:
+        """Whether an answer is awaited."""
+        return bool(self._calls)
+
+    def send_ping(self) -> None:
+        """Have the server send something, whatever it does."""
+        self._output.append(frames.frame(frames.PING, 0, NO_STREAM, b"are you?"))
+
+    def take_output(self) -> bytes:
+        """Return what has to be sent to the server."""
+        output, self._output = self._output, []
+        return b"".join(output)
+
+    # What a caller does
+
+    def begin(
+        self, path: str, fields: Sequence[Field] = (), timeout_s: float | None = None
+    ) -> ClientCall:
+        """Begin a call; the server ends it after `timeout_s`."""
+        assert self.can_begin
+        stream = self._next_stream.to_bytes(4, "big")
+        self._next_stream += 2
+        call = ClientCall(stream, self._initial_window, self._size_max)
+        self._calls[stream] = call
+        block = self._fixed + literal(b":path", path.encode()) + _GRPC
+        if timeout_s is not None:
+            block += literal(b"grpc-timeout", _timeout(timeout_s))
+        block += b"".join(literal(name, value) for name, value in fields)
+        self._output.append(frames.headers(0, stream, block))
+        return call
+
+    def send(self, call: ClientCall, message: bytes, *, is_last: bool = False) -> None:
+        """Send a message as the server lets it through."""
+        if call.status is None:
+            call.unsent.append(memoryview(pack(message)))
+            if is_last:
+                call.unsent.append(None)
+            self._pump(call)
+
+    def finish(self, call: ClientCall) -> None:
+        """Say that no more messages come."""
+        if call.status is None:
+            call.unsent.append(None)
+            self._pump(call)
+
+    def cancel(self, call: ClientCall, status: Status) -> None:
+        """Give a call up."""
+        if call.status is None:
+            self._output.append(frames.reset(call.stream, frames.CANCEL))
+            self._end(call, status)
+
+    def next_message(self, call: ClientCall) -> bytes | None:
+        """Return a call's next message, None if there is none now."""
+        message = call.next_message()
+        self._open_window(call)
+        return message
+
+    def _pump(self, call: ClientCall) -> None:
+        while call.unsent:
+            first = call.unsent[0]
+            if first is None:
+                call.unsent.clear()
+                call.is_finished = True
+                end = frames.frame(frames.DATA, frames.END_STREAM, call.stream, b"")
+                self._output.append(end)
+                return
+            room = min(call.window, self._window, FRAME_BYTES_MAX)
+            if room <= 0:
+                return
+            is_whole = len(first) <= room
+            is_end = is_whole and len(call.unsent) == 2 and call.unsent[1] is None
+            part = first if is_whole else first[:room]
+            flags = frames.END_STREAM if is_end else 0
+            self._output.append(frames.frame(frames.DATA, flags, call.stream, bytes(part)))
+            call.window -= len(part)
+            self._window -= len(part)
+            if is_end:
+                call.unsent.clear()
+                call.is_finished = True
+            elif is_whole:
+                call.unsent.popleft()
+            else:
+                call.unsent[0] = first[room:]
+
+    def _open_window(self, call: ClientCall) -> None:
+        if call.needs_window and call.status is None:
+            self._output.append(frames.window_update(call.stream, call.received_bytes))
+            call.received_bytes = 0
+
+    # What the server does
+
+    def receive(self, data: bytes) -> list[ClientCall]:
+        """Take what has come; return the calls that have messages or a status now."""
+        data, at, changed = self._unread + data, 0, dict[bytes, ClientCall]()
+        try:
+            while len(data) - at >= frames.HEADER_SIZE:
+                begin = at + frames.HEADER_SIZE
+                end = begin + int.from_bytes(data[at : at + 3], "big")
+                if end - begin > FRAME_BYTES_MAX:
+                    raise ConnectionFault(frames.FRAME_SIZE_ERROR, "frame too large")
+                if end > len(data):
+                    break
+                stream = data[at + 5 : begin]
+                call = self._calls.get(stream)
+                if data[at + 3] == frames.GOAWAY:
+                    changed |= self._handle_goaway(data[begin:end])
+                else:
+                    self._take(data[at + 3], data[at + 4], stream, data[begin:end])
+                if call is not None:
+                    changed[stream] = call
+                at = end
+        except ConnectionFault as fault:
+            self._output.append(frames.goaway(NO_STREAM, fault.code, fault.text))
+            return [*changed.values(), *self.fail_calls(f"error reading from server: {fault.text}")]
+        self._unread = data[at:]
+        return list(changed.values())
+
+    def fail_calls(self, text: str) -> list[ClientCall]:
+        """End all calls: the connection is gone; return them."""
+        self.is_draining = True
+        calls = list(self._calls.values())
+        for call in calls:
+            call.is_unprocessed = not self.has_preface
+            self._end(call, Status(Code.UNAVAILABLE, text))
+        return calls
+
+    def _take(self, kind: int, flags: int, stream: bytes, payload: bytes) -> None:
+        """Take one frame.  Raises: ConnectionFault."""
+        call = self._calls.get(stream)
+        if kind == frames.DATA:
+            self._handle_data(call, flags, payload)
+        elif kind == frames.HEADERS:
+            self._block = OpenBlock(stream, flags, strip(flags, payload))
+            self._end_block(flags)
+        elif kind == frames.CONTINUATION and self._block is not None:
+            self._block.add(payload)
+            self._end_block(flags)
+        elif kind == frames.SETTINGS:
+            self._handle_settings(flags, payload)
+        elif kind == frames.WINDOW_UPDATE:
+            self._handle_window(
+                call, int.from_bytes(payload, "big"), is_for_all=stream == NO_STREAM
+            )
+        elif kind == frames.PING and not flags & frames.ACK:
+            self._output.append(frames.frame(frames.PING, frames.ACK, NO_STREAM, payload))
+        elif kind == frames.RST_STREAM and call is not None:
+            self._handle_reset(call, int.from_bytes(payload, "big"))
+
+    def _handle_data(self, call: ClientCall | None, flags: int, payload: bytes) -> None:
+        self._received_bytes += len(payload)
+        if self._received_bytes >= CONNECTION_WINDOW // 2:
+            self._output.append(frames.window_update(NO_STREAM, self._received_bytes))
+            self._received_bytes = 0
+        if call is None:
+            return
+        try:
+            call.on_data(frames.unpad(payload) if flags & frames.PADDED else payload)
+        except RpcError as error:
+            self.cancel(call, Status(error.code, error.text))
+            return
+        self._open_window(call)
+        if flags & frames.END_STREAM:
+            text = "server closed the stream without sending trailers"
+            self._end(call, Status(Code.INTERNAL, text))
+
+    def _end_block(self, flags: int) -> None:
+        """Read a header block once it is whole."""
+        block = self._block
+        if block is None or not flags & frames.END_HEADERS:
+            return
+        self._block = None
+        fields = self._reader.read(block.data)
+        call = self._calls.get(block.stream)
+        if call is None:
+            return
+        if fields is None:
+            self.cancel(call, Status(Code.INTERNAL, "peer header list size exceeded limit"))
+            return
+        if not call.http_status:
+            call.on_headers(fields)
+        if block.flags & frames.END_STREAM:
+            if not call.is_finished:  # else the server would wait for our end
+                self._output.append(frames.reset(call.stream, frames.NO_ERROR))
+            self._end(call, _status_of(call.http_status, fields))
+        elif call.http_status > 200:  # what follows is a page for people
+            self.cancel(call, _status_of(call.http_status, fields))
+
+    def _handle_settings(self, flags: int, payload: bytes) -> None:
+        if flags & frames.ACK:
+            return
+        self.has_preface = True
+        self._output.append(frames.frame(frames.SETTINGS, frames.ACK, NO_STREAM, b""))
+        for at in range(0, len(payload), 6):
+            key = int.from_bytes(payload[at : at + 2], "big")
+            value = int.from_bytes(payload[at + 2 : at + 6], "big")
+            if key == frames.MAX_CONCURRENT_STREAMS:
+                self._streams_max = value
+            elif key == frames.INITIAL_WINDOW_SIZE:
+                more, self._initial_window = value - self._initial_window, value
+                for call in list(self._calls.values()):
+                    self._handle_window(call, more, is_for_all=False)
+
+    def _handle_window(self, call: ClientCall | None, size: int, *, is_for_all: bool) -> None:
+        if is_for_all:
+            self._window += size
+            for one in list(self._calls.values()):
+                self._pump(one)
+        elif call is not None:
+            call.window += size
+            self._pump(call)
+
+    def _handle_reset(self, call: ClientCall, code: int) -> None:
+        call.is_unprocessed = code == frames.REFUSED_STREAM
+        text = f"stream terminated by RST_STREAM with error code: {code}"
+        self._end(call, Status(_CODES_BY_RESET.get(code, Code.INTERNAL), text))
+
+    def _handle_goaway(self, payload: bytes) -> dict[bytes, ClientCall]:
+        """End the calls that the server will not begin; return them."""
+        self.is_draining = True
+        self.has_too_many_pings = payload[8:] == b"too_many_pings"
+        ended = {stream: call for stream, call in self._calls.items() if stream > payload[:4]}
+        for call in ended.values():
+            call.is_unprocessed = True
+            self._end(call, Status(Code.UNAVAILABLE, "the connection is draining"))
+        return ended
+
+    def _end(self, call: ClientCall, status: Status) -> None:
+        call.status = status
+        call.unsent.clear()
+        self._calls.pop(call.stream, None)
+
+
+def _status_of(http_status: int, fields: list[Field]) -> Status:
+    """Return what an answer's last fields say."""
+    found = dict(fields)
+    code = found.get(b"grpc-status", b"")
+    if code.isdigit():
+        return Status(int(code), _unescape(found.get(b"grpc-message", b"")))
+    text = f"unexpected HTTP status code received from server: {http_status}"
+    return Status(_CODES_BY_HTTP.get(http_status, Code.UNKNOWN), text)
+
+
+def _unescape(text: bytes) -> str:
+    """Return a message in which bytes may stand as `%XX`; what is no such escape is left."""
+    first, *parts = text.split(b"%")
+    out = [first]
+    for part in parts:
+        is_escape = len(part) >= 2 and not part[:2].strip(_HEX)
+        out.append(bytes((int(part[:2], 16),)) + part[2:] if is_escape else b"%" + part)
+    return b"".join(out).decode("utf-8", "replace")
+
+
+def _timeout(timeout_s: float) -> bytes:
+    """Return a time as gRPC sends it: at most eight digits and a unit."""
+    for unit, per_s in ((b"u", 1e6), (b"m", 1e3), (b"S", 1.0)):
+        count = max(0, int(timeout_s * per_s))
+        if count < 100_000_000:
+            return b"%d" % count + unit
+    return b"99999999S"

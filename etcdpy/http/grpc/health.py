@@ -1,0 +1,57 @@
+"""Health: gRPC's standard service by which balancers and kubelets ask whether a server serves.
+
+Its messages have at most one field each, so they are read and written here.  As in etcd, the only
+known service is the server as a whole, under the empty name, and it is always SERVING.
+Source: grpc.health.v1, spec/v3/rpc.md section 2.
+"""
+
+from typing import Final
+
+from etcdpy.base.grpc_codes import Code
+from etcdpy.http.grpc.calls import Call
+from etcdpy.http.grpc.methods import Method, RpcError
+
+# `status` of a HealthCheckResponse.
+_SERVING: Final = b"\x08\x01"
+_UNKNOWN: Final = b"\x08\x03"
+# `statuses` of a HealthListResponse: one map entry, from the empty name to SERVING.
+_ALL_SERVING: Final = b"\x0a\x06\x0a\x00\x12\x02" + _SERVING
+# A `service` of a HealthCheckRequest that is empty, written out.
+_EMPTY: Final = (b"", b"\x0a\x00")
+
+
+class Check(Method):
+    """Tells how a service is."""
+
+    def on_message(self, call: Call, message: bytes) -> None:
+        """Answer at once."""
+        if message not in _EMPTY:
+            raise RpcError(Code.NOT_FOUND, "unknown service")
+        call.reply(_SERVING)
+
+
+class List(Method):
+    """Returns the status of every known service."""
+
+    def on_message(self, call: Call, message: bytes) -> None:
+        """Respond at once."""
+        call.reply(_ALL_SERVING)
+
+
+class Watch(Method):
+    """Tells how a service is, and then each time that this changes, which it does not."""
+
+    is_endless = True
+
+    def on_message(self, call: Call, message: bytes) -> None:
+        """Answer once, and leave the stream open."""
+        call.send(_SERVING if message in _EMPTY else _UNKNOWN)
+
+
+def health_methods() -> dict[bytes, Method]:
+    """Return the service's methods by their paths."""
+    return {
+        b"/grpc.health.v1.Health/Check": Check(),
+        b"/grpc.health.v1.Health/List": List(),
+        b"/grpc.health.v1.Health/Watch": Watch(),
+    }

@@ -1,0 +1,65 @@
+"""Keepalive pings of a client: they detect a server that hangs or whose machine is gone.
+
+This module does no I/O and takes the time as an argument.
+Source: spec/v3/rpc.md section 4.
+"""
+
+from typing import Final, NamedTuple
+
+from etcdpy.http.grpc.client_connection import ClientConnection
+
+#: grpc-go never pings more often than this, because servers disconnect clients that do.
+INTERVAL_MIN_S: Final = 10.0
+#: grpc-go's limit for the response, where none is configured.
+_TIMEOUT_DEFAULT_S: Final = 20.0
+
+PING_FAILED: Final = "keepalive ping failed to receive ACK within timeout"
+
+
+class Pings(NamedTuple):
+    """After how much silence a server is pinged, and how long its response may take."""
+
+    interval_s: float
+    ping_timeout_s: float
+    permit_without_stream: bool = False  # also while there are no calls
+
+    @staticmethod
+    def from_flags(
+        time_s: float, timeout_s: float, *, permit_without_stream: bool = False
+    ) -> "Pings | None":
+        """Interpret a keepalive time and timeout as grpc-go does; a time of 0 disables pings."""
+        if time_s <= 0:
+            return None
+        ping_timeout_s = timeout_s if timeout_s > 0 else _TIMEOUT_DEFAULT_S
+        return Pings(max(time_s, INTERVAL_MIN_S), ping_timeout_s, permit_without_stream)
+
+    def after(self, closed: ClientConnection) -> "Pings":
+        """Return the settings for the next connection: half the rate if the server objected."""
+        return self._replace(interval_s=2 * self.interval_s) if closed.has_too_many_pings else self
+
+
+class Keepalive:
+    """The ping timer of one connection.  Call `poll` at `due_s`, or more often."""
+
+    def __init__(self, pings: Pings, now_s: float) -> None:
+        self.due_s = now_s + pings.interval_s
+        self._pings = pings
+        self._is_awaiting = False
+
+    def on_data(self, now_s: float) -> None:
+        """Record that the server has sent something."""
+        self.due_s, self._is_awaiting = now_s + self._pings.interval_s, False
+
+    def poll(self, connection: ClientConnection, now_s: float) -> bool:
+        """Queue a ping if one is due; return False if the last one got no response in time."""
+        if now_s < self.due_s:
+            return True
+        if self._is_awaiting:
+            return False
+        self._is_awaiting = connection.has_calls or self._pings.permit_without_stream
+        if self._is_awaiting:
+            connection.send_ping()
+        self.due_s = now_s + (
+            self._pings.ping_timeout_s if self._is_awaiting else self._pings.interval_s
+        )
+        return True

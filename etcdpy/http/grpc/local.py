@@ -1,0 +1,159 @@
+"""LocalPort: where a process calls its own services, as any client does but without a socket.
+
+For what is made of other calls, such as locks and the JSON gateway: rights, limits and deadlines
+hold for them as for all.  Bytes go from memory to memory, in the loop's next turn; what waits there
+is bounded by the windows of HTTP/2.
+"""
+
+import asyncio
+from collections.abc import Iterable, Sequence
+from itertools import count
+from typing import cast
+
+from etcdpy.base.spare_time import SpareTime
+from etcdpy.base.tasks import report
+from etcdpy.http.acceptor import ConnectionInfo
+from etcdpy.http.busy_wait import BusyWait
+from etcdpy.http.grpc.client import Link, Stream
+from etcdpy.http.grpc.client_connection import CallResult, ClientConnection
+from etcdpy.http.grpc.connection import Connection
+from etcdpy.http.grpc.methods import Method
+from etcdpy.http.grpc.server import Grpc, GrpcLimits, GrpcServer
+from etcdpy.http.http2.hpack import Field
+from etcdpy.http.limit_tracking import LimitCounts, Limits
+
+
+class LocalPort:
+    """Serves `methods`, which may grow, to clients in this process."""
+
+    def __init__(
+        self, methods: dict[bytes, Method], limits: GrpcLimits, loop: asyncio.AbstractEventLoop
+    ) -> None:
+        self.message_bytes_max = limits.message_bytes_max
+        self.limits = Limits()
+        self.reached = LimitCounts()
+        # Nobody here takes time to ask again: this clock says at once that it was waited for.
+        busy_wait = BusyWait(loop, SpareTime(), clock=count().__next__)
+        self._loop = loop
+        self.server = GrpcServer(self, Grpc(methods, limits), loop, busy_wait)
+
+    def connect(self, certificate_names: tuple[str, ...] = ()) -> "LocalClient":
+        """Return a client on a connection of its own; the names are those of whom it acts for."""
+        link = Link(ClientConnection("localhost", is_tls=False))
+        connection = Connection(self.server, ConnectionInfo(certificate_names=certificate_names))
+        near, far = _Half(self._loop, link), _Half(self._loop, connection)
+        near.other, far.other = far, near
+        connection.connection_made(far)
+        link.connection_made(near)
+        return LocalClient(link)
+
+    def connection_made(self, connection: object) -> None:
+        """Hear of a connection: whoever has the client ends it."""
+
+    def connection_lost(self, connection: object) -> None:
+        """Hear that a connection has ended."""
+
+
+class LocalClient:
+    """Makes calls; `close` it at the end."""
+
+    def __init__(self, link: Link) -> None:
+        self._link = link
+
+    def open(
+        self, path: str, *, fields: Sequence[Field] = (), timeout_s: float | None = None
+    ) -> Stream:
+        """Begin a call with any number of messages both ways."""
+        return Stream(self._link, self._link.connection.begin(path, fields, timeout_s))
+
+    def open_raw(self, path: str, *, fields: Sequence[Field] = ()) -> Stream:
+        """Begin a call whose `receive` returns bytes as they come, with the messages' prefixes.
+
+        A long response is then never in memory as a whole.
+        """
+        call = self._link.connection.begin(path, fields)
+        call.is_raw = True
+        return Stream(self._link, call)
+
+    async def call(
+        self,
+        path: str,
+        message: bytes,
+        *,
+        fields: Sequence[Field] = (),
+        timeout_s: float | None = None,
+    ) -> CallResult:
+        """Make a unary call."""
+        stream = self.open(path, fields=fields, timeout_s=timeout_s)
+        stream.send(message, is_last=True)
+        return await stream.read_response()
+
+    def close(self) -> None:
+        """Leave; calls under way end with a status."""
+        self._link.close()
+
+
+class _Half(asyncio.Transport):
+    """One side's way to the other: what is written here arrives there in the next turn."""
+
+    other: "_Half"
+
+    def __init__(self, loop: asyncio.AbstractEventLoop, protocol: Link | Connection) -> None:
+        super().__init__()
+        self._loop = loop
+        self._protocol = cast(asyncio.Protocol, protocol)
+        self._arrived: list[bytes] = []
+        self._is_reading_paused = False
+        self._is_closed = False
+
+    def write(self, data: bytes | bytearray | memoryview) -> None:
+        """Send some bytes."""
+        if not self._is_closed:
+            self.other.arrive(bytes(data))
+
+    def writelines(self, list_of_data: Iterable[bytes | bytearray | memoryview]) -> None:
+        """Send several pieces of bytes."""
+        self.write(b"".join(list_of_data))
+
+    def arrive(self, data: bytes) -> None:
+        """Take what the other side has sent."""
+        if not self._arrived and not self._is_reading_paused:
+            self._loop.call_soon(self._deliver)
+        self._arrived.append(data)
+
+    def _deliver(self) -> None:
+        if self._arrived and not self._is_reading_paused and not self._is_closed:
+            data = b"".join(self._arrived)
+            self._arrived.clear()
+            try:
+                self._protocol.data_received(data)
+            except Exception as error:  # as the event loop does for a socket
+                report("failed to read from an in-process connection; closing it", error)
+                self.close()
+
+    def pause_reading(self) -> None:
+        """Keep what arrives."""
+        self._is_reading_paused = True
+
+    def resume_reading(self) -> None:
+        """Hand on what was kept, and what comes."""
+        self._is_reading_paused = False
+        self._loop.call_soon(self._deliver)
+
+    def get_write_buffer_size(self) -> int:
+        """Return what has not left: nothing ever waits on this side."""
+        return 0
+
+    def is_closing(self) -> bool:
+        """Tell whether this side has left."""
+        return self._is_closed
+
+    def close(self) -> None:
+        """Leave; what was sent before still arrives."""
+        if not self._is_closed:
+            self._is_closed = True
+            self._loop.call_soon(self._protocol.connection_lost, None)
+            self._loop.call_soon(self.other.close)
+            del self.other  # the two halves would be a reference cycle, with both connections
+
+    abort = close

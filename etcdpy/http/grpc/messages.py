@@ -1,0 +1,121 @@
+"""MessageReader: gRPC's messages out of the bytes of a stream, in whatever portions these come.
+
+Server and client read the same way, and the bounds of a message are judged here: before it has
+come, and again while it is unpacked.
+Source: spec/v3/rpc.md sections 2 to 4.
+"""
+
+import zlib
+from typing import Final
+
+from etcdpy.base.grpc_codes import Code
+from etcdpy.http.grpc.methods import RpcError
+
+#: Each message has as much before it: whether it is compressed, and its size.
+PREFIX_BYTES: Final = 5
+_GZIP_BITS: Final = 31
+_GZIP_HEAD_BYTES: Final = 10
+
+
+class MessageReader:
+    """`feed` it, then take messages until there is none; `unread_bytes` have not been given out."""
+
+    __slots__ = ("_at", "_data", "_is_gzip", "_later", "_needed_bytes", "_size_max", "unread_bytes")
+
+    def __init__(self, size_max: int, *, is_gzip: bool) -> None:
+        """`is_gzip`: the other side said that it may compress."""
+        self._size_max = size_max
+        self._is_gzip = is_gzip
+        self._data = b""
+        self._at = 0  # in `_data`: what is before it has been given out
+        self._later: list[bytes] = []  # behind `_data`
+        self._needed_bytes = PREFIX_BYTES
+        self.unread_bytes = 0
+
+    def feed(self, data: bytes) -> None:
+        """Take what has come."""
+        self._later.append(data)
+        self.unread_bytes += len(data)
+
+    @property
+    def missing_bytes(self) -> int:
+        """What is known to be missing of the next message, after `is_whole` has returned False."""
+        return self._needed_bytes - self.unread_bytes
+
+    def next(self) -> bytes | None:
+        """Return the next message, None until it is whole.  Raises: RpcError."""
+        return self.pop() if self.is_whole() else None
+
+    def is_whole(self) -> bool:
+        """Return whether the next message has arrived completely.  Raises: RpcError."""
+        if self.unread_bytes < self._needed_bytes:
+            return False
+        if len(self._data) - self._at < self._needed_bytes:
+            self._data = b"".join([self._data[self._at :], *self._later])
+            self._later.clear()
+            self._at = 0
+        data, at = self._data, self._at
+        size = data[at + 1] << 24 | data[at + 2] << 16 | data[at + 3] << 8 | data[at + 4]
+        if size > self._size_max:
+            text = f"grpc: received message larger than max ({size} vs. {self._size_max})"
+            raise RpcError(Code.RESOURCE_EXHAUSTED, text)
+        if data[at] > 1:
+            raise RpcError(Code.INTERNAL, f"grpc: received unexpected payload format {data[at]}")
+        if data[at] and not self._is_gzip:
+            text = "grpc: compressed flag set with identity or empty encoding"
+            raise RpcError(Code.INTERNAL, text)
+        self._needed_bytes = size + PREFIX_BYTES
+        if self.unread_bytes < self._needed_bytes:
+            return False
+        return len(data) - at >= self._needed_bytes or self.is_whole()
+
+    def pop(self) -> bytes:
+        """Return the next message, after `is_whole` has returned True.  Raises: RpcError."""
+        data, at = self._data, self._at
+        message = data[at + PREFIX_BYTES : at + self._needed_bytes]
+        self._at += self._needed_bytes
+        self.unread_bytes -= self._needed_bytes
+        self._needed_bytes = PREFIX_BYTES
+        if self._at == len(data):
+            self._data, self._at = b"", 0
+        return _unpack(message, self._size_max) if data[at] else message
+
+
+def _unpack(message: bytes, size_max: int) -> bytes:
+    """Return what was compressed.  Raises: RpcError."""
+    unpacker = zlib.decompressobj(_GZIP_BITS)
+    try:
+        data = unpacker.decompress(message, size_max + 1)
+    except zlib.error as error:
+        is_short = len(message) < _GZIP_HEAD_BYTES
+        raise _broken("unexpected EOF" if is_short else _describe_error(error)) from None
+    if len(data) > size_max:
+        text = (
+            "grpc: received message after decompression larger than max"
+            f" ({len(data)} vs. {size_max})"
+        )
+        raise RpcError(Code.RESOURCE_EXHAUSTED, text)
+    if not unpacker.eof:
+        raise _broken("unexpected EOF" if message else "EOF")
+    return data
+
+
+def _broken(cause: str) -> RpcError:
+    return RpcError(Code.INTERNAL, f"grpc: failed to decompress the received message: {cause}")
+
+
+def _describe_error(error: zlib.error) -> str:
+    """Return what Go says of it, where that is known."""
+    text = str(error)
+    if "header check" in text:
+        return "gzip: invalid header"
+    return "gzip: invalid checksum" if "data check" in text else text
+
+
+def pack(message: bytes, *, is_gzip: bool = False) -> bytes:
+    """Return a message with its prefix."""
+    if is_gzip:
+        packer = zlib.compressobj(wbits=_GZIP_BITS)
+        message = packer.compress(message) + packer.flush()
+        return b"\x01" + len(message).to_bytes(4, "big") + message
+    return len(message).to_bytes(PREFIX_BYTES, "big") + message

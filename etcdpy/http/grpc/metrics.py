@@ -1,0 +1,134 @@
+"""Per-method counters and latencies of gRPC calls.
+
+Every call is counted, so these are plain integers that are only read when metrics are scraped.
+"""
+
+from bisect import bisect_left
+from time import perf_counter_ns
+from typing import TYPE_CHECKING, Final
+
+from etcdpy.base.durations import NS_PER_S
+from etcdpy.base.grpc_codes import name_of
+from etcdpy.base.histograms import Buckets, Histogram
+from etcdpy.http.http2.hpack import Field
+from etcdpy.http.slow_log import SlowLog
+
+if TYPE_CHECKING:
+    from etcdpy.http.grpc.calls import Call
+
+#: The buckets of `grpc_server_handling_seconds`: 5 ms to 10 s.
+CALL_BUCKETS: Final = Buckets(0.005, 12)
+#: The buckets of `etcd_server_request_duration_seconds`: 1 ms to 8 s.
+REQUEST_BUCKETS: Final = Buckets(0.001, 14)
+#: Clients choose their version label, so its length and the number of labels per method are
+#: limited.  Further versions are counted as unknown.
+VERSIONS_MAX: Final = 16
+VERSION_BYTES_MAX: Final = 32
+
+#: The upper bounds of both metrics, so that one observation per call serves both.
+_BOUNDS_NS: Final = sorted(
+    round(bound * NS_PER_S) for bound in CALL_BUCKETS.bounds() + REQUEST_BUCKETS.bounds()
+)
+
+
+class Latencies:
+    """A histogram of call durations with the bounds of `CALL_BUCKETS` and `REQUEST_BUCKETS`."""
+
+    __slots__ = ("counts", "total_ns")
+
+    def __init__(self) -> None:
+        self.counts = [0] * (len(_BOUNDS_NS) + 1)
+        self.total_ns = 0
+
+    def observe(self, took_ns: int) -> None:
+        """Count one call."""
+        self.counts[0 if took_ns <= 1_000_000 else bisect_left(_BOUNDS_NS, took_ns)] += 1
+        self.total_ns += took_ns
+
+    def add_to(self, histogram: Histogram, buckets: Buckets) -> None:
+        """Add these observations to a histogram that has one of the two sets of buckets."""
+        bounds_ns = [round(bound * NS_PER_S) for bound in buckets.bounds()]
+        for bound_ns, count in zip(_BOUNDS_NS, self.counts, strict=False):
+            histogram.counts[bisect_left(bounds_ns, bound_ns)] += count
+        histogram.counts[-1] += self.counts[-1]
+        histogram.total += self.total_ns
+
+
+class CallMetrics:
+    """The calls and messages of one method.
+
+    `failed` counts calls by status code, `by_version` by the client's `client-api-version`.
+    `successes` and `failures` each hold two histograms, indexed by `Call.is_read_only`.
+    """
+
+    __slots__ = (
+        "by_version",
+        "failed",
+        "failures",
+        "finished",
+        "received",
+        "sent",
+        "slow_log",
+        "started",
+        "successes",
+    )
+
+    def __init__(self, slow: SlowLog | None = None) -> None:
+        """`slow` is None for a method whose calls are expected to last, such as a watch."""
+        self.started = 0
+        self.finished = 0
+        self.failed: dict[int, int] = {}
+        self.by_version: dict[bytes, int] = {}
+        self.successes = [Latencies(), Latencies()]
+        self.failures = [Latencies(), Latencies()]
+        self.received = 0
+        self.sent = 0
+        self.slow_log = slow
+
+    @property
+    def durations(self) -> Histogram:
+        """The durations of all calls, in `CALL_BUCKETS`."""
+        histogram = Histogram.of_durations(CALL_BUCKETS)
+        for latencies in self.successes + self.failures:
+            latencies.add_to(histogram, CALL_BUCKETS)
+        return histogram
+
+    def count_version(self, metadata: list[Field]) -> None:
+        """Count a new call under the API version that its metadata names, if it names one."""
+        for name, value in metadata:
+            if name == b"client-api-version":
+                counts = self.by_version
+                if value in counts:
+                    counts[value] += 1
+                elif len(counts) < VERSIONS_MAX and len(value) <= VERSION_BYTES_MAX:
+                    counts[value] = 1
+                return
+
+    def finish(self, call: "Call") -> None:
+        """Count a call that succeeded, and log it if it was slow."""
+        self.finished += 1
+        took_ns = perf_counter_ns() - call.began_ns
+        self.successes[call.is_read_only].observe(took_ns)
+        slow = self.slow_log
+        if slow is not None and took_ns > slow.limit_ns and slow.is_due():
+            _log_slow(slow, call, 0, took_ns)
+        call.request = b""  # a client that does not read can keep the call open
+
+    def fail(self, call: "Call", code: int) -> None:
+        """Count a call that failed or was cancelled, and log it if it was slow."""
+        self.failed[code] = self.failed.get(code, 0) + 1
+        took_ns = perf_counter_ns() - call.began_ns
+        self.failures[call.is_read_only].observe(took_ns)
+        slow = self.slow_log
+        if slow is not None and took_ns > slow.limit_ns and call.has_message and slow.is_due():
+            _log_slow(slow, call, code, took_ns)
+        call.request = b""
+
+
+def _log_slow(slow: SlowLog, call: "Call", code: int, took_ns: int) -> None:
+    details: dict[str, bytes | int] = dict(call.method.describe(call))
+    details["request_size"] = len(call.request)
+    details["response_size"] = call.response_bytes
+    if code:
+        details["error"] = name_of(code).encode()
+    slow.log(f"method:{call.head.path.decode()}", took_ns, details)

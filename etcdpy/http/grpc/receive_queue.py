@@ -1,0 +1,128 @@
+"""Inflow: the request messages of a call that are not dispatched as they arrive.
+
+A short request in one frame never gets here.  This is for streams, for messages of several frames,
+and for calls that `admission` delays.
+"""
+
+from typing import TYPE_CHECKING
+
+from etcdpy.base.grpc_codes import Code
+from etcdpy.http.grpc.admission import (
+    CALL_BYTES,
+    MESSAGES_AT_ONCE_MAX,
+    UNREAD_BYTES_MAX,
+    may_be_delayed,
+)
+from etcdpy.http.grpc.messages import MessageReader
+from etcdpy.http.grpc.request_head import GZIP
+
+if TYPE_CHECKING:
+    from etcdpy.http.grpc.calls import Call
+
+
+class ReceiveQueue:
+    """Buffers one call's messages, counts them in `sender.unread_bytes`, and dispatches them."""
+
+    __slots__ = (
+        "_call",
+        "_counted_bytes",
+        "_is_closed",
+        "_is_starved",
+        "_reader",
+        "is_reading_paused",
+    )
+
+    def __init__(self, call: "Call") -> None:
+        self._call = call
+        is_gzip = call.head.encoding == GZIP
+        self._reader = MessageReader(call.sender.message_bytes_max, is_gzip=is_gzip)
+        self._counted_bytes = 0
+        self._is_closed = False
+        self._is_starved = False  # every whole message is dispatched
+        self.is_reading_paused = False  # by the method
+
+    @property
+    def is_incomplete(self) -> bool:
+        """Whether a message has begun, and only the client keeps it from completing."""
+        call = self._call
+        is_begun = self._is_starved and self._reader.unread_bytes > 0
+        return is_begun and not call.waiting_bytes and not call.sender.admission.is_waiting(call)
+
+    def feed(self, data: bytes) -> None:
+        """Take the payload of a DATA frame."""
+        call, sender = self._call, self._call.sender
+        self._reader.feed(data)
+        self.drain()
+        sender.admission.regulate(sender)
+        if sender.unread_bytes > UNREAD_BYTES_MAX + sender.message_bytes_max:
+            call.abort(Code.RESOURCE_EXHAUSTED, "grpc: too many messages that are not whole")
+
+    def drain(self, is_admitted: bool = False) -> None:
+        """Dispatch whole messages, unless earlier responses still wait for the client."""
+        call = self._call
+        enough = call.sender.dispatched_count + MESSAGES_AT_ONCE_MAX
+        self._is_starved = False
+        try:
+            while not (self._is_closed or call.waiting_bytes or self.is_reading_paused):
+                if call.sender.dispatched_count >= enough:
+                    call.sender.soon(self.drain)
+                    break
+                if not self._reader.is_whole():
+                    self._starve()
+                    break
+                if not self._dispatch_next(is_admitted):
+                    break
+        except Exception as error:
+            call.abort_with_error(error)
+        if not self._is_closed:
+            self._count(self._reader.unread_bytes)
+
+    def _dispatch_next(self, is_admitted: bool) -> bool:
+        """Pass the next message to the method; return False if it has to wait in a queue."""
+        call, admission = self._call, self._call.sender.admission
+        method = call.method
+        call.sender.dispatched_count += 1
+        is_first = not call.has_message
+        is_charged = is_first and may_be_delayed(method)
+        if is_charged and not is_admitted and admission.is_busy and not admission.admit(call):
+            return False
+        message = self._reader.pop()
+        if is_first or method.is_stream:  # further messages of a unary call are ignored
+            if is_first:
+                admission.forget(call)
+            call.has_message = True
+            if call.metrics.slow_log is not None:
+                call.request = message
+            call.metrics.received += 1
+            method.on_message(call, message)
+            if is_charged and not call.is_over:
+                admission.charge(call, CALL_BYTES + len(message) + call.buffered_bytes)
+        return True
+
+    def _starve(self) -> None:
+        self._is_starved = True
+        if self._call.is_input_over:
+            left_bytes = self._reader.unread_bytes
+            self._call.drop_receive_queue()
+            self._call.complete_input(left_bytes)
+        else:
+            self.request_window()
+
+    def request_window(self) -> None:
+        """Let the client send more, if all that it has sent is consumed or needs the rest."""
+        call = self._call
+        if self._is_starved and not call.is_input_over and not call.waiting_bytes:
+            is_streaming = call.has_message or call.method.is_stream
+            call.sender.admission.open_window(
+                call, 0 if is_streaming else self._reader.missing_bytes
+            )
+
+    def close(self) -> None:
+        """Give back what the connection counts of this call."""
+        self._is_closed = True
+        self._count(0)
+        self._call.sender.admission.forget(self._call)
+
+    def _count(self, size: int) -> None:
+        self._call.sender.unread_bytes += size - self._counted_bytes
+        self._counted_bytes = size

@@ -1,0 +1,49 @@
+"""How a call is answered that cannot be made: in grpc-go's words, with its codes.
+
+Source: spec/v3/rpc.md section 3.
+"""
+
+from collections.abc import Iterable
+
+from etcdpy.base.gotext import go_quote_bytes
+from etcdpy.base.grpc_codes import Code
+from etcdpy.http.grpc.calls import Call
+from etcdpy.http.grpc.request_head import GRPC, GZIP, Rejection
+from etcdpy.http.grpc.trailers import status_block
+from etcdpy.http.http2.hpack import literal, sized
+
+# A field whose name is ":status", by its place in the static table.
+_STATUS = b"\x08"
+
+
+def reject(call: Call, known_paths: Iterable[bytes]) -> None:
+    """Answer a call whose head is not one that we serve."""
+    rejection = call.head.rejection
+    if rejection is None:
+        call.fail(Code.UNIMPLEMENTED, _describe_error(call, known_paths))
+    elif rejection.reset:
+        call.reset(rejection.reset)
+    else:
+        call.fail_with_headers(_head_block(rejection))
+
+
+def _head_block(rejection: Rejection) -> bytes:
+    """Return an answer that is no gRPC, but for who understands it."""
+    block = _STATUS + sized(rejection.status) + literal(b"content-type", GRPC)
+    return block + status_block(rejection.code, rejection.text)
+
+
+def _describe_error(call: Call, known_paths: Iterable[bytes]) -> str:
+    """Return what there is not: a service, one of its methods, or a way to unpack."""
+    head = call.head
+    service, slash, name = head.path.removeprefix(b"/").rpartition(b"/")
+    if not slash:
+        return f"malformed method name: {go_quote_bytes(head.path).decode()}"
+    paths = tuple(known_paths)
+    if head.path in paths and head.encoding not in (b"", GZIP):
+        shown = go_quote_bytes(head.encoding).decode()
+        return f"grpc: Decompressor is not installed for grpc-encoding {shown}"
+    shown_service = service.decode("utf-8", "replace")
+    if any(path.startswith(b"/" + service + b"/") for path in paths):
+        return f"unknown method {name.decode('utf-8', 'replace')} for service {shown_service}"
+    return f"unknown service {shown_service}"

@@ -1,0 +1,247 @@
+"""Heads: what a request's fields ask of a gRPC server, and what is wrong with them.
+
+Clients send the same few fields again and again: a block that is all references to the table means
+the same until the table changes, so it is read once and then looked up.  A client that gives
+deadlines changes the table with every request; for it the reading itself has to be quick.
+Refusals are grpc-go's, to the letter: clients show them.
+Source: spec/v3/rpc.md section 3.
+"""
+
+import re
+from typing import Final
+
+from etcdpy.base.gotext import go_quote_bytes
+from etcdpy.base.grpc_codes import Code
+from etcdpy.http.http2.frames import FRAME_SIZE_ERROR, PROTOCOL_ERROR
+from etcdpy.http.http2.hpack import Field, FieldReader, literal
+
+GRPC: Final = b"application/grpc"
+GZIP: Final = b"gzip"
+_HEADS_KNOWN_MAX: Final = 64
+# Longer blocks are not kept: with the bound above, some kB for a connection.
+_KNOWN_BYTES_MAX: Final = 256
+
+_UNITS_NS: Final = {
+    b"H": 3_600_000_000_000,
+    b"M": 60_000_000_000,
+    b"S": 1_000_000_000,
+    b"m": 1_000_000,
+    b"u": 1_000,
+    b"n": 1,
+}
+_INTEGER: Final = re.compile(rb"[+-]?[0-9]+").fullmatch
+_BASE64: Final = re.compile(
+    rb"(?:[A-Za-z0-9+/]{4})*(?:[A-Za-z0-9+/]{2}(?:==)?|[A-Za-z0-9+/]{3}=?)?"
+).fullmatch
+_NOT_BASE64: Final = re.compile(rb"[^A-Za-z0-9+/]").search
+# What is said once and is no metadata.
+_OWN_FIELDS: Final = frozenset([b":scheme", b"te", b"user-agent", b"grpc-accept-encoding"])
+
+
+class Rejection:
+    """Why a call is not made: an answer with a status of HTTP's, or the stream's end by a reset."""
+
+    __slots__ = ("code", "reset", "status", "text")
+
+    def __init__(self, status: bytes, code: int, text: str, reset: int = 0) -> None:
+        self.status = status
+        self.code = code
+        self.text = text
+        self.reset = reset
+
+
+class Head:
+    """What a request's fields say.  Many calls share one: it is only read."""
+
+    __slots__ = (
+        "authority",
+        "begin_block",
+        "encoding",
+        "fields",
+        "http_fields",
+        "is_usual",
+        "is_valid",
+        "method",
+        "path",
+        "rejection",
+        "requires_leader",
+        "timeout_ns",
+        "token",
+    )
+
+    def __init__(self) -> None:
+        self.path = b""
+        self.method = b""
+        self.authority = b""
+        self.encoding = b""
+        self.timeout_ns: int | None = None
+        self.token: bytes | None = None  # of etcd's `Authenticate`
+        self.requires_leader = False
+        self.fields: list[Field] = []  # all others, as sent
+        self.is_valid = True  # else it is refused
+        self.is_usual = True  # the answer begins as most do
+        self.begin_block = b""  # else it begins with these fields
+        self.rejection: Rejection | None = None
+        self.http_fields: list[Field] | None = None  # all fields, if the request is not for gRPC
+
+
+class HeadReader:
+    """Reads the heads of one connection's requests."""
+
+    __slots__ = ("_fields", "_has_grpc", "_has_http", "_known")
+
+    def __init__(self, *, has_grpc: bool = True, has_http: bool = False) -> None:
+        """Where a connection serves both gRPC and ordinary HTTP, the content type decides."""
+        self._has_grpc = has_grpc
+        self._has_http = has_http
+        self._fields = FieldReader()
+        self._known: dict[bytes, Head] = {}
+
+    def read(self, block: bytes) -> Head:
+        """Return what a block says; the same object may come again.  Raises: ConnectionFault."""
+        known = self._known.get(block)
+        if known is not None:
+            return known
+        reader = self._fields
+        reader.is_changed = False
+        fields = reader.read(block)
+        if fields is None:
+            head = Head()
+            head.rejection = Rejection(b"", 0, "", FRAME_SIZE_ERROR)
+            head.is_valid = False
+        elif self._has_grpc:
+            head = read_head(fields, self._has_http)
+        else:
+            head = _http_head(fields)
+        if reader.is_changed:
+            self._known.clear()
+        elif len(self._known) < _HEADS_KNOWN_MAX and len(block) <= _KNOWN_BYTES_MAX:
+            self._known[block] = head
+        return head
+
+
+def _http_head(fields: list[Field]) -> Head:
+    head = Head()
+    head.http_fields = fields
+    return head
+
+
+def read_head(fields: list[Field], has_http: bool = False) -> Head:
+    """Return what fields say; without `has_http` a request that is not gRPC is rejected."""
+    head = Head()
+    content_type = b""
+    for field in fields:
+        name, value = field
+        if name == b":path":
+            head.path = value
+        elif name == b":method":
+            head.method = value
+        elif name == b"content-type":
+            content_type = value
+        elif name == b"grpc-timeout":
+            _handle_timeout(head, value)
+        elif name == b":authority" and not head.authority:
+            head.authority = value
+        elif name not in _OWN_FIELDS:
+            _handle_other(head, field)
+    if content_type != GRPC or head.method != b"POST" or head.encoding:
+        if has_http and GRPC not in content_type:
+            return _http_head(fields)
+        _validate(head, content_type)
+    head.is_valid = head.rejection is None and head.encoding in (b"", GZIP)
+    return head
+
+
+def _handle_other(head: Head, field: Field) -> None:
+    """Take a field that few requests have."""
+    name, value = field
+    if name == b"grpc-encoding":
+        head.encoding = b"" if value == b"identity" else value
+    elif name == b"connection" or name.startswith(b":"):  # one more of those that are known
+        head.rejection = Rejection(b"", 0, "", PROTOCOL_ERROR)
+    else:
+        if name == b"token" or (name == b"authorization" and head.token is None):
+            head.token = value.removeprefix(b"Bearer ")
+        elif name == b"hasleader":
+            head.requires_leader = value == b"true"
+        elif name.endswith(b"-bin") and not _BASE64(value):
+            at = _first_bad(value)
+            text = (
+                f"malformed binary metadata {_quote(value)} in header {_quote(name)}:"
+                f" illegal base64 data at input byte {at}"
+            )
+            _reject_unless_reset(head, Rejection(b"400", Code.INTERNAL, text))
+        elif name == b"host":
+            _handle_host(head)
+        head.fields.append(field)
+
+
+def _handle_host(head: Head) -> None:
+    """Refuse a request that names two servers."""
+    count = 1 + sum(name == b"host" for name, _ in head.fields)
+    if count > 1:
+        text = (
+            f"num values of :authority: {int(bool(head.authority))}, num values of host: {count},"
+            " both must only have 1 value as per HTTP/2 spec"
+        )
+        _reject_unless_reset(head, Rejection(b"400", Code.INTERNAL, text))
+
+
+def _reject_unless_reset(head: Head, rejection: Rejection) -> None:
+    """Note what is wrong unless the stream is to be reset anyway; the last complaint is told."""
+    if head.rejection is None or not head.rejection.reset:
+        head.rejection = rejection
+
+
+def _validate(head: Head, content_type: bytes) -> None:
+    """Refuse what is no gRPC, and note how an unusual call is to be answered."""
+    rejection = head.rejection
+    is_reset = rejection is not None and rejection.reset
+    subtype = b""
+    if content_type != GRPC:
+        if content_type[len(GRPC) : len(GRPC) + 1] in (b"+", b";") and content_type[:16] == GRPC:
+            subtype = content_type[len(GRPC) + 1 :]
+        elif not is_reset:
+            text = f"invalid gRPC request content-type {_quote(content_type)}"
+            head.rejection = Rejection(b"415", Code.INVALID_ARGUMENT, text)
+            return
+    if head.method != b"POST" and rejection is None:
+        text = f"Received a HEADERS frame with :method {_quote(head.method)} which should be POST"
+        head.rejection = Rejection(b"405", Code.INTERNAL, text)
+    if subtype or head.encoding == GZIP:
+        head.is_usual = False
+        head.begin_block = b"\x88" + literal(b"content-type", GRPC + (subtype and b"+" + subtype))
+        if head.encoding:
+            head.begin_block += literal(b"grpc-encoding", head.encoding)
+
+
+def _handle_timeout(head: Head, value: bytes) -> None:
+    """Take how long the client will wait."""
+    unit_ns = _UNITS_NS.get(value[-1:])
+    digits = value[:-1]
+    if unit_ns is not None and digits.isdigit() and len(digits) <= 8:
+        head.timeout_ns = int(digits) * unit_ns
+        return
+    shown = _quote(value)
+    if len(value) < 2:
+        fault = f"transport: timeout string is too short: {shown}"
+    elif len(value) > 9:
+        fault = f"transport: timeout string is too long: {shown}"
+    elif unit_ns is None:
+        fault = f"transport: timeout unit is not recognized: {shown}"
+    elif _INTEGER(digits):
+        head.timeout_ns = int(digits) * unit_ns
+        return
+    else:
+        fault = f"strconv.ParseInt: parsing {_quote(digits)}: invalid syntax"
+    _reject_unless_reset(head, Rejection(b"400", Code.INTERNAL, f"malformed grpc-timeout: {fault}"))
+
+
+def _first_bad(value: bytes) -> int:
+    """Return where base64 breaks off: at its first byte that is none, or at a lonely last one."""
+    found = _NOT_BASE64(value)
+    return len(value) - 1 if found is None else found.start()
+
+
+def _quote(value: bytes) -> str:
+    return go_quote_bytes(value).decode("utf-8", "replace")

@@ -1,0 +1,218 @@
+"""GrpcServer: what the HTTP/2 connections of one port have in common.
+
+Its methods, its bounds, and the few timers: one sweep for all calls that wait, and one for all
+connections that may have died in silence.
+"""
+
+import asyncio
+import logging
+from collections.abc import Callable
+from dataclasses import dataclass
+from time import monotonic
+from typing import TYPE_CHECKING, Final, Protocol
+
+from etcdpy.http.busy_wait import BusyWait
+from etcdpy.http.grpc.deadlines import Deadlines
+from etcdpy.http.grpc.methods import Method
+from etcdpy.http.grpc.metrics import CallMetrics
+from etcdpy.http.grpc.request_head import Head
+from etcdpy.http.grpc.sender import Sender
+from etcdpy.http.limit_tracking import Limit, LimitCounts, Limits
+from etcdpy.http.slow_log import SlowLog
+
+if TYPE_CHECKING:
+    from etcdpy.http.grpc.connection import Connection
+
+log = logging.getLogger("etcdpy.etcdserver.api.v2http")
+
+#: Calls that one connection may have open: each costs half a kilobyte while it only waits.
+STREAMS_MAX: Final = 100_000
+#: So many looks are in the time after which a silent client is asked for a sign of life.
+_IDLE_CHECKS: Final = 4
+
+
+@dataclass(frozen=True, slots=True)
+class GrpcLimits:
+    """The bounds that an operator can set, with etcd's defaults."""
+
+    message_bytes_max: int = 2 * 1024 * 1024
+    streams_max: int = STREAMS_MAX
+    ping_min_s: float = 5.0  # between two pings of a client
+    idle_s: float = 7200.0  # of a client, after which it is asked whether it is there
+    ping_timeout_s: float = 20.0  # for its answer
+    slow_ns: int = 100_000_000  # a call that takes longer is worth a line of the log
+
+
+DEFAULT_GRPC_LIMITS: Final = GrpcLimits()
+
+
+@dataclass(frozen=True, slots=True)
+class Grpc:
+    """What is served, by its paths, and within which bounds."""
+
+    methods: dict[bytes, Method]
+    limits: GrpcLimits = DEFAULT_GRPC_LIMITS
+
+
+class Owner(Protocol):
+    """Who has the connections: a port with sockets, or the process itself."""
+
+    limits: Limits
+    reached: LimitCounts
+
+    def connection_made(self, connection: "Connection") -> None:
+        """Take note of a new connection."""
+
+    def connection_lost(self, connection: "Connection") -> None:
+        """Take note that a connection has ended."""
+
+
+def _can_be_slow(method: Method) -> bool:
+    return not (method.is_stream or method.is_endless or method.may_block)
+
+
+class GrpcServer:
+    """Serves `grpc` on every connection that is made with it."""
+
+    __slots__ = (
+        "_connections",
+        "_due",
+        "_grpc_received_bytes",
+        "_grpc_sent_bytes",
+        "_is_idle_check_due",
+        "_is_stall_check_due",
+        "busy_wait",
+        "clock",
+        "deadlines",
+        "has_grpc",
+        "http_received_bytes",
+        "http_sent_bytes",
+        "limits",
+        "loop",
+        "methods",
+        "metrics",
+        "owner",
+        "received_bytes",
+        "sent_bytes",
+        "serve_http",
+        "soon",
+    )
+
+    def __init__(
+        self,
+        owner: Owner,
+        grpc: Grpc | None,
+        loop: asyncio.AbstractEventLoop,
+        busy_wait: BusyWait,
+        *,
+        clock: Callable[[], float] = monotonic,
+        serve_http: Callable[[Sender, bytes, Head, bool], None] | None = None,
+    ) -> None:
+        """`serve_http` gets the requests that are not gRPC, and without `grpc` all of them.
+
+        It is called with the stream's number, its head, and whether the request ends there.
+        """
+        self.has_grpc = grpc is not None
+        grpc = grpc or Grpc({})
+        self.serve_http = serve_http
+        self.owner = owner
+        self.methods = grpc.methods
+        self.loop = loop
+        self.soon: Callable[[Callable[[], None]], object] = loop.call_soon
+        self.busy_wait = busy_wait
+        self.limits = grpc.limits
+        slow = SlowLog(grpc.limits.slow_ns)
+        self.metrics = {
+            path: CallMetrics(slow if _can_be_slow(method) else None)
+            for path, method in grpc.methods.items()
+        }
+        self.received_bytes = 0
+        self.sent_bytes = 0
+        self.http_received_bytes = 0  # the part of these two that is not gRPC
+        self.http_sent_bytes = 0
+        self._grpc_received_bytes = 0  # as last reported
+        self._grpc_sent_bytes = 0
+        self.clock = clock
+        self.deadlines = Deadlines(loop.call_later, clock)
+        self._connections: set[Connection] = set()
+        self._is_idle_check_due = False
+        self._is_stall_check_due = False
+        self._due: list[Sender] = []
+
+    def connection_made(self, connection: "Connection") -> None:
+        """Take note of a new connection."""
+        self._connections.add(connection)
+        self._schedule_idle_check()
+        self.owner.connection_made(connection)
+
+    def connection_lost(self, connection: "Connection") -> None:
+        """Take note that a connection has ended."""
+        self._connections.discard(connection)
+        self.owner.connection_lost(connection)
+
+    def count_grpc_received_bytes(self) -> int:
+        """Return the bytes received, less the bodies of ordinary HTTP requests."""
+        # The two terms are counted at different moments, and a counter must never decrease.
+        size = self.received_bytes - self.http_received_bytes
+        self._grpc_received_bytes = max(self._grpc_received_bytes, size)
+        return self._grpc_received_bytes
+
+    def count_grpc_sent_bytes(self) -> int:
+        """Return the bytes sent, less ordinary HTTP responses."""
+        self._grpc_sent_bytes = max(self._grpc_sent_bytes, self.sent_bytes - self.http_sent_bytes)
+        return self._grpc_sent_bytes
+
+    def flush_soon(self, sender: Sender) -> None:
+        """Have a sender flushed at the end of the loop's turn, in a row with all others.
+
+        A client's process that sleeps is woken by a write, which costs more than the write itself.
+        """
+        if not self._due:
+            self.soon(self._flush)
+        self._due.append(sender)
+
+    def _flush(self) -> None:
+        due, self._due = self._due, []
+        for sender in due:
+            try:
+                sender.flush()
+            except Exception:  # an edge: the others are owed their answers
+                log.exception("a connection failed")
+                if sender.transport is not None:
+                    sender.transport.abort()
+        if len(due) == 1:  # its client may ask again at once
+            self.busy_wait.begin()
+
+    def watch_partial_messages(self) -> None:
+        """Hear that a message has begun that is not whole: it may not stand still for ever."""
+        body_s = self.owner.limits.body_s
+        if not self._is_stall_check_due and body_s is not None:
+            self._is_stall_check_due = True
+            self.loop.call_later(body_s, self._check_stalled)
+
+    def _check_stalled(self) -> None:
+        """Cut who has begun a message and said nothing since the last look."""
+        self._is_stall_check_due = False
+        for connection in list(self._connections):
+            if connection.abort_if_stalled():
+                self.owner.reached[Limit.BODY_TIMEOUT] += 1
+            elif connection.has_partial_message:
+                self.watch_partial_messages()
+
+    def _schedule_idle_check(self) -> None:
+        if self._connections and not self._is_idle_check_due:
+            self._is_idle_check_due = True
+            self.loop.call_later(self.limits.idle_s / _IDLE_CHECKS, self._check_idle)
+
+    def _check_idle(self) -> None:
+        """Ask who has said nothing for long."""
+        self._is_idle_check_due = False
+        for connection in list(self._connections):
+            if connection.has_received:
+                connection.has_received = False
+                connection.idle_checks = 0
+            else:
+                connection.idle_checks += 1
+                if connection.idle_checks == _IDLE_CHECKS:
+                    connection.send_ping()
+        self._schedule_idle_check()

@@ -1,0 +1,96 @@
+"""Front: a client that has not said yet whether it speaks HTTP/1 or HTTP/2.
+
+Its first bytes tell, and then its transport gets the protocol that understands them: so who speaks
+HTTP/1 is looked at once.  With TLS only those come here who have agreed on HTTP/2.
+"""
+
+import asyncio
+from typing import TYPE_CHECKING, cast
+
+from etcdpy.http.acceptor import ConnectionInfo
+from etcdpy.http.http2.frames import PREFACE
+from etcdpy.http.limit_tracking import Limit
+
+if TYPE_CHECKING:
+    from etcdpy.http.server import Server
+
+
+class ProtocolDetector(asyncio.Protocol):
+    """A new connection, until it is handed over."""
+
+    __slots__ = ("_data", "_loop", "_owner", "_timer", "info", "transport")
+
+    #: What every connection of a server can be asked: nothing has been asked here.
+    has_pending_request = False
+
+    def __init__(
+        self, owner: "Server", loop: asyncio.AbstractEventLoop, info: ConnectionInfo
+    ) -> None:
+        self._owner = owner
+        self._loop = loop
+        self._data = b""
+        self._timer: asyncio.TimerHandle | None = None
+        self.info = info
+        self.transport: asyncio.Transport | None = None
+
+    @property
+    def is_open(self) -> bool:
+        """Whether the client is there."""
+        return self.transport is not None
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        """Take a connection."""
+        self.transport = cast(asyncio.Transport, transport)
+        self._owner.connection_made(self)
+
+    def data_received(self, data: bytes) -> None:
+        """Look at what the client begins with."""
+        if self._data:
+            data = self._data + data
+        if not PREFACE.startswith(data[: len(PREFACE)]):
+            self._hand_over(data, is_http2=False)
+        elif len(data) >= len(PREFACE):
+            self._hand_over(data, is_http2=True)
+        else:
+            self._data = data
+            head_s = self._owner.limits.head_s
+            if self._timer is None and head_s is not None:
+                self._timer = self._loop.call_later(head_s, self._drop_slow)
+
+    def eof_received(self) -> bool:
+        """Let HTTP/1 judge a request that breaks off with its first letters."""
+        transport = self.transport
+        if not self._data or transport is None:
+            return False
+        self._hand_over(self._data, is_http2=False)
+        successor = cast(asyncio.Protocol, transport.get_protocol())
+        return bool(successor.eof_received())
+
+    def connection_lost(self, exc: BaseException | None) -> None:
+        """Forget the connection."""
+        self.transport = None
+        self._stop_timer()
+        self._owner.connection_lost(self)
+
+    def close_gracefully(self) -> None:
+        """End the connection: it was asked for nothing."""
+        self.abort()
+
+    def abort(self) -> None:
+        """End the connection."""
+        if self.transport is not None:
+            self.transport.close()
+
+    def _hand_over(self, data: bytes, *, is_http2: bool) -> None:
+        self._stop_timer()
+        self._owner.hand_over(self, data, is_http2=is_http2)
+
+    def _stop_timer(self) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
+            self._timer = None
+
+    def _drop_slow(self) -> None:
+        """Close on a client that has begun a request and does not go on."""
+        self._owner.reached[Limit.HEAD_TIMEOUT] += 1
+        self.abort()

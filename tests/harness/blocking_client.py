@@ -1,0 +1,249 @@
+"""BlockingClient: gRPC for a command that has no event loop and does one thing after the other.
+
+What a server or the network does is told by a status, never raised.
+"""
+
+import select
+import socket
+import time
+from collections.abc import Sequence
+from typing import Final, Self, cast
+
+from etcdpy.base.grpc_codes import Code
+from etcdpy.base.lazy import ssl
+from etcdpy.base.os_errors import reason_of
+from etcdpy.http.grpc.client_connection import (
+    MESSAGE_BYTES_MAX,
+    TIMED_OUT,
+    CallResult,
+    ClientCall,
+    ClientConnection,
+    Status,
+)
+from etcdpy.http.grpc.endpoints import Rotation, check_protocol, context_for, describe_failure
+from etcdpy.http.http2.hpack import Field
+
+_PORTION_BYTES: Final = 256 * 1024
+
+
+class BlockingClient:
+    """Makes calls to the first of several endpoints that can be reached."""
+
+    def __init__(
+        self,
+        endpoints: Sequence[str],
+        tls: "ssl.SSLContext | None" = None,
+        *,
+        has_tls: bool | None = None,
+        connect_s: float = 5.0,
+        size_max: int = MESSAGE_BYTES_MAX,
+    ) -> None:
+        """`tls` is the client's own from now on; `has_tls`: for endpoints that do not say.
+
+        Raises: ValueError for what is no endpoint.
+        """
+        has_tls = tls is not None if has_tls is None else has_tls
+        self._rotation = Rotation(endpoints, has_tls=has_tls)
+        self._tls = tls
+        self._connect_s = connect_s
+        self._size_max = size_max
+        self._socket: socket.socket | None = None
+        self._is_tls = False  # that socket
+        self.connection: ClientConnection | None = None
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def close(self) -> None:
+        """Leave the server."""
+        if self._socket is not None:
+            self._socket.close()
+        self._socket = self.connection = None
+
+    def call(
+        self,
+        path: str,
+        message: bytes,
+        *,
+        fields: Sequence[Field] = (),
+        timeout_s: float | None = None,
+    ) -> CallResult:
+        """Make a unary call; once more, elsewhere, if the server has done nothing of it."""
+        deadline_s = None if timeout_s is None else time.monotonic() + timeout_s
+        for _ in range(self._rotation.count):
+            stream = self.open(path, fields=fields, timeout_s=_left(deadline_s))
+            stream.send(message, is_last=True)
+            answer = stream.read_response()
+            if not stream.is_unprocessed or self.connection is None:
+                break
+            self.close()
+            self._rotation.advance()
+        return answer
+
+    def open(
+        self, path: str, *, fields: Sequence[Field] = (), timeout_s: float | None = None
+    ) -> "BlockingStream":
+        """Begin a call with any number of messages both ways."""
+        deadline_s = None if timeout_s is None else time.monotonic() + timeout_s
+        failure = self._connect(deadline_s)
+        if failure is not None:
+            return BlockingStream(self, ClientCall.failed(failure), deadline_s)
+        assert self.connection is not None
+        call = self.connection.begin(path, fields, _left(deadline_s))
+        return BlockingStream(self, call, deadline_s)
+
+    def _connect(self, deadline_s: float | None) -> Status | None:
+        """Have a connection; return why there is none."""
+        if self.connection is not None and self.connection.can_begin:
+            return None
+        self.close()
+        status = TIMED_OUT
+        for _ in range(self._rotation.count):
+            endpoint, left_s = self._rotation.current, _left(deadline_s)
+            if left_s is not None and left_s <= 0:
+                return TIMED_OUT
+            try:
+                self._socket = self._dial(min(self._connect_s, left_s or self._connect_s))
+            except OSError as error:
+                status = Status(Code.UNAVAILABLE, describe_failure(endpoint, error))
+                self._rotation.advance()
+                continue
+            self._is_tls = endpoint.is_tls
+            self.connection = ClientConnection(
+                endpoint.authority, is_tls=endpoint.is_tls, size_max=self._size_max
+            )
+            return None
+        return status
+
+    def _dial(self, limit_s: float) -> socket.socket:
+        """Raises: OSError."""
+        endpoint = self._rotation.current
+        if endpoint.path:
+            sock = socket.socket(socket.AF_UNIX)
+            sock.settimeout(limit_s)
+        else:
+            sock = socket.create_connection((endpoint.host, endpoint.port), limit_s)
+        try:
+            if endpoint.path:
+                sock.connect(endpoint.path)
+            else:
+                sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            context = context_for(endpoint, self._tls)
+            if context is None:
+                return sock
+            sock = secured = context.wrap_socket(sock, server_hostname=endpoint.host)
+            check_protocol(secured.selected_alpn_protocol())
+            return secured
+        except BaseException:
+            sock.close()
+            raise
+
+    def wait(self, others: Sequence[int] = (), timeout_s: float | None = None) -> list[int]:
+        """Take what the server sends next, or return at once which of other files can be read.
+
+        It is for who has several streams, or hears of something else as well: `take` has the news.
+        """
+        sock, connection = self._socket, self.connection
+        if sock is None or connection is None:
+            return select.select(others, (), (), timeout_s)[0]
+        try:
+            sock.settimeout(None)
+            sock.sendall(connection.take_output())
+            # What TLS has read already makes no socket readable.
+            is_pending = self._is_tls and cast("ssl.SSLSocket", sock).pending() > 0
+            own = sock.fileno()
+            ready = select.select([own, *others], (), (), 0 if is_pending else timeout_s)[0]
+            if is_pending or own in ready:
+                self._receive(sock, connection)
+        except OSError as error:
+            connection.fail_calls(f"error reading from server: {reason_of(error)}")
+            return []
+        return [one for one in ready if one != own]
+
+    # What streams call
+
+    def exchange(self, call: ClientCall, deadline_s: float | None) -> None:
+        """Send what is to be sent, and take what comes next."""
+        sock, connection = self._socket, self.connection
+        if sock is None or connection is None:
+            call.status = Status(Code.CANCELED, "grpc: the client connection is closing")
+            return
+        left_s = _left(deadline_s)
+        try:
+            if left_s is not None and left_s <= 0:
+                raise TimeoutError
+            sock.settimeout(left_s)
+            sock.sendall(connection.take_output())
+            self._receive(sock, connection)
+        except TimeoutError:
+            connection.cancel(call, TIMED_OUT)
+        except OSError as error:
+            connection.fail_calls(f"error reading from server: {reason_of(error)}")
+
+    def _receive(self, sock: socket.socket, connection: ClientConnection) -> None:
+        """Raises: OSError."""
+        data = sock.recv(_PORTION_BYTES)
+        if not data:
+            connection.fail_calls("error reading from server: EOF")
+        connection.receive(data)
+
+
+class BlockingStream:
+    """One call.  `receive` until it returns None; then `status` tells how it has ended."""
+
+    def __init__(self, client: BlockingClient, call: ClientCall, deadline_s: float | None) -> None:
+        self._client = client
+        self._connection = client.connection
+        self._call = call
+        self._deadline_s = deadline_s
+
+    @property
+    def status(self) -> Status | None:
+        """How it has ended, None while it goes on."""
+        return self._call.status
+
+    @property
+    def is_unprocessed(self) -> bool:
+        """Whether the server has done nothing of it, so that it can be made again."""
+        return self._call.is_unprocessed
+
+    def send(self, message: bytes, *, is_last: bool = False) -> None:
+        """Send a message; it leaves while `receive` waits."""
+        if self._connection is not None:
+            self._connection.send(self._call, message, is_last=is_last)
+
+    def next_message(self) -> bytes | None:
+        """Return the next message that has come, None if there is none now."""
+        return None if self._connection is None else self._connection.next_message(self._call)
+
+    def receive(self) -> bytes | None:
+        """Wait for the next message; None when no more come."""
+        call, connection = self._call, self._connection
+        while connection is not None:
+            message = connection.next_message(call)
+            if message is not None:
+                return message
+            if call.status is not None:
+                break
+            self._client.exchange(call, self._deadline_s)
+        return None
+
+    def read_response(self) -> CallResult:
+        """Wait for the one message of a unary call."""
+        message = self.receive()
+        while self.receive() is not None:
+            pass
+        return CallResult.of(self.status or TIMED_OUT, message, is_unprocessed=self.is_unprocessed)
+
+    def cancel(self) -> None:
+        """Give the call up."""
+        if self._connection is not None:
+            status = Status(Code.CANCELED, "context canceled")
+            self._connection.cancel(self._call, status)
+
+
+def _left(deadline_s: float | None) -> float | None:
+    return None if deadline_s is None else deadline_s - time.monotonic()

@@ -1,0 +1,98 @@
+"""Methods for the tests: what they answer is in the call."""
+
+from collections.abc import Iterator
+
+from etcdpy.base.grpc_codes import Code
+from etcdpy.http.grpc.calls import Call
+from etcdpy.http.grpc.methods import Method, RpcError
+
+ECHO, LATE, CHAT, LARGE, BROKEN = (
+    f"/test.Service/{name}" for name in ("Echo", "Late", "Chat", "Large", "Broken")
+)
+PIECE_BYTES = 30_000
+
+
+class Echo(Method):
+    """Answers a message with itself."""
+
+    def on_message(self, call: Call, message: bytes) -> None:
+        if message == b"refuse me":
+            raise RpcError(Code.FAILED_PRECONDITION, "no: 100 % ä")
+        call.reply(message)
+
+
+class Late(Method):
+    """Answers nothing by itself."""
+
+    def __init__(self) -> None:
+        self.calls: list[Call] = []
+        self.messages: list[bytes] = []
+        self.cut_count = 0
+
+    def on_message(self, call: Call, message: bytes) -> None:
+        self.calls.append(call)
+        self.messages.append(message)
+
+    def on_cancel(self, call: Call) -> None:
+        self.cut_count += 1
+
+
+class Chat(Late):
+    """Answers each message of a stream with itself, at once."""
+
+    is_stream = True
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.resumed_count = 0
+
+    def on_message(self, call: Call, message: bytes) -> None:
+        super().on_message(call, message)
+        call.send(message)
+
+    def resume_writing(self, call: Call) -> None:
+        self.resumed_count += 1
+
+
+class Large(Method):
+    """Answers a number with so many bytes, made as they are taken."""
+
+    def __init__(self) -> None:
+        self.made_bytes = 0
+
+    def on_message(self, call: Call, message: bytes) -> None:
+        size = int(message)
+        call.reply_parts(size, self._pieces(size))
+
+    def _pieces(self, size: int) -> Iterator[bytes]:
+        for at in range(0, size, PIECE_BYTES):
+            piece = bytes((at // PIECE_BYTES % 256,)) * min(PIECE_BYTES, size - at)
+            self.made_bytes += len(piece)
+            yield piece
+
+
+class Broken(Method):
+    """Fails in ways that are our own fault."""
+
+    def on_message(self, call: Call, message: bytes) -> None:
+        if message == b"size":
+            call.reply_parts(7, iter([b"12345"]))
+            return
+        raise KeyError("a defect")
+
+
+class Services:
+    """One of each."""
+
+    def __init__(self) -> None:
+        self.late, self.chat, self.large = Late(), Chat(), Large()
+
+    def by_path(self) -> dict[bytes, Method]:
+        methods = {
+            ECHO: Echo(),
+            LATE: self.late,
+            CHAT: self.chat,
+            LARGE: self.large,
+            BROKEN: Broken(),
+        }
+        return {path.encode(): method for path, method in methods.items()}

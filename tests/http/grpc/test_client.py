@@ -1,0 +1,264 @@
+"""Our clients, on a loop and blocking, make the same calls to our server and to grpcio's."""
+
+import asyncio
+import socket
+import ssl
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+from pathlib import Path
+
+import grpc
+import pytest
+
+from etcdpy.http.grpc.client import Client, Stream
+from etcdpy.http.grpc.client_connection import TIMED_OUT, CallResult, Status
+from etcdpy.http.grpc.keepalive import Pings
+from etcdpy.http.grpc.server import Grpc, GrpcLimits
+from etcdpy.tls.contexts import ServerTls
+from etcdpy.tls.settings import TlsSettings
+from tests.harness.blocking_client import BlockingClient
+from tests.harness.certificates import Authority
+from tests.harness.process import wait_until
+from tests.http.grpc.services import CHAT, ECHO, LARGE, Services
+from tests.http.grpc.services import TIMED_OUT as LATE_PATH
+from tests.http.server import ServerThread
+
+DEADLINE_S = 10.0
+OK = Status(0)
+
+Call = Callable[..., CallResult]
+
+
+def call_blocking(endpoints: list[str], *words: object, **options: object) -> CallResult:
+    tls = options.pop("tls", None)
+    with BlockingClient(endpoints, tls) as client:  # type: ignore[arg-type]
+        return client.call(*words, **options)  # type: ignore[arg-type]
+
+
+def call_on_loop(endpoints: list[str], *words: object, **options: object) -> CallResult:
+    tls = options.pop("tls", None)
+
+    async def run() -> CallResult:
+        client = Client(endpoints, tls and (lambda: tls))  # type: ignore[arg-type]
+        try:
+            return await client.call(*words, **options)  # type: ignore[arg-type]
+        finally:
+            await client.close()
+
+    return asyncio.run(run())
+
+
+@pytest.fixture(params=[call_blocking, call_on_loop], ids=["blocking", "loop"])
+def call(request: pytest.FixtureRequest) -> Call:
+    found: Call = request.param
+    return found
+
+
+@pytest.fixture
+def services() -> Services:
+    return Services()
+
+
+@pytest.fixture
+def server(services: Services) -> Iterator[ServerThread]:
+    with ServerThread(grpc=Grpc(services.by_path())) as one:
+        yield one
+        assert one.errors == []
+
+
+@pytest.fixture
+def url(server: ServerThread) -> str:
+    return f"127.0.0.1:{server.port}"
+
+
+def test_unary_calls(call: Call, url: str) -> None:
+    for size in (0, 10, 100_000, 2_000_000):
+        assert call([url], ECHO, b"x" * size, timeout_s=DEADLINE_S) == CallResult(OK, b"x" * size)
+    answer = call([url], LARGE, b"20000000")
+    assert len(answer.message) == 20_000_000
+
+
+def test_errors_are_values(call: Call, url: str) -> None:
+    assert call([url], ECHO, b"refuse me").status == Status(9, "no: 100 % ä")
+    assert call([url], "/a/b", b"").status == Status(12, "unknown service a")
+    assert call([url], LATE_PATH, b"", timeout_s=0.1).status == TIMED_OUT
+    assert call([url], ECHO, b"x", timeout_s=0).status == TIMED_OUT
+    big = [(b"x", b"y" * 40_000)]
+    assert call([url], ECHO, b"x", fields=big) == CallResult(OK, b"x")
+
+
+def test_another_endpoint_is_asked_when_one_is_not_there(call: Call, url: str) -> None:
+    with closing(socket.socket()) as nobody:
+        nobody.bind(("127.0.0.1", 0))
+        gone = f"http://127.0.0.1:{nobody.getsockname()[1]}"
+        assert call([gone, url], ECHO, b"x") == CallResult(OK, b"x")
+        refused = call([gone], ECHO, b"x").status
+    assert refused.code == 14
+    assert "connection refused" in refused.text
+
+
+def test_tls(call: Call, tmp_path: Path) -> None:
+    authority = Authority(tmp_path)
+    pair = authority.issue("server", "server", dns=("localhost",))
+    tls = ServerTls(TlsSettings(str(pair.cert), str(pair.key)), has_http2=True)
+    with ServerThread(tls=tls, is_plain=False, grpc=Grpc(Services().by_path())) as server:
+        known = ssl.create_default_context(cafile=str(authority.path))
+        url = f"https://localhost:{server.port}"
+        assert call([url], ECHO, b"x" * 100_000, tls=known) == CallResult(OK, b"x" * 100_000)
+        refused = call([url], ECHO, b"x", tls=ssl.create_default_context()).status
+        assert refused.code == 14
+        assert "authentication handshake failed" in refused.text
+
+
+def test_a_blocking_stream(url: str) -> None:
+    with BlockingClient([url]) as client:
+        stream = client.open(CHAT)
+        for size in (0, 10, 100_000, 10):
+            stream.send(b"x" * size)
+            assert stream.receive() == b"x" * size
+        stream.send(b"last", is_last=True)
+        assert [stream.receive(), stream.receive(), stream.status] == [b"last", None, OK]
+        stream = client.open(CHAT)
+        stream.cancel()
+        assert stream.receive() is None
+        assert client.call(ECHO, b"x") == CallResult(OK, b"x")
+
+
+def test_many_calls_share_a_connection(server: ServerThread, url: str) -> None:
+    async def run() -> None:
+        client = Client([url])
+        stream = await client.open(CHAT)
+        stream.send(b"a")
+        assert await stream.receive() == b"a"
+        answers = await asyncio.gather(*(client.call(ECHO, b"%d" % n) for n in range(300)))
+        assert [answer.message for answer in answers] == [b"%d" % n for n in range(300)]
+        assert server.server is not None
+        assert server.server.connection_count == 1
+        waiting = asyncio.create_task(client.call(LATE_PATH, b""))
+        await asyncio.sleep(0)
+        await client.close()
+        assert (await waiting).status.code == 14
+        assert await stream.receive() is None
+
+    asyncio.run(run())
+
+
+def test_a_server_that_leaves_is_left(
+    call: Call, server: ServerThread, services: Services, url: str
+) -> None:
+    with ThreadPoolExecutor(1) as pool, ServerThread(grpc=Grpc(Services().by_path())) as other:
+        waiting = pool.submit(call, [url], LATE_PATH, b"", timeout_s=DEADLINE_S)
+        wait_until(lambda: bool(services.late.calls), DEADLINE_S, "the call has come")
+        server.stop()
+        assert waiting.result().status.code == 14
+        assert call([url, f"127.0.0.1:{other.port}"], ECHO, b"x") == CallResult(OK, b"x")
+
+
+class Echo(grpc.GenericRpcHandler):
+    """What grpcio's server answers."""
+
+    def service(self, details: object) -> "grpc.RpcMethodHandler[bytes, bytes]":
+        return grpc.unary_unary_rpc_method_handler(lambda message, context: message)
+
+
+def test_grpcios_server(call: Call) -> None:
+    server = grpc.server(ThreadPoolExecutor(2), [Echo()])
+    port = server.add_insecure_port("127.0.0.1:0")
+    server.start()
+    try:
+        for size in (0, 10, 100_000, 3_000_000):
+            answer = call([f"127.0.0.1:{port}"], "/a/b", b"x" * size)
+            assert answer == CallResult(OK, b"x" * size)
+    finally:
+        server.stop(None)
+
+
+def test_a_server_that_is_silent_is_asked_and_then_left() -> None:
+    """One that answers is kept, however long a call takes."""
+
+    async def run() -> None:
+        pings = Pings(interval_s=0.02, ping_timeout_s=0.1)
+        with ServerThread(grpc=Grpc(Services().by_path())) as server:
+            client = Client([f"127.0.0.1:{server.port}"], pings=pings)
+            waiting = asyncio.create_task(client.call(LATE_PATH, b""))
+            await asyncio.sleep(0.3)
+            assert not waiting.done()
+            await client.close()
+        with closing(socket.socket()) as silent:
+            silent.bind(("127.0.0.1", 0))
+            silent.listen()  # the system takes connections, and nobody reads
+            client = Client([f"127.0.0.1:{silent.getsockname()[1]}"], pings=pings)
+            async with asyncio.timeout(DEADLINE_S):
+                assert (await client.call(ECHO, b"x")).status.code == 14
+            await client.close()
+
+    asyncio.run(run())
+
+
+def test_an_error_may_be_longer_than_a_frame(call: Call, url: str) -> None:
+    name = "a" * 40_000
+    assert call([url], f"/{name}/b", b"").status == Status(12, f"unknown service {name}")
+
+
+def test_a_server_with_tls_and_without_http2(call: Call, tmp_path: Path) -> None:
+    authority = Authority(tmp_path)
+    pair = authority.issue("server", "server", dns=("localhost",))
+    tls = ServerTls(TlsSettings(str(pair.cert), str(pair.key)), has_http2=False)
+    with ServerThread(tls=tls, is_plain=False) as server:
+        known = ssl.create_default_context(cafile=str(authority.path))
+        refused = call([f"https://localhost:{server.port}"], ECHO, b"x", tls=known).status
+    assert refused.code == 14
+    assert "handshake failed: cannot check peer: missing selected ALPN property" in refused.text
+
+
+def test_connections_that_were_full_are_used_again_and_closed() -> None:
+    async def run(server: ServerThread) -> None:
+        client = Client([f"127.0.0.1:{server.port}"])
+        streams: list[Stream] = []
+        for _ in range(6):
+            if len(streams) == 2:
+                streams.pop(0).cancel()
+            streams.append(await client.open(CHAT))
+            streams[-1].send(b"a")
+            assert await streams[-1].receive() == b"a"
+        assert server.server is not None
+        assert server.server.connection_count == 2
+        await client.close()
+        assert all(stream.status for stream in streams)
+
+    with ServerThread(grpc=Grpc(Services().by_path(), GrpcLimits(streams_max=1))) as server:
+        asyncio.run(run(server))
+
+
+def test_a_dial_that_fails_does_so_for_all_who_waited() -> None:
+    dials = []
+
+    def make_context() -> ssl.SSLContext:
+        dials.append(ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT))
+        return dials[-1]
+
+    async def run(port: int) -> None:
+        client = Client([f"127.0.0.1:{port}"], make_context, connect_s=0.02)
+        for dials_count in (1, 2):
+            answers = await asyncio.gather(*(client.call(ECHO, b"") for _ in range(5)))
+            assert all("i/o timeout" in answer.status.text for answer in answers)
+            assert len(dials) == dials_count
+
+    with closing(socket.create_server(("127.0.0.1", 0))) as silent:
+        asyncio.run(run(silent.getsockname()[1]))
+
+
+def test_closing_does_not_wait_for_a_server_that_does_not_read(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr("etcdpy.http.grpc.client.CLOSE_S", 0.02)
+
+    async def run(port: int) -> None:
+        client = Client([f"127.0.0.1:{port}"])
+        for _ in range(200):  # more than the system holds
+            await client.open(ECHO, fields=[(b"x", bytes(60_000))])
+        await asyncio.wait_for(client.close(), DEADLINE_S)
+
+    with closing(socket.create_server(("127.0.0.1", 0))) as silent:
+        asyncio.run(run(silent.getsockname()[1]))

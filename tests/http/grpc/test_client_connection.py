@@ -1,0 +1,220 @@
+"""Our client's side against the h2 package as a server, without a socket."""
+
+import random
+
+import h2.config
+import h2.connection
+import h2.events
+import h2.settings
+import pytest
+
+from etcdpy.http.grpc.client_connection import (
+    STREAM_WINDOW,
+    ClientCall,
+    ClientConnection,
+    Status,
+)
+from etcdpy.http.http2 import frames
+
+HEAD = [(":status", "200"), ("content-type", "application/grpc")]
+OK = [("grpc-status", "0")]
+
+
+def pack(message: bytes) -> bytes:
+    return b"\0" + len(message).to_bytes(4, "big") + message
+
+
+class Server:
+    """h2 on the other side; `requests` have what came of each stream."""
+
+    def __init__(self, *, is_reading: bool = True, size_max: int = 2**31 - 1) -> None:
+        self.is_reading = is_reading
+        config = h2.config.H2Configuration(client_side=False, header_encoding="utf-8")
+        self.h2 = h2.connection.H2Connection(config)
+        self.client = ClientConnection("x:1", is_tls=False, size_max=size_max)
+        self.heads: dict[int, dict[str, str]] = {}
+        self.requests: dict[int, bytearray] = {}
+        self.ended: set[int] = set()
+        self.was_reset: dict[int, int] = {}
+        self.h2.initiate_connection()
+        self.turn()
+
+    def turn(self) -> None:
+        """Let both sides have what the other has sent, until nothing is left."""
+        while True:
+            asked, answered = self.client.take_output(), self.h2.data_to_send()
+            if not (asked or answered):
+                return
+            self.client.receive(answered)
+            for event in self.h2.receive_data(asked):
+                self._note(event)
+
+    def _note(self, event: h2.events.Event) -> None:
+        if isinstance(event, h2.events.RequestReceived):
+            self.heads[event.stream_id] = {str(name): str(text) for name, text in event.headers}
+            self.requests[event.stream_id] = bytearray()
+        elif isinstance(event, h2.events.DataReceived):
+            self.requests[event.stream_id] += event.data
+            if self.is_reading and event.flow_controlled_length:
+                self.h2.acknowledge_received_data(event.flow_controlled_length, event.stream_id)
+        elif isinstance(event, h2.events.StreamEnded):
+            self.ended.add(event.stream_id)
+        elif isinstance(event, h2.events.StreamReset):
+            self.was_reset[event.stream_id] = int(event.error_code)
+
+    def answer(self, stream: int, message: bytes) -> None:
+        """Answer a call well."""
+        self.h2.send_headers(stream, HEAD)
+        data = pack(message)
+        while data:
+            room = min(self.h2.local_flow_control_window(stream), 16_384)
+            if not room:
+                self.turn()
+                continue
+            self.h2.send_data(stream, data[:room])
+            data = data[room:]
+        self.h2.send_headers(stream, OK, end_stream=True)
+        self.turn()
+
+
+def begin(server: Server, message: bytes = b"hi", timeout_s: float | None = None) -> ClientCall:
+    call = server.client.begin("/a/b", [(b"token", b"t")], timeout_s)
+    server.client.send(call, message, is_last=True)
+    server.turn()
+    return call
+
+
+def test_a_call_is_what_a_server_expects() -> None:
+    server = Server()
+    call = begin(server, timeout_s=1.5)
+    head = server.heads[1]
+    assert (head[":path"], head["te"], head["token"]) == ("/a/b", "trailers", "t")
+    assert head["grpc-timeout"] == "1500000u"
+    assert server.requests[1] == pack(b"hi")
+    assert server.ended == {1}
+    server.answer(1, b"there")
+    assert (server.client.take(call), call.status) == (b"there", Status(0))
+
+
+def test_large_messages_go_both_ways_through_windows() -> None:
+    server, message = Server(), random.Random(1).randbytes(2 * STREAM_WINDOW + 7)
+    call = begin(server, message)
+    assert server.requests[1] == pack(message)
+    server.answer(1, message)
+    assert server.client.take(call) == message
+
+
+def test_nothing_is_sent_beyond_a_window() -> None:
+    server = Server(is_reading=False)
+    begin(server, b"x" * 100_000)
+    assert len(server.requests[1]) == frames.WINDOW_DEFAULT
+    server.h2.increment_flow_control_window(1_000_000)
+    server.h2.update_settings({h2.settings.SettingCodes.INITIAL_WINDOW_SIZE: 1_000_000})
+    server.turn()
+    assert server.ended == {1}
+
+
+def test_a_stream_that_is_not_read_gets_no_more_than_its_window() -> None:
+    server = Server()
+    call = server.client.begin("/a/b")
+    server.turn()
+    server.h2.send_headers(1, HEAD)
+    sent_bytes = 0
+    while room := min(server.h2.local_flow_control_window(1), 10_000):
+        server.h2.send_data(1, pack(bytes(room - 5)) if room > 5 else bytes(room))
+        sent_bytes += room
+        server.turn()
+    assert sent_bytes < 3 * STREAM_WINDOW
+    while server.client.take(call) is not None:
+        pass
+    server.turn()
+    assert server.h2.local_flow_control_window(1) > 0
+
+
+@pytest.mark.parametrize(
+    ("head", "status"),
+    [
+        ([(":status", "200"), ("grpc-status", "5"), ("grpc-message", "a%20%C3%A4")], (5, "a ä")),
+        ([(":status", "503")], (14, "unexpected HTTP status code received from server: 503")),
+        ([(":status", "404")], (12, "unexpected HTTP status code received from server: 404")),
+    ],
+)
+def test_an_answer_of_a_head_alone(head: list[tuple[str, str]], status: tuple[int, str]) -> None:
+    server = Server()
+    call = begin(server)
+    server.h2.send_headers(1, head, end_stream=True)
+    server.turn()
+    assert call.status == Status(*status)
+
+
+def test_resets_and_goaways_tell_whether_a_call_can_be_made_again() -> None:
+    server = Server()
+    calls = [begin(server) for _ in range(4)]
+    server.h2.reset_stream(1, frames.REFUSED_STREAM)
+    server.h2.reset_stream(3, frames.INTERNAL_ERROR)
+    server.h2.close_connection(last_stream_id=5)
+    server.client.receive(server.h2.data_to_send())
+    assert [call.is_unprocessed for call in calls] == [True, False, False, True]
+    assert [call.status and call.status.code for call in calls] == [14, 13, None, 14]
+    assert not server.client.can_begin
+    server.client.fail_calls("gone")
+    assert calls[2].status == Status(14, "gone")
+
+
+def test_an_answer_that_is_too_large_is_refused_and_its_stream_ended() -> None:
+    server = Server(size_max=1000)
+    call = begin(server)
+    server.h2.send_headers(1, HEAD)
+    server.h2.send_data(1, pack(bytes(1001)))
+    server.turn()
+    assert call.status == Status(8, "grpc: received message larger than max (1001 vs. 1000)")
+    assert server.was_reset == {1: frames.CANCEL}
+
+
+def test_a_call_that_is_answered_early_is_ended_on_both_sides() -> None:
+    server = Server()
+    call = server.client.begin("/a/b")
+    server.turn()
+    server.h2.send_headers(1, [*HEAD, ("grpc-status", "3")], end_stream=True)
+    server.turn()
+    assert call.status == Status(3)
+    assert server.was_reset == {1: frames.NO_ERROR}
+
+
+def test_random_bytes_of_a_server_end_calls_with_a_status() -> None:
+    chance = random.Random(7)
+    for _ in range(500):
+        client = ClientConnection("x", is_tls=False)
+        call = client.begin("/a/b")
+        for _ in range(20):
+            kind, flags = chance.randrange(11), chance.choice([0, 1, 4, 5, 255])
+            stream = chance.choice([NO_STREAM, FIRST])
+            client.receive(frames.frame(kind, flags, stream, chance.randbytes(chance.randrange(9))))
+        client.fail_calls("gone")
+        assert call.status is not None
+
+
+def test_calls_that_a_goaway_ends_have_news() -> None:
+    server = Server()
+    _, second = begin(server), begin(server)
+    server.h2.close_connection(last_stream_id=1)
+    assert server.client.receive(server.h2.data_to_send()) == [second]
+
+
+def test_a_call_that_has_ended_just_before_a_fault_has_news() -> None:
+    server = Server()
+    calls = [begin(server), begin(server)]
+    server.h2.send_headers(1, HEAD + OK, end_stream=True)
+    assert server.client.receive(server.h2.data_to_send() + b"no frame at all") == calls
+
+
+def test_a_balancers_page_is_not_read_as_a_message() -> None:
+    server = Server()
+    call = begin(server)
+    server.h2.send_headers(1, [(":status", "502"), ("content-type", "text/html")])
+    server.h2.send_data(1, b"<html>Bad Gateway</html>", end_stream=True)
+    server.turn()
+    assert call.status == Status(14, "unexpected HTTP status code received from server: 502")
+
+
+NO_STREAM, FIRST = frames.NO_STREAM, b"\0\0\0\1"

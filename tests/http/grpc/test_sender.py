@@ -1,0 +1,186 @@
+"""Slow readers, and calls that take turns: little waits in the transport, nothing overtakes."""
+
+import h2.events
+
+from etcdpy.http.grpc.reader import BUFFERED_BYTES_MAX
+from etcdpy.http.http2 import frames
+from etcdpy.http.limit_tracking import Limit
+from tests.http.grpc.client import FULL_BYTES, Client
+from tests.http.grpc.services import CHAT, ECHO, LARGE, LATE
+
+MB = 1_000_000
+
+
+def open_windows(client: Client, size: int = 64 * MB) -> None:
+    """Have the client take what the transport lets through."""
+    client.h2.update_settings({1: 4096, 4: size})
+    client.h2.increment_flow_control_window(size)
+    client.turn()
+
+
+def test_a_client_that_does_not_read_costs_no_more_than_its_transport_holds() -> None:
+    client = Client()
+    open_windows(client)
+    stream = client.begin(LARGE)
+    client.send(stream, b"50000000")
+    client.send_out()
+    client.loop.turn()
+    client.loop.turn()
+    assert len(client.wire.data) < FULL_BYTES + 2**20
+    assert client.services.large.made_bytes < FULL_BYTES + 2**20
+    assert client.wire.is_held  # it is asked for nothing more either
+    for _ in range(100):
+        client.loop.turn()
+    assert client.services.large.made_bytes < FULL_BYTES + 2**20
+    client.turn()
+    assert client.status(stream) == (0, "")
+    assert len(client.messages(stream)[0]) == 50 * MB
+
+
+def test_requests_behind_a_slow_reader_wait_and_are_answered() -> None:
+    client = Client()
+    open_windows(client)
+    client.echo()
+    large = client.begin(LARGE)
+    client.send(large, b"5000000")
+    small = client.begin(ECHO)
+    client.send(small, b"x")
+    client.send_out()
+    client.loop.turn()
+    assert client.wire.is_held
+    late = client.begin(LATE)
+    client.send(late, b"x")
+    client.send_out()
+    client.loop.turn()
+    assert client.services.late.calls == []
+    client.turn()
+    assert len(client.services.late.calls) == 1
+    assert client.status(large) == client.status(small) == (0, "")
+
+
+def test_an_event_passes_a_large_answer() -> None:
+    client = Client()
+    open_windows(client)
+    chat, other, large = client.begin(CHAT), client.begin(LARGE), client.begin(LARGE)
+    client.send(chat, b"first", is_last=False)
+    client.turn()
+    for stream in (other, large):
+        client.send(stream, b"20000000")
+    client.send_out()
+    client.loop.turn()
+    assert client.wire.is_held
+    call = client.services.chat.calls[0]
+    read_bytes = 0
+    for count in range(10):
+        call.send(b"event %d" % count)
+        while call.waiting_bytes:
+            data = client.wire.read()
+            read_bytes += len(data)
+            client.h2.receive_data(data)
+            client.loop.turn()
+    assert read_bytes < 10 * (FULL_BYTES + 2**18)
+    assert client.services.chat.resumed_count > 0
+
+
+def test_large_answers_take_turns_frame_by_frame() -> None:
+    client = Client()
+    open_windows(client)
+    streams = [client.begin(LARGE) for _ in range(3)]
+    for stream in streams:
+        client.send(stream, b"1000000")
+    client.turn()
+    order = [
+        event.stream_id for event in client.events if isinstance(event, h2.events.DataReceived)
+    ]
+    assert max(order[:30].count(stream) for stream in streams) <= 11
+
+
+def test_who_is_behind_is_told_when_to_go_on() -> None:
+    client = Client()
+    client.is_reading = False
+    chat = client.begin(CHAT)
+    client.send(chat, b"x" * 60_000, is_last=False)
+    client.turn()
+    call = client.services.chat.calls[0]
+    client.send(chat, b"y" * 60_000, is_last=False)
+    client.turn()
+    assert call.waiting_bytes > 0
+    resumed_before = client.services.chat.resumed_count
+    client.send(chat, b"z", is_last=False)  # is not taken while earlier answers wait
+    client.turn()
+    assert len(client.services.chat.messages) == 2
+    client.h2.increment_flow_control_window(MB)
+    client.h2.increment_flow_control_window(MB, chat)
+    client.turn()
+    assert client.services.chat.resumed_count == resumed_before + 1
+    assert call.waiting_bytes == 0
+    assert [len(message) for message in client.messages(chat)] == [60_000, 60_000, 1]
+
+
+def test_a_stream_whose_answers_are_not_taken_cannot_send_without_end() -> None:
+    client = Client()
+    client.is_reading = False
+    chat = client.begin(CHAT)
+    client.send(chat, b"x" * 100_000, is_last=False)
+    client.turn()
+    data = b"\0\0\0\x40\0" + bytes(16_379)
+    number = chat.to_bytes(4, "big")
+    while chat not in client.was_reset:
+        client.raw(frames.frame(frames.DATA, 0, number, data))
+    assert client.was_reset[chat] == frames.FLOW_CONTROL_ERROR
+    assert len(client.services.chat.messages) == 1
+    client.h2.increment_flow_control_window(MB)
+    client.echo()
+
+
+def test_a_client_that_leaves_many_streams_unread_can_open_no_more() -> None:
+    client = Client()
+    client.is_reading = False
+    for _ in range(BUFFERED_BYTES_MAX // 2_000_000 + 1):
+        client.send(client.begin(CHAT), b"x", is_last=False)
+    client.turn()
+    for call in client.services.chat.calls:
+        call.send(b"x" * 2_000_000)
+    client.ask(LATE, b"x")
+    assert client.services.late.calls  # unary calls have their own budget
+    stream = client.ask(CHAT, b"x")
+    assert client.was_reset == {stream: frames.REFUSED_STREAM}
+    client.server.connection_lost(None)
+    assert client.server._sender.buffered_bytes == 0
+
+
+def test_a_client_that_never_reads_is_cut() -> None:
+    client = Client()
+    open_windows(client)
+    client.send(client.begin(LARGE), b"5000000")
+    client.send_out()
+    client.loop.turn()
+    send_s = client.port.limits.send_s
+    assert send_s is not None
+    client.loop.pass_time(send_s + 1)
+    assert client.wire.is_aborted
+    assert client.port.reached == {Limit.SEND_TIMEOUT: 1}
+
+
+def test_a_deadline_in_the_middle_of_an_answer_ends_its_stream() -> None:
+    client = Client()
+    client.is_reading = False
+    stream = client.begin(LARGE, ("grpc-timeout", "1S"))
+    client.send(stream, b"5000000")
+    client.turn()
+    client.loop.pass_time(1.2)
+    client.turn()
+    assert client.was_reset == {stream: frames.CANCEL}
+
+
+def test_only_a_client_that_was_waited_for_is_answered_before_the_turn_ends() -> None:
+    client = Client()
+    busy_wait = client.busy_wait
+    for is_waited_for in (False, True):
+        busy_wait.arrivals += 1  # another client
+        client.send(client.begin(ECHO), b"x")
+        while is_waited_for and not client.loop.due:
+            busy_wait.begin()
+        client.send_out()
+        assert bool(client.wire.data) is is_waited_for
+        client.turn()
