@@ -18,8 +18,9 @@ from benchmarks.samples import Sample
 from benchmarks.v3 import h2load
 from benchmarks.v3.caller import AT_ONCE, path_of, pour
 from benchmarks.wrk import Requests
-from etcdpy.pb.requests import PutRequest, RangeRequest, TxnRequest
+from etcdpy.pb.requests import PutRequest, RangeRequest
 from etcdpy.pb.rpc_pb2 import RangeResponse
+from etcdpy.pb.txn import TxnRequest
 from tests.harness.blocking_client import BlockingClient
 from tests.harness.process import Member
 

@@ -7,7 +7,8 @@ from collections.abc import Iterable, Iterator
 
 from benchmarks.probe import PAUSE_S
 from etcdpy.http.grpc.client_connection import ClientConnection
-from etcdpy.pb.requests import PutRequest, RangeRequest, Request
+from etcdpy.pb.base import Request
+from etcdpy.pb.requests import PutRequest, RangeRequest
 from tests.harness.background import Background
 from tests.harness.blocking_client import BlockingClient
 from tests.harness.process import Member, ServerError

@@ -15,16 +15,10 @@ from benchmarks.v3 import h2load, versions
 from benchmarks.v3.caller import call, path_of, pour
 from benchmarks.wrk import Load
 from etcdpy.mvcc.lease.requests import LeaseGrant
-from etcdpy.pb.requests import (
-    GREATER,
-    TARGET_MOD,
-    Compare,
-    PutRequest,
-    RangeRequest,
-    Request,
-    TxnRequest,
-)
+from etcdpy.pb.base import Request
+from etcdpy.pb.requests import GREATER, TARGET_MOD, PutRequest, RangeRequest
 from etcdpy.pb.rpc_pb2 import LeaseKeepAliveRequest
+from etcdpy.pb.txn import Compare, TxnRequest
 from tests.harness.process import Member
 
 KEY, LARGE_KEY = b"bench/key", b"bench/large"

@@ -18,15 +18,10 @@ from benchmarks.settling import BEGUN, wait_for_snapshots
 from benchmarks.starts import seconds_to_health
 from benchmarks.v3 import h2load
 from benchmarks.v3.caller import CallProbe, call, path_of, pour, probing
-from etcdpy.pb.requests import (
-    CompactionRequest,
-    DeleteRangeRequest,
-    PutRequest,
-    RangeRequest,
-    Request,
-    TxnRequest,
-)
+from etcdpy.pb.base import Request
+from etcdpy.pb.requests import CompactionRequest, DeleteRangeRequest, PutRequest, RangeRequest
 from etcdpy.pb.rpc_pb2 import RangeResponse, StatusResponse
+from etcdpy.pb.txn import TxnRequest
 from tests.harness.blocking_client import BlockingClient
 from tests.harness.process import Member, ServerError, wait_until
 

@@ -13,7 +13,7 @@ from etcdpy.client.balancer import Backoff, Balancer
 from etcdpy.client.credentials import LOGIN_PATH, LOGINS_MAX, Credentials
 from etcdpy.http.grpc.client_connection import CallResult, Status
 from etcdpy.http.http2.hpack import Field
-from etcdpy.pb.readers import read_range
+from etcdpy.pb.requests import read_range
 from etcdpy.pb.wire import MalformedError
 
 #: How often a call is sent at most, as in etcd's Go client.

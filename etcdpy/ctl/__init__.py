@@ -11,7 +11,6 @@ protobuf, no argparse.
     formats       `--write-out`; `readable` has the JSON that etcd does not have
     pages, rows   many keys, and what is shown of them, some at a time
     connection    calls to the servers; `timeouts` applies `--command-timeout` to long ones
-    messages      v3's messages, without protobuf
     v2            the same for the v2 API
     utl           `etcdutl`; `offline` has what is done with data directories
 

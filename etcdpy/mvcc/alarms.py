@@ -8,14 +8,10 @@ Source: the v3 API's page on maintenance, "Alarms".
 from typing import Final
 
 from etcdpy.mvcc.lease.requests import LeaseGrant, LeaseRevoke
+from etcdpy.pb.base import Request
 from etcdpy.pb.errors import CORRUPT_CLUSTER, NO_SPACE, V3Error
-from etcdpy.pb.requests import (
-    CompactionRequest,
-    DeleteRangeRequest,
-    PutRequest,
-    Request,
-    TxnRequest,
-)
+from etcdpy.pb.requests import CompactionRequest, DeleteRangeRequest, PutRequest
+from etcdpy.pb.txn import TxnRequest
 from etcdpy.pb.wire import Reader, number_field
 
 # Kinds; the numbers are the API's and a disk format.

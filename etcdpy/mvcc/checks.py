@@ -9,6 +9,7 @@ from bisect import bisect_left
 from collections.abc import Sequence
 
 from etcdpy.mvcc.lease.requests import TTL_MAX_S, LeaseGrant
+from etcdpy.pb.base import KeyRangeRequest, Request
 from etcdpy.pb.errors import (
     DUPLICATE_KEY,
     KEY_NOT_FOUND,
@@ -20,13 +21,8 @@ from etcdpy.pb.errors import (
     V3Error,
 )
 from etcdpy.pb.interval import KeyInterval
-from etcdpy.pb.requests import (
-    DeleteRangeRequest,
-    KeyRangeRequest,
-    PutRequest,
-    Request,
-    TxnRequest,
-)
+from etcdpy.pb.requests import DeleteRangeRequest, PutRequest
+from etcdpy.pb.txn import TxnRequest
 
 
 def check_request(request: Request | None, operations_max: int) -> None:

@@ -18,8 +18,9 @@ from etcdpy.mvcc.lease.requests import (
     read_lease_grant,
     read_lease_revoke,
 )
-from etcdpy.pb.readers import read_compaction, read_delete_range, read_put, read_txn
-from etcdpy.pb.requests import Request
+from etcdpy.pb.base import Request
+from etcdpy.pb.requests import read_compaction, read_delete_range, read_put
+from etcdpy.pb.txn import read_txn
 from etcdpy.pb.wire import read_varint, varint
 
 PUT: Final = 1

@@ -10,6 +10,7 @@ from etcdpy.mvcc.fetching import page_of, version_of
 from etcdpy.mvcc.slices import BYTES_PER_KEY, Slice, Work
 from etcdpy.mvcc.store import Store
 from etcdpy.mvcc.version import create_revision, lease_of, mod_revision, value_of, version_number
+from etcdpy.pb.base import Request
 from etcdpy.pb.requests import (
     EQUAL,
     GREATER,
@@ -20,10 +21,8 @@ from etcdpy.pb.requests import (
     TARGET_MOD,
     TARGET_VALUE,
     TARGET_VERSION,
-    Compare,
-    Request,
-    TxnRequest,
 )
+from etcdpy.pb.txn import Compare, TxnRequest
 
 
 class Decision:

@@ -26,14 +26,10 @@ from etcdpy.mvcc.snapshot_restore import Restorer
 from etcdpy.mvcc.store import Store
 from etcdpy.mvcc.txn import check_put, delete_range, put, transact
 from etcdpy.mvcc.watch.hub import WatchHub
+from etcdpy.pb.base import Request
 from etcdpy.pb.errors import V3Error
-from etcdpy.pb.requests import (
-    CompactionRequest,
-    DeleteRangeRequest,
-    PutRequest,
-    Request,
-    TxnRequest,
-)
+from etcdpy.pb.requests import CompactionRequest, DeleteRangeRequest, PutRequest
+from etcdpy.pb.txn import TxnRequest
 
 #: Stands in logs and snapshots.
 NUMBER: Final = 2

@@ -8,7 +8,9 @@ from etcdpy.mvcc.results import Result
 from etcdpy.mvcc.slices import SLICE_KEYS, Slice, Work
 from etcdpy.mvcc.store import Store
 from etcdpy.mvcc.txn import read_txn
-from etcdpy.pb.requests import RangeRequest, Request, TxnRequest
+from etcdpy.pb.base import Request
+from etcdpy.pb.requests import RangeRequest
+from etcdpy.pb.txn import TxnRequest
 
 
 class Reading:

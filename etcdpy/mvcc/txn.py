@@ -11,14 +11,10 @@ from etcdpy.mvcc.results import DeleteResult, PutResult, Result, TxnResult
 from etcdpy.mvcc.slices import BYTES_PER_KEY, Slice, Work, count_fitting
 from etcdpy.mvcc.store import Store
 from etcdpy.mvcc.version import read_version
+from etcdpy.pb.base import Request
 from etcdpy.pb.errors import KEY_NOT_FOUND, LEASE_NOT_FOUND, V3Error
-from etcdpy.pb.requests import (
-    DeleteRangeRequest,
-    PutRequest,
-    RangeRequest,
-    Request,
-    TxnRequest,
-)
+from etcdpy.pb.requests import DeleteRangeRequest, PutRequest, RangeRequest
+from etcdpy.pb.txn import TxnRequest
 
 
 def put(store: Store, request: PutRequest) -> PutResult:

@@ -181,3 +181,14 @@ def bytes_field(tag: bytes, data: bytes) -> bytes:
 def number_field(tag: bytes, number: int) -> bytes:
     """Return a field with a number, which is not written when nought."""
     return tag + varint(number) if number else b""
+
+
+def tag_of(number: int, wire_type: int) -> bytes:
+    """Return the encoded tag of a field whose number is only known at run time."""
+    return varint(number << 3 | wire_type)
+
+
+def to_int32(number: int) -> int:
+    """Truncate an int64 to an int32, as Go does when it decodes an enum."""
+    number &= 0xFFFF_FFFF
+    return number - (1 << 32) if number >> 31 else number

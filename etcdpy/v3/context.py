@@ -20,6 +20,7 @@ from etcdpy.mvcc.auth.users import Users
 from etcdpy.mvcc.command import ALARM, Command
 from etcdpy.mvcc.results import Result
 from etcdpy.mvcc.slices import Work
+from etcdpy.pb.base import Request
 from etcdpy.pb.errors import (
     INVALID_TOKEN,
     NO_SPACE,
@@ -28,7 +29,6 @@ from etcdpy.pb.errors import (
     USER_EMPTY,
     V3Error,
 )
-from etcdpy.pb.requests import Request
 from etcdpy.pb.wire import MalformedError
 from etcdpy.v3.auth.token_log import TokenLog
 from etcdpy.v3.backend import Backend

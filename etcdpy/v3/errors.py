@@ -12,7 +12,7 @@ from etcdpy.base.errors import EtcdError
 from etcdpy.base.grpc_codes import Code
 from etcdpy.http.grpc.methods import RpcError
 from etcdpy.pb.errors import TOO_MANY_OPERATIONS, V3Error
-from etcdpy.pb.readers import NestingError
+from etcdpy.pb.txn import NestingError
 from etcdpy.pb.wire import MalformedError
 
 NOT_CAPABLE: Final = error_texts.NOT_CAPABLE.decode()

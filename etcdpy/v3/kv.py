@@ -10,14 +10,14 @@ from etcdpy.http.grpc.methods import Method
 from etcdpy.mvcc.checks import check_request
 from etcdpy.mvcc.command import COMPACT, DELETE_RANGE, PUT, TXN, Command
 from etcdpy.mvcc.results import Result
-from etcdpy.pb.readers import (
+from etcdpy.pb.requests import (
+    RangeRequest,
     read_compaction,
     read_delete_range,
     read_put,
     read_range,
-    read_txn,
 )
-from etcdpy.pb.requests import RangeRequest, TxnRequest
+from etcdpy.pb.txn import TxnRequest, read_txn
 from etcdpy.v3.context import Desk, Proposal, Unary
 from etcdpy.v3.range_stream import RangeStream
 from etcdpy.v3.reads import LinearizableRead, check_sorting, read

@@ -13,7 +13,9 @@ from typing import Final
 from etcdpy.mvcc.lease.requests import LeaseGrant
 from etcdpy.mvcc.machine import Keys
 from etcdpy.mvcc.store import Store
-from etcdpy.pb.requests import PutRequest, Request, TxnRequest
+from etcdpy.pb.base import Request
+from etcdpy.pb.requests import PutRequest
+from etcdpy.pb.txn import TxnRequest
 
 #: What an etcd that holds nothing says of its file.
 EMPTY_BYTES: Final = 20_480

@@ -14,8 +14,7 @@ from etcdpy.http.grpc.calls import Call
 from etcdpy.http.grpc.methods import RpcError
 from etcdpy.mvcc.checks import check_request
 from etcdpy.mvcc.range_cursor import RangeCursor
-from etcdpy.pb.readers import read_range
-from etcdpy.pb.requests import BY_KEY, SORT_ASCEND, SORT_NONE, RangeRequest
+from etcdpy.pb.requests import BY_KEY, SORT_ASCEND, SORT_NONE, RangeRequest, read_range
 from etcdpy.pb.wire import number_field, varint
 from etcdpy.v3.context import Desk, Unary
 from etcdpy.v3.errors import failure_of

@@ -12,17 +12,10 @@ from etcdpy.base.errors import EtcdError
 from etcdpy.base.histograms import Histogram
 from etcdpy.http.grpc.calls import Call
 from etcdpy.mvcc.reading import Reading
+from etcdpy.pb.base import Request
 from etcdpy.pb.errors import INVALID_SORT, V3Error
-from etcdpy.pb.requests import (
-    BY_KEY,
-    BY_VALUE,
-    SORT_DESCEND,
-    SORT_NONE,
-    PutRequest,
-    RangeRequest,
-    Request,
-    TxnRequest,
-)
+from etcdpy.pb.requests import BY_KEY, BY_VALUE, SORT_DESCEND, SORT_NONE, PutRequest, RangeRequest
+from etcdpy.pb.txn import TxnRequest
 from etcdpy.v3.context import Desk, Waiting
 from etcdpy.v3.errors import failure_of
 from etcdpy.v3.responses import PIECE_BYTES

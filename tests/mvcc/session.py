@@ -12,14 +12,21 @@ from etcdpy.mvcc.machine import Keys
 from etcdpy.mvcc.reading import Reading
 from etcdpy.mvcc.results import Result
 from etcdpy.mvcc.slices import SLICE_KEYS
-from etcdpy.pb import readers
-from etcdpy.pb.requests import RangeRequest, Request, TxnRequest
+from etcdpy.pb.base import Request
+from etcdpy.pb.requests import (
+    RangeRequest,
+    read_compaction,
+    read_delete_range,
+    read_put,
+    read_range,
+)
+from etcdpy.pb.txn import TxnRequest, read_txn
 
 READERS = {
-    command.PUT: readers.read_put,
-    command.DELETE_RANGE: readers.read_delete_range,
-    command.TXN: readers.read_txn,
-    command.COMPACT: readers.read_compaction,
+    command.PUT: read_put,
+    command.DELETE_RANGE: read_delete_range,
+    command.TXN: read_txn,
+    command.COMPACT: read_compaction,
     command.LEASE_GRANT: read_lease_grant,
     command.LEASE_REVOKE: read_lease_revoke,
 }
@@ -58,7 +65,7 @@ class Session:
 
     def read(self, message: bytes) -> Result:
         """Answer a RangeRequest.  Raises: RefusedError."""
-        request = readers.read_range(message)
+        request = read_range(message)
         check_request(request, self.operations_max)
         return self._read(request)
 

@@ -17,14 +17,10 @@ from etcdpy.mvcc.command import (
     USERS,
 )
 from etcdpy.mvcc.lease.requests import LeaseGrant, LeaseRevoke
+from etcdpy.pb.base import Request
 from etcdpy.pb.errors import CORRUPT_CLUSTER, NO_SPACE, ErrorKind
-from etcdpy.pb.requests import (
-    CompactionRequest,
-    DeleteRangeRequest,
-    PutRequest,
-    Request,
-    TxnRequest,
-)
+from etcdpy.pb.requests import CompactionRequest, DeleteRangeRequest, PutRequest
+from etcdpy.pb.txn import TxnRequest
 from tests.mvcc.auth.test_users import Rig
 
 MEMBER = (1 << 64) - 1

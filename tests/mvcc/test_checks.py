@@ -9,7 +9,7 @@ from etcdpy.mvcc.checks import check_request
 from etcdpy.mvcc.lease.requests import TTL_MAX_S, LeaseGrant
 from etcdpy.pb import rpc_pb2
 from etcdpy.pb.errors import DUPLICATE_KEY, LEASE_TTL_TOO_LARGE, ErrorKind, V3Error
-from etcdpy.pb.readers import read_txn
+from etcdpy.pb.txn import read_txn
 from tests.mvcc.chance import Chance
 from tests.mvcc.duplicates import touches_twice
 

@@ -14,14 +14,9 @@ from etcdpy.mvcc.command import (
     decode,
 )
 from etcdpy.mvcc.lease.requests import LeaseCheckpoint, LeaseGrant, LeaseRevoke
-from etcdpy.pb.readers import read_put
-from etcdpy.pb.requests import (
-    CompactionRequest,
-    DeleteRangeRequest,
-    PutRequest,
-    Request,
-    TxnRequest,
-)
+from etcdpy.pb.base import Request
+from etcdpy.pb.requests import CompactionRequest, DeleteRangeRequest, PutRequest, read_put
+from etcdpy.pb.txn import TxnRequest
 
 REQUESTS: list[tuple[int, Request]] = [
     (PUT, PutRequest(b"a", b"1", -5)),

@@ -14,8 +14,10 @@ from etcdpy.mvcc.machine import Keys
 from etcdpy.mvcc.results import DeleteResult
 from etcdpy.mvcc.store import Store
 from etcdpy.mvcc.watch.groups import Watcher
+from etcdpy.pb.base import Request
 from etcdpy.pb.interval import KeyInterval
-from etcdpy.pb.requests import DeleteRangeRequest, PutRequest, RangeRequest, Request, TxnRequest
+from etcdpy.pb.requests import DeleteRangeRequest, PutRequest, RangeRequest
+from etcdpy.pb.txn import TxnRequest
 from tests.mvcc.session import Session
 
 PLACE = EntryPosition(9, 1, 2)

@@ -14,8 +14,8 @@ from etcdpy.pb.requests import (
     DeleteRangeRequest,
     PutRequest,
     RangeRequest,
-    TxnRequest,
 )
+from etcdpy.pb.txn import TxnRequest
 from tests.mvcc.session import Session
 
 COUNT = 20

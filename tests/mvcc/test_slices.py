@@ -16,10 +16,11 @@ from etcdpy.mvcc.lease.requests import LeaseRevoke
 from etcdpy.mvcc.reading import Reading
 from etcdpy.mvcc.slices import SLICE_KEYS, Slice, sort_by_content
 from etcdpy.mvcc.watch.groups import Watcher
-from etcdpy.pb import readers
 from etcdpy.pb import rpc_pb2 as rpc
 from etcdpy.pb.errors import PERMISSION_DENIED, V3Error
 from etcdpy.pb.interval import KeyInterval
+from etcdpy.pb.requests import read_put
+from etcdpy.pb.txn import read_txn
 from tests.mvcc.auth.test_users import Rig
 from tests.mvcc.session import READERS, Session
 
@@ -73,7 +74,7 @@ def test_sorting_and_filtering_by_numbers_copies_no_value(session: Session, opti
     ids=["sort", "compare range", "compare key"],
 )
 def test_a_read_that_looks_at_large_values_takes_a_step_for_each(session: Session, txn) -> None:
-    reading, steps = Reading(session.keys.store, readers.read_txn(txn.SerializeToString())), 1
+    reading, steps = Reading(session.keys.store, read_txn(txn.SerializeToString())), 1
     while not reading.step():
         steps += 1
     assert reading.result.succeeded
@@ -174,7 +175,7 @@ def test_the_keys_of_a_lease_are_checked_once_and_in_slices(
 
     monkeypatch.setattr(Spans, "cover", counted)
     data = leased_puts([b"a/%d" % number for number in range(128)]).SerializeToString()
-    txn = Command(command.TXN, readers.read_txn(data), data, b"bob")
+    txn = Command(command.TXN, read_txn(data), data, b"bob")
     while isinstance(rig.keys.apply(txn, EntryPosition(99, 1, 3)), Progress):
         checks.append(0)
     assert len(rig.keys.store.leases.keys_of(1)) == LEASED + 128
@@ -208,7 +209,7 @@ def test_a_lease_that_was_checked_is_denied_after_a_change(rig: Rig, change: str
 
 def test_a_received_snapshot_ends_a_check_that_is_under_way(rig: Rig) -> None:
     data = rpc.PutRequest(key=b"a", lease=1).SerializeToString()
-    put = Command(command.PUT, readers.read_put(data), data, b"bob")
+    put = Command(command.PUT, read_put(data), data, b"bob")
     assert isinstance(rig.keys.apply(put, EntryPosition(99, 1, 3)), Progress)
     rig.restore()
     assert apply(rig, command.PUT, rpc.PutRequest(key=b"z"), b"bob") is PERMISSION_DENIED

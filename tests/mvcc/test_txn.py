@@ -9,7 +9,8 @@ import pytest
 
 from etcdpy.mvcc import command
 from etcdpy.pb.errors import KEY_NOT_FOUND, V3Error
-from etcdpy.pb.requests import DeleteRangeRequest, PutRequest, TxnRequest
+from etcdpy.pb.requests import DeleteRangeRequest, PutRequest
+from etcdpy.pb.txn import TxnRequest
 from tests.mvcc.session import Session
 
 

@@ -9,28 +9,11 @@ from typing import Final
 
 from etcdpy.base.api_warnings import API_STATUS_PATH, find_open_api_warning
 from etcdpy.ctl.client.connection import Client
-from etcdpy.ctl.messages import BOOL, Message
+from etcdpy.pb.messages.api_status import ApiStatusResponse
 from etcdpy.pb.wire import MalformedError
 
 #: The command itself has succeeded by now, so a warning is not worth a long wait.
 _TIMEOUT_S: Final = 2.0
-
-
-class ApiStatusResponse(Message):
-    """The state of both APIs on one member."""
-
-    serves_v2: bool = False
-    has_v2_auth: bool = False
-    has_v3_auth: bool = False
-    has_v2_keys: bool = False
-    has_v2_users: bool = False
-    fields = (
-        (1, "serves_v2", BOOL),
-        (2, "has_v2_auth", BOOL),
-        (3, "has_v3_auth", BOOL),
-        (4, "has_v2_keys", BOOL),
-        (5, "has_v2_users", BOOL),
-    )
 
 
 def warn_of_open_api(client: Client) -> None:

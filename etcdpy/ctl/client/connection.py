@@ -15,10 +15,10 @@ from etcdpy.client.blocking import CANCELED, BlockingChannel, BlockingStream
 from etcdpy.client.credentials import Credentials
 from etcdpy.client.options import ChannelOptions
 from etcdpy.ctl.errors import NO_CONNECTION, CallError
-from etcdpy.ctl.messages import Message
 from etcdpy.http.grpc.client_connection import TIMED_OUT, Status
 from etcdpy.http.grpc.endpoints import Endpoint
 from etcdpy.pb.errors import V2_ROOT_NEEDED
+from etcdpy.pb.messages import Message
 
 _M = TypeVar("_M", bound=Message)
 

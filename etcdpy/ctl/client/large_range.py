@@ -7,11 +7,11 @@ ten times as fast.
 from collections.abc import Sequence
 from typing import Self, cast
 
-from etcdpy.ctl.messages import Header, KeyValue, RangeAnswer
-from etcdpy.pb.rpc_pb2 import RangeResponse
+from etcdpy.pb import rpc_pb2
+from etcdpy.pb.messages.kv import KeyValue, RangeResponse, ResponseHeader
 
 
-class LargeRangeResponse(RangeAnswer):
+class LargeRangeResponse(RangeResponse):
     """What was found.  Its keys have all fields of `KeyValue`, but can't be shown as JSON."""
 
     size_bytes = 0
@@ -19,9 +19,9 @@ class LargeRangeResponse(RangeAnswer):
     @classmethod
     def read(cls, data: bytes) -> Self:
         """Return the answer that the bytes are."""
-        found = RangeResponse.FromString(data)
+        found = rpc_pb2.RangeResponse.FromString(data)
         return cls(
-            header=Header.read(found.header.SerializeToString()),
+            header=ResponseHeader.read(found.header.SerializeToString()),
             kvs=cast("Sequence[KeyValue]", found.kvs),
             more=found.more,
             count=found.count,

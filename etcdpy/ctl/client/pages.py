@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from etcdpy.ctl.client.connection import Client
-from etcdpy.ctl.messages import KeyValue, RangeAnswer
+from etcdpy.pb.messages.kv import KeyValue, RangeResponse
 from etcdpy.pb.requests import RangeRequest
 
 #: So many keys are asked for at first: fewer are one request.
@@ -23,21 +23,21 @@ class Key(KeyValue):
     fields = tuple(field for field in KeyValue.fields if field[1] != "value")
 
 
-class KeysOnlyResponse(RangeAnswer):
+class KeysOnlyResponse(RangeResponse):
     """Keys without values."""
 
     fields = tuple(
         (number, name, (Key,) if name == "kvs" else kind)
-        for number, name, kind in RangeAnswer.fields
+        for number, name, kind in RangeResponse.fields
     )
 
 
-def fetch_range(client: Client, request: RangeRequest, expected: int = 0) -> RangeAnswer:
+def fetch_range(client: Client, request: RangeRequest, expected: int = 0) -> RangeResponse:
     """Return the answer to one request; `expected`: so many keys come now or later.
 
     Raises: CallError.
     """
-    kind: type[RangeAnswer] = KeysOnlyResponse if request.keys_only else RangeAnswer
+    kind: type[RangeResponse] = KeysOnlyResponse if request.keys_only else RangeResponse
     if expected > _LARGE_RANGE_KEYS:
         from etcdpy.ctl.client import large_range
 
@@ -47,7 +47,7 @@ def fetch_range(client: Client, request: RangeRequest, expected: int = 0) -> Ran
 
 def pages(
     client: Client, request: RangeRequest, *, is_for_json: bool = False
-) -> Iterator[RangeAnswer]:
+) -> Iterator[RangeResponse]:
     """Yield answers until all keys have come that the request, which is changed, asks for.
 
     They come in their order: one that wants another order needs `ask`.  `is_for_json`: they can be

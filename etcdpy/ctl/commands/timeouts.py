@@ -6,8 +6,8 @@ from collections.abc import Iterator
 from etcdpy.client.balancer import earliest
 from etcdpy.ctl.client.connection import error_of
 from etcdpy.ctl.invocation import Invocation
-from etcdpy.ctl.messages import Message
 from etcdpy.http.grpc.client_connection import TIMED_OUT
+from etcdpy.pb.messages import Message
 
 
 def has_timeout(call: Invocation) -> bool:

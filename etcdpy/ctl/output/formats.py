@@ -13,8 +13,9 @@ from typing import Final
 from etcdpy.base.gojson.writer import quote
 from etcdpy.base.gotext import go_quote_bytes
 from etcdpy.ctl.errors import BAD_FEATURE, CtlError
-from etcdpy.ctl.messages import Header, KeyValue, Message
 from etcdpy.ctl.output.terminal import escape_text, is_terminal
+from etcdpy.pb.messages import Message
+from etcdpy.pb.messages.kv import KeyValue, ResponseHeader
 
 _FORMATS: Final = (
     "simple", "json", "fields", "table", "protobuf", "text-json", "jsonl", "k8s",
@@ -94,7 +95,7 @@ def readable_lines(values: Iterable[object]) -> Lines:
     yield from text_json.lines(values)
 
 
-def header_fields(header: Header) -> Lines:
+def header_fields(header: ResponseHeader) -> Lines:
     """Yield what every answer begins with."""
     yield b'"ClusterID" : %d' % header.cluster_id
     yield b'"MemberID" : %d' % header.member_id
@@ -147,7 +148,7 @@ def _fields_of(message: Message) -> dict[str, object]:
     return {name: value for name, value in found.items() if value or isinstance(value, Message)}
 
 
-def header_object(header: Header) -> dict[str, object]:
+def header_object(header: ResponseHeader) -> dict[str, object]:
     """Return a header for those answers whose JSON has its fields among their own."""
     return _fields_of(header)
 

@@ -11,83 +11,18 @@ from typing import Final
 
 from etcdpy.base.durations import NS_PER_S
 from etcdpy.base.gojson.writer import format_time
-from etcdpy.ctl.messages import BOOL, BYTES, INT, TEXT, KeyValue, Message
 from etcdpy.ctl.output.terminal import escape_text
 from etcdpy.ctl.output.yaml import to_yaml
+from etcdpy.pb.messages import Message
+from etcdpy.pb.messages.kubernetes import Entry, Envelope, KubernetesObject, ObjectMeta, Time
+from etcdpy.pb.messages.kv import KeyValue
+from etcdpy.pb.tags import KUBERNETES_OBJECT_METADATA
 from etcdpy.pb.wire import MalformedError, sized
 
 _MAGIC: Final = b"k8s\0"
 #: What is encrypted begins so, and with how.
 _ENCRYPTED: Final = b"k8s:enc:"
 _YEAR_10000_S: Final = 253_402_300_800
-
-
-class TypeMeta(Message):
-    """What an object is."""
-
-    fields = ((1, "apiVersion", TEXT), (2, "kind", TEXT))
-
-
-class Envelope(Message):
-    """`runtime.Unknown`."""
-
-    typeMeta: TypeMeta = TypeMeta()
-    raw: bytes = b""
-    fields = ((1, "typeMeta", TypeMeta), (2, "raw", BYTES))
-
-
-class Stored(Message):
-    """An object, of which only the metadata is known."""
-
-    metadata: bytes = b""
-    fields = ((1, "metadata", BYTES),)
-
-
-class Time(Message):
-    """An instant."""
-
-    seconds: int = 0
-    fields = ((1, "seconds", INT),)
-
-
-class Entry(Message):
-    """One of a map."""
-
-    key: str = ""
-    value: str = ""
-    fields = ((1, "key", TEXT), (2, "value", TEXT))
-
-
-class OwnerReference(Message):
-    """Another object, with which this one ends."""
-
-    fields = (
-        (5, "apiVersion", TEXT),
-        (1, "kind", TEXT),
-        (3, "name", TEXT),
-        (4, "uid", TEXT),
-        (6, "controller", BOOL),
-        (7, "blockOwnerDeletion", BOOL),
-    )
-
-
-class ObjectMeta(Message):
-    """What every object has."""
-
-    fields = (
-        (1, "name", TEXT),
-        (2, "generateName", TEXT),
-        (3, "namespace", TEXT),
-        (5, "uid", TEXT),
-        (7, "generation", INT),
-        (8, "creationTimestamp", Time),
-        (9, "deletionTimestamp", Time),
-        (10, "deletionGracePeriodSeconds", INT),
-        (11, "labels", (Entry,)),
-        (12, "annotations", (Entry,)),
-        (13, "ownerReferences", (OwnerReference,)),
-        (14, "finalizers", (TEXT,)),
-    )
 
 
 def lines(kvs: Iterable[KeyValue]) -> Iterator[bytes]:
@@ -108,10 +43,10 @@ def _object(value: bytes) -> Iterator[str]:
         yield f"# encrypted with {escape_text(provider[:100]).decode()}: {len(value)} bytes"
     elif value.startswith(_MAGIC):
         envelope = Envelope.read(value[len(_MAGIC) :])
-        metadata = Stored.read(envelope.raw).metadata
+        metadata = KubernetesObject.read(envelope.raw).metadata
         fields = _plain(envelope.typeMeta)
         yield from to_yaml({**fields, "metadata": _plain(ObjectMeta.read(metadata))})
-        if left := len(envelope.raw) - len(sized(b"\x0a", metadata)):
+        if left := len(envelope.raw) - len(sized(KUBERNETES_OBJECT_METADATA, metadata)):
             yield f"# not decoded: {left} bytes"
     else:
         found = json.loads(value)

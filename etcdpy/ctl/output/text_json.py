@@ -9,7 +9,8 @@ from binascii import b2a_base64
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final
 
-from etcdpy.ctl.messages import BOOL, BYTES, INT, TEXT, UINT, Header, Kind, Message
+from etcdpy.pb.messages import BOOL, BYTES, INT, TEXT, UINT, Kind, Message
+from etcdpy.pb.messages.kv import ResponseHeader
 
 _WORDS: Final = {None: "null", True: "true", False: "false"}
 _EMPTY: Final[Mapping[Kind, object]] = {INT: 0, UINT: 0, BOOL: False, BYTES: b"", TEXT: ""}
@@ -83,7 +84,7 @@ def _fields_of(message: Message) -> Iterator[tuple[str, object]]:
         value = given.get(name)
         if value is None:
             value = () if isinstance(kind, tuple) else _EMPTY.get(kind)
-        if value is None or (value == 0 and (name in _IDS or isinstance(message, Header))):
+        if value is None or (value == 0 and (name in _IDS or isinstance(message, ResponseHeader))):
             continue
         if kind is UINT and name == "ID":  # a member's
             value = f"{value:x}"

@@ -15,9 +15,11 @@ from etcdpy.mvcc.lease.requests import LeaseRevoke
 from etcdpy.mvcc.lease.state import Lease
 from etcdpy.mvcc.slices import Slice, Work
 from etcdpy.mvcc.store import Store
+from etcdpy.pb.base import Request
 from etcdpy.pb.errors import PERMISSION_DENIED, V3Error
 from etcdpy.pb.interval import KeyInterval
-from etcdpy.pb.requests import DeleteRangeRequest, PutRequest, RangeRequest, Request, TxnRequest
+from etcdpy.pb.requests import DeleteRangeRequest, PutRequest, RangeRequest
+from etcdpy.pb.txn import TxnRequest
 
 
 class Need(NamedTuple):

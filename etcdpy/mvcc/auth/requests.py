@@ -6,7 +6,7 @@ that neither can be read there.
 
 from enum import IntEnum
 
-from etcdpy.pb.requests import Request
+from etcdpy.pb.base import Request
 from etcdpy.pb.wire import MalformedError, Reader, bytes_field, number_field
 
 

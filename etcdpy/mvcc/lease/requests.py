@@ -5,7 +5,7 @@ Source: the v3 API's page on leases, and "Who decides" there.
 
 from typing import Final
 
-from etcdpy.pb.requests import Request
+from etcdpy.pb.base import Request
 from etcdpy.pb.wire import Reader, number_field
 
 #: Seconds; so that no sum of times can overflow.

@@ -10,9 +10,17 @@ from typing import Final
 
 from etcdpy.http.grpc.calls import Call
 from etcdpy.http.grpc.methods import Method
+from etcdpy.pb.base import Request
 from etcdpy.pb.interval import NO_END, KeyInterval
-from etcdpy.pb.readers import read_compaction, read_delete_range, read_put, read_range, read_txn
-from etcdpy.pb.requests import DeleteRangeRequest, PutRequest, Request, TxnRequest
+from etcdpy.pb.requests import (
+    DeleteRangeRequest,
+    PutRequest,
+    read_compaction,
+    read_delete_range,
+    read_put,
+    read_range,
+)
+from etcdpy.pb.txn import TxnRequest, read_txn
 from etcdpy.proxy.grpc.cache import RangeCache
 from etcdpy.proxy.grpc.forwarding import ForwardedMethod
 from etcdpy.proxy.grpc.headers import revision_of

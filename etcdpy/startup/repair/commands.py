@@ -16,8 +16,10 @@ from etcdpy.mvcc.lease.requests import LeaseGrant, LeaseRevoke
 from etcdpy.mvcc.slices import Slice
 from etcdpy.mvcc.store import Store
 from etcdpy.mvcc.version import key_of, lease_of, new_deletion, new_version, next_version, value_of
+from etcdpy.pb.base import Request
 from etcdpy.pb.errors import V3Error
-from etcdpy.pb.requests import DeleteRangeRequest, PutRequest, RangeRequest, Request, TxnRequest
+from etcdpy.pb.requests import DeleteRangeRequest, PutRequest, RangeRequest
+from etcdpy.pb.txn import TxnRequest
 
 _ALL_KEYS = 1 << 62
 

@@ -15,7 +15,8 @@ from etcdpy.mvcc.version import (
     new_version,
     read_version,
 )
-from etcdpy.pb.requests import DeleteRangeRequest, PutRequest, Request
+from etcdpy.pb.base import Request
+from etcdpy.pb.requests import DeleteRangeRequest, PutRequest
 from etcdpy.startup.repair.commands import Write, effect_of, writes_of
 from etcdpy.startup.repair.timeline import PREVIOUS_REVISIONS_MAX, Timeline
 

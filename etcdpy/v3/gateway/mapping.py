@@ -17,8 +17,8 @@ from google.protobuf.descriptor import Descriptor, FieldDescriptor
 
 from etcdpy.base.gojson.reader import Number, Object, Value, kind_of
 from etcdpy.pb.errors import TOO_MANY_OPERATIONS
-from etcdpy.pb.readers import NESTING_MAX
 from etcdpy.pb.rpc_pb2 import TxnRequest
+from etcdpy.pb.txn import NESTING_MAX
 from etcdpy.pb.wire import SIZED, VARINT, sized, varint
 
 #: Only transactions nest without end, two messages for each level.  The KV service rejects deeper

@@ -23,7 +23,7 @@ from etcdpy.mvcc.results import Result
 from etcdpy.mvcc.slices import SLICE_KEYS, Slice, Work, sort
 from etcdpy.pb import rpc_pb2
 from etcdpy.pb.errors import LEASE_TTL_TOO_LARGE, PERMISSION_DENIED, V3Error
-from etcdpy.pb.readers import read_keep_alive
+from etcdpy.pb.keep_alive import read_keep_alive
 from etcdpy.pb.wire import MalformedError, number_field, sized
 from etcdpy.v3.context import Answering, Desk, Proposal, Unary
 from etcdpy.v3.errors import NO_LEADER, failure_of, failure_to_read_on

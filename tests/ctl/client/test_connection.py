@@ -12,10 +12,10 @@ import pytest
 
 from etcdpy.base.grpc_codes import Code
 from etcdpy.client.options import ChannelOptions
-from etcdpy.ctl.admin_messages import Name, UserAdd, UserRole
 from etcdpy.ctl.client.connection import Client, Security
 from etcdpy.ctl.errors import BAD_ARGUMENTS, BAD_INPUT, FAILED, NO_CONNECTION, CallError
-from etcdpy.ctl.messages import Answer, RangeAnswer
+from etcdpy.pb.messages.auth import AuthRoleAddRequest, AuthUserAddRequest, AuthUserGrantRoleRequest
+from etcdpy.pb.messages.kv import RangeResponse, Response
 from etcdpy.pb.requests import RangeRequest
 from tests.client.servers import Scripted
 from tests.ctl.here import run
@@ -32,16 +32,16 @@ def client_of(url: str, user: str = "", timeout_s: float = 10.0) -> Client:
 def test_a_user_logs_in_again_when_the_token_has_ended(tmp_path: Path) -> None:
     with Member(Kind.ETCDPY, tmp_path, "--bcrypt-cost", "4") as member:
         admin = client_of(member.start().client_url, "root")
-        admin.call("Auth/UserAdd", UserAdd(name="root", password="root"), Answer)
-        admin.call("Auth/RoleAdd", Name(name="root"), Answer)
-        grant = UserRole(name="root", role="root")
-        admin.call("Auth/UserGrantRole", grant, Answer)
-        admin.call("Auth/AuthEnable", b"", Answer)
+        admin.call("Auth/UserAdd", AuthUserAddRequest(name="root", password="root"), Response)
+        admin.call("Auth/RoleAdd", AuthRoleAddRequest(name="root"), Response)
+        grant = AuthUserGrantRoleRequest(user="root", role="root")
+        admin.call("Auth/UserGrantRole", grant, Response)
+        admin.call("Auth/AuthEnable", b"", Response)
         other = client_of(member.client_url, "root")
-        other.call("KV/Range", KEY, RangeAnswer)
+        other.call("KV/Range", KEY, RangeResponse)
         member.stop()
         member.start()  # which knows no token any more
-        assert other.call("KV/Range", KEY, RangeAnswer).header.revision
+        assert other.call("KV/Range", KEY, RangeResponse).header.revision
         other.close()
         admin.close()
 
@@ -52,7 +52,7 @@ def test_a_refused_connection_is_explained_at_the_timeout(
     endpoint = f"127.0.0.1:{free_port()}"
     client = client_of(endpoint, timeout_s=0.1)
     with pytest.raises(CallError, match=r"^context deadline exceeded$"):
-        client.call("KV/Range", KEY, RangeAnswer)
+        client.call("KV/Range", KEY, RangeResponse)
     assert capsys.readouterr().err.startswith(f"etcdctl: {endpoint}: connection refused")
 
 
@@ -82,7 +82,7 @@ def test_a_call_waits_for_a_server_that_starts(tmp_path: Path) -> None:
         url = member.client_url
         waiting = Client([url], Security(False, None, "", ""), 20.0, ChannelOptions())
         with ThreadPoolExecutor() as pool:
-            answer = pool.submit(waiting.call, "KV/Range", KEY, RangeAnswer)
+            answer = pool.submit(waiting.call, "KV/Range", KEY, RangeResponse)
             member.start()
             assert answer.result().header.revision
         waiting.close()
@@ -92,7 +92,7 @@ def test_a_member_that_has_just_started_is_asked_again() -> None:
     """Also for what changes keys: it has done nothing yet."""
     with Scripted((Code.UNAVAILABLE, "etcdserver: not capable")) as server:
         with closing(client_of(server.address)) as client:
-            client.call("KV/Put", b"", Answer)
+            client.call("KV/Put", b"", Response)
         assert len(server.heads) == 2
 
 

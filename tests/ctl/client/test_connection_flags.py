@@ -7,10 +7,10 @@ import pytest
 
 from etcdpy.base.grpc_codes import Code
 from etcdpy.ctl.errors import FAILED, NO_CONNECTION
-from etcdpy.ctl.messages import KeyValue, RangeAnswer
 from etcdpy.ctl.v2.client import Client as V2Client
 from etcdpy.ctl.v2.client import Request
 from etcdpy.http.http2 import frames
+from etcdpy.pb.messages.kv import KeyValue, RangeResponse
 from etcdpy.tls.contexts import ServerTls
 from etcdpy.tls.settings import TlsSettings
 from tests.client.servers import Scripted, silent_address
@@ -65,7 +65,7 @@ def test_nothing_is_sent_to_a_server_that_never_responds():
 
 
 def test_message_sizes_are_limited():
-    large = RangeAnswer(kvs=[KeyValue(key=b"k", value=bytes(2000))]).encode()
+    large = RangeResponse(kvs=[KeyValue(key=b"k", value=bytes(2000))]).encode()
     with Scripted(response=large) as server:
         code, error = ctl(server.address, "--max-request-bytes=100", "put", "k", "v" * 100)
         assert (code, server.heads) == (FAILED, [])

@@ -1,7 +1,7 @@
 """Protobuf reads an answer with many keys as our own messages do."""
 
 from etcdpy.ctl.client.large_range import LargeRangeResponse
-from etcdpy.ctl.messages import Header, KeyValue, RangeAnswer
+from etcdpy.pb.messages.kv import KeyValue, RangeResponse, ResponseHeader
 
 
 def test_both_ways_to_read_find_the_same() -> None:
@@ -9,9 +9,9 @@ def test_both_ways_to_read_find_the_same() -> None:
         KeyValue(key=b"a", create_revision=2, mod_revision=300, version=7, value=b"\xff", lease=-1),
         KeyValue(key=b"b" * 200, mod_revision=2**40),
     ]
-    header = Header(cluster_id=2**64 - 1, revision=9)
-    data = RangeAnswer(header=header, kvs=kvs, more=True, count=5).encode()
-    slow, fast = RangeAnswer.read(data), LargeRangeResponse.read(data)
+    header = ResponseHeader(cluster_id=2**64 - 1, revision=9)
+    data = RangeResponse(header=header, kvs=kvs, more=True, count=5).encode()
+    slow, fast = RangeResponse.read(data), LargeRangeResponse.read(data)
     assert vars(fast.header) == vars(slow.header)
     assert (fast.more, fast.count) == (slow.more, slow.count)
     names = [name for _, name, _ in KeyValue.fields]

@@ -12,9 +12,8 @@ from etcdpy.ctl.client.pages import pages
 from etcdpy.ctl.commands.browse import listing
 from etcdpy.ctl.commands.browse.listing import children
 from etcdpy.ctl.commands.browse.tree import Tree
-from etcdpy.ctl.messages import Header, KeyValue, RangeAnswer
-from etcdpy.pb.readers import read_range
-from etcdpy.pb.requests import RangeRequest
+from etcdpy.pb.messages.kv import KeyValue, RangeResponse, ResponseHeader
+from etcdpy.pb.requests import RangeRequest, read_range
 
 
 class Store:
@@ -28,14 +27,14 @@ class Store:
         self.value = value
         self.asked: list[RangeRequest] = []
 
-    def call(self, method: str, data: bytes, kind: type[RangeAnswer]) -> RangeAnswer:
+    def call(self, method: str, data: bytes, kind: type[RangeResponse]) -> RangeResponse:
         request = read_range(data)
         self.asked.append(request)
         first, end = (bisect_left(self.keys, key) for key in (request.key, request.range_end))
         found = self.keys[first:end]
         size = request.limit or len(found)
         return kind(
-            header=Header(revision=6 + len(self.asked)),
+            header=ResponseHeader(revision=6 + len(self.asked)),
             kvs=[KeyValue(key=key, value=self.value) for key in found[:size]],
             more=len(found) > size,
             count=len(found),

@@ -5,7 +5,7 @@ import pytest
 from etcdpy.client.options import ChannelOptions
 from etcdpy.client.streams import LeaseKeeper
 from etcdpy.ctl.client.connection import Client, Security
-from etcdpy.ctl.messages import LeaseAnswer
+from etcdpy.pb.messages.lease import LeaseKeepAliveResponse
 from tests.conformance.v3.player import Player
 from tests.conformance.v3.rights import PASSWORD, Asker
 from tests.ctl import here
@@ -42,12 +42,12 @@ def test_renewals_continue_with_a_new_token_when_theirs_has_ended(member) -> Non
         [member.client_url], Security(False, None, "blind", PASSWORD), 20, ChannelOptions()
     )
     keeper = LeaseKeeper(client.connect(), 1)
-    assert LeaseAnswer.read(keeper.renew()).TTL == 600
+    assert LeaseKeepAliveResponse.read(keeper.renew()).TTL == 600
     with Player(member.client_url) as player:
         asker = Asker(player)
         asker.log_in("root")
         asker.ask("Auth/UserChangePassword", {"name": "blind", "password": PASSWORD}, "root")
-    assert LeaseAnswer.read(keeper.renew()).TTL == 600
+    assert LeaseKeepAliveResponse.read(keeper.renew()).TTL == 600
     client.close()
 
 

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from etcdpy.ctl.commands.edit.document_parser import DocumentError, load
 from etcdpy.ctl.commands.edit.export_writer import END_MARKER, document
-from etcdpy.ctl.messages import KeyValue
+from etcdpy.pb.messages.kv import KeyValue
 
 #: Pieces that mean something to YAML, to JSON or to a terminal.
 PIECES = st.sampled_from(

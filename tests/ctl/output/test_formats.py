@@ -2,9 +2,9 @@
 
 import pytest
 
-from etcdpy.ctl.messages import KeyValue, OneAnswer, PutAnswer
 from etcdpy.ctl.output.formats import size_text, table, to_json
 from etcdpy.ctl.parsing.quoting import split_words
+from etcdpy.pb.messages.kv import KeyValue, PutResponse, ResponseOp
 
 TABLE = """\
 +-----------+-----------------------------+
@@ -30,9 +30,9 @@ def test_sizes_are_short(size: int, text: str) -> None:
 
 
 def test_json_leaves_out_what_is_empty() -> None:
-    answer = PutAnswer(prev_kv=KeyValue(key=b"<a>", version=0, lease=7))
+    answer = PutResponse(prev_kv=KeyValue(key=b"<a>", version=0, lease=7))
     assert to_json(answer) == b'{"prev_kv":{"key":"PGE+","lease":7}}'
-    assert to_json(OneAnswer(response_put=PutAnswer())) == b'{"Response":{"response_put":{}}}'
+    assert to_json(ResponseOp(response_put=PutResponse())) == b'{"Response":{"response_put":{}}}'
     assert to_json({"a": None, "b": [True, "<"]}) == b'{"a":null,"b":[true,"\\u003c"]}'
 
 

@@ -6,7 +6,6 @@ from typing import Any
 import pytest
 import yaml
 
-from etcdpy.ctl.messages import KeyValue
 from etcdpy.ctl.output.kubernetes import (
     Entry,
     Envelope,
@@ -17,6 +16,7 @@ from etcdpy.ctl.output.kubernetes import (
     TypeMeta,
     lines,
 )
+from etcdpy.pb.messages.kv import KeyValue
 
 POD = """\
 ---

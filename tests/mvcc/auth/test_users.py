@@ -17,8 +17,8 @@ from etcdpy.mvcc.command import LEASE_GRANT, LEASE_REVOKE, USERS, Command
 from etcdpy.mvcc.lease.requests import LeaseGrant, LeaseRevoke
 from etcdpy.mvcc.machine import Keys
 from etcdpy.pb import errors
+from etcdpy.pb.base import Request
 from etcdpy.pb.errors import ErrorKind, V3Error
-from etcdpy.pb.requests import Request
 from etcdpy.pb.wire import MalformedError
 from tests.mvcc.chance import KEYS, Chance
 from tests.mvcc.session import READERS

@@ -11,8 +11,9 @@ from etcdpy.mvcc.lease.requests import LeaseCheckpoint, LeaseGrant, LeaseRevoke
 from etcdpy.mvcc.machine import Keys
 from etcdpy.mvcc.results import Result
 from etcdpy.mvcc.version import key_of
+from etcdpy.pb.base import Request
 from etcdpy.pb.errors import LEASE_EXISTS, LEASE_NOT_FOUND, ErrorKind, V3Error
-from etcdpy.pb.requests import PutRequest, Request
+from etcdpy.pb.requests import PutRequest
 
 KINDS: dict[type[Request], int] = {
     PutRequest: command.PUT,
@@ -33,7 +34,7 @@ def do(keys: Keys, request: Request, index: int = 5, term: int = 2) -> Result:
 def refusal_of(keys: Keys, request: Request, index: int = 5, term: int = 2) -> ErrorKind:
     with pytest.raises(V3Error) as refused:
         do(keys, request, index, term)
-    return refused.value.refusal
+    return refused.value.kind
 
 
 @pytest.fixture

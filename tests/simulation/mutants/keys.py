@@ -15,7 +15,8 @@ from etcdpy.mvcc.snapshot_content import CHANGES, END, Capture
 from etcdpy.mvcc.snapshot_restore import Restorer
 from etcdpy.mvcc.store import NEVER, Page, Store
 from etcdpy.mvcc.version import mod_revision
-from etcdpy.pb.requests import RangeRequest, TxnRequest
+from etcdpy.pb.requests import RangeRequest
+from etcdpy.pb.txn import TxnRequest
 from tests.simulation.mutants.harness import Patches, keys_mutant
 
 

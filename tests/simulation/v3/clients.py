@@ -18,17 +18,16 @@ from etcdpy.mvcc.reading import Reading
 from etcdpy.mvcc.results import RangeResult, Result, TxnResult
 from etcdpy.mvcc.version import read_version
 from etcdpy.pb import rpc_pb2
+from etcdpy.pb.base import Request
 from etcdpy.pb.errors import COMPACTED, FUTURE_REVISION, ErrorKind, V3Error
 from etcdpy.pb.requests import (
     TARGET_MOD,
     CompactionRequest,
-    Compare,
     DeleteRangeRequest,
     PutRequest,
     RangeRequest,
-    Request,
-    TxnRequest,
 )
+from etcdpy.pb.txn import Compare, TxnRequest
 from tests.mvcc.answers import plain
 from tests.mvcc.session import READERS
 from tests.simulation.host import Promise

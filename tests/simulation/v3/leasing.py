@@ -13,7 +13,9 @@ from typing import TYPE_CHECKING, Any, Protocol
 from etcdpy.mvcc import command as commands
 from etcdpy.mvcc.lease.requests import LeaseGrant, LeaseRevoke
 from etcdpy.mvcc.results import Result, TxnResult
-from etcdpy.pb.requests import Compare, PutRequest, Request, TxnRequest
+from etcdpy.pb.base import Request
+from etcdpy.pb.requests import PutRequest
+from etcdpy.pb.txn import Compare, TxnRequest
 from etcdpy.v3.lease.lessor import TimeLeft
 from tests.simulation.host import Promise
 from tests.simulation.scheduler import SECOND, Scheduler

@@ -11,7 +11,7 @@ from etcdpy.mvcc.lease.requests import LeaseCheckpoint
 from etcdpy.mvcc.lease.state import Lease
 from etcdpy.mvcc.version import key_of
 from etcdpy.pb import rpc_pb2 as rpc
-from etcdpy.pb.readers import read_put
+from etcdpy.pb.requests import read_put
 from etcdpy.v3.lease import lessor, service
 from tests.v3.backend import Nobody, SmallBackend
 from tests.v3.caller import Caller

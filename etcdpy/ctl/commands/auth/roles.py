@@ -7,20 +7,23 @@ import os
 from typing import Final
 
 from etcdpy.base.gotext import go_quote, go_quote_bytes
-from etcdpy.ctl.admin_messages import (
-    Name,
-    Permission,
-    RoleAnswer,
-    RoleGrant,
-    RoleRequest,
-    RolesAnswer,
-)
 from etcdpy.ctl.client.prefixes import prefix_end
 from etcdpy.ctl.commands.timeouts import has_timeout
 from etcdpy.ctl.errors import ArgumentsError
 from etcdpy.ctl.invocation import Invocation
-from etcdpy.ctl.messages import Answer, Message
 from etcdpy.ctl.output.formats import Lines, header_fields
+from etcdpy.pb.messages import Message
+from etcdpy.pb.messages.auth import (
+    AuthRoleAddRequest,
+    AuthRoleDeleteRequest,
+    AuthRoleGetRequest,
+    AuthRoleGetResponse,
+    AuthRoleGrantPermissionRequest,
+    AuthRoleListResponse,
+    AuthRoleRevokePermissionRequest,
+    Permission,
+)
+from etcdpy.pb.messages.kv import Response
 
 _TYPES: Final = ("READ", "WRITE", "READWRITE")
 _READ, _WRITE = 0, 1
@@ -30,20 +33,23 @@ _OPEN: Final = b"\0"
 def add(call: Invocation) -> None:
     """Add a role."""
     (role,) = call.require_arguments(1, 1, "role add command requires role name as its argument")
-    _apply(call, "RoleAdd", Name(name=role), f"Role {role} created")
+    _apply(call, "RoleAdd", AuthRoleAddRequest(name=role), f"Role {role} created")
 
 
 def delete(call: Invocation) -> None:
     """Delete a role."""
     (role,) = call.require_arguments(1, 1, "role delete command requires role name as its argument")
-    _apply(call, "RoleDelete", Name(name=role), f"Role {role} deleted")
+    _apply(call, "RoleDelete", AuthRoleDeleteRequest(role=role), f"Role {role} deleted")
 
 
 def get(call: Invocation) -> None:
     """Show what a role may do."""
     (role,) = call.require_arguments(1, 1, "role get command requires role name as its argument")
     response = call.client.call(
-        "Auth/RoleGet", RoleRequest(role=role), RoleAnswer, has_deadline=has_timeout(call)
+        "Auth/RoleGet",
+        AuthRoleGetRequest(role=role),
+        AuthRoleGetResponse,
+        has_deadline=has_timeout(call),
     )
     call.output.show(response, role_lines(role, response), _fields(response))
 
@@ -51,7 +57,9 @@ def get(call: Invocation) -> None:
 def list_roles(call: Invocation) -> None:
     """Show all roles."""
     call.require_arguments(0, 0, "role list command requires no arguments")
-    response = call.client.call("Auth/RoleList", b"", RolesAnswer, has_deadline=has_timeout(call))
+    response = call.client.call(
+        "Auth/RoleList", b"", AuthRoleListResponse, has_deadline=has_timeout(call)
+    )
     names = "".join(f" {go_quote(role)}" for role in response.roles)
     fields = [*header_fields(response.header), f'"Roles" :{names}'.encode()]
     call.output.show(response, [role.encode() for role in response.roles], fields)
@@ -68,7 +76,12 @@ def grant(call: Invocation) -> None:
         raise ArgumentsError(f"invalid permission type: {kind}")
     key, end = _interval(call, keys)
     allowed = Permission(permType=_TYPES.index(kind.upper()), key=key, range_end=end)
-    _apply(call, "RoleGrantPermission", RoleGrant(name=role, perm=allowed), f"Role {role} updated")
+    _apply(
+        call,
+        "RoleGrantPermission",
+        AuthRoleGrantPermissionRequest(name=role, perm=allowed),
+        f"Role {role} updated",
+    )
 
 
 def revoke(call: Invocation) -> None:
@@ -80,12 +93,12 @@ def revoke(call: Invocation) -> None:
     )
     key, end = _interval(call, keys)
     what = f"range {os.fsdecode(_range(key, end))}" if end else f"key {os.fsdecode(key)}"
-    request = RoleRequest(role=role, key=key, range_end=end)
+    request = AuthRoleRevokePermissionRequest(role=role, key=key, range_end=end)
     text = f"Permission of {what} is revoked from role {role}"
     _apply(call, "RoleRevokePermission", request, text)
 
 
-def role_lines(role: str, response: RoleAnswer) -> Lines:
+def role_lines(role: str, response: AuthRoleGetResponse) -> Lines:
     """Yield a role and what it may do."""
     yield f"Role {role}".encode()
     for head, other in ((b"KV Read:", _WRITE), (b"KV Write:", _READ)):
@@ -97,7 +110,7 @@ def role_lines(role: str, response: RoleAnswer) -> Lines:
 
 def _apply(call: Invocation, method: str, request: Message, done: str) -> None:
     """Make a change that is told in one line."""
-    response = call.client.call(f"Auth/{method}", request, Answer, has_deadline=has_timeout(call))
+    response = call.client.call(f"Auth/{method}", request, Response, has_deadline=has_timeout(call))
     line = done.encode("utf-8", "surrogateescape")
     call.output.show(response, [line], header_fields(response.header))
 
@@ -130,7 +143,7 @@ def _range(key: bytes, end: bytes) -> bytes:
     return b"[%b, <open ended>" % key if end == _OPEN else b"[%b, %b)" % (key, end)
 
 
-def _fields(response: RoleAnswer) -> Lines:
+def _fields(response: AuthRoleGetResponse) -> Lines:
     yield from header_fields(response.header)
     for permission in response.perm:
         yield b'"PermType" :  ' + _TYPES[permission.permType].encode()

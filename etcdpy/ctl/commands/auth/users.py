@@ -6,27 +6,32 @@ Source: spec/v3/etcdctl3.md section 11.
 import sys
 from contextlib import suppress
 
-from etcdpy.ctl.admin_messages import (
-    AuthStatusAnswer,
-    Name,
-    RoleAnswer,
-    RoleRequest,
-    RolesAnswer,
-    UserAdd,
-    UserOptions,
-    UserRole,
-    UsersAnswer,
-)
 from etcdpy.ctl.client.api_status import warn_of_open_api
 from etcdpy.ctl.client.connection import Client
 from etcdpy.ctl.commands.auth.roles import role_lines
 from etcdpy.ctl.commands.timeouts import has_timeout
 from etcdpy.ctl.errors import ArgumentsError, CallError
 from etcdpy.ctl.invocation import Invocation
-from etcdpy.ctl.messages import Answer, Login, Message
 from etcdpy.ctl.output.formats import header_fields
 from etcdpy.ctl.output.prompts import read_new_password
 from etcdpy.pb.errors import NO_ROOT_ROLE
+from etcdpy.pb.messages import Message
+from etcdpy.pb.messages.auth import (
+    AuthRoleAddRequest,
+    AuthRoleGetRequest,
+    AuthRoleGetResponse,
+    AuthStatusResponse,
+    AuthUserAddRequest,
+    AuthUserChangePasswordRequest,
+    AuthUserDeleteRequest,
+    AuthUserGetRequest,
+    AuthUserGetResponse,
+    AuthUserGrantRoleRequest,
+    AuthUserListResponse,
+    AuthUserRevokeRoleRequest,
+    UserAddOptions,
+)
+from etcdpy.pb.messages.kv import Response
 
 _ROOT = "root"
 
@@ -37,14 +42,16 @@ def enable_auth(call: Invocation) -> None:
     _ = call.output
     client = call.client
     try:
-        client.call("Auth/AuthEnable", b"", Answer)
+        client.call("Auth/AuthEnable", b"", Response)
     except CallError as error:
         if str(error) != NO_ROOT_ROLE.text:
             raise
         with suppress(CallError):  # it is there
-            client.call("Auth/RoleAdd", Name(name=_ROOT), Answer)
-        client.call("Auth/UserGrantRole", UserRole(name=_ROOT, role=_ROOT), Answer)
-        client.call("Auth/AuthEnable", b"", Answer)
+            client.call("Auth/RoleAdd", AuthRoleAddRequest(name=_ROOT), Response)
+        client.call(
+            "Auth/UserGrantRole", AuthUserGrantRoleRequest(user=_ROOT, role=_ROOT), Response
+        )
+        client.call("Auth/AuthEnable", b"", Response)
     print("Authentication Enabled")
     warn_of_open_api(client)
 
@@ -52,7 +59,7 @@ def enable_auth(call: Invocation) -> None:
 def disable_auth(call: Invocation) -> None:
     """Let everybody do everything."""
     call.require_arguments(0, 0, "auth disable command does not accept any arguments")
-    call.client.call("Auth/AuthDisable", b"", Answer)
+    call.client.call("Auth/AuthDisable", b"", Response)
     print("Authentication Disabled")
 
 
@@ -60,7 +67,7 @@ def auth_status(call: Invocation) -> None:
     """Show whether users have to log in."""
     call.require_arguments(0, 0, "auth status command does not accept any arguments")
     client = call.client
-    response = client.call("Auth/AuthStatus", b"", AuthStatusAnswer)
+    response = client.call("Auth/AuthStatus", b"", AuthStatusResponse)
     simple = (
         f"Authentication Status: {str(response.enabled).lower()}",
         f"AuthRevision: {response.authRevision}",
@@ -83,9 +90,9 @@ def add(call: Invocation) -> None:
         if not colon:
             password = _read_password(call, name)
         user = name
-    request = UserAdd(name=user, password=password)
+    request = AuthUserAddRequest(name=user, password=password)
     if has_no_password:
-        request = UserAdd(name=user, options=UserOptions(no_password=True))
+        request = AuthUserAddRequest(name=user, options=UserAddOptions(no_password=True))
     _apply(call, "UserAdd", request, f"User {user} created", client)
 
 
@@ -93,14 +100,16 @@ def passwd(call: Invocation) -> None:
     """Give a user another password."""
     (user,) = call.require_arguments(1, 1, "user passwd command requires user name as its argument")
     client = call.client
-    request = Login(name=user, password=_read_password(call, user))
+    request = AuthUserChangePasswordRequest(name=user, password=_read_password(call, user))
     _apply(call, "UserChangePassword", request, "Password updated", client)
 
 
 def delete(call: Invocation) -> None:
     """Delete a user."""
     (user,) = call.require_arguments(1, 1, "user delete command requires user name as its argument")
-    _apply(call, "UserDelete", Name(name=user), f"User {user} deleted", call.client)
+    _apply(
+        call, "UserDelete", AuthUserDeleteRequest(name=user), f"User {user} deleted", call.client
+    )
 
 
 def get(call: Invocation) -> None:
@@ -108,14 +117,17 @@ def get(call: Invocation) -> None:
     (user,) = call.require_arguments(1, 1, "user get command requires user name as its argument")
     client = call.client
     response = client.call(
-        "Auth/UserGet", Name(name=user), RolesAnswer, has_deadline=has_timeout(call)
+        "Auth/UserGet",
+        AuthUserGetRequest(name=user),
+        AuthUserGetResponse,
+        has_deadline=has_timeout(call),
     )
     if call.options.is_on("detail"):
         call.output.write([f"User: {user}".encode()])
         for role in response.roles:
-            request = RoleRequest(role=role)
+            request = AuthRoleGetRequest(role=role)
             permissions = client.call(
-                "Auth/RoleGet", request, RoleAnswer, has_deadline=has_timeout(call)
+                "Auth/RoleGet", request, AuthRoleGetResponse, has_deadline=has_timeout(call)
             )
             call.output.write([b"", *role_lines(role, permissions)])
         return
@@ -126,7 +138,9 @@ def get(call: Invocation) -> None:
 def list_users(call: Invocation) -> None:
     """Show all users."""
     call.require_arguments(0, 0, "user list command requires no arguments")
-    response = call.client.call("Auth/UserList", b"", UsersAnswer, has_deadline=has_timeout(call))
+    response = call.client.call(
+        "Auth/UserList", b"", AuthUserListResponse, has_deadline=has_timeout(call)
+    )
     call.output.show(response, [user.encode() for user in response.users])
 
 
@@ -136,7 +150,7 @@ def grant_role(call: Invocation) -> None:
         2, 2, "user grant command requires user name and role name as its argument"
     )
     text = f"Role {role} is granted to user {user}"
-    _apply(call, "UserGrantRole", UserRole(name=user, role=role), text, call.client)
+    _apply(call, "UserGrantRole", AuthUserGrantRoleRequest(user=user, role=role), text, call.client)
 
 
 def revoke_role(call: Invocation) -> None:
@@ -145,12 +159,14 @@ def revoke_role(call: Invocation) -> None:
         2, 2, "user revoke-role requires user name and role name as its argument"
     )
     text = f"Role {role} is revoked from user {user}"
-    _apply(call, "UserRevokeRole", UserRole(name=user, role=role), text, call.client)
+    _apply(
+        call, "UserRevokeRole", AuthUserRevokeRoleRequest(name=user, role=role), text, call.client
+    )
 
 
 def _apply(call: Invocation, method: str, request: Message, done: str, client: Client) -> None:
     """Make a change that is told in one line."""
-    response = client.call(f"Auth/{method}", request, Answer, has_deadline=has_timeout(call))
+    response = client.call(f"Auth/{method}", request, Response, has_deadline=has_timeout(call))
     call.output.show(response, [done.encode()], header_fields(response.header))
 
 

@@ -11,9 +11,9 @@ from etcdpy.ctl.client.connection import Client
 from etcdpy.ctl.client.pages import fetch_range
 from etcdpy.ctl.errors import NOT_FOUND, ArgumentsError, CtlError
 from etcdpy.ctl.invocation import Invocation
-from etcdpy.ctl.messages import KeyValue
 from etcdpy.ctl.output.rows import text_for
 from etcdpy.ctl.output.terminal import escape_text
+from etcdpy.pb.messages.kv import KeyValue
 from etcdpy.pb.requests import RangeRequest
 
 _NOTHING = KeyValue()

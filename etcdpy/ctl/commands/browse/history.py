@@ -15,15 +15,15 @@ from etcdpy.ctl.client.connection import Client, error_of
 from etcdpy.ctl.client.pages import fetch_range
 from etcdpy.ctl.errors import NOT_FOUND, CtlError
 from etcdpy.ctl.invocation import Invocation
-from etcdpy.ctl.messages import (
-    KeyValue,
-    WatchAnswer,
-    WatchCreate,
-    WatchProgress,
-    WatchRequest,
-)
 from etcdpy.ctl.output.formats import Output
 from etcdpy.ctl.output.rows import Row, show_rows, text_for
+from etcdpy.pb.messages.kv import KeyValue
+from etcdpy.pb.messages.watch import (
+    WatchCreateRequest,
+    WatchProgressRequest,
+    WatchRequest,
+    WatchResponse,
+)
 from etcdpy.pb.requests import RangeRequest
 
 #: etcd looks for what new watches have missed ten times a second; until then 3.4 says that there is
@@ -92,22 +92,22 @@ class KeyHistory:
                 return
 
     def _watch(self, revision: int) -> BlockingStream:
-        request = WatchCreate(key=self._key, start_revision=revision, fragment=True)
+        request = WatchCreateRequest(key=self._key, start_revision=revision, fragment=True)
         stream = self._client.open("Watch/Watch")
         stream.send(WatchRequest(create_request=request).encode())
         return stream
 
-    def _next_response(self, stream: BlockingStream) -> WatchAnswer:
+    def _next_response(self, stream: BlockingStream) -> WatchResponse:
         """Return what the server says next; ask how far it is while it says nothing."""
         end_s = time.monotonic() + _QUIET_S
         while (data := stream.next_message()) is None:
             if stream.status is not None:
                 raise error_of(stream.status)
             if time.monotonic() >= end_s:
-                stream.send(WatchRequest(progress_request=WatchProgress()).encode())
+                stream.send(WatchRequest(progress_request=WatchProgressRequest()).encode())
                 end_s = time.monotonic() + _QUIET_S
             self._client.transport.wait(timeout_s=max(0.0, end_s - time.monotonic()))
-        return WatchAnswer.read(data)
+        return WatchResponse.read(data)
 
 
 def _row(kv: KeyValue, output: Output) -> Row:

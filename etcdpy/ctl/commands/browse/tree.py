@@ -10,8 +10,8 @@ from typing import Final, NamedTuple
 from etcdpy.ctl.client.connection import Client
 from etcdpy.ctl.client.pages import fetch_range
 from etcdpy.ctl.client.prefixes import directory_in, prefix_end
-from etcdpy.ctl.messages import RangeAnswer
 from etcdpy.ctl.output.terminal import escape_text
+from etcdpy.pb.messages.kv import RangeResponse
 from etcdpy.pb.requests import RangeRequest
 
 #: So many characters of a value are shown.
@@ -35,7 +35,7 @@ class Tree:
         self._path = [_Directory(root, b"")]  # that leads to the last key
         self._is_begun = False
 
-    def lines(self, response: RangeAnswer) -> Iterator[bytes]:
+    def lines(self, response: RangeResponse) -> Iterator[bytes]:
         """Yield what the keys of the next page add.  Raises: CallError."""
         self._revision = self._revision or response.header.revision
         if response.kvs and self._path[0].name and not self._is_begun:

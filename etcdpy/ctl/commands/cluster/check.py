@@ -16,9 +16,9 @@ from etcdpy.ctl.client.prefixes import prefix_end
 from etcdpy.ctl.commands.cluster.load_generator import LoadGenerator
 from etcdpy.ctl.errors import BAD_FEATURE, BAD_INPUT, CtlError
 from etcdpy.ctl.invocation import Invocation
-from etcdpy.ctl.messages import Answer, DeleteAnswer, RangeAnswer
 from etcdpy.ctl.process.signals import Signals
 from etcdpy.http.grpc.endpoints import Endpoint
+from etcdpy.pb.messages.kv import DeleteRangeResponse, RangeResponse, Response
 from etcdpy.pb.requests import CompactionRequest, DeleteRangeRequest, RangeRequest
 
 _SECONDS: Final = 60
@@ -116,7 +116,7 @@ def _prepare(call: Invocation, command: str) -> tuple[_Size, str]:
     prefix = call.options.text("prefix")
     request = RangeRequest(os.fsencode(prefix), prefix_end(os.fsencode(prefix)))
     request.limit = 1
-    if call.client.call("KV/Range", request.encode(), RangeAnswer).kvs:
+    if call.client.call("KV/Range", request.encode(), RangeResponse).kvs:
         text = f'prefix "{prefix}" has keys. Delete with {command.format(prefix)} first'
         raise CtlError(text, BAD_INPUT)
     return size, prefix
@@ -126,15 +126,17 @@ def _clean_up(call: Invocation, prefix: str) -> None:
     """Delete what was written; compact and defragment where that is wished."""
     key, client = os.fsencode(prefix), call.client
     request = DeleteRangeRequest(key, prefix_end(key))
-    response = client.call("KV/DeleteRange", request.encode(), DeleteAnswer, has_deadline=False)
+    response = client.call(
+        "KV/DeleteRange", request.encode(), DeleteRangeResponse, has_deadline=False
+    )
     if call.options.is_on("auto-compact"):
         compaction = CompactionRequest(response.header.revision)
         compaction.physical = True
-        client.call("KV/Compact", compaction.encode(), Answer, has_deadline=False)
+        client.call("KV/Compact", compaction.encode(), Response, has_deadline=False)
     if call.options.is_on("auto-defrag"):
         for endpoint in call.endpoints:
             member_client = call.client_for([endpoint])
-            member_client.call("Maintenance/Defragment", b"", Answer, has_deadline=False)
+            member_client.call("Maintenance/Defragment", b"", Response, has_deadline=False)
 
 
 def _show_progress(done: int, count: int) -> None:

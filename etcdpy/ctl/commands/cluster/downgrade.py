@@ -7,10 +7,10 @@ Source: spec/v3/etcdctl3.md section 15.
 from typing import Final
 
 from etcdpy.base.grpc_codes import Code
-from etcdpy.ctl.admin_messages import DowngradeRequest, DowngradeResponse
 from etcdpy.ctl.client.api_status import is_etcdpy
 from etcdpy.ctl.errors import ArgumentsError, CallError, CtlError
 from etcdpy.ctl.invocation import Invocation
+from etcdpy.pb.messages.maintenance import DowngradeRequest, DowngradeResponse
 
 _ACTIONS: Final = {"validate": 0, "enable": 1, "cancel": 2}
 _DOES_NOT_APPLY: Final = (

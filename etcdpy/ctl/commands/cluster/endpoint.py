@@ -11,20 +11,19 @@ from typing import Final, NamedTuple
 
 from etcdpy.base.durations import format_duration
 from etcdpy.base.gotext import go_quote
-from etcdpy.ctl.admin_messages import (
-    AlarmRequest,
-    AlarmsAnswer,
-    HashAnswer,
-    HashRequest,
-    MemberList,
-    MembersAnswer,
-    StatusAnswer,
-)
 from etcdpy.ctl.errors import CallError, CtlError
 from etcdpy.ctl.invocation import Invocation
-from etcdpy.ctl.messages import RangeAnswer
 from etcdpy.ctl.output.formats import Lines, header_fields, size_text, table, to_json
 from etcdpy.pb.errors import PERMISSION_DENIED
+from etcdpy.pb.messages.cluster import MemberListRequest, MemberListResponse
+from etcdpy.pb.messages.kv import RangeResponse
+from etcdpy.pb.messages.maintenance import (
+    AlarmRequest,
+    AlarmResponse,
+    HashKVRequest,
+    HashKVResponse,
+    StatusResponse,
+)
 from etcdpy.pb.requests import RangeRequest
 
 ALARM_NAMES: Final = ("NONE", "NOSPACE", "CORRUPT")
@@ -57,7 +56,7 @@ def endpoints_of(call: Invocation) -> list[str]:
         return endpoints
     try:
         response = call.client.call(
-            "Cluster/MemberList", MemberList(linearizable=True), MembersAnswer
+            "Cluster/MemberList", MemberListRequest(linearizable=True), MemberListResponse
         )
     except CallError as error:
         text = f"failed to fetch endpoints from etcd cluster member list: {error}"
@@ -104,13 +103,13 @@ def _check_health(call: Invocation, endpoint: str) -> _Health:
     try:
         client = call.client_for([endpoint] if endpoint else ["-"])
         try:
-            client.call("KV/Range", RangeRequest(b"health").encode(), RangeAnswer)
+            client.call("KV/Range", RangeRequest(b"health").encode(), RangeResponse)
         except CallError as failure:
             if str(failure) != PERMISSION_DENIED.text:  # who is refused was answered, too
                 raise
         took = format_duration(time.monotonic_ns() - begin_ns)
         if not error:
-            alarms = client.call("Maintenance/Alarm", AlarmRequest(), AlarmsAnswer).alarms
+            alarms = client.call("Maintenance/Alarm", AlarmRequest(), AlarmResponse).alarms
             if alarms:
                 names = "".join(f"{ALARM_NAMES[alarm.alarm]} " for alarm in alarms)
                 error = f"Active Alarm(s): {names}"
@@ -136,12 +135,12 @@ def _health_fields(found: list[_Health]) -> Lines:
 
 def status(call: Invocation) -> None:
     """Show what each endpoint's member is doing."""
-    found, failure = list[tuple[str, StatusAnswer]](), ""
+    found, failure = list[tuple[str, StatusResponse]](), ""
     output = call.output
     for endpoint in endpoints_of(call):
         try:
             client = call.client_for([endpoint] if endpoint else ["-"])
-            found.append((endpoint, client.call("Maintenance/Status", b"", StatusAnswer)))
+            found.append((endpoint, client.call("Maintenance/Status", b"", StatusResponse)))
         except CallError as error:
             failure = f"Failed to get the status of endpoint {endpoint} ({error})"
             print(failure, file=sys.stderr)
@@ -159,7 +158,7 @@ def status(call: Invocation) -> None:
         raise CtlError("")
 
 
-def _status_row(endpoint: str, response: StatusAnswer) -> tuple[str, ...]:
+def _status_row(endpoint: str, response: StatusResponse) -> tuple[str, ...]:
     return (
         endpoint,
         f"{response.header.member_id:x}",
@@ -174,7 +173,7 @@ def _status_row(endpoint: str, response: StatusAnswer) -> tuple[str, ...]:
     )
 
 
-def _status_fields(found: list[tuple[str, StatusAnswer]]) -> Lines:
+def _status_fields(found: list[tuple[str, StatusResponse]]) -> Lines:
     for endpoint, response in found:
         yield from header_fields(response.header)
         yield f'"Version" : {go_quote(response.version)}'.encode()
@@ -200,12 +199,12 @@ def _status_fields(found: list[tuple[str, StatusAnswer]]) -> Lines:
 
 def hashkv(call: Invocation) -> None:
     """Show the hash of each endpoint's keys."""
-    found, failure = list[tuple[str, HashAnswer]](), ""
-    output, request = call.output, HashRequest(revision=call.options.number("rev"))
+    found, failure = list[tuple[str, HashKVResponse]](), ""
+    output, request = call.output, HashKVRequest(revision=call.options.number("rev"))
     for endpoint in endpoints_of(call):
         try:
             client = call.client_for([endpoint] if endpoint else ["-"])
-            found.append((endpoint, client.call("Maintenance/HashKV", request, HashAnswer)))
+            found.append((endpoint, client.call("Maintenance/HashKV", request, HashKVResponse)))
         except CallError as error:
             failure = str(error)
             text = f"Failed to get the hash of endpoint {endpoint} ({error})"
@@ -224,7 +223,7 @@ def hashkv(call: Invocation) -> None:
         raise CtlError(failure)
 
 
-def _hash_fields(found: list[tuple[str, HashAnswer]]) -> Lines:
+def _hash_fields(found: list[tuple[str, HashKVResponse]]) -> Lines:
     for endpoint, response in found:
         yield from header_fields(response.header)
         yield f'"Endpoint" : {go_quote(endpoint)}'.encode()

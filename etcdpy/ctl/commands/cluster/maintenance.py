@@ -5,12 +5,13 @@ Source: spec/v3/etcdctl3.md section 10.
 
 import sys
 
-from etcdpy.ctl.admin_messages import Alarm, AlarmRequest, AlarmsAnswer
 from etcdpy.ctl.commands.cluster.endpoint import ALARM_NAMES, endpoints_of
 from etcdpy.ctl.errors import CallError, CtlError
 from etcdpy.ctl.invocation import Invocation
-from etcdpy.ctl.messages import Answer, Message
 from etcdpy.ctl.output.formats import Lines, header_fields
+from etcdpy.pb.messages import Message
+from etcdpy.pb.messages.kv import Response
+from etcdpy.pb.messages.maintenance import AlarmMember, AlarmRequest, AlarmResponse
 
 _GET, _DEACTIVATE = 0, 2
 
@@ -18,21 +19,21 @@ _GET, _DEACTIVATE = 0, 2
 def list_alarms(call: Invocation) -> None:
     """Show all alarms."""
     call.require_arguments(0, 0, "alarm list command accepts no arguments")
-    response = call.client.call("Maintenance/Alarm", AlarmRequest(action=_GET), AlarmsAnswer)
+    response = call.client.call("Maintenance/Alarm", AlarmRequest(action=_GET), AlarmResponse)
     _show(call, response, response)
 
 
 def disarm(call: Invocation) -> None:
     """End all alarms; show which these were."""
     call.require_arguments(0, 0, "alarm disarm command accepts no arguments")
-    client, ended = call.client, list[Alarm]()
+    client, ended = call.client, list[AlarmMember]()
     last: Message = Message()
-    found = client.call("Maintenance/Alarm", AlarmRequest(action=_GET), AlarmsAnswer)
+    found = client.call("Maintenance/Alarm", AlarmRequest(action=_GET), AlarmResponse)
     for alarm in found.alarms:
         request = AlarmRequest(action=_DEACTIVATE, memberID=alarm.memberID, alarm=alarm.alarm)
-        last = response = client.call("Maintenance/Alarm", request, AlarmsAnswer)
+        last = response = client.call("Maintenance/Alarm", request, AlarmResponse)
         ended += response.alarms
-    _show(call, AlarmsAnswer(header=found.header, alarms=ended), last)
+    _show(call, AlarmResponse(header=found.header, alarms=ended), last)
 
 
 def defragment(call: Invocation) -> None:
@@ -46,7 +47,7 @@ def defragment(call: Invocation) -> None:
     for endpoint in endpoints_of(call):
         client = call.client_for([endpoint] if endpoint else ["-"])
         try:
-            client.call("Maintenance/Defragment", b"", Answer)
+            client.call("Maintenance/Defragment", b"", Response)
         except CallError as error:
             has_failed = True
             print(f"Failed to defragment etcd member[{endpoint}] ({error})", file=sys.stderr)
@@ -56,7 +57,7 @@ def defragment(call: Invocation) -> None:
         raise CtlError("")
 
 
-def _show(call: Invocation, response: AlarmsAnswer, json: Message) -> None:
+def _show(call: Invocation, response: AlarmResponse, json: Message) -> None:
     simple = [
         f"memberID:{alarm.memberID} alarm:{ALARM_NAMES[alarm.alarm]} ".encode()
         for alarm in response.alarms
@@ -64,7 +65,7 @@ def _show(call: Invocation, response: AlarmsAnswer, json: Message) -> None:
     call.output.show(response, simple, _fields(response), json=json)
 
 
-def _fields(response: AlarmsAnswer) -> Lines:
+def _fields(response: AlarmResponse) -> Lines:
     yield from header_fields(response.header)
     for alarm in response.alarms:
         yield b'"MemberID" : %d' % alarm.memberID

@@ -9,29 +9,32 @@ from typing import Final
 from etcdpy.base.gotext import go_quote
 from etcdpy.base.strconv import parse_uint
 from etcdpy.base.urls import UrlError, parse_urls
-from etcdpy.ctl.admin_messages import (
-    Member,
-    MemberAdd,
-    MemberAddAnswer,
-    MemberList,
-    MemberRequest,
-    MembersAnswer,
-    MoveLeader,
-    StatusAnswer,
-)
 from etcdpy.ctl.commands.kv.keys import is_serializable
 from etcdpy.ctl.errors import ArgumentsError, CallError, CtlError
 from etcdpy.ctl.invocation import Invocation
-from etcdpy.ctl.messages import Answer, Message
 from etcdpy.ctl.output.formats import Lines, header_fields, table, to_json
+from etcdpy.pb.messages import Message
+from etcdpy.pb.messages.cluster import (
+    Member,
+    MemberAddRequest,
+    MemberAddResponse,
+    MemberListRequest,
+    MemberListResponse,
+    MemberRemoveRequest,
+    MemberRemoveResponse,
+    MemberUpdateRequest,
+    MemberUpdateResponse,
+)
+from etcdpy.pb.messages.kv import Response
+from etcdpy.pb.messages.maintenance import MoveLeaderRequest, StatusResponse
 
 _COLUMNS: Final = ("ID", "STATUS", "NAME", "PEER ADDRS", "CLIENT ADDRS", "IS LEARNER")
 
 
 def list_members(call: Invocation) -> None:
     """Show all members."""
-    request = MemberList(linearizable=not is_serializable(call.options))
-    response = call.client.call("Cluster/MemberList", request, MembersAnswer)
+    request = MemberListRequest(linearizable=not is_serializable(call.options))
+    response = call.client.call("Cluster/MemberList", request, MemberListResponse)
     rows = [_row(member) for member in response.members]
     json = _with_hex_ids(response) if call.output.is_hex else None
     call.output.show(
@@ -55,9 +58,9 @@ def add(call: Invocation) -> None:
         urls = parse_urls(_peer_urls(call))
     except UrlError as error:
         raise CtlError(str(error)) from None
-    request = MemberAdd(peerURLs=urls, isLearner=call.options.is_on("learner"))
+    request = MemberAddRequest(peerURLs=urls, isLearner=call.options.is_on("learner"))
     client = call.client
-    response = client.call("Cluster/MemberAdd", request, MemberAddAnswer)
+    response = client.call("Cluster/MemberAdd", request, MemberAddResponse)
     simple = [
         b"Member %16x added to cluster %16x" % (response.member.ID, response.header.cluster_id)
     ]
@@ -91,8 +94,8 @@ def promote(call: Invocation) -> None:
 def update(call: Invocation) -> None:
     """Give a member other URLs."""
     member = _member_of(call)
-    request = MemberRequest(ID=member, peerURLs=_peer_urls(call))
-    response = call.client.call("Cluster/MemberUpdate", request, MembersAnswer)
+    request = MemberUpdateRequest(ID=member, peerURLs=_peer_urls(call))
+    response = call.client.call("Cluster/MemberUpdate", request, MemberUpdateResponse)
     call.output.show(response, [_done(member, "updated in", response)])
 
 
@@ -106,11 +109,11 @@ def move_leader(call: Invocation) -> None:
     for endpoint in call.endpoints:
         client = call.client_for([endpoint])
         try:
-            status = client.call("Maintenance/Status", b"", StatusAnswer)
+            status = client.call("Maintenance/Status", b"", StatusResponse)
         except CallError:
             continue
         if status.leader == status.header.member_id:
-            client.call("Maintenance/MoveLeader", MoveLeader(targetID=target), Answer)
+            client.call("Maintenance/MoveLeader", MoveLeaderRequest(targetID=target), Response)
             simple = b"Leadership transferred from %x to %x" % (status.leader, target)
             call.output.show(Message(), [simple])
             return
@@ -119,11 +122,12 @@ def move_leader(call: Invocation) -> None:
 
 def _change(call: Invocation, method: str, done: str) -> None:
     member = _member_of(call)
-    response = call.client.call(method, MemberRequest(ID=member), MembersAnswer)
+    # MemberPromote has the same request and response fields as MemberRemove.
+    response = call.client.call(method, MemberRemoveRequest(ID=member), MemberRemoveResponse)
     call.output.show(response, [_done(member, done, response)])
 
 
-def _done(member: int, done: str, response: MembersAnswer) -> bytes:
+def _done(member: int, done: str, response: Response) -> bytes:
     return b"Member %16x %b cluster %16x" % (member, done.encode(), response.header.cluster_id)
 
 
@@ -155,7 +159,7 @@ def _row(member: Member) -> Sequence[str]:
     )
 
 
-def _fields(response: MembersAnswer) -> Lines:
+def _fields(response: MemberListResponse) -> Lines:
     yield from header_fields(response.header)
     for member in response.members:
         yield b'"ID" : %d' % member.ID
@@ -166,7 +170,7 @@ def _fields(response: MembersAnswer) -> Lines:
         yield b""
 
 
-def _with_hex_ids(response: MembersAnswer) -> dict[str, object]:
+def _with_hex_ids(response: MemberListResponse) -> dict[str, object]:
     """Return the answer for `-w json --hex`, with etcdctl's own spelling of one name."""
     header = response.header
     return {

@@ -13,18 +13,22 @@ from etcdpy.ctl.client.connection import error_of
 from etcdpy.ctl.commands.timeouts import has_timeout
 from etcdpy.ctl.errors import NO_CONNECTION, ArgumentsError, CallError, CtlError
 from etcdpy.ctl.invocation import Invocation
-from etcdpy.ctl.messages import (
-    Answer,
-    LeaseAnswer,
-    LeaseGrant,
-    LeaseRequest,
-    LeasesAnswer,
-    LeaseTimeAnswer,
-)
 from etcdpy.ctl.output.formats import Lines, header_fields, header_object
 from etcdpy.pb.errors import LEASE_NOT_FOUND
+from etcdpy.pb.messages import Message
+from etcdpy.pb.messages.kv import Response
+from etcdpy.pb.messages.lease import (
+    LeaseGrantRequest,
+    LeaseGrantResponse,
+    LeaseKeepAliveResponse,
+    LeaseLeasesRequest,
+    LeaseLeasesResponse,
+    LeaseRevokeRequest,
+    LeaseTimeToLiveRequest,
+    LeaseTimeToLiveResponse,
+)
 
-_A = TypeVar("_A", bound=Answer)
+_A = TypeVar("_A", bound=Response)
 
 
 def grant(call: Invocation) -> None:
@@ -36,7 +40,7 @@ def grant(call: Invocation) -> None:
         raise ArgumentsError(f"bad TTL ({error})") from None
     client = call.client
     try:
-        response = client.call("Lease/LeaseGrant", LeaseGrant(TTL=ttl_s), LeaseAnswer)
+        response = client.call("Lease/LeaseGrant", LeaseGrantRequest(TTL=ttl_s), LeaseGrantResponse)
     except CallError as error:
         raise CtlError(f"failed to grant lease ({error})", error.code) from None
     simple = b"lease %016x granted with TTL(%ds)" % (response.ID, response.TTL)
@@ -51,7 +55,7 @@ def new_lease(call: Invocation) -> int:
         raise ArgumentsError("--ttl needs a number of seconds above 0")
     if call.options.given.keys() & {"lease", "ignore-lease"}:
         raise ArgumentsError("`--ttl` makes a lease: it can't stand beside another one's flags")
-    return call.client.call("Lease/LeaseGrant", LeaseGrant(TTL=ttl_s), LeaseAnswer).ID
+    return call.client.call("Lease/LeaseGrant", LeaseGrantRequest(TTL=ttl_s), LeaseGrantResponse).ID
 
 
 def revoke(call: Invocation) -> None:
@@ -60,7 +64,7 @@ def revoke(call: Invocation) -> None:
     lease = _id_of(text)
     client = call.client
     try:
-        response = client.call("Lease/LeaseRevoke", LeaseRequest(ID=lease), Answer)
+        response = client.call("Lease/LeaseRevoke", LeaseRevokeRequest(ID=lease), Response)
     except CallError as error:
         raise CtlError(f"failed to revoke lease ({error})", error.code) from None
     call.output.show(response, [b"lease %016x revoked" % lease], header_fields(response.header))
@@ -70,9 +74,9 @@ def time(call: Invocation) -> None:
     """Show how long a lease lives."""
     (text,) = call.require_arguments(1, 1, "lease timetolive command needs lease ID as argument")
     lease, has_keys = _id_of(text), call.options.is_on("keys")
-    request = LeaseRequest(ID=lease, keys=has_keys)
+    request = LeaseTimeToLiveRequest(ID=lease, keys=has_keys)
     response = _call_without_default_timeout(
-        call, "Lease/LeaseTimeToLive", request, LeaseTimeAnswer
+        call, "Lease/LeaseTimeToLive", request, LeaseTimeToLiveResponse
     )
     granted, left = response.grantedTTL, response.TTL
     if left <= 0 and granted == 0:
@@ -94,7 +98,7 @@ def time(call: Invocation) -> None:
 def list_leases(call: Invocation) -> None:
     """Show all leases."""
     response = _call_without_default_timeout(
-        call, "Lease/LeaseLeases", LeaseRequest(), LeasesAnswer
+        call, "Lease/LeaseLeases", LeaseLeasesRequest(), LeaseLeasesResponse
     )
     ids = [lease.ID for lease in response.leases]
     simple = [b"found %d leases" % len(ids), *[b"%016x" % lease for lease in ids]]
@@ -112,7 +116,7 @@ def keep_alive(call: Invocation) -> None:
     try:
         keeper = LeaseKeeper(client.connect(has_deadline=deadline_s is not None), lease)
         while (data := keeper.renew(deadline_s)) is not None:
-            response = LeaseAnswer.read(data)
+            response = LeaseKeepAliveResponse.read(data)
             simple = b"lease %016x keepalived with TTL(%d)" % (response.ID, response.TTL)
             shown = {**header_object(response.header), "ID": response.ID, "TTL": response.TTL}
             call.output.show(response, [simple], _fields(response), json=shown)
@@ -127,7 +131,7 @@ def keep_alive(call: Invocation) -> None:
 
 
 def _call_without_default_timeout(
-    call: Invocation, method: str, request: LeaseRequest, response: type[_A]
+    call: Invocation, method: str, request: Message, response: type[_A]
 ) -> _A:
     """Make a call that waits for a server.  Raises: CtlError."""
     client = call.client
@@ -145,13 +149,15 @@ def _id_of(text: str) -> int:
         raise ArgumentsError(f"bad lease ID arg ({error}), expecting ID in Hex") from None
 
 
-def _fields(response: LeaseAnswer) -> Lines:
+def _fields(
+    response: LeaseGrantResponse | LeaseKeepAliveResponse | LeaseTimeToLiveResponse,
+) -> Lines:
     yield from header_fields(response.header)
     yield b'"ID" : %d' % response.ID
     yield b'"TTL" : %d' % response.TTL
 
 
-def _time_fields(response: LeaseTimeAnswer) -> Lines:
+def _time_fields(response: LeaseTimeToLiveResponse) -> Lines:
     yield from _fields(response)
     yield b'"GrantedTTL" : %d' % response.grantedTTL
     for key in response.keys:

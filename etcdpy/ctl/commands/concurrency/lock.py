@@ -19,19 +19,13 @@ from etcdpy.ctl.commands.concurrency.session import Session
 from etcdpy.ctl.commands.kv.keys import range_fields, range_lines
 from etcdpy.ctl.errors import ArgumentsError, CallError, CtlError
 from etcdpy.ctl.invocation import Invocation
-from etcdpy.ctl.messages import (
-    DeleteAnswer,
-    KeyValue,
-    LeaseRequest,
-    LeaseTimeAnswer,
-    RangeAnswer,
-    TxnAnswer,
-    WatchAnswer,
-    WatchCreate,
-)
 from etcdpy.ctl.process.signals import Signals
 from etcdpy.pb import requests
-from etcdpy.pb.requests import Compare, DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest
+from etcdpy.pb.messages.kv import DeleteRangeResponse, KeyValue, RangeResponse, TxnResponse
+from etcdpy.pb.messages.lease import LeaseTimeToLiveRequest, LeaseTimeToLiveResponse
+from etcdpy.pb.messages.watch import WatchCreateRequest, WatchResponse
+from etcdpy.pb.requests import DeleteRangeRequest, PutRequest, RangeRequest
+from etcdpy.pb.txn import Compare, TxnRequest
 
 #: Seconds until an election notices that a candidate is gone.
 _ELECTION_TTL_S: Final = 60
@@ -122,8 +116,8 @@ def _watch_for_revocation(call: Invocation, session: Session, own_key: _OwnKey) 
     def watch() -> None:
         with closing(client), suppress(CallError):  # the next renewal notices it as well
             _wait_for_deletion(client, own_key.key, own_key.revision + 1)
-            request = LeaseRequest(ID=session.lease_id)
-            if client.call("Lease/LeaseTimeToLive", request, LeaseTimeAnswer).TTL < 0:
+            request = LeaseTimeToLiveRequest(ID=session.lease_id)
+            if client.call("Lease/LeaseTimeToLive", request, LeaseTimeToLiveResponse).TTL < 0:
                 session.lose()
 
     Thread(target=watch, daemon=True).start()
@@ -142,7 +136,7 @@ def _create_key(client: Client, key: bytes, value: bytes, lease_id: int) -> _Own
     request.success = [PutRequest(key, value, lease_id)]
     request.failure = [RangeRequest(key)]
     response = client.call(
-        "KV/Txn", request.encode(), TxnAnswer, has_deadline=False, is_idempotent=True
+        "KV/Txn", request.encode(), TxnResponse, has_deadline=False, is_idempotent=True
     )
     found = response.responses[0].response_range
     return _OwnKey(key, found.kvs[0].create_revision if found else response.header.revision)
@@ -155,12 +149,12 @@ def _wait_for_turn(client: Client, name: bytes, own_key: _OwnKey, recipe: str) -
         request.max_create_revision = own_key.revision - 1
         request.sort_order, request.sort_target = requests.SORT_DESCEND, requests.BY_CREATE
         request.limit = 1
-        response = client.call("KV/Range", request.encode(), RangeAnswer, has_deadline=False)
+        response = client.call("KV/Range", request.encode(), RangeResponse, has_deadline=False)
         if not response.kvs:
             break
         _wait_for_deletion(client, response.kvs[0].key, response.header.revision + 1)
     own = client.call(
-        "KV/Range", RangeRequest(own_key.key).encode(), RangeAnswer, has_deadline=False
+        "KV/Range", RangeRequest(own_key.key).encode(), RangeResponse, has_deadline=False
     )
     if not own.kvs or own.kvs[0].create_revision != own_key.revision:
         raise CtlError(f"{recipe}: session is expired")
@@ -172,13 +166,13 @@ def _wait_for_deletion(client: Client, key: bytes, revision: int) -> None:
             return
 
 
-def _changes(client: Client, key: bytes, end: bytes, revision: int) -> Iterator[WatchAnswer]:
+def _changes(client: Client, key: bytes, end: bytes, revision: int) -> Iterator[WatchResponse]:
     """Yield the changes from a revision on, until the server cancels.  Raises: CallError."""
     with closing(Watcher(client.connect())) as watcher:
-        watcher.add(WatchCreate(key=key, range_end=end).encode(), revision)
+        watcher.add(WatchCreateRequest(key=key, range_end=end).encode(), revision)
         try:
             while (data := watcher.receive()) is not None:
-                response = WatchAnswer.read(data)
+                response = WatchResponse.read(data)
                 if response.canceled:
                     return
                 yield response
@@ -189,7 +183,7 @@ def _changes(client: Client, key: bytes, end: bytes, revision: int) -> Iterator[
 def _delete_key(client: Client, key: bytes) -> None:
     client.transport.cancellation = None
     request = DeleteRangeRequest(key).encode()
-    client.call("KV/DeleteRange", request, DeleteAnswer, is_idempotent=True)
+    client.call("KV/DeleteRange", request, DeleteRangeResponse, is_idempotent=True)
 
 
 def _variables(own_key: _OwnKey) -> dict[bytes, bytes]:
@@ -197,7 +191,7 @@ def _variables(own_key: _OwnKey) -> dict[bytes, bytes]:
 
 
 def _show(call: Invocation, key: bytes) -> None:
-    response = call.client.call("KV/Range", RangeRequest(key).encode(), RangeAnswer)
+    response = call.client.call("KV/Range", RangeRequest(key).encode(), RangeResponse)
     call.output.show(response, range_lines(response, call.output), range_fields(response))
 
 
@@ -220,11 +214,11 @@ def _observe(call: Invocation, name: bytes) -> None:
         request = RangeRequest(prefix, prefix_end(prefix))
         request.sort_order, request.sort_target = requests.SORT_ASCEND, requests.BY_CREATE
         request.limit = 1
-        response = client.call("KV/Range", request.encode(), RangeAnswer, has_deadline=False)
+        response = client.call("KV/Range", request.encode(), RangeResponse, has_deadline=False)
         leader: KeyValue | None = response.kvs[0] if response.kvs else None
         now = (leader.key, leader.mod_revision) if leader else None
         if leader and now != shown:
-            leader_response = RangeAnswer(header=response.header, kvs=[leader])
+            leader_response = RangeResponse(header=response.header, kvs=[leader])
             call.output.show(
                 leader_response,
                 range_lines(leader_response, call.output),

@@ -13,9 +13,9 @@ from etcdpy.client.leases import LeaseTimer
 from etcdpy.client.streams import LeaseKeeper, StreamError
 from etcdpy.ctl.client.connection import Client, error_of
 from etcdpy.ctl.errors import CtlError
-from etcdpy.ctl.messages import LeaseAnswer, LeaseGrant
 from etcdpy.ctl.process import children
 from etcdpy.ctl.process.signals import Signals
+from etcdpy.pb.messages.lease import LeaseGrantRequest, LeaseGrantResponse
 
 #: The time between SIGTERM and SIGKILL for a command whose lock is lost, or a tenth of the TTL.
 _GRACE_MAX_S: Final = 1.0
@@ -29,10 +29,10 @@ class Session:
     def __init__(self, client: Client, ttl_s: int) -> None:
         """Grant the lease; `client` belongs to the session from now on.  Raises: CtlError."""
         channel = client.connect()
-        sent_s, request = monotonic(), LeaseGrant(TTL=ttl_s)
+        sent_s, request = monotonic(), LeaseGrantRequest(TTL=ttl_s)
         # A lease that was granted twice leaves an unused one, which expires.
         lease = client.call(
-            "Lease/LeaseGrant", request, LeaseAnswer, has_deadline=False, is_idempotent=True
+            "Lease/LeaseGrant", request, LeaseGrantResponse, has_deadline=False, is_idempotent=True
         )
         self.lease_id = lease.ID
         self._keeper = LeaseKeeper(channel, lease.ID, LeaseTimer(sent_s, lease.TTL))

@@ -10,11 +10,12 @@ from typing import Final, NamedTuple
 
 from etcdpy.ctl.client.connection import Client
 from etcdpy.ctl.errors import CtlError
-from etcdpy.ctl.messages import KeyValue, TxnAnswer
 from etcdpy.ctl.output.progress import Progress
 from etcdpy.ctl.output.terminal import printable
 from etcdpy.pb import requests
-from etcdpy.pb.requests import Compare, DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest
+from etcdpy.pb.messages.kv import KeyValue, TxnResponse
+from etcdpy.pb.requests import DeleteRangeRequest, PutRequest, RangeRequest
+from etcdpy.pb.txn import Compare, TxnRequest
 
 #: A server's own bounds are 128 requests and 1.5 MiB.
 BATCH_MAX: Final = 128
@@ -119,7 +120,7 @@ def _write_batch(client: Client, batch: list[Change]) -> None:
         query = RangeRequest(change.key)
         query.keys_only = True
         request.failure.append(query)
-    response = client.call("KV/Txn", request.encode(), TxnAnswer)
+    response = client.call("KV/Txn", request.encode(), TxnResponse)
     if response.succeeded:
         return
     for change, result in zip(batch, response.responses, strict=True):

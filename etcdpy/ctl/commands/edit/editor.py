@@ -16,8 +16,8 @@ from etcdpy.ctl.client.connection import Client
 from etcdpy.ctl.commands.edit.changes import Change, ChangeCounts, write_changes
 from etcdpy.ctl.errors import CtlError
 from etcdpy.ctl.invocation import Invocation
-from etcdpy.ctl.messages import RangeAnswer
 from etcdpy.ctl.output.terminal import printable
+from etcdpy.pb.messages.kv import RangeResponse
 from etcdpy.pb.requests import RangeRequest
 
 #: By what follows the last dot editors know the kind of a text.
@@ -28,7 +28,7 @@ def edit(call: Invocation) -> None:
     """Let somebody change a value."""
     (name,) = call.require_arguments(1, 1, "edit needs a key")
     key, client = os.fsencode(name), call.client
-    kvs = client.call("KV/Range", RangeRequest(key).encode(), RangeAnswer).kvs
+    kvs = client.call("KV/Range", RangeRequest(key).encode(), RangeResponse).kvs
     before = kvs[0] if kvs else None
     old = before.value if before else b""
     directory = Path(tempfile.mkdtemp(prefix="etcdctl-"))  # nobody else can look into it

@@ -14,8 +14,8 @@ from typing import BinaryIO, Final, NamedTuple
 
 from etcdpy.ctl.commands.edit.export_writer import START_MARKER, document
 from etcdpy.ctl.errors import CtlError
-from etcdpy.ctl.messages import KeyValue
 from etcdpy.ctl.output.terminal import printable
+from etcdpy.pb.messages.kv import KeyValue
 
 _HEAD: Final = re.compile(
     rb"(\{\n|" + re.escape(START_MARKER.encode()) + rb'\n)?(?:"?prefix"?: ([^\n]*)\n)?'

@@ -26,8 +26,8 @@ from json.encoder import encode_basestring
 from typing import BinaryIO, Final
 
 from etcdpy.ctl.client.key_range import KeyRange
-from etcdpy.ctl.messages import KeyValue
 from etcdpy.ctl.output.progress import Progress
+from etcdpy.pb.messages.kv import KeyValue
 
 START_MARKER: Final = "# etcdctl export"
 END_MARKER: Final = "# end of etcdctl export"

@@ -22,10 +22,11 @@ from etcdpy.ctl.commands.edit.export_reader import ExportFile, Pair, ReprefixedP
 from etcdpy.ctl.commands.edit.export_writer import END_MARKER, write_document
 from etcdpy.ctl.errors import ArgumentsError, CtlError
 from etcdpy.ctl.invocation import Invocation
-from etcdpy.ctl.messages import KeyValue, TxnAnswer
 from etcdpy.ctl.output.prompts import can_confirm, confirm
 from etcdpy.ctl.output.terminal import printable
-from etcdpy.pb.requests import RangeRequest, TxnRequest
+from etcdpy.pb.messages.kv import KeyValue, TxnResponse
+from etcdpy.pb.requests import RangeRequest
+from etcdpy.pb.txn import TxnRequest
 
 
 class _Contents(NamedTuple):
@@ -105,7 +106,7 @@ def _changes_to(client: Client, wanted: Iterable[Pair], counts: ChangeCounts) ->
     for pairs in _batches(wanted):
         request = TxnRequest()
         request.success = [RangeRequest(pair.key) for pair in pairs]
-        response = client.call("KV/Txn", request.encode(), TxnAnswer)
+        response = client.call("KV/Txn", request.encode(), TxnResponse)
         for (key, value), result in zip(pairs, response.responses, strict=True):
             kvs = result.response_range.kvs if result.response_range else ()
             yield from _change(key, value, kvs[0] if kvs else None, counts)

@@ -14,10 +14,10 @@ from etcdpy.ctl.client.pages import fetch_range, pages
 from etcdpy.ctl.client.prefixes import prefix_end
 from etcdpy.ctl.errors import BAD_FEATURE, NOT_FOUND, ArgumentsError, CtlError
 from etcdpy.ctl.invocation import Invocation
-from etcdpy.ctl.messages import Answer, DeleteAnswer, PutAnswer, RangeAnswer
 from etcdpy.ctl.output.formats import Lines, Output, header_fields, pair_fields, readable_lines
 from etcdpy.ctl.parsing.flags import Options
 from etcdpy.pb import requests
+from etcdpy.pb.messages.kv import DeleteRangeResponse, PutResponse, RangeResponse, Response
 from etcdpy.pb.requests import CompactionRequest, DeleteRangeRequest, PutRequest, RangeRequest
 
 _ORDERS: Final = {
@@ -66,7 +66,7 @@ def get(call: Invocation) -> None:
         raise CtlError(f"there is no key {go_quote(call.arguments[0])}", NOT_FOUND)
 
 
-def _responses(call: Invocation, request: RangeRequest) -> Iterable[RangeAnswer]:
+def _responses(call: Invocation, request: RangeRequest) -> Iterable[RangeResponse]:
     """Return pages where keys can be shown so, else one answer with all.  Raises: CallError."""
     options, format_name = call.options, call.output.format_name
     # A tree looks beyond the end of a page with a plain Range, which would find other keys.
@@ -76,7 +76,7 @@ def _responses(call: Invocation, request: RangeRequest) -> Iterable[RangeAnswer]
     if options.is_on("stream"):
         from etcdpy.ctl.commands.kv import range_stream
 
-        parts: Iterable[RangeAnswer] = range_stream.parts(call, request)
+        parts: Iterable[RangeResponse] = range_stream.parts(call, request)
         return [range_stream.merge(parts)] if needs_single_response else parts
     if needs_single_response or not _is_by_key(request):
         return [fetch_range(call.client, request)]
@@ -99,7 +99,7 @@ def _is_by_key(request: RangeRequest) -> bool:
     )
 
 
-def _display(call: Invocation, request: RangeRequest) -> Callable[[RangeAnswer], None]:
+def _display(call: Invocation, request: RangeRequest) -> Callable[[RangeResponse], None]:
     """Return what shows each answer."""
     options, output = call.options, call.output
     if options.is_on("raw"):
@@ -121,7 +121,7 @@ def _display(call: Invocation, request: RangeRequest) -> Callable[[RangeAnswer],
     )
 
 
-def _objects(response: RangeAnswer) -> Lines:
+def _objects(response: RangeResponse) -> Lines:
     """Yield what Kubernetes has stored."""
     from etcdpy.ctl.output import kubernetes
 
@@ -135,7 +135,7 @@ def put(call: Invocation) -> None:
         from etcdpy.ctl.commands.concurrency import lease
 
         request.lease = lease.new_lease(call)
-    response = call.client.call("KV/Put", request.encode(), PutAnswer)
+    response = call.client.call("KV/Put", request.encode(), PutResponse)
     call.output.show(response, put_lines(response, call.output), put_fields(response))
 
 
@@ -158,7 +158,7 @@ def delete(call: Invocation) -> None:
         if response is None:
             return
     else:
-        response = client.call("KV/DeleteRange", request.encode(), DeleteAnswer)
+        response = client.call("KV/DeleteRange", request.encode(), DeleteRangeResponse)
     call.output.show(response, delete_lines(response, call.output), delete_fields(response))
 
 
@@ -170,7 +170,7 @@ def compact(call: Invocation) -> None:
     except ValueError as error:
         raise CtlError(str(error)) from None
     request.physical = call.options.is_on("physical")
-    call.client.call("KV/Compact", request.encode(), Answer)
+    call.client.call("KV/Compact", request.encode(), Response)
     print(f"compacted revision {request.revision}")
 
 
@@ -285,13 +285,13 @@ def interval(arguments: list[str], options: Options) -> tuple[bytes, bytes]:
 # Answers
 
 
-def range_lines(response: RangeAnswer, output: Output) -> Lines:
+def range_lines(response: RangeResponse, output: Output) -> Lines:
     """Yield keys and values."""
     for kv in response.kvs:
         yield output.pair(kv)
 
 
-def range_fields(response: RangeAnswer) -> Lines:
+def range_fields(response: RangeResponse) -> Lines:
     """Yield the answer for `-w fields`."""
     yield from header_fields(response.header)
     for kv in response.kvs:
@@ -300,28 +300,28 @@ def range_fields(response: RangeAnswer) -> Lines:
     yield b'"Count" : %d' % response.count
 
 
-def put_lines(response: PutAnswer, output: Output) -> Lines:
+def put_lines(response: PutResponse, output: Output) -> Lines:
     """Yield `OK` and what was there before."""
     yield b"OK"
     if response.prev_kv is not None:
         yield output.pair(response.prev_kv)
 
 
-def put_fields(response: PutAnswer) -> Lines:
+def put_fields(response: PutResponse) -> Lines:
     """Yield the answer for `-w fields`."""
     yield from header_fields(response.header)
     if response.prev_kv is not None:
         yield from pair_fields(response.prev_kv, b"Prev")
 
 
-def delete_lines(response: DeleteAnswer, output: Output) -> Lines:
+def delete_lines(response: DeleteRangeResponse, output: Output) -> Lines:
     """Yield how many keys are gone, and these."""
     yield b"%d" % response.deleted
     for kv in response.prev_kvs:
         yield output.pair(kv)
 
 
-def delete_fields(response: DeleteAnswer) -> Lines:
+def delete_fields(response: DeleteRangeResponse) -> Lines:
     """Yield the answer for `-w fields`."""
     yield from header_fields(response.header)
     yield b'"Deleted" : %d' % response.deleted

@@ -16,9 +16,12 @@ from etcdpy.ctl.client.prefixes import prefix_end
 from etcdpy.ctl.commands.kv.state_file import StateFile
 from etcdpy.ctl.errors import INTERRUPTED, ArgumentsError, CtlError
 from etcdpy.ctl.invocation import Invocation
-from etcdpy.ctl.messages import Event, TxnAnswer, WatchAnswer, WatchCreate
 from etcdpy.ctl.output.progress import Progress
-from etcdpy.pb.requests import DeleteRangeRequest, PutRequest, RangeRequest, Request, TxnRequest
+from etcdpy.pb.base import Request
+from etcdpy.pb.messages.kv import TxnResponse
+from etcdpy.pb.messages.watch import Event, WatchCreateRequest, WatchResponse
+from etcdpy.pb.requests import DeleteRangeRequest, PutRequest, RangeRequest
+from etcdpy.pb.txn import TxnRequest
 
 _REPORT_S: Final = 30.0
 
@@ -110,14 +113,14 @@ class _Mirror:
     def _follow(self, revision: int) -> None:
         """Copy all changes after a revision.  Raises: CtlError, StreamError."""
         watcher = Watcher(self._source.connect())
-        request = WatchCreate(key=self._prefix or b"\0", range_end=prefix_end(self._prefix))
+        request = WatchCreateRequest(key=self._prefix or b"\0", range_end=prefix_end(self._prefix))
         watcher.add(request.encode(), revision + 1)
         while True:
             if (data := watcher.receive(until_s=self._report_s)) is not None:
-                self._apply(WatchAnswer.read(data))
+                self._apply(WatchResponse.read(data))
             self._report()
 
-    def _apply(self, response: WatchAnswer) -> None:
+    def _apply(self, response: WatchResponse) -> None:
         """Raises: CtlError."""
         if response.canceled:
             if self._state is not None and response.compact_revision:
@@ -144,7 +147,7 @@ class _Mirror:
         while left:
             request = TxnRequest()
             request.success, left = list(left[: self._ops_max]), left[self._ops_max :]
-            self._target.call("KV/Txn", request.encode(), TxnAnswer)
+            self._target.call("KV/Txn", request.encode(), TxnResponse)
 
     def _key(self, key: bytes) -> bytes:
         return self._dest_prefix + key[len(self._prefix) :]

@@ -7,26 +7,19 @@ from collections.abc import Iterable, Iterator
 
 from etcdpy.ctl.commands.timeouts import stream_responses
 from etcdpy.ctl.invocation import Invocation
-from etcdpy.ctl.messages import KeyValue, Message, RangeAnswer
+from etcdpy.pb.messages.kv import KeyValue, RangeResponse, RangeStreamResponse
 from etcdpy.pb.requests import RangeRequest
 
 
-class RangeStreamResponse(Message):
-    """The next keys of a range.  Only the last response has the header, `count` and `more`."""
-
-    range_response: RangeAnswer = RangeAnswer()
-    fields = ((1, "range_response", RangeAnswer),)
-
-
-def parts(call: Invocation, request: RangeRequest) -> Iterator[RangeAnswer]:
+def parts(call: Invocation, request: RangeRequest) -> Iterator[RangeResponse]:
     """Yield the parts of the response as they arrive.  Raises: CallError."""
     for data in stream_responses(call, "KV/RangeStream", request.encode(), gap_s=call.timeout_s):
         yield RangeStreamResponse.read(data).range_response
 
 
-def merge(some: Iterable[RangeAnswer]) -> RangeAnswer:
+def merge(some: Iterable[RangeResponse]) -> RangeResponse:
     """Return the one response that Range would have sent in place of these parts."""
-    whole, kvs = RangeAnswer(), list[KeyValue]()
+    whole, kvs = RangeResponse(), list[KeyValue]()
     for part in some:
         kvs += part.kvs
         vars(whole).update(vars(part))

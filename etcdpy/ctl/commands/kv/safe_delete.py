@@ -14,18 +14,19 @@ from etcdpy.ctl.commands.edit.changes import ConflictError
 from etcdpy.ctl.commands.edit.export_writer import write_document
 from etcdpy.ctl.errors import ArgumentsError, CtlError
 from etcdpy.ctl.invocation import Invocation
-from etcdpy.ctl.messages import DeleteAnswer, TxnAnswer
 from etcdpy.ctl.output.prompts import can_confirm, confirm
 from etcdpy.ctl.output.rows import Row, show_rows
 from etcdpy.ctl.output.terminal import escape_text, printable
 from etcdpy.pb import requests
-from etcdpy.pb.requests import Compare, DeleteRangeRequest, RangeRequest, TxnRequest
+from etcdpy.pb.messages.kv import DeleteRangeResponse, TxnResponse
+from etcdpy.pb.requests import DeleteRangeRequest, RangeRequest
+from etcdpy.pb.txn import Compare, TxnRequest
 
 #: As many keys go without a question.
 _UNCONFIRMED_MAX: Final = 100
 
 
-def delete(call: Invocation, request: DeleteRangeRequest) -> DeleteAnswer | None:
+def delete(call: Invocation, request: DeleteRangeRequest) -> DeleteRangeResponse | None:
     """Delete keys as the flags want it; None if nothing was to be deleted.  Raises: CtlError."""
     client, options = call.client, call.options
     keys = KeyRange(client, request.key, request.range_end)
@@ -41,7 +42,7 @@ def delete(call: Invocation, request: DeleteRangeRequest) -> DeleteAnswer | None
     if name == "-":  # elsewhere that is stdout, which has the number of keys
         raise ArgumentsError("--backup needs a file; one that is called - is ./-")
     if not name:
-        return client.call("KV/DeleteRange", request.encode(), DeleteAnswer)
+        return client.call("KV/DeleteRange", request.encode(), DeleteRangeResponse)
     is_prefix = options.is_on("prefix")
     _save(keys, os.fsencode(call.arguments[0]) if is_prefix else None, name)
     return _delete_unchanged(client, request, keys.revision)
@@ -69,14 +70,16 @@ def _save(keys: KeyRange, prefix: bytes | None, name: str) -> None:
         raise CtlError(f"nothing was deleted: {printable(name)}: {reason_of(error)}") from None
 
 
-def _delete_unchanged(client: Client, request: DeleteRangeRequest, revision: int) -> DeleteAnswer:
+def _delete_unchanged(
+    client: Client, request: DeleteRangeRequest, revision: int
+) -> DeleteRangeResponse:
     """Delete keys if none has changed since a revision, nor come.  Raises: CtlError."""
     compare = Compare(request.key, request.range_end)
     compare.target, compare.result = requests.TARGET_MOD, requests.LESS
     compare.number = revision + 1
     txn = TxnRequest()
     txn.compare, txn.success = [compare], [request]
-    response = client.call("KV/Txn", txn.encode(), TxnAnswer)
+    response = client.call("KV/Txn", txn.encode(), TxnResponse)
     if response.succeeded:
         (done,) = response.responses
         assert done.response_delete_range is not None

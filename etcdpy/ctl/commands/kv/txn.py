@@ -17,13 +17,14 @@ from etcdpy.ctl.commands.shell.help import usage
 from etcdpy.ctl.commands.timeouts import has_timeout
 from etcdpy.ctl.errors import BAD_INPUT, CtlError
 from etcdpy.ctl.invocation import Invocation
-from etcdpy.ctl.messages import OneAnswer, TxnAnswer
 from etcdpy.ctl.output.formats import Lines, Output, header_fields
 from etcdpy.ctl.parsing.command_table import COMMANDS, EXTENSION_FLAGS, flags_of
 from etcdpy.ctl.parsing.flags import FlagError, parse_flags
 from etcdpy.ctl.parsing.quoting import split_words, unquote
 from etcdpy.pb import requests
-from etcdpy.pb.requests import Compare, Request, TxnRequest
+from etcdpy.pb.base import Request
+from etcdpy.pb.messages.kv import ResponseOp, TxnResponse
+from etcdpy.pb.txn import Compare, TxnRequest
 
 _COMPARE: Final = re.compile(r'\s*("(?:\\.|[^"\\])*")(?:\)(?: +(\S+)(?: +("(?:\\.|[^"\\])*"))?)?)?')
 _TARGETS: Final = {
@@ -58,7 +59,7 @@ def txn(call: Invocation) -> None:
     _prompt(is_interactive, "failure requests (get, put, del):")
     request.failure = [_request_of(line) for line in _read_part(given)]
     client = call.client
-    response = client.call("KV/Txn", request.encode(), TxnAnswer, has_deadline=has_timeout(call))
+    response = client.call("KV/Txn", request.encode(), TxnResponse, has_deadline=has_timeout(call))
     call.output.show(response, _lines(response, call.output), _fields(response))
 
 
@@ -146,7 +147,7 @@ def _request_of(line: str) -> Request:
     return keys.delete_request(arguments, options)
 
 
-def _lines(response: TxnAnswer, output: Output) -> Lines:
+def _lines(response: TxnResponse, output: Output) -> Lines:
     yield b"SUCCESS" if response.succeeded else b"FAILURE"
     for result in response.responses:
         yield b""
@@ -158,14 +159,14 @@ def _lines(response: TxnAnswer, output: Output) -> Lines:
             yield from keys.delete_lines(result.response_delete_range, output)
 
 
-def _fields(response: TxnAnswer) -> Lines:
+def _fields(response: TxnResponse) -> Lines:
     yield from header_fields(response.header)
     yield b'"Succeeded" : ' + (b"true" if response.succeeded else b"false")
     for result in response.responses:
         yield from _fields_of(result)
 
 
-def _fields_of(result: OneAnswer) -> Lines:
+def _fields_of(result: ResponseOp) -> Lines:
     if result.response_range is not None:
         return keys.range_fields(result.response_range)
     if result.response_put is not None:

@@ -16,7 +16,6 @@ from etcdpy.ctl.client.connection import error_of
 from etcdpy.ctl.client.prefixes import prefix_end
 from etcdpy.ctl.errors import BAD_INPUT, INTERRUPTED, ArgumentsError, CtlError
 from etcdpy.ctl.invocation import Invocation
-from etcdpy.ctl.messages import Event, WatchAnswer, WatchCreate
 from etcdpy.ctl.output.formats import (
     Lines,
     Output,
@@ -28,6 +27,7 @@ from etcdpy.ctl.output.formats import (
 from etcdpy.ctl.parsing.edit_table import STATE_FLAGS
 from etcdpy.ctl.parsing.flags import FlagError, Options, parse_flags
 from etcdpy.pb.errors import COMPACTED
+from etcdpy.pb.messages.watch import Event, WatchCreateRequest, WatchResponse
 
 if TYPE_CHECKING:
     from etcdpy.ctl.commands.kv.state_file import StateFile
@@ -64,7 +64,7 @@ class Watch:
 
     def start(self, watcher: Watcher) -> None:
         """Add this watch to the stream."""
-        request = WatchCreate(
+        request = WatchCreateRequest(
             key=self._key,
             range_end=self._end,
             progress_notify=self._wants_progress,
@@ -116,11 +116,11 @@ class _WatchLoop:
                 if (data := self._watcher.receive(self._files)) is None:
                     self._read_stdin()
                 else:
-                    self._handle_response(WatchAnswer.read(data))
+                    self._handle_response(WatchResponse.read(data))
         except StreamError as error:
             if error.status != NO_LEADER:
                 raise error_of(error.status) from None
-        self._end(WatchAnswer(canceled=True, cancel_reason=NO_LEADER.text))
+        self._end(WatchResponse(canceled=True, cancel_reason=NO_LEADER.text))
 
     def _read_stdin(self) -> None:
         data = os.read(_STDIN, _READ_BYTES)
@@ -155,7 +155,7 @@ class _WatchLoop:
         if problem:
             print(problem, file=sys.stderr)
 
-    def _handle_response(self, response: WatchAnswer) -> None:
+    def _handle_response(self, response: WatchResponse) -> None:
         """Show what the server says."""
         if response.created and not response.canceled:
             watch = self._watches[response.watch_id - 1]
@@ -187,7 +187,7 @@ class _WatchLoop:
         if self._state is not None:
             self._state.save(self._watcher.position_of(watch_id))
 
-    def _end(self, response: WatchAnswer) -> None:
+    def _end(self, response: WatchResponse) -> None:
         """Say why a watch has ended.  Raises: CtlError."""
         reason = response.cancel_reason
         if response.compact_revision:
@@ -243,7 +243,7 @@ def _run(command: list[str], event: Event, revision: int) -> None:
         raise CtlError("")
 
 
-def _json(response: WatchAnswer) -> dict[str, object]:
+def _json(response: WatchResponse) -> dict[str, object]:
     return {
         "Header": header_object(response.header),
         "Events": response.events,
@@ -253,7 +253,7 @@ def _json(response: WatchAnswer) -> dict[str, object]:
     }
 
 
-def _lines(response: WatchAnswer, output: Output) -> Lines:
+def _lines(response: WatchResponse, output: Output) -> Lines:
     for event in response.events:
         yield _TYPES[event.type]
         if event.prev_kv is not None:
@@ -261,7 +261,7 @@ def _lines(response: WatchAnswer, output: Output) -> Lines:
         yield output.pair(event.kv)
 
 
-def _fields(response: WatchAnswer) -> Lines:
+def _fields(response: WatchResponse) -> Lines:
     yield from header_fields(response.header)
     for event in response.events:
         yield b'"Type" : ' + _TYPES[event.type]

@@ -15,7 +15,6 @@ import google_crc32c
 from etcdpy.base.bolt.reader import BoltFile
 from etcdpy.base.gotext import go_quote
 from etcdpy.base.os_errors import reason_of
-from etcdpy.ctl.admin_messages import SnapshotAnswer
 from etcdpy.ctl.client.api_status import warn_of_omitted_v2_data
 from etcdpy.ctl.commands.storage.file_lock import shared_lock
 from etcdpy.ctl.commands.timeouts import stream_responses
@@ -23,6 +22,7 @@ from etcdpy.ctl.errors import INTERRUPTED, ArgumentsError, CallError, CtlError
 from etcdpy.ctl.invocation import Invocation
 from etcdpy.ctl.output.formats import size_text, table
 from etcdpy.ctl.output.progress import Progress
+from etcdpy.pb.messages.maintenance import SnapshotResponse
 
 _REVISION_BYTES: Final = 8
 
@@ -94,7 +94,7 @@ def _copy(call: Invocation, file: int) -> None:
     """Write all data of the server.  Raises: CallError, OSError."""
     progress = Progress(size_text)
     for data in stream_responses(call, "Maintenance/Snapshot", b""):
-        part = SnapshotAnswer.read(data)
+        part = SnapshotResponse.read(data)
         _write(file, part.blob)
         progress.add(len(part.blob), part.remaining_bytes)
     progress.end()

@@ -8,24 +8,18 @@ import pytest
 from google.protobuf.message import DecodeError
 
 from etcdpy.pb import rpc_pb2
-from etcdpy.pb.readers import (
-    NESTING_MAX,
-    NestingError,
-    read_compaction,
-    read_delete_range,
-    read_keep_alive,
-    read_put,
-    read_range,
-    read_txn,
-)
+from etcdpy.pb.base import Request
+from etcdpy.pb.keep_alive import read_keep_alive
 from etcdpy.pb.requests import (
-    Compare,
     DeleteRangeRequest,
     PutRequest,
     RangeRequest,
-    Request,
-    TxnRequest,
+    read_compaction,
+    read_delete_range,
+    read_put,
+    read_range,
 )
+from etcdpy.pb.txn import NESTING_MAX, Compare, NestingError, TxnRequest, read_txn
 from etcdpy.pb.wire import MalformedError, number_field, sized
 
 READERS: dict[str, tuple[Any, Callable[[bytes], Request]]] = {

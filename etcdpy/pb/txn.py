@@ -1,0 +1,205 @@
+"""Transactions and their comparisons, with a reader and a writer.
+
+Unlike `requests`, this module is written by hand: it flattens the oneofs and limits the nesting.
+If a client sets several members of a oneof, the last one counts.
+"""
+
+from typing import Final
+
+from etcdpy.pb import tags
+from etcdpy.pb.base import KeyRangeRequest, Request
+from etcdpy.pb.field_numbers import (
+    COMPARE_KEY,
+    COMPARE_LEASE,
+    COMPARE_RANGE_END,
+    COMPARE_RESULT,
+    COMPARE_TARGET,
+    COMPARE_VALUE,
+    COMPARE_VERSION,
+    REQUEST_OP_REQUEST_DELETE_RANGE,
+    REQUEST_OP_REQUEST_PUT,
+    REQUEST_OP_REQUEST_RANGE,
+    REQUEST_OP_REQUEST_TXN,
+    TXN_REQUEST_COMPARE,
+    TXN_REQUEST_FAILURE,
+    TXN_REQUEST_SUCCESS,
+)
+from etcdpy.pb.requests import (
+    EQUAL,
+    TARGET_LEASE,
+    TARGET_VALUE,
+    TARGET_VERSION,
+    DeleteRangeRequest,
+    PutRequest,
+    RangeRequest,
+    read_delete_range,
+    read_put,
+    read_range,
+)
+from etcdpy.pb.wire import (
+    MalformedError,
+    Reader,
+    bytes_field,
+    number_field,
+    sized,
+    to_int32,
+    varint,
+)
+
+#: The deepest nesting of transactions. Each level counts towards `--max-txn-ops`, 128 by default.
+NESTING_MAX: Final = 128
+
+# The operand fields of a Compare, indexed by target. Their numbers are consecutive.
+_OPERAND_NAMES: Final = ("Version", "CreateRevision", "ModRevision", "Value", "Lease")
+_OPERAND_TAGS: Final = (
+    tags.COMPARE_VERSION,
+    tags.COMPARE_CREATE_REVISION,
+    tags.COMPARE_MOD_REVISION,
+    tags.COMPARE_VALUE,
+    tags.COMPARE_LEASE,
+)
+
+
+class NestingError(MalformedError):
+    """Transactions are nested too deeply. The client receives "too many operations"."""
+
+
+class Compare(KeyRangeRequest):
+    """Compares the `target` of each key in a range with an operand, using the operator `result`.
+
+    The operand is `operand` for TARGET_VALUE and `number` for the other targets. An operand that
+    does not match the target is discarded.
+    """
+
+    __slots__ = ("number", "operand", "result", "target")
+
+    def __init__(self, key: bytes = b"", range_end: bytes = b"") -> None:
+        self.is_canonical = True
+        self.select(key, range_end)
+        self.result = EQUAL
+        self.target = TARGET_VERSION
+        self.number = 0
+        self.operand = b""
+
+    def encode(self) -> bytes:
+        """Return the encoded message."""
+        parts = [
+            number_field(tags.COMPARE_RESULT, self.result),
+            number_field(tags.COMPARE_TARGET, self.target),
+            bytes_field(tags.COMPARE_KEY, self.key),
+        ]
+        if self.target == TARGET_VALUE:
+            parts.append(sized(tags.COMPARE_VALUE, self.operand))
+        elif 0 <= self.target <= TARGET_LEASE:
+            parts.append(_OPERAND_TAGS[self.target] + varint(self.number))
+        parts.append(bytes_field(tags.COMPARE_RANGE_END, self.range_end))
+        return b"".join(parts)
+
+
+class TxnRequest(Request):
+    """Runs `success` if all comparisons hold, otherwise `failure`. None is an empty operation."""
+
+    __slots__ = ("compare", "failure", "success")
+
+    def __init__(self) -> None:
+        self.is_canonical = True
+        self.compare: list[Compare] = []
+        self.success: list[Request | None] = []
+        self.failure: list[Request | None] = []
+
+    def encode(self) -> bytes:
+        """Return the encoded message."""
+        parts = [sized(tags.TXN_REQUEST_COMPARE, compare.encode()) for compare in self.compare]
+        parts += [sized(tags.TXN_REQUEST_SUCCESS, _encode_operation(one)) for one in self.success]
+        parts += [sized(tags.TXN_REQUEST_FAILURE, _encode_operation(one)) for one in self.failure]
+        return b"".join(parts)
+
+
+def _encode_operation(request: Request | None) -> bytes:
+    """Return an encoded RequestOp."""
+    if request is None:
+        return b""
+    if isinstance(request, RangeRequest):
+        return sized(tags.REQUEST_OP_REQUEST_RANGE, request.encode())
+    if isinstance(request, PutRequest):
+        return sized(tags.REQUEST_OP_REQUEST_PUT, request.encode())
+    if isinstance(request, DeleteRangeRequest):
+        return sized(tags.REQUEST_OP_REQUEST_DELETE_RANGE, request.encode())
+    return sized(tags.REQUEST_OP_REQUEST_TXN, request.encode())
+
+
+def read_txn(data: bytes, depth: int = 0) -> TxnRequest:
+    """Decode a TxnRequest that is nested in `depth` others. Raises: MalformedError."""
+    if depth > NESTING_MAX:
+        raise NestingError("transactions are nested too deeply")
+    request, reader = TxnRequest(), Reader(data, "TxnRequest", repeated_max=TXN_REQUEST_FAILURE)
+    is_canonical = True
+    while reader.next():
+        field = reader.field
+        if field == TXN_REQUEST_COMPARE:
+            compare = _read_compare(reader.bytes("Compare"))
+            request.compare.append(compare)
+            is_canonical = is_canonical and compare.is_canonical
+        elif (is_success := field == TXN_REQUEST_SUCCESS) or field == TXN_REQUEST_FAILURE:
+            inner = Reader(reader.bytes("Success" if is_success else "Failure"), "RequestOp")
+            operation = _read_operation(inner, depth)
+            (request.success if is_success else request.failure).append(operation)
+            is_canonical = (
+                is_canonical
+                and inner.is_canonical
+                and (operation is None or operation.is_canonical)
+            )
+        else:
+            reader.skip()
+    request.is_canonical = is_canonical and reader.is_canonical
+    return request
+
+
+def _read_operation(reader: Reader, depth: int) -> Request | None:
+    """Return the request in a RequestOp, or None if it is empty."""
+    request: Request | None = None
+    while reader.next():
+        field = reader.field
+        if request is not None:
+            reader.is_canonical = False  # only the last member of the oneof is kept
+        if field == REQUEST_OP_REQUEST_RANGE:
+            request = read_range(reader.bytes("RequestRange"))
+        elif field == REQUEST_OP_REQUEST_PUT:
+            request = read_put(reader.bytes("RequestPut"))
+        elif field == REQUEST_OP_REQUEST_DELETE_RANGE:
+            request = read_delete_range(reader.bytes("RequestDeleteRange"))
+        elif field == REQUEST_OP_REQUEST_TXN:
+            request = read_txn(reader.bytes("RequestTxn"), depth + 1)
+        else:
+            reader.skip()
+    return request
+
+
+def _read_compare(data: bytes) -> Compare:
+    request, reader = Compare(), Reader(data, "Compare")
+    key = range_end = operand = b""
+    number = operand_field = 0
+    while reader.next():
+        field = reader.field
+        if field == COMPARE_RESULT:
+            request.result = to_int32(reader.number("Result"))
+        elif field == COMPARE_TARGET:
+            request.target = to_int32(reader.number("Target"))
+        elif field == COMPARE_KEY:
+            key = reader.bytes("Key")
+        elif COMPARE_VERSION <= field <= COMPARE_LEASE:
+            reader.is_canonical = reader.is_canonical and operand_field == 0
+            operand_field, number, operand = field, 0, b""
+            if field == COMPARE_VALUE:
+                operand = reader.bytes("Value")
+            else:
+                number = reader.number(_OPERAND_NAMES[field - COMPARE_VERSION])
+        elif field == COMPARE_RANGE_END:
+            range_end = reader.bytes("RangeEnd")
+        else:
+            reader.skip()
+    request.select(key, range_end)
+    if operand_field == COMPARE_VERSION + request.target:
+        request.number, request.operand = number, operand
+    request.is_canonical = reader.is_canonical
+    return request

@@ -1,0 +1,147 @@
+"""Generates `requests`: a class, a reader and a writer for each KV request that has only scalars.
+
+The code is unrolled and uses literals, because the server runs it for every request.
+"""
+
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from google.protobuf.descriptor import Descriptor, FieldDescriptor
+
+from tools.generate_pb.schema import Types, go_name, module_head, tag_literal
+
+
+class _Request(NamedTuple):
+    """How a message appears in Python; `arguments` are the fields that its constructor takes."""
+
+    reader: str
+    arguments: tuple[str, ...]
+    docstring: str
+
+
+_KEY_RANGE = ("key", "range_end")
+_REQUESTS = {
+    "PutRequest": _Request(
+        "read_put", ("key", "value", "lease"), "Sets a key's value. A `lease` of 0 means no lease."
+    ),
+    "RangeRequest": _Request(
+        "read_range", _KEY_RANGE, "Reads a key range. A `revision` of 0 means the current revision."
+    ),
+    "DeleteRangeRequest": _Request("read_delete_range", _KEY_RANGE, "Deletes a key range."),
+    "CompactionRequest": _Request(
+        "read_compaction",
+        ("revision",),
+        "Discards the history before `revision`. With `physical`, the response waits for that.",
+    ),
+}
+#: The enums that become constants, as (message, field, prefix of the constants).
+_ENUMS = (
+    ("RangeRequest", "sort_order", "SORT_"),
+    ("RangeRequest", "sort_target", "BY_"),
+    ("Compare", "result", ""),
+    ("Compare", "target", "TARGET_"),
+    ("Event", "type", "EVENT_"),
+)
+
+
+class _Scalar(NamedTuple):
+    """The source for one protobuf type; `read` has a placeholder for the field's name."""
+
+    annotation: str
+    default: str
+    read: str
+    write: str
+
+
+_SCALARS = {
+    FieldDescriptor.TYPE_BYTES: _Scalar("bytes", 'b""', 'reader.bytes("{}")', "bytes_field"),
+    FieldDescriptor.TYPE_INT64: _Scalar("int", "0", 'reader.number("{}")', "number_field"),
+    FieldDescriptor.TYPE_ENUM: _Scalar("int", "0", 'to_int32(reader.number("{}"))', "number_field"),
+    FieldDescriptor.TYPE_BOOL: _Scalar("bool", "False", 'reader.flag("{}")', "number_field"),
+}
+
+_DOCSTRING = """The KV requests other than transactions, with their readers and writers.
+
+The readers accept fields in any order and skip unknown ones. If a field occurs twice, the last
+value counts.
+"""
+_IMPORTS = """# ruff: noqa: PLR0912
+from typing import Final
+
+from etcdpy.pb.base import KeyRangeRequest, Request
+from etcdpy.pb.wire import Reader, bytes_field, number_field, to_int32
+"""
+_SINGLE_KEY = """\
+    if len(data) > 1 and data[0] == {key} and data[1] < 0x80:
+        end = 2 + data[1]
+        is_serializable = data[end:] == {serializable}\\x01"
+        if is_serializable or end == len(data):  # most requests hold one short key and no options
+            request = RangeRequest(data[2:end])
+            request.serializable = is_serializable
+            return request"""
+
+
+def modules(types: Types) -> dict[str, str]:
+    """Return the source of the module, by file name."""
+    lines = [module_head(_DOCSTRING), _IMPORTS]
+    for message, field, prefix in _ENUMS:
+        enum = types[message].fields_by_name[field].enum_type
+        assert enum is not None
+        lines.append(f"\n# {message}.{field}")
+        lines += [f"{prefix}{value.name}: Final = {value.number}" for value in enum.values]
+    for name, request in _REQUESTS.items():
+        lines += _class(types[name], request)
+        lines += _reader(types[name], request)
+    return {"requests.py": "\n".join(lines) + "\n"}
+
+
+def _class(message: Descriptor, request: _Request) -> Iterator[str]:
+    has_range = request.arguments == _KEY_RANGE
+    scalars = {field.name: _SCALARS[field.type] for field in message.fields}
+    own = [name for name in scalars if not (has_range and name in _KEY_RANGE)]
+    arguments = [
+        f"{name}: {scalars[name].annotation} = {scalars[name].default}"
+        for name in request.arguments
+    ]
+    yield f"class {message.name}({'KeyRangeRequest' if has_range else 'Request'}):"
+    yield f'    """{request.docstring}"""'
+    yield f"    __slots__ = {tuple(sorted(own))}"
+    yield f"    def __init__(self, {', '.join(arguments)}) -> None:"
+    yield "        self.is_canonical = True"
+    if has_range:
+        yield "        self.select(key, range_end)"
+    for name in own:
+        yield f"        self.{name} = {name if name in request.arguments else scalars[name].default}"
+    parts = [
+        f"{scalars[field.name].write}({tag_literal(field)}, self.{field.name})"
+        for field in message.fields
+    ]
+    joined = " + ".join(parts) if len(parts) <= 2 else f'b"".join(({", ".join(parts)},))'
+    yield "    def encode(self) -> bytes:"
+    yield '        """Return the encoded message."""'
+    yield f"        return {joined}"
+
+
+def _reader(message: Descriptor, request: _Request) -> Iterator[str]:
+    has_range, name = request.arguments == _KEY_RANGE, message.name
+    yield f"def {request.reader}(data: bytes) -> {name}:"
+    yield f'    """Decode a {name}. Raises: MalformedError."""'
+    if name == "RangeRequest":
+        key = tag_literal(message.fields_by_name["key"])
+        serializable = tag_literal(message.fields_by_name["serializable"])
+        yield _SINGLE_KEY.format(key=f"0x{key[4:-1]}", serializable=serializable[:-1])
+    yield f'    request, reader = {name}(), Reader(data, "{name}")'
+    if has_range:
+        yield '    key = range_end = b""'
+    yield "    while reader.next():"
+    yield "        field = reader.field"
+    for at, field in enumerate(message.fields):
+        target = field.name if has_range and field.name in _KEY_RANGE else f"request.{field.name}"
+        yield f"        {'elif' if at else 'if'} field == {field.number}:"
+        yield f"            {target} = {_SCALARS[field.type].read.format(go_name(field.name))}"
+    yield "        else:"
+    yield "            reader.skip()"
+    if has_range:
+        yield "    request.select(key, range_end)"
+    yield "    request.is_canonical = reader.is_canonical"
+    yield "    return request"
