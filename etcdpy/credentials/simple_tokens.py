@@ -13,7 +13,7 @@ from string import ascii_letters
 from typing import Final, NamedTuple
 
 from etcdpy.mvcc.auth.users import Login
-from etcdpy.mvcc.machine import Keys
+from etcdpy.mvcc.machine import KVStateMachine
 
 _LETTERS: Final = 16
 _DIGITS_MAX: Final = 20
@@ -51,7 +51,12 @@ class SimpleTokens:
     """The tokens of one member."""
 
     def __init__(
-        self, keys: Keys, ttl_s: float, now_s: Callable[[], float], since: int, since_term: int = 0
+        self,
+        keys: KVStateMachine,
+        ttl_s: float,
+        now_s: Callable[[], float],
+        since: int,
+        since_term: int = 0,
     ) -> None:
         """`since` and `since_term` identify the last log entry at the start of this process."""
         self._keys = keys
@@ -60,7 +65,7 @@ class SimpleTokens:
         self._since = since
         self._since_term = since_term
         self._known: dict[bytes, _Known] = {}  # by digest; those come first that end first
-        keys.tell_tokens = self._hear
+        keys.on_logins = self._hear
 
     def generate(self) -> str:
         """Return the letters of a new token."""
@@ -75,7 +80,7 @@ class SimpleTokens:
             return None
         login = known.login
         del self._known[digest]  # and behind those that were used before
-        if not self._keys.store.users.counts(login.user, login.index):
+        if not self._keys.store.users.is_login_valid(login.user, login.index):
             return None
         self._known[digest] = _Known(login, self._now_s() + self._ttl_s)
         return Bearer(login.user, 0)

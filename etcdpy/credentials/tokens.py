@@ -7,7 +7,7 @@ from etcdpy.base.errors import ConfigError, StartFailedError
 from etcdpy.base.os_errors import reason_of
 from etcdpy.credentials.signed_tokens import SignedTokens
 from etcdpy.credentials.simple_tokens import Bearer, SimpleTokens
-from etcdpy.mvcc.machine import Keys
+from etcdpy.mvcc.machine import KVStateMachine
 from etcdpy.pb.errors import AUTH_FAILED, V3Error
 from etcdpy.settings.flags.tokens import SIMPLE, TOKEN_TTL_S, TokenOptions
 
@@ -29,7 +29,7 @@ Tokens = SimpleTokens | SignedTokens | NoTokens
 
 def open_tokens(
     options: TokenOptions,
-    keys: Keys,
+    keys: KVStateMachine,
     ttl_s: float,
     now_s: Callable[[], float],
     *,

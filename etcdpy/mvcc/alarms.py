@@ -23,7 +23,7 @@ CORRUPT: Final = 2
 ALARM_NAMES: Final = {NOSPACE: "NOSPACE", CORRUPT: "CORRUPT"}
 
 
-def name_alarm(alarm: tuple[int, int]) -> str:
+def format_alarm(alarm: tuple[int, int]) -> str:
     """Return an alarm in the API's words, which end in a space."""
     kind, member = alarm
     return f"memberID:{member} alarm:{ALARM_NAMES.get(kind, kind)} "
@@ -83,9 +83,9 @@ class Alarms:
             if request.kind != NO_ALARM:
                 self.active.add(alarm)
             return request.kind != NO_ALARM
-        is_there = alarm in self.active
+        was_active = alarm in self.active
         self.active.discard(alarm)
-        return is_there
+        return was_active
 
     def find(self, kind: int = NO_ALARM) -> list[tuple[int, int]]:
         """Return the alarms of a kind, or all of them, in order."""
@@ -95,7 +95,7 @@ class Alarms:
         """Refuse what the alarms forbid.  Raises: RefusedError."""
         if self.find(CORRUPT) and isinstance(request, _CHANGES):
             raise V3Error(CORRUPT_CLUSTER)
-        if self.find(NOSPACE) and takes_space(request):
+        if self.find(NOSPACE) and needs_space(request):
             raise V3Error(NO_SPACE)
 
 
@@ -109,8 +109,8 @@ _CHANGES: Final = (
 )
 
 
-def takes_space(request: Request | None) -> bool:
+def needs_space(request: Request | None) -> bool:
     """Tell whether a request can make the store larger, whichever way its transactions go."""
     if isinstance(request, TxnRequest):
-        return any(map(takes_space, (*request.success, *request.failure)))
+        return any(map(needs_space, (*request.success, *request.failure)))
     return isinstance(request, PutRequest | LeaseGrant)

@@ -118,13 +118,13 @@ class Archive:
         self._bases.part(key)[key] = Base(self.size_bytes, size, place)
         self.size_bytes += size
 
-    def note(self, key: bytes, revision: int, *, is_deletion: bool) -> None:
+    def note(self, key: bytes, revision: int, *, is_tombstone: bool) -> None:
         """Note that a revision has changed `key`; revisions ascend."""
         part = self._revisions.part(key)
         revisions = part.get(key)
         if revisions is None:
             revisions = part[key] = array("q")
-        revisions.append(2 * revision + is_deletion)
+        revisions.append(2 * revision + is_tombstone)
 
     def take_keys(self, count: int) -> list[bytes]:
         """Forget some keys, and return them: none once all are forgotten."""

@@ -12,7 +12,7 @@ from etcdpy.mvcc.archive import Archive, Shelf
 from etcdpy.mvcc.compaction import Sweeper
 from etcdpy.mvcc.slices import Slice
 from etcdpy.mvcc.store import RECENT_REVISIONS, Store
-from etcdpy.mvcc.version import is_deletion, key_of, mod_revision
+from etcdpy.mvcc.version import is_tombstone, key_of, mod_revision
 
 #: What versions that do not live any more may take in memory.
 HISTORY_BYTES_MAX: Final = 64 * 1024 * 1024
@@ -136,7 +136,7 @@ class Archiver:
         """Have the archive know all keys of some revisions, before memory forgets one of them."""
         for revision in range(first, end):
             for version in self._store.history.changes.at(revision):
-                archive.note(key_of(version), revision, is_deletion=is_deletion(version))
+                archive.note(key_of(version), revision, is_tombstone=is_tombstone(version))
                 if self._slice.spend(1):
                     yield None
 
@@ -194,7 +194,7 @@ class Piece:
         key = key_of(version)
         if key not in self._archive:
             base = self._store.history.find(key, self.end - 1)
-            if base and mod_revision(base) < self._archive.first and not is_deletion(base):
+            if base and mod_revision(base) < self._archive.first and not is_tombstone(base):
                 self._bases.append(base)
 
     def end_revision(self) -> None:

@@ -45,7 +45,7 @@ _READERS: Final[Mapping[int, Callable[[bytes], Request]]] = {
     ALARM: read_alarm,
 }
 #: Where there is no authentication.
-_NOBODY: Final = b"\0\0"
+_ANONYMOUS: Final = b"\0\0"
 
 
 class Command:
@@ -74,7 +74,7 @@ class Command:
         """Return what stands in the log."""
         head = varint(self.kind)
         if not self.user and not self.auth_revision:
-            return b"".join((head, _NOBODY, self.message))
+            return b"".join((head, _ANONYMOUS, self.message))
         size = varint(len(self.user))
         return b"".join((head, varint(self.auth_revision), size, self.user, self.message))
 
@@ -84,7 +84,7 @@ def decode(data: bytes) -> Command:
     if not data or data[0] not in _READERS:
         raise ValueError(f"a command of kind {data[:1].hex() or 'none'} is not known")
     kind = data[0]
-    if data.startswith(_NOBODY, 1):
+    if data.startswith(_ANONYMOUS, 1):
         auth_revision, begin, end = 0, 3, 3
     else:
         auth_revision, at = read_varint(data, 1)

@@ -28,13 +28,15 @@ def compact(store: Store, revision: int) -> None:
 class Sweeper:
     """Removes the versions that nobody can read any more from one store."""
 
-    __slots__ = ("_goal", "_gone", "_place", "_store")
+    __slots__ = ("_garbage", "_goal", "_place", "_store")
 
     def __init__(self, store: Store) -> None:
         self._store = store
         self._goal = 0  # the first revision that will be left, 0 while nothing is under way
         self._place = 0  # within the first revision's changes: there may be a million of them
-        self._gone: list[bytes] = []  # changes of the revision before it: to be freed in parts too
+        self._garbage: list[
+            bytes
+        ] = []  # changes of the revision before it: to be freed in parts too
 
     @property
     def is_done(self) -> bool:
@@ -47,7 +49,7 @@ class Sweeper:
         return store.floor <= store.history.changes.first
 
     @property
-    def is_amid(self) -> bool:
+    def is_in_progress(self) -> bool:
         """Whether of some keys, but not of all, the versions below a certain revision are gone."""
         return self._goal > 0
 
@@ -59,7 +61,7 @@ class Sweeper:
             if store.archives and store.archives[0].end <= self._goal:
                 changes_max -= self._empty(store.archives[0], changes_max)
                 continue
-            if self._gone:
+            if self._garbage:
                 changes_max -= self._free(changes_max)
                 continue
             if log.first >= self._goal:
@@ -73,20 +75,20 @@ class Sweeper:
             self._place = end
             if end == len(changes):
                 self._place = 0
-                self._gone = log.drop_first()
+                self._garbage = log.drop_first()
         return asked - changes_max
 
     def _free(self, changes_max: int) -> int:
         """Free what is gone, in the time of so many changes at most; return of how many."""
-        before = len(self._gone)
-        del self._gone[-changes_max * _FREED_PER_CHANGE :]
-        return (before - len(self._gone)) // _FREED_PER_CHANGE + 1
+        before = len(self._garbage)
+        del self._garbage[-changes_max * _FREED_PER_CHANGE :]
+        return (before - len(self._garbage)) // _FREED_PER_CHANGE + 1
 
     def _empty(self, archive: Archive, keys_max: int) -> int:
         """Forget keys of an archive that nobody can read any more; return how many."""
         keys = archive.take_keys(keys_max)
         for key in keys:
-            self._store.forget_dead(key, archive.end)
+            self._store.drop_tombstone(key, archive.end)
         if not keys:
             self._store.archives.remove(archive)
         return len(keys)

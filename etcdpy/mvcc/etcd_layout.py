@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 from etcdpy.mvcc.fetching import changes_of, page_of, version_of
 from etcdpy.mvcc.slices import Slice, Work, drain, sort, weight_of
 from etcdpy.mvcc.store import Store
-from etcdpy.mvcc.version import is_deletion, key_of, mod_revision, new_version, without_head
+from etcdpy.mvcc.version import is_tombstone, key_of, mod_revision, new_version, without_head
 from etcdpy.pb.wire import sized
 
 Pieces = Generator[bytes | None, None, None]
@@ -94,7 +94,7 @@ def _find(
         for place, version in enumerate(changes):
             if (
                 each > kept.compacted
-                or (kept.has_deletions and each == kept.compacted and is_deletion(version))
+                or (kept.has_deletions and each == kept.compacted and is_tombstone(version))
                 or version == (yield from version_of(store, key_of(version), kept.at))
             ):
                 part.append((place, version))
@@ -133,6 +133,6 @@ def _by_revision(row: tuple[int, int, bytes]) -> tuple[int, int]:
 def _entry(version: bytes, place: int) -> tuple[bytes, bytes]:
     """Return key and value of a version's entry."""
     key = _KEY.pack(mod_revision(version), b"_", place)
-    if is_deletion(version):
+    if is_tombstone(version):
         return key + TOMBSTONE, sized(b"\x0a", key_of(version))
     return key, without_head(version) if key_of(version) else b""

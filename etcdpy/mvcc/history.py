@@ -9,7 +9,7 @@ from typing import Final
 
 from etcdpy.mvcc.changes import ChangeLog
 from etcdpy.mvcc.growing_dict import Table
-from etcdpy.mvcc.version import is_deletion, mod_revision
+from etcdpy.mvcc.version import is_tombstone, mod_revision
 
 #: What a version takes in memory beside its bytes: the object, and what refers to it.
 VERSION_BYTES: Final = 60
@@ -22,33 +22,33 @@ class History:
     before, or a list of them, ascending.
     """
 
-    __slots__ = ("_former", "changes", "dropped_bytes", "size_bytes")
+    __slots__ = ("_previous", "changes", "dropped_bytes", "size_bytes")
 
     def __init__(self, first: int) -> None:
         """`first` is the first revision whose changes will be here."""
         self.changes = ChangeLog(first)
         self.size_bytes = 0  # of the versions by key, with what each takes in memory
         self.dropped_bytes = 0  # of all versions that are gone
-        self._former: Table[bytes | list[bytes]] = Table()
+        self._previous: Table[bytes | list[bytes]] = Table()
 
     def __contains__(self, key: bytes) -> bool:
-        return key in self._former.part(key)
+        return key in self._previous.part(key)
 
     def add(self, key: bytes, version: bytes) -> None:
         """Take a version of `key` that is later than all of its others here."""
         self.size_bytes += len(version) + VERSION_BYTES
-        former = self._former.part(key)
-        versions = former.get(key)
+        previous = self._previous.part(key)
+        versions = previous.get(key)
         if versions is None:
-            former[key] = version
+            previous[key] = version
         elif isinstance(versions, bytes):
-            former[key] = [versions, version]
+            previous[key] = [versions, version]
         else:
             versions.append(version)
 
     def find(self, key: bytes, revision: int) -> bytes | None:
         """Return the last version here that was made up to `revision`, None if there is none."""
-        versions = self._former.part(key).get(key)
+        versions = self._previous.part(key).get(key)
         if versions is None:
             return None
         if isinstance(versions, bytes):
@@ -61,8 +61,8 @@ class History:
 
         `newest` is the one that follows them.
         """
-        former = self._former.part(key)
-        versions = former[key]
+        previous = self._previous.part(key)
+        versions = previous[key]
         if isinstance(versions, bytes):
             versions = [versions]
         count = len(versions)
@@ -77,9 +77,9 @@ class History:
             self.dropped_bytes += size_bytes
             del versions[:count]
             if versions:
-                former[key] = versions
+                previous[key] = versions
             else:
-                del former[key]
+                del previous[key]
 
 
 def _count_up_to(versions: list[bytes], revision: int) -> int:
@@ -94,4 +94,4 @@ def _count_up_to(versions: list[bytes], revision: int) -> int:
 
 def _is_over(version: bytes, revision: int) -> bool:
     """Tell whether there was nothing of a key before `revision`, after this version."""
-    return is_deletion(version) and mod_revision(version) < revision
+    return is_tombstone(version) and mod_revision(version) < revision

@@ -7,7 +7,7 @@ from etcdpy.base.levels import V3
 from etcdpy.base.machine import UNFINISHED, EntryPosition, Progress
 from etcdpy.mvcc import command as commands
 from etcdpy.mvcc.alarms import AlarmRequest
-from etcdpy.mvcc.auth.authorization import judge
+from etcdpy.mvcc.auth.authorization import authorize
 from etcdpy.mvcc.auth.commands import administer
 from etcdpy.mvcc.auth.requests import UserRequest
 from etcdpy.mvcc.auth.users import Login
@@ -15,10 +15,10 @@ from etcdpy.mvcc.checks import check_request
 from etcdpy.mvcc.command import Command
 from etcdpy.mvcc.compaction import Sweeper, compact
 from etcdpy.mvcc.digest import digest_of
-from etcdpy.mvcc.lease.commands import grant, keep, revoke
+from etcdpy.mvcc.lease.commands import checkpoint, grant, revoke
 from etcdpy.mvcc.lease.requests import LeaseCheckpoint, LeaseGrant, LeaseRevoke
 from etcdpy.mvcc.lease.state import Lease
-from etcdpy.mvcc.metrics import Figures
+from etcdpy.mvcc.metrics import Metrics
 from etcdpy.mvcc.results import AlarmResult, Result
 from etcdpy.mvcc.slices import SLICE_KEYS, Slice, Work
 from etcdpy.mvcc.snapshot_content import Capture
@@ -45,15 +45,15 @@ def _manage(store: Store, request: Request, place: EntryPosition) -> Result | No
     if isinstance(request, LeaseGrant):
         return grant(store, request, place)
     if isinstance(request, LeaseCheckpoint):
-        return keep(store, request, place)
+        return checkpoint(store, request, place)
     if isinstance(request, UserRequest):
         return administer(store, request, place)
     if isinstance(request, AlarmRequest):
-        return AlarmResult(store.revision, is_told=store.alarms.change(request))
+        return AlarmResult(store.revision, is_reported=store.alarms.change(request))
     return None
 
 
-class Keys:
+class KVStateMachine:
     """v3's keys.  `store` is another one after `replace`; readers go on with what they have."""
 
     def __init__(
@@ -68,10 +68,10 @@ class Keys:
         self.hub = WatchHub(slice_keys)
         self.wake_watchers = wake_watchers
         #: Told which leases were granted or have ended.
-        self.tell_lessor: Callable[[list[Lease]], None] | None = None
+        self.on_lease_changes: Callable[[list[Lease]], None] | None = None
         #: Told which logins were applied.
-        self.tell_tokens: Callable[[list[Login]], None] | None = None
-        self.figures = Figures()
+        self.on_logins: Callable[[list[Login]], None] | None = None
+        self.metrics = Metrics()
         self.range_count = 0  # ranges and transactions, for who watches over a member
         self.txn_count = 0
         self._slice = Slice(slice_keys)
@@ -102,34 +102,34 @@ class Keys:
             managed = _manage(store, request, place)
             if managed is not None:
                 return managed
-            finished = self._go_on(request, place)
+            finished = self._step(request, place)
             if finished is None:
-                self.hub.hear(store, store.writes)
+                self.hub.on_changes(store, store.writes)
                 return UNFINISHED
             result = finished
-        self._settle()
+        self._commit()
         return result
 
     def _authorize(self, command: Command) -> bool:
         """Do a slice of the permission check; return whether it is done.  Raises: RefusedError."""
         checking, self._checking = self._checking, None
         if checking is None:
-            checking = judge(self.store, command, self._slice)
+            checking = authorize(self.store, command, self._slice)
         if checking is not None:
             for _ in checking:
                 self._checking = checking
                 return False
         return True
 
-    def _settle(self) -> None:
+    def _commit(self) -> None:
         """Make what a command has written the present, after all that could fail."""
         store = self.store
         if store.writes:
-            self.hub.hear(store, store.writes)
-            self.hub.settle(store.next_revision)
-        store.settle()
+            self.hub.on_changes(store, store.writes)
+            self.hub.commit(store.next_revision)
+        store.commit()
 
-    def _go_on(self, request: Request, place: EntryPosition) -> Result | None:
+    def _step(self, request: Request, place: EntryPosition) -> Result | None:
         """Do a slice of a command that may need several; return its result once there is one."""
         if self._work is None:
             self._work = self._begin(request, place)
@@ -155,22 +155,22 @@ class Keys:
 
     def notify_watchers(self) -> None:
         """Have the news of what was applied last passed on, and those led on who are behind."""
-        if (self.hub.has_news or self.hub.is_behind) and self.wake_watchers is not None:
+        if (self.hub.has_batches or self.hub.has_unsynced) and self.wake_watchers is not None:
             self.wake_watchers()
         leases = self.store.leases
         if leases.changed:
             changed, leases.changed = leases.changed, []
-            if self.tell_lessor is not None:
-                self.tell_lessor(changed)
+            if self.on_lease_changes is not None:
+                self.on_lease_changes(changed)
         users = self.store.users
         if users.logins:
             logins, users.logins = users.logins, []
-            if self.tell_tokens is not None:
-                self.tell_tokens(logins)
+            if self.on_logins is not None:
+                self.on_logins(logins)
 
     def end_sweep(self) -> Work[None]:
         """Do the rest of a sweep that is under way: who goes over all changes begins after it."""
-        while self.sweeper.is_amid:
+        while self.sweeper.is_in_progress:
             self.sweeper.sweep(SLICE_KEYS)
             yield
 

@@ -21,11 +21,12 @@ RANGE_BUCKETS: Final = Buckets(0.0001, 20)
 WATCH_SEND_BUCKETS: Final = Buckets(0.001, 14)
 
 
-class Figures:
+class Metrics:
     """Plain counts; durations are in nanoseconds, those of leases in seconds."""
 
     __slots__ = (
         "backups",
+        "blocked_count",
         "compacted_count",
         "compacted_s",
         "compactions",
@@ -40,7 +41,6 @@ class Figures:
         "pauses",
         "ranges",
         "renewed_count",
-        "resting_count",
         "revoked_count",
         "ttls",
         "waiting_count",
@@ -53,7 +53,7 @@ class Figures:
 
     def __init__(self) -> None:
         self.watches_count = 0  # that there are now
-        self.resting_count = 0  # of these, those whose client does not take what it was sent
+        self.blocked_count = 0  # of these, those whose client does not take what it was sent
         self.waiting_count = 0  # watches that are to be told, each as often as there is news for it
         self.events_count = 0
         self.granted_count = 0

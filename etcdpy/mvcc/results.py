@@ -26,24 +26,24 @@ class RangeResult(Result):
 
 
 class PutResult(Result):
-    """`former` is the version before, if there was one and it was asked for."""
+    """`prev_kv` is the version before, if there was one and it was asked for."""
 
-    __slots__ = ("former",)
+    __slots__ = ("prev_kv",)
 
-    def __init__(self, revision: int, former: bytes | None) -> None:
+    def __init__(self, revision: int, prev_kv: bytes | None) -> None:
         self.revision = revision
-        self.former = former
+        self.prev_kv = prev_kv
 
 
 class DeleteResult(Result):
     """How many keys went, and their versions if these were asked for."""
 
-    __slots__ = ("deleted", "former")
+    __slots__ = ("deleted", "prev_kvs")
 
-    def __init__(self, revision: int, deleted: int, former: list[bytes]) -> None:
+    def __init__(self, revision: int, deleted: int, prev_kvs: list[bytes]) -> None:
         self.revision = revision
         self.deleted = deleted
-        self.former = former
+        self.prev_kvs = prev_kvs
 
 
 class TxnResult(Result):
@@ -60,8 +60,8 @@ class TxnResult(Result):
 class AlarmResult(Result):
     """Whether the answer tells of the alarm that it was about."""
 
-    __slots__ = ("is_told",)
+    __slots__ = ("is_reported",)
 
-    def __init__(self, revision: int, *, is_told: bool) -> None:
+    def __init__(self, revision: int, *, is_reported: bool) -> None:
         self.revision = revision
-        self.is_told = is_told
+        self.is_reported = is_reported

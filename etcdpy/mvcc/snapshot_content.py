@@ -95,7 +95,7 @@ class Capture:
 
     def live_rows(self) -> Iterator[Row]:
         """Yield what lived at the beginning, and what was done since until little of it is left."""
-        while self._sweeper.is_amid:
+        while self._sweeper.is_in_progress:
             self._sweeper.sweep(ROW_VERSIONS_MAX)
             yield (PAUSE,)
         if not self._first:
@@ -145,7 +145,7 @@ class Capture:
         return Verifier(
             Totals(
                 store.revision,
-                len(store.living),
+                len(store.live),
                 self._version_count + self._change_count,
                 len(store.leases),
                 len(store.users.records()),

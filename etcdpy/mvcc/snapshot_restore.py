@@ -111,12 +111,12 @@ class Restorer:
 
     def _take_versions(self, versions: Sequence[bytes], places: Sequence[int] | None) -> None:
         store = self._store
-        living, revision = store.living, store.revision
+        live, revision = store.live, store.revision
         for version in versions:
             key, modified, number, lease = read_marks(version)
             if key <= self._last_key or not number or modified > revision:
                 raise ValueError(f"the version of {key!r} is out of place")
-            living.put(key, version)
+            live.put(key, version)
             store.written_bytes += len(version) + VERSION_BYTES
             self._last_key = key
             if lease:
@@ -131,7 +131,7 @@ class Restorer:
 
     def _take_changes(self, changes: Sequence[bytes]) -> None:
         store = self._store
-        living = store.living
+        live = store.live
         for version in changes:
             key, modified, number, lease = read_marks(version)
             if modified != store.next_revision or not self._writes:
@@ -139,7 +139,7 @@ class Restorer:
                 store.next_revision = store.revision + 1
                 if modified != store.next_revision:
                     raise ValueError(f"revision {modified} follows {store.revision}")
-            former = living.find(key)
+            former = live.find(key)
             if former is not None and store.leases:
                 store.leases.detach(lease_of(former), key)
             if number:
@@ -148,10 +148,10 @@ class Restorer:
                     self._attach(lease, key)
             elif former is not None:
                 store.history.add(key, former)
-                store.dead.put(key, version)
-                living.remove(key)
+                store.tombstones.put(key, version)
+                live.remove(key)
             elif modified == self._first:  # what that revision has deleted did not live at it
-                store.dead.put(key, version)
+                store.tombstones.put(key, version)
             else:
                 raise ValueError(f"{key!r} is deleted twice")
             self._writes.append(version)

@@ -18,14 +18,14 @@ from etcdpy.mvcc.history import VERSION_BYTES, History
 from etcdpy.mvcc.key_index import KeyIndex
 from etcdpy.mvcc.lease.state import Leases
 from etcdpy.mvcc.version import (
-    deletions_of,
-    is_deletion,
+    is_tombstone,
     key_of,
     lease_of,
     mod_revision,
-    new_deletion,
+    new_tombstone,
     new_version,
     next_version,
+    tombstones_of,
 )
 
 #: Of a store that nobody has written to.
@@ -49,7 +49,7 @@ class Store:
 
     `next_revision` is what a write is making while there is one, and else like `revision`.
     `writes` are that write's versions, in order.
-    `history`, `living`, `dead` and `subs` are for this package's own modules.
+    `history`, `live`, `tombstones` and `subs` are for this package's own modules.
     """
 
     __slots__ = (
@@ -59,16 +59,16 @@ class Store:
         "alarms",
         "archives",
         "compacted",
-        "dead",
         "delete_count",
         "history",
         "is_replaced",
         "leases",
-        "living",
+        "live",
         "next_revision",
         "put_count",
         "revision",
         "subs",
+        "tombstones",
         "users",
         "writes",
         "written_bytes",
@@ -89,8 +89,8 @@ class Store:
         self._begun_bytes = 0  # by `writes`: there may be too many to add up at once
         self.history = History(revision + 1)
         self.archives: list[Archive] = []  # the older part of the history: ascending, no gaps
-        self.living = KeyIndex()
-        self.dead = KeyIndex()  # deletions of the keys that do not live but did
+        self.live = KeyIndex()
+        self.tombstones = KeyIndex()  # deletions of the keys that do not live but did
         #: Places of living versions in their revisions, where these are gone from the history and
         #: the place is not the first.
         self.subs: Table[int] = Table()
@@ -116,18 +116,18 @@ class Store:
 
         Raises: NotAtHandError, but never at the present or the next revision.
         """
-        version = self.living.find(key)
+        version = self.live.find(key)
         if revision == self.next_revision:
             return version
         if version is None:
-            version = self.dead.find(key)
+            version = self.tombstones.find(key)
             if version is None or mod_revision(version) <= revision:
                 return None
         elif mod_revision(version) <= revision:
             return version
-        return self._find_former(key, revision)
+        return self._find_previous(key, revision)
 
-    def _find_former(self, key: bytes, revision: int) -> bytes | None:
+    def _find_previous(self, key: bytes, revision: int) -> bytes | None:
         """Do `find` for a key whose newest version is later."""
         version = self.history.find(key, revision)
         if version is None:
@@ -135,7 +135,7 @@ class Store:
                 if revision < archive.end and key in archive:
                     return archive.find(key, revision)
             return None
-        return None if is_deletion(version) else version
+        return None if is_tombstone(version) else version
 
     def changes_at(self, revision: int) -> Sequence[bytes]:
         """Return what a revision from `first` on has changed.  Raises: NotAtHandError."""
@@ -156,22 +156,24 @@ class Store:
 
         Raises: NotAtHandError as `find`; then all that the page needs is being fetched.
         """
-        page = self.living.page(low, high, keys_max)
+        page = self.live.page(low, high, keys_max)
         if revision == self.next_revision:
             return _page(page, page, keys_max)
-        dead = self.dead.page(low, high, keys_max)
+        tombstones = self.tombstones.page(low, high, keys_max)
         if self.next_revision != self.revision:  # amid a write a key may be on both sides
-            dead = [version for version in dead if self.living.find(key_of(version)) is None]
-        if dead:
-            page = sorted(page + dead, key=key_of)[:keys_max]
+            tombstones = [
+                version for version in tombstones if self.live.find(key_of(version)) is None
+            ]
+        if tombstones:
+            page = sorted(page + tombstones, key=key_of)[:keys_max]
         found, is_missing = [], False
         for newest in page:
             if mod_revision(newest) <= revision:
-                if not is_deletion(newest):
+                if not is_tombstone(newest):
                     found.append(newest)
                 continue
             try:
-                version = self._find_former(key_of(newest), revision)
+                version = self._find_previous(key_of(newest), revision)
             except NotAtHandError:  # not kept: with its traceback it would be a reference cycle
                 is_missing = True
             else:
@@ -185,7 +187,7 @@ class Store:
         """Return how many keys live in an interval, None when that takes a walk over them."""
         if revision != self.next_revision:
             return None
-        return self.living.count(low, high)
+        return self.live.count(low, high)
 
     def place_of(self, key: bytes) -> int:
         """Return the place in its revision that a version from before `first` had."""
@@ -232,90 +234,90 @@ class Store:
         `change` is one of them or the first that is left, and was its revision's change `place`.
         """
         if key in self.history:
-            newest = self.living.find(key) or self.dead.find(key)
+            newest = self.live.find(key) or self.tombstones.find(key)
             assert newest is not None
             self.history.forget(key, newest, floor)
-        if is_deletion(change):
-            self.forget_dead(key, floor)
+        if is_tombstone(change):
+            self.drop_tombstone(key, floor)
         if place and self.find(key, floor) == change:
             self.subs.part(key)[key] = place
         else:
             self.subs.part(key).pop(key, None)
 
-    def forget_dead(self, key: bytes, floor: int) -> None:
+    def drop_tombstone(self, key: bytes, floor: int) -> None:
         """Forget that a key does not live, if nobody who reads from `floor` on can tell."""
-        deletion = self.dead.find(key)
+        tombstone = self.tombstones.find(key)
         if (
-            deletion is not None
-            and mod_revision(deletion) < floor
+            tombstone is not None
+            and mod_revision(tombstone) < floor
             and not any(key in archive for archive in self.archives)
         ):
-            self.dead.remove(key)
-            self.history.dropped_bytes += len(deletion) + VERSION_BYTES
+            self.tombstones.remove(key)
+            self.history.dropped_bytes += len(tombstone) + VERSION_BYTES
 
     # Writing
 
     def put(self, key: bytes, value: bytes, lease: int) -> bytes | None:
         """Set a key in the next revision; return its version before."""
-        former = self.living.find(key)
+        previous = self.live.find(key)
         revision = self.next_revision = self.revision + 1
-        if former is None:
+        if previous is None:
             version = new_version(
                 key, value, created=revision, modified=revision, number=1, lease=lease
             )
         else:
-            version = next_version(former, value, revision, lease)
-            self._detach(key, former)
+            version = next_version(previous, value, revision, lease)
+            self._detach(key, previous)
         if lease:
             self.leases.attach(lease, key)
-        self.replace(key, former, version)
+        self.replace(key, previous, version)
         self.writes.append(version)
         self._begun_bytes += len(version) + VERSION_BYTES
         self.put_count += 1
-        return former
+        return previous
 
-    def replace(self, key: bytes, former: bytes | None, version: bytes) -> None:
-        """Put a living version in the place of `former`, which `living.find` has just found."""
-        if former is not None:
-            self.history.add(key, former)
-            self.living.replace_found(version)
+    def replace(self, key: bytes, previous: bytes | None, version: bytes) -> None:
+        """Put a living version in the place of `previous`, which `live.find` has just found."""
+        if previous is not None:
+            self.history.add(key, previous)
+            self.live.replace_found(version)
             return
-        deletion = self.dead.find(key)
-        if deletion is not None:
-            self.history.add(key, deletion)
-        self.living.add_found(key, version)
-        if deletion is not None:
-            self.dead.remove(key)
+        tombstone = self.tombstones.find(key)
+        if tombstone is not None:
+            self.history.add(key, tombstone)
+        self.live.add_found(key, version)
+        if tombstone is not None:
+            self.tombstones.remove(key)
 
     def delete(self, key: bytes) -> None:
         """Remove a living key in the next revision."""
-        former = self.living.find(key)
-        assert former is not None
+        previous = self.live.find(key)
+        assert previous is not None
         revision = self.next_revision = self.revision + 1
-        self._detach(key, former)
-        version = new_deletion(key, revision)
-        self.history.add(key, former)
+        self._detach(key, previous)
+        version = new_tombstone(key, revision)
+        self.history.add(key, previous)
         self._write([version])
         self.delete_count += 1
-        self.dead.put(key, version)
-        self.living.remove(key)
+        self.tombstones.put(key, version)
+        self.live.remove(key)
 
     def delete_page(self, low: bytes, high: bytes | None, keys_max: int) -> Page:
         """Remove what a page has in the next revision, and return that page."""
-        page = self.living.page(low, high, keys_max)
+        page = self.live.page(low, high, keys_max)
         if page:
             revision = self.next_revision = self.revision + 1
             add, has_leases = self.history.add, len(self.leases) > 0
-            for former in page:
-                key = key_of(former)
+            for previous in page:
+                key = key_of(previous)
                 if has_leases:
-                    self._detach(key, former)
-                add(key, former)
-            deletions = deletions_of(page, revision)
-            self._write(deletions)
-            self.delete_count += len(deletions)
-            self.dead.add_all(deletions)
-            self.living.take(low, high, keys_max)
+                    self._detach(key, previous)
+                add(key, previous)
+            tombstones = tombstones_of(page, revision)
+            self._write(tombstones)
+            self.delete_count += len(tombstones)
+            self.tombstones.add_all(tombstones)
+            self.live.take(low, high, keys_max)
         return _page(page, page, keys_max)
 
     def _write(self, versions: list[bytes]) -> None:
@@ -323,10 +325,10 @@ class Store:
         self.writes += versions
         self._begun_bytes += sum(map(len, versions)) + VERSION_BYTES * len(versions)
 
-    def _detach(self, key: bytes, former: bytes) -> None:
+    def _detach(self, key: bytes, previous: bytes) -> None:
         """Have the key leave the lease that it had."""
         if self.leases:
-            lease = lease_of(former)
+            lease = lease_of(previous)
             if lease:
                 self.leases.detach(lease, key)
 
@@ -334,7 +336,7 @@ class Store:
         """Have a lease go when the present is settled; its keys are gone already."""
         self._ended_lease = id_
 
-    def settle(self) -> None:
+    def commit(self) -> None:
         """Make what was written the present.  Nothing here can fail."""
         if self._ended_lease:
             self.leases.remove(self._ended_lease)

@@ -19,8 +19,8 @@ from etcdpy.pb.txn import TxnRequest
 
 def put(store: Store, request: PutRequest) -> PutResult:
     """Set a key in the next revision; it was checked that this can be done."""
-    former = _write(store, request)
-    return PutResult(store.next_revision, former if request.prev_kv else None)
+    previous = _write(store, request)
+    return PutResult(store.next_revision, previous if request.prev_kv else None)
 
 
 def _write(store: Store, request: PutRequest) -> bytes | None:
@@ -58,20 +58,20 @@ def delete_range(store: Store, request: DeleteRangeRequest, slice_: Slice) -> Wo
         if slice_.spend(len(version) // BYTES_PER_KEY):
             yield
         return DeleteResult(store.next_revision, 1, [version] if request.prev_kv else [])
-    former: list[bytes] = []
+    previous: list[bytes] = []
     deleted = 0
     low: bytes | None = None if interval.is_empty else interval.low
     while low is not None:
-        count = count_fitting(store.living.page(low, interval.high, slice_.keys), slice_)
+        count = count_fitting(store.live.page(low, interval.high, slice_.keys), slice_)
         page = store.delete_page(low, interval.high, count)
         deleted += len(page.versions)
         if request.prev_kv:
-            former += page.versions
+            previous += page.versions
         low = page.next_key
         size = sum(map(len, page.versions))
         if slice_.spend(len(page.versions) + 1 + size // BYTES_PER_KEY):
             yield
-    return DeleteResult(store.next_revision, deleted, former)
+    return DeleteResult(store.next_revision, deleted, previous)
 
 
 def transact(store: Store, request: TxnRequest, slice_: Slice) -> Work[TxnResult]:
@@ -99,10 +99,12 @@ def _perform(store: Store, decision: Decision, revision: int, slice_: Slice) -> 
     inner = iter(decision.inner)
     for operation in decision.operations:
         if isinstance(operation, PutRequest):
-            former = _write(store, operation)
-            responses.append(PutResult(store.next_revision, former if operation.prev_kv else None))
+            previous = _write(store, operation)
+            responses.append(
+                PutResult(store.next_revision, previous if operation.prev_kv else None)
+            )
             # A request's size limits new values, but `ignore_value` and watchers copy old ones.
-            if slice_.spend(1 if former is None else 1 + len(former) // BYTES_PER_KEY):
+            if slice_.spend(1 if previous is None else 1 + len(previous) // BYTES_PER_KEY):
                 yield
         elif isinstance(operation, RangeRequest):
             now = revision or store.next_revision
@@ -132,7 +134,7 @@ def _operations(decision: Decision) -> list[Request]:
 def _check_puts(store: Store, operations: list[Request]) -> None:
     for place, operation in enumerate(operations):
         if isinstance(operation, PutRequest):
-            if (operation.ignore_value or operation.ignore_lease) and not _is_there(
+            if (operation.ignore_value or operation.ignore_lease) and not _exists(
                 store, operation.key, operations[:place]
             ):
                 raise V3Error(KEY_NOT_FOUND)
@@ -144,7 +146,7 @@ def _check_lease(store: Store, request: PutRequest) -> None:
         raise V3Error(LEASE_NOT_FOUND)
 
 
-def _is_there(store: Store, key: bytes, before: list[Request]) -> bool:
+def _exists(store: Store, key: bytes, before: list[Request]) -> bool:
     """Tell whether a key exists once `before` is done, which never puts it: none is put twice."""
     for operation in before:
         if isinstance(operation, DeleteRangeRequest) and key in operation.interval:

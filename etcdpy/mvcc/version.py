@@ -39,11 +39,11 @@ def new_version(
     return _version(head, varint(modified), varint(number), value, lease)
 
 
-def next_version(former: bytes, value: bytes, revision: int, lease: int) -> bytes:
+def next_version(previous: bytes, value: bytes, revision: int, lease: int) -> bytes:
     """Return the version that follows another one of its key: what stays is taken as it is."""
-    modified = _after_number(former, _after_key(former) + 1) + 1
-    number = _number(former, _after_number(former, modified) + 1) + 1
-    head = former[_after_number(former, 1) : modified]
+    modified = _after_number(previous, _after_key(previous) + 1) + 1
+    number = _number(previous, _after_number(previous, modified) + 1) + 1
+    head = previous[_after_number(previous, 1) : modified]
     return _version(head, varint(revision), varint(number), value, lease)
 
 
@@ -55,13 +55,13 @@ def _version(head: bytes, modified: bytes, number: bytes, value: bytes, lease: i
     return b"".join((b"\x12", varint(size), head, modified, b"\x20", number, begin, value, end))
 
 
-def new_deletion(key: bytes, revision: int) -> bytes:
+def new_tombstone(key: bytes, revision: int) -> bytes:
     """Return the version that a deletion makes."""
     body = b"".join((b"\x0a", varint(len(key)), key, b"\x18", varint(revision)))
     return b"".join((b"\x12", varint(len(body)), body))
 
 
-def deletions_of(versions: list[bytes], revision: int) -> list[bytes]:
+def tombstones_of(versions: list[bytes], revision: int) -> list[bytes]:
     """Return the deletions of all these in one revision: a million of them are one command."""
     tail, found = b"\x18" + varint(revision), []
     for version in versions:
@@ -71,7 +71,7 @@ def deletions_of(versions: list[bytes], revision: int) -> list[bytes]:
     return found
 
 
-def is_deletion(version: bytes) -> bool:
+def is_tombstone(version: bytes) -> bool:
     """Tell whether the key was gone then."""
     return version[_after_key(version)] != _CREATE
 

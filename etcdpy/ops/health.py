@@ -12,7 +12,7 @@ from typing import Final
 
 from etcdpy.base.error_texts import TIMED_OUT
 from etcdpy.base.errors import EtcdError
-from etcdpy.mvcc.alarms import ALARM_NAMES, CORRUPT, NOSPACE, name_alarm
+from etcdpy.mvcc.alarms import ALARM_NAMES, CORRUPT, NOSPACE, format_alarm
 from etcdpy.ops.metrics.parts import Parts
 
 log = logging.getLogger("etcdpy.etcdserver.api.etcdhttp")
@@ -55,9 +55,9 @@ class Health:
         for alarm in alarms:
             name = ALARM_NAMES.get(alarm[0], "UNKNOWN")
             if name not in excluded:
-                log.warning("/health error due to %s", name_alarm(alarm))
+                log.warning("/health error due to %s", format_alarm(alarm))
                 return f"ALARM {name}"
-            log.debug("/health excluded alarm %s", name_alarm(alarm))
+            log.debug("/health excluded alarm %s", format_alarm(alarm))
         return ""
 
     async def _find_trouble_of_cluster(self) -> str:

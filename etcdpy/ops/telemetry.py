@@ -26,7 +26,7 @@ from etcdpy.ops.metrics.parts import Parts
 from etcdpy.ops.metrics.requests import REQUESTS
 from etcdpy.ops.metrics.v3 import V3
 from etcdpy.settings.flags.discovery import redact_command_line
-from etcdpy.v3.maintenance.corruption import sum_up
+from etcdpy.v3.maintenance.corruption import compute_checksum
 
 log = logging.getLogger("etcdpy.etcdserver.api.etcdhttp")
 server_log = logging.getLogger("etcdpy.etcdserver")
@@ -78,7 +78,7 @@ class Telemetry:
         }
 
     async def hash_kv(self, revision: int) -> Mapping[str, int]:
-        checksum = await sum_up(self._parts.keys, revision)
+        checksum = await compute_checksum(self._parts.keys, revision)
         return {"hash": checksum.value, "compact_revision": checksum.compacted}
 
     def set_log_level(self, level: str) -> bool:

@@ -24,7 +24,7 @@ from etcdpy.pb.wire import MalformedError
 from etcdpy.v2.auth.access import read_basic
 from etcdpy.v2.backend import Backend
 from etcdpy.v3.auth.root_check import RootCheck
-from etcdpy.v3.errors import failure_of
+from etcdpy.v3.errors import rpc_error_of
 from etcdpy.v3.messages import parse
 
 _ALARM: Final = b"/etcdserverpb.Maintenance/Alarm"
@@ -122,7 +122,7 @@ class _NeedsV2Root(Method):
             call.state = None
             self._method.on_message(call, message)
         except EtcdError as error:
-            call.fail_with_error(failure_of(error))
+            call.fail_with_error(rpc_error_of(error))
         except Exception as error:
             call.fail_with_error(error)
         finally:

@@ -44,7 +44,7 @@ from etcdpy.v2.stats import ServerStats
 from etcdpy.v3 import own_member as v3
 from etcdpy.v3.auth.root_check import RootCheck
 from etcdpy.v3.backend import RequestLimits, Retention, Times
-from etcdpy.v3.maintenance.corruption import Comparison
+from etcdpy.v3.maintenance.corruption import CorruptionChecker
 from etcdpy.v3.services import methods_of
 
 log = logging.getLogger("etcdpy.embed")
@@ -168,7 +168,7 @@ class Member:
             retention=Retention(config.retained_ns, config.retained_revisions),
             reported=self._reported,
         )
-        self._comparison = Comparison(own, replica.transport, self._tls.dialing)
+        self._comparison = CorruptionChecker(own, replica.transport, self._tls.dialing)
         is_fast = config.is_enabled("FastLeaseKeepAlive")
         confirm_leader = replica.linearizer.confirm_leader if is_fast else None
         methods = methods_of(own, asyncio.get_running_loop(), confirm_leader=confirm_leader)

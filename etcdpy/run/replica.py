@@ -26,7 +26,7 @@ from etcdpy.consensus.interfaces import Applied
 from etcdpy.consensus.messages import ConfChange, Entry, SoftState
 from etcdpy.consensus.state import RaftConfig
 from etcdpy.mvcc.command import LEASE_REVOKE, Command
-from etcdpy.mvcc.machine import Keys
+from etcdpy.mvcc.machine import KVStateMachine
 from etcdpy.peers.protocol import Identity, PeerLimits
 from etcdpy.peers.transport import PeerTransport
 from etcdpy.replica.apply import EntryApplier
@@ -46,7 +46,7 @@ from etcdpy.v2.expirer import Expirer
 from etcdpy.v2.notifier import Notifier
 from etcdpy.v2.sweeper import Sweeper
 from etcdpy.v3.archiving import KeysArchiver
-from etcdpy.v3.sweeping import KeysSweeper
+from etcdpy.v3.sweeping import CompactionRunner
 
 
 class ReplicaCallbacks(NamedTuple):
@@ -78,7 +78,7 @@ class Replica:
         loop = asyncio.get_running_loop()
         self._callbacks: ReplicaCallbacks | None = None
         self.tree = start.tree
-        self.keys = Keys()
+        self.keys = KVStateMachine()
         self.storage = start.storage
         self.level = Level(start.level, DataFormat(start.data_dir).prepare)
         tree_machine = TreeMachine(start.tree, Notifier(start.tree.hub).notify)
@@ -106,7 +106,7 @@ class Replica:
             level=lambda: self.level.current,
             fail=fail,
         )
-        self.keys_sweeper = KeysSweeper(
+        self.keys_sweeper = CompactionRunner(
             self.keys,
             loop.call_later,
             config.experimental_compaction_batch_limit,

@@ -29,9 +29,9 @@ from etcdpy.mvcc import snapshot_content as rows
 from etcdpy.mvcc.auth.permissions import Permission
 from etcdpy.mvcc.auth.users import User, Users
 from etcdpy.mvcc.etcd_layout import TOMBSTONE
-from etcdpy.mvcc.machine import Keys
+from etcdpy.mvcc.machine import KVStateMachine
 from etcdpy.mvcc.store import FIRST_REVISION, NEVER
-from etcdpy.mvcc.version import is_deletion, key_of, lease_of, new_deletion, without_head
+from etcdpy.mvcc.version import is_tombstone, key_of, lease_of, new_tombstone, without_head
 from etcdpy.pb import auth_pb2
 from etcdpy.pb.kv_pb2 import KeyValue
 from etcdpy.pb.wire import Reader, sized
@@ -82,7 +82,7 @@ async def restore(
     _log_step("restoring snapshot", config, backup)
     data_dir.begin_restore()  # first: reading the backup takes longest, and can fail
     index = len(plan.founders)
-    keys = Keys()
+    keys = KVStateMachine()
     try:
         if is_checked:
             _check_digest(backup)
@@ -214,7 +214,7 @@ def _changes_in(file: BoltFile) -> Iterator[_Changes]:
         for key, value in group:
             place: int = _REVISION.unpack_from(key)[1]
             if key.endswith(TOMBSTONE) and len(key) > _REVISION.size:
-                found.append((place, new_deletion(KeyValue.FromString(value).key, revision)))
+                found.append((place, new_tombstone(KeyValue.FromString(value).key, revision)))
             elif value:
                 found.append((place, sized(b"\x12", value)))
         yield revision, found
@@ -256,7 +256,7 @@ def _detach(changes: Iterator[_Changes], orphans: dict[bytes, int]) -> Iterator[
 def _fold(older: dict[bytes, tuple[int, bytes]], changes: list[tuple[int, bytes]]) -> None:
     """Do changes from before the compaction."""
     for place, version in changes:
-        if is_deletion(version):
+        if is_tombstone(version):
             older.pop(key_of(version), None)
         else:
             older[key_of(version)] = place, version

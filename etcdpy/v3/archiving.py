@@ -14,7 +14,7 @@ from etcdpy.base.errors import FatalError
 from etcdpy.base.tasks import spawn
 from etcdpy.mvcc.archive import Shelf
 from etcdpy.mvcc.archiving import HISTORY_BYTES_MAX, Archiver, Limits
-from etcdpy.mvcc.machine import Keys
+from etcdpy.mvcc.machine import KVStateMachine
 from etcdpy.mvcc.slices import Slice
 
 log = logging.getLogger("etcdpy.etcdserver")
@@ -40,7 +40,7 @@ class KeysArchiver:
 
     def __init__(
         self,
-        keys: Keys,
+        keys: KVStateMachine,
         new_shelf: Callable[[], Shelf],
         fail: Callable[[FatalError], None],
         held_s_max: float,

@@ -9,7 +9,7 @@ from etcdpy.base.tasks import spawn
 from etcdpy.http.grpc.calls import Call
 from etcdpy.http.grpc.methods import Method
 from etcdpy.pb.wire import MalformedError
-from etcdpy.v3.errors import failure_to_read
+from etcdpy.v3.errors import decode_error
 
 
 @dataclass(slots=True)
@@ -26,14 +26,14 @@ def _running(call: Call) -> _Running:
 
 
 async def send(call: Call, message: bytes) -> None:
-    """Send one of several answers in `Lengthy.run`; go on when the client has taken it."""
+    """Send one of several answers in `AsyncMethod.run`; go on when the client has taken it."""
     call.send(message)
     if call.waiting_bytes:
         taken = _running(call).taken = asyncio.Event()
         await taken.wait()
 
 
-class Lengthy(Method):
+class AsyncMethod(Method):
     """Has `run` answer each call; what that raises is what the client is told."""
 
     def run(self, call: Call, message: bytes) -> Coroutine[Any, Any, None]:
@@ -57,6 +57,6 @@ class Lengthy(Method):
         try:
             await self.run(call, message)
         except MalformedError as error:
-            call.fail_with_error(failure_to_read(error))
+            call.fail_with_error(decode_error(error))
         except Exception as error:
             call.fail_with_error(error)

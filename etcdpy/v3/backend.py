@@ -9,10 +9,10 @@ from etcdpy.consensus.interfaces import RaftStatus
 from etcdpy.credentials.password_service import Waiter as PasswordWaiter
 from etcdpy.credentials.tokens import Tokens
 from etcdpy.mvcc.command import Command
-from etcdpy.mvcc.machine import Keys
+from etcdpy.mvcc.machine import KVStateMachine
 from etcdpy.replica.apply import Outcome
 from etcdpy.tree.members import Member
-from etcdpy.v3.quota import KeysSize
+from etcdpy.v3.quota import DbSize
 
 
 class RequestLimits(NamedTuple):
@@ -66,7 +66,7 @@ class Backend(Protocol):
         """Where it stands: the same object for ever, always current."""
 
     @property
-    def keys(self) -> Keys:
+    def keys(self) -> KVStateMachine:
         """The state machine; its `store` is to be taken anew for each call."""
 
     @property
@@ -143,7 +143,7 @@ class Backend(Protocol):
         """Have `take` called with what others say; it raises PeerError if that means nothing."""
 
     @property
-    def size(self) -> KeysSize:
+    def size(self) -> DbSize:
         """How much the keys take on this member."""
 
     @property

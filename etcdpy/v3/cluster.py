@@ -18,10 +18,10 @@ from etcdpy.http.grpc.calls import Call
 from etcdpy.http.grpc.methods import Method, RpcError
 from etcdpy.pb import rpc_pb2
 from etcdpy.tree.members import Member, MembershipFailure
-from etcdpy.v3.async_methods import Lengthy
-from etcdpy.v3.context import Desk, Unary
-from etcdpy.v3.errors import failure_of
-from etcdpy.v3.lease.leader_queries import LeaseTimes
+from etcdpy.v3.async_methods import AsyncMethod
+from etcdpy.v3.context import ServiceContext, Unary
+from etcdpy.v3.errors import rpc_error_of
+from etcdpy.v3.lease.leader_queries import LeaderQueries
 from etcdpy.v3.lease.lessor import TimeLeft
 from etcdpy.v3.messages import parse
 
@@ -50,55 +50,55 @@ _FAILURES: Final = {
 }
 
 
-def cluster_methods(desk: Desk, times: LeaseTimes) -> dict[bytes, Method]:
+def cluster_methods(context: ServiceContext, times: LeaderQueries) -> dict[bytes, Method]:
     """Return the service's methods by their paths."""
     return {
-        b"/etcdserverpb.Cluster/MemberList": MemberList(desk),
-        b"/etcdserverpb.Cluster/MemberAdd": MemberAdd(desk),
-        b"/etcdserverpb.Cluster/MemberRemove": MemberRemove(desk),
-        b"/etcdserverpb.Cluster/MemberUpdate": MemberUpdate(desk),
-        b"/etcdserverpb.Cluster/MemberPromote": MemberPromote(desk, times),
-        b"/etcdserverpb.Maintenance/MoveLeader": MoveLeader(desk),
+        b"/etcdserverpb.Cluster/MemberList": MemberList(context),
+        b"/etcdserverpb.Cluster/MemberAdd": MemberAdd(context),
+        b"/etcdserverpb.Cluster/MemberRemove": MemberRemove(context),
+        b"/etcdserverpb.Cluster/MemberUpdate": MemberUpdate(context),
+        b"/etcdserverpb.Cluster/MemberPromote": MemberPromote(context, times),
+        b"/etcdserverpb.Maintenance/MoveLeader": MoveLeader(context),
     }
 
 
 class MemberList(Unary):
     """Lists the members, as this one knows them or as the cluster does."""
 
-    def answer(self, call: Call, message: bytes) -> None:
+    def handle_request(self, call: Call, message: bytes) -> None:
         """Answer a MemberListRequest."""
         request = parse(rpc_pb2.MemberListRequest, message)
-        self._desk.admit(call)
+        self._context.admit(call)
         if request.linearizable:
-            self._desk.when_current(call, partial(self._tell, call))
+            self._context.after_read_index(call, partial(self._respond, call))
         else:
-            self._tell(call)
+            self._respond(call)
 
-    def _tell(self, call: Call) -> None:
-        self._desk.check_user(call)
-        answer = rpc_pb2.MemberListResponse(members=_shown(self._desk.backend.members()))
-        call.reply(_header(self._desk) + answer.SerializeToString())
+    def _respond(self, call: Call) -> None:
+        self._context.check_user(call)
+        response = rpc_pb2.MemberListResponse(members=_to_proto(self._context.backend.members()))
+        call.reply(_header(self._context) + response.SerializeToString())
 
 
-class _Change(Lengthy):
+class _Change(AsyncMethod):
     """A change of the members."""
 
-    def __init__(self, desk: Desk) -> None:
-        self._desk = desk
+    def __init__(self, context: ServiceContext) -> None:
+        self._context = context
 
     async def run(self, call: Call, message: bytes) -> None:
         """Answer when it is applied, with the members that there are then."""
-        self._desk.admit(call)
+        self._context.admit(call)
         try:
-            answer = await self.change(call, message)
+            response = await self.change(call, message)
         except EtcdError as error:
-            raise failure_of(error) from None
+            raise rpc_error_of(error) from None
         except ReconfigurationError as refusal:
-            raise _failure_of(refusal) from None
-        answer.members.extend(_shown(self._desk.backend.members()))
-        call.reply(_header(self._desk) + answer.SerializeToString())
+            raise _rpc_error_of(refusal) from None
+        response.members.extend(_to_proto(self._context.backend.members()))
+        call.reply(_header(self._context) + response.SerializeToString())
 
-    async def change(self, call: Call, message: bytes) -> "_Answer":
+    async def change(self, call: Call, message: bytes) -> "_Response":
         """Do what a message asks for, and return the answer without the members.
 
         Raises: EtcdError, MalformedError, ReconfigurationError, RpcError.
@@ -106,16 +106,16 @@ class _Change(Lengthy):
         raise NotImplementedError
 
 
-async def _check_root(desk: Desk, call: Call) -> None:
+async def _check_root(context: ServiceContext, call: Call) -> None:
     """Reject a caller without the role root, by the cluster's current state.  Raises: EtcdError."""
-    if desk.users.is_enabled:
+    if context.users.is_enabled:
         current: asyncio.Future[int] = asyncio.get_running_loop().create_future()
-        desk.backend.linearize(current)
+        context.backend.linearize(current)
         await current
-        desk.check_root(call)
+        context.check_root(call)
 
 
-_Answer = (
+_Response = (
     rpc_pb2.MemberAddResponse
     | rpc_pb2.MemberRemoveResponse
     | rpc_pb2.MemberUpdateResponse
@@ -126,81 +126,81 @@ _Answer = (
 class MemberAdd(_Change):
     """Adds a member, with a vote or as a learner."""
 
-    async def change(self, call: Call, message: bytes) -> _Answer:
+    async def change(self, call: Call, message: bytes) -> _Response:
         """Add one."""
         request = parse(rpc_pb2.MemberAddRequest, message)
         urls = _read_urls(request.peerURLs)
-        await _check_root(self._desk, call)
-        changes = self._desk.backend.reconfiguration
+        await _check_root(self._context, call)
+        changes = self._context.backend.reconfiguration
         member = await changes.add(urls, is_learner=request.isLearner)
-        return rpc_pb2.MemberAddResponse(member=_shown([member])[0])
+        return rpc_pb2.MemberAddResponse(member=_to_proto([member])[0])
 
 
 class MemberRemove(_Change):
     """Removes a member for good."""
 
-    async def change(self, call: Call, message: bytes) -> _Answer:
+    async def change(self, call: Call, message: bytes) -> _Response:
         """Remove one."""
         request = parse(rpc_pb2.MemberRemoveRequest, message)
-        await _check_root(self._desk, call)
-        await self._desk.backend.reconfiguration.remove(request.ID)
+        await _check_root(self._context, call)
+        await self._context.backend.reconfiguration.remove(request.ID)
         return rpc_pb2.MemberRemoveResponse()
 
 
 class MemberUpdate(_Change):
     """Has a member reached at other URLs."""
 
-    async def change(self, call: Call, message: bytes) -> _Answer:
+    async def change(self, call: Call, message: bytes) -> _Response:
         """Update one."""
         request = parse(rpc_pb2.MemberUpdateRequest, message)
         urls = _read_urls(request.peerURLs)
-        await _check_root(self._desk, call)
-        await self._desk.backend.reconfiguration.update(request.ID, urls)
+        await _check_root(self._context, call)
+        await self._context.backend.reconfiguration.update(request.ID, urls)
         return rpc_pb2.MemberUpdateResponse()
 
 
 class MemberPromote(_Change):
     """Gives a learner a vote, once it has nearly all of the log: only the leader knows that."""
 
-    def __init__(self, desk: Desk, times: LeaseTimes) -> None:
-        super().__init__(desk)
+    def __init__(self, context: ServiceContext, times: LeaderQueries) -> None:
+        super().__init__(context)
         self._times = times
 
-    async def change(self, call: Call, message: bytes) -> _Answer:
+    async def change(self, call: Call, message: bytes) -> _Response:
         """Promote one."""
         request = parse(rpc_pb2.MemberPromoteRequest, message)
-        await _check_root(self._desk, call)
-        changes = self._desk.backend.reconfiguration
+        await _check_root(self._context, call)
+        changes = self._context.backend.reconfiguration
         changes.find_learner(request.ID)
-        told: asyncio.Future[TimeLeft] = asyncio.get_running_loop().create_future()
-        self._times.tell_caught_up(request.ID, told)
-        if not (await told).left_s:
+        reply: asyncio.Future[TimeLeft] = asyncio.get_running_loop().create_future()
+        self._times.check_learner(request.ID, reply)
+        if not (await reply).left_s:
             raise RpcError(Code.FAILED_PRECONDITION, _NOT_READY)
         await changes.promote(request.ID)
         return rpc_pb2.MemberPromoteResponse()
 
 
-class MoveLeader(Lengthy):
+class MoveLeader(AsyncMethod):
     """Has another member lead; only the leader does that."""
 
-    def __init__(self, desk: Desk) -> None:
-        self._desk = desk
+    def __init__(self, context: ServiceContext) -> None:
+        self._context = context
 
     async def run(self, call: Call, message: bytes) -> None:
         """Answer when the other one leads."""
         request = parse(rpc_pb2.MoveLeaderRequest, message)
-        self._desk.admit(call)
+        self._context.admit(call)
         try:
-            await _check_root(self._desk, call)
-            await self._desk.backend.move_leader(request.targetID)
+            await _check_root(self._context, call)
+            await self._context.backend.move_leader(request.targetID)
         except EtcdError as error:
-            raise failure_of(error) from None
+            raise rpc_error_of(error) from None
         except ReconfigurationError as refusal:
-            raise _failure_of(refusal) from None
+            raise _rpc_error_of(refusal) from None
         call.reply(b"")
 
 
-def _failure_of(refusal: ReconfigurationError) -> RpcError:
+def _rpc_error_of(refusal: ReconfigurationError) -> RpcError:
     return RpcError(*_FAILURES.get(refusal.cause, (Code.UNAVAILABLE, refusal.cause)))
 
 
@@ -215,11 +215,11 @@ def _read_urls(texts: Iterable[str]) -> tuple[str, ...]:
     return urls
 
 
-def _header(desk: Desk) -> bytes:
-    return desk.headers.at(_NO_REVISION)
+def _header(context: ServiceContext) -> bytes:
+    return context.headers.at(_NO_REVISION)
 
 
-def _shown(members: Iterable[Member]) -> list[rpc_pb2.Member]:
+def _to_proto(members: Iterable[Member]) -> list[rpc_pb2.Member]:
     return [
         rpc_pb2.Member(
             ID=member.id,

@@ -39,7 +39,7 @@ class Rule(Protocol):
     named: dict[str, object]  # the same as fields of a log line
     interval_ns: int  # between two looks
 
-    def look(self, revision: int) -> int:
+    def tick(self, revision: int) -> int:
         """Note that the keys are at `revision`; return where to compact now, 0 for nowhere."""
 
     def compacted(self, revision: int) -> None:
@@ -57,7 +57,7 @@ class ByRevisions:
         self._count = count
         self._last = 0
 
-    def look(self, revision: int) -> int:
+    def tick(self, revision: int) -> int:
         oldest = revision - self._count
         return oldest if oldest > 0 and oldest != self._last else 0
 
@@ -78,7 +78,7 @@ class ByTime:
         self._parts_min = -(-period_ns // self.interval_ns)  # until the next one
         self._revisions = deque([revision], self._parts_min + 1)
 
-    def look(self, revision: int) -> int:
+    def tick(self, revision: int) -> int:
         self._parts += 1
         oldest = self._revisions[0]
         self._revisions.append(revision)
@@ -100,7 +100,7 @@ class Compactor:
         self._rule = rule
         self._revision = 0  # to which it compacts just now
         self._began_s = 0.0
-        backend.repeat(rule.interval_ns / NS_PER_S, self._look)
+        backend.repeat(rule.interval_ns / NS_PER_S, self._tick)
 
     def done(self) -> bool:
         """Tell that it waits."""
@@ -127,9 +127,9 @@ class Compactor:
         )
         self._revision = 0
 
-    def _look(self) -> None:
+    def _tick(self) -> None:
         backend, rule = self._backend, self._rule
-        revision = rule.look(backend.keys.store.revision)
+        revision = rule.tick(backend.keys.store.revision)
         leads = backend.raft.leader_id == backend.member_id
         if not revision or not leads or not backend.is_capable or self._revision:
             return

@@ -1,6 +1,6 @@
 """What the services have in common: who is let in, and what waits for a result of the member.
 
-`Desk` is one for all services of a member.  `Unary` is a method of one message and one answer;
+`ServiceContext` is one for all services of a member.  `Unary` is a method of one message and one answer;
 whatever refuses a call raises, and here it becomes a status.
 Source: spec/v3/rpc.md sections 4 to 6: which check comes before which can be seen by clients.
 """
@@ -15,7 +15,7 @@ from etcdpy.credentials.simple_tokens import ANONYMOUS, Bearer, index_of
 from etcdpy.http.grpc.calls import Call
 from etcdpy.http.grpc.methods import Method, RpcError
 from etcdpy.mvcc.alarms import NOSPACE, AlarmRequest
-from etcdpy.mvcc.auth.authorization import judge_request
+from etcdpy.mvcc.auth.authorization import authorize_request
 from etcdpy.mvcc.auth.users import Users
 from etcdpy.mvcc.command import ALARM, Command
 from etcdpy.mvcc.results import Result
@@ -32,27 +32,27 @@ from etcdpy.pb.errors import (
 from etcdpy.pb.wire import MalformedError
 from etcdpy.v3.auth.token_log import TokenLog
 from etcdpy.v3.backend import Backend
-from etcdpy.v3.errors import NO_LEADER, NOT_CAPABLE, NOT_FOR_LEARNER, failure_of, failure_to_read
+from etcdpy.v3.errors import NO_LEADER, NOT_CAPABLE, NOT_FOR_LEARNER, decode_error, rpc_error_of
 from etcdpy.v3.headers import Headers
 from etcdpy.v3.quota import cost_of
 from etcdpy.v3.request_keys import find_keys
-from etcdpy.v3.responses import PIECE_BYTES, Body, find_short, lay_out
-from etcdpy.v3.scheduler import Turns
+from etcdpy.v3.responses import PIECE_BYTES, Body, encode_result, maybe_encode_short
+from etcdpy.v3.scheduler import Scheduler
 
 #: What etcd's log adds to a client's message, which counts as a part of it.
 ENVELOPE_BYTES: Final = 16
 
 
-class Desk:
+class ServiceContext:
     """Lets calls in, hands their commands on, and sends results back."""
 
-    __slots__ = ("_token_log", "backend", "headers", "keys", "turns")
+    __slots__ = ("_token_log", "backend", "headers", "keys", "scheduler")
 
-    def __init__(self, backend: Backend, turns: Turns) -> None:
+    def __init__(self, backend: Backend, scheduler: Scheduler) -> None:
         self.backend = backend
         self.headers = Headers(backend)
         self.keys = backend.keys
-        self.turns = turns
+        self.scheduler = scheduler
         self._token_log = TokenLog()
 
     def admit(self, call: Call, *, is_for_learners: bool = False) -> None:
@@ -76,7 +76,9 @@ class Desk:
         if token is not None:
             bearer = self.backend.tokens.find(token)
             if bearer is None:
-                if not self.may_come(call):  # otherwise it is checked again after a read index
+                if not self.is_login_pending(
+                    call
+                ):  # otherwise it is checked again after a read index
                     self._token_log.reject(token)
                 raise V3Error(INVALID_TOKEN)
             return bearer
@@ -102,11 +104,11 @@ class Desk:
         """The users; to be taken anew for each call."""
         return self.keys.store.users
 
-    def may_come(self, call: Call) -> bool:
+    def is_login_pending(self, call: Call) -> bool:
         """Tell whether a call's token names a login that this member may have to apply yet."""
         return index_of(call.head.token or b"") > self.backend.raft.applied
 
-    def judge(self, call: Call, request: Request) -> None:
+    def authorize(self, call: Call, request: Request) -> None:
         """Refuse what the caller may not see, where there is authentication.
 
         Raises: RefusedError.
@@ -114,7 +116,7 @@ class Desk:
         store = self.keys.store
         if store.users.is_enabled:
             user, auth_revision = self.identify(call)
-            judge_request(store, request, user, auth_revision)
+            authorize_request(store, request, user, auth_revision)
             if 0 < auth_revision < store.users.revision:  # also where no right is needed
                 raise V3Error(OLD_AUTH_REVISION)
 
@@ -148,7 +150,7 @@ class Desk:
         Raises: EtcdError, RpcError.
         """
         if self.users.is_enabled:
-            self.when_current(call, partial(self._continue_as_root, call, go_on))
+            self.after_read_index(call, partial(self._continue_as_root, call, go_on))
         else:
             go_on()
 
@@ -156,7 +158,7 @@ class Desk:
         self.check_root(call)
         go_on()
 
-    def has_room(self, call: Call, request: Request) -> bool:
+    def check_quota(self, call: Call, request: Request) -> bool:
         """Tell whether there is space for a write.
 
         Else an alarm is raised, and the call refused once that is known everywhere.
@@ -168,12 +170,14 @@ class Desk:
             return True
         if (NOSPACE, backend.member_id) in self.keys.store.alarms.active:
             raise V3Error(NO_SPACE)
-        self.judge(call, request)  # the alarm stops all writes: only a permitted write raises it
+        self.authorize(
+            call, request
+        )  # the alarm stops all writes: only a permitted write raises it
         alarm = AlarmRequest(backend.member_id, NOSPACE, is_on=True)
         backend.propose(Command(ALARM, alarm), _Full(self, call))
         return False
 
-    def when_current(self, call: Call, go_on: Callable[[], None]) -> None:
+    def after_read_index(self, call: Call, go_on: Callable[[], None]) -> None:
         """Go on once all is applied that was acknowledged until now.  Raises: EtcdError.
 
         What `go_on` raises is what the client is told.
@@ -192,55 +196,55 @@ class Desk:
             command.user, command.auth_revision = self.identify(proposal.call)
         self.backend.propose(command, proposal)
 
-    def answer(self, call: Call, result: Result) -> None:
+    def respond(self, call: Call, result: Result) -> None:
         """Answer a call of KV with its result, at once or slice by slice."""
         header = self.headers.at(result.revision)
-        fields = find_short(result)
+        fields = maybe_encode_short(result)
         if fields is not None:
             call.reply(header + fields)
         else:
-            self.turns.add(Answering(call, lay_out(result, header)))
+            self.scheduler.add(ResponseJob(call, encode_result(result, header)))
 
 
 class Unary(Method):
     """A method of one message: `answer` does it, or raises what the client is told."""
 
-    def __init__(self, desk: Desk) -> None:
-        self._desk = desk
+    def __init__(self, context: ServiceContext) -> None:
+        self._context = context
 
     def on_message(self, call: Call, message: bytes) -> None:
         """Take the message."""
         try:
             try:
-                self.answer(call, message)
+                self.handle_request(call, message)
             except V3Error as error:
-                if error.kind is not INVALID_TOKEN or not self._desk.may_come(call):
+                if error.kind is not INVALID_TOKEN or not self._context.is_login_pending(call):
                     raise
                 # Whoever has logged in elsewhere just now waits until that is known here.
-                self._desk.when_current(call, partial(self.answer, call, message))
+                self._context.after_read_index(call, partial(self.handle_request, call, message))
         except EtcdError as error:
-            raise failure_of(error) from None
+            raise rpc_error_of(error) from None
         except MalformedError as error:
-            raise failure_to_read(error) from None
+            raise decode_error(error) from None
 
-    def answer(self, call: Call, message: bytes) -> None:
+    def handle_request(self, call: Call, message: bytes) -> None:
         """Answer now or later.  Raises: EtcdError, MalformedError, RpcError."""
         raise NotImplementedError
 
     def describe(self, call: Call) -> dict[str, bytes]:
         """Return the key and the user of a slow call."""
-        return self._desk.describe(call)
+        return self._context.describe(call)
 
 
 class Proposal:
     """A call that waits for what comes of its command."""
 
-    __slots__ = ("_had_leader", "call", "desk")
+    __slots__ = ("_had_leader", "call", "context")
 
-    def __init__(self, desk: Desk, call: Call) -> None:
-        self.desk = desk
+    def __init__(self, context: ServiceContext, call: Call) -> None:
+        self.context = context
         self.call = call
-        self._had_leader = desk.backend.raft.leader_id != 0
+        self._had_leader = context.backend.raft.leader_id != 0
 
     def done(self) -> bool:
         """Tell whether nobody waits any more."""
@@ -255,7 +259,7 @@ class Proposal:
 
     def finish(self, result: Result) -> None:
         """Answer with the result."""
-        self.desk.answer(self.call, result)
+        self.context.respond(self.call, result)
 
     def set_exception(self, error: EtcdError, /) -> None:
         """Tell why there is no result.
@@ -263,11 +267,11 @@ class Proposal:
         What nobody could have taken, for there was no leader, has not been done: clients may try
         that again.
         """
-        failure = failure_of(error)
+        failure = rpc_error_of(error)
         if (
             failure.code == Code.UNAVAILABLE
             and not self._had_leader
-            and not self.desk.backend.raft.leader_id
+            and not self.context.backend.raft.leader_id
         ):
             failure = RpcError(Code.DEADLINE_EXCEEDED, "context deadline exceeded")
         self.call.fail_with_error(failure)
@@ -280,7 +284,7 @@ class _Full(Proposal):
 
     def finish(self, _result: Result) -> None:
         """Tell it."""
-        raise failure_of(V3Error(NO_SPACE))
+        raise rpc_error_of(V3Error(NO_SPACE))
 
 
 class Waiting:
@@ -289,10 +293,10 @@ class Waiting:
     Hand it to `Backend.linearize`; `go_on` answers then.
     """
 
-    __slots__ = ("_is_told", "call", "desk")
+    __slots__ = ("_is_told", "call", "context")
 
-    def __init__(self, desk: Desk, call: Call) -> None:
-        self.desk = desk
+    def __init__(self, context: ServiceContext, call: Call) -> None:
+        self.context = context
         self.call = call
         self._is_told = False
 
@@ -310,13 +314,13 @@ class Waiting:
         try:
             self.go_on()
         except EtcdError as error:
-            self.call.fail_with_error(failure_of(error))
+            self.call.fail_with_error(rpc_error_of(error))
         except Exception as error:
             self.call.fail_with_error(error)
 
     def set_exception(self, error: EtcdError, /) -> None:
         """Tell why nobody knows what is current."""
-        self.call.fail_with_error(failure_of(error))
+        self.call.fail_with_error(rpc_error_of(error))
 
 
 class _Deferred(Waiting):
@@ -324,15 +328,15 @@ class _Deferred(Waiting):
 
     __slots__ = ("_go_on",)
 
-    def __init__(self, desk: Desk, call: Call, go_on: Callable[[], None]) -> None:
-        super().__init__(desk, call)
+    def __init__(self, context: ServiceContext, call: Call, go_on: Callable[[], None]) -> None:
+        super().__init__(context, call)
         self._go_on = go_on
 
     def go_on(self) -> None:
         self._go_on()
 
 
-class Answering:
+class ResponseJob:
     """A call whose answer is being measured; then it is sent as its client takes it."""
 
     __slots__ = ("_call", "_work")
@@ -351,7 +355,7 @@ class Answering:
             self._send(done.value)
             return False
         except EtcdError as error:
-            self._call.fail_with_error(failure_of(error))
+            self._call.fail_with_error(rpc_error_of(error))
             return False
         except Exception as error:
             self._call.fail_with_error(error)

@@ -20,7 +20,7 @@ NOT_FOR_LEARNER: Final = "etcdserver: rpc not supported for learner"
 NO_LEADER: Final = "etcdserver: no leader"
 
 
-def failure_of(error: EtcdError) -> RpcError:
+def rpc_error_of(error: EtcdError) -> RpcError:
     """Return what a client is told of a request that the member has refused or given up."""
     text = error.cause.decode("utf-8", "replace")
     if isinstance(error, V3Error):
@@ -30,13 +30,13 @@ def failure_of(error: EtcdError) -> RpcError:
     return RpcError(Code.UNAVAILABLE, text)
 
 
-def failure_to_read(error: MalformedError) -> RpcError:
+def decode_error(error: MalformedError) -> RpcError:
     """Return what a client is told whose message is none."""
     if isinstance(error, NestingError):
         return RpcError(TOO_MANY_OPERATIONS.status, TOO_MANY_OPERATIONS.text)
     return RpcError(Code.INTERNAL, f"grpc: error unmarshalling request: {error}")
 
 
-def failure_to_read_on(error: MalformedError) -> RpcError:
+def stream_decode_error(error: MalformedError) -> RpcError:
     """Return what a client is told whose stream has a message that is none."""
     return RpcError(Code.INTERNAL, f"grpc: failed to unmarshal the received message: {error}")

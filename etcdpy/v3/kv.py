@@ -18,85 +18,85 @@ from etcdpy.pb.requests import (
     read_range,
 )
 from etcdpy.pb.txn import TxnRequest, read_txn
-from etcdpy.v3.context import Desk, Proposal, Unary
+from etcdpy.v3.context import Proposal, ServiceContext, Unary
 from etcdpy.v3.range_stream import RangeStream
 from etcdpy.v3.reads import LinearizableRead, check_sorting, read
 
 
-def kv_methods(desk: Desk) -> dict[bytes, Method]:
+def kv_methods(context: ServiceContext) -> dict[bytes, Method]:
     """Return the service's methods by their paths."""
     return {
-        b"/etcdserverpb.KV/Range": Range(desk),
-        b"/etcdserverpb.KV/RangeStream": RangeStream(desk),
-        b"/etcdserverpb.KV/Put": Put(desk),
-        b"/etcdserverpb.KV/DeleteRange": DeleteRange(desk),
-        b"/etcdserverpb.KV/Txn": Txn(desk),
-        b"/etcdserverpb.KV/Compact": Compact(desk),
+        b"/etcdserverpb.KV/Range": Range(context),
+        b"/etcdserverpb.KV/RangeStream": RangeStream(context),
+        b"/etcdserverpb.KV/Put": Put(context),
+        b"/etcdserverpb.KV/DeleteRange": DeleteRange(context),
+        b"/etcdserverpb.KV/Txn": Txn(context),
+        b"/etcdserverpb.KV/Compact": Compact(context),
     }
 
 
 class Range(Unary):
     """Shows keys; a learner does so from its own state only."""
 
-    def answer(self, call: Call, message: bytes) -> None:
+    def handle_request(self, call: Call, message: bytes) -> None:
         """Answer a RangeRequest."""
-        request, desk = read_range(message), self._desk
-        desk.admit(call, is_for_learners=request.serializable)
+        request, context = read_range(message), self._context
+        context.admit(call, is_for_learners=request.serializable)
         check_request(request, 0)
-        if (request.sort_order or request.sort_target) and desk.backend.reported.has_3_6:
+        if (request.sort_order or request.sort_target) and context.backend.reported.has_3_6:
             check_sorting(request)
         if request.serializable:
-            read(desk, call, request)
+            read(context, call, request)
         else:
-            desk.backend.linearize(LinearizableRead(desk, call, request))
+            context.backend.linearize(LinearizableRead(context, call, request))
 
 
 class Put(Unary):
     """Sets a key."""
 
-    def answer(self, call: Call, message: bytes) -> None:
+    def handle_request(self, call: Call, message: bytes) -> None:
         """Answer a PutRequest."""
-        request, desk = read_put(message), self._desk
-        desk.admit(call)
-        if desk.has_room(call, request):
+        request, context = read_put(message), self._context
+        context.admit(call)
+        if context.check_quota(call, request):
             check_request(request, 0)
-            desk.propose(call, Command(PUT, request, message))
+            context.propose(call, Command(PUT, request, message))
 
 
 class DeleteRange(Unary):
     """Removes keys."""
 
-    def answer(self, call: Call, message: bytes) -> None:
+    def handle_request(self, call: Call, message: bytes) -> None:
         """Answer a DeleteRangeRequest."""
-        request, desk = read_delete_range(message), self._desk
-        desk.admit(call)
+        request, context = read_delete_range(message), self._context
+        context.admit(call)
         check_request(request, 0)
-        desk.propose(call, Command(DELETE_RANGE, request, message))
+        context.propose(call, Command(DELETE_RANGE, request, message))
 
 
 class Txn(Unary):
     """Does several things at once, if what was said of the keys is so."""
 
-    def answer(self, call: Call, message: bytes) -> None:
+    def handle_request(self, call: Call, message: bytes) -> None:
         """Answer a TxnRequest: what only reads is no command.
 
         One that only compares is how clients ask whether they hold a lock: it is linearizable.
         """
-        request, desk = read_txn(message), self._desk
-        desk.admit(call)
-        if not desk.has_room(call, request):
+        request, context = read_txn(message), self._context
+        context.admit(call)
+        if not context.check_quota(call, request):
             return
-        check_request(request, desk.backend.limits.operations)
-        if desk.backend.reported.has_3_6:
+        check_request(request, context.backend.limits.operations)
+        if context.backend.reported.has_3_6:
             check_sorting(request)
         ranges = _find_ranges(request)
         call.is_read_only = ranges is not None
         if ranges is None:
-            desk.propose(call, Command(TXN, request, message))
+            context.propose(call, Command(TXN, request, message))
         elif (ranges or not request.compare) and all(each.serializable for each in ranges):
-            read(desk, call, request)
+            read(context, call, request)
         else:
-            desk.backend.linearize(LinearizableRead(desk, call, request))
+            context.backend.linearize(LinearizableRead(context, call, request))
 
 
 def _find_ranges(request: TxnRequest) -> list[RangeRequest] | None:
@@ -112,16 +112,16 @@ def _find_ranges(request: TxnRequest) -> list[RangeRequest] | None:
 class Compact(Unary):
     """Gives up history."""
 
-    def answer(self, call: Call, message: bytes) -> None:
+    def handle_request(self, call: Call, message: bytes) -> None:
         """Answer a CompactionRequest."""
-        request, desk = read_compaction(message), self._desk
-        desk.admit(call)
+        request, context = read_compaction(message), self._context
+        context.admit(call)
         kind = PhysicalCompaction if request.physical else Proposal
         command = Command(COMPACT, request, message)
-        desk.as_root(call, partial(self._propose, kind, call, command))
+        context.as_root(call, partial(self._propose, kind, call, command))
 
     def _propose(self, kind: type[Proposal], call: Call, command: Command) -> None:
-        self._desk.propose_for(kind(self._desk, call), command)
+        self._context.propose_for(kind(self._context, call), command)
 
 
 class PhysicalCompaction(Proposal):
@@ -132,4 +132,4 @@ class PhysicalCompaction(Proposal):
 
     def finish(self, result: Result) -> None:
         """Answer then."""
-        self.desk.backend.when_swept(lambda: self.desk.answer(self.call, result))
+        self.context.backend.when_swept(lambda: self.context.respond(self.call, result))

@@ -15,7 +15,7 @@ from etcdpy.consensus.status import Status
 from etcdpy.credentials.password_service import PasswordService
 from etcdpy.credentials.tokens import Tokens
 from etcdpy.mvcc.command import Command
-from etcdpy.mvcc.machine import NUMBER, Keys
+from etcdpy.mvcc.machine import NUMBER, KVStateMachine
 from etcdpy.peers.transport import PeerTransport
 from etcdpy.replica.apply import Outcome
 from etcdpy.replica.level import Level
@@ -23,7 +23,7 @@ from etcdpy.replica.linearizer import Linearizer
 from etcdpy.replica.proposer import Proposer
 from etcdpy.tree.members import Member
 from etcdpy.v3.backend import RequestLimits, Retention, Times
-from etcdpy.v3.sweeping import KeysSweeper
+from etcdpy.v3.sweeping import CompactionRunner
 
 #: How much of the log a learner needs to get a vote.
 CAUGHT_UP: Final = 0.9
@@ -32,8 +32,8 @@ CAUGHT_UP: Final = 0.9
 class Parts(NamedTuple):
     """Of a member."""
 
-    keys: Keys
-    sweeper: KeysSweeper
+    keys: KVStateMachine
+    sweeper: CompactionRunner
     raft: Status
     proposer: Proposer
     linearizer: Linearizer

@@ -11,7 +11,7 @@ from collections.abc import Callable
 from typing import Final
 
 from etcdpy.mvcc.lease.requests import LeaseGrant
-from etcdpy.mvcc.machine import Keys
+from etcdpy.mvcc.machine import KVStateMachine
 from etcdpy.mvcc.store import Store
 from etcdpy.pb.base import Request
 from etcdpy.pb.requests import PutRequest
@@ -25,10 +25,10 @@ PUT_BYTES: Final = 256
 LEASE_BYTES: Final = 64
 
 
-class KeysSize:
+class DbSize:
     """What the keys of one member take, and have taken."""
 
-    def __init__(self, keys: Keys) -> None:
+    def __init__(self, keys: KVStateMachine) -> None:
         self._keys = keys
         self._most = EMPTY_BYTES
         self._store: Store | None = None  # at which `may_take` has looked

@@ -16,8 +16,8 @@ from etcdpy.mvcc.checks import check_request
 from etcdpy.mvcc.range_cursor import RangeCursor
 from etcdpy.pb.requests import BY_KEY, SORT_ASCEND, SORT_NONE, RangeRequest, read_range
 from etcdpy.pb.wire import number_field, varint
-from etcdpy.v3.context import Desk, Unary
-from etcdpy.v3.errors import failure_of
+from etcdpy.v3.context import ServiceContext, Unary
+from etcdpy.v3.errors import rpc_error_of
 from etcdpy.v3.reads import check_sorting
 from etcdpy.v3.responses import PIECE_BYTES, Body, Versions
 
@@ -33,31 +33,31 @@ class RangeStream(Unary):
 
     is_endless = True  # a slow client does not delay a shutdown, and is no slow request
 
-    def answer(self, call: Call, message: bytes) -> None:
+    def handle_request(self, call: Call, message: bytes) -> None:
         """Handle a RangeRequest."""
-        request, desk = read_range(message), self._desk
-        desk.admit(call)
+        request, context = read_range(message), self._context
+        context.admit(call)
         check_request(request, 0)
         check_sorting(request)
         _check_supported(request)
         if request.serializable:
             self._begin(call, request)
         else:
-            desk.when_current(call, partial(self._begin, call, request))
+            context.after_read_index(call, partial(self._begin, call, request))
 
     def _begin(self, call: Call, request: RangeRequest) -> None:
-        desk = self._desk
-        desk.keys.range_count += 1
-        desk.judge(call, request)
-        call.state = stream = _Stream(desk, call, RangeCursor(desk.keys.store, request))
-        desk.turns.add(stream)
+        context = self._context
+        context.keys.range_count += 1
+        context.authorize(call, request)
+        call.state = stream = _Stream(context, call, RangeCursor(context.keys.store, request))
+        context.scheduler.add(stream)
 
     def resume_writing(self, call: Call) -> None:
         """Continue, because the client has read everything that was sent."""
         stream = call.state
         if isinstance(stream, _Stream) and stream.is_blocked:
             stream.is_blocked = False
-            self._desk.turns.add(stream)
+            self._context.scheduler.add(stream)
 
 
 def _check_supported(request: RangeRequest) -> None:
@@ -77,10 +77,10 @@ def _check_supported(request: RangeRequest) -> None:
 class _Stream:
     """One response in progress.  While `is_blocked` it waits for its client and gets no slices."""
 
-    __slots__ = ("_call", "_cursor", "_desk", "is_blocked")
+    __slots__ = ("_call", "_context", "_cursor", "is_blocked")
 
-    def __init__(self, desk: Desk, call: Call, cursor: RangeCursor) -> None:
-        self._desk = desk
+    def __init__(self, context: ServiceContext, call: Call, cursor: RangeCursor) -> None:
+        self._context = context
         self._call = call
         self._cursor = cursor
         self.is_blocked = False
@@ -93,17 +93,17 @@ class _Stream:
         try:
             return self._send_next()
         except EtcdError as error:
-            call.fail_with_error(failure_of(error))
+            call.fail_with_error(rpc_error_of(error))
         except Exception as error:
             call.fail_with_error(error)
         return False
 
     def _send_next(self) -> bool:
         call, cursor = self._call, self._cursor
-        versions = cursor.next_part(self._desk.keys.store)
+        versions = cursor.next_part(self._context.keys.store)
         if cursor.is_done:
             totals = number_field(_MORE_TAG, cursor.more) + number_field(_COUNT_TAG, cursor.count)
-            self._send(versions, self._desk.headers.at(cursor.header_revision) + totals)
+            self._send(versions, self._context.headers.at(cursor.header_revision) + totals)
             call.finish()
             return False
         if versions:

@@ -16,8 +16,8 @@ from etcdpy.pb.base import Request
 from etcdpy.pb.errors import INVALID_SORT, V3Error
 from etcdpy.pb.requests import BY_KEY, BY_VALUE, SORT_DESCEND, SORT_NONE, PutRequest, RangeRequest
 from etcdpy.pb.txn import TxnRequest
-from etcdpy.v3.context import Desk, Waiting
-from etcdpy.v3.errors import failure_of
+from etcdpy.v3.context import ServiceContext, Waiting
+from etcdpy.v3.errors import rpc_error_of
 from etcdpy.v3.responses import PIECE_BYTES
 
 _COUNT_ONE: Final = b"\x20\x01"
@@ -39,22 +39,22 @@ def check_sorting(request: Request | None) -> None:
                 check_sorting(operation)
 
 
-def read(desk: Desk, call: Call, request: Request) -> None:
+def read(context: ServiceContext, call: Call, request: Request) -> None:
     """Answer a checked request now, or after more slices.  Raises: RefusedError."""
-    keys = desk.keys
+    keys = context.keys
     if isinstance(request, RangeRequest):
         keys.range_count += 1
     else:
         keys.txn_count += 1
-    desk.judge(call, request)
+    context.authorize(call, request)
     if not isinstance(request, RangeRequest) or not _is_lookup(request):
-        desk.turns.add(_SlicedRead(desk, call, request))
+        context.scheduler.add(_SlicedRead(context, call, request))
         return
     revision = keys.store.revision
     began_ns = perf_counter_ns()
     version = keys.store.find(request.key, revision)
-    keys.figures.ranges.observe(perf_counter_ns() - began_ns)
-    header = desk.headers.at(revision)
+    keys.metrics.ranges.observe(perf_counter_ns() - began_ns)
+    header = context.headers.at(revision)
     if version is None:
         call.reply(header)
     elif len(version) <= PIECE_BYTES:
@@ -69,22 +69,22 @@ class LinearizableRead(Waiting):
 
     __slots__ = ("_request",)
 
-    def __init__(self, desk: Desk, call: Call, request: Request) -> None:
-        Waiting.__init__(self, desk, call)  # `super()` would make an object for each read
+    def __init__(self, context: ServiceContext, call: Call, request: Request) -> None:
+        Waiting.__init__(self, context, call)  # `super()` would make an object for each read
         self._request = request
 
     def go_on(self) -> None:
         """Read.  Raises: RefusedError."""
-        read(self.desk, self.call, self._request)
+        read(self.context, self.call, self._request)
 
 
 class _SlicedRead:
     """A read that takes turns with others."""
 
-    __slots__ = ("_began_ns", "_reading", "_request", "call", "desk")
+    __slots__ = ("_began_ns", "_reading", "_request", "call", "context")
 
-    def __init__(self, desk: Desk, call: Call, request: Request) -> None:
-        self.desk = desk
+    def __init__(self, context: ServiceContext, call: Call, request: Request) -> None:
+        self.context = context
         self.call = call
         self._request = request
         self._reading: Reading | None = None
@@ -99,10 +99,10 @@ class _SlicedRead:
         try:
             return self._read_on()
         except EtcdError as error:
-            self.call.fail_with_error(failure_of(error))
+            self.call.fail_with_error(rpc_error_of(error))
         except Exception as error:
             self.call.fail_with_error(error)
-        self._observe(self.desk.keys.figures.failed_ranges)
+        self._observe(self.context.keys.metrics.failed_ranges)
         return False
 
     def _observe(self, durations: Histogram) -> None:
@@ -112,12 +112,12 @@ class _SlicedRead:
     def _read_on(self) -> bool:
         """Do a slice, and answer if it was the last; tell whether there is more."""
         if self._reading is None:
-            self._reading = Reading(self.desk.keys.store, self._request)
+            self._reading = Reading(self.context.keys.store, self._request)
         if not self._reading.step():
             return True
         result = self._reading.result
-        self._observe(self.desk.keys.figures.ranges)
-        self.desk.answer(self.call, result)
+        self._observe(self.context.keys.metrics.ranges)
+        self.context.respond(self.call, result)
         return False
 
 

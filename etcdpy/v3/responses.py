@@ -16,7 +16,7 @@ from etcdpy.pb.wire import number_field, sized, varint
 #: A piece of a large answer has as much at least; the last one may have less.
 PIECE_BYTES: Final = 32 * 1024
 #: So many versions are measured in a fraction of a millisecond.
-MEASURED_AT_ONCE: Final = 10_000
+VERSIONS_PER_SLICE: Final = 10_000
 
 _PREV_KVS: Final = b"\x1a"  # the tag that versions have in a DeleteRangeResponse
 _SUCCEEDED: Final = b"\x10\x01"
@@ -50,10 +50,10 @@ class Body:
 
     def add_versions(self, items: list[bytes], tag: bytes = b"") -> Work[None]:
         """Add versions, which takes as long as to measure them."""
-        for begin in range(0, len(items), MEASURED_AT_ONCE):
+        for begin in range(0, len(items), VERSIONS_PER_SLICE):
             if begin:
                 yield
-            self.size += sum(map(len, items[begin : begin + MEASURED_AT_ONCE]))
+            self.size += sum(map(len, items[begin : begin + VERSIONS_PER_SLICE]))
         if items:
             self.parts.append(Versions(items, tag))
 
@@ -89,21 +89,21 @@ def _flatten(parts: list[bytes | Versions]) -> Iterator[bytes]:
             yield from part.items
 
 
-def find_short(result: Result) -> bytes | None:
-    """Return what `lay_out` has behind the header, at once: of a put, and a transaction of one.
+def maybe_encode_short(result: Result) -> bytes | None:
+    """Return what `encode_result` has behind the header, at once: of a put, and a transaction of one.
 
     That is nearly every write.  None for all else.
     """
     if isinstance(result, PutResult):
-        return result.former or b""
+        return result.prev_kv or b""
     if isinstance(result, TxnResult) and result.succeeded and len(result.responses) == 1:
         put = result.responses[0]
-        if isinstance(put, PutResult) and put.former is None:
+        if isinstance(put, PutResult) and put.prev_kv is None:
             return _SUCCEEDED + sized(b"\x1a", sized(_response_tag(put), _inner_header(put)))
     return None
 
 
-def lay_out(result: Result, header: bytes) -> Work[Body]:
+def encode_result(result: Result, header: bytes) -> Work[Body]:
     """Return the answer that tells `result`; `header` is its field 1."""
     body = Body()
     body.add(header)
@@ -113,15 +113,15 @@ def lay_out(result: Result, header: bytes) -> Work[Body]:
             body.add(b"\x18\x01")
         body.add(number_field(b"\x20", result.count))
     elif isinstance(result, PutResult):
-        body.add(result.former or b"")
+        body.add(result.prev_kv or b"")
     elif isinstance(result, DeleteResult):
         body.add(number_field(b"\x10", result.deleted))
-        yield from body.add_versions(result.former, _PREV_KVS)
+        yield from body.add_versions(result.prev_kvs, _PREV_KVS)
     elif isinstance(result, TxnResult):
         if result.succeeded:
             body.add(_SUCCEEDED)
         for response in result.responses:
-            inner = yield from lay_out(response, _inner_header(response))
+            inner = yield from encode_result(response, _inner_header(response))
             body.add_message((b"\x1a", _response_tag(response)), inner)
     return body
 

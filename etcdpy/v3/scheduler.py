@@ -20,7 +20,7 @@ class Job(Protocol):
         """Do a slice, and tell whether there is more."""
 
 
-class Turns:
+class Scheduler:
     """The jobs of one member; each has its slice when all before it have had theirs."""
 
     __slots__ = ("_clock", "_is_due", "_jobs", "_left_s", "_soon")
@@ -43,9 +43,9 @@ class Turns:
             self._step(job)
         else:
             self._jobs.append(job)
-        self._look()
+        self._schedule()
 
-    def _look(self) -> None:
+    def _schedule(self) -> None:
         """Have the next turn's time when it begins."""
         if not self._is_due and (self._jobs or self._left_s < TURN_S):
             self._is_due = True
@@ -62,4 +62,4 @@ class Turns:
         self._left_s = TURN_S
         while self._jobs and self._left_s > 0:
             self._step(self._jobs.popleft())
-        self._look()
+        self._schedule()

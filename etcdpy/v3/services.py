@@ -13,17 +13,17 @@ from etcdpy.v3.auth.service import auth_methods
 from etcdpy.v3.backend import Backend
 from etcdpy.v3.cluster import cluster_methods
 from etcdpy.v3.compactor import start_compactor
-from etcdpy.v3.context import Desk
+from etcdpy.v3.context import ServiceContext
 from etcdpy.v3.kv import kv_methods
-from etcdpy.v3.lease.leader_queries import LeaseTimes
+from etcdpy.v3.lease.leader_queries import LeaderQueries
 from etcdpy.v3.lease.lessor import Lessor
 from etcdpy.v3.lease.service import lease_methods
 from etcdpy.v3.loop import Loop
 from etcdpy.v3.maintenance.service import maintenance_methods
 from etcdpy.v3.quota_alarm import QuotaAlarm
-from etcdpy.v3.require_leader import Guard
-from etcdpy.v3.scheduler import Turns
-from etcdpy.v3.watch.dispatcher import Teller
+from etcdpy.v3.require_leader import LeaderMonitor
+from etcdpy.v3.scheduler import Scheduler
+from etcdpy.v3.watch.dispatcher import Dispatcher
 from etcdpy.v3.watch.service import watch_methods
 
 
@@ -37,22 +37,22 @@ def methods_of(
     """Return the methods of all services, by their paths.
 
     `clock` tells how long they have kept the loop from others.  `confirm_leader` enables the fast
-    renewals of `LeaseTimes`.
+    renewals of `LeaderQueries`.
     """
-    desk = Desk(backend, Turns(loop.call_soon, clock))
-    teller = Teller(backend.keys, Turns(loop.call_soon, clock))
-    guard = Guard(backend, loop)
+    context = ServiceContext(backend, Scheduler(loop.call_soon, clock))
+    dispatcher = Dispatcher(backend.keys, Scheduler(loop.call_soon, clock))
+    leader_monitor = LeaderMonitor(backend, loop)
     lessor = Lessor(backend, loop)
-    times = LeaseTimes(
+    times = LeaderQueries(
         backend, lessor, loop, boot=secrets.randbits(63), confirm_leader=confirm_leader
     )
     start_compactor(backend, loop)
     backend.size.on_applied = QuotaAlarm(backend).check
     return {
-        **kv_methods(desk),
-        **watch_methods(desk, teller, guard, loop),
-        **lease_methods(desk, lessor, times, guard),
-        **cluster_methods(desk, times),
-        **auth_methods(desk),
-        **maintenance_methods(desk, loop),
+        **kv_methods(context),
+        **watch_methods(context, dispatcher, leader_monitor, loop),
+        **lease_methods(context, lessor, times, leader_monitor),
+        **cluster_methods(context, times),
+        **auth_methods(context),
+        **maintenance_methods(context, loop),
     }

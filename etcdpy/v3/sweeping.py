@@ -10,9 +10,9 @@ from typing import Final
 
 from etcdpy.base.durations import format_duration
 from etcdpy.base.logs import fields
-from etcdpy.mvcc.machine import Keys
+from etcdpy.mvcc.machine import KVStateMachine
 from etcdpy.v3.loop import Timer
-from etcdpy.v3.quota import KeysSize
+from etcdpy.v3.quota import DbSize
 
 log = logging.getLogger("etcdpy.mvcc")
 
@@ -23,12 +23,12 @@ SLICE_CHANGES: Final = 500
 PAUSE_S: Final = 0.004
 
 
-class KeysSweeper:
+class CompactionRunner:
     """Sweeps the keys of one member; on its loop."""
 
     def __init__(
         self,
-        keys: Keys,
+        keys: KVStateMachine,
         later: Callable[[float, Callable[[], None]], Timer],
         slice_changes: int = 0,
         pause_s: float = 0.0,
@@ -39,7 +39,7 @@ class KeysSweeper:
         self._pause_s = pause_s if pause_s > 0 else PAUSE_S
         self._keys = keys
         self._later = later
-        self.size = KeysSize(keys)
+        self.size = DbSize(keys)
         self._timer: Timer | None = None
         self._waiting: list[Callable[[], None]] = []
         self._began_ns = 0  # with what is being swept, 0 while nothing is
@@ -77,14 +77,14 @@ class KeysSweeper:
     def _sweep(self) -> None:
         self._timer = None
         self.size.look()
-        figures, began_ns = self._keys.figures, perf_counter_ns()
+        metrics, began_ns = self._keys.metrics, perf_counter_ns()
         self._began_ns = self._began_ns or began_ns
-        figures.compacted_count += self._keys.sweeper.sweep(self._slice_changes)
+        metrics.compacted_count += self._keys.sweeper.sweep(self._slice_changes)
         now_ns = perf_counter_ns()
-        figures.pauses.observe(now_ns - began_ns)
+        metrics.pauses.observe(now_ns - began_ns)
         if self._keys.sweeper.is_done:
-            figures.compactions.observe(now_ns - self._began_ns)
-            figures.compacted_s = time()
+            metrics.compactions.observe(now_ns - self._began_ns)
+            metrics.compacted_s = time()
             self._log_end(now_ns - self._began_ns)
             self._began_ns = 0
             waiting, self._waiting = self._waiting, []

@@ -13,7 +13,7 @@ from etcdpy.base.levels import V2
 from etcdpy.base.machine import Machine
 from etcdpy.clustering.conf_changes import apply_change
 from etcdpy.consensus.messages import ConfChange
-from etcdpy.mvcc.machine import Keys
+from etcdpy.mvcc.machine import KVStateMachine
 from etcdpy.replica.apply import EntryApplier
 from etcdpy.replica.level import Level
 from etcdpy.settings.config import Config
@@ -66,7 +66,7 @@ def _replay(start: StartUp, applied: int) -> str:
     first, last = storage.snapshot_meta().index, storage.last_index()
     if not first <= applied <= last:
         raise LookupError(f"entry {applied} is outside {first} to {last}")
-    machines: list[Machine[Any]] = [TreeMachine(tree, lambda: None), Keys()]
+    machines: list[Machine[Any]] = [TreeMachine(tree, lambda: None), KVStateMachine()]
     applier = EntryApplier(
         machines,
         Level(V2, lambda _: True),

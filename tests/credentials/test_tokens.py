@@ -25,7 +25,7 @@ from etcdpy.credentials.signed_tokens import SignedTokens, VerifyOnlyError
 from etcdpy.credentials.simple_tokens import Bearer, SimpleTokens, digest_of
 from etcdpy.credentials.tokens import NoTokens, Tokens, open_tokens
 from etcdpy.mvcc.auth.users import Login, User
-from etcdpy.mvcc.machine import Keys
+from etcdpy.mvcc.machine import KVStateMachine
 from etcdpy.pb.errors import V3Error
 from etcdpy.settings.flags.tokens import TokenOptions
 from tests.harness.certificates import Authority
@@ -40,7 +40,7 @@ class Rig:
 
     def __init__(self) -> None:
         self.now_s = 0.0
-        self.keys = Keys()
+        self.keys = KVStateMachine()
         self.keys.store.users.by_name[b"bob"] = User(b"bob", b"", 3, has_no_password=False)
         self.tokens = SimpleTokens(self.keys, 10, lambda: self.now_s, SINCE, SINCE_TERM)
 
@@ -192,7 +192,7 @@ def test_a_token_is_valid_only_between_its_times() -> None:
 
 
 def opened(options: TokenOptions) -> Tokens:
-    return open_tokens(options, Keys(), 0, lambda: 0.0, since=0, since_term=0)
+    return open_tokens(options, KVStateMachine(), 0, lambda: 0.0, since=0, since_term=0)
 
 
 def test_keys_come_from_files(tmp_path: Path) -> None:

@@ -36,10 +36,10 @@ def _answer(result: Result) -> Any:
         kvs = [kv_of(version) for version in result.versions]
         return rpc_pb2.RangeResponse(kvs=kvs, more=result.more, count=result.count)
     if isinstance(result, PutResult):
-        former = None if result.former is None else kv_of(result.former)
+        former = None if result.prev_kv is None else kv_of(result.prev_kv)
         return rpc_pb2.PutResponse(prev_kv=former)
     if isinstance(result, DeleteResult):
-        versions = [kv_of(version) for version in result.former]
+        versions = [kv_of(version) for version in result.prev_kvs]
         return rpc_pb2.DeleteRangeResponse(deleted=result.deleted, prev_kvs=versions)
     if isinstance(result, TxnResult):
         responses = [_response(response) for response in result.responses]

@@ -3,8 +3,8 @@
 from dataclasses import dataclass, field
 from typing import Any
 
-from etcdpy.mvcc.machine import Keys
-from etcdpy.mvcc.watch.groups import NO_DELETES, NO_PUTS, WITH_FORMER, Watcher
+from etcdpy.mvcc.machine import KVStateMachine
+from etcdpy.mvcc.watch.groups import NO_DELETES, NO_PUTS, WITH_PREV_KV, Watcher
 from etcdpy.pb import rpc_pb2
 from tests.mvcc.chance import Chance
 from tests.mvcc.model import KV, Model
@@ -31,7 +31,7 @@ class Listener:
 class Listeners:
     """All of them, on one machine."""
 
-    def __init__(self, keys: Keys, model: Model, chance: Chance) -> None:
+    def __init__(self, keys: KVStateMachine, model: Model, chance: Chance) -> None:
         self.keys = keys
         self.model = model
         self.chance = chance
@@ -48,8 +48,8 @@ class Listeners:
         interval = chance.interval()
         if interval.is_empty:
             return
-        wishes = chance.random.choice([0, 0, NO_PUTS, NO_DELETES, WITH_FORMER])
-        watcher = Watcher(interval, max(0, chance.near() + chance.random.randint(0, 3)), wishes)
+        options = chance.random.choice([0, 0, NO_PUTS, NO_DELETES, WITH_PREV_KV])
+        watcher = Watcher(interval, max(0, chance.near() + chance.random.randint(0, 3)), options)
         listener = Listener(watcher, watcher.since or self.model.revision + 1)
         watcher.owner = listener
         self.keys.hub.watch(watcher, self.keys.store)
@@ -68,7 +68,7 @@ class Listeners:
         self.take()
 
     def take(self) -> None:
-        for news in self.keys.hub.take_news():
+        for news in self.keys.hub.take_batches():
             events = rpc_pb2.WatchResponse.FromString(b"".join(news.events)).events
             assert bool(events) != bool(news.compacted)
             for watcher in news.watchers:
@@ -96,11 +96,11 @@ class Listeners:
 
     def finish(self) -> None:
         """Have all hear everything, and check that."""
-        while any(listener.is_away for listener in self.all) or self.keys.hub.is_behind:
+        while any(listener.is_away for listener in self.all) or self.keys.hub.has_unsynced:
             self.come_back()
             self.go_on()
         for listener in self.all:
-            assert listener.compacted or listener.watcher.is_in_step
+            assert listener.compacted or listener.watcher.is_synced
             self.check(listener, self.model.revision, is_whole=True)
 
     def check(self, listener: Listener, revision: int, *, is_whole: bool = False) -> None:
@@ -124,11 +124,11 @@ class Listeners:
         found: list[Heard] = []
         for kv in self.model.events[revision]:
             is_put = kv.version > 0
-            if kv.key in watcher.interval and not watcher.wishes & (
+            if kv.key in watcher.interval and not watcher.options & (
                 NO_PUTS if is_put else NO_DELETES
             ):
                 former = self.model.states[revision - 1].get(kv.key)
-                is_told = watcher.wishes & WITH_FORMER and kv.version != 1
+                is_told = watcher.options & WITH_PREV_KV and kv.version != 1
                 found.append((kv, former if is_told else None))
         return found
 

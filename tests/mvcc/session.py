@@ -8,7 +8,7 @@ from etcdpy.mvcc import command
 from etcdpy.mvcc.checks import check_request
 from etcdpy.mvcc.command import Command
 from etcdpy.mvcc.lease.requests import read_lease_grant, read_lease_revoke
-from etcdpy.mvcc.machine import Keys
+from etcdpy.mvcc.machine import KVStateMachine
 from etcdpy.mvcc.reading import Reading
 from etcdpy.mvcc.results import Result
 from etcdpy.mvcc.slices import SLICE_KEYS
@@ -36,7 +36,7 @@ class Session:
     """Does what a member does between a call and its answer, without log and network."""
 
     def __init__(self, operations_max: int = 128, slice_keys: int = SLICE_KEYS) -> None:
-        self.keys = Keys(slice_keys=slice_keys)
+        self.keys = KVStateMachine(slice_keys=slice_keys)
         self.operations_max = operations_max
         self.slice_keys = slice_keys
         self.log: list[bytes] = []

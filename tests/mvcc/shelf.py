@@ -4,7 +4,7 @@ from random import Random
 
 from etcdpy.mvcc.archive import NotAtHandError
 from etcdpy.mvcc.archiving import Archiver, Limits
-from etcdpy.mvcc.machine import Keys
+from etcdpy.mvcc.machine import KVStateMachine
 from etcdpy.mvcc.slices import Slice
 
 
@@ -32,7 +32,9 @@ class MemoryShelf:
 class Archivist:
     """Drives the archiver of a machine, also over a received store."""
 
-    def __init__(self, keys: Keys, random: Random, limits: Limits, slice_keys: int) -> None:
+    def __init__(
+        self, keys: KVStateMachine, random: Random, limits: Limits, slice_keys: int
+    ) -> None:
         self._keys = keys
         self._random = random
         self._limits = limits

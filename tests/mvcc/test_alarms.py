@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from etcdpy.mvcc.alarms import CORRUPT, NO_ALARM, NOSPACE, AlarmRequest, name_alarm, read_alarm
+from etcdpy.mvcc.alarms import CORRUPT, NO_ALARM, NOSPACE, AlarmRequest, format_alarm, read_alarm
 from etcdpy.mvcc.auth.requests import Action, UserRequest
 from etcdpy.mvcc.command import (
     ALARM,
@@ -52,10 +52,10 @@ def turn(rig: Rig, kind: int, *, is_on: bool) -> Any:
 
 @pytest.mark.parametrize("alarm", [NOSPACE, CORRUPT])
 def test_an_alarm_forbids_what_it_is_about(alarm: int) -> None:
-    for kind, request, takes_space, changes in REQUESTS:
+    for kind, request, needs_space, changes in REQUESTS:
         rig = Rig()
         turn(rig, alarm, is_on=True)
-        expected = {NOSPACE: takes_space and NO_SPACE, CORRUPT: changes and CORRUPT_CLUSTER}[alarm]
+        expected = {NOSPACE: needs_space and NO_SPACE, CORRUPT: changes and CORRUPT_CLUSTER}[alarm]
         found = rig.do(request, kind=kind)
         assert (found in (NO_SPACE, CORRUPT_CLUSTER) and found) == expected
         turn(rig, alarm, is_on=False)
@@ -64,11 +64,11 @@ def test_an_alarm_forbids_what_it_is_about(alarm: int) -> None:
 
 def test_alarms_are_told_and_kept() -> None:
     rig = Rig()
-    assert not turn(rig, NOSPACE, is_on=False).is_told
-    assert not turn(rig, NO_ALARM, is_on=True).is_told
+    assert not turn(rig, NOSPACE, is_on=False).is_reported
+    assert not turn(rig, NO_ALARM, is_on=True).is_reported
     before = rig.keys.digest()
-    assert turn(rig, NOSPACE, is_on=True).is_told
-    assert turn(rig, CORRUPT, is_on=True).is_told
+    assert turn(rig, NOSPACE, is_on=True).is_reported
+    assert turn(rig, CORRUPT, is_on=True).is_reported
     digest = rig.keys.digest()
     assert digest != before
     rig.restore()
@@ -76,8 +76,8 @@ def test_alarms_are_told_and_kept() -> None:
     alarms = rig.keys.store.alarms
     assert alarms.find() == [(NOSPACE, MEMBER), (CORRUPT, MEMBER)]
     assert alarms.find(CORRUPT) == [(CORRUPT, MEMBER)]
-    assert name_alarm((CORRUPT, 7)) == "memberID:7 alarm:CORRUPT "
-    assert turn(rig, NOSPACE, is_on=False).is_told
+    assert format_alarm((CORRUPT, 7)) == "memberID:7 alarm:CORRUPT "
+    assert turn(rig, NOSPACE, is_on=False).is_reported
 
 
 def test_what_a_later_release_adds_is_written_anew_without_it() -> None:

@@ -12,7 +12,7 @@ from etcdpy.mvcc.slices import Slice
 from etcdpy.mvcc.snapshot_restore import Restorer
 from etcdpy.mvcc.store import RECENT_REVISIONS
 from etcdpy.mvcc.version import key_of, read_version
-from etcdpy.mvcc.watch.groups import WITH_FORMER, Watcher
+from etcdpy.mvcc.watch.groups import WITH_PREV_KV, Watcher
 from etcdpy.pb import rpc_pb2
 from etcdpy.pb.interval import KeyInterval
 from etcdpy.pb.requests import CompactionRequest, DeleteRangeRequest, PutRequest, RangeRequest
@@ -60,14 +60,14 @@ def test_every_revision_can_be_read(session: Session) -> None:
 
 def test_a_compaction_beyond_the_archive_leaves_nothing_of_it(session: Session) -> None:
     store = session.keys.store
-    assert len(store.living) + len(store.dead) == 3
+    assert len(store.live) + len(store.tombstones) == 3
     session.write(command.COMPACT, CompactionRequest(store.revision).encode())
     assert not session.keys.sweeper.is_done
     while not session.keys.sweeper.is_done:
         session.keys.sweeper.sweep(10)
     assert not store.archives
     assert store.history.size_bytes == 0
-    assert list(map(key_of, store.living.page(b"", None, 9))) == [b"often", b"once"]
+    assert list(map(key_of, store.live.page(b"", None, 9))) == [b"often", b"once"]
     session.write(command.PUT, PutRequest(b"gone", b"2").encode())
     assert values_at(session, 0) == {b"gone": 2, b"often": COUNT - 1, b"once": 1}
 
@@ -121,12 +121,12 @@ def test_no_snapshot_ends_once_changes_that_it_lacks_have_gone_to_the_shelf() ->
 
 
 def test_a_watch_hears_of_old_changes_and_what_was_before_them(session: Session) -> None:
-    keys, watcher = session.keys, Watcher(KeyInterval(b"often"), 2, WITH_FORMER)
+    keys, watcher = session.keys, Watcher(KeyInterval(b"often"), 2, WITH_PREV_KV)
     keys.hub.watch(watcher, keys.store)
-    assert keys.hub.behind_count == 1
-    while keys.hub.is_behind:
+    assert keys.hub.unsynced_count == 1
+    while keys.hub.has_unsynced:
         keys.hub.catch_up(keys.store)
-    heard = b"".join(event for news in keys.hub.take_news() for event in news.events)
+    heard = b"".join(event for news in keys.hub.take_batches() for event in news.events)
     events = rpc_pb2.WatchResponse.FromString(heard).events
     assert [int(event.kv.value) for event in events] == [*range(COUNT)]
     assert [int(event.prev_kv.value) for event in events[1:]] == [*range(COUNT - 1)]

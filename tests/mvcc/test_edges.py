@@ -59,9 +59,9 @@ def heard(session: Session, since: int) -> tuple[list[int], int]:
     """Return of which revisions a watch from `since` hears, and what it is told to be compacted."""
     hub, watcher = session.keys.hub, Watcher(KeyInterval(b"\0", b"\0"), since)
     hub.watch(watcher, session.keys.store)
-    while hub.is_behind:
+    while hub.has_unsynced:
         hub.catch_up(session.keys.store)
-    news = hub.take_news()
+    news = hub.take_batches()
     hub.leave(watcher)
     assert all(each.watchers == [watcher] for each in news)
     compacted = max((each.compacted for each in news), default=0)
@@ -131,9 +131,11 @@ def test_who_was_behind_hears_of_a_received_compaction() -> None:
     for watcher in watchers:
         session.keys.hub.watch(watcher, session.keys.store)
     session.keys.replace(ahead.keys.store)
-    while session.keys.hub.is_behind:
+    while session.keys.hub.has_unsynced:
         session.keys.hub.catch_up(session.keys.store)
-    told = {id(watcher): each for each in session.keys.hub.take_news() for watcher in each.watchers}
+    told = {
+        id(watcher): each for each in session.keys.hub.take_batches() for watcher in each.watchers
+    }
     behind, past, at, present = (told[id(watcher)] for watcher in watchers)
     assert (behind.compacted, past.compacted) == (8, 8)
     assert [len(each.events) for each in (at, present)] == [3, 1]

@@ -60,7 +60,7 @@ def test_who_goes_over_all_changes_begins_after_a_sweep_and_keeps_the_next_one_w
     session.write(command.COMPACT, CompactionRequest(40).encode())
     keys, expected = session.keys, entries_of(session)
     keys.sweeper.sweep(5)
-    assert keys.sweeper.is_amid
+    assert keys.sweeper.is_in_progress
     assert len(list(keys.end_sweep())) == 1
     pinned, found = keys.store.pin_changes(), []
     session.write(command.COMPACT, CompactionRequest(45).encode())

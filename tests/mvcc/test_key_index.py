@@ -3,11 +3,11 @@
 from random import Random
 
 from etcdpy.mvcc.key_index import KeyIndex
-from etcdpy.mvcc.version import key_of, new_deletion
+from etcdpy.mvcc.version import key_of, new_tombstone
 
 
 def version(key: bytes) -> bytes:
-    return new_deletion(key, 7)
+    return new_tombstone(key, 7)
 
 
 def index_of(*keys: bytes) -> KeyIndex:
@@ -37,8 +37,8 @@ def test_a_key_has_the_version_that_came_last() -> None:
     keys = index_of(b"a", b"c")
     assert keys.find(b"b") is None
     assert keys.find(b"d") is None
-    keys.put(b"a", new_deletion(b"a", 8))
-    assert keys.find(b"a") == new_deletion(b"a", 8)
+    keys.put(b"a", new_tombstone(b"a", 8))
+    assert keys.find(b"a") == new_tombstone(b"a", 8)
     assert len(keys) == 2
 
 

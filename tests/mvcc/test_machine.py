@@ -10,7 +10,7 @@ import pytest
 from etcdpy.base.levels import V3
 from etcdpy.base.machine import UNFINISHED, EntryPosition, Machine
 from etcdpy.mvcc import command
-from etcdpy.mvcc.machine import Keys
+from etcdpy.mvcc.machine import KVStateMachine
 from etcdpy.mvcc.results import DeleteResult
 from etcdpy.mvcc.store import Store
 from etcdpy.mvcc.watch.groups import Watcher
@@ -41,12 +41,12 @@ def filled(count: int, slice_keys: int = 500) -> Session:
 
 
 def test_the_keys_are_a_row_of_the_table() -> None:
-    row: Machine[command.Command] = Keys()
+    row: Machine[command.Command] = KVStateMachine()
     assert row.since == V3
 
 
 def test_what_no_member_proposes_is_refused_before_it_is_logged() -> None:
-    keys = Keys()
+    keys = KVStateMachine()
     good = command.Command(command.PUT, put(b"a")).encode()
     keys.check(keys.decode(good))
     for request in (put(b""), txn(put(b"a"), put(b"a")), txn(put(b""))):
@@ -93,7 +93,7 @@ def test_a_received_store_takes_the_place_of_an_unfinished_command() -> None:
 
 def test_watchers_are_woken_only_when_there_is_news() -> None:
     woken: list[None] = []
-    keys = Keys(lambda: woken.append(None))
+    keys = KVStateMachine(lambda: woken.append(None))
     keys.notify_watchers()
     assert not woken
     keys.hub.watch(watcher := Watcher(KeyInterval(b"a")), keys.store)
@@ -101,7 +101,7 @@ def test_watchers_are_woken_only_when_there_is_news() -> None:
         keys.apply(command.Command(command.PUT, put(key)), PLACE)
         keys.notify_watchers()
     assert len(woken) == 1
-    assert [news.watchers for news in keys.hub.take_news()] == [[watcher]]
+    assert [news.watchers for news in keys.hub.take_batches()] == [[watcher]]
 
 
 class InjectedError(Exception):
@@ -118,7 +118,7 @@ def interrupted(do: Callable[[], object], place: int) -> bool:
         code = frame.f_code
         if "etcdpy/mvcc" not in code.co_filename:
             return None
-        if Store.settle.__code__ in (code, frame.f_back and frame.f_back.f_code):
+        if Store.commit.__code__ in (code, frame.f_back and frame.f_back.f_code):
             is_settled = True  # nothing in it can fail
             return None
         if event == "line" and is_settled:

@@ -7,7 +7,7 @@ import pytest
 
 from etcdpy.base.machine import EntryPosition, Progress
 from etcdpy.mvcc import command
-from etcdpy.mvcc.auth.authorization import judge_request
+from etcdpy.mvcc.auth.authorization import authorize_request
 from etcdpy.mvcc.auth.permissions import READ_WRITE, Spans
 from etcdpy.mvcc.auth.requests import Action, UserRequest
 from etcdpy.mvcc.command import Command
@@ -125,10 +125,10 @@ def test_a_write_replaces_one_large_value_per_step(session: Session, kind: int, 
 def test_a_watch_catches_up_on_one_large_value_per_step(session: Session) -> None:
     hub, store, steps = session.keys.hub, session.keys.store, 0
     hub.watch(Watcher(KeyInterval(b"k", b"l"), since=1), store)
-    while hub.is_behind:
+    while hub.has_unsynced:
         hub.catch_up(store)
         steps += 1
-    assert sum(len(news.events) for news in hub.take_news()) == COUNT
+    assert sum(len(news.events) for news in hub.take_batches()) == COUNT
     assert steps >= COUNT
 
 
@@ -182,7 +182,7 @@ def test_the_keys_of_a_lease_are_checked_once_and_in_slices(
     assert max(checks) < 2 * SLICE_KEYS
     assert sum(checks) < 2 * LEASED
     checks.append(0)
-    judge_request(rig.keys.store, LeaseRevoke(1), b"bob", 0)
+    authorize_request(rig.keys.store, LeaseRevoke(1), b"bob", 0)
     assert checks[-1] == 0
 
 
@@ -202,7 +202,7 @@ def test_a_lease_that_was_checked_is_denied_after_a_change(rig: Rig, change: str
         apply(rig, command.LEASE_REVOKE, rpc.LeaseRevokeRequest(ID=1), b"bob") is PERMISSION_DENIED
     )
     with pytest.raises(V3Error):
-        judge_request(rig.keys.store, LeaseRevoke(1), b"bob", 0)
+        authorize_request(rig.keys.store, LeaseRevoke(1), b"bob", 0)
     assert rig.keys.digest() == before
     assert apply(rig, command.PUT, put, b"root") is not PERMISSION_DENIED
 

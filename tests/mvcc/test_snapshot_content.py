@@ -8,7 +8,7 @@ import pytest
 
 from etcdpy.base.errors import ContentError
 from etcdpy.mvcc import command
-from etcdpy.mvcc.machine import Keys
+from etcdpy.mvcc.machine import KVStateMachine
 from etcdpy.mvcc.snapshot_content import (
     CHANGES,
     CHANGES_LEFT_MAX,
@@ -22,7 +22,7 @@ from etcdpy.mvcc.snapshot_content import (
     VERSIONS,
     RowKind,
 )
-from etcdpy.mvcc.version import new_deletion, new_version
+from etcdpy.mvcc.version import new_tombstone, new_version
 from etcdpy.pb.requests import CompactionRequest, DeleteRangeRequest, PutRequest
 from tests.mvcc.session import Session
 
@@ -49,8 +49,8 @@ def rows_of(session: Session, meanwhile: Callable[[], None] = lambda: None) -> l
     return rows
 
 
-def restored(rows: list[Row]) -> Keys:
-    keys = Keys()
+def restored(rows: list[Row]) -> KVStateMachine:
+    keys = KVStateMachine()
     restorer = keys.restorer()
     for row in rows:
         restorer.feed(row)
@@ -87,7 +87,7 @@ def test_a_store_comes_back_with_its_leases_and_history() -> None:
     assert set(keys.store.leases.keys_of(8)) == {b"001"}
     assert keys.store.leases.find(7) is None
     assert len(keys.store.leases) == 1
-    assert keys.store.find(b"001", keys.store.compacted) != keys.store.living.find(b"001")
+    assert keys.store.find(b"001", keys.store.compacted) != keys.store.live.find(b"001")
 
 
 def test_writes_go_on_while_rows_are_taken() -> None:
@@ -124,7 +124,7 @@ def test_a_sweep_that_is_under_way_is_finished_first() -> None:
     session = filled()
     session.write(command.COMPACT, CompactionRequest(session.keys.store.revision).encode())
     session.keys.sweeper.sweep(1)
-    assert session.keys.sweeper.is_amid
+    assert session.keys.sweeper.is_in_progress
     rows = rows_of(session)
     assert rows[0] == (PAUSE,)
     assert restored(rows).digest() == session.keys.digest()
@@ -143,7 +143,7 @@ def version(key: bytes, revision: int, lease: int = 0) -> bytes:
 GOOD: list[Row] = [
     (START, 1, 5),
     (VERSIONS, [version(b"a", 3), version(b"b", 4, 7)], [0, 1]),
-    (CHANGES, [new_deletion(b"x", 5), version(b"c", 6), version(b"d", 6)]),
+    (CHANGES, [new_tombstone(b"x", 5), version(b"c", 6), version(b"d", 6)]),
     (LEASES, [(7, 10, 2, 0)]),
     (END, 6, 4, 2, 3, 1),
 ]
@@ -167,11 +167,11 @@ def test_the_rows_that_others_are_measured_by_are_good() -> None:
         (1, (9,), "out of place"),
         (1, (VERSIONS, [version(b"b", 3), version(b"a", 4)], None), "b'a' is out of place"),
         (1, (VERSIONS, [version(b"a", 5)], None), "b'a' is out of place"),
-        (1, (VERSIONS, [new_deletion(b"a", 3)], None), "b'a' is out of place"),
+        (1, (VERSIONS, [new_tombstone(b"a", 3)], None), "b'a' is out of place"),
         (1, (VERSIONS, [version(b"a", 3)], [1, 2]), "longer"),
         (1, (VERSIONS, [b"\x12"], None), "index out of range"),
         (2, (CHANGES, [version(b"c", 7)]), "revision 7 follows 4"),
-        (2, (CHANGES, [version(b"c", 5), new_deletion(b"x", 6)]), "deleted twice"),
+        (2, (CHANGES, [version(b"c", 5), new_tombstone(b"x", 6)]), "deleted twice"),
         (3, (LEASES, [(7, 10, 2, 0), (7, 10, 2, 0)]), "lease 7 comes twice"),
         (3, (LEASES, [(8, 10, 2, 0)]), "lease 7 is missing"),
         (4, (END, 6, 4, 2, 3, 2), "there were"),

@@ -5,11 +5,11 @@ from itertools import product
 import pytest
 
 from etcdpy.mvcc.version import (
-    is_deletion,
+    is_tombstone,
     key_of,
     lease_of,
     mod_revision,
-    new_deletion,
+    new_tombstone,
     new_version,
     next_version,
     read_marks,
@@ -41,7 +41,7 @@ def test_a_version_is_field_two_of_a_message(key: bytes, value: bytes) -> None:
             kv.lease,
         )
         assert (key_of(version), mod_revision(version)) == (key, modified)
-        assert not is_deletion(version)
+        assert not is_tombstone(version)
         assert lease_of(version) == lease
         assert value_of(version) == value
         assert read_marks(version) == (key, modified, created, lease)
@@ -52,10 +52,10 @@ def test_a_version_is_field_two_of_a_message(key: bytes, value: bytes) -> None:
 def test_a_deletion_has_the_key_and_its_revision(revision: int) -> None:
     for length in (1, *range(110, 130), 20_000):
         key = b"k" * length
-        version = new_deletion(key, revision)
+        version = new_tombstone(key, revision)
         event = kv_pb2.Event(kv={"key": key, "mod_revision": revision})
         assert event.SerializeToString() == version
-        assert is_deletion(version)
+        assert is_tombstone(version)
         assert mod_revision(version) == revision
         assert read_version(version) == (key, 0, revision, 0, b"", 0)
         assert lease_of(version) == 0

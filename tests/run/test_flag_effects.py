@@ -23,7 +23,7 @@ from etcdpy.startup.bootstrap import start_up
 from etcdpy.startup.tls_setup import build_peer_tls
 from etcdpy.store.datadir import DataDir
 from etcdpy.store.files import OsFiles
-from etcdpy.v3.maintenance.corruption import Comparison
+from etcdpy.v3.maintenance.corruption import CorruptionChecker
 from tests.conformance.v3.player import path_of
 from tests.harness.ports import free_port
 from tests.run.test_member import ANY_PORT, run, until
@@ -99,7 +99,7 @@ def test_the_compact_hash_check_raises_the_alarm(tmp_path, monkeypatch):
     async def differs(_):
         return True
 
-    monkeypatch.setattr(Comparison, "differs", differs)
+    monkeypatch.setattr(CorruptionChecker, "differs", differs)
     flags = ("--experimental-compact-hash-check-enabled",)
     flags += ("--experimental-compact-hash-check-time=10ms",)
 

@@ -43,7 +43,7 @@ from etcdpy.consensus.state import RaftConfig
 from etcdpy.consensus.status import Status
 from etcdpy.mvcc.command import Command as KeysCommand
 from etcdpy.mvcc.machine import NUMBER as KEYS
-from etcdpy.mvcc.machine import Keys
+from etcdpy.mvcc.machine import KVStateMachine
 from etcdpy.mvcc.slices import SLICE_KEYS
 from etcdpy.replica import level as levels
 from etcdpy.replica import snapshot_taking
@@ -125,7 +125,7 @@ class SimulatedMember:
         self.data_dir, self.storage, states, level, meta = opened
         self.tree: Tree = states[TREE]
         self.ledger = Ledger(Random(f"{member_id}/{boot}"), states[ledger.NUMBER], since=V3)
-        self.keys = Keys(slice_keys=host.profile.slice_keys or SLICE_KEYS)
+        self.keys = KVStateMachine(slice_keys=host.profile.slice_keys or SLICE_KEYS)
         self.keys.replace(states[KEYS])
         tree_machine = TreeMachine(self.tree, Notifier(self.tree.hub).notify)
         self.machines = (tree_machine, self.keys, self.ledger)

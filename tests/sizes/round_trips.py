@@ -15,9 +15,9 @@ from etcdpy.base.bolt.writer import measure, pages_of
 from etcdpy.base.levels import LATEST
 from etcdpy.consensus.messages import ConfState, Entry, HardState, SnapshotMeta
 from etcdpy.mvcc.fetching import changes_of, page_of
-from etcdpy.mvcc.machine import Keys
+from etcdpy.mvcc.machine import KVStateMachine
 from etcdpy.mvcc.store import Store
-from etcdpy.mvcc.version import is_deletion, key_of
+from etcdpy.mvcc.version import is_tombstone, key_of
 from etcdpy.replica.snapshot_restore import restore
 from etcdpy.replica.snapshot_taking import write_snapshot_now
 from etcdpy.startup.from_backup import rows_of
@@ -53,7 +53,7 @@ def restarted(machine: Any) -> Any:
     return restore(recovered.rows, {machine.number: machine.restorer})[machine.number]
 
 
-def restored_from_backup(keys: Keys) -> Store:
+def restored_from_backup(keys: KVStateMachine) -> Store:
     """Return the store that is restored from a backup of `keys`."""
     raft = SimpleNamespace(applied=1, term=1)
     backend: Any = SimpleNamespace(
@@ -70,7 +70,7 @@ def restored_from_backup(keys: Keys) -> Store:
 
 
 def _store_in_backup(path: Path) -> Store:
-    restorer = Keys().restorer()
+    restorer = KVStateMachine().restorer()
     with BoltFile(path) as file:
         for row in rows_of(file, 1):
             restorer.feed(row)
@@ -90,7 +90,7 @@ def contents(store: Store) -> dict[str, Any]:
             return changes
         # As in etcd, a compaction may drop a put that its own revision has deleted again.
         last = {key_of(version): version for version in changes}
-        return [one for one in changes if is_deletion(one) or last[key_of(one)] == one]
+        return [one for one in changes if is_tombstone(one) or last[key_of(one)] == one]
 
     users = store.users
     return {
@@ -114,7 +114,7 @@ def differences(found: dict[str, Any], expected: dict[str, Any]) -> list[str]:
     return [name for name in expected if found[name] != expected[name]]
 
 
-def check_round_trips(keys: Keys) -> None:
+def check_round_trips(keys: KVStateMachine) -> None:
     """Assert that both a restart and a restored backup have everything that `keys` has."""
     expected = contents(keys.store)
     after_restart = differences(contents(restarted(keys)), expected)

@@ -109,12 +109,12 @@ COUNTS: Table = {
     "v2.expirer": "SYNC_LIMIT",
     "v2.listing": "PIECES_PER_CLOCK_CHECK",
     "v2.sweeper": "SLICE_NODES",
-    "v3.responses": "MEASURED_AT_ONCE",
+    "v3.responses": "VERSIONS_PER_SLICE",
     "v3.archiving": "SLICE_KEYS",
     "v3.watch.blocked": "NEAR_REVISIONS FAR_REVISIONS",
-    "v3.lease.lessor": "PROPOSED_AT_ONCE LOOKED_AT_ONCE",
+    "v3.lease.lessor": "PROPOSALS_PER_SLICE LEASES_PER_SLICE",
     "v3.sweeping": "SLICE_CHANGES",
-    "v3.watch.dispatcher": "WAITING_MAX NEWS_MAX",
+    "v3.watch.dispatcher": "WAITING_MAX QUEUED_BATCHES_MAX",
 }
 
 #: Numbers that are not drawn, by the reason.  "*" stands for a whole module or package.
@@ -199,7 +199,7 @@ EXEMPT: Mapping[str, Table] = {
         "tls.chains": "SIGNATURE_CHECKS_MAX",
         "v3.watch.blocked": "GATHER_ROUNDS_MAX",
         "v3.watch.memory": "STALLED_CHECKS_MAX",
-        "v3.require_leader": "LOOKS_MAX",
+        "v3.require_leader": "LEADERLESS_CHECKS_MAX",
     },
     "It counts connections, watchers, concurrent requests or members, not stored data.": {
         "base.system": "RESERVED_DESCRIPTORS THREADS_MAX",
@@ -225,7 +225,7 @@ EXEMPT: Mapping[str, Table] = {
         "v3.lease.service": "RENEWALS_MAX",
         "v3.watch.memory": "CONNECTION_HELD_BYTES_MAX TOTAL_HELD_BYTES_MAX PIECE_BYTES_MIN"
         " CONNECTION_SENDING_BYTES_MAX TOTAL_SENDING_BYTES_MAX PIECE_BYTES_MAX UNCOUNTED_BYTES",
-        "v3.watch.dispatcher": "TOLD_AT_ONCE",
+        "v3.watch.dispatcher": "WATCHERS_PER_SLICE",
     },
     "It limits headers, framing, nesting or an administrative message, not keys or values.": {
         "base.bolt.reader": "_DEPTH_MAX",
@@ -250,7 +250,7 @@ EXEMPT: Mapping[str, Table] = {
         "startup.registry": "RESPONSE_BYTES_MAX",
         "tls.records": "RECORD_BYTES_MAX _OVERHEAD_BYTES_MAX",
         "tls.verifying": "_READ_BYTES",
-        "v3.maintenance.corruption": "_ANSWER_BYTES_MAX",
+        "v3.maintenance.corruption": "_RESPONSE_BYTES_MAX",
     },
     "It bounds a cache, statistics or log output, which hold no keys or values.": {
         "base.background": "WAITING_BYTES_MAX BATCH_BYTES",

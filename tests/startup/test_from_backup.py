@@ -12,7 +12,7 @@ import pytest
 from etcdpy.base.bolt.reader import BoltFile
 from etcdpy.mvcc import command
 from etcdpy.mvcc.alarms import CORRUPT, NOSPACE
-from etcdpy.mvcc.machine import Keys
+from etcdpy.mvcc.machine import KVStateMachine
 from etcdpy.pb.errors import V3Error
 from etcdpy.startup.from_backup import INVALID_BACKUP_ERRORS, rows_of
 from etcdpy.v3.maintenance.backup import buckets_of
@@ -50,12 +50,12 @@ def history(seed: int) -> Session:
     return session
 
 
-def through_a_file(session: Session, path: Path, bump: int = 0) -> Keys:
+def through_a_file(session: Session, path: Path, bump: int = 0) -> KVStateMachine:
     """Save a store and make another one of it."""
     backend = SmallBackend()
     backend.keys = session.keys
     path.write_bytes(file_of(buckets_of(backend)))
-    keys = Keys()
+    keys = KVStateMachine()
     restorer = keys.restorer()
     with BoltFile(path) as file:
         for row in rows_of(file, 7, bump):
@@ -113,7 +113,7 @@ def test_a_bump_counts_from_the_compaction_if_no_entry_is_as_new(tmp_path: Path)
 
 @pytest.mark.parametrize("seed", range(30))
 def test_a_snapshot_after_a_bump_keeps_the_restored_revision(seed: int, tmp_path: Path) -> None:
-    session, again = Session(), Keys()
+    session, again = Session(), KVStateMachine()
     session.keys = keys = through_a_file(history(seed), tmp_path / "file", 1000)
     keys.store.alarms.active = set()
     bumped = keys.store.revision
@@ -139,7 +139,7 @@ def test_a_damaged_file_is_refused_and_nothing_else_happens(tmp_path: Path) -> N
             data[source.randrange(len(data))] = source.randrange(256)
         path.write_bytes(data[: source.choice([len(data), source.randrange(1, len(data))])])
         with suppress(*INVALID_BACKUP_ERRORS), BoltFile(path) as file:
-            restorer = Keys().restorer()
+            restorer = KVStateMachine().restorer()
             for row in rows_of(file, 7):
                 restorer.feed(row)
             restorer.finish()

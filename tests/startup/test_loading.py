@@ -19,7 +19,7 @@ from etcdpy.mvcc.auth.requests import Action, UserRequest
 from etcdpy.mvcc.checks import check_request
 from etcdpy.mvcc.command import Command
 from etcdpy.mvcc.machine import NUMBER as KEYS
-from etcdpy.mvcc.machine import Keys
+from etcdpy.mvcc.machine import KVStateMachine
 from etcdpy.mvcc.snapshot_restore import Restorer as KeysRestorer
 from etcdpy.pb import rpc_pb2 as rpc
 from etcdpy.pb.errors import V3Error
@@ -59,7 +59,7 @@ class OldMember:
         self.files = simulated(page_bytes=4096)
         self.data_dir, recovered = open_store(self.files, LIMITS)
         self.storage = recovered.storage
-        self.keys = Keys()
+        self.keys = KVStateMachine()
         self.index = 0
         self.has_dropped = False
 
@@ -119,7 +119,7 @@ class OldMember:
         self.data_dir.close()
         self.data_dir = DataDir.open(self.files, DATA)
         recovered, states = load(self.data_dir, LIMITS, RESTORERS)
-        self.storage, keys = recovered.storage, Keys()
+        self.storage, keys = recovered.storage, KVStateMachine()
         if KEYS in states:
             keys.replace(states[KEYS])
         for index in range(self.storage.snapshot_meta().index + 1, self.index + 1):

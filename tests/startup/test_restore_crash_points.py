@@ -39,7 +39,7 @@ def new_disk(seed: int = 0) -> SimulatedFiles:
 @pytest.fixture(scope="module")
 def backup(tmp_path_factory: pytest.TempPathFactory) -> Path:
     path = tmp_path_factory.mktemp("backup") / "backup.db"
-    assert len(through_a_file(history(5), path).store.living) > 0
+    assert len(through_a_file(history(5), path).store.live) > 0
     return path
 
 

@@ -34,7 +34,7 @@ OWNED = {
     "run/restore_command.py": (1, "a restore is one coroutine, whose exception ends the command"),
     "run/v2_proxy.py": (1, "`_live` reads the result, which ends the proxy"),
     "startup/history_file.py": (1, "the read is repeated on the loop, where it raises"),
-    "v3/gateway/streaming.py": (1, "`talk` reads the result"),
+    "v3/gateway/streaming.py": (1, "`relay` reads the result"),
 }
 
 

@@ -14,11 +14,11 @@ from etcdpy.credentials.password_service import Waiter as PasswordWaiter
 from etcdpy.credentials.simple_tokens import SimpleTokens
 from etcdpy.credentials.tokens import Tokens
 from etcdpy.mvcc.command import Command
-from etcdpy.mvcc.machine import Keys
+from etcdpy.mvcc.machine import KVStateMachine
 from etcdpy.replica.apply import Outcome
 from etcdpy.tree.members import Member
 from etcdpy.v3.backend import RequestLimits, Retention, Times
-from etcdpy.v3.quota import KeysSize
+from etcdpy.v3.quota import DbSize
 
 CLUSTER_ID = 0xC1
 MEMBER_ID = 0xA1
@@ -67,7 +67,7 @@ class SmallBackend:
         self.cluster_id = CLUSTER_ID
         self.member_id = MEMBER_ID
         self.raft = Raft(self)
-        self.keys = Keys(slice_keys=slice_keys)
+        self.keys = KVStateMachine(slice_keys=slice_keys)
         self.limits = RequestLimits(operations=3, write_bytes=1000, message_bytes=100_000)
         self.times = Times()
         self.retention = Retention()
@@ -78,7 +78,7 @@ class SmallBackend:
         self.is_serving = True
         self.cluster_version = CLUSTER_VERSION
         self.reported = ReportedVersion()
-        self.size = KeysSize(self.keys)
+        self.size = DbSize(self.keys)
         self.refusal: EtcdError | None = None
         self.is_held = False  # commands and reads wait
         self.proposed: list[tuple[Command, Outcome]] = []

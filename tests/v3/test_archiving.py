@@ -12,7 +12,7 @@ from etcdpy.base.errors import FatalError
 from etcdpy.base.machine import EntryPosition
 from etcdpy.mvcc import command
 from etcdpy.mvcc.archive import Shelf
-from etcdpy.mvcc.machine import Keys
+from etcdpy.mvcc.machine import KVStateMachine
 from etcdpy.mvcc.store import RECENT_REVISIONS
 from etcdpy.pb.requests import PutRequest
 from etcdpy.startup.history_file import FileShelf
@@ -25,13 +25,13 @@ from tests.mvcc.shelf import MemoryShelf
 SIZE_MAX_BYTES = 10_000
 
 
-def write(keys: Keys, count: int) -> None:
+def write(keys: KVStateMachine, count: int) -> None:
     for number in range(count):
         entry = command.Command(command.PUT, PutRequest(b"key", b"%0200d" % number))
         keys.apply(entry, EntryPosition(number, 1, 2))
 
 
-async def settled(archiver: KeysArchiver, keys: Keys) -> None:
+async def settled(archiver: KeysArchiver, keys: KVStateMachine) -> None:
     """Wait until old versions have left memory."""
     archiver.look()
     while keys.store.history.changes.first <= keys.store.revision - RECENT_REVISIONS:
@@ -40,7 +40,7 @@ async def settled(archiver: KeysArchiver, keys: Keys) -> None:
 
 
 def run(
-    keys: Keys, new_shelf: Callable[[], Shelf], work: Callable[[KeysArchiver], object]
+    keys: KVStateMachine, new_shelf: Callable[[], Shelf], work: Callable[[KeysArchiver], object]
 ) -> list[FatalError]:
     """Run `work`, a coroutine function; return what has ended the member."""
     failures: list[FatalError] = []
@@ -57,7 +57,7 @@ def run(
 
 
 def test_old_versions_go_to_a_file_and_come_back(tmp_path: Path) -> None:
-    keys = Keys()
+    keys = KVStateMachine()
 
     async def work(archiver: KeysArchiver) -> None:
         write(keys, 1_000)
@@ -73,7 +73,10 @@ def test_old_versions_go_to_a_file_and_come_back(tmp_path: Path) -> None:
 
 def test_a_full_disk_is_asked_again(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(archiving, "RETRY_S", 0.001)
-    keys, refusals = Keys(), [OSError("no file"), None, OSError("no room"), OSError("no room")]
+    keys, refusals = (
+        KVStateMachine(),
+        [OSError("no file"), None, OSError("no room"), OSError("no room")],
+    )
 
     class FullShelf(MemoryShelf):
         def append(self, data: bytes) -> None:
@@ -99,7 +102,7 @@ def test_a_full_disk_is_asked_again(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def test_a_received_store_is_gone_on_with() -> None:
-    keys, other = Keys(), Keys()
+    keys, other = KVStateMachine(), KVStateMachine()
     write(other, 1_000)
 
     async def work(archiver: KeysArchiver) -> None:
@@ -111,7 +114,7 @@ def test_a_received_store_is_gone_on_with() -> None:
 
 
 def test_what_nobody_expects_ends_the_member() -> None:
-    keys = Keys()
+    keys = KVStateMachine()
 
     def new_shelf() -> Shelf:
         raise ValueError("of no shelf")
@@ -129,7 +132,7 @@ def test_what_nobody_expects_ends_the_member() -> None:
 def test_what_a_restart_replays_does_not_pile_up_in_memory(
     writes: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    keys = Keys()
+    keys = KVStateMachine()
     looks = count()
 
     def clock() -> float:

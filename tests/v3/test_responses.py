@@ -7,7 +7,7 @@ from etcdpy.mvcc.results import DeleteResult, PutResult, RangeResult, Result, Tx
 from etcdpy.mvcc.slices import Work
 from etcdpy.mvcc.version import new_version
 from etcdpy.v3.headers import Headers
-from etcdpy.v3.responses import MEASURED_AT_ONCE, PIECE_BYTES, Body, lay_out
+from etcdpy.v3.responses import PIECE_BYTES, VERSIONS_PER_SLICE, Body, encode_result
 from tests.mvcc.answers import answer_of
 from tests.v3.backend import SmallBackend
 
@@ -44,7 +44,7 @@ def finish(work: Work[Body]) -> tuple[Body, int]:
 def test_an_answer_is_what_protobuf_makes_of_it(result: Result) -> None:
     backend = SmallBackend()
     backend.cluster_id = backend.member_id = backend.raft.term = 1
-    body, _ = finish(lay_out(result, Headers(backend).at(result.revision)))
+    body, _ = finish(encode_result(result, Headers(backend).at(result.revision)))
     data = b"".join(body.pieces())
     assert data == answer_of(result).SerializeToString()
     assert body.size == len(data)
@@ -52,8 +52,8 @@ def test_an_answer_is_what_protobuf_makes_of_it(result: Result) -> None:
 
 def test_a_large_answer_is_measured_in_slices_and_made_in_pieces() -> None:
     version = new_version(b"key", b"x" * 30, created=2, modified=3, number=2, lease=0)
-    versions = [version] * (3 * MEASURED_AT_ONCE)
-    body, slices = finish(lay_out(RangeResult(REVISION, versions, len(versions), False), b""))
+    versions = [version] * (3 * VERSIONS_PER_SLICE)
+    body, slices = finish(encode_result(RangeResult(REVISION, versions, len(versions), False), b""))
     assert slices == 2
     pieces = list(body.pieces())
     assert sum(map(len, pieces)) == body.size

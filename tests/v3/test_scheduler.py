@@ -1,6 +1,6 @@
 """Turns: what is short is done at once, what is long shares a millisecond of each turn."""
 
-from etcdpy.v3.scheduler import TURN_S, Turns
+from etcdpy.v3.scheduler import TURN_S, Scheduler
 from tests.http.grpc.client import Loop
 
 
@@ -23,7 +23,7 @@ class Hall:
     def __init__(self) -> None:
         self.loop, self.now_s = Loop(), 0.0
         self.done: list[str] = []
-        self.turns = Turns(self.loop.call_soon, lambda: self.now_s)
+        self.turns = Scheduler(self.loop.call_soon, lambda: self.now_s)
 
     def add(self, name: str, slices: int, slice_s: float) -> None:
         self.turns.add(Job(self, name, slices, slice_s))

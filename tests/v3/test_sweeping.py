@@ -1,14 +1,14 @@
 """KeysSweeper: what was compacted goes in slices, and who waits for it hears of the end."""
 
 from etcdpy.mvcc.compaction import compact
-from etcdpy.mvcc.machine import Keys
-from etcdpy.v3.sweeping import PAUSE_S, SLICE_CHANGES, KeysSweeper
+from etcdpy.mvcc.machine import KVStateMachine
+from etcdpy.v3.sweeping import PAUSE_S, SLICE_CHANGES, CompactionRunner
 from tests.http.grpc.client import Loop
 
 
 def test_the_past_goes_in_slices() -> None:
-    keys, loop = Keys(), Loop()
-    sweeper = KeysSweeper(keys, loop.call_later)
+    keys, loop = KVStateMachine(), Loop()
+    sweeper = CompactionRunner(keys, loop.call_later)
     told: list[int] = []
     sweeper.when_done(lambda: told.append(0))
     sweeper.look()
@@ -29,8 +29,8 @@ def test_the_past_goes_in_slices() -> None:
 
 
 def test_what_is_left_at_a_stop_stays() -> None:
-    keys, loop = Keys(), Loop()
-    sweeper = KeysSweeper(keys, loop.call_later)
+    keys, loop = KVStateMachine(), Loop()
+    sweeper = CompactionRunner(keys, loop.call_later)
     sweeper.stop()
     for _ in range(2):
         keys.store.put(b"foo", b"", 0)

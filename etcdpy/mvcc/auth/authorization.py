@@ -22,14 +22,14 @@ from etcdpy.pb.requests import DeleteRangeRequest, PutRequest, RangeRequest
 from etcdpy.pb.txn import TxnRequest
 
 
-class Need(NamedTuple):
+class Access(NamedTuple):
     """Keys that a request reads, or writes."""
 
     interval: KeyInterval
     is_write: bool
 
 
-def judge(store: Store, command: Command, slice_: Slice) -> Work[None] | None:
+def authorize(store: Store, command: Command, slice_: Slice) -> Work[None] | None:
     """Refuse a command of somebody who may not have it done, where there is authentication.
 
     A lease may have any number of keys, and whoever uses it must be allowed to write them all.
@@ -44,19 +44,19 @@ def judge(store: Store, command: Command, slice_: Slice) -> Work[None] | None:
     leases = _check_intervals(store, request, command.user, command.auth_revision)
     if not leases:
         return None
-    rights = store.users.rights_of(command.user, command.auth_revision)
-    return _check_leases(leases, rights.writable, slice_)
+    permissions = store.users.permissions_of(command.user, command.auth_revision)
+    return _check_leases(leases, permissions.writable, slice_)
 
 
-def judge_request(store: Store, request: Request, user: bytes, auth_revision: int) -> None:
+def authorize_request(store: Store, request: Request, user: bytes, auth_revision: int) -> None:
     """Refuse what somebody may not do with keys, without yielding.  Raises: RefusedError.
 
     Who asks for nothing that needs a right need not be anybody.
     """
     leases = _check_intervals(store, request, user, auth_revision)
     if leases:
-        rights = store.users.rights_of(user, auth_revision)
-        for _ in _check_leases(leases, rights.writable, Slice()):
+        permissions = store.users.permissions_of(user, auth_revision)
+        for _ in _check_leases(leases, permissions.writable, Slice()):
             pass
 
 
@@ -68,14 +68,16 @@ def _check_intervals(
     Raises: RefusedError.
     """
     leases: dict[int, Lease] = {}  # each once, however many puts name it
-    for need in _needs_of(store, request):
-        rights = store.users.rights_of(user, auth_revision)
-        if rights.is_root:
+    for access in _accesses_of(store, request):
+        permissions = store.users.permissions_of(user, auth_revision)
+        if permissions.is_root:
             break
-        if isinstance(need, Lease):
-            if need.covered_by is not rights.writable:
-                leases[need.id] = need
-        elif not (rights.writable if need.is_write else rights.readable).cover(need.interval):
+        if isinstance(access, Lease):
+            if access.covered_by is not permissions.writable:
+                leases[access.id] = access
+        elif not (permissions.writable if access.is_write else permissions.readable).cover(
+            access.interval
+        ):
             raise V3Error(PERMISSION_DENIED)
     return list(leases.values())
 
@@ -92,31 +94,31 @@ def _check_leases(leases: list[Lease], writable: Spans, slice_: Slice) -> Work[N
         lease.covered_by = writable
 
 
-def _needs_of(store: Store, request: Request | None) -> Iterator[Need | Lease]:
+def _accesses_of(store: Store, request: Request | None) -> Iterator[Access | Lease]:
     """Yield what a request needs; all keys of a lease count as written."""
     if isinstance(request, RangeRequest):
-        yield Need(request.interval, False)
+        yield Access(request.interval, False)
     elif isinstance(request, PutRequest):
         interval = KeyInterval(request.key)
-        yield Need(interval, True)
+        yield Access(interval, True)
         if request.prev_kv:
-            yield Need(interval, False)
+            yield Access(interval, False)
         if request.lease:
-            yield from _all_of(store, request.lease)
+            yield from _lease_with_keys(store, request.lease)
     elif isinstance(request, DeleteRangeRequest):
-        yield Need(request.interval, True)
+        yield Access(request.interval, True)
         if request.prev_kv:
-            yield Need(request.interval, False)
+            yield Access(request.interval, False)
     elif isinstance(request, TxnRequest):
         for compare in request.compare:
-            yield Need(compare.interval, False)
+            yield Access(compare.interval, False)
         for operation in (*request.success, *request.failure):
-            yield from _needs_of(store, operation)
+            yield from _accesses_of(store, operation)
     elif isinstance(request, LeaseRevoke) and not request.term:  # else the leader has judged it
-        yield from _all_of(store, request.id)
+        yield from _lease_with_keys(store, request.id)
 
 
-def _all_of(store: Store, id_: int) -> Iterator[Lease]:
+def _lease_with_keys(store: Store, id_: int) -> Iterator[Lease]:
     """Yield a lease if it exists and has keys."""
     lease = store.leases.find(id_)
     if lease is not None and lease.keys:

@@ -54,8 +54,8 @@ def administer(store: Store, request: UserRequest, place: EntryPosition) -> Resu
     return Result(store.revision)
 
 
-def _need(is_so: bool, refusal: ErrorKind) -> None:
-    if not is_so:
+def _require(condition: bool, refusal: ErrorKind) -> None:
+    if not condition:
         raise V3Error(refusal)
 
 
@@ -75,9 +75,9 @@ def _role(users: Users, name: bytes) -> list[Permission]:
 
 def _log_in(users: Users, request: UserRequest, place: EntryPosition) -> None:
     """Note a login, if the password that was checked is still the user's."""
-    _need(users.is_enabled, AUTH_DISABLED)
+    _require(users.is_enabled, AUTH_DISABLED)
     user = users.by_name.get(request.user)
-    _need(user is not None and user.since == request.since, AUTH_FAILED)
+    _require(user is not None and user.since == request.since, AUTH_FAILED)
     users.logins.append(Login(request.secret, request.user, place.index, place.term))
 
 
@@ -89,7 +89,7 @@ def _enable(users: Users, _request: UserRequest, _index: int) -> bool:
         root = users.by_name.get(ROOT)
         if root is None:
             raise V3Error(NO_ROOT_USER)
-        _need(ROOT in root.roles, NO_ROOT_ROLE)
+        _require(ROOT in root.roles, NO_ROOT_ROLE)
         users.is_enabled = True
     return False
 
@@ -104,15 +104,15 @@ def _disable(users: Users, _request: UserRequest, index: int) -> bool:
 
 def _add_user(users: Users, request: UserRequest, index: int) -> bool:
     name = request.user
-    _need(bool(name), USER_EMPTY)
-    _need(name not in users.by_name, USER_EXISTS)
+    _require(bool(name), USER_EMPTY)
+    _require(name not in users.by_name, USER_EXISTS)
     has_no_password = request.has_no_password
     users.by_name[name] = User(name, request.secret, index, has_no_password=has_no_password)
     return True
 
 
 def _delete_user(users: Users, request: UserRequest, _index: int) -> bool:
-    _need(not users.is_enabled or request.user != ROOT, INVALID_AUTH_MANAGEMENT)
+    _require(not users.is_enabled or request.user != ROOT, INVALID_AUTH_MANAGEMENT)
     _user(users, request.user)
     del users.by_name[request.user]
     return True
@@ -137,22 +137,22 @@ def _grant_role(users: Users, request: UserRequest, _index: int) -> bool:
 
 def _revoke_role(users: Users, request: UserRequest, _index: int) -> bool:
     is_roots = request.user == request.role == ROOT
-    _need(not users.is_enabled or not is_roots, INVALID_AUTH_MANAGEMENT)
+    _require(not users.is_enabled or not is_roots, INVALID_AUTH_MANAGEMENT)
     user = _user(users, request.user)
-    _need(request.role in user.roles, ROLE_NOT_GRANTED)
+    _require(request.role in user.roles, ROLE_NOT_GRANTED)
     user.roles.remove(request.role)
     return True
 
 
 def _add_role(users: Users, request: UserRequest, _index: int) -> bool:
-    _need(bool(request.role), ROLE_EMPTY)
-    _need(request.role not in users.roles, ROLE_EXISTS)
+    _require(bool(request.role), ROLE_EMPTY)
+    _require(request.role not in users.roles, ROLE_EXISTS)
     users.roles[request.role] = []
     return True
 
 
 def _delete_role(users: Users, request: UserRequest, _index: int) -> bool:
-    _need(not users.is_enabled or request.role != ROOT, INVALID_AUTH_MANAGEMENT)
+    _require(not users.is_enabled or request.role != ROOT, INVALID_AUTH_MANAGEMENT)
     _role(users, request.role)
     del users.roles[request.role]
     for user in users.by_name.values():
@@ -162,9 +162,9 @@ def _delete_role(users: Users, request: UserRequest, _index: int) -> bool:
 
 
 def _grant(users: Users, request: UserRequest, _index: int) -> bool:
-    _need(request.has_grant, PERMISSION_NOT_GIVEN)
+    _require(request.has_grant, PERMISSION_NOT_GIVEN)
     permission = Permission(request.key, request.range_end, request.grant)
-    _need(bool(request.key) and not permission.interval.is_empty, INVALID_AUTH_MANAGEMENT)
+    _require(bool(request.key) and not permission.interval.is_empty, INVALID_AUTH_MANAGEMENT)
     role = _role(users, request.role)
     for each in role:
         if (each.key, each.range_end) == (request.key, request.range_end):

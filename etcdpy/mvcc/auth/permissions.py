@@ -69,7 +69,7 @@ class Spans:
         return all(self.cover(KeyInterval(key)) for key in keys)
 
 
-class Rights:
+class UserPermissions:
     """All that a user may do: `is_root` is everything."""
 
     __slots__ = ("is_root", "readable", "writable")

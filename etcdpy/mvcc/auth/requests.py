@@ -98,7 +98,7 @@ def read_user_request(data: bytes) -> UserRequest:
         elif field == 6:
             request.has_no_password = reader.flag("HasNoPassword")
         else:
-            _read_right(request, reader)
+            _read_permission(request, reader)
     request.is_canonical = reader.is_canonical
     try:
         request.action = Action(action)
@@ -107,7 +107,7 @@ def read_user_request(data: bytes) -> UserRequest:
     return request
 
 
-def _read_right(request: UserRequest, reader: Reader) -> None:
+def _read_permission(request: UserRequest, reader: Reader) -> None:
     """Take a field that is about keys."""
     field = reader.field
     if field == 7:

@@ -9,7 +9,7 @@ from collections.abc import Iterable, Sequence
 from typing import Any, Final, NamedTuple
 
 from etcdpy.base.machine import Row
-from etcdpy.mvcc.auth.permissions import Permission, Rights
+from etcdpy.mvcc.auth.permissions import Permission, UserPermissions
 from etcdpy.pb.errors import (
     OLD_AUTH_REVISION,
     PERMISSION_DENIED,
@@ -59,7 +59,7 @@ class Users:
     last: no login from before counts.  `logins` are those that nobody was told of yet.
     """
 
-    __slots__ = ("_rights", "by_name", "is_enabled", "logins", "revision", "roles", "since")
+    __slots__ = ("_permissions", "by_name", "is_enabled", "logins", "revision", "roles", "since")
 
     def __init__(self) -> None:
         self.is_enabled = False
@@ -68,21 +68,21 @@ class Users:
         self.by_name: dict[bytes, User] = {}
         self.roles: dict[bytes, list[Permission]] = {}  # each by key
         self.logins: list[Login] = []
-        self._rights: dict[bytes, Rights] = {}
+        self._permissions: dict[bytes, UserPermissions] = {}
 
     def note_change(self) -> None:
         """Count a change, and work out anew what follows from users and roles."""
         self.revision += 1
-        self._rights.clear()
+        self._permissions.clear()
 
-    def counts(self, user: bytes, index: int) -> bool:
+    def is_login_valid(self, user: bytes, index: int) -> bool:
         """Tell whether a login by the entry at `index` still stands for that user."""
         found = self.by_name.get(user)
         return found is not None and index > max(found.since, self.since)
 
     # Who may do what
 
-    def rights_of(self, user: bytes, auth_revision: int) -> Rights:
+    def permissions_of(self, user: bytes, auth_revision: int) -> UserPermissions:
         """Return what somebody may do with keys.
 
         `auth_revision` is the one that a signed token names, 0 for who has none.
@@ -93,14 +93,16 @@ class Users:
             raise V3Error(USER_EMPTY)
         if auth_revision and auth_revision < self.revision:
             raise V3Error(OLD_AUTH_REVISION)
-        rights = self._rights.get(user)
-        if rights is None:
+        granted = self._permissions.get(user)
+        if granted is None:
             found = self.by_name.get(user)
             if found is None:
                 raise V3Error(PERMISSION_DENIED)
             permissions = [each for role in found.roles for each in self.roles.get(role, ())]
-            rights = self._rights[user] = Rights(permissions, is_root=ROOT in found.roles)
-        return rights
+            granted = self._permissions[user] = UserPermissions(
+                permissions, is_root=ROOT in found.roles
+            )
+        return granted
 
     def check_root(self, user: bytes) -> None:
         """Let only those pass who may do everything.  Raises: RefusedError."""
@@ -123,8 +125,8 @@ class Users:
         counts = len(self.roles), len(self.by_name)
         found: list[Row] = [(_SWITCH, self.is_enabled, self.revision, self.since, *counts)]
         for role in sorted(self.roles):
-            rights = [(each.key, each.range_end, each.grant) for each in self.roles[role]]
-            found.append((_ROLE, role, rights))
+            granted = [(each.key, each.range_end, each.grant) for each in self.roles[role]]
+            found.append((_ROLE, role, granted))
         for name in sorted(self.by_name):
             user = self.by_name[name]
             found.append(
@@ -140,8 +142,8 @@ def users_of(records: Iterable[Sequence[Any]]) -> Users:
         if kind == _SWITCH:
             found.is_enabled, found.revision, found.since, *counts = record
         elif kind == _ROLE:
-            name, rights = record
-            found.roles[name] = [Permission(key, end, grant) for key, end, grant in rights]
+            name, granted = record
+            found.roles[name] = [Permission(key, end, grant) for key, end, grant in granted]
         elif kind == _USER:
             name, hashed, since, has_no_password, roles = record
             user = User(name, hashed, since, has_no_password=has_no_password)

@@ -1,7 +1,7 @@
 """Commands about leases: grants, revocations and checkpoints."""
 
 from etcdpy.base.machine import EntryPosition
-from etcdpy.mvcc.lease.requests import Judgement, LeaseCheckpoint, LeaseGrant, LeaseRevoke
+from etcdpy.mvcc.lease.requests import FencedLeaseRequest, LeaseCheckpoint, LeaseGrant, LeaseRevoke
 from etcdpy.mvcc.lease.state import Lease
 from etcdpy.mvcc.results import Result
 from etcdpy.mvcc.slices import Slice, Work, sort, weight_of
@@ -19,24 +19,24 @@ def grant(store: Store, request: LeaseGrant, place: EntryPosition) -> Result:
 
 def revoke(store: Store, request: LeaseRevoke, place: EntryPosition, slice_: Slice) -> Work[Result]:
     """End a lease; its keys go in the next revision, in order.  Raises: RefusedError."""
-    find_judged(store, request, place)
+    get_fenced_lease(store, request, place)
     keys = yield from sort(store.leases.keys_of(request.id), slice_, bytes)
     for key in keys:
-        former = store.living.find(key)  # watchers that want `prev_kv` get a copy of it
+        previous = store.live.find(key)  # watchers that want `prev_kv` get a copy of it
         store.delete(key)
-        if slice_.spend(weight_of(former or b"")):
+        if slice_.spend(weight_of(previous or b"")):
             yield
     store.end_lease(request.id)
     return Result(store.next_revision)
 
 
-def keep(store: Store, request: LeaseCheckpoint, place: EntryPosition) -> Result:
+def checkpoint(store: Store, request: LeaseCheckpoint, place: EntryPosition) -> Result:
     """Note what is left of a lease.  Raises: RefusedError."""
-    find_judged(store, request, place).remaining_s = request.remaining_s
+    get_fenced_lease(store, request, place).remaining_s = request.remaining_s
     return Result(store.revision)
 
 
-def find_judged(store: Store, request: Judgement, place: EntryPosition) -> Lease:
+def get_fenced_lease(store: Store, request: FencedLeaseRequest, place: EntryPosition) -> Lease:
     """Return the lease that was meant.  Raises: RefusedError if the judgement does not count."""
     lease = store.leases.find(request.id)
     if lease is None:

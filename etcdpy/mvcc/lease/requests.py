@@ -27,7 +27,7 @@ class LeaseGrant(Request):
         return number_field(b"\x08", self.ttl_s) + number_field(b"\x10", self.id)
 
 
-class Judgement(Request):
+class FencedLeaseRequest(Request):
     """A lease that the leader has judged: in which term, and as granted by which entry.
 
     It counts only while both are still so: a deposed leader hands on what it had proposed, and an
@@ -53,13 +53,13 @@ class Judgement(Request):
         )
 
 
-class LeaseRevoke(Judgement):
+class LeaseRevoke(FencedLeaseRequest):
     """A lease that ends, with its keys."""
 
     __slots__ = ()
 
 
-class LeaseCheckpoint(Judgement):
+class LeaseCheckpoint(FencedLeaseRequest):
     """What is left of a long lease, for the next leader; 0 is all of it."""
 
     __slots__ = ("remaining_s",)
@@ -95,18 +95,18 @@ def read_lease_grant(data: bytes) -> LeaseGrant:
 def read_lease_revoke(data: bytes) -> LeaseRevoke:
     """Return a LeaseRevoke.  Raises: MalformedError."""
     request = LeaseRevoke()
-    _read_judgement(request, data)
+    _read_fenced(request, data)
     return request
 
 
 def read_lease_checkpoint(data: bytes) -> LeaseCheckpoint:
     """Return a LeaseCheckpoint.  Raises: MalformedError."""
     request = LeaseCheckpoint()
-    request.remaining_s = _read_judgement(request, data)
+    request.remaining_s = _read_fenced(request, data)
     return request
 
 
-def _read_judgement(request: Judgement, data: bytes) -> int:
+def _read_fenced(request: FencedLeaseRequest, data: bytes) -> int:
     """Set the fields that all judgements have, and return the fourth."""
     reader, remaining_s = Reader(data, "LeaseRevokeRequest"), 0
     while reader.next():

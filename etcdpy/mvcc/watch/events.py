@@ -3,16 +3,16 @@
 from typing import Final
 
 from etcdpy.mvcc.store import Store
-from etcdpy.mvcc.version import is_deletion, key_of, mod_revision, read_version
-from etcdpy.mvcc.watch.group_index import AudienceIndex
-from etcdpy.mvcc.watch.groups import NO_DELETES, NO_PUTS, WITH_FORMER, Audience, Watcher
+from etcdpy.mvcc.version import is_tombstone, key_of, mod_revision, read_version
+from etcdpy.mvcc.watch.group_index import GroupIndex
+from etcdpy.mvcc.watch.groups import NO_DELETES, NO_PUTS, WITH_PREV_KV, Watcher, WatcherGroup
 from etcdpy.pb.wire import read_varint, varint
 
 #: An event's first field where the key was deleted; it is missing for a put.
 _DELETED: Final = b"\x08\x01"
 
 
-class News:
+class EventBatch:
     """What some watchers have to hear: `events`, each as field 11 of a WatchResponse.
 
     `revision` is for the header.  The events are all that the revisions `[since, until)` have for
@@ -22,16 +22,16 @@ class News:
 
     __slots__ = ("compacted", "events", "revision", "since", "until", "watchers")
 
-    def __init__(self, audience: Audience, revision: int, compacted: int = 0) -> None:
-        self.watchers: list[Watcher] = list(audience.watchers)
+    def __init__(self, group: WatcherGroup, revision: int, compacted: int = 0) -> None:
+        self.watchers: list[Watcher] = list(group.watchers)
         self.revision = revision
-        self.since = audience.since
-        self.until = audience.next
-        self.events = audience.events
+        self.since = group.since
+        self.until = group.next
+        self.events = group.events
         self.compacted = compacted
 
 
-def spread(index: AudienceIndex, store: Store, version: bytes) -> list[Audience]:
+def distribute(index: GroupIndex, store: Store, version: bytes) -> list[WatcherGroup]:
     """Give a change to those whom it concerns, and return them; it is encoded once for all.
 
     `store` has the change in its next revision or in its history.  Raises: NotAtHandError before
@@ -40,32 +40,32 @@ def spread(index: AudienceIndex, store: Store, version: bytes) -> list[Audience]
     found = index.find(key_of(version))
     if not found:
         return found
-    is_deleted = is_deletion(version)
-    unwished = NO_DELETES if is_deleted else NO_PUTS
-    told, wishes = [], 0
-    for audience in found:
-        if not audience.wishes & unwished:
-            told.append(audience)
-            wishes |= audience.wishes
-    plain = whole = b""
-    if wishes & WITH_FORMER:
-        whole = new_event(version, _former(store, version), is_deletion=is_deleted)
-    for audience in told:
-        event = whole
-        if not audience.wishes & WITH_FORMER:
-            event = plain = plain or new_event(version, None, is_deletion=is_deleted)
-        audience.events.append(event)
-        audience.size_bytes += len(event)
-    return told
+    is_deleted = is_tombstone(version)
+    excluded_by = NO_DELETES if is_deleted else NO_PUTS
+    matched, options = [], 0
+    for group in found:
+        if not group.options & excluded_by:
+            matched.append(group)
+            options |= group.options
+    plain = with_prev_kv = b""
+    if options & WITH_PREV_KV:
+        with_prev_kv = new_event(version, _find_prev_kv(store, version), is_tombstone=is_deleted)
+    for group in matched:
+        event = with_prev_kv
+        if not group.options & WITH_PREV_KV:
+            event = plain = plain or new_event(version, None, is_tombstone=is_deleted)
+        group.events.append(event)
+        group.size_bytes += len(event)
+    return matched
 
 
-def new_event(version: bytes, former: bytes | None, *, is_deletion: bool) -> bytes:
-    """Return an event as field 11 of a WatchResponse; `former` is the version before it."""
-    if former is None and not is_deletion:
+def new_event(version: bytes, prev_kv: bytes | None, *, is_tombstone: bool) -> bytes:
+    """Return an event as field 11 of a WatchResponse; `prev_kv` is the version before it."""
+    if prev_kv is None and not is_tombstone:
         return b"\x5a" + varint(len(version)) + version
-    parts = [_DELETED, version] if is_deletion else [version]
-    if former is not None:
-        parts += (b"\x1a", former[1:])
+    parts = [_DELETED, version] if is_tombstone else [version]
+    if prev_kv is not None:
+        parts += (b"\x1a", prev_kv[1:])
     return b"".join([b"\x5a", varint(sum(map(len, parts))), *parts])
 
 
@@ -75,7 +75,7 @@ def event_revision(event: bytes) -> int:
     return mod_revision(event[at + len(_DELETED) if event.startswith(_DELETED, at) else at :])
 
 
-def _former(store: Store, version: bytes) -> bytes | None:
+def _find_prev_kv(store: Store, version: bytes) -> bytes | None:
     """Return the key's version one revision earlier; none of a new key or of what is compacted."""
     kv = read_version(version)
     before = kv.mod_revision - 1

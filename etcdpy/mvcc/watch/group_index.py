@@ -6,7 +6,7 @@ interval that has it.  The tree is balanced by the hashes of the intervals, whic
 choose; the order of what is found does not depend on its shape.
 """
 
-from etcdpy.mvcc.watch.groups import Audience, Watcher
+from etcdpy.mvcc.watch.groups import Watcher, WatcherGroup
 from etcdpy.pb.interval import KeyInterval
 
 
@@ -17,11 +17,11 @@ class _Node:
     those below it.
     """
 
-    __slots__ = ("audiences", "interval", "left", "right", "top", "weight")
+    __slots__ = ("groups", "interval", "left", "right", "top", "weight")
 
     def __init__(self, interval: KeyInterval) -> None:
         self.interval = interval
-        self.audiences: list[Audience] = []
+        self.groups: list[WatcherGroup] = []
         self.weight = hash(interval)
         self.left: _Node | None = None
         self.right: _Node | None = None
@@ -36,13 +36,13 @@ class _Node:
         self.top = top
 
 
-class AudienceIndex:
+class GroupIndex:
     """Audiences by the keys that they hear of."""
 
     __slots__ = ("_root", "_singles")
 
     def __init__(self) -> None:
-        self._singles: dict[bytes, list[Audience]] = {}
+        self._singles: dict[bytes, list[WatcherGroup]] = {}
         self._root: _Node | None = None
 
     @property
@@ -50,64 +50,64 @@ class AudienceIndex:
         """Whether there is nobody."""
         return self._root is None and not self._singles
 
-    def find(self, key: bytes) -> list[Audience]:
+    def find(self, key: bytes) -> list[WatcherGroup]:
         """Return the audiences that hear of a key."""
         found = list(self._singles.get(key, ()))
         if self._root is not None:
             _collect(self._root, key, found)
         return found
 
-    def find_like(self, watcher: Watcher) -> Audience | None:
+    def find_matching(self, watcher: Watcher) -> WatcherGroup | None:
         """Return the audience that hears what `watcher` wants to."""
-        for audience in self._at(watcher.interval):
-            if audience.wishes == watcher.wishes:
-                return audience
+        for group in self._at(watcher.interval):
+            if group.options == watcher.options:
+                return group
         return None
 
-    def audiences(self) -> list[Audience]:
+    def groups(self) -> list[WatcherGroup]:
         """Return all of them."""
-        found = [audience for audiences in self._singles.values() for audience in audiences]
+        found = [group for groups in self._singles.values() for group in groups]
         nodes = [self._root]
         while nodes:
             node = nodes.pop()
             if node is not None:
-                found += node.audiences
+                found += node.groups
                 nodes += (node.right, node.left)
         return found
 
-    def add(self, audience: Audience) -> None:
+    def add(self, group: WatcherGroup) -> None:
         """File an audience."""
-        interval = audience.interval
+        interval = group.interval
         if interval.is_single:
-            self._singles.setdefault(interval.low, []).append(audience)
+            self._singles.setdefault(interval.low, []).append(group)
             return
-        audiences = self._at(interval)
-        if not audiences:
+        groups = self._at(interval)
+        if not groups:
             node = _Node(interval)
-            audiences = node.audiences
+            groups = node.groups
             self._root = _insert(self._root, node)
-        audiences.append(audience)
+        groups.append(group)
 
-    def remove(self, audience: Audience) -> None:
+    def remove(self, group: WatcherGroup) -> None:
         """Take out an audience that is there."""
-        interval = audience.interval
-        audiences = self._at(interval)
-        audiences.remove(audience)
-        if audiences:
+        interval = group.interval
+        groups = self._at(interval)
+        groups.remove(group)
+        if groups:
             return
         if interval.is_single:
             del self._singles[interval.low]
         else:
             self._root = _remove(self._root, interval)
 
-    def _at(self, interval: KeyInterval) -> list[Audience]:
+    def _at(self, interval: KeyInterval) -> list[WatcherGroup]:
         """Return the audiences of exactly this interval: the list itself if there are any."""
         if interval.is_single:
             return self._singles.get(interval.low, [])
         node = self._root
         while node is not None and node.interval != interval:
             node = node.left if _is_before(interval, node.interval) else node.right
-        return [] if node is None else node.audiences
+        return [] if node is None else node.groups
 
 
 def _is_before(one: KeyInterval, other: KeyInterval) -> bool:
@@ -117,7 +117,7 @@ def _is_before(one: KeyInterval, other: KeyInterval) -> bool:
     return one.high is not None and (other.high is None or one.high < other.high)
 
 
-def _collect(node: _Node, key: bytes, found: list[Audience]) -> None:
+def _collect(node: _Node, key: bytes, found: list[WatcherGroup]) -> None:
     """Add the audiences in a subtree that hear of `key`, in order."""
     if node.top is not None and node.top <= key:
         return
@@ -125,7 +125,7 @@ def _collect(node: _Node, key: bytes, found: list[Audience]) -> None:
         _collect(node.left, key, found)
     if node.interval.low <= key:
         if key in node.interval:
-            found += node.audiences
+            found += node.groups
         if node.right is not None:
             _collect(node.right, key, found)
 

@@ -6,26 +6,26 @@ from itertools import chain
 from sortedcontainers import SortedDict
 
 from etcdpy.mvcc.store import Store
-from etcdpy.mvcc.watch.events import News, spread
-from etcdpy.mvcc.watch.group_index import AudienceIndex
-from etcdpy.mvcc.watch.groups import Audience, Watcher
+from etcdpy.mvcc.watch.events import EventBatch, distribute
+from etcdpy.mvcc.watch.group_index import GroupIndex
+from etcdpy.mvcc.watch.groups import Watcher, WatcherGroup
 
 
-class InStep:
+class SyncedWatchers:
     """Watchers by what they hear, and those who wait for a later revision than the next."""
 
-    __slots__ = ("_heard", "_index", "_told", "_waiting")
+    __slots__ = ("_index", "_matched", "_seen_count", "_waiting")
 
     def __init__(self) -> None:
-        self._index = AudienceIndex()
+        self._index = GroupIndex()
         self._waiting = SortedDict()  # since -> {watcher: None}
-        self._heard = 0  # changes of the revision that is being made
-        self._told: dict[Audience, None] = {}  # who has events of it
+        self._seen_count = 0  # changes of the revision that is being made
+        self._matched: dict[WatcherGroup, None] = {}  # who has events of it
 
     @property
-    def is_amid(self) -> bool:
+    def is_in_progress(self) -> bool:
         """Whether some of a revision's changes are heard and not yet all: nobody can join now."""
-        return self._heard > 0
+        return self._seen_count > 0
 
     @property
     def is_idle(self) -> bool:
@@ -34,58 +34,63 @@ class InStep:
 
     def add(self, watcher: Watcher, next_revision: int) -> None:
         """Take a watcher who is to hear `next_revision` first, or a later one."""
-        watcher.is_in_step = True
+        watcher.is_synced = True
         if watcher.since > next_revision:
             self._waiting.setdefault(watcher.since, {})[watcher] = None
             return
-        audience = self._index.find_like(watcher)
-        if audience is None:
-            audience = Audience(watcher.interval, watcher.wishes, next_revision)
-            self._index.add(audience)
-        audience.add(watcher)
+        group = self._index.find_matching(watcher)
+        if group is None:
+            group = WatcherGroup(watcher.interval, watcher.options, next_revision)
+            self._index.add(group)
+        group.add(watcher)
 
     def remove(self, watcher: Watcher) -> None:
         """Forget a watcher who is here."""
-        watcher.is_in_step = False
-        audience, watcher.audience = watcher.audience, None
-        if audience is None:
+        watcher.is_synced = False
+        group, watcher.group = watcher.group, None
+        if group is None:
             watchers = self._waiting[watcher.since]
             del watchers[watcher]
             if not watchers:
                 del self._waiting[watcher.since]
             return
-        del audience.watchers[watcher]
-        if not audience.watchers:
-            self._index.remove(audience)
+        del group.watchers[watcher]
+        if not group.watchers:
+            self._index.remove(group)
 
-    def hear(self, store: Store, changes: Sequence[bytes]) -> None:
+    def on_changes(self, store: Store, changes: Sequence[bytes]) -> None:
         """Take the changes that the revision which `store` is making has so far."""
-        if not self._heard:
+        if not self._seen_count:
             for watcher in self._waiting.pop(store.next_revision, ()):
                 self.add(watcher, store.next_revision)
-        for place in range(self._heard, len(changes)):
-            for audience in spread(self._index, store, changes[place]):
-                self._told[audience] = None
-        self._heard = len(changes)
+        for place in range(self._seen_count, len(changes)):
+            for group in distribute(self._index, store, changes[place]):
+                self._matched[group] = None
+        self._seen_count = len(changes)
 
-    def settle(self, revision: int) -> list[News]:
+    def commit(self, revision: int) -> list[EventBatch]:
         """Return the news of a revision whose changes were all heard."""
-        told, self._told, self._heard = self._told, {}, 0
-        news = []
-        for audience in told:
-            audience.since, audience.next = revision, revision + 1
-            if audience.watchers:
-                news.append(News(audience, revision))
-            audience.empty(revision + 1)
-        return news
+        matched, self._matched, self._seen_count = self._matched, {}, 0
+        batches = []
+        for group in matched:
+            group.since, group.next = revision, revision + 1
+            if group.watchers:
+                batches.append(EventBatch(group, revision))
+            group.reset(revision + 1)
+        return batches
 
     def leave(self, revision: int) -> list[Watcher]:
         """Return all who are here, who have heard `revision` last, and forget them."""
         watchers: list[Watcher] = list(chain.from_iterable(self._waiting.values()))
-        for audience in self._index.audiences():
-            watchers += audience.watchers
+        for group in self._index.groups():
+            watchers += group.watchers
         for watcher in watchers:
             watcher.since = max(watcher.since, revision + 1)
-            watcher.is_in_step, watcher.audience = False, None
-        self._index, self._waiting, self._told, self._heard = AudienceIndex(), SortedDict(), {}, 0
+            watcher.is_synced, watcher.group = False, None
+        self._index, self._waiting, self._matched, self._seen_count = (
+            GroupIndex(),
+            SortedDict(),
+            {},
+            0,
+        )
         return watchers

@@ -15,9 +15,9 @@ from etcdpy.mvcc.archive import NotAtHandError
 from etcdpy.mvcc.fetching import changes_of
 from etcdpy.mvcc.slices import Slice, Work, weight_of
 from etcdpy.mvcc.store import Store
-from etcdpy.mvcc.watch.events import News, spread
-from etcdpy.mvcc.watch.group_index import AudienceIndex
-from etcdpy.mvcc.watch.groups import Audience, Watcher
+from etcdpy.mvcc.watch.events import EventBatch, distribute
+from etcdpy.mvcc.watch.group_index import GroupIndex
+from etcdpy.mvcc.watch.groups import Watcher, WatcherGroup
 
 #: So many revisions with events are told at once: the API's number.
 REVISIONS_MAX: Final = 1_000
@@ -27,142 +27,142 @@ SIZE_MAX_BYTES: Final = 16 * 1024 * 1024
 PIECE_REVISIONS: Final = 1_000
 
 
-class CatchingUp:
+class UnsyncedWatchers:
     """Audiences by the next revision that is to be looked through for them.
 
     Those who are there with the same wishes, and have begun at the same revision, are one audience.
     """
 
-    __slots__ = ("_audiences", "_is_near", "_travelling", "_work", "news")
+    __slots__ = ("_active", "_groups", "_is_near", "_work", "batches")
 
     def __init__(self) -> None:
-        self._audiences = SortedDict()  # next -> {wishes: audience}
-        self._travelling: list[Audience] = []  # those of the piece that is under way
-        self._work: Work[list[Audience]] | None = None
+        self._groups = SortedDict()  # next -> {wishes: audience}
+        self._active: list[WatcherGroup] = []  # those of the piece that is under way
+        self._work: Work[list[WatcherGroup]] | None = None
         self._is_near = False  # whether the last piece was one near the end
-        self.news: list[News] = []
+        self.batches: list[EventBatch] = []
 
     @property
     def is_idle(self) -> bool:
         """Whether nobody is behind."""
-        return not self._audiences and self._work is None
+        return not self._groups and self._work is None
 
     @property
     def count(self) -> int:
         """How many are behind."""
-        return sum(len(audience.watchers) for audience in self._all())
+        return sum(len(group.watchers) for group in self._all())
 
-    def _all(self) -> Iterator[Audience]:
-        filed = (there.values() for there in self._audiences.values())
-        return chain(self._travelling, *filed)
+    def _all(self) -> Iterator[WatcherGroup]:
+        filed = (at_revision.values() for at_revision in self._groups.values())
+        return chain(self._active, *filed)
 
     def add(self, watcher: Watcher) -> None:
         """Take a watcher whose `since` was settled."""
-        audience = Audience(watcher.interval, watcher.wishes, watcher.since)
-        audience.add(watcher)
-        self._file(audience)
+        group = WatcherGroup(watcher.interval, watcher.options, watcher.since)
+        group.add(watcher)
+        self._index_group(group)
 
     def remove(self, watcher: Watcher) -> None:
         """Forget a watcher who is here."""
-        assert watcher.audience is not None
-        del watcher.audience.watchers[watcher]
-        watcher.audience = None
+        assert watcher.group is not None
+        del watcher.group.watchers[watcher]
+        watcher.group = None
 
-    def go_on(self, store: Store, slice_: Slice) -> list[Watcher]:
-        """Do a slice; return those who have heard all now.  `news` has what there is to tell.
+    def step(self, store: Store, slice_: Slice) -> list[Watcher]:
+        """Do a slice; return those who have heard all now.  `batches` has what there is to tell.
 
         Raises: whatever reading the history raises; call `abandon_piece` then.
         """
         if self._work is None:
             self._end_compacted(store)
-            if not self._audiences:
+            if not self._groups:
                 return []
             self._work = self._read_piece(store, slice_)
         try:
             next(self._work)
         except StopIteration as done:
-            self._work, self._travelling = None, []
-            return list(chain.from_iterable(audience.watchers for audience in done.value))
+            self._work, self._active = None, []
+            return list(chain.from_iterable(group.watchers for group in done.value))
         return []
 
     def abandon_piece(self) -> list[Watcher]:
         """Forget the watchers of the piece that could not be read, and return them."""
-        watchers = [watcher for audience in self._travelling for watcher in audience.watchers]
+        watchers = [watcher for group in self._active for watcher in group.watchers]
         for watcher in watchers:
-            watcher.audience = None
-        self._work, self._travelling = None, []
+            watcher.group = None
+        self._work, self._active = None, []
         return watchers
 
     def leave(self) -> list[Watcher]:
         """Return all who are here, each with where it has to go on, and forget them."""
         watchers = []
-        for audience in self._all():
-            for watcher in audience.watchers:
-                watcher.since, watcher.audience = audience.since, None
+        for group in self._all():
+            for watcher in group.watchers:
+                watcher.since, watcher.group = group.since, None
                 watchers.append(watcher)
-        self._audiences, self._travelling, self._work = SortedDict(), [], None
+        self._groups, self._active, self._work = SortedDict(), [], None
         return watchers
 
-    def _file(self, audience: Audience) -> None:
+    def _index_group(self, group: WatcherGroup) -> None:
         """Put an audience to its next revision, or its watchers to the same audience there."""
-        same = self._audiences.setdefault(audience.next, {}).setdefault(
-            (audience.interval, audience.wishes, audience.since), audience
+        same = self._groups.setdefault(group.next, {}).setdefault(
+            (group.interval, group.options, group.since), group
         )
-        if same is not audience:
-            for watcher in audience.watchers:
+        if same is not group:
+            for watcher in group.watchers:
                 same.add(watcher)
 
     def _end_compacted(self, store: Store) -> None:
         """Tell those whose next revision is compacted what they have, and that this was all."""
-        while self._audiences and self._audiences.peekitem(0)[0] < store.compacted:
-            for audience in self._audiences.popitem(0)[1].values():
-                self._tell(audience, store.revision)
-                if audience.watchers:
-                    self.news.append(News(audience, store.revision, store.compacted))
-                for watcher in audience.watchers:
-                    watcher.audience = None
+        while self._groups and self._groups.peekitem(0)[0] < store.compacted:
+            for group in self._groups.popitem(0)[1].values():
+                self._flush(group, store.revision)
+                if group.watchers:
+                    self.batches.append(EventBatch(group, store.revision, store.compacted))
+                for watcher in group.watchers:
+                    watcher.group = None
 
-    def _tell(self, audience: Audience, revision: int) -> None:
+    def _flush(self, group: WatcherGroup, revision: int) -> None:
         """Make news of an audience's events."""
-        if audience.events and audience.watchers:
-            self.news.append(News(audience, revision))
-        audience.empty(audience.next)
+        if group.events and group.watchers:
+            self.batches.append(EventBatch(group, revision))
+        group.reset(group.next)
 
     def _choose_piece(self, revision: int) -> int:
         """Return the revision that the next piece begins with; `revision` is the present one."""
-        near = self._audiences.bisect_left(revision + 1 - PIECE_REVISIONS)
-        self._is_near = not self._is_near and near < len(self._audiences)
-        first: int = self._audiences.peekitem(near if self._is_near else 0)[0]
+        near = self._groups.bisect_left(revision + 1 - PIECE_REVISIONS)
+        self._is_near = not self._is_near and near < len(self._groups)
+        first: int = self._groups.peekitem(near if self._is_near else 0)[0]
         return first
 
-    def _read_piece(self, store: Store, slice_: Slice) -> Work[list[Audience]]:
+    def _read_piece(self, store: Store, slice_: Slice) -> Work[list[WatcherGroup]]:
         """Take all whose way leads through a piece to its end; return them if it is the present."""
         first = self._choose_piece(store.revision)
         end = min(first + PIECE_REVISIONS, store.revision + 1)
-        for place in list(self._audiences.irange(first, end, (True, False))):
-            self._travelling += self._audiences.pop(place).values()
+        for place in list(self._groups.irange(first, end, (True, False))):
+            self._active += self._groups.pop(place).values()
         store.pin(first)
         try:
             yield from self._collect(store, slice_, first, end)
         finally:
             store.unpin(first)
-        arrived = self._travelling if end > store.revision else []
-        for audience in self._travelling:
-            audience.next = end
-            if arrived:
-                self._tell(audience, store.revision)
-            elif audience.watchers:
-                self._file(audience)
-        return arrived
+        caught_up = self._active if end > store.revision else []
+        for group in self._active:
+            group.next = end
+            if caught_up:
+                self._flush(group, store.revision)
+            elif group.watchers:
+                self._index_group(group)
+        return caught_up
 
     def _collect(self, store: Store, slice_: Slice, first: int, end: int) -> Work[None]:
         """Give the travelling audiences their events of the revisions `[first, end)`."""
-        index, joined, oldest = AudienceIndex(), 0, store.first
+        index, joined, oldest = GroupIndex(), 0, store.first
         for revision in range(first, end):
-            while joined < len(self._travelling) and self._travelling[joined].next == revision:
-                index.add(self._travelling[joined])
+            while joined < len(self._active) and self._active[joined].next == revision:
+                index.add(self._active[joined])
                 joined += 1
-            told: dict[Audience, None] = {}
+            matched: dict[WatcherGroup, None] = {}
             # Generators only where the disk has to be waited for: they doubled the time of a pass
             # (`benchmarks/v3/resuming.py`).
             changes: Sequence[bytes] | None
@@ -173,23 +173,23 @@ class CatchingUp:
             if changes is None:
                 changes = yield from changes_of(store, revision)
             for version in changes:
-                while (audiences := _try_spread(index, store, version)) is None:
+                while (groups := _try_distribute(index, store, version)) is None:
                     yield
-                for audience in audiences:
-                    told[audience] = None
+                for group in groups:
+                    matched[group] = None
                 # An event is a copy of its value, and of the previous one.
-                if slice_.spend(weight_of(audiences[0].events[-1]) if audiences else 1):
+                if slice_.spend(weight_of(groups[0].events[-1]) if groups else 1):
                     yield
-            for audience in told:
-                audience.revisions += 1
-                if audience.revisions == REVISIONS_MAX or audience.size_bytes >= SIZE_MAX_BYTES:
-                    audience.next = revision + 1
-                    self._tell(audience, store.revision)
+            for group in matched:
+                group.revisions += 1
+                if group.revisions == REVISIONS_MAX or group.size_bytes >= SIZE_MAX_BYTES:
+                    group.next = revision + 1
+                    self._flush(group, store.revision)
 
 
-def _try_spread(index: AudienceIndex, store: Store, version: bytes) -> list[Audience] | None:
-    """Do `spread`; return None if it needs an older version that is still being fetched."""
+def _try_distribute(index: GroupIndex, store: Store, version: bytes) -> list[WatcherGroup] | None:
+    """Do `distribute`; return None if it needs an older version that is still being fetched."""
     try:
-        return spread(index, store, version)
+        return distribute(index, store, version)
     except NotAtHandError:
         return None

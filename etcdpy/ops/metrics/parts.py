@@ -12,7 +12,7 @@ from etcdpy.consensus.status import Status
 from etcdpy.http.grpc.server import GrpcServer
 from etcdpy.http.server import Server
 from etcdpy.http.traffic import Traffic
-from etcdpy.mvcc.machine import Keys
+from etcdpy.mvcc.machine import KVStateMachine
 from etcdpy.ops.disk import DiskStats
 from etcdpy.ops.metrics.exposition import Values
 from etcdpy.ops.pauses import GcMonitor, LoopMonitor
@@ -26,7 +26,7 @@ from etcdpy.tree.tree import Tree
 from etcdpy.v2.auth.access import Authority
 from etcdpy.v2.quota import Quota
 from etcdpy.v2.stats import ServerStats
-from etcdpy.v3.quota import KeysSize
+from etcdpy.v3.quota import DbSize
 
 
 @dataclass(slots=True)
@@ -54,8 +54,8 @@ class Parts:
     storage: Storage
     transport: PeerTransport
     tree: Tree
-    keys: Keys
-    keys_size: KeysSize
+    keys: KVStateMachine
+    keys_size: DbSize
     keys_quota_bytes: int
     applier: EntryApplier
     linearizer: Linearizer

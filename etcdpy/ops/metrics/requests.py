@@ -95,7 +95,7 @@ REQUESTS: tuple[Metric[Parts], ...] = (
     histogram(
         "etcd_server_range_duration_seconds",
         "Time that Range requests spend reading the store, without waiting for the read index.",
-        lambda m: {"true": m.keys.figures.ranges, "false": m.keys.figures.failed_ranges},
+        lambda m: {"true": m.keys.metrics.ranges, "false": m.keys.metrics.failed_ranges},
         RANGE_BUCKETS,
         "success",
     ),
@@ -123,21 +123,21 @@ REQUESTS: tuple[Metric[Parts], ...] = (
     _watch_loop(
         "watch_stream_duration",
         "Time to queue one response with events on a watch stream.",
-        lambda m: m.keys.figures.watch_sends,
+        lambda m: m.keys.metrics.watch_sends,
     ),
     _watch_loop(
         "watch_stream_duration_per_event",
         "Time to queue one response with events on a watch stream, divided by its events.",
-        lambda m: m.keys.figures.watch_sends_per_event,
+        lambda m: m.keys.metrics.watch_sends_per_event,
     ),
     _watch_loop(
         "control_stream_duration",
         "Time to handle a request that creates or cancels a watch or asks for progress.",
-        lambda m: m.keys.figures.watch_controls,
+        lambda m: m.keys.metrics.watch_controls,
     ),
     _watch_loop(
         "progress_duration",
         "Time to send the periodic progress notifications of one watch stream.",
-        lambda m: m.keys.figures.watch_progress,
+        lambda m: m.keys.metrics.watch_progress,
     ),
 )

@@ -71,7 +71,7 @@ V3: tuple[Metric[Parts], ...] = (
     gauge(
         "etcd_debugging_mvcc_keys_total",
         "Total number of keys.",
-        lambda m: len(m.keys.store.living),
+        lambda m: len(m.keys.store.live),
     ),
     gauge(
         "etcd_debugging_mvcc_current_revision",

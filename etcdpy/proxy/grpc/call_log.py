@@ -100,7 +100,7 @@ class _Logged(Method):
 
     async def _respond(self, call: Call, relay: _Relay) -> None:
         while (message := await relay.stream.receive()) is not None:
-            self._log_message("response", relay, message, self._target and self._target.answer)
+            self._log_message("response", relay, message, self._target and self._target.response)
             call.send(message)
             if call.waiting_bytes:
                 relay.is_drained.clear()

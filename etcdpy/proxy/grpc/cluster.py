@@ -20,7 +20,7 @@ from etcdpy.http.grpc.methods import RpcError
 from etcdpy.pb import rpc_pb2
 from etcdpy.proxy.grpc.forwarding import ForwardedMethod, message_of
 from etcdpy.proxy.grpc.members import Cluster
-from etcdpy.v3.async_methods import Lengthy
+from etcdpy.v3.async_methods import AsyncMethod
 
 log = logging.getLogger("etcdpy.grpcproxy")
 
@@ -110,7 +110,7 @@ class Registry:
         )
 
 
-class MemberList(Lengthy):
+class MemberList(AsyncMethod):
     """Tells clients where to go: to the proxies."""
 
     def __init__(self, registry: Registry) -> None:

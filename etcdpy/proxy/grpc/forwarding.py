@@ -12,13 +12,13 @@ from etcdpy.http.grpc.client_connection import TIMED_OUT, CallResult, Status
 from etcdpy.http.grpc.methods import RpcError
 from etcdpy.http.http2.hpack import Field
 from etcdpy.proxy.grpc.members import Cluster
-from etcdpy.v3.async_methods import Lengthy, send
+from etcdpy.v3.async_methods import AsyncMethod, send
 
 #: The codes with which a member rejects a caller: no token, too few permissions, an invalid token.
 AUTH_ERRORS: Final = (Code.INVALID_ARGUMENT, Code.PERMISSION_DENIED, Code.UNAUTHENTICATED)
 
 
-class ForwardedMethod(Lengthy):
+class ForwardedMethod(AsyncMethod):
     """A method of one message and one answer."""
 
     def __init__(self, cluster: Cluster, path: str) -> None:

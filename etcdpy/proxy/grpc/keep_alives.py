@@ -26,7 +26,7 @@ from etcdpy.pb import rpc_pb2
 from etcdpy.pb.wire import MalformedError
 from etcdpy.proxy.grpc.forwarding import AUTH_ERRORS, error_of
 from etcdpy.proxy.grpc.members import Cluster, OpenCall
-from etcdpy.v3.errors import NO_LEADER, failure_to_read_on
+from etcdpy.v3.errors import NO_LEADER, stream_decode_error
 from etcdpy.v3.messages import parse
 
 #: What one call may have asked for that is not answered; further requests are not read yet.
@@ -240,7 +240,7 @@ class KeepAlive(Method):
         try:
             lease = parse(rpc_pb2.LeaseKeepAliveRequest, message).ID
         except MalformedError as error:
-            raise failure_to_read_on(error) from None
+            raise stream_decode_error(error) from None
         question = PendingRequest(stream)
         stream.questions.append(question)
         if len(stream.questions) >= REQUESTS_MAX:

@@ -44,7 +44,7 @@ class Namespace:
         answer = await self._cluster.call(path, inner, fields=fields, timeout_s=timeout_s)
         if not answer.status.is_ok:
             return answer
-        shown = self._keys.translate(target.answer, answer.message, self._keys.strip)
+        shown = self._keys.translate(target.response, answer.message, self._keys.strip)
         return CallResult(answer.status, shown)
 
     async def open(self, path: str, *, fields: Sequence[Field] = ()) -> OpenCall:

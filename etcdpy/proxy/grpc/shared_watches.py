@@ -29,7 +29,7 @@ from etcdpy.proxy.grpc.members import Cluster, OpenCall
 from etcdpy.proxy.grpc.watch_response import ParsedWatchResponse
 from etcdpy.v3.errors import NO_LEADER
 from etcdpy.v3.watch.memory import StreamMemory, WatchMemory
-from etcdpy.v3.watch.subscription import CANCELED, FRAGMENT, cut, wishes_of
+from etcdpy.v3.watch.subscription import CANCELED, FRAGMENT, options_of, split_fragments
 
 log = logging.getLogger("etcdpy.grpcproxy")
 
@@ -71,7 +71,7 @@ class Watcher:
         self.id_field = number_field(b"\x10", id_)
         self.keys: Keys = (request.key or b"\0", request.range_end)
         self.since = self.start_revision = request.start_revision
-        self.wishes = wishes_of(request)
+        self.wishes = options_of(request)
         self.wants_progress = request.progress_notify
         self.is_in_parts = request.fragment
         self.shared: SharedWatch | None = None
@@ -100,7 +100,7 @@ class Watcher:
             self.since, events = event_revision(events[count]), events[:count]
         head = news.header + self.id_field
         if self.is_in_parts:
-            for part, is_last in cut(events, PART_BYTES_MAX):
+            for part, is_last in split_fragments(events, PART_BYTES_MAX):
                 self.memory.send(head if is_last else head + FRAGMENT, part)
         else:
             self.memory.send(head, events)

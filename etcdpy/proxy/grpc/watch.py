@@ -19,7 +19,7 @@ from etcdpy.pb.errors import COMPACTED
 from etcdpy.pb.wire import MalformedError, number_field, sized
 from etcdpy.proxy.grpc.forwarding import ForwardedMethod
 from etcdpy.proxy.grpc.shared_watches import SharedWatch, SharedWatches, Watcher
-from etcdpy.v3.errors import failure_to_read_on
+from etcdpy.v3.errors import stream_decode_error
 from etcdpy.v3.messages import parse
 from etcdpy.v3.watch.blocked import SLICE_WATCHES
 from etcdpy.v3.watch.memory import UNCOUNTED_BYTES, StreamMemory
@@ -51,7 +51,7 @@ class Watch(Method):
         try:
             _stream_of(call).take(parse(rpc_pb2.WatchRequest, message))
         except MalformedError as error:
-            raise failure_to_read_on(error) from None
+            raise stream_decode_error(error) from None
 
     def on_half_close(self, call: Call) -> None:
         """Go on: events are told until the client cancels the call."""
@@ -97,7 +97,7 @@ class WatchStream:
 
     def go_on(self) -> None:
         """Have the watches that rest go on."""
-        self._memory.settle()
+        self._memory.release_sent()
         for watcher in self._watchers.values():
             if watcher.is_resting:
                 if self._memory.must_wait(UNCOUNTED_BYTES + 1):

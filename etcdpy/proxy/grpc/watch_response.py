@@ -8,7 +8,7 @@ Source: spec/v3/watch.md section 3.
 from collections.abc import Iterator
 from typing import Final
 
-from etcdpy.mvcc.watch.groups import NO_DELETES, NO_PUTS, WITH_FORMER
+from etcdpy.mvcc.watch.groups import NO_DELETES, NO_PUTS, WITH_PREV_KV
 from etcdpy.pb.wire import Reader, number_field, sized
 from etcdpy.proxy.grpc.headers import revision_in
 
@@ -118,4 +118,4 @@ class ParsedWatchResponse:
         unwanted = {False: wishes & NO_PUTS, True: wishes & NO_DELETES}
         for event in self.events:
             if event.revision >= since and not unwanted[event.is_delete]:
-                yield event.with_former if wishes & WITH_FORMER else event.without
+                yield event.with_former if wishes & WITH_PREV_KV else event.without

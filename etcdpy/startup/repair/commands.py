@@ -8,14 +8,14 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from etcdpy.mvcc.alarms import AlarmRequest, Alarms
-from etcdpy.mvcc.auth.authorization import judge_request
+from etcdpy.mvcc.auth.authorization import authorize_request
 from etcdpy.mvcc.auth.requests import Action, UserRequest
 from etcdpy.mvcc.command import Command
 from etcdpy.mvcc.conditions import Decision, decide
 from etcdpy.mvcc.lease.requests import LeaseGrant, LeaseRevoke
 from etcdpy.mvcc.slices import Slice
 from etcdpy.mvcc.store import Store
-from etcdpy.mvcc.version import key_of, lease_of, new_deletion, new_version, next_version, value_of
+from etcdpy.mvcc.version import key_of, lease_of, new_tombstone, new_version, next_version, value_of
 from etcdpy.pb.base import Request
 from etcdpy.pb.errors import V3Error
 from etcdpy.pb.requests import DeleteRangeRequest, PutRequest, RangeRequest
@@ -84,7 +84,7 @@ def effect_of(write: Write, store: Store) -> Effect:
     for operation in operations:
         if isinstance(operation, PutRequest):
             key = operation.key
-            former = changed[key] if key in changed else store.living.find(key)
+            former = changed[key] if key in changed else store.live.find(key)
             has_lease = write.has_lease.get(operation.lease, True)
             version = _put_version(operation, former, revision)
             if version is None or has_lease is False:
@@ -97,7 +97,7 @@ def effect_of(write: Write, store: Store) -> Effect:
         else:
             for key in _deleted_by(operation, store, changed):
                 changed[key] = None
-                changes.append(new_deletion(key, revision))
+                changes.append(new_tombstone(key, revision))
     return Effect(changes, is_certain or not changes)
 
 
@@ -117,7 +117,7 @@ def _is_allowed(store: Store, command: Command) -> bool | None:
     if not store.users.is_enabled:
         return True
     try:
-        judge_request(store, command.request, command.user, command.auth_revision)
+        authorize_request(store, command.request, command.user, command.auth_revision)
     except V3Error:
         return False
     names_lease = any(
@@ -186,12 +186,12 @@ def _deleted_by(
 ) -> list[bytes]:
     """Return the keys that an operation deletes; `changed` is what its transaction did before."""
     if isinstance(operation, LeaseRevoke):
-        everything = store.living.page(b"", None, _ALL_KEYS)
+        everything = store.live.page(b"", None, _ALL_KEYS)
         return [key_of(each) for each in everything if lease_of(each) == operation.id]
     assert isinstance(operation, DeleteRangeRequest)
     interval = operation.interval
     if interval.is_empty:
         return []
-    keys = set(map(key_of, store.living.page(interval.low, interval.high, _ALL_KEYS)))
+    keys = set(map(key_of, store.live.page(interval.low, interval.high, _ALL_KEYS)))
     keys |= {key for key in changed if key in interval}
     return sorted(key for key in keys if changed.get(key, b"") is not None)

@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 
 from etcdpy.mvcc.store import FIRST_REVISION, Store
-from etcdpy.mvcc.version import is_deletion, key_of, mod_revision
+from etcdpy.mvcc.version import is_tombstone, key_of, mod_revision
 
 #: How many revisions before the gap are kept, to find the gap's place in the log by them.
 PREVIOUS_REVISIONS_MAX = 10
@@ -59,8 +59,8 @@ class Timeline:
             replaced = self._replaced[store.revision] = []
             for version in self.changes[store.revision]:
                 key = key_of(version)
-                replaced.append((key, store.living.find(key)))
-                self._set(key, None if is_deletion(version) else version)
+                replaced.append((key, store.live.find(key)))
+                self._set(key, None if is_tombstone(version) else version)
         while store.revision > revision:
             for key, former in reversed(self._replaced.pop(store.revision)):
                 self._set(key, former)
@@ -69,6 +69,6 @@ class Timeline:
 
     def _set(self, key: bytes, version: bytes | None) -> None:
         if version is not None:
-            self.store.living.put(key, version)
-        elif self.store.living.find(key) is not None:
-            self.store.living.remove(key)
+            self.store.live.put(key, version)
+        elif self.store.live.find(key) is not None:
+            self.store.live.remove(key)

@@ -18,9 +18,9 @@ from etcdpy.pb.errors import (
     ErrorKind,
     V3Error,
 )
-from etcdpy.v3.context import Desk
+from etcdpy.v3.context import ServiceContext
 
-_WORDS: Final[Mapping[ErrorKind, str]] = {
+_MESSAGES: Final[Mapping[ErrorKind, str]] = {
     USER_EMPTY: "auth: user name is empty",
     USER_NOT_FOUND: "auth: user not found",
     PERMISSION_DENIED: "auth: permission denied",
@@ -28,21 +28,21 @@ _WORDS: Final[Mapping[ErrorKind, str]] = {
 }
 
 
-def as_operator(desk: Desk, call: Call, go_on: Callable[[], None]) -> None:
+def as_admin(context: ServiceContext, call: Call, go_on: Callable[[], None]) -> None:
     """Go on for those who may do everything; others are told so in these methods' own words.
 
     Whoever has logged in elsewhere just now waits until that is known here.
     Raises: EtcdError, RpcError.
     """
-    if desk.users.is_enabled and desk.may_come(call):
-        desk.when_current(call, partial(_let_pass, desk, call, go_on))
+    if context.users.is_enabled and context.is_login_pending(call):
+        context.after_read_index(call, partial(_check_root, context, call, go_on))
     else:
-        _let_pass(desk, call, go_on)
+        _check_root(context, call, go_on)
 
 
-def _let_pass(desk: Desk, call: Call, go_on: Callable[[], None]) -> None:
+def _check_root(context: ServiceContext, call: Call, go_on: Callable[[], None]) -> None:
     try:
-        desk.check_root(call)
+        context.check_root(call)
     except V3Error as error:
-        raise RpcError(Code.UNKNOWN, _WORDS[error.kind]) from None
+        raise RpcError(Code.UNKNOWN, _MESSAGES[error.kind]) from None
     go_on()

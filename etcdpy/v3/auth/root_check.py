@@ -33,8 +33,8 @@ class RootCheck:
         # Unknown users are checked too, so that the response time does not reveal who exists.
         self._backend.secrets.check(hashed, text, matches)
         # Shielded because the check sets its result even if the client has left.
-        is_right = await asyncio.shield(matches)
-        return is_right and hashed == self._find_hash(name) and self.is_root(name)
+        is_valid = await asyncio.shield(matches)
+        return is_valid and hashed == self._find_hash(name) and self.is_root(name)
 
     async def is_root_token(self, token: bytes) -> bool:
         """Return whether a token from `Authenticate` belongs to a root user.

@@ -41,7 +41,7 @@ def election_methods(port: LocalPort) -> dict[bytes, Method]:
     return {
         b"/v3electionpb.Election/Campaign": Recipe(port, _campaign),
         b"/v3electionpb.Election/Proclaim": Recipe(port, _proclaim),
-        b"/v3electionpb.Election/Leader": Recipe(port, _tell_leader),
+        b"/v3electionpb.Election/Leader": Recipe(port, _get_leader),
         b"/v3electionpb.Election/Observe": EndlessRecipe(port, _observe),
         b"/v3electionpb.Election/Resign": Recipe(port, _resign),
     }
@@ -50,7 +50,7 @@ def election_methods(port: LocalPort) -> dict[bytes, Method]:
 async def _campaign(caller: Caller, call: Call, message: bytes) -> None:
     """Answer when the caller leads."""
     request = parse(election_pb2.CampaignRequest, message)
-    lease = await caller.have_lease(request.lease)
+    lease = await caller.ensure_lease(request.lease)
     key = key_of(request.name, lease)
     put = rpc_pb2.PutRequest(key=key, value=request.value, lease=lease)
     attempt = rpc_pb2.TxnRequest(
@@ -58,7 +58,7 @@ async def _campaign(caller: Caller, call: Call, message: bytes) -> None:
         success=[rpc_pb2.RequestOp(request_put=put)],
         failure=[rpc_pb2.RequestOp(request_range=RangeRequest(key=key))],
     )
-    answer = await caller.change(attempt)
+    answer = await caller.txn(attempt)
     leader = LeaderKey(name=request.name, key=key, rev=answer.header.revision, lease=lease)
     try:
         if not answer.succeeded:
@@ -68,11 +68,11 @@ async def _campaign(caller: Caller, call: Call, message: bytes) -> None:
                 await _write(caller, leader, request.value)
         await caller.wait_for_older(request.name, leader.rev)
         # Its lease may have ended while it waited: the next candidate would lead beside it.
-        still = await caller.read(RangeRequest(key=key))
-        if not still.kvs or still.kvs[0].create_revision != leader.rev:
+        current = await caller.read(RangeRequest(key=key))
+        if not current.kvs or current.kvs[0].create_revision != leader.rev:
             raise RpcError(Code.UNKNOWN, _EXPIRED)
     except BaseException:
-        await caller.leave(_give_up(caller, leader))
+        await caller.clean_up(_delete_candidate(caller, leader))
         raise
     response = election_pb2.CampaignResponse(header=answer.header, leader=leader)
     call.reply(response.SerializeToString())
@@ -81,7 +81,7 @@ async def _campaign(caller: Caller, call: Call, message: bytes) -> None:
 async def _proclaim(caller: Caller, call: Call, message: bytes) -> None:
     """Have the leader say something else."""
     request = _with_leader(parse(election_pb2.ProclaimRequest, message))
-    request.leader.lease = await caller.have_lease(request.leader.lease)
+    request.leader.lease = await caller.ensure_lease(request.leader.lease)
     header = await _write(caller, request.leader, request.value)
     call.reply(election_pb2.ProclaimResponse(header=header).SerializeToString())
 
@@ -89,16 +89,16 @@ async def _proclaim(caller: Caller, call: Call, message: bytes) -> None:
 async def _resign(caller: Caller, call: Call, message: bytes) -> None:
     """Have a leader lead no more; whoever does not lead has nothing to give up."""
     request = _with_leader(parse(election_pb2.ResignRequest, message))
-    header = await _give_up(caller, request.leader)
+    header = await _delete_candidate(caller, request.leader)
     call.reply(election_pb2.ResignResponse(header=header).SerializeToString())
 
 
-async def _tell_leader(caller: Caller, call: Call, message: bytes) -> None:
+async def _get_leader(caller: Caller, call: Call, message: bytes) -> None:
     name = parse(election_pb2.LeaderRequest, message).name
     found = await caller.read(oldest_of(name))
     if not found.kvs:
         raise RpcError(Code.UNKNOWN, _NO_LEADER)
-    call.reply(_shown(found.header, found.kvs[0]))
+    call.reply(_leader_response(found.header, found.kvs[0]))
 
 
 async def _observe(caller: Caller, call: Call, message: bytes) -> None:
@@ -110,7 +110,7 @@ async def _observe(caller: Caller, call: Call, message: bytes) -> None:
             header, leader = found.header, found.kvs[0]
         else:
             header, leader = await _wait_for_first(caller, name, found.header.revision + 1)
-        await send(call, _shown(header, leader))
+        await send(call, _leader_response(header, leader))
         await _follow(caller, call, leader.key, header.revision + 1)
 
 
@@ -130,7 +130,7 @@ async def _follow(caller: Caller, call: Call, key: bytes, revision: int) -> None
         for event in response.events:
             if event.type == kv_pb2.Event.DELETE:
                 return
-            await send(call, _shown(response.header, event.kv))
+            await send(call, _leader_response(response.header, event.kv))
 
 
 async def _write(caller: Caller, leader: LeaderKey, value: bytes) -> Header:
@@ -140,19 +140,19 @@ async def _write(caller: Caller, leader: LeaderKey, value: bytes) -> Header:
         compare=[if_created_at(leader.key, leader.rev)],
         success=[rpc_pb2.RequestOp(request_put=put)],
     )
-    answer = await caller.change(request)
+    answer = await caller.txn(request)
     if not answer.succeeded:
         raise RpcError(Code.UNKNOWN, _NOT_LEADER)
     return answer.header
 
 
-async def _give_up(caller: Caller, leader: LeaderKey) -> Header:
+async def _delete_candidate(caller: Caller, leader: LeaderKey) -> Header:
     removal = rpc_pb2.DeleteRangeRequest(key=leader.key)
     request = rpc_pb2.TxnRequest(
         compare=[if_created_at(leader.key, leader.rev)],
         success=[rpc_pb2.RequestOp(request_delete_range=removal)],
     )
-    return (await caller.change(request)).header
+    return (await caller.txn(request)).header
 
 
 def _with_leader(request: Q) -> Q:
@@ -161,5 +161,5 @@ def _with_leader(request: Q) -> Q:
     return request
 
 
-def _shown(header: Header, leader: KeyValue) -> bytes:
+def _leader_response(header: Header, leader: KeyValue) -> bytes:
     return election_pb2.LeaderResponse(header=header, kv=leader).SerializeToString()

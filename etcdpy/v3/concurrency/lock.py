@@ -34,7 +34,7 @@ def lock_methods(port: LocalPort) -> dict[bytes, Method]:
 async def _lock(caller: Caller, call: Call, message: bytes) -> None:
     """Answer when the caller has the lock.  Whose lease has it already is answered at once."""
     request = parse(lock_pb2.LockRequest, message)
-    lease = await caller.have_lease(request.lease)
+    lease = await caller.ensure_lease(request.lease)
     key = key_of(request.name, lease)
     oldest = rpc_pb2.RequestOp(request_range=oldest_of(request.name))
     put = rpc_pb2.RequestOp(request_put=rpc_pb2.PutRequest(key=key, lease=lease))
@@ -42,7 +42,7 @@ async def _lock(caller: Caller, call: Call, message: bytes) -> None:
     attempt = rpc_pb2.TxnRequest(
         compare=[if_created_at(key, 0)], success=[put, oldest], failure=[get, oldest]
     )
-    answer = await caller.change(attempt)
+    answer = await caller.txn(attempt)
     header = answer.header
     own = header.revision
     if not answer.succeeded:
@@ -51,13 +51,13 @@ async def _lock(caller: Caller, call: Call, message: bytes) -> None:
     if owners and owners[0].create_revision != own:
         try:
             await caller.wait_for_older(request.name, own)
-            still = await caller.read(RangeRequest(key=key))
+            current = await caller.read(RangeRequest(key=key))
         except BaseException:
-            await caller.leave(caller.remove(key))
+            await caller.clean_up(caller.remove(key))
             raise
-        if not still.kvs or still.kvs[0].create_revision != own:
+        if not current.kvs or current.kvs[0].create_revision != own:
             raise RpcError(Code.UNKNOWN, _EXPIRED)
-        header = still.header
+        header = current.header
     call.reply(lock_pb2.LockResponse(header=header, key=key).SerializeToString())
 
 

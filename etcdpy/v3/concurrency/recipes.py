@@ -20,7 +20,7 @@ from etcdpy.http.grpc.methods import RpcError
 from etcdpy.http.http2.hpack import Field
 from etcdpy.pb import kv_pb2, rpc_pb2
 from etcdpy.pb.errors import COMPACTED
-from etcdpy.v3.async_methods import Lengthy
+from etcdpy.v3.async_methods import AsyncMethod
 from etcdpy.v3.errors import NO_LEADER, NOT_CAPABLE, NOT_FOR_LEARNER
 from etcdpy.v3.messages import parse
 
@@ -30,7 +30,7 @@ LEASE_S: Final = 60
 BEGIN: Final = b"/"
 END: Final = b"0"
 #: How long the key of a caller that has gone is tried to be removed; its lease does it later.
-_LEAVE_S: Final = 5.0
+_CLEANUP_S: Final = 5.0
 
 A = TypeVar("A", bound=Message)
 
@@ -38,7 +38,7 @@ KeyValue = kv_pb2.KeyValue
 RangeRequest = rpc_pb2.RangeRequest
 
 
-class Recipe(Lengthy):
+class Recipe(AsyncMethod):
     """A method that makes calls in the name of its caller."""
 
     may_block = True
@@ -47,13 +47,13 @@ class Recipe(Lengthy):
         self, port: LocalPort, answer: Callable[["Caller", Call, bytes], Awaitable[None]]
     ) -> None:
         self._port = port
-        self._answer = answer
+        self._handler = answer
 
     async def run(self, call: Call, message: bytes) -> None:
         """Answer a call."""
         caller = Caller(self._port.connect(call.certificate_names), call, self.is_endless)
         try:
-            await self._answer(caller, call, message)
+            await self._handler(caller, call, message)
         finally:
             caller.close()
 
@@ -82,7 +82,7 @@ class Caller:
         """End what is under way."""
         self._client.close()
 
-    async def ask(self, path: str, request: Message, kind: type[A]) -> A:
+    async def call(self, path: str, request: Message, kind: type[A]) -> A:
         """Return the answer to a call.  Raises: RpcError, with the code that recipes have."""
         fields, self._fields = self._fields, self._later_fields
         answer = await self._client.call(path, request.SerializeToString(), fields=fields)
@@ -94,25 +94,25 @@ class Caller:
 
     async def read(self, request: RangeRequest) -> rpc_pb2.RangeResponse:
         """Return what a range shows."""
-        return await self.ask("/etcdserverpb.KV/Range", request, rpc_pb2.RangeResponse)
+        return await self.call("/etcdserverpb.KV/Range", request, rpc_pb2.RangeResponse)
 
-    async def change(self, request: rpc_pb2.TxnRequest) -> rpc_pb2.TxnResponse:
+    async def txn(self, request: rpc_pb2.TxnRequest) -> rpc_pb2.TxnResponse:
         """Return what came of a transaction."""
-        return await self.ask("/etcdserverpb.KV/Txn", request, rpc_pb2.TxnResponse)
+        return await self.call("/etcdserverpb.KV/Txn", request, rpc_pb2.TxnResponse)
 
     async def remove(self, key: bytes) -> rpc_pb2.DeleteRangeResponse:
         """Remove a key."""
         request = rpc_pb2.DeleteRangeRequest(key=key)
         path = "/etcdserverpb.KV/DeleteRange"
-        return await self.ask(path, request, rpc_pb2.DeleteRangeResponse)
+        return await self.call(path, request, rpc_pb2.DeleteRangeResponse)
 
-    async def have_lease(self, lease: int) -> int:
+    async def ensure_lease(self, lease: int) -> int:
         """Return the caller's lease, or a new one for who has none."""
         if lease:
             return lease
         request = rpc_pb2.LeaseGrantRequest(TTL=LEASE_S)
         path = "/etcdserverpb.Lease/LeaseGrant"
-        return (await self.ask(path, request, rpc_pb2.LeaseGrantResponse)).ID
+        return (await self.call(path, request, rpc_pb2.LeaseGrantResponse)).ID
 
     async def watch(
         self, key: bytes, end: bytes, revision: int
@@ -157,11 +157,11 @@ class Caller:
             if any(event.type == kv_pb2.Event.DELETE for event in response.events):
                 return
 
-    async def leave(self, leaving: Awaitable[object]) -> None:
+    async def clean_up(self, cleanup: Awaitable[object]) -> None:
         """Do the last for a caller that has gone or failed; what fails now, its lease will do."""
         with suppress(RpcError, TimeoutError):
-            async with asyncio.timeout(_LEAVE_S):
-                await leaving
+            async with asyncio.timeout(_CLEANUP_S):
+                await cleanup
 
 
 def key_of(name: bytes, lease: int) -> bytes:

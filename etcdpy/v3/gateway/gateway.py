@@ -23,11 +23,11 @@ from etcdpy.http.http2.hpack import Field
 from etcdpy.http.wire import Response
 from etcdpy.pb.rpc_pb2 import AuthStatusResponse
 from etcdpy.v3.gateway import websocket
-from etcdpy.v3.gateway.json_codec import HEADERS, BadBodyError, failure, read_aside
+from etcdpy.v3.gateway.json_codec import HEADERS, BadBodyError, failure, read_messages_async
 from etcdpy.v3.gateway.paths import Target, find_target
 from etcdpy.v3.gateway.responses import Responses, TruncatedError
 from etcdpy.v3.gateway.slots import CallSlots
-from etcdpy.v3.gateway.streaming import HttpClient, HttpOutput, talk
+from etcdpy.v3.gateway.streaming import HttpClient, HttpOutput, relay
 
 #: A message has a third less than its JSON, and a value of it needs no more than a few words.
 _BODY_BYTES_PER_MESSAGE: Final = 2
@@ -103,9 +103,9 @@ class Gateway:
             stream = client.open_raw(target.path, fields=_metadata_of(exchange, deadline_s))
             if is_stream:
                 accept = websocket.accept if has_socket else HttpClient
-                speaker = accept(exchange, stream, self._body_bytes_max)
-                if speaker is not None:
-                    await talk(speaker, stream, target, self._turn)
+                stream_client = accept(exchange, stream, self._body_bytes_max)
+                if stream_client is not None:
+                    await relay(stream_client, stream, target, self._turn)
             else:
                 assert message is not None
                 await self._call(exchange, stream, target, message)
@@ -123,7 +123,7 @@ class Gateway:
             exchange.respond(failure(CallResult.of(stream.status or TIMED_OUT, None).status))
             return
         try:
-            rest = await responses.convert(target.answer, is_stream=False)
+            rest = await responses.convert(target.response, is_stream=False)
         except TruncatedError:
             output.abort()
             return
@@ -139,7 +139,7 @@ class Gateway:
         if len(body) > self._body_bytes_max:
             return None
         limit = self._operations_max
-        return (await read_aside(kind, body, is_stream=False, operations_max=limit))[0]
+        return (await read_messages_async(kind, body, is_stream=False, operations_max=limit))[0]
 
 
 async def _has_users(client: LocalClient) -> bool:

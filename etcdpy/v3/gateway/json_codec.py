@@ -54,7 +54,7 @@ class BadBodyError(ValueError):
     """A body is no message; the text is for the client."""
 
 
-async def read_aside(
+async def read_messages_async(
     kind: type[Message], body: bytes, *, is_stream: bool, operations_max: int = sys.maxsize
 ) -> list[bytes]:
     """Return the same as `read_messages`; others are served while a long body is read."""
@@ -100,7 +100,7 @@ def write_error(status: Status) -> bytes:
     return _write(_describe(status))
 
 
-def write_broken_result(status: Status) -> bytes:
+def write_stream_error(status: Status) -> bytes:
     """Return the last line of a failed stream, with the fields of both gateway generations."""
     http_code = STATUS_BY_CODE.get(status.code, 500)
     older: dict[str, str | int] = {
@@ -113,7 +113,7 @@ def write_broken_result(status: Status) -> bytes:
 
 def failure(status: Status, *, is_stream: bool = False) -> Response:
     """Return the whole answer to a call that has failed before anything was sent."""
-    body = write_broken_result(status) if is_stream else write_error(status)
+    body = write_stream_error(status) if is_stream else write_error(status)
     return Response(STATUS_BY_CODE.get(status.code, 500), JSON_TYPE, body)
 
 

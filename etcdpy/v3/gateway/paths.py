@@ -18,21 +18,21 @@ class Target(NamedTuple):
 
     path: str
     request: type[Message]
-    answer: type[Message]
+    response: type[Message]
     is_stream: bool = False
 
     @property
-    def takes_many(self) -> bool:
+    def is_client_stream(self) -> bool:
         """Whether a client may send any number of messages too."""
         return self.request in (rpc_pb2.WatchRequest, rpc_pb2.LeaseKeepAliveRequest)
 
 
 def _etcd(service: str, method: str, messages: str = "", *, is_stream: bool = False) -> Target:
     """Return a method whose messages are called as it is, or as `messages` says."""
-    request, answer = (
+    request, response = (
         getattr(rpc_pb2, f"{messages or method}{end}") for end in ("Request", "Response")
     )
-    return Target(f"/etcdserverpb.{service}/{method}", request, answer, is_stream)
+    return Target(f"/etcdserverpb.{service}/{method}", request, response, is_stream)
 
 
 _LEASE: Final = {

@@ -20,8 +20,8 @@ from etcdpy.v3.gateway.json_codec import (
     HEADERS,
     BadBodyError,
     failure,
-    read_aside,
-    write_broken_result,
+    read_messages_async,
+    write_stream_error,
 )
 from etcdpy.v3.gateway.paths import Target
 from etcdpy.v3.gateway.responses import Output, Responses, TruncatedError
@@ -49,18 +49,18 @@ class Client(Output, Protocol):
         """End, as the call has ended."""
 
 
-async def talk(client: Client, stream: Stream, target: Target, turn: asyncio.Lock) -> None:
+async def relay(client: Client, stream: Stream, target: Target, turn: asyncio.Lock) -> None:
     """Pass on what a client says and hears, until either side ends.
 
     `stream` and `turn` are as `Responses` needs them.
     """
     responses = Responses(stream, client, turn)
-    listening = asyncio.create_task(_listen(client, stream, target))
+    forwarding = asyncio.create_task(_forward_requests(client, stream, target))
     try:
         while await responses.has_next():
-            client.send(await responses.convert(target.answer, is_stream=target.is_stream))
+            client.send(await responses.convert(target.response, is_stream=target.is_stream))
             await client.ready()
-        refusal = listening.result() if listening.done() else None
+        refusal = forwarding.result() if forwarding.done() else None
         if refusal is None:
             client.end(stream.status or TIMED_OUT)
         else:
@@ -68,24 +68,26 @@ async def talk(client: Client, stream: Stream, target: Target, turn: asyncio.Loc
     except TruncatedError:
         client.abort()
     finally:
-        listening.cancel()
+        forwarding.cancel()
 
 
-async def _listen(client: Client, stream: Stream, target: Target) -> Status | None:
+async def _forward_requests(client: Client, stream: Stream, target: Target) -> Status | None:
     """Pass on what is said; return why it can't be understood."""
     try:
         while (text := await client.receive()) is not None:
-            for message in await read_aside(target.request, text, is_stream=target.takes_many):
+            for message in await read_messages_async(
+                target.request, text, is_stream=target.is_client_stream
+            ):
                 stream.send(message)
-            if not target.takes_many:
+            if not target.is_client_stream:
                 break
-        if text is None and target.is_stream and not target.takes_many:
+        if text is None and target.is_stream and not target.is_client_stream:
             stream.send(b"")  # no body is the empty message
     except (BadBodyError, BodyError) as error:
         stream.cancel()
         return Status(Code.INVALID_ARGUMENT, str(error))
     except Exception:
-        stream.cancel()  # or `talk`, which raises it again, would wait for ever
+        stream.cancel()  # or `relay`, which raises it again, would wait for ever
         raise
     # A watch goes on until its client hangs up, and also when it has asked for nothing.
     stream.finish()
@@ -104,9 +106,9 @@ class Splitter:
     def feed(self, data: bytes) -> bytes:
         """Return all objects that are whole by now, and were not returned before."""
         self._text += data
-        whole, looked_at, size = 0, self._at, len(self._text)
+        whole, scanned_to, size = 0, self._at, len(self._text)
         for mark in _MARKS.finditer(self._text, self._at):
-            sign, looked_at = mark[0], mark.end()
+            sign, scanned_to = mark[0], mark.end()
             if sign == b'"':
                 self._is_quoted = not self._is_quoted
             elif not self._is_quoted and len(sign) == 1:
@@ -114,7 +116,7 @@ class Splitter:
                 if self._depth <= 0:
                     whole = mark.end()
         # A backslash at the end is looked at again, with what follows it.
-        is_cut = looked_at < size and self._text.endswith(b"\\")
+        is_cut = scanned_to < size and self._text.endswith(b"\\")
         found, self._text = self._text[:whole], self._text[whole:]
         self._at = size - whole - is_cut
         return found
@@ -184,7 +186,7 @@ class HttpClient(HttpOutput):
     def refuse(self, status: Status) -> None:
         """Answer what is no message."""
         if self._exchange.is_begun:
-            self._exchange.end(write_broken_result(status))
+            self._exchange.end(write_stream_error(status))
         else:
             self._exchange.respond(failure(status))
 
@@ -192,7 +194,7 @@ class HttpClient(HttpOutput):
         """End the answer; a failure is its last line."""
         exchange = self._exchange
         if exchange.is_begun:
-            exchange.end(b"" if status.is_ok else write_broken_result(status))
+            exchange.end(b"" if status.is_ok else write_stream_error(status))
         elif status.is_ok:
             exchange.respond(Response(200, HEADERS))
         else:

@@ -15,13 +15,13 @@ from etcdpy.http.flow_control import FlowControl
 from etcdpy.http.grpc.client import Stream
 from etcdpy.http.grpc.client_connection import Status
 from etcdpy.http.wire import TEXT_TYPE, Response
-from etcdpy.v3.gateway.json_codec import write_broken_result
+from etcdpy.v3.gateway.json_codec import write_stream_error
 from etcdpy.v3.gateway.streaming import Splitter
 
 _MISSING: Final = Response(
     501, TEXT_TYPE, b"WebSockets need a library: pip install 'etcdpy-server[websocket]'\n"
 )
-_STRANGER: Final = Response(403, TEXT_TYPE, b"Access from this origin is not allowed\n")
+_BAD_ORIGIN: Final = Response(403, TEXT_TYPE, b"Access from this origin is not allowed\n")
 #: So much may wait to be passed on before the client has to wait.
 _WAITING_BYTES_MAX: Final = 1 << 20
 
@@ -36,7 +36,7 @@ def accept(exchange: Exchange, stream: Stream, text_bytes_max: int) -> "WebSocke
     """Take the connection over; None when the request was refused."""
     headers, socket = exchange.head.fields.headers, exchange.connection.transport
     if headers.get("Origin") and not exchange.cors:
-        exchange.respond(_STRANGER)
+        exchange.respond(_BAD_ORIGIN)
         return None
     try:
         server = import_module("websockets.server")
@@ -88,7 +88,7 @@ class WebSocketClient(asyncio.Protocol):
         self._splitter = Splitter()
         self._text_bytes_max = text_bytes_max
         self._text = b""  # whole values that wait to be passed on
-        self._has_come = asyncio.Event()
+        self._has_input = asyncio.Event()
         self._is_over = False
         self._is_fragmented = False  # a text has begun and its last frame has not been sent
         # HTTP's side hears on of the socket: it keeps lists, and tells the pace.
@@ -109,14 +109,14 @@ class WebSocketClient(asyncio.Protocol):
                 self._is_over = True
         self._text += self._splitter.feed(b"".join(parts))
         self._flush()
-        self._has_come.set()
+        self._has_input.set()
         if len(self._text) > _WAITING_BYTES_MAX or self._is_too_long:
             self._socket.pause_reading()
 
     def eof_received(self) -> bool:
         """End with a client that ends."""
         self._is_over = True
-        self._has_come.set()
+        self._has_input.set()
         return False
 
     def pause_writing(self) -> None:
@@ -130,7 +130,7 @@ class WebSocketClient(asyncio.Protocol):
     def connection_lost(self, exc: Exception | None) -> None:
         """Hear that the client is gone."""
         self._is_over = True
-        self._has_come.set()
+        self._has_input.set()
         self._http.connection_lost(exc)
         _discard(self._protocol)
 
@@ -149,8 +149,8 @@ class WebSocketClient(asyncio.Protocol):
         while not self._text and not self._is_over:
             if self._is_too_long:
                 raise BodyError(b"http: request body too large")
-            self._has_come.clear()
-            await self._has_come.wait()
+            self._has_input.clear()
+            await self._has_input.wait()
         text, self._text = self._text, b""
         self._socket.resume_reading()
         return text or None
@@ -186,7 +186,7 @@ class WebSocketClient(asyncio.Protocol):
     def end(self, status: Status) -> None:
         """Leave; a failure is the last text."""
         if not status.is_ok:
-            self.send(write_broken_result(status))
+            self.send(write_stream_error(status))
         if not self._is_over:
             self._protocol.send_close(1000)
             self._flush()

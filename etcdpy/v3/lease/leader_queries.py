@@ -23,13 +23,13 @@ from etcdpy.consensus.pending_reads import Reader
 from etcdpy.replica.apply import Outcome
 from etcdpy.v3.backend import Backend
 from etcdpy.v3.errors import NO_LEADER
-from etcdpy.v3.lease.lessor import Answer, Lessor, TimeLeft
+from etcdpy.v3.lease.lessor import Lessor, Reply, TimeLeft
 from etcdpy.v3.loop import Loop, Timer
 
 _RECORD: Final = struct.Struct(">BQqq")
 
 #: How often it looks which questions have to be asked again.
-LOOK_S: Final = 0.1
+POLL_S: Final = 0.1
 #: After so long without an answer a question may be lost.
 LOST_S: Final = 1.0
 
@@ -38,23 +38,23 @@ class Kind(IntEnum):
     """What a record of a note is; the numbers are a wire format."""
 
     RENEW = 1
-    TELL = 2
-    TOLD = 3
+    TIME_TO_LIVE = 2
+    REPLY = 3
     NOT_LEADER = 4
     CAUGHT_UP = 5  # a release before `V3_USERS` would end the connection
 
 
-class _Question:
-    """One that is not answered; `asked_at_s` is 0 when it has to be asked again."""
+class _Query:
+    """One that is not answered; `sent_at_s` is 0 when it has to be asked again."""
 
-    __slots__ = ("asked_at_s", "deadline_s", "kind", "lease_id", "term", "waiter")
+    __slots__ = ("deadline_s", "kind", "lease_id", "sent_at_s", "term", "waiter")
 
     def __init__(self, kind: Kind, lease_id: int, waiter: Outcome, deadline_s: float) -> None:
         self.kind = kind
         self.lease_id = lease_id
         self.waiter = waiter
         self.deadline_s = deadline_s
-        self.asked_at_s = 0.0
+        self.sent_at_s = 0.0
         self.term = 0  # in which it was asked
 
 
@@ -82,7 +82,7 @@ class _Confirmation:
         self._go_on(False)
 
 
-class LeaseTimes:
+class LeaderQueries:
     """The questions of one member, and those that others ask it."""
 
     def __init__(
@@ -105,12 +105,12 @@ class LeaseTimes:
         self._lessor = lessor
         self._loop = loop
         self._renewals: list[tuple[int, Outcome]] = []  # of this turn
-        self._asks = {
+        self._handlers = {
             Kind.RENEW: lessor.renew,
-            Kind.TELL: lessor.tell,
-            Kind.CAUGHT_UP: self._look_at_learner,
+            Kind.TIME_TO_LIVE: lessor.time_to_live,
+            Kind.CAUGHT_UP: self._check_learner,
         }
-        self._questions: dict[int, _Question] = {}  # by number
+        self._queries: dict[int, _Query] = {}  # by number
         self._last_number = boot
         self._notes: dict[int, list[bytes]] = {}  # of this turn, by member
         self._timer: Timer | None = None
@@ -142,53 +142,55 @@ class LeaseTimes:
         return self._backend.keys.store.leases.find(lease_id) is not None
 
     def _extend_all(
-        self, renewals: list[tuple[int, Outcome]], came_s: float, is_sure: bool
+        self, renewals: list[tuple[int, Outcome]], arrived_s: float, is_confirmed: bool
     ) -> None:
         """Answer those that need nothing more; each of the others becomes a question."""
-        is_leader, now_s = is_sure and self._lessor.follow(), self._loop.time()
+        is_leader, now_s = is_confirmed and self._lessor.sync_term(), self._loop.time()
         for lease_id, waiter in renewals:
             left = self._lessor.maybe_extend(lease_id, now_s) if is_leader else None
             if left is None:
-                self._begin(Kind.RENEW, lease_id, waiter, now_s - came_s)
+                self._begin(Kind.RENEW, lease_id, waiter, now_s - arrived_s)
             elif not waiter.done():
                 waiter.set_result(left)
 
-    def tell(self, lease_id: int, waiter: Outcome) -> None:
+    def time_to_live(self, lease_id: int, waiter: Outcome) -> None:
         """Tell what is left of a lease."""
-        self._begin(Kind.TELL, lease_id, waiter)
+        self._begin(Kind.TIME_TO_LIVE, lease_id, waiter)
 
-    def tell_caught_up(self, member_id: int, waiter: Outcome) -> None:
+    def check_learner(self, member_id: int, waiter: Outcome) -> None:
         """Tell whether a learner has nearly all of the log."""
         self._begin(Kind.CAUGHT_UP, member_id - (member_id >> 63 << 64), waiter)
 
-    def _look_at_learner(self, member_id: int, answer: Answer) -> None:
+    def _check_learner(self, member_id: int, reply: Reply) -> None:
         is_caught_up = self._backend.is_caught_up(member_id % (1 << 64))
-        answer(TimeLeft(int(is_caught_up), 0))
+        reply(TimeLeft(int(is_caught_up), 0))
 
     def _begin(self, kind: Kind, lease_id: int, waiter: Outcome, waited_s: float = 0.0) -> None:
         deadline_s = self._loop.time() + self._backend.times.request_s - waited_s
         self._last_number += 1
-        question = _Question(kind, lease_id, waiter, deadline_s)
-        self._questions[self._last_number] = question
-        self._ask(self._last_number, question)
+        query = _Query(kind, lease_id, waiter, deadline_s)
+        self._queries[self._last_number] = query
+        self._send(self._last_number, query)
         if self._timer is None:
-            self._timer = self._loop.call_later(LOOK_S, self._look)
+            self._timer = self._loop.call_later(POLL_S, self._poll)
 
-    def _ask(self, number: int, question: _Question) -> None:
+    def _send(self, number: int, query: _Query) -> None:
         """Ask whoever leads, if somebody does."""
         raft = self._backend.raft
         if not raft.leader_id:
             return
-        question.asked_at_s, question.term = self._loop.time(), raft.term
+        query.sent_at_s, query.term = self._loop.time(), raft.term
         if raft.leader_id == self._backend.member_id:
-            self._answer(question.kind, question.lease_id, lambda left: self._hear(number, left))
-        elif question.kind is not Kind.CAUGHT_UP or self._backend.has_users:
-            self._note(raft.leader_id, question.kind, number, question.lease_id, 0)
+            self._serve(query.kind, query.lease_id, lambda left: self._on_reply(number, left))
+        elif query.kind is not Kind.CAUGHT_UP or self._backend.has_users:
+            self._note(raft.leader_id, query.kind, number, query.lease_id, 0)
 
-    def _answer(self, kind: Kind, lease_id: int, answer: Answer) -> None:
+    def _serve(self, kind: Kind, lease_id: int, reply: Reply) -> None:
         """Answer as the leader."""
         self._confirm(
-            lambda is_sure: self._asks[kind](lease_id, answer) if is_sure else answer(None),
+            lambda is_confirmed: (
+                self._handlers[kind](lease_id, reply) if is_confirmed else reply(None)
+            ),
             is_fast=kind is Kind.RENEW and self._is_fast(lease_id),
         )
 
@@ -201,33 +203,33 @@ class LeaseTimes:
         except EtcdError:
             go_on(False)
 
-    def _hear(self, number: int, left: TimeLeft | None) -> None:
+    def _on_reply(self, number: int, left: TimeLeft | None) -> None:
         """Take an answer; it may be the second one to a question that was asked again."""
-        question = self._questions.get(number)
-        if question is None:
+        query = self._queries.get(number)
+        if query is None:
             return
         if left is None:
-            question.asked_at_s = 0.0
+            query.sent_at_s = 0.0
             return
-        del self._questions[number]
-        if not question.waiter.done():
-            question.waiter.set_result(left)
+        del self._queries[number]
+        if not query.waiter.done():
+            query.waiter.set_result(left)
 
-    def _look(self) -> None:
+    def _poll(self) -> None:
         """Ask again what was lost, and give up what has waited too long."""
         self._timer = None
         now_s, term = self._loop.time(), self._backend.raft.term
-        for number, question in list(self._questions.items()):
-            if question.waiter.done():
-                del self._questions[number]
-            elif question.deadline_s <= now_s:
-                del self._questions[number]
+        for number, query in list(self._queries.items()):
+            if query.waiter.done():
+                del self._queries[number]
+            elif query.deadline_s <= now_s:
+                del self._queries[number]
                 cause = TIMED_OUT if self._backend.raft.leader_id else NO_LEADER.encode()
-                question.waiter.set_exception(EtcdError(RAFT_INTERNAL, cause))
-            elif question.term != term or question.asked_at_s + LOST_S <= now_s:
-                self._ask(number, question)
-        if self._questions:
-            self._timer = self._loop.call_later(LOOK_S, self._look)
+                query.waiter.set_exception(EtcdError(RAFT_INTERNAL, cause))
+            elif query.term != term or query.sent_at_s + LOST_S <= now_s:
+                self._send(number, query)
+        if self._queries:
+            self._timer = self._loop.call_later(POLL_S, self._poll)
 
     # Notes
 
@@ -250,20 +252,20 @@ class LeaseTimes:
         except (ValueError, struct.error) as error:
             raise PeerError(f"a note of {len(note)} bytes that is none: {error}") from error
         for kind, number, first, second in records:
-            if kind is Kind.TOLD:
-                self._hear(number, TimeLeft(first, second))
+            if kind is Kind.REPLY:
+                self._on_reply(number, TimeLeft(first, second))
             elif kind is Kind.NOT_LEADER:
-                self._hear(number, None)
+                self._on_reply(number, None)
             else:
-                self._answer(kind, first, self._answer_to(member_id, number))
+                self._serve(kind, first, self._reply_to(member_id, number))
 
-    def _answer_to(self, member_id: int, number: int) -> Answer:
+    def _reply_to(self, member_id: int, number: int) -> Reply:
         """Return what tells another member the answer to its question."""
 
-        def answer(left: TimeLeft | None) -> None:
+        def reply(left: TimeLeft | None) -> None:
             if left is None:
                 self._note(member_id, Kind.NOT_LEADER, number, 0, 0)
             else:
-                self._note(member_id, Kind.TOLD, number, *left)
+                self._note(member_id, Kind.REPLY, number, *left)
 
-        return answer
+        return reply

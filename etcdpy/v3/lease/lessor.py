@@ -22,23 +22,23 @@ from typing import Final, NamedTuple
 
 from etcdpy.base.errors import EtcdError
 from etcdpy.mvcc.command import LEASE_CHECKPOINT, LEASE_REVOKE, Command
-from etcdpy.mvcc.lease.requests import Judgement, LeaseCheckpoint, LeaseRevoke
+from etcdpy.mvcc.lease.requests import FencedLeaseRequest, LeaseCheckpoint, LeaseRevoke
 from etcdpy.mvcc.lease.state import Lease
 from etcdpy.pb.errors import V3Error
 from etcdpy.v3.backend import Backend
 from etcdpy.v3.loop import Loop, Timer
-from etcdpy.v3.scheduler import Turns
+from etcdpy.v3.scheduler import Scheduler
 
 #: How often it looks whose time is up; etcd's number.
-LOOK_S: Final = 0.5
+POLL_S: Final = 0.5
 #: Leases that end at once, and when the next ones may: a thousand a second, as with etcd, but so
 #: few together that nobody who writes has to wait for them.
-PROPOSED_AT_ONCE: Final = 50
+PROPOSALS_PER_SLICE: Final = 50
 PAUSE_S: Final = 0.05
 #: Leases that are looked at before others have their turn.
-LOOKED_AT_ONCE: Final = 1_000
+LEASES_PER_SLICE: Final = 1_000
 #: After so long a revocation that was not applied is proposed again; etcd's number.
-AGAIN_S: Final = 3.0
+RETRY_S: Final = 3.0
 
 
 class TimeLeft(NamedTuple):
@@ -50,7 +50,7 @@ class TimeLeft(NamedTuple):
 
 NO_LEASE: Final = TimeLeft(-1, 0)
 #: Hears what is left, None from a member that does not lead.
-Answer = Callable[[TimeLeft | None], None]
+Reply = Callable[[TimeLeft | None], None]
 
 
 class _Reset:
@@ -89,21 +89,23 @@ class Lessor:
         self._backend = backend
         self._keys = backend.keys
         self._loop = loop
-        self._turns = Turns(loop.call_soon)
+        self._scheduler = Scheduler(loop.call_soon)
         self._term = 0  # in which it counts, 0 while it does not
         self._is_serving = False  # whether the member accepted clients when the count began
         self._began_s = 0.0
         self._full = TimeLeft(0, 0)  # the last answer to a renewal: most leases are equally long
-        self._former: list[Lease] = []  # from before this term, not counted yet
+        self._inherited: list[Lease] = []  # from before this term, not counted yet
         self._ends: dict[Lease, float] = {}
         self._queue: list[tuple[float, int, int, Lease]] = []
-        self._waiting: dict[Lease, list[Answer]] = {}  # to be renewed, while it is being revoked
-        self._kept: dict[Lease, float] = {}  # since when the log may have what is left of them
+        self._waiting: dict[Lease, list[Reply]] = {}  # to be renewed, while it is being revoked
+        self._checkpointed: dict[
+            Lease, float
+        ] = {}  # since when the log may have what is left of them
         self._timer: Timer | None = None
-        backend.keys.tell_lessor = self._note_changes
-        backend.repeat(LOOK_S, self.look)
+        backend.keys.on_lease_changes = self._note_changes
+        backend.repeat(POLL_S, self.poll)
 
-    def follow(self, new: Collection[Lease] = ()) -> bool:
+    def sync_term(self, new: Collection[Lease] = ()) -> bool:
         """Return whether this member counts lease time; start or stop if that has changed.
 
         `new` are leases that were granted just now.
@@ -116,107 +118,107 @@ class Lessor:
                 self._begin(term, new)
         return term != 0
 
-    def renew(self, id_: int, answer: Answer) -> None:
+    def renew(self, id_: int, reply: Reply) -> None:
         """Begin a lease's time anew, unless it is up: then answer when the lease is gone."""
-        if not self.follow():
-            answer(None)
+        if not self.sync_term():
+            reply(None)
             return
         now_s = self._loop.time()
         left = self.maybe_extend(id_, now_s)
         lease = self._keys.store.leases.find(id_)
         if left is not None or lease is None:
-            answer(left)
+            reply(left)
         elif self._end_of(lease) <= now_s:
-            self._waiting.setdefault(lease, []).append(answer)
+            self._waiting.setdefault(lease, []).append(reply)
         else:
-            self._reset(lease, answer)
+            self._reset(lease, reply)
 
     def maybe_extend(self, id_: int, now_s: float) -> TimeLeft | None:
         """Do `renew` as the leader and return its answer; None where it has to wait for the log."""
         lease = self._keys.store.leases.find(id_)
         if lease is None:
             return NO_LEASE
-        if self._end_of(lease) <= now_s or lease.remaining_s or lease in self._kept:
+        if self._end_of(lease) <= now_s or lease.remaining_s or lease in self._checkpointed:
             return None
         self._ends[lease] = now_s + lease.ttl_s
-        self._keys.figures.renewed_count += 1
+        self._keys.metrics.renewed_count += 1
         if self._full.granted_s != lease.ttl_s:
             self._full = TimeLeft(lease.ttl_s, lease.ttl_s)
         return self._full
 
-    def tell(self, id_: int, answer: Answer) -> None:
+    def time_to_live(self, id_: int, reply: Reply) -> None:
         """Tell what is left of a lease."""
-        if not self.follow():
-            answer(None)
+        if not self.sync_term():
+            reply(None)
             return
         lease = self._keys.store.leases.find(id_)
         if lease is None:
-            answer(NO_LEASE)
+            reply(NO_LEASE)
             return
         left_s = int(self._end_of(lease) - self._loop.time())
-        answer(TimeLeft(max(0, left_s), lease.ttl_s))
+        reply(TimeLeft(max(0, left_s), lease.ttl_s))
 
     def order(self, lease: Lease) -> float:
         """Return what leases are listed by: here when they end, elsewhere how long they last."""
         return self._ends.get(lease, self._began_s + lease.ttl_s)
 
-    def look(self) -> None:
+    def poll(self) -> None:
         """Have those revoked whose time is up, as many as may be at once; the others follow."""
-        if not self.follow() or not self._is_serving:
+        if not self.sync_term() or not self._is_serving:
             return
         now_s, proposed = self._loop.time(), 0
-        for _ in range(LOOKED_AT_ONCE):
+        for _ in range(LEASES_PER_SLICE):
             if not self._queue or self._queue[0][0] > now_s:
                 return
-            if proposed == PROPOSED_AT_ONCE:
+            if proposed == PROPOSALS_PER_SLICE:
                 break
             _, index, _, lease = heappop(self._queue)
             end_s = self._ends.get(lease)
             if end_s is None:
                 continue  # it is gone
             if end_s <= now_s:
-                heappush(self._queue, (now_s + AGAIN_S, index, lease.id, lease))
+                heappush(self._queue, (now_s + RETRY_S, index, lease.id, lease))
                 self._propose(LEASE_REVOKE, LeaseRevoke(lease.id, self._term, index))
                 proposed += 1
                 continue
-            if self._file(lease, now_s):
-                self._kept[lease] = now_s
+            if self._schedule(lease, now_s):
+                self._checkpointed[lease] = now_s
                 left = LeaseCheckpoint(lease.id, self._term, index, ceil(end_s - now_s))
                 self._propose(LEASE_CHECKPOINT, left)
                 proposed += 1
         if self._timer is None:
-            self._timer = self._loop.call_later(PAUSE_S, self._look_on)
+            self._timer = self._loop.call_later(PAUSE_S, self._poll_again)
 
     def step(self) -> bool:
-        """Count some of the leases that were there before this term; a slice for `Turns`."""
-        former = self._former
-        for lease in former[-LOOKED_AT_ONCE:]:
+        """Count some of the leases that were there before this term; a slice for `Scheduler`."""
+        inherited = self._inherited
+        for lease in inherited[-LEASES_PER_SLICE:]:
             if self._keys.store.leases.find(lease.id) is lease:
                 self._end_of(lease)
-        del former[-LOOKED_AT_ONCE:]
-        return bool(former)
+        del inherited[-LEASES_PER_SLICE:]
+        return bool(inherited)
 
-    def _look_on(self) -> None:
+    def _poll_again(self) -> None:
         self._timer = None
-        self.look()
+        self.poll()
 
     def _begin(self, term: int, new: Collection[Lease]) -> None:
         self._term = term
         self._is_serving = self._backend.is_serving
         self._began_s = self._loop.time()
         leases = self._keys.store.leases
-        self._former = [lease for lease in leases if lease not in new]
-        self._turns.add(self)
+        self._inherited = [lease for lease in leases if lease not in new]
+        self._scheduler.add(self)
 
     def _stop(self) -> None:
         """Forget all: who waits asks the next leader."""
         self._term = 0
         waiting = self._waiting
-        self._former, self._ends, self._queue, self._waiting = [], {}, [], {}
-        self._kept = {}
-        for answers in waiting.values():
-            for answer in answers:
-                answer(None)
+        self._inherited, self._ends, self._queue, self._waiting = [], {}, [], {}
+        self._checkpointed = {}
+        for replies in waiting.values():
+            for reply in replies:
+                reply(None)
 
     def _end_of(self, lease: Lease) -> float:
         """Return when a lease ends; one that is not counted yet is from before this term."""
@@ -228,10 +230,10 @@ class Lessor:
     def _count(self, lease: Lease, begin_s: float) -> float:
         """Count a lease's time from a moment on; return when it ends."""
         end_s = self._ends[lease] = begin_s + (lease.remaining_s or lease.ttl_s)
-        self._file(lease, self._loop.time())
+        self._schedule(lease, self._loop.time())
         return end_s
 
-    def _file(self, lease: Lease, now_s: float) -> bool:
+    def _schedule(self, lease: Lease, now_s: float) -> bool:
         """Put a lease to where it is to be looked at next; tell whether it is a long one."""
         end_s, checkpoint_s = self._ends[lease], self._backend.times.checkpoint_s
         is_long = checkpoint_s > 0 and end_s - now_s > checkpoint_s
@@ -240,45 +242,45 @@ class Lessor:
         heappush(self._queue, (next_s, lease.granted_index, lease.id, lease))
         return is_long
 
-    def _propose(self, kind: int, request: Judgement) -> None:
+    def _propose(self, kind: int, request: FencedLeaseRequest) -> None:
         with suppress(EtcdError):  # there is no room: it is still due, or so the next time
             self._backend.propose_own(Command(kind, request))
 
-    def _reset(self, lease: Lease, answer: Answer) -> None:
+    def _reset(self, lease: Lease, reply: Reply) -> None:
         """Have the log forget what was left of a lease, and renew it then.
 
         What has been kept meanwhile has to be forgotten too.
         """
-        kept_s = self._kept.get(lease)
+        checkpointed_s = self._checkpointed.get(lease)
 
         def go_on() -> None:
-            if self._kept.get(lease) == kept_s:
-                self._kept.pop(lease, None)
-            self.renew(lease.id, answer)
+            if self._checkpointed.get(lease) == checkpointed_s:
+                self._checkpointed.pop(lease, None)
+            self.renew(lease.id, reply)
 
         request = LeaseCheckpoint(lease.id, self._term, lease.granted_index)
         command = Command(LEASE_CHECKPOINT, request)
         try:
-            self._backend.propose(command, _Reset(go_on, lambda: answer(None)))
+            self._backend.propose(command, _Reset(go_on, lambda: reply(None)))
         except EtcdError:
-            answer(None)
+            reply(None)
 
     def _note_changes(self, changed: list[Lease]) -> None:
         """Count what was granted, and let go of what has ended."""
-        leases, figures = self._keys.store.leases, self._keys.figures
+        leases, metrics = self._keys.store.leases, self._keys.metrics
         for lease in changed:
             if leases.find(lease.id) is lease:
-                figures.granted_count += 1
-                figures.ttls.observe(lease.ttl_s)
+                metrics.granted_count += 1
+                metrics.ttls.observe(lease.ttl_s)
             else:
-                figures.revoked_count += 1
-        if not self.follow(changed):
+                metrics.revoked_count += 1
+        if not self.sync_term(changed):
             return
         for lease in changed:
             if leases.find(lease.id) is lease:
                 self._count(lease, self._loop.time())
                 continue
-            figures.expired_count += self._ends.pop(lease, inf) <= self._loop.time()
-            self._kept.pop(lease, None)
-            for answer in self._waiting.pop(lease, ()):
-                answer(NO_LEASE)
+            metrics.expired_count += self._ends.pop(lease, inf) <= self._loop.time()
+            self._checkpointed.pop(lease, None)
+            for reply in self._waiting.pop(lease, ()):
+                reply(NO_LEASE)

@@ -13,8 +13,8 @@ from etcdpy.credentials.simple_tokens import Bearer
 from etcdpy.http.grpc.calls import Call
 from etcdpy.http.grpc.methods import Method, RpcError
 from etcdpy.http.grpc.stream_method import StreamMethod
-from etcdpy.mvcc.auth.authorization import judge_request
-from etcdpy.mvcc.auth.permissions import Rights
+from etcdpy.mvcc.auth.authorization import authorize_request
+from etcdpy.mvcc.auth.permissions import UserPermissions
 from etcdpy.mvcc.auth.users import ROOT
 from etcdpy.mvcc.command import LEASE_GRANT, LEASE_REVOKE, Command
 from etcdpy.mvcc.lease.requests import TTL_MAX_S, LeaseGrant, LeaseRevoke
@@ -25,12 +25,12 @@ from etcdpy.pb import rpc_pb2
 from etcdpy.pb.errors import LEASE_TTL_TOO_LARGE, PERMISSION_DENIED, V3Error
 from etcdpy.pb.keep_alive import read_keep_alive
 from etcdpy.pb.wire import MalformedError, number_field, sized
-from etcdpy.v3.context import Answering, Desk, Proposal, Unary
-from etcdpy.v3.errors import NO_LEADER, failure_of, failure_to_read_on
-from etcdpy.v3.lease.leader_queries import LeaseTimes
+from etcdpy.v3.context import Proposal, ResponseJob, ServiceContext, Unary
+from etcdpy.v3.errors import NO_LEADER, rpc_error_of, stream_decode_error
+from etcdpy.v3.lease.leader_queries import LeaderQueries
 from etcdpy.v3.lease.lessor import NO_LEASE, Lessor, TimeLeft
 from etcdpy.v3.messages import parse
-from etcdpy.v3.require_leader import Guard
+from etcdpy.v3.require_leader import LeaderMonitor
 from etcdpy.v3.responses import Body
 
 #: A lease lasts for so many election time-outs at least: else no new leader could renew it in time.
@@ -40,54 +40,54 @@ RENEWALS_MAX: Final = 10_000
 
 
 def lease_methods(
-    desk: Desk, lessor: Lessor, times: LeaseTimes, guard: Guard
+    context: ServiceContext, lessor: Lessor, queries: LeaderQueries, leader_monitor: LeaderMonitor
 ) -> dict[bytes, Method]:
     """Return the service's methods by their paths."""
     return {
-        b"/etcdserverpb.Lease/LeaseGrant": Grant(desk),
-        b"/etcdserverpb.Lease/LeaseRevoke": Revoke(desk),
-        b"/etcdserverpb.Lease/LeaseKeepAlive": KeepAlive(desk, times, guard),
-        b"/etcdserverpb.Lease/LeaseTimeToLive": TimeToLive(desk, times),
-        b"/etcdserverpb.Lease/LeaseLeases": Leases(desk, lessor),
+        b"/etcdserverpb.Lease/LeaseGrant": Grant(context),
+        b"/etcdserverpb.Lease/LeaseRevoke": Revoke(context),
+        b"/etcdserverpb.Lease/LeaseKeepAlive": KeepAlive(context, queries, leader_monitor),
+        b"/etcdserverpb.Lease/LeaseTimeToLive": TimeToLive(context, queries),
+        b"/etcdserverpb.Lease/LeaseLeases": Leases(context, lessor),
     }
 
 
-def _told(id_: int, left: TimeLeft) -> bytes:
+def _ttl_fields(id_: int, left: TimeLeft) -> bytes:
     """Return the fields that say what a lease has."""
     return number_field(b"\x10", id_) + number_field(b"\x18", left.left_s)
 
 
-def _find_restricted_user(desk: Desk, call: Call) -> Bearer | None:
+def _find_restricted_user(context: ServiceContext, call: Call) -> Bearer | None:
     """Return the caller if its permissions on keys matter; None for root and without auth.
 
     As in etcd, root may use a signed token from before the last change of users or roles.
     Raises: RefusedError for an anonymous call or an invalid token.
     """
-    if not desk.users.is_enabled:
+    if not context.users.is_enabled:
         return None
-    bearer = desk.get_user(call)
-    user = desk.users.by_name.get(bearer.user)
+    bearer = context.get_user(call)
+    user = context.users.by_name.get(bearer.user)
     return None if user is not None and ROOT in user.roles else bearer
 
 
 class Grant(Unary):
     """Makes a lease."""
 
-    def answer(self, call: Call, message: bytes) -> None:
+    def handle_request(self, call: Call, message: bytes) -> None:
         """Answer a LeaseGrantRequest."""
-        request, desk = parse(rpc_pb2.LeaseGrantRequest, message), self._desk
-        desk.admit(call)
-        desk.check_user(call)
+        request, context = parse(rpc_pb2.LeaseGrantRequest, message), self._context
+        context.admit(call)
+        context.check_user(call)
         if request.TTL > TTL_MAX_S:
             raise V3Error(LEASE_TTL_TOO_LARGE)
-        ttl_min_s = -int(-ELECTIONS_MIN * desk.backend.times.election_s // 1)
+        ttl_min_s = -int(-ELECTIONS_MIN * context.backend.times.election_s // 1)
         grant = LeaseGrant(request.ID or self._draw_id(), max(request.TTL, ttl_min_s))
-        if desk.has_room(call, grant):
-            desk.propose_for(_Granting(desk, call, grant), Command(LEASE_GRANT, grant))
+        if context.check_quota(call, grant):
+            context.propose_for(_Granting(context, call, grant), Command(LEASE_GRANT, grant))
 
     def _draw_id(self) -> int:
         """Return a positive id that is free, as far as this member knows."""
-        leases = self._desk.keys.store.leases
+        leases = self._context.keys.store.leases
         while True:
             id_ = random.getrandbits(63)
             if id_ and leases.find(id_) is None:
@@ -99,40 +99,42 @@ class _Granting(Proposal):
 
     __slots__ = ("_grant",)
 
-    def __init__(self, desk: Desk, call: Call, grant: LeaseGrant) -> None:
-        super().__init__(desk, call)
+    def __init__(self, context: ServiceContext, call: Call, grant: LeaseGrant) -> None:
+        super().__init__(context, call)
         self._grant = grant
 
     def finish(self, result: Result) -> None:
         """Answer."""
         grant = self._grant
-        fields = _told(grant.id, TimeLeft(grant.ttl_s, grant.ttl_s))
-        self.call.reply(self.desk.headers.at(result.revision) + fields)
+        fields = _ttl_fields(grant.id, TimeLeft(grant.ttl_s, grant.ttl_s))
+        self.call.reply(self.context.headers.at(result.revision) + fields)
 
 
 class Revoke(Unary):
     """Ends a lease, with its keys."""
 
-    def answer(self, call: Call, message: bytes) -> None:
+    def handle_request(self, call: Call, message: bytes) -> None:
         """Answer a LeaseRevokeRequest."""
         request = parse(rpc_pb2.LeaseRevokeRequest, message)
-        self._desk.admit(call)
-        self._desk.check_user(call)  # the permissions on its keys are checked when it is applied
-        self._desk.propose(call, Command(LEASE_REVOKE, LeaseRevoke(request.ID)))
+        self._context.admit(call)
+        self._context.check_user(call)  # the permissions on its keys are checked when it is applied
+        self._context.propose(call, Command(LEASE_REVOKE, LeaseRevoke(request.ID)))
 
 
 class KeepAlive(StreamMethod):
     """Begins the time of leases anew, one after the other as they come on a stream."""
 
-    def __init__(self, desk: Desk, times: LeaseTimes, guard: Guard) -> None:
-        self._desk = desk
-        self._times = times
-        self._guard = guard
+    def __init__(
+        self, context: ServiceContext, queries: LeaderQueries, leader_monitor: LeaderMonitor
+    ) -> None:
+        self._context = context
+        self._queries = queries
+        self._leader_monitor = leader_monitor
 
     def open(self, call: Call) -> None:
         """Accept a stream, before its first request.  Raises: RpcError."""
-        self._desk.admit(call)
-        self._guard.add(call, partial(call.fail, Code.UNAVAILABLE, NO_LEADER))
+        self._context.admit(call)
+        self._leader_monitor.add(call, partial(call.fail, Code.UNAVAILABLE, NO_LEADER))
 
     def on_message(self, call: Call, message: bytes) -> None:
         """Take a LeaseKeepAliveRequest."""
@@ -142,8 +144,8 @@ class KeepAlive(StreamMethod):
         try:
             id_, id_field = read_keep_alive(message)
         except MalformedError as error:
-            raise failure_to_read_on(error) from None
-        header = self._desk.headers.at(self._desk.keys.store.revision)
+            raise stream_decode_error(error) from None
+        header = self._context.headers.at(self._context.keys.store.revision)
         renewal = renewals.add(header + id_field)
         if renewals.held is None:
             self._renew(renewals, id_, renewal)
@@ -152,15 +154,15 @@ class KeepAlive(StreamMethod):
 
     def _begin(self, call: Call) -> None:
         """Start with the first request.  If its login is not applied here yet, renewals wait."""
-        desk = self._desk
+        context = self._context
         renewals = _Renewals(call)
         call.state = renewals
-        if desk.users.is_enabled and desk.may_come(call):
+        if context.users.is_enabled and context.is_login_pending(call):
             renewals.held = []
             try:
-                desk.when_current(call, partial(self._renew_held, renewals))
+                context.after_read_index(call, partial(self._renew_held, renewals))
             except EtcdError as error:
-                raise failure_of(error) from None
+                raise rpc_error_of(error) from None
 
     def _renew_held(self, renewals: "_Renewals") -> None:
         held, renewals.held = renewals.held or [], None
@@ -169,17 +171,17 @@ class KeepAlive(StreamMethod):
 
     def _renew(self, renewals: "_Renewals", id_: int, renewal: "_Renewal") -> None:
         """Renew a lease if the caller may revoke it, which takes write access to all its keys."""
-        if renewals.refusal is not None:
+        if renewals.rejection is not None:
             return
         try:
-            bearer = _find_restricted_user(self._desk, renewals.call)
+            bearer = _find_restricted_user(self._context, renewals.call)
             if bearer is not None:
-                store = self._desk.keys.store
-                judge_request(store, LeaseRevoke(id_), bearer.user, bearer.auth_revision)
+                store = self._context.keys.store
+                authorize_request(store, LeaseRevoke(id_), bearer.user, bearer.auth_revision)
         except V3Error as error:
-            renewals.refuse(renewal.number, failure_of(error))
+            renewals.reject(renewal.number, rpc_error_of(error))
         else:
-            self._times.renew(id_, renewal)
+            self._queries.renew(id_, renewal)
 
     def on_half_close(self, call: Call) -> None:
         """Answer what waits, and that was all."""
@@ -197,31 +199,31 @@ def _renewals_of(call: Call) -> "_Renewals":
 class _Renewals:
     """The requests of a stream, by number: a response waits for those before it.
 
-    So does `refusal`, the error that ends the stream.  That is how a client, or a gRPC proxy, can
+    So does `rejection`, the error that ends the stream.  That is how a client, or a gRPC proxy, can
     tell which renewal was rejected.  `held` are the leases to renew once the login is applied.
     """
 
     __slots__ = (
-        "_asked_count",
         "_early",
         "_is_finished",
-        "_refused_number",
+        "_rejected_number",
+        "_request_count",
         "_sent_count",
         "_ttl",
         "_ttl_s",
         "call",
         "held",
-        "refusal",
+        "rejection",
     )
 
     def __init__(self, call: Call) -> None:
         self.call = call
-        self._asked_count = 0
+        self._request_count = 0
         self._sent_count = 0
         self._early: dict[int, bytes] = {}
         self._is_finished = False
-        self._refused_number = 0
-        self.refusal: RpcError | None = None
+        self._rejected_number = 0
+        self.rejection: RpcError | None = None
         self.held: list[tuple[int, _Renewal]] | None = None
         self._ttl_s, self._ttl = 0, b""
 
@@ -233,35 +235,35 @@ class _Renewals:
 
     def add(self, head: bytes) -> "_Renewal":
         """Return who waits for an answer that begins so."""
-        self._asked_count += 1
-        if self._asked_count - self._sent_count >= RENEWALS_MAX:
+        self._request_count += 1
+        if self._request_count - self._sent_count >= RENEWALS_MAX:
             self.call.pause_reading()
-        return _Renewal(self, self._asked_count, head)
+        return _Renewal(self, self._request_count, head)
 
     def finish(self) -> None:
         """End the call once all is answered."""
         self._is_finished = True
-        if self._sent_count == self._asked_count:
+        if self._sent_count == self._request_count:
             self.call.finish()
 
-    def refuse(self, number: int, refusal: RpcError) -> None:
+    def reject(self, number: int, rejection: RpcError) -> None:
         """End the call with an error once the renewals before `number` are answered."""
-        self._refused_number, self.refusal = number, refusal
+        self._rejected_number, self.rejection = number, rejection
         if number == self._sent_count + 1:
-            self.call.fail_with_error(refusal)
+            self.call.fail_with_error(rejection)
 
-    def send(self, number: int, answer: bytes) -> None:
+    def send(self, number: int, response: bytes) -> None:
         """Send an answer when it is its turn, and those that have waited for it."""
         if number > self._sent_count + 1:
-            self._early[number] = answer
+            self._early[number] = response
             return
-        while answer:
+        while response:
             self._sent_count += 1
-            self.call.send(answer)
-            answer = self._early.pop(self._sent_count + 1, b"") if self._early else b""
+            self.call.send(response)
+            response = self._early.pop(self._sent_count + 1, b"") if self._early else b""
         self.call.resume_reading()
-        if self.refusal is not None:
-            self.refuse(self._refused_number, self.refusal)
+        if self.rejection is not None:
+            self.reject(self._rejected_number, self.rejection)
         elif self._is_finished:
             self.finish()
 
@@ -287,31 +289,33 @@ class _Renewal:
 
     def set_exception(self, error: EtcdError, /) -> None:
         """End the call: its client asks elsewhere."""
-        self._renewals.call.fail_with_error(failure_of(error))
+        self._renewals.call.fail_with_error(rpc_error_of(error))
 
 
 class TimeToLive(Unary):
     """Tells what is left of a lease, and its keys."""
 
-    def __init__(self, desk: Desk, times: LeaseTimes) -> None:
-        super().__init__(desk)
-        self._times = times
+    def __init__(self, context: ServiceContext, queries: LeaderQueries) -> None:
+        super().__init__(context)
+        self._queries = queries
 
-    def answer(self, call: Call, message: bytes) -> None:
+    def handle_request(self, call: Call, message: bytes) -> None:
         """Answer a LeaseTimeToLiveRequest."""
         request = parse(rpc_pb2.LeaseTimeToLiveRequest, message)
-        self._desk.admit(call)
-        self._desk.check_user(call)
-        self._times.tell(request.ID, _Inquiry(self._desk, call, request))
+        self._context.admit(call)
+        self._context.check_user(call)
+        self._queries.time_to_live(request.ID, _Inquiry(self._context, call, request))
 
 
 class _Inquiry:
     """A call that waits for the leader's answer."""
 
-    __slots__ = ("_call", "_desk", "_request")
+    __slots__ = ("_call", "_context", "_request")
 
-    def __init__(self, desk: Desk, call: Call, request: rpc_pb2.LeaseTimeToLiveRequest) -> None:
-        self._desk = desk
+    def __init__(
+        self, context: ServiceContext, call: Call, request: rpc_pb2.LeaseTimeToLiveRequest
+    ) -> None:
+        self._context = context
         self._call = call
         self._request = request
 
@@ -322,36 +326,36 @@ class _Inquiry:
     def set_result(self, left: TimeLeft, /) -> None:
         """Answer, once this member has all the keys that the lease had then."""
         if not self._request.keys or left == NO_LEASE:
-            self._answer(left)
+            self._respond(left)
             return
         try:
-            self._desk.when_current(self._call, partial(self._answer, left))
+            self._context.after_read_index(self._call, partial(self._respond, left))
         except EtcdError as error:
             self.set_exception(error)
 
     def set_exception(self, error: EtcdError, /) -> None:
         """Say that nobody knows."""
-        self._call.fail_with_error(failure_of(error))
+        self._call.fail_with_error(rpc_error_of(error))
 
-    def _answer(self, left: TimeLeft) -> None:
-        self._desk.turns.add(Answering(self._call, self._lay_out(left)))
+    def _respond(self, left: TimeLeft) -> None:
+        self._context.scheduler.add(ResponseJob(self._call, self._encode(left)))
 
-    def _lay_out(self, left: TimeLeft) -> Work[Body]:
-        store, id_ = self._desk.keys.store, self._request.ID
+    def _encode(self, left: TimeLeft) -> Work[Body]:
+        store, id_ = self._context.keys.store, self._request.ID
         body = Body()
-        body.add(self._desk.headers.at(store.revision) + _told(id_, left))
+        body.add(self._context.headers.at(store.revision) + _ttl_fields(id_, left))
         body.add(number_field(b"\x20", left.granted_s))
         keys: list[bytes] = []
-        rights = None
+        permissions = None
         if self._request.keys:
             keys = list(store.leases.keys_of(id_))
             if store.users.is_enabled:
-                rights = store.users.rights_of(*self._desk.identify(self._call))
+                permissions = store.users.permissions_of(*self._context.identify(self._call))
         for begin in range(0, len(keys), SLICE_KEYS):
             if begin:
                 yield
             part = keys[begin : begin + SLICE_KEYS]
-            if rights is not None and not rights.can_read(part):
+            if permissions is not None and not permissions.can_read(part):
                 raise V3Error(PERMISSION_DENIED)
             body.add(b"".join([sized(b"\x2a", key) for key in part]))
         return body
@@ -360,25 +364,25 @@ class _Inquiry:
 class Leases(Unary):
     """Lists the leases that this member knows; whoever leads begins with the next to end."""
 
-    def __init__(self, desk: Desk, lessor: Lessor) -> None:
-        super().__init__(desk)
+    def __init__(self, context: ServiceContext, lessor: Lessor) -> None:
+        super().__init__(context)
         self._lessor = lessor
 
-    def answer(self, call: Call, message: bytes) -> None:
+    def handle_request(self, call: Call, message: bytes) -> None:
         """Answer a LeaseLeasesRequest."""
         parse(rpc_pb2.LeaseLeasesRequest, message)
-        self._desk.admit(call)
-        bearer = _find_restricted_user(self._desk, call)
-        rights = None if bearer is None else self._desk.users.rights_of(*bearer)
-        self._desk.turns.add(Answering(call, self._lay_out(rights)))
+        self._context.admit(call)
+        bearer = _find_restricted_user(self._context, call)
+        permissions = None if bearer is None else self._context.users.permissions_of(*bearer)
+        self._context.scheduler.add(ResponseJob(call, self._encode(permissions)))
 
-    def _lay_out(self, rights: Rights | None) -> Work[Body]:
-        store = self._desk.keys.store
+    def _encode(self, permissions: UserPermissions | None) -> Work[Body]:
+        store = self._context.keys.store
         body = Body()
-        body.add(self._desk.headers.at(store.revision))
+        body.add(self._context.headers.at(store.revision))
         leases = yield from sort(list(store.leases), Slice(), self._lessor.order)
-        if rights is not None:
-            yield from _check_readable(leases, rights)
+        if permissions is not None:
+            yield from _check_readable(leases, permissions)
         for begin in range(0, len(leases), SLICE_KEYS):
             if begin:
                 yield
@@ -387,14 +391,14 @@ class Leases(Unary):
         return body
 
 
-def _check_readable(leases: list[Lease], rights: Rights) -> Work[None]:
+def _check_readable(leases: list[Lease], permissions: UserPermissions) -> Work[None]:
     """Check that every key of every lease may be read.  Raises: RefusedError."""
     count = 0
     for lease in leases:
         keys = list(lease.keys or ())  # a copy: the set may change between slices
         for begin in range(0, len(keys) + 1, SLICE_KEYS):
             part = keys[begin : begin + SLICE_KEYS]
-            if not rights.can_read(part):
+            if not permissions.can_read(part):
                 raise V3Error(PERMISSION_DENIED)
             count += len(part) + 1
             if count >= SLICE_KEYS:

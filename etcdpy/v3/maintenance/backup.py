@@ -36,13 +36,13 @@ def buckets_of(backend: Backend) -> Buckets:
         # Restores by earlier releases did not record their bump.
         bumped = revision
     leases = sorted((one.id % 2**64, one.ttl_s, one.remaining_s) for one in store.leases)
-    kept: dict[bytes, Callable[[], Parts]] = {
+    buckets: dict[bytes, Callable[[], Parts]] = {
         b"key": lambda: stored_entries(store, revision, compacted, Slice(), bumped),
         b"lease": lambda: _lease_parts(leases),
     }
     for name, items in _small_buckets(backend).items():
-        kept[name] = _once(sorted(items))
-    return kept
+        buckets[name] = _once(sorted(items))
+    return buckets
 
 
 def _once(items: Sequence[Item]) -> Callable[[], Parts]:
@@ -65,7 +65,7 @@ def _small_buckets(backend: Backend) -> dict[bytes, Iterable[Item]]:
         meta += [(b"finishedCompactRev", revision), (b"scheduledCompactRev", revision)]
     return {
         b"meta": meta,
-        b"members": [(b"%x" % one.id, _json(_shown(one))) for one in backend.members()],
+        b"members": [(b"%x" % one.id, _json(_member_json(one))) for one in backend.members()],
         b"members_removed": [],
         b"cluster": [(b"clusterVersion", backend.cluster_version.encode())],
         b"alarm": [(_alarm(*alarm), b"") for alarm in backend.keys.store.alarms.find()],
@@ -78,25 +78,25 @@ def _alarm(kind: int, member: int) -> bytes:
 
 
 def _auth_buckets(users: Users) -> dict[bytes, list[Item]]:
-    roles, people = [], []
+    roles, user_items = [], []
     for name, permissions in users.roles.items():
-        rights = [
+        granted = [
             auth_pb2.Permission(permType=one.grant, key=one.key, range_end=one.range_end)  # type: ignore[arg-type]  # the number of an enum
             for one in permissions
         ]
-        role = auth_pb2.Role(name=name, keyPermission=rights)
+        role = auth_pb2.Role(name=name, keyPermission=granted)
         roles.append((name, role.SerializeToString()))
     for name, user in users.by_name.items():
         options = auth_pb2.UserAddOptions(no_password=user.has_no_password)
-        mine = [role.decode("utf-8", "replace") for role in user.roles]
-        who = auth_pb2.User(name=name, password=user.hashed, roles=mine, options=options)
-        people.append((name, who.SerializeToString()))
+        role_names = [role.decode("utf-8", "replace") for role in user.roles]
+        message = auth_pb2.User(name=name, password=user.hashed, roles=role_names, options=options)
+        user_items.append((name, message.SerializeToString()))
     return {
         b"auth": [
             (b"authEnabled", bytes([users.is_enabled])),
             (b"authRevision", _NUMBER.pack(users.revision)),
         ],
-        b"authUsers": people,
+        b"authUsers": user_items,
         b"authRoles": roles,
     }
 
@@ -112,7 +112,7 @@ def _lease_item(id_: int, ttl_s: int, remaining_s: int) -> Item:
     return _NUMBER.pack(id_), b"".join(number_field(tag, number) for tag, number in fields)
 
 
-def _shown(member: Member) -> dict[str, object]:
+def _member_json(member: Member) -> dict[str, object]:
     fields: dict[str, object] = {"id": member.id, "peerURLs": member.peer_urls}
     if member.is_learner:
         fields["isLearner"] = True

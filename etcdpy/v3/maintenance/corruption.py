@@ -16,7 +16,7 @@ from etcdpy.base.errors import EtcdError
 from etcdpy.base.tasks import spawn_restarting
 from etcdpy.mvcc.alarms import CORRUPT, AlarmRequest
 from etcdpy.mvcc.command import ALARM, Command
-from etcdpy.mvcc.machine import Keys
+from etcdpy.mvcc.machine import KVStateMachine
 from etcdpy.peers.client import PeerClient
 from etcdpy.peers.peer import Peer
 from etcdpy.peers.transport import PeerTransport
@@ -27,7 +27,7 @@ from etcdpy.v3.maintenance.hashing import hash_history
 log = logging.getLogger("etcdpy.etcdserver")
 
 HASH_PATH: Final = "/members/hashkv"
-_ANSWER_BYTES_MAX: Final = 4096
+_RESPONSE_BYTES_MAX: Final = 4096
 
 
 class Checksum(NamedTuple):
@@ -38,7 +38,7 @@ class Checksum(NamedTuple):
     value: int
 
 
-async def sum_up(keys: Keys, revision: int = 0) -> Checksum:
+async def compute_checksum(keys: KVStateMachine, revision: int = 0) -> Checksum:
     """Return the checksum up to a revision, 0 for the present one.  Raises: RefusedError.
 
     Others are served meanwhile.
@@ -56,7 +56,7 @@ async def sum_up(keys: Keys, revision: int = 0) -> Checksum:
         await asyncio.sleep(0)
 
 
-class Comparison:
+class CorruptionChecker:
     """Compares the keys of one member with those of the others; `start`, then `stop`, once each."""
 
     def __init__(
@@ -94,9 +94,11 @@ class Comparison:
     async def differs(self) -> bool:
         """Tell whether another member has other keys, and say so."""
         peers = [peer for peer in self._transport.peers if not peer.is_unknown]
-        own = await sum_up(self._backend.keys)
+        own = await compute_checksum(self._backend.keys)
         async with PeerClient(self._tls, self._timeout_s) as client:
-            found = await asyncio.gather(*(self._ask(client, peer, own.revision) for peer in peers))
+            found = await asyncio.gather(
+                *(self._fetch_checksum(client, peer, own.revision) for peer in peers)
+            )
         others = [
             peer.member_id
             for peer, theirs in zip(peers, found, strict=True)
@@ -106,12 +108,14 @@ class Comparison:
             log.error("the keys at revision %d are others on member %x", own.revision, member_id)
         return bool(others)
 
-    async def _ask(self, client: PeerClient, peer: Peer, revision: int) -> Checksum | None:
+    async def _fetch_checksum(
+        self, client: PeerClient, peer: Peer, revision: int
+    ) -> Checksum | None:
         """Return a peer's checksum, None when it does not tell."""
         url = f"{peer.current_url}{HASH_PATH}?revision={revision}"
-        found = await client.find(url, self._timeout_s, _ANSWER_BYTES_MAX)
+        found = await client.find(url, self._timeout_s, _RESPONSE_BYTES_MAX)
         try:
-            answer = json.loads(found or b"")
-            return Checksum(revision, int(answer["compact_revision"]), int(answer["hash"]))
+            response = json.loads(found or b"")
+            return Checksum(revision, int(response["compact_revision"]), int(response["hash"]))
         except (ValueError, LookupError, TypeError):  # the last where it is no object
             return None

@@ -28,11 +28,11 @@ _NOT_POSSIBLE: Final = (
 class Downgrade(Unary):
     """Rejects a downgrade, after the checks that etcd makes."""
 
-    def answer(self, call: Call, message: bytes) -> None:
+    def handle_request(self, call: Call, message: bytes) -> None:
         """Answer a DowngradeRequest."""
         request = parse(rpc_pb2.DowngradeRequest, message)
-        self._desk.admit(call)
-        self._desk.as_root(call, partial(self._begin, call, request))
+        self._context.admit(call)
+        self._context.as_root(call, partial(self._begin, call, request))
 
     def _begin(self, call: Call, request: rpc_pb2.DowngradeRequest) -> None:
         if request.action == rpc_pb2.DowngradeRequest.CANCEL:
@@ -42,11 +42,11 @@ class Downgrade(Unary):
             rpc_pb2.DowngradeRequest.ENABLE,
         ):
             raise RpcError(Code.UNKNOWN, "etcdserver: unknown method")
-        self._desk.when_current(call, partial(self._validate, call, request))
+        self._context.after_read_index(call, partial(self._validate, call, request))
 
     def _validate(self, call: Call, request: rpc_pb2.DowngradeRequest) -> None:
         """Tell whether the version would do.  Raises: RpcError."""
-        backend, target = self._desk.backend, _VERSION(request.version)
+        backend, target = self._context.backend, _VERSION(request.version)
         if target is None:
             raise RpcError(Code.INVALID_ARGUMENT, _BAD_FORMAT)
         if backend.reported.has_3_6:
@@ -57,6 +57,6 @@ class Downgrade(Unary):
             raise RpcError(Code.INVALID_ARGUMENT, _BAD_TARGET)
         if request.action == rpc_pb2.DowngradeRequest.ENABLE:
             raise RpcError(Code.FAILED_PRECONDITION, _NOT_POSSIBLE)
-        header = self._desk.headers.at(backend.keys.store.revision)
-        answer = rpc_pb2.DowngradeResponse(version=version)
-        call.reply(header + answer.SerializeToString())
+        header = self._context.headers.at(backend.keys.store.revision)
+        response = rpc_pb2.DowngradeResponse(version=version)
+        call.reply(header + response.SerializeToString())

@@ -20,9 +20,9 @@ from etcdpy.mvcc.slices import Slice
 from etcdpy.mvcc.store import Store
 from etcdpy.pb import rpc_pb2
 from etcdpy.pb.errors import COMPACTED, V3Error
-from etcdpy.v3.auth.admin import as_operator
-from etcdpy.v3.context import Desk, Unary
-from etcdpy.v3.errors import failure_of
+from etcdpy.v3.auth.admin import as_admin
+from etcdpy.v3.context import ServiceContext, Unary
+from etcdpy.v3.errors import rpc_error_of
 from etcdpy.v3.maintenance.backup import buckets_of
 from etcdpy.v3.messages import parse
 
@@ -36,25 +36,25 @@ _PYTHON_STEP_BYTES: Final = 8 * 1024
 class HashKV(Unary):
     """Tells the checksum of the own history up to a revision."""
 
-    def answer(self, call: Call, message: bytes) -> None:
+    def handle_request(self, call: Call, message: bytes) -> None:
         """Answer a HashKVRequest."""
-        request, desk = parse(rpc_pb2.HashKVRequest, message), self._desk
-        desk.admit(call)
-        durations = desk.keys.figures.history_hashes
-        hashing = _Hashing(call, _hash_keys(desk, call, request.revision), durations)
-        as_operator(desk, call, partial(desk.turns.add, hashing))
+        request, context = parse(rpc_pb2.HashKVRequest, message), self._context
+        context.admit(call)
+        durations = context.keys.metrics.history_hashes
+        hashing = _Hashing(call, _hash_keys(context, call, request.revision), durations)
+        as_admin(context, call, partial(context.scheduler.add, hashing))
 
 
 class Hash(Unary):
     """Tells the checksum of all that a member holds: members may differ in it."""
 
-    def answer(self, call: Call, message: bytes) -> None:
+    def handle_request(self, call: Call, message: bytes) -> None:
         """Answer a HashRequest."""
         parse(rpc_pb2.HashRequest, message)
-        self._desk.admit(call)
-        durations = self._desk.keys.figures.hashes
-        hashing = _Hashing(call, _hash_all(self._desk, call), durations)
-        as_operator(self._desk, call, partial(self._desk.turns.add, hashing))
+        self._context.admit(call)
+        durations = self._context.keys.metrics.hashes
+        hashing = _Hashing(call, _hash_all(self._context, call), durations)
+        as_admin(self._context, call, partial(self._context.scheduler.add, hashing))
 
 
 #: Does a slice of a checksum at a time, and answers in the end.
@@ -80,7 +80,7 @@ class _Hashing:
         except StopIteration:
             self._durations.observe(perf_counter_ns() - self._began_ns)
         except EtcdError as error:
-            self._call.fail_with_error(failure_of(error))
+            self._call.fail_with_error(rpc_error_of(error))
         except Exception as error:
             self._call.fail_with_error(error)
         return False
@@ -114,36 +114,36 @@ def _extend(checksum: int, data: bytes) -> Generator[None, None, int]:
     return checksum
 
 
-def _hash_keys(desk: Desk, call: Call, asked: int) -> _Work:
+def _hash_keys(context: ServiceContext, call: Call, requested: int) -> _Work:
     """Hash the history up to a revision, 0 for the present one.  Raises: RefusedError.
 
     What was there before a compaction can't be hashed at its revision any more.  There etcd 3.4
     refuses too, and 3.5 remembers.
     """
-    yield from desk.keys.end_sweep()
-    store = desk.keys.store
+    yield from context.keys.end_sweep()
+    store = context.keys.store
     now, compacted = store.revision, store.compacted
-    if asked == compacted > 0:
+    if requested == compacted > 0:
         raise V3Error(COMPACTED)
-    checksum = yield from hash_history(store, asked or now, desk.backend.bumped_revision)
-    answer = rpc_pb2.HashKVResponse(hash=checksum, compact_revision=compacted)
-    if desk.backend.reported.has_3_6:
-        answer.hash_revision = asked or now
-    call.reply(desk.headers.at(now) + answer.SerializeToString())
+    checksum = yield from hash_history(store, requested or now, context.backend.bumped_revision)
+    response = rpc_pb2.HashKVResponse(hash=checksum, compact_revision=compacted)
+    if context.backend.reported.has_3_6:
+        response.hash_revision = requested or now
+    call.reply(context.headers.at(now) + response.SerializeToString())
 
 
-def _hash_all(desk: Desk, call: Call) -> _Work:
+def _hash_all(context: ServiceContext, call: Call) -> _Work:
     """Hash what a backup would have, but for the place in the log."""
-    yield from desk.keys.end_sweep()
-    store, checksum = desk.keys.store, 0
+    yield from context.keys.end_sweep()
+    store, checksum = context.keys.store, 0
     revision, pinned = store.revision, store.pin_changes()
     try:
-        for name, parts in sorted(buckets_of(desk.backend).items()):
+        for name, parts in sorted(buckets_of(context.backend).items()):
             checksum = google_crc32c.extend(checksum, name)
             for part in parts():
                 items = [key + value for key, value in part or () if (name, key) not in _PLACES]
                 checksum = yield from _extend(checksum, b"".join(items))
     finally:
         store.unpin(pinned)
-    answer = rpc_pb2.HashResponse(hash=checksum)
-    call.reply(desk.headers.at(revision) + answer.SerializeToString())
+    response = rpc_pb2.HashResponse(hash=checksum)
+    call.reply(context.headers.at(revision) + response.SerializeToString())

@@ -14,12 +14,12 @@ from etcdpy.base.grpc_codes import Code
 from etcdpy.base.logs import fields
 from etcdpy.http.grpc.calls import Call
 from etcdpy.http.grpc.methods import Method, RpcError
-from etcdpy.mvcc.alarms import AlarmRequest, name_alarm
+from etcdpy.mvcc.alarms import AlarmRequest, format_alarm
 from etcdpy.mvcc.command import ALARM, Command
 from etcdpy.mvcc.results import AlarmResult, Result
 from etcdpy.pb import rpc_pb2
-from etcdpy.v3.auth.admin import as_operator
-from etcdpy.v3.context import Desk, Proposal, Unary
+from etcdpy.v3.auth.admin import as_admin
+from etcdpy.v3.context import Proposal, ServiceContext, Unary
 from etcdpy.v3.errors import NO_LEADER, NOT_CAPABLE
 from etcdpy.v3.loop import Loop
 from etcdpy.v3.maintenance.downgrade import Downgrade
@@ -30,19 +30,19 @@ from etcdpy.v3.messages import parse
 log = logging.getLogger("etcdpy.v3rpc")
 
 #: How often a defragmentation looks whether the readers of compacted revisions have ended.
-READERS_LOOK_S: Final = 0.05
+READERS_POLL_S: Final = 0.05
 
 
-def maintenance_methods(desk: Desk, loop: Loop) -> dict[bytes, Method]:
+def maintenance_methods(context: ServiceContext, loop: Loop) -> dict[bytes, Method]:
     """Return the service's methods by their paths."""
     return {
-        b"/etcdserverpb.Maintenance/Alarm": Alarm(desk),
-        b"/etcdserverpb.Maintenance/Defragment": Defragment(desk, loop),
-        b"/etcdserverpb.Maintenance/Downgrade": Downgrade(desk),
-        b"/etcdserverpb.Maintenance/Hash": Hash(desk),
-        b"/etcdserverpb.Maintenance/HashKV": HashKV(desk),
-        b"/etcdserverpb.Maintenance/Snapshot": Snapshot(desk),
-        b"/etcdserverpb.Maintenance/Status": Status(desk),
+        b"/etcdserverpb.Maintenance/Alarm": Alarm(context),
+        b"/etcdserverpb.Maintenance/Defragment": Defragment(context, loop),
+        b"/etcdserverpb.Maintenance/Downgrade": Downgrade(context),
+        b"/etcdserverpb.Maintenance/Hash": Hash(context),
+        b"/etcdserverpb.Maintenance/HashKV": HashKV(context),
+        b"/etcdserverpb.Maintenance/Snapshot": Snapshot(context),
+        b"/etcdserverpb.Maintenance/Status": Status(context),
     }
 
 
@@ -52,15 +52,15 @@ class Status(Unary):
     It needs no credentials, unlike in current etcd: RabbitMQ calls it before it logs in.
     """
 
-    def answer(self, call: Call, message: bytes) -> None:
+    def handle_request(self, call: Call, message: bytes) -> None:
         """Answer a StatusRequest."""
         parse(rpc_pb2.StatusRequest, message)
-        desk = self._desk
-        desk.admit(call, is_for_learners=True)
-        backend = desk.backend
+        context = self._context
+        context.admit(call, is_for_learners=True)
+        backend = context.backend
         raft, errors = backend.raft, [] if backend.raft.leader_id else [NO_LEADER]
-        errors += map(name_alarm, backend.keys.store.alarms.find())
-        answer = rpc_pb2.StatusResponse(
+        errors += map(format_alarm, backend.keys.store.alarms.find())
+        response = rpc_pb2.StatusResponse(
             version=backend.reported.text,
             dbSize=backend.size.look(),
             leader=raft.leader_id,
@@ -72,45 +72,45 @@ class Status(Unary):
             isLearner=backend.is_learner,
         )
         if backend.reported.has_3_6:
-            answer.storageVersion = backend.reported.line
-            answer.dbSizeQuota = backend.limits.keys_bytes
-            answer.downgradeInfo.SetInParent()  # clients of 3.6 read it without a check for nil
-        header = desk.headers.at(backend.keys.store.revision)
-        call.reply(header + answer.SerializeToString())
+            response.storageVersion = backend.reported.line
+            response.dbSizeQuota = backend.limits.keys_bytes
+            response.downgradeInfo.SetInParent()  # clients of 3.6 read it without a check for nil
+        header = context.headers.at(backend.keys.store.revision)
+        call.reply(header + response.SerializeToString())
 
 
 class Alarm(Unary):
     """Lists the alarms that are on, or turns one on or off."""
 
-    def answer(self, call: Call, message: bytes) -> None:
+    def handle_request(self, call: Call, message: bytes) -> None:
         """Answer an AlarmRequest."""
-        request, desk = parse(rpc_pb2.AlarmRequest, message), self._desk
-        desk.admit(call)
+        request, context = parse(rpc_pb2.AlarmRequest, message), self._context
+        context.admit(call)
         if request.action == rpc_pb2.AlarmRequest.GET:
-            desk.check_user(call)
-            desk.when_current(call, partial(self._list, call, request.alarm))
+            context.check_user(call)
+            context.after_read_index(call, partial(self._list, call, request.alarm))
         else:
-            desk.as_root(call, partial(self._change, call, request))
+            context.as_root(call, partial(self._change, call, request))
 
     def _change(self, call: Call, request: rpc_pb2.AlarmRequest) -> None:
-        desk = self._desk
-        if not desk.backend.has_alarms:
+        context = self._context
+        if not context.backend.has_alarms:
             raise RpcError(Code.UNAVAILABLE, NOT_CAPABLE)
         is_on = request.action == rpc_pb2.AlarmRequest.ACTIVATE
         change = AlarmRequest(request.memberID, request.alarm, is_on=is_on)
-        desk.propose_for(_AlarmChange(desk, call, change), Command(ALARM, change))
+        context.propose_for(_AlarmChange(context, call, change), Command(ALARM, change))
 
     def _list(self, call: Call, kind: int) -> None:
-        _tell_alarms(self._desk, call, self._desk.keys.store.alarms.find(kind))
+        _send_alarms(self._context, call, self._context.keys.store.alarms.find(kind))
 
 
-def _tell_alarms(desk: Desk, call: Call, alarms: Iterable[tuple[int, int]]) -> None:
+def _send_alarms(context: ServiceContext, call: Call, alarms: Iterable[tuple[int, int]]) -> None:
     """Answer with some alarms."""
     shown = [
         rpc_pb2.AlarmMember(memberID=member, alarm=kind)  # type: ignore[arg-type]
         for kind, member in alarms
     ]
-    header = desk.headers.at(desk.keys.store.revision)
+    header = context.headers.at(context.keys.store.revision)
     call.reply(header + rpc_pb2.AlarmResponse(alarms=shown).SerializeToString())
 
 
@@ -119,15 +119,15 @@ class _AlarmChange(Proposal):
 
     __slots__ = ("_change",)
 
-    def __init__(self, desk: Desk, call: Call, change: AlarmRequest) -> None:
-        super().__init__(desk, call)
+    def __init__(self, context: ServiceContext, call: Call, change: AlarmRequest) -> None:
+        super().__init__(context, call)
         self._change = change
 
     def finish(self, result: Result) -> None:
         """Answer."""
         assert isinstance(result, AlarmResult)
-        alarms = [(self._change.kind, self._change.member)] if result.is_told else []
-        _tell_alarms(self.desk, self.call, alarms)
+        alarms = [(self._change.kind, self._change.member)] if result.is_reported else []
+        _send_alarms(self.context, self.call, alarms)
 
 
 class Defragment(Unary):
@@ -136,34 +136,34 @@ class Defragment(Unary):
     Source: spec/v3/cluster-maintenance.md, "MoveLeader, Defragment, Downgrade".
     """
 
-    def __init__(self, desk: Desk, loop: Loop) -> None:
-        super().__init__(desk)
+    def __init__(self, context: ServiceContext, loop: Loop) -> None:
+        super().__init__(context)
         self._loop = loop
 
-    def answer(self, call: Call, message: bytes) -> None:
+    def handle_request(self, call: Call, message: bytes) -> None:
         """Answer a DefragmentRequest, once all that was compacted is gone."""
         parse(rpc_pb2.DefragmentRequest, message)
-        self._desk.admit(call)
-        as_operator(self._desk, call, partial(self._begin, call))
+        self._context.admit(call)
+        as_admin(self._context, call, partial(self._begin, call))
 
     def _begin(self, call: Call) -> None:
         log.info("starting defragment")
-        self._desk.keys.figures.defragmenting_count += 1
-        self._wait(call, self._desk.keys.store.compacted, perf_counter_ns())
+        self._context.keys.metrics.defragmenting_count += 1
+        self._wait(call, self._context.keys.store.compacted, perf_counter_ns())
 
     def _wait(self, call: Call, compacted: int, began_ns: int) -> None:
         """Wait for who still reads what is compacted, a snapshot perhaps, then for the sweeper."""
-        if self._desk.keys.store.floor < compacted and not call.is_over:
-            self._loop.call_later(READERS_LOOK_S, partial(self._wait, call, compacted, began_ns))
+        if self._context.keys.store.floor < compacted and not call.is_over:
+            self._loop.call_later(READERS_POLL_S, partial(self._wait, call, compacted, began_ns))
         else:
-            self._desk.backend.when_swept(partial(self._finish, call, began_ns))
+            self._context.backend.when_swept(partial(self._finish, call, began_ns))
 
     def _finish(self, call: Call, began_ns: int) -> None:
-        backend = self._desk.backend
+        backend = self._context.backend
         before_bytes, took_ns = backend.size.look(), perf_counter_ns() - began_ns
         backend.size.defragment()
-        backend.keys.figures.defragmenting_count -= 1
-        backend.keys.figures.defragmentations.observe(took_ns)
+        backend.keys.metrics.defragmenting_count -= 1
+        backend.keys.metrics.defragmentations.observe(took_ns)
         event, size_bytes = "finished defragmenting directory", backend.size.in_use
         took = format_duration(took_ns)
         extra = fields(

@@ -21,9 +21,9 @@ from etcdpy.http.grpc.methods import Method
 from etcdpy.mvcc.store import Store
 from etcdpy.pb import rpc_pb2
 from etcdpy.pb.wire import MalformedError
-from etcdpy.v3.auth.admin import as_operator
-from etcdpy.v3.context import Desk
-from etcdpy.v3.errors import failure_of, failure_to_read
+from etcdpy.v3.auth.admin import as_admin
+from etcdpy.v3.context import ServiceContext
+from etcdpy.v3.errors import decode_error, rpc_error_of
 from etcdpy.v3.maintenance.backup import buckets_of
 from etcdpy.v3.messages import parse
 
@@ -38,26 +38,26 @@ class Snapshot(Method):
 
     is_endless = True  # a member that stops does not wait until a backup is taken
 
-    def __init__(self, desk: Desk) -> None:
-        self._desk = desk
+    def __init__(self, context: ServiceContext) -> None:
+        self._context = context
 
     def on_message(self, call: Call, message: bytes) -> None:
         """Begin."""
         try:
             parse(rpc_pb2.SnapshotRequest, message)
         except MalformedError as error:
-            raise failure_to_read(error) from None
-        self._desk.admit(call, is_for_learners=True)
-        call.state = _Sending(self._desk, call)
+            raise decode_error(error) from None
+        self._context.admit(call, is_for_learners=True)
+        call.state = _Sending(self._context, call)
         try:
-            as_operator(self._desk, call, partial(self._desk.turns.add, call.state))
+            as_admin(self._context, call, partial(self._context.scheduler.add, call.state))
         except EtcdError as error:
-            raise failure_of(error) from None
+            raise rpc_error_of(error) from None
 
     def resume_writing(self, call: Call) -> None:
         """Go on: the client has taken all."""
         assert isinstance(call.state, _Sending)
-        self._desk.turns.add(call.state)
+        self._context.scheduler.add(call.state)
 
     def on_cancel(self, call: Call) -> None:
         """Forget it."""
@@ -68,14 +68,14 @@ class Snapshot(Method):
 class _Sending:
     """One snapshot on its way."""
 
-    def __init__(self, desk: Desk, call: Call) -> None:
+    def __init__(self, context: ServiceContext, call: Call) -> None:
         self._call = call
-        reported = desk.backend.reported
+        reported = context.backend.reported
         self._version = reported.line if reported.has_3_6 else ""  # not in the file itself
         self._store: Store | None = None  # whose changes are pinned
         self._pinned = 0
         self._began_ns = perf_counter_ns()
-        self._work = self._run(desk)
+        self._work = self._run(context)
 
     def step(self) -> bool:
         """Do a slice, and tell whether there is more to do before the client has taken it."""
@@ -100,12 +100,12 @@ class _Sending:
             self._store.unpin(self._pinned)
             self._store = None
 
-    def _run(self, desk: Desk) -> Generator[None, None, None]:
-        keys = desk.keys
+    def _run(self, context: ServiceContext) -> Generator[None, None, None]:
+        keys = context.keys
         yield from keys.end_sweep()
         self._store = keys.store
         self._pinned = keys.store.pin_changes()
-        buckets = buckets_of(desk.backend)
+        buckets = buckets_of(context.backend)
         layout = yield from measure(buckets)
         _log_step("sending database snapshot to client", layout.size)
         digest, unsent, left = hashlib.sha256(), bytearray(), layout.size
@@ -125,15 +125,15 @@ class _Sending:
         self._send(digest.digest(), 0)
         self._call.finish()
         took_ns = perf_counter_ns() - self._began_ns
-        desk.keys.figures.backups.observe(took_ns)
+        context.keys.metrics.backups.observe(took_ns)
         event = "successfully sent database snapshot to client"
         _log_step(event, layout.size, took=format_duration(took_ns))
 
     def _send(self, blob: bytes | bytearray, left_bytes: int) -> None:
-        answer = rpc_pb2.SnapshotResponse(
+        response = rpc_pb2.SnapshotResponse(
             remaining_bytes=left_bytes, blob=bytes(blob), version=self._version
         )
-        self._call.send(answer.SerializeToString())
+        self._call.send(response.SerializeToString())
 
 
 def _log_step(event: str, size_bytes: int, **more: object) -> None:

@@ -17,9 +17,9 @@ from typing import Final, Protocol
 
 from etcdpy.http.grpc.calls import Call
 from etcdpy.v3.loop import Loop, Timer
-from etcdpy.v3.scheduler import Turns
-from etcdpy.v3.watch.dispatcher import Notice
-from etcdpy.v3.watch.memory import UNCOUNTED_BYTES, StreamMemory, WatchMemory, batch_of
+from etcdpy.v3.scheduler import Scheduler
+from etcdpy.v3.watch.dispatcher import Delivery
+from etcdpy.v3.watch.memory import UNCOUNTED_BYTES, StreamMemory, WatchMemory, allocation_of
 
 #: A stream is blocked while more than this waits for its client.  It allows a few single events,
 #: because other streams may have their turn on the connection first.
@@ -40,10 +40,10 @@ GATHER_ROUNDS_MAX: Final = 20
 class Blocked(Protocol):
     """A watch that has stopped watching."""
 
-    def deliver(self, notice: Notice) -> None:
+    def deliver(self, delivery: Delivery) -> None:
         """Send the events that were kept for it."""
 
-    def go_on(self) -> None:
+    def resume(self) -> None:
         """Watch again, from the first revision that was not sent."""
 
     def fail_with_error(self, error: Exception) -> None:
@@ -63,22 +63,22 @@ class BlockedWatches:
         "_parked",
         "_rereading_bytes",
         "_rounds",
+        "_scheduler",
         "_seen_count",
         "_timer",
-        "_turns",
         "call",
         "memory",
         "rereading",
     )
 
-    def __init__(self, call: Call, turns: Turns, loop: Loop, memory: WatchMemory) -> None:
+    def __init__(self, call: Call, scheduler: Scheduler, loop: Loop, memory: WatchMemory) -> None:
         self.memory = StreamMemory(memory, call)
         self.memory.on_room, self.memory.on_stall = self.resume, self._drop_held
         self._loop = loop
         self.call = call
-        self._turns = turns
-        self._held: OrderedDict[Blocked, Notice] = OrderedDict()
-        self._holders: dict[Notice, int] = {}  # shared events count once in `_held_bytes`
+        self._scheduler = scheduler
+        self._held: OrderedDict[Blocked, Delivery] = OrderedDict()
+        self._holders: dict[Delivery, int] = {}  # shared events count once in `_held_bytes`
         self._held_bytes = 0
         self._parked: OrderedDict[Blocked, int] = OrderedDict()  # with the bytes that it dropped
         self.rereading: dict[Blocked, int] = {}  # resumed, and waiting for those bytes
@@ -121,34 +121,34 @@ class BlockedWatches:
             self._timer.cancel()
             self._timer = None
 
-    def add(self, watch: Blocked, notice: Notice) -> None:
-        """Block a watch that could not send `notice`."""
+    def add(self, watch: Blocked, delivery: Delivery) -> None:
+        """Block a watch that could not send `delivery`."""
         self._parked.pop(watch, None)
-        count = self._holders.get(notice, 0)
+        count = self._holders.get(delivery, 0)
         if not count:
-            if self._held_bytes >= HELD_BYTES_MAX or not self._hold(notice):
-                self._parked[watch] = notice.size_bytes
+            if self._held_bytes >= HELD_BYTES_MAX or not self._hold(delivery):
+                self._parked[watch] = delivery.size_bytes
                 return
-            self._held_bytes += notice.size_bytes
-        self._holders[notice] = count + 1
-        self._held[watch] = notice
+            self._held_bytes += delivery.size_bytes
+        self._holders[delivery] = count + 1
+        self._held[watch] = delivery
 
-    def _hold(self, notice: Notice) -> bool:
-        events = notice.news.events
-        return not events or self.memory.hold(batch_of(events, notice.size_bytes))
+    def _hold(self, delivery: Delivery) -> bool:
+        events = delivery.batch.events
+        return not events or self.memory.hold(allocation_of(events, delivery.size_bytes))
 
     def _drop_held(self) -> None:
         """Give up the kept events; they are read from the history again."""
         while self._held:
-            watch, notice = self._held.popitem(last=False)
-            self._release(notice)
-            self._parked[watch] = notice.size_bytes
+            watch, delivery = self._held.popitem(last=False)
+            self._release(delivery)
+            self._parked[watch] = delivery.size_bytes
 
     def remove(self, watch: Blocked) -> None:
         """Forget a watch that has ended."""
-        notice = self._held.pop(watch, None)
-        if notice is not None:
-            self._release(notice)
+        delivery = self._held.pop(watch, None)
+        if delivery is not None:
+            self._release(delivery)
         self._parked.pop(watch, None)
         self._gathered.pop(watch, None)
         self.end_rereading(watch)
@@ -162,10 +162,10 @@ class BlockedWatches:
 
     def resume(self) -> None:
         """Serve the blocked watches for as long as the client keeps up."""
-        self.memory.settle()
+        self.memory.release_sent()
         if not self._is_due and self._has_work:
             self._is_due = True
-            self._turns.add(self)
+            self._scheduler.add(self)
 
     def step(self) -> bool:
         """Do a slice, and return whether there is more."""
@@ -189,23 +189,23 @@ class BlockedWatches:
         return not self.memory.must_wait(UNCOUNTED_BYTES + 1)
 
     def _serve(self, watch: Blocked) -> None:
-        notice = self._held.pop(watch, None)
-        if notice is not None:
-            self._release(notice)
+        delivery = self._held.pop(watch, None)
+        if delivery is not None:
+            self._release(delivery)
             self._parked[watch] = 0
-            watch.deliver(notice)
+            watch.deliver(delivery)
             return
         dropped_bytes = self._parked.pop(watch)
         if dropped_bytes:
             self.rereading[watch] = dropped_bytes
             self._rereading_bytes += dropped_bytes
-        watch.go_on()
+        watch.resume()
 
-    def _release(self, notice: Notice) -> None:
-        count = self._holders.pop(notice) - 1
+    def _release(self, delivery: Delivery) -> None:
+        count = self._holders.pop(delivery) - 1
         if count:
-            self._holders[notice] = count
+            self._holders[delivery] = count
         else:
-            self._held_bytes -= notice.size_bytes
-            if notice.news.events:
-                self.memory.release(batch_of(notice.news.events, notice.size_bytes))
+            self._held_bytes -= delivery.size_bytes
+            if delivery.batch.events:
+                self.memory.release(allocation_of(delivery.batch.events, delivery.size_bytes))

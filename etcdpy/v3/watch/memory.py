@@ -43,17 +43,17 @@ CHECK_S: Final = 1.0
 STALLED_CHECKS_MAX: Final = 10
 
 
-class Batch(NamedTuple):
-    """Identifies events in memory; whoever has a `Batch` keeps its last event alive."""
+class Allocation(NamedTuple):
+    """Identifies events in memory; whoever has a `Allocation` keeps its last event alive."""
 
     identity: int
     number: int
     size_bytes: int
 
 
-def batch_of(events: list[bytes], size_bytes: int) -> Batch:
+def allocation_of(events: list[bytes], size_bytes: int) -> Allocation:
     """Return the identity of events that are not copied, which is the same for all streams."""
-    return Batch(id(events[-1]), len(events), size_bytes)
+    return Allocation(id(events[-1]), len(events), size_bytes)
 
 
 class _Account:
@@ -62,15 +62,15 @@ class _Account:
     __slots__ = ("counts", "size_bytes")
 
     def __init__(self) -> None:
-        self.counts: dict[Batch, int] = {}
+        self.counts: dict[Allocation, int] = {}
         self.size_bytes = 0
 
-    def change(self, batch: Batch, step: int) -> None:
-        before = self.counts.pop(batch, 0)
+    def change(self, allocation: Allocation, step: int) -> None:
+        before = self.counts.pop(allocation, 0)
         if before + step:
-            self.counts[batch] = before + step
+            self.counts[allocation] = before + step
         if not before or not before + step:
-            self.size_bytes += step * batch.size_bytes
+            self.size_bytes += step * allocation.size_bytes
 
 
 class _Usage:
@@ -95,13 +95,13 @@ class WatchMemory:
         self.users: dict[StreamMemory, None] = {}
         self.waiting: dict[StreamMemory, None] = {}
 
-    def count(self, sender: Sender, batch: Batch, step: int, *, is_held: bool) -> None:
+    def count(self, sender: Sender, allocation: Allocation, step: int, *, is_held: bool) -> None:
         """Add a batch to the accounts (`step` 1), or remove it (-1)."""
         usage = self.connections.get(sender)
         if usage is None:
             usage = self.connections[sender] = _Usage()
         for each in (usage, self.total):
-            (each.held if is_held else each.sending).change(batch, step)
+            (each.held if is_held else each.sending).change(allocation, step)
         if not usage.held.counts and not usage.sending.counts:
             del self.connections[sender]
 
@@ -122,13 +122,13 @@ class WatchMemory:
     def wake(self) -> None:
         """Resume the streams that have waited for memory and have room now."""
         for stream in list(self.waiting):
-            if stream in self.waiting and not stream.is_beyond(1.0):
+            if stream in self.waiting and not stream.exceeds(1.0):
                 del self.waiting[stream]
                 stream.on_room()
 
 
 class StreamMemory:
-    """One watch stream's share.  Call `settle` when its client has read, and `close` at the end."""
+    """One watch stream's share.  Call `release_sent` when its client has read, and `close` at the end."""
 
     __slots__ = (
         "_call", "_held_count", "_memory", "_progress", "_sending", "_sending_bytes",
@@ -138,7 +138,9 @@ class StreamMemory:
     def __init__(self, memory: WatchMemory, call: Call) -> None:
         self._memory = memory
         self._call = call
-        self._sending: deque[tuple[Batch, bytes]] = deque()  # oldest first, with the last event
+        self._sending: deque[tuple[Allocation, bytes]] = (
+            deque()
+        )  # oldest first, with the last event
         self._sending_bytes = 0
         self._held_count = 0
         self._sent_count = 0
@@ -148,7 +150,7 @@ class StreamMemory:
         self.on_room: Callable[[], None] = _do_nothing  # after `must_wait`
         self.on_stall: Callable[[], None] = _do_nothing  # to drop what is held
 
-    def is_beyond(self, share: float) -> bool:
+    def exceeds(self, share: float) -> bool:
         """Return whether this share of a limit on events that are being sent is used."""
         memory = self._memory
         if memory.total.sending.size_bytes >= share * TOTAL_SENDING_BYTES_MAX:
@@ -158,7 +160,7 @@ class StreamMemory:
 
     def must_wait(self, size_bytes: int) -> bool:
         """Return whether there is no room to send events; if so, `on_room` is called later."""
-        if size_bytes + self._call.waiting_bytes <= UNCOUNTED_BYTES or not self.is_beyond(1.0):
+        if size_bytes + self._call.waiting_bytes <= UNCOUNTED_BYTES or not self.exceeds(1.0):
             return False
         self._memory.waiting[self] = None
         self._memory.check_later()
@@ -166,7 +168,7 @@ class StreamMemory:
 
     def count_sendable(self, events: list[bytes], size_bytes: int) -> int:
         """Return how many of the events to send now: all, or whole revisions that fill a piece."""
-        if size_bytes <= PIECE_BYTES_MIN or not self.is_beyond(0.25):
+        if size_bytes <= PIECE_BYTES_MIN or not self.exceeds(0.25):
             return len(events)
         left_bytes = min(max(self._call.window, PIECE_BYTES_MIN), PIECE_BYTES_MAX)
         for place, event in enumerate(events):
@@ -187,61 +189,61 @@ class StreamMemory:
         body.parts.append(Versions(events))
         body.size += size_bytes
         self._call.send_parts(body.size, body.pieces())
-        self._count_sent(batch_of(events, size_bytes), events[-1])
+        self._count_sent(allocation_of(events, size_bytes), events[-1])
 
     def count_copy(self, size_bytes: int) -> None:
         """Count a response that was just passed to `Call.send`, if it has to wait."""
         if self._call.waiting_bytes > UNCOUNTED_BYTES:
-            self._count_sent(Batch(id(self), self._sent_count, size_bytes), b"")
+            self._count_sent(Allocation(id(self), self._sent_count, size_bytes), b"")
 
-    def _count_sent(self, batch: Batch, last_event: bytes) -> None:
+    def _count_sent(self, allocation: Allocation, last_event: bytes) -> None:
         self._sent_count += 1
-        self._sending.append((batch, last_event))
-        self._sending_bytes += batch.size_bytes
-        self._memory.count(self._call.sender, batch, 1, is_held=False)
+        self._sending.append((allocation, last_event))
+        self._sending_bytes += allocation.size_bytes
+        self._memory.count(self._call.sender, allocation, 1, is_held=False)
         self._memory.users[self] = None
-        self._release_sent(self._call.waiting_bytes)
+        self._release_down_to(self._call.waiting_bytes)
 
-    def settle(self) -> None:
+    def release_sent(self) -> None:
         """Release the events that have left, and resume streams that have waited for that."""
         if self._sending:
-            self._release_sent(self._call.waiting_bytes)
-            if self._memory.waiting and not self.is_beyond(0.75):  # not for each single release
+            self._release_down_to(self._call.waiting_bytes)
+            if self._memory.waiting and not self.exceeds(0.75):  # not for each single release
                 self._memory.wake()
 
-    def _release_sent(self, waiting_bytes: int) -> None:
+    def _release_down_to(self, waiting_bytes: int) -> None:
         sending = self._sending
         while sending and self._sending_bytes - sending[0][0].size_bytes >= waiting_bytes:
-            batch = sending.popleft()[0]
-            self._sending_bytes -= batch.size_bytes
-            self._memory.count(self._call.sender, batch, -1, is_held=False)
+            allocation = sending.popleft()[0]
+            self._sending_bytes -= allocation.size_bytes
+            self._memory.count(self._call.sender, allocation, -1, is_held=False)
         if not sending and not self._held_count:
             self._memory.users.pop(self, None)
 
-    def hold(self, batch: Batch) -> bool:
+    def hold(self, allocation: Allocation) -> bool:
         """Count held events until `release`; return False if there is no room for them."""
         memory, sender = self._memory, self._call.sender
         own = memory.connections.get(sender)
-        if _is_full(memory.total.held, batch, TOTAL_HELD_BYTES_MAX) or (
-            own is not None and _is_full(own.held, batch, CONNECTION_HELD_BYTES_MAX)
+        if _is_full(memory.total.held, allocation, TOTAL_HELD_BYTES_MAX) or (
+            own is not None and _is_full(own.held, allocation, CONNECTION_HELD_BYTES_MAX)
         ):
             memory.check_later()
             return False
         self._held_count += 1
-        memory.count(sender, batch, 1, is_held=True)
+        memory.count(sender, allocation, 1, is_held=True)
         memory.users[self] = None
         return True
 
-    def release(self, batch: Batch) -> None:
+    def release(self, allocation: Allocation) -> None:
         """Stop counting held events."""
         self._held_count -= 1
-        self._memory.count(self._call.sender, batch, -1, is_held=True)
-        self._release_sent(self._call.waiting_bytes)
+        self._memory.count(self._call.sender, allocation, -1, is_held=True)
+        self._release_down_to(self._call.waiting_bytes)
 
     def check_progress(self) -> None:
         """Take memory from the stream if its client has read nothing since the last check."""
         call = self._call
-        self._release_sent(call.waiting_bytes)
+        self._release_down_to(call.waiting_bytes)
         progress = (self._sent_count, call.waiting_bytes)
         # With an open window on a connection that moves, the stream only waits for its turn.
         is_queued = call.window > 0 and call.sender.sent_count != self._sent_before
@@ -250,7 +252,7 @@ class StreamMemory:
         self._stalled_checks = self._stalled_checks + 1 if is_stalled else 0
         if is_stalled:
             self.on_stall()
-        is_in_the_way = bool(self._sending) and bool(self._memory.waiting) and self.is_beyond(1.0)
+        is_in_the_way = bool(self._sending) and bool(self._memory.waiting) and self.exceeds(1.0)
         if is_in_the_way and self._stalled_checks >= STALLED_CHECKS_MAX:
             log.warning("resetting a watch stream that is not read, because others need its memory")
             call.reset(INTERNAL_ERROR)  # clients resume after this code, as after UNAVAILABLE
@@ -259,11 +261,11 @@ class StreamMemory:
         """Release all that was being sent."""
         self.on_room = self.on_stall = _do_nothing  # they refer back to the stream
         self._memory.waiting.pop(self, None)
-        self._release_sent(0)
+        self._release_down_to(0)
 
 
-def _is_full(account: _Account, batch: Batch, size_max: int) -> bool:
-    return account.size_bytes >= size_max and batch not in account.counts
+def _is_full(account: _Account, allocation: Allocation, size_max: int) -> bool:
+    return account.size_bytes >= size_max and allocation not in account.counts
 
 
 def _do_nothing() -> None:

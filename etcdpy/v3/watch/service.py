@@ -19,28 +19,30 @@ from etcdpy.pb import rpc_pb2
 from etcdpy.pb.errors import COMPACTED, V3Error
 from etcdpy.pb.requests import RangeRequest
 from etcdpy.pb.wire import MalformedError, number_field, sized
-from etcdpy.v3.context import Desk
-from etcdpy.v3.errors import NO_LEADER, failure_of, failure_to_read_on
+from etcdpy.v3.context import ServiceContext
+from etcdpy.v3.errors import NO_LEADER, rpc_error_of, stream_decode_error
 from etcdpy.v3.loop import Loop, Timer
 from etcdpy.v3.messages import parse
-from etcdpy.v3.require_leader import Guard
+from etcdpy.v3.require_leader import LeaderMonitor
 from etcdpy.v3.watch.blocked import SLICE_WATCHES, BlockedWatches
-from etcdpy.v3.watch.dispatcher import Teller
+from etcdpy.v3.watch.dispatcher import Dispatcher
 from etcdpy.v3.watch.memory import WatchMemory
 from etcdpy.v3.watch.subscription import CANCELED, CREATED, Subscription, interval_of
 
 #: The id in answers that are about no watch, or about none that there is.
 NO_WATCH: Final = -1
 #: Streams tell of progress so much later than they would, at most, that they do not do it at once.
-SPREAD: Final = 0.1
+PROGRESS_JITTER: Final = 0.1
 
 DUPLICATE: Final = "mvcc: duplicate watch ID provided on the WatchStream"
 EMPTY_RANGE: Final = "mvcc: watcher range is empty"
 
 
-def watch_methods(desk: Desk, teller: Teller, guard: Guard, loop: Loop) -> dict[bytes, Method]:
+def watch_methods(
+    context: ServiceContext, dispatcher: Dispatcher, leader_monitor: LeaderMonitor, loop: Loop
+) -> dict[bytes, Method]:
     """Return the service's methods by their paths."""
-    return {b"/etcdserverpb.Watch/Watch": Watch(desk, teller, guard, loop)}
+    return {b"/etcdserverpb.Watch/Watch": Watch(context, dispatcher, leader_monitor, loop)}
 
 
 class Watch(StreamMethod):
@@ -48,36 +50,42 @@ class Watch(StreamMethod):
 
     is_endless = True  # also when the client sends no more
 
-    def __init__(self, desk: Desk, teller: Teller, guard: Guard, loop: Loop) -> None:
-        self._desk = desk
-        self._teller = teller
-        self._guard = guard
+    def __init__(
+        self,
+        context: ServiceContext,
+        dispatcher: Dispatcher,
+        leader_monitor: LeaderMonitor,
+        loop: Loop,
+    ) -> None:
+        self._context = context
+        self._dispatcher = dispatcher
+        self._leader_monitor = leader_monitor
         self.memory = WatchMemory(loop.call_later)
         self._loop = loop
 
     def open(self, call: Call) -> None:
         """Accept a stream, before its first request.  Raises: RpcError."""
-        self._desk.admit(call)
-        self._guard.add(call, partial(call.abort, Code.UNAVAILABLE, NO_LEADER))
+        self._context.admit(call)
+        self._leader_monitor.add(call, partial(call.abort, Code.UNAVAILABLE, NO_LEADER))
 
     def on_message(self, call: Call, message: bytes) -> None:
         """Take a WatchRequest."""
         if call.state is None:
-            stream = WatchStream(call, self._desk, self._teller, self._loop, self.memory)
+            stream = WatchStream(call, self._context, self._dispatcher, self._loop, self.memory)
             call.state = stream
-            if self._desk.users.is_enabled and self._desk.may_come(call):
-                stream.wait()
+            if self._context.users.is_enabled and self._context.is_login_pending(call):
+                stream.wait_for_login()
         try:
             _stream_of(call).take(parse(rpc_pb2.WatchRequest, message))
         except MalformedError as error:
-            raise failure_to_read_on(error) from None
+            raise stream_decode_error(error) from None
 
     def on_half_close(self, call: Call) -> None:
         """Go on: events are told until the client cancels the call."""
 
     def resume_writing(self, call: Call) -> None:
         """Go on with those who had to rest."""
-        _stream_of(call).go_on()
+        _stream_of(call).resume()
 
     def on_cancel(self, call: Call) -> None:
         """Forget all watches of a call."""
@@ -93,14 +101,19 @@ class WatchStream:
     """The watches of one call, by their ids."""
 
     def __init__(
-        self, call: Call, desk: Desk, teller: Teller, loop: Loop, memory: WatchMemory
+        self,
+        call: Call,
+        context: ServiceContext,
+        dispatcher: Dispatcher,
+        loop: Loop,
+        memory: WatchMemory,
     ) -> None:
         self._call = call
-        self._desk = desk
-        self._teller = teller
+        self._context = context
+        self._dispatcher = dispatcher
         self._loop = loop
         self._subscriptions: dict[int, Subscription] = {}
-        self._blocked = BlockedWatches(call, teller.turns, loop, memory)
+        self._blocked = BlockedWatches(call, dispatcher.scheduler, loop, memory)
         self._next_id = 0
         self._timer: Timer | None = None
         self._held: list[rpc_pb2.WatchRequest] | None = None  # until the login is applied here
@@ -116,22 +129,22 @@ class WatchStream:
         elif kind == "cancel_request":
             self._cancel(request.cancel_request.watch_id)
         elif kind == "progress_request":
-            self._when_told(self._tell_progress)
-        self._desk.keys.figures.watch_controls.observe(perf_counter_ns() - began_ns)
+            self._after_delivery(self._send_progress)
+        self._context.keys.metrics.watch_controls.observe(perf_counter_ns() - began_ns)
 
-    def go_on(self) -> None:
+    def resume(self) -> None:
         """Have the watches that rest go on."""
         self._blocked.resume()
 
-    def wait(self) -> None:
+    def wait_for_login(self) -> None:
         """Do nothing before all is applied that was done until now.  Raises: RpcError."""
         self._held = []
         try:
-            self._desk.when_current(self._call, self._take_held)
+            self._context.after_read_index(self._call, self._handle_held)
         except EtcdError as error:
-            raise failure_of(error) from None
+            raise rpc_error_of(error) from None
 
-    def _take_held(self) -> None:
+    def _handle_held(self) -> None:
         """Do what had to wait."""
         held, self._held = self._held or [], None
         try:
@@ -145,7 +158,7 @@ class WatchStream:
         subscriptions, self._subscriptions = self._subscriptions, {}
         self._blocked.close()
         if subscriptions:
-            self._desk.turns.add(_Closing(subscriptions))
+            self._context.scheduler.add(_Closing(subscriptions))
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
@@ -153,30 +166,32 @@ class WatchStream:
     @property
     def _revision(self) -> int:
         """The store's, for headers."""
-        return self._desk.keys.store.revision
+        return self._context.keys.store.revision
 
     def _create(self, request: rpc_pb2.WatchCreateRequest) -> None:
         if request.start_revision < 0:
-            self._refuse(COMPACTED.text)
+            self._reject(COMPACTED.text)
             return
         try:
-            self._desk.judge(self._call, RangeRequest(request.key or b"\0", request.range_end))
+            self._context.authorize(
+                self._call, RangeRequest(request.key or b"\0", request.range_end)
+            )
         except V3Error as error:
-            self._refuse(describe_status(error.code, str(error)))
+            self._reject(describe_status(error.code, str(error)))
             return
         if interval_of(request).is_empty:
-            self._refuse(EMPTY_RANGE)
+            self._reject(EMPTY_RANGE)
             return
         if request.watch_id in self._subscriptions and request.watch_id != 0:
-            self._refuse(DUPLICATE)
+            self._reject(DUPLICATE)
             return
         id_ = request.watch_id or self._take_id()
-        subscription = Subscription(self._blocked, self._desk, self._teller, id_, request)
+        subscription = Subscription(self._blocked, self._context, self._dispatcher, id_, request)
         self._subscriptions[id_] = subscription
         subscription.send(self._revision, CREATED)
         subscription.start(request.start_revision)
         if request.progress_notify and self._timer is None:
-            self._look_later()
+            self._schedule_progress()
 
     def _take_id(self) -> int:
         """Return the next number that is free; one that was is not given again."""
@@ -185,14 +200,16 @@ class WatchStream:
         self._next_id += 1
         return self._next_id - 1
 
-    def _refuse(self, reason: str) -> None:
+    def _reject(self, reason: str) -> None:
         """Say why a watch is not made: the others go on."""
-        self._answer(self._revision, CREATED + CANCELED + sized(b"\x32", reason.encode()))
+        self._send_stream_response(
+            self._revision, CREATED + CANCELED + sized(b"\x32", reason.encode())
+        )
 
-    def _answer(self, revision: int, fields: bytes = b"") -> None:
+    def _send_stream_response(self, revision: int, fields: bytes = b"") -> None:
         """Send an answer that is about no watch."""
         id_field = number_field(b"\x10", NO_WATCH)
-        self._call.send(self._desk.headers.at(revision) + id_field + fields)
+        self._call.send(self._context.headers.at(revision) + id_field + fields)
 
     def _cancel(self, id_: int) -> None:
         subscription = self._subscriptions.pop(id_, None)
@@ -202,47 +219,51 @@ class WatchStream:
 
     # Progress
 
-    def _when_told(self, tell: Callable[[int], None]) -> None:
-        """Call `tell` with a revision up to which each current watch has been told all."""
-        self._teller.when_told(partial(self._tell_if_same, tell, self._revision, self._current()))
+    def _after_delivery(self, notify: Callable[[int], None]) -> None:
+        """Call `notify` with a revision up to which each current watch has been told all."""
+        self._dispatcher.after_delivery(
+            partial(self._notify_if_unchanged, notify, self._revision, self._current())
+        )
 
-    def _tell_if_same(
-        self, tell: Callable[[int], None], revision: int, current: set[Watcher | None]
+    def _notify_if_unchanged(
+        self, notify: Callable[[int], None], revision: int, current: set[Watcher | None]
     ) -> None:
         try:
             if self._current() <= current:
-                tell(revision)
+                notify(revision)
             else:  # one has caught up meanwhile, and its history waits behind this
-                self._when_told(tell)
+                self._after_delivery(notify)
         except Exception as error:  # a boundary: the dispatcher serves all other streams too
             self._call.abort_with_error(error)
 
     def _current(self) -> set[Watcher | None]:
         return {each.watcher for each in self._subscriptions.values() if each.is_current}
 
-    def _tell_progress(self, revision: int) -> None:
+    def _send_progress(self, revision: int) -> None:
         """Say that all up to a revision was told, if that is so of each watch."""
         subscriptions = self._subscriptions.values()
         if subscriptions and all(each.may_report(revision) for each in subscriptions):
-            self._answer(revision)
+            self._send_stream_response(revision)
 
-    def _look_later(self) -> None:
-        progress_s = self._desk.backend.times.progress_s * (1 + SPREAD * random.random())
-        self._timer = self._loop.call_later(progress_s, self._look)
+    def _schedule_progress(self) -> None:
+        progress_s = self._context.backend.times.progress_s * (
+            1 + PROGRESS_JITTER * random.random()
+        )
+        self._timer = self._loop.call_later(progress_s, self._on_progress_timer)
 
-    def _look(self) -> None:
+    def _on_progress_timer(self) -> None:
         """Tell those of progress who want to hear of it, and have heard nothing else."""
-        self._look_later()
-        self._when_told(self._tell_each)
+        self._schedule_progress()
+        self._after_delivery(self._send_periodic_progress)
 
-    def _tell_each(self, revision: int) -> None:
+    def _send_periodic_progress(self, revision: int) -> None:
         began_ns = perf_counter_ns()
         for subscription in self._subscriptions.values():
             if subscription.wants_progress:
-                if subscription.may_report(revision) and not subscription.has_heard:
+                if subscription.may_report(revision) and not subscription.has_sent_events:
                     subscription.send(revision)
-                subscription.has_heard = False
-        self._desk.keys.figures.watch_progress.observe(perf_counter_ns() - began_ns)
+                subscription.has_sent_events = False
+        self._context.keys.metrics.watch_progress.observe(perf_counter_ns() - began_ns)
 
 
 class _Closing:

@@ -9,15 +9,15 @@ Source: spec/v3/watch.md sections 3 to 7.
 from collections.abc import Iterator
 from typing import Final
 
-from etcdpy.mvcc.watch.events import News
-from etcdpy.mvcc.watch.groups import NO_DELETES, NO_PUTS, WITH_FORMER, Watcher
+from etcdpy.mvcc.watch.events import EventBatch
+from etcdpy.mvcc.watch.groups import NO_DELETES, NO_PUTS, WITH_PREV_KV, Watcher
 from etcdpy.pb import rpc_pb2
 from etcdpy.pb.interval import KeyInterval
 from etcdpy.pb.wire import number_field
-from etcdpy.v3.context import Desk
+from etcdpy.v3.context import ServiceContext
 from etcdpy.v3.responses import PIECE_BYTES
 from etcdpy.v3.watch.blocked import WAITING_BYTES_MAX, BlockedWatches
-from etcdpy.v3.watch.dispatcher import Notice, Teller
+from etcdpy.v3.watch.dispatcher import Delivery, Dispatcher
 
 #: As the revision of a header: none.
 NO_REVISION: Final = 0
@@ -25,7 +25,7 @@ NO_REVISION: Final = 0
 CREATED: Final = b"\x18\x01"
 CANCELED: Final = b"\x20\x01"
 FRAGMENT: Final = b"\x38\x01"
-_WISHES: Final = {
+_FILTERS: Final = {
     rpc_pb2.WatchCreateRequest.NOPUT: NO_PUTS,
     rpc_pb2.WatchCreateRequest.NODELETE: NO_DELETES,
 }
@@ -34,56 +34,56 @@ _WISHES: Final = {
 class Subscription:
     """One watch; `watcher` is None while it rests and when it has ended.
 
-    `has_heard`: events, since it was last looked whether to tell it of progress.
+    `has_sent_events`: events, since it was last looked whether to tell it of progress.
     """
 
     __slots__ = (
         "_blocked",
+        "_blocked_at",
         "_call",
-        "_desk",
-        "_figures",
+        "_context",
+        "_dispatcher",
         "_is_over",
-        "_rests_at",
-        "_teller",
-        "has_heard",
+        "_metrics",
+        "has_sent_events",
         "id_field",
         "interval",
-        "is_in_parts",
+        "options",
         "start_revision",
+        "wants_fragments",
         "wants_progress",
         "watcher",
-        "wishes",
     )
 
     def __init__(
         self,
         blocked: BlockedWatches,
-        desk: Desk,
-        teller: Teller,
+        context: ServiceContext,
+        dispatcher: Dispatcher,
         id_: int,
         request: rpc_pb2.WatchCreateRequest,
     ) -> None:
         self.id_field = number_field(b"\x10", id_)
         self.interval = interval_of(request)
-        self.wishes = wishes_of(request)
+        self.options = options_of(request)
         self.start_revision = request.start_revision
         self.wants_progress = request.progress_notify
-        self.is_in_parts = request.fragment
-        self.has_heard = False
+        self.wants_fragments = request.fragment
+        self.has_sent_events = False
         self.watcher: Watcher | None = None
-        self._rests_at = 0  # the revision from which it goes on, 0 when it does not rest
+        self._blocked_at = 0  # the revision from which it goes on, 0 when it does not rest
         self._blocked = blocked
         self._call = blocked.call
-        self._desk = desk
-        self._teller = teller
-        self._figures = desk.keys.figures
-        self._figures.watches_count += 1
+        self._context = context
+        self._dispatcher = dispatcher
+        self._metrics = context.keys.metrics
+        self._metrics.watches_count += 1
         self._is_over = False
 
     @property
     def is_current(self) -> bool:
         """Whether it has no history to hear, and no end."""
-        return self.watcher is not None and self.watcher.is_in_step
+        return self.watcher is not None and self.watcher.is_synced
 
     def may_report(self, revision: int) -> bool:
         """Return whether a progress notification with this revision is true and safe to send.
@@ -95,86 +95,86 @@ class Subscription:
 
     def start(self, since: int) -> None:
         """Start a new watch at a revision; 0 is the next one."""
-        store = self._desk.keys.store
+        store = self._context.keys.store
         is_in_history = since > 0 and since >= store.compacted
         if is_in_history and self._blocked.gather(self, store.revision - since):
-            self._rest(since)
+            self._block(since)
         else:
             self.listen(since)
 
-    def _rest(self, since: int) -> None:
-        self._rests_at = since
-        self._figures.resting_count += 1
+    def _block(self, since: int) -> None:
+        self._blocked_at = since
+        self._metrics.blocked_count += 1
 
     def listen(self, since: int) -> None:
         """Hear of everything from a revision on."""
-        self.watcher = watcher = Watcher(self.interval, since, self.wishes, self)
-        self._teller.watch(watcher)
+        self.watcher = watcher = Watcher(self.interval, since, self.options, self)
+        self._dispatcher.watch(watcher)
         self.interval = watcher.interval  # the one that its audience shares
 
     def end(self) -> None:
         """Hear nothing any more, for good."""
         self._count_end()
-        self._take_rest()
+        self._unblock()
         self._leave()
         self._blocked.remove(self)
 
     def _count_end(self) -> None:
         if not self._is_over:
             self._is_over = True
-            self._figures.watches_count -= 1
+            self._metrics.watches_count -= 1
 
     def _leave(self) -> None:
         watcher, self.watcher = self.watcher, None
         if watcher is not None:
-            self._teller.leave(watcher)
+            self._dispatcher.leave(watcher)
 
-    def _take_rest(self) -> int:
+    def _unblock(self) -> int:
         """Return the revision at which it rests, 0 if it does not, and end that."""
-        since, self._rests_at = self._rests_at, 0
+        since, self._blocked_at = self._blocked_at, 0
         if since:
-            self._figures.resting_count -= 1
+            self._metrics.blocked_count -= 1
         return since
 
-    def go_on(self) -> None:
+    def resume(self) -> None:
         """Hear again, if it rests: the client has taken all that it was sent."""
-        since = self._take_rest()
+        since = self._unblock()
         if since:
             self.listen(since)
 
     # What the teller calls
 
-    def hear(self, notice: Notice) -> None:
+    def on_events(self, delivery: Delivery) -> None:
         """Pass on news, or rest."""
         if self._call.waiting_bytes > WAITING_BYTES_MAX or (
-            notice.size_bytes > WAITING_BYTES_MAX
-            and self._blocked.memory.must_wait(notice.size_bytes)
+            delivery.size_bytes > WAITING_BYTES_MAX
+            and self._blocked.memory.must_wait(delivery.size_bytes)
         ):
             self._leave()
-            self._rest(notice.news.since)
-            self._blocked.add(self, notice)
+            self._block(delivery.batch.since)
+            self._blocked.add(self, delivery)
         else:
-            self.deliver(notice)
+            self.deliver(delivery)
         if self._blocked.rereading:
             self._blocked.end_rereading(self)
 
-    def deliver(self, notice: Notice) -> None:
+    def deliver(self, delivery: Delivery) -> None:
         """Send events, or the response that ends a watch on compacted history."""
-        news = notice.news
-        if self._rests_at:
-            self._rests_at = news.until
-        if news.compacted:
+        batch = delivery.batch
+        if self._blocked_at:
+            self._blocked_at = batch.until
+        if batch.compacted:
             self.end()
-            compacted = number_field(b"\x28", news.compacted)
+            compacted = number_field(b"\x28", batch.compacted)
             self.send(NO_REVISION, CANCELED + compacted)
         else:
-            self.has_heard = True
-            self._send_events(notice)
+            self.has_sent_events = True
+            self._send_events(delivery)
 
-    def fall_behind(self, news: News) -> None:
+    def fall_behind(self, batch: EventBatch) -> None:
         """Hear these news, and those after them, from the history."""
         self._leave()
-        self.listen(news.since)
+        self.listen(batch.since)
 
     def fail_with_error(self, error: Exception) -> None:
         """End the whole stream: its client would miss something."""
@@ -184,29 +184,29 @@ class Subscription:
 
     def send(self, revision: int, fields: bytes = b"") -> None:
         """Send a WatchResponse."""
-        self._call.send(self._desk.headers.at(revision) + self.id_field + fields)
+        self._call.send(self._context.headers.at(revision) + self.id_field + fields)
 
-    def _send_events(self, notice: Notice) -> None:
-        news, memory = notice.news, self._blocked.memory
-        if notice.size_bytes <= PIECE_BYTES:
-            self._figures.events_count += len(news.events)
-            self.send(news.revision, notice.body)
+    def _send_events(self, delivery: Delivery) -> None:
+        batch, memory = delivery.batch, self._blocked.memory
+        if delivery.size_bytes <= PIECE_BYTES:
+            self._metrics.events_count += len(batch.events)
+            self.send(batch.revision, delivery.body)
             if self._call.waiting_bytes:
-                memory.count_copy(notice.size_bytes)
+                memory.count_copy(delivery.size_bytes)
             return
-        events = news.events
-        count = memory.count_sendable(events, notice.size_bytes)
-        self._figures.events_count += count
+        events = batch.events
+        count = memory.count_sendable(events, delivery.size_bytes)
+        self._metrics.events_count += count
         if count < len(events):  # memory is short: the rest waits until this piece is read
-            events, rest = events[:count], notice.after(count)
+            events, rest = events[:count], delivery.after(count)
             self._leave()
-            self._take_rest()
-            self._rest(rest.news.since)
+            self._unblock()
+            self._block(rest.batch.since)
             self._blocked.add(self, rest)
-        head = self._desk.headers.at(news.revision) + self.id_field
-        if self.is_in_parts:
-            size_max = self._desk.backend.limits.message_bytes
-            for part, is_last in cut(events, size_max - len(head)):
+        head = self._context.headers.at(batch.revision) + self.id_field
+        if self.wants_fragments:
+            size_max = self._context.backend.limits.message_bytes
+            for part, is_last in split_fragments(events, size_max - len(head)):
                 memory.send(head if is_last else head + FRAGMENT, part)
         else:
             memory.send(head, events)
@@ -217,15 +217,15 @@ def interval_of(request: rpc_pb2.WatchCreateRequest) -> KeyInterval:
     return KeyInterval(request.key or b"\0", request.range_end)
 
 
-def wishes_of(request: rpc_pb2.WatchCreateRequest) -> int:
+def options_of(request: rpc_pb2.WatchCreateRequest) -> int:
     """Return which events are wanted, and what of them."""
-    wishes = WITH_FORMER if request.prev_kv else 0
+    options = WITH_PREV_KV if request.prev_kv else 0
     for kind in request.filters:
-        wishes |= _WISHES.get(kind, 0)
-    return wishes
+        options |= _FILTERS.get(kind, 0)
+    return options
 
 
-def cut(events: list[bytes], size_max: int) -> Iterator[tuple[list[bytes], bool]]:
+def split_fragments(events: list[bytes], size_max: int) -> Iterator[tuple[list[bytes], bool]]:
     """Yield events in parts that stay below a size, and whether it is the last one.
 
     A single event may be larger.  The mark of a part counts only where there is more than one.

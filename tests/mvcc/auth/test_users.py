@@ -15,7 +15,7 @@ from etcdpy.mvcc.auth.requests import Action, UserRequest, read_user_request
 from etcdpy.mvcc.auth.users import Login
 from etcdpy.mvcc.command import LEASE_GRANT, LEASE_REVOKE, USERS, Command
 from etcdpy.mvcc.lease.requests import LeaseGrant, LeaseRevoke
-from etcdpy.mvcc.machine import Keys
+from etcdpy.mvcc.machine import KVStateMachine
 from etcdpy.pb import errors
 from etcdpy.pb.base import Request
 from etcdpy.pb.errors import ErrorKind, V3Error
@@ -36,7 +36,7 @@ class Rig:
     """The machine, and all that it was given."""
 
     def __init__(self) -> None:
-        self.keys = Keys()
+        self.keys = KVStateMachine()
         self.log: list[bytes] = []
 
     def apply(self, command: Command) -> Any:
@@ -176,16 +176,16 @@ def log_in(rig: Rig, since: int = 3) -> Any:
 
 def test_a_login_is_told_and_counts_until_the_password_changes(rig: Rig) -> None:
     told: list[Login] = []
-    rig.keys.tell_tokens = told.extend
+    rig.keys.on_logins = told.extend
     index = log_in(rig).index
     rig.keys.notify_watchers()
     rig.keys.notify_watchers()
     assert told == [Login(b"digest", b"bob", index, 1)]
     users = rig.keys.store.users
-    assert users.counts(b"bob", index)
-    assert not users.counts(b"eve", index)
+    assert users.is_login_valid(b"bob", index)
+    assert not users.is_login_valid(b"eve", index)
     rig.do(UserRequest(Action.SET_PASSWORD, b"bob", secret=b"new"), b"root")
-    assert not users.counts(b"bob", index)
+    assert not users.is_login_valid(b"bob", index)
     assert log_in(rig) is errors.AUTH_FAILED
 
 
@@ -198,7 +198,7 @@ def test_nobody_need_listen(rig: Rig) -> None:
 def test_a_login_ends_with_authentication(rig: Rig) -> None:
     index = log_in(rig).index
     rig.do(UserRequest(Action.DISABLE), b"root")
-    assert not rig.keys.store.users.counts(b"bob", index)
+    assert not rig.keys.store.users.is_login_valid(b"bob", index)
     assert log_in(rig) is errors.AUTH_DISABLED
 
 
@@ -220,7 +220,7 @@ def test_the_leader_ends_leases_whoever_may_write_their_keys(rig: Rig) -> None:
 
 
 def test_without_authentication_everybody_is_root() -> None:
-    Keys().store.users.check_root(b"")
+    KVStateMachine().store.users.check_root(b"")
 
 
 def test_rights_say_which_keys_may_be_read(rig: Rig) -> None:
@@ -229,9 +229,9 @@ def test_rights_say_which_keys_may_be_read(rig: Rig) -> None:
         rig.do(request, b"root")
     rig.do(UserRequest(Action.GRANT_ROLE, b"bob", b"r"), b"root")
     users = rig.keys.store.users
-    assert users.rights_of(b"bob", 0).can_read([b"k"])
-    assert not users.rights_of(b"bob", 0).can_read([b"k", b"l"])
-    assert users.rights_of(b"root", 0).can_read([b"k", b"l"])
+    assert users.permissions_of(b"bob", 0).can_read([b"k"])
+    assert not users.permissions_of(b"bob", 0).can_read([b"k", b"l"])
+    assert users.permissions_of(b"root", 0).can_read([b"k", b"l"])
 
 
 @pytest.mark.parametrize("data", [b"", b"\x08\x63"])
@@ -256,7 +256,7 @@ def test_what_a_later_release_adds_is_written_anew_without_it() -> None:
     ids=repr,
 )
 def test_what_are_no_users_is_refused(records: list[Any]) -> None:
-    restorer = Keys().restorer()
+    restorer = KVStateMachine().restorer()
     restorer.feed((0, 1, 2))
     restorer.feed((6, records))
     with pytest.raises(ContentError):

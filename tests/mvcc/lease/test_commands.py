@@ -8,7 +8,7 @@ import pytest
 from etcdpy.base.machine import UNFINISHED, EntryPosition
 from etcdpy.mvcc import command
 from etcdpy.mvcc.lease.requests import LeaseCheckpoint, LeaseGrant, LeaseRevoke
-from etcdpy.mvcc.machine import Keys
+from etcdpy.mvcc.machine import KVStateMachine
 from etcdpy.mvcc.results import Result
 from etcdpy.mvcc.version import key_of
 from etcdpy.pb.base import Request
@@ -23,7 +23,7 @@ KINDS: dict[type[Request], int] = {
 }
 
 
-def do(keys: Keys, request: Request, index: int = 5, term: int = 2) -> Result:
+def do(keys: KVStateMachine, request: Request, index: int = 5, term: int = 2) -> Result:
     entry = keys.decode(command.Command(KINDS[type(request)], request).encode())
     while (result := keys.apply(entry, EntryPosition(index, term, 2))) is UNFINISHED:
         pass
@@ -31,27 +31,27 @@ def do(keys: Keys, request: Request, index: int = 5, term: int = 2) -> Result:
     return result
 
 
-def refusal_of(keys: Keys, request: Request, index: int = 5, term: int = 2) -> ErrorKind:
+def refusal_of(keys: KVStateMachine, request: Request, index: int = 5, term: int = 2) -> ErrorKind:
     with pytest.raises(V3Error) as refused:
         do(keys, request, index, term)
     return refused.value.kind
 
 
 @pytest.fixture
-def keys() -> Keys:
+def keys() -> KVStateMachine:
     """Return keys with a lease that entry 5 has granted, and three keys of it."""
-    keys = Keys(slice_keys=2)
+    keys = KVStateMachine(slice_keys=2)
     do(keys, LeaseGrant(-7, 60))
     for key in (b"c", b"a", b"b"):
         do(keys, PutRequest(key, b"", -7))
     return keys
 
 
-def test_an_id_is_granted_once(keys: Keys) -> None:
+def test_an_id_is_granted_once(keys: KVStateMachine) -> None:
     assert refusal_of(keys, LeaseGrant(-7, 60)) is LEASE_EXISTS
 
 
-def test_a_lease_goes_with_its_keys_in_one_revision_and_in_order(keys: Keys) -> None:
+def test_a_lease_goes_with_its_keys_in_one_revision_and_in_order(keys: KVStateMachine) -> None:
     revision = keys.store.revision + 1
     assert do(keys, LeaseRevoke(-7)).revision == revision == keys.store.revision
     assert [key_of(version) for version in keys.store.history.changes.at(revision)] == [
@@ -62,28 +62,30 @@ def test_a_lease_goes_with_its_keys_in_one_revision_and_in_order(keys: Keys) -> 
     assert refusal_of(keys, LeaseRevoke(-7)) is LEASE_NOT_FOUND
 
 
-def test_a_lease_without_keys_goes_without_a_revision(keys: Keys) -> None:
+def test_a_lease_without_keys_goes_without_a_revision(keys: KVStateMachine) -> None:
     for key in (b"a", b"b", b"c"):
         do(keys, PutRequest(key))
     revision = keys.store.revision
     assert do(keys, LeaseRevoke(-7)).revision == revision == keys.store.revision
 
 
-def test_an_expiry_counts_only_in_the_term_in_which_it_was_judged(keys: Keys) -> None:
+def test_an_expiry_counts_only_in_the_term_in_which_it_was_judged(keys: KVStateMachine) -> None:
     assert refusal_of(keys, LeaseRevoke(-7, 2, 5), term=3) is LEASE_NOT_FOUND
     assert len(keys.store.leases.keys_of(-7)) == 3
     do(keys, LeaseRevoke(-7, 2, 5), term=2)
     assert keys.store.leases.find(-7) is None
 
 
-def test_an_expiry_means_the_lease_that_was_judged_not_a_later_one_of_its_id(keys: Keys) -> None:
+def test_an_expiry_means_the_lease_that_was_judged_not_a_later_one_of_its_id(
+    keys: KVStateMachine,
+) -> None:
     do(keys, LeaseRevoke(-7))
     do(keys, LeaseGrant(-7, 60), index=9)
     assert refusal_of(keys, LeaseRevoke(-7, 2, 5)) is LEASE_NOT_FOUND
     do(keys, LeaseRevoke(-7, 2, 9))
 
 
-def test_what_is_left_of_a_lease_is_kept_for_the_next_leader(keys: Keys) -> None:
+def test_what_is_left_of_a_lease_is_kept_for_the_next_leader(keys: KVStateMachine) -> None:
     revision, digest = keys.store.revision, keys.digest()
     assert do(keys, LeaseCheckpoint(-7, 2, 5, 40)).revision == revision
     lease = keys.store.leases.find(-7)
@@ -93,16 +95,16 @@ def test_what_is_left_of_a_lease_is_kept_for_the_next_leader(keys: Keys) -> None
     assert refusal_of(keys, LeaseCheckpoint(-7, 1, 5, 30)) is LEASE_NOT_FOUND
 
 
-def test_who_counts_their_time_is_told_which_began_and_ended(keys: Keys) -> None:
+def test_who_counts_their_time_is_told_which_began_and_ended(keys: KVStateMachine) -> None:
     told: list[list[int]] = []
     keys.notify_watchers()
-    keys.tell_lessor = lambda changed: told.append([lease.id for lease in changed])
+    keys.on_lease_changes = lambda changed: told.append([lease.id for lease in changed])
     for request in (LeaseGrant(8, 60), PutRequest(b"d", b"", 8), LeaseRevoke(-7)):
         do(keys, request)
         keys.notify_watchers()
     assert told == [[8], [-7]]
 
 
-def test_who_has_no_lease_has_no_keys(keys: Keys) -> None:
+def test_who_has_no_lease_has_no_keys(keys: KVStateMachine) -> None:
     assert list(keys.store.leases.keys_of(1)) == []
     keys.store.leases.detach(1, b"a")  # as a restorer may: leases come after the keys

@@ -2,8 +2,8 @@
 
 from random import Random
 
-from etcdpy.mvcc.watch.group_index import AudienceIndex
-from etcdpy.mvcc.watch.groups import NO_PUTS, Audience, Watcher
+from etcdpy.mvcc.watch.group_index import GroupIndex
+from etcdpy.mvcc.watch.groups import NO_PUTS, Watcher, WatcherGroup
 from etcdpy.pb.interval import KeyInterval
 
 KEYS = [b"%02d" % number for number in range(30)]
@@ -17,22 +17,22 @@ def random_interval(random: Random) -> KeyInterval:
 def test_the_index_finds_who_hears_of_a_key() -> None:
     random = Random(5)
     for _ in range(40):
-        index = AudienceIndex()
-        there: list[Audience] = []
+        index = GroupIndex()
+        there: list[WatcherGroup] = []
         for _ in range(random.choice([5, 60])):
             if there and random.random() < 0.4:
                 index.remove(there.pop(random.randrange(len(there))))
-            audience = Audience(random_interval(random), 0, 1)
-            index.add(audience)
-            there.append(audience)
+            group = WatcherGroup(random_interval(random), 0, 1)
+            index.add(group)
+            there.append(group)
             key = random.choice(KEYS)
             found = index.find(key)
             assert set(found) == {each for each in there if key in each.interval}
             assert len(found) == len(set(found))
-        assert set(index.audiences()) == set(there)
-        for audience in there:
+        assert set(index.groups()) == set(there)
+        for group in there:
             assert not index.is_empty
-            index.remove(audience)
+            index.remove(group)
         assert index.is_empty
 
 
@@ -42,19 +42,19 @@ def test_what_is_found_has_the_order_of_the_intervals() -> None:
     orders = []
     for _ in range(5):
         random.shuffle(intervals)
-        index = AudienceIndex()
+        index = GroupIndex()
         for interval in intervals:
-            index.add(Audience(interval, 0, 1))
-        orders.append([audience.interval for audience in index.find(KEYS[12])])
+            index.add(WatcherGroup(interval, 0, 1))
+        orders.append([group.interval for group in index.find(KEYS[12])])
     assert all(order == orders[0] for order in orders)
     assert len(orders[0]) == len(intervals)
 
 
 def test_those_who_wish_the_same_are_one_audience() -> None:
-    index = AudienceIndex()
+    index = GroupIndex()
     for interval in (KeyInterval(b"a"), KeyInterval(b"a", b"b")):
-        audience = Audience(interval, NO_PUTS, 1)
-        index.add(audience)
-        assert index.find_like(Watcher(interval, 0, NO_PUTS)) is audience
+        group = WatcherGroup(interval, NO_PUTS, 1)
+        index.add(group)
+        assert index.find_like(Watcher(interval, 0, NO_PUTS)) is group
         assert index.find_like(Watcher(interval)) is None
     assert index.find_like(Watcher(KeyInterval(b"b"), 0, NO_PUTS)) is None

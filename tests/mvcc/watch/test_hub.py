@@ -4,7 +4,7 @@ import pytest
 
 from etcdpy.mvcc import command
 from etcdpy.mvcc.watch import unsynced
-from etcdpy.mvcc.watch.events import News
+from etcdpy.mvcc.watch.events import EventBatch
 from etcdpy.mvcc.watch.groups import Watcher
 from etcdpy.mvcc.watch.unsynced import PIECE_REVISIONS, REVISIONS_MAX
 from etcdpy.pb.interval import KeyInterval
@@ -16,12 +16,12 @@ def put(session: Session, key: bytes, value: bytes = b"") -> None:
     session.write(command.PUT, PutRequest(key, value).encode())
 
 
-def caught_up(session: Session) -> list[News]:
+def caught_up(session: Session) -> list[EventBatch]:
     """Return all news there is once everybody is in step."""
     hub = session.keys.hub
-    while hub.is_behind:
+    while hub.has_unsynced:
         hub.catch_up(session.keys.store)
-    return hub.take_news()
+    return hub.take_batches()
 
 
 def watch(session: Session, key: bytes, since: int, range_end: bytes = b"") -> Watcher:
@@ -62,7 +62,7 @@ def test_those_who_hear_the_same_share_it() -> None:
         [watchers[2]],
     )
     put(session, b"a")
-    assert [set(news.watchers) for news in session.keys.hub.take_news()] == [set(watchers)]
+    assert [set(news.watchers) for news in session.keys.hub.take_batches()] == [set(watchers)]
 
 
 def test_who_has_missed_little_does_not_wait_for_who_has_missed_much() -> None:
@@ -71,12 +71,12 @@ def test_who_has_missed_little_does_not_wait_for_who_has_missed_much() -> None:
         put(session, b"a")
     far = watch(session, b"a", 1)
     near = watch(session, b"a", session.keys.store.revision)
-    while not near.is_in_step:
+    while not near.is_synced:
         session.keys.hub.catch_up(session.keys.store)
-    assert not far.is_in_step
-    assert [news.watchers for news in session.keys.hub.take_news()][-1] == [near]
+    assert not far.is_synced
+    assert [news.watchers for news in session.keys.hub.take_batches()][-1] == [near]
     caught_up(session)
-    assert far.is_in_step
+    assert far.is_synced
 
 
 def test_a_deletion_at_the_compacted_revision_is_told_and_what_was_before_is_not() -> None:
@@ -97,7 +97,7 @@ def test_a_deletion_at_the_compacted_revision_is_told_and_what_was_before_is_not
 def test_a_negative_start_is_now_until_there_is_a_compaction() -> None:
     session = Session()
     put(session, b"a")
-    assert watch(session, b"a", -5).is_in_step
+    assert watch(session, b"a", -5).is_synced
     session.write(command.COMPACT, CompactionRequest(1).encode())
     watch(session, b"a", -5)
     assert [news.compacted for news in caught_up(session)] == [1]
@@ -113,7 +113,7 @@ def test_a_later_start_hears_nothing_before() -> None:
     heard = []
     for _ in range(4):
         put(session, b"a")
-        heard += [(news.revision, news.watchers) for news in session.keys.hub.take_news()]
+        heard += [(news.revision, news.watchers) for news in session.keys.hub.take_batches()]
     assert heard == [(revision + 3, [later]), (revision + 4, [later])]
 
 
@@ -162,5 +162,5 @@ def test_a_received_store_moves_no_position() -> None:
     session.keys.replace(ahead.keys.store)
     (news,) = caught_up(session)
     assert (news.watchers, len(news.events)) == ([present], 4)
-    assert present.is_in_step
-    assert (future.is_in_step, future.since) == (True, 9)
+    assert present.is_synced
+    assert (future.is_synced, future.since) == (True, 9)

@@ -10,7 +10,7 @@ import pytest
 from etcdpy.base.grpc_codes import Code
 from etcdpy.credentials.simple_tokens import SimpleTokens
 from etcdpy.http.grpc.client_connection import STREAM_WINDOW, CallResult, Status
-from etcdpy.mvcc.machine import Keys
+from etcdpy.mvcc.machine import KVStateMachine
 from etcdpy.pb import rpc_pb2
 from etcdpy.proxy.grpc import shared_watches
 from etcdpy.proxy.grpc.shared_watches import WAITING_BYTES_MAX
@@ -275,7 +275,7 @@ def test_clients_whose_token_has_ended_come_back_with_another_one() -> None:
         for each in watching:
             await each.begin(b"a")
         backend = proxied.member.backend
-        backend.tokens = SimpleTokens(Keys(), 300, lambda: 0.0, 0)
+        backend.tokens = SimpleTokens(KVStateMachine(), 300, lambda: 0.0, 0)
         proxied.member.lose()
         for each in watching:
             assert await each.stream.receive() is None

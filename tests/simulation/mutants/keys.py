@@ -143,7 +143,7 @@ def revision_goes_back(patches: Patches) -> None:
 
     def finish(self: Restorer) -> Store:
         store = before(self)
-        newest = max(map(mod_revision, store.living.page(b"", None, len(store.living))), default=1)
+        newest = max(map(mod_revision, store.live.page(b"", None, len(store.live))), default=1)
         store.revision = store.next_revision = newest
         return store
 
@@ -178,22 +178,22 @@ def compaction_not_in_snapshot(patches: Patches) -> None:
 
 @keys_mutant("command that was under way goes on in a received store")
 def work_goes_on(patches: Patches) -> None:
-    before = machine.Keys.replace
+    before = machine.KVStateMachine.replace
 
-    def replace(self: machine.Keys, state: Store) -> None:
+    def replace(self: machine.KVStateMachine, state: Store) -> None:
         work = self._work
         before(self, state)
         self._work = work
 
-    patches.replace(machine.Keys, "replace", replace)
+    patches.replace(machine.KVStateMachine, "replace", replace)
 
 
 @keys_mutant("deletion that lies outside memory is forgotten")
 def archived_deletion_forgotten(patches: Patches) -> None:
     before = Archive.note
 
-    def note(self: Archive, key: bytes, revision: int, *, is_deletion: bool) -> None:
-        if not is_deletion:
-            before(self, key, revision, is_deletion=False)
+    def note(self: Archive, key: bytes, revision: int, *, is_tombstone: bool) -> None:
+        if not is_tombstone:
+            before(self, key, revision, is_tombstone=False)
 
     patches.replace(Archive, "note", note)

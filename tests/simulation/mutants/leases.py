@@ -2,11 +2,11 @@
 
 from etcdpy.base.machine import EntryPosition
 from etcdpy.mvcc.lease import commands
-from etcdpy.mvcc.lease.requests import Judgement
+from etcdpy.mvcc.lease.requests import FencedLeaseRequest
 from etcdpy.mvcc.lease.state import Lease
 from etcdpy.mvcc.store import Store
 from etcdpy.pb.errors import LEASE_NOT_FOUND, V3Error
-from etcdpy.v3.lease.leader_queries import LeaseTimes
+from etcdpy.v3.lease.leader_queries import LeaderQueries
 from etcdpy.v3.lease.lessor import NO_LEASE, Lessor, TimeLeft
 from tests.simulation.mutants.harness import Patches, keys_mutant
 
@@ -22,19 +22,19 @@ def renewal_undone(patches: Patches) -> None:
 
 @keys_mutant("leader tells of leases without making sure that it leads")
 def leader_unconfirmed(patches: Patches) -> None:
-    patches.replace(LeaseTimes, "_confirm", lambda self, go_on: go_on(True))
+    patches.replace(LeaderQueries, "_confirm", lambda self, go_on: go_on(True))
 
 
 @keys_mutant("what a deposed leader has judged of a lease counts")
 def judgement_outlives_term(patches: Patches) -> None:
-    def find_judged(store: Store, request: Judgement, place: EntryPosition) -> Lease:
+    def get_fenced_lease(store: Store, request: FencedLeaseRequest, place: EntryPosition) -> Lease:
         del place
         lease = store.leases.find(request.id)
         if lease is None:
             raise V3Error(LEASE_NOT_FOUND)
         return lease
 
-    patches.replace(commands, "find_judged", find_judged)
+    patches.replace(commands, "get_fenced_lease", get_fenced_lease)
 
 
 @keys_mutant("new leader takes all leases for long over")

@@ -7,13 +7,13 @@ from etcdpy.mvcc.slices import Slice
 from etcdpy.mvcc.store import Store
 from etcdpy.mvcc.version import read_version
 from etcdpy.mvcc.watch import events
-from etcdpy.mvcc.watch.events import News
-from etcdpy.mvcc.watch.groups import NO_PUTS, Audience, Watcher
+from etcdpy.mvcc.watch.events import EventBatch
+from etcdpy.mvcc.watch.groups import NO_PUTS, Watcher, WatcherGroup
 from etcdpy.mvcc.watch.hub import WatchHub
-from etcdpy.mvcc.watch.synced import InStep
-from etcdpy.mvcc.watch.unsynced import CatchingUp
+from etcdpy.mvcc.watch.synced import SyncedWatchers
+from etcdpy.mvcc.watch.unsynced import UnsyncedWatchers
 from etcdpy.v3.watch.blocked import WAITING_BYTES_MAX
-from etcdpy.v3.watch.dispatcher import Notice, Teller
+from etcdpy.v3.watch.dispatcher import Delivery, Dispatcher
 from etcdpy.v3.watch.subscription import Subscription
 from tests.simulation.mutants.harness import Patches, keys_mutant
 
@@ -31,28 +31,28 @@ class _AsItWas:
 
 @keys_mutant("watch skips what was written while it caught up")
 def gap_before_live(patches: Patches) -> None:
-    before = CatchingUp._read_piece
+    before = UnsyncedWatchers._read_piece
 
-    def read_piece(self: CatchingUp, store: Any, slice_: Slice) -> Any:
+    def read_piece(self: UnsyncedWatchers, store: Any, slice_: Slice) -> Any:
         return before(self, _AsItWas(store), slice_)  # type: ignore[arg-type]
 
-    patches.replace(CatchingUp, "_read_piece", read_piece)
+    patches.replace(UnsyncedWatchers, "_read_piece", read_piece)
 
 
 @keys_mutant("watch that begins amid a revision hears the rest of it")
 def joined_amid(patches: Patches) -> None:
-    patches.replace(InStep, "is_amid", property(lambda self: False))
+    patches.replace(SyncedWatchers, "is_in_progress", property(lambda self: False))
 
 
 @keys_mutant("watch for a later revision hears of earlier ones")
 def future_ignored(patches: Patches) -> None:
-    before = InStep.add
+    before = SyncedWatchers.add
 
-    def add(self: InStep, watcher: Watcher, next_revision: int) -> None:
+    def add(self: SyncedWatchers, watcher: Watcher, next_revision: int) -> None:
         watcher.since = next_revision
         before(self, watcher, next_revision)
 
-    patches.replace(InStep, "add", add)
+    patches.replace(SyncedWatchers, "add", add)
 
 
 @keys_mutant("watches are silent after a received snapshot")
@@ -62,14 +62,14 @@ def silent_after_snapshot(patches: Patches) -> None:
 
 @keys_mutant("watches hear old events again after a received snapshot")
 def position_lowered(patches: Patches) -> None:
-    before = InStep.leave
-    patches.replace(InStep, "leave", lambda self, revision: before(self, 0))
+    before = SyncedWatchers.leave
+    patches.replace(SyncedWatchers, "leave", lambda self, revision: before(self, 0))
 
 
 @keys_mutant("watches go on from the present of a received snapshot")
 def position_raised(patches: Patches) -> None:
     def replace(self: WatchHub, former: Store, store: Store) -> None:
-        for watcher in (*self._in_step.leave(former.revision), *self._behind.leave()):
+        for watcher in (*self._synced.leave(former.revision), *self._unsynced.leave()):
             watcher.since = max(watcher.since, store.revision + 1)
             self.watch(watcher, store)
 
@@ -78,39 +78,39 @@ def position_raised(patches: Patches) -> None:
 
 @keys_mutant("word that history is compacted gets lost")
 def compacted_unsaid(patches: Patches) -> None:
-    before = CatchingUp._end_compacted
+    before = UnsyncedWatchers._end_compacted
 
-    def end_compacted(self: CatchingUp, store: Store) -> None:
+    def end_compacted(self: UnsyncedWatchers, store: Store) -> None:
         before(self, store)
-        self.news = [each for each in self.news if not each.compacted]
+        self.batches = [each for each in self.batches if not each.compacted]
 
-    patches.replace(CatchingUp, "_end_compacted", end_compacted)
+    patches.replace(UnsyncedWatchers, "_end_compacted", end_compacted)
 
 
 @keys_mutant("watch goes on behind what is compacted, and says nothing")
 def compacted_skipped(patches: Patches) -> None:
-    patches.replace(CatchingUp, "_end_compacted", lambda self, store: None)
+    patches.replace(UnsyncedWatchers, "_end_compacted", lambda self, store: None)
 
 
 @keys_mutant("what is told of a piece is told again")
 def piece_told_again(patches: Patches) -> None:
-    before = CatchingUp._tell
+    before = UnsyncedWatchers._flush
 
-    def tell(self: CatchingUp, audience: Audience, revision: int) -> None:
-        last = audience.events[-1:]
-        before(self, audience, revision)
-        audience.events += last
+    def tell(self: UnsyncedWatchers, group: WatcherGroup, revision: int) -> None:
+        last = group.events[-1:]
+        before(self, group, revision)
+        group.events += last
 
-    patches.replace(CatchingUp, "_tell", tell)
+    patches.replace(UnsyncedWatchers, "_flush", tell)
 
 
 @keys_mutant("later revision is told before an earlier one")
 def told_out_of_order(patches: Patches) -> None:
-    def take_news(self: WatchHub) -> list[News]:
-        found, self._news = self._news[::-1], []
+    def take_batches(self: WatchHub) -> list[EventBatch]:
+        found, self._batches = self._batches[::-1], []
         return found
 
-    patches.replace(WatchHub, "take_news", take_news)
+    patches.replace(WatchHub, "take_batches", take_batches)
 
 
 @keys_mutant("version before a change is that after it")
@@ -119,7 +119,7 @@ def former_is_new(patches: Patches) -> None:
         kv = read_version(version)
         return None if kv.version == 1 else store.find(kv.key, kv.mod_revision)
 
-    patches.replace(events, "_former", former)
+    patches.replace(events, "_find_prev_kv", former)
 
 
 @keys_mutant("deletions go to those who wish none")
@@ -129,32 +129,32 @@ def wishes_mixed_up(patches: Patches) -> None:
 
 @keys_mutant("progress is told before the events that are on their way")
 def progress_too_early(patches: Patches) -> None:
-    def when_told(self: Teller, action: Callable[[], None]) -> None:
+    def after_delivery(self: Dispatcher, action: Callable[[], None]) -> None:
         del self
         action()
 
-    patches.replace(Teller, "when_told", when_told)
+    patches.replace(Dispatcher, "after_delivery", after_delivery)
 
 
 @keys_mutant("what a slow client can't take is dropped")
 def slow_client_misses(patches: Patches) -> None:
-    before = Subscription.hear
+    before = Subscription.on_events
 
-    def hear(self: Subscription, notice: Notice) -> None:
+    def on_events(self: Subscription, delivery: Delivery) -> None:
         if self._call.waiting_bytes <= WAITING_BYTES_MAX:
-            before(self, notice)
+            before(self, delivery)
 
-    patches.replace(Subscription, "hear", hear)
+    patches.replace(Subscription, "on_events", on_events)
 
 
 @keys_mutant("slow client goes on from the present")
 def slow_client_skips(patches: Patches) -> None:
     def go_on(self: Subscription) -> None:
-        rests_at, self._rests_at = self._rests_at, 0
+        rests_at, self._blocked_at = self._blocked_at, 0
         if rests_at:
             self.listen(0)
 
-    patches.replace(Subscription, "go_on", go_on)
+    patches.replace(Subscription, "resume", go_on)
 
 
 @keys_mutant("watch from the past hears only the present")

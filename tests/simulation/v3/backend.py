@@ -17,11 +17,11 @@ from etcdpy.mvcc.command import Command
 from etcdpy.replica.apply import Outcome
 from etcdpy.tree.members import Member, bumped_revision, list_members
 from etcdpy.v3.backend import RequestLimits, Times
-from etcdpy.v3.context import Desk
-from etcdpy.v3.lease.leader_queries import LeaseTimes
+from etcdpy.v3.context import ServiceContext
+from etcdpy.v3.lease.leader_queries import LeaderQueries
 from etcdpy.v3.lease.lessor import Lessor
-from etcdpy.v3.scheduler import TURN_S, Turns
-from etcdpy.v3.watch.dispatcher import Teller
+from etcdpy.v3.scheduler import TURN_S, Scheduler
+from etcdpy.v3.watch.dispatcher import Dispatcher
 from tests.mvcc.shelf import Archivist
 from tests.simulation.host import Promise
 from tests.simulation.v3.loop import VirtualLoop
@@ -118,12 +118,12 @@ class Services:
     ) -> None:
         self.loop = loop
         self.backend = MemberBackend(member, loop, times)
-        turns = Turns(loop.call_soon, _new_clock())
-        self.desk = Desk(self.backend, turns)
-        self.teller = Teller(member.keys, turns)
+        scheduler = Scheduler(loop.call_soon, _new_clock())
+        self.context = ServiceContext(self.backend, scheduler)
+        self.dispatcher = Dispatcher(member.keys, scheduler)
         lessor = Lessor(self.backend, loop)
-        lessor._turns = turns  # its own would look at a real clock
-        self.lease_times = LeaseTimes(self.backend, lessor, loop, boot=boot)
+        lessor._scheduler = scheduler  # its own would look at a real clock
+        self.lease_times = LeaderQueries(self.backend, lessor, loop, boot=boot)
         random = Random(f"{member.id}/shelf")
         limits = Limits(0, RECENT_REVISIONS)
         self.watching: dict[int, Watching] = {}  # clients that are connected here

@@ -129,7 +129,7 @@ class Tenants:
                 one.let_go()
 
         times = member.services.lease_times
-        (times.renew if is_renewal else times.tell)(id_, Promise(answered))
+        (times.renew if is_renewal else times.time_to_live)(id_, Promise(answered))
 
     def _meet(self, member: "SimulatedMember", command: commands.Command) -> None:
         """Have a lease renewed whose revocation is on its way."""

@@ -12,7 +12,7 @@ from etcdpy.consensus.messages import Entry, EntryKind
 from etcdpy.mvcc import command as commands
 from etcdpy.mvcc.auth.requests import UserRequest
 from etcdpy.mvcc.fetching import changes_of, page_of
-from etcdpy.mvcc.lease.requests import Judgement, LeaseGrant, LeaseRevoke
+from etcdpy.mvcc.lease.requests import FencedLeaseRequest, LeaseGrant, LeaseRevoke
 from etcdpy.mvcc.machine import NUMBER
 from etcdpy.mvcc.slices import Work
 from etcdpy.mvcc.store import Store
@@ -78,7 +78,7 @@ class KeysTruth:
 
     def _do(self, command: commands.Command, entry: Entry) -> Any:
         request = command.request
-        if isinstance(request, Judgement) and request.term:
+        if isinstance(request, FencedLeaseRequest) and request.term:
             judged = (request.term, request.granted_index)
             if judged != (entry.term, self.granted.get(request.id)):
                 raise V3Error(LEASE_NOT_FOUND)
@@ -89,7 +89,7 @@ class KeysTruth:
             return self.model.plain_answer()
         kind, do = DEEDS[command.kind]
         message = kind.FromString(command.message)
-        if not isinstance(request, Judgement) or not request.term:
+        if not isinstance(request, FencedLeaseRequest) or not request.term:
             self._judge(message, command)
         answer = do(self.model, message)
         if isinstance(request, LeaseGrant):

@@ -55,7 +55,9 @@ class Connection:
         call = cast("Call", self)
         self.sender, self.window = self, WAITING_BYTES  # a connection of its own
         memory = WatchMemory(services.loop.call_later)
-        self.stream = WatchStream(call, services.desk, services.teller, services.loop, memory)
+        self.stream = WatchStream(
+            call, services.context, services.dispatcher, services.loop, memory
+        )
 
     def send(self, message: bytes) -> None:
         """See Call."""
@@ -82,7 +84,7 @@ class Connection:
     def _go_on(self) -> None:
         self.waiting_bytes = 0
         if self._watching.connection is self:
-            self.stream.go_on()
+            self.stream.resume()
 
 
 class Watching:

@@ -9,8 +9,8 @@ from etcdpy.http.grpc.client_connection import Status
 from etcdpy.pb import kv_pb2, rpc_pb2
 from etcdpy.v3.gateway.json_codec import (
     BadBodyError,
-    read_aside,
     read_messages,
+    read_messages_async,
     write_error,
     write_message,
     write_result,
@@ -81,7 +81,9 @@ def test_others_are_served_while_a_long_text_is_read() -> None:
     body = b'{"create_request":{"filters":[' + b",".join([b"0"] * 50_000) + b"]}}"
 
     async def count_turns() -> int:
-        reading = asyncio.create_task(read_aside(rpc_pb2.WatchRequest, body, is_stream=True))
+        reading = asyncio.create_task(
+            read_messages_async(rpc_pb2.WatchRequest, body, is_stream=True)
+        )
         count = 0
         while not reading.done():
             await asyncio.sleep(0)

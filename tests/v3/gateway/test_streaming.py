@@ -13,7 +13,7 @@ from etcdpy.http.grpc.local import LocalPort
 from etcdpy.http.grpc.methods import Method
 from etcdpy.http.grpc.server import GrpcLimits
 from etcdpy.v3.gateway.paths import TARGETS
-from etcdpy.v3.gateway.streaming import Splitter, talk
+from etcdpy.v3.gateway.streaming import Splitter, relay
 
 WORDS = ["", "a", "}", "{", '"', "\\", '\\"}', "[{", "ä"]
 
@@ -58,7 +58,7 @@ def heard_of(name: str, answer: bytes) -> list[bytes | Status]:
     """Return what such a client hears of a method that gives one answer to a message."""
     target, client = TARGETS[name], Mute()
 
-    class Answering(Method):
+    class ResponseJob(Method):
         is_stream = name == "lease/keepalive"
 
         def on_message(self, call: Call, message: bytes) -> None:
@@ -66,9 +66,9 @@ def heard_of(name: str, answer: bytes) -> list[bytes | Status]:
 
     async def run() -> None:
         port = LocalPort(
-            {target.path.encode(): Answering()}, GrpcLimits(), asyncio.get_running_loop()
+            {target.path.encode(): ResponseJob()}, GrpcLimits(), asyncio.get_running_loop()
         )
-        await talk(client, port.connect().open_raw(target.path), target, asyncio.Lock())
+        await relay(client, port.connect().open_raw(target.path), target, asyncio.Lock())
 
     asyncio.run(run())
     return client.heard
@@ -88,7 +88,7 @@ def test_a_failure_while_reading_the_request_ends_the_call() -> None:
         target = TARGETS["watch"]
         methods = {target.path.encode(): Method()}
         port = LocalPort(methods, GrpcLimits(), asyncio.get_running_loop())
-        await talk(Failing(), port.connect().open_raw(target.path), target, asyncio.Lock())
+        await relay(Failing(), port.connect().open_raw(target.path), target, asyncio.Lock())
 
     with pytest.raises(LookupError):
         asyncio.run(run())

@@ -5,13 +5,13 @@ import pytest
 from etcdpy.base.errors import EtcdError, PeerError
 from etcdpy.mvcc.command import LEASE_GRANT, Command
 from etcdpy.mvcc.lease.requests import LeaseGrant
-from etcdpy.v3.lease.leader_queries import LeaseTimes
+from etcdpy.v3.lease.leader_queries import LeaderQueries
 from etcdpy.v3.lease.lessor import NO_LEASE, Lessor, TimeLeft
 from tests.http.grpc.client import Loop
 from tests.v3.backend import Nobody, SmallBackend
 
 
-class Answer:
+class Reply:
     """Who waits."""
 
     def __init__(self) -> None:
@@ -39,13 +39,13 @@ class Member(SmallBackend):
         self.raft.leader_id = 1
         self.lessor = Lessor(self, loop)
         self.times = self.times._replace(request_s=7.0)
-        self.lease_times = LeaseTimes(self, self.lessor, loop, boot=boot)
+        self.lease_times = LeaderQueries(self, self.lessor, loop, boot=boot)
 
-    def ask(self, *, is_renewal: bool = True) -> Answer:
-        answer = Answer()
-        ask = self.lease_times.renew if is_renewal else self.lease_times.tell
-        ask(7, answer)
-        return answer
+    def ask(self, *, is_renewal: bool = True) -> Reply:
+        reply = Reply()
+        ask = self.lease_times.renew if is_renewal else self.lease_times.time_to_live
+        ask(7, reply)
+        return reply
 
 
 class Pair:
@@ -102,50 +102,50 @@ def test_the_leader_answers_once_it_is_sure_that_it_leads() -> None:
     pair = Pair()
     pair.grant(7, 50)
     pair.one.is_held = True
-    answer = pair.two.ask()
+    reply = pair.two.ask()
     pair.turn()
-    assert answer.left is None
+    assert reply.left is None
     pair.one.make_current()
     pair.turn()
-    assert answer.left == TimeLeft(50, 50)
+    assert reply.left == TimeLeft(50, 50)
 
 
 def test_who_does_not_lead_any_more_says_so_and_the_next_leader_is_asked() -> None:
     pair = Pair()
     pair.grant(7, 50)
     pair.one.raft.leader_id = 0
-    answer = pair.two.ask()
+    reply = pair.two.ask()
     pair.turn()
-    assert answer.left is None
+    assert reply.left is None
     pair.elect(2)
     pair.pass_time(0.2)
-    assert answer.left == TimeLeft(50, 50)
+    assert reply.left == TimeLeft(50, 50)
 
 
 def test_a_leader_that_can_not_prove_it_is_asked_again() -> None:
     pair = Pair()
     pair.grant(7, 50)
     pair.one.refusal = EtcdError(300, b"etcdserver: request timed out")
-    answers = [pair.one.ask(), pair.two.ask()]
+    replies = [pair.one.ask(), pair.two.ask()]
     pair.turn()
-    assert [answer.left for answer in answers] == [None, None]
+    assert [reply.left for reply in replies] == [None, None]
     pair.one.refusal = None
     pair.pass_time(0.2)
-    assert [answer.left for answer in answers] == [TimeLeft(50, 50)] * 2
+    assert [reply.left for reply in replies] == [TimeLeft(50, 50)] * 2
 
 
 def test_a_question_that_got_lost_is_asked_again_and_answered_once() -> None:
     pair = Pair()
     pair.grant(7, 50)
     pair.is_cut = True
-    answer = pair.two.ask()
+    reply = pair.two.ask()
     pair.turn()
     pair.is_cut = False
     pair.one.is_held = True
     pair.pass_time(3)  # twice more
     pair.one.make_current()
     pair.pass_time(1)
-    assert answer.left == TimeLeft(50, 50)
+    assert reply.left == TimeLeft(50, 50)
 
 
 @pytest.mark.parametrize(
@@ -155,13 +155,13 @@ def test_nobody_waits_for_ever(leader_id: int, words: str) -> None:
     pair = Pair()
     pair.elect(leader_id)
     pair.is_cut = True
-    answer, given_up = pair.two.ask(), pair.two.ask()
+    reply, given_up = pair.two.ask(), pair.two.ask()
     pair.pass_time(1)
     given_up.is_over = True
     pair.pass_time(5.5)
-    assert answer.error == ""
+    assert reply.error == ""
     pair.pass_time(1)
-    assert (answer.error, given_up.error) == (words, "")
+    assert (reply.error, given_up.error) == (words, "")
 
 
 @pytest.mark.parametrize("note", [b"x", bytes(25), bytes(24)])
@@ -173,10 +173,10 @@ def test_a_note_that_is_none(note: bytes) -> None:
 def test_an_answer_to_an_earlier_start_is_not_taken_for_one_to_this_start() -> None:
     pair = Pair()
     pair.grant(7, 10)
-    pair.two.lease_times.renew(8, Answer())  # there is no such lease
+    pair.two.lease_times.renew(8, Reply())  # there is no such lease
     pair.loop.turn()
     restarted = pair.members[2] = Member(2, pair.loop, boot=2**63 - 1)
     restarted.notes = pair.two.notes  # still on their way
-    answer = restarted.ask()
+    reply = restarted.ask()
     pair.turn()
-    assert answer.left == TimeLeft(10, 10)
+    assert reply.left == TimeLeft(10, 10)

@@ -107,7 +107,7 @@ def test_a_revocation_takes_the_keys() -> None:
     request = rpc.LeaseRevokeRequest(ID=1)
     revoked = caller.call("Lease/LeaseRevoke", request, rpc.LeaseRevokeResponse)
     assert revoked.header.revision == 4
-    assert not backend.keys.store.living
+    assert not backend.keys.store.live
     gone = (5, "etcdserver: requested lease not found")
     assert caller.refusal("Lease/LeaseRevoke", request) == gone
 
@@ -139,7 +139,7 @@ def test_a_lease_ends_never_early_and_soon_with_its_keys() -> None:
     assert caller.ids() == [1, 2]
     caller.pass_time(0.7)
     assert caller.ids() == [2]
-    assert list(map(key_of, backend.keys.store.living.page(b"", None, 9))) == [b"b"]
+    assert list(map(key_of, backend.keys.store.live.page(b"", None, 9))) == [b"b"]
     caller.pass_time(2.2)
     assert caller.ids() == [2]
     caller.pass_time(0.7)
@@ -192,7 +192,7 @@ def test_many_that_end_together_go_a_few_at_a_time() -> None:
         before = len(backend.keys.store.leases)
         caller.pass_time(lessor.PAUSE_S)
         counts.append(before - len(backend.keys.store.leases))
-    assert max(counts) <= 2 * lessor.PROPOSED_AT_ONCE
+    assert max(counts) <= 2 * lessor.PROPOSALS_PER_SLICE
     assert len(counts) * lessor.PAUSE_S < 2.0
 
 

@@ -8,7 +8,7 @@ import pytest
 
 from etcdpy.mvcc.command import ALARM, Command
 from etcdpy.peers.transport import PeerTransport
-from etcdpy.v3.maintenance.corruption import Checksum, Comparison, sum_up
+from etcdpy.v3.maintenance.corruption import Checksum, CorruptionChecker, compute_checksum
 from tests.v3.backend import SmallBackend
 
 
@@ -26,13 +26,13 @@ async def compare(ours: bytes, theirs: bytes | None, compacted: int = -1) -> lis
     proposed: list[Command] = []
     own.propose_own = proposed.append  # type: ignore[method-assign]
     peer = SimpleNamespace(member_id=2, is_unknown=False)
-    comparison = Comparison(own, cast("PeerTransport", SimpleNamespace(peers=[peer])), None)
+    comparison = CorruptionChecker(own, cast("PeerTransport", SimpleNamespace(peers=[peer])), None)
 
     asked = asyncio.Queue[int]()
 
     async def ask(client: object, peer: object, revision: int) -> Checksum | None:
         asked.put_nowait(revision)
-        return None if theirs is None else await sum_up(other.keys, revision)
+        return None if theirs is None else await compute_checksum(other.keys, revision)
 
     comparison._ask = ask  # type: ignore[method-assign, assignment]
     comparison.start(0.001)

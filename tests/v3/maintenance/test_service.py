@@ -103,7 +103,7 @@ def test_a_defragmentation_waits_for_who_still_reads_what_is_compacted() -> None
     for _ in range(3):
         caller.pass_time(1.0)
     assert not caller.messages(waiting)
-    assert backend.keys.figures.defragmenting_count == 1
+    assert backend.keys.metrics.defragmenting_count == 1
     store.unpin(2)
     caller.pass_time(1.0)
     caller.answer(rpc.DefragmentResponse, waiting)

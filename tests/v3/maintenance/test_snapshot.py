@@ -9,23 +9,25 @@ from itertools import count
 import pytest
 
 from etcdpy.mvcc.compaction import compact
-from etcdpy.mvcc.machine import Keys
+from etcdpy.mvcc.machine import KVStateMachine
 from etcdpy.mvcc.slices import SLICE_KEYS
 from etcdpy.mvcc.store import Store
 from tests.v3.backend import SmallBackend
 from tests.v3.caller import Caller
 
 
-def receive(keys: Keys) -> None:
+def receive(keys: KVStateMachine) -> None:
     keys.replace(Store(keys.store.revision + 1))
 
 
-def forget(keys: Keys) -> None:
+def forget(keys: KVStateMachine) -> None:
     compact(keys.store, keys.store.revision)
     keys.sweeper.sweep(1_000_000)
 
 
-def answer(method: str, turns: int, disturb: Callable[[Keys], None]) -> tuple[list[bytes], bool]:
+def answer(
+    method: str, turns: int, disturb: Callable[[KVStateMachine], None]
+) -> tuple[list[bytes], bool]:
     """Disturb a call after so many slices; return its answer, and whether it was at work still."""
     backend = SmallBackend()
     for number in range(3 * SLICE_KEYS):
@@ -47,7 +49,7 @@ def answer(method: str, turns: int, disturb: Callable[[Keys], None]) -> tuple[li
 @pytest.mark.parametrize("disturb", [receive, forget])
 @pytest.mark.parametrize("method", ["Snapshot", "Hash", "HashKV"])
 def test_maintenance_answers_of_the_state_that_it_began_with(
-    method: str, disturb: Callable[[Keys], None]
+    method: str, disturb: Callable[[KVStateMachine], None]
 ) -> None:
     expected, is_at_work = answer(method, 0, lambda _: None)
     turns = 0

@@ -41,14 +41,14 @@ def revisions_by_id(stream: Watching) -> dict[int, list[int]]:
 def work(monkeypatch: pytest.MonkeyPatch) -> Counter[str]:
     """Count the changes that are read from the history, and the events collected of them."""
     counted = Counter[str]()
-    spread = vars(unsynced)["spread"]
+    spread = vars(unsynced)["distribute"]
 
     def counting(*arguments: object) -> object:
         audiences = spread(*arguments)
         counted.update(read=1, collected=len(audiences))
         return audiences
 
-    monkeypatch.setattr(unsynced, "spread", counting)
+    monkeypatch.setattr(unsynced, "distribute", counting)
     return counted
 
 
@@ -61,7 +61,7 @@ def resume_own_keys(watches: int, events: int) -> None:
     send_creates(stream, [{"key": key, "start_revision": 2} for key in keys])
     expected = {n: list(range(2 + n, 2 + watches * events, watches)) for n in range(watches)}
     assert revisions_by_id(stream) == expected
-    assert backend.keys.figures.resting_count == 0
+    assert backend.keys.metrics.blocked_count == 0
 
 
 @pytest.mark.interpreted
@@ -146,7 +146,7 @@ def test_a_slow_client_misses_nothing_whatever_is_kept_or_dropped(
     for id_, key in enumerate(keys):
         end = len(received[id_]) if id_ in cancelled else None
         assert received[id_] == written[key][:end]
-    assert backend.keys.figures.resting_count == 0
+    assert backend.keys.metrics.blocked_count == 0
 
 
 @pytest.mark.parametrize(
@@ -159,8 +159,8 @@ def test_watches_are_closed_in_slices(streams: int, each: int, is_lost: bool) ->
         stream = Watching(caller)
         send_creates(stream, [{"key": b"%d %d" % (number, n)} for n in range(each)])
     caller.turn()
-    figures, calls = backend.keys.figures, caller.server._sender.calls
-    left = [(figures.watches_count, len(calls))]
+    metrics, calls = backend.keys.metrics, caller.server._sender.calls
+    left = [(metrics.watches_count, len(calls))]
     assert left == [(streams * each, streams)]
     if is_lost:
         caller.server.connection_lost(None)
@@ -168,7 +168,7 @@ def test_watches_are_closed_in_slices(streams: int, each: int, is_lost: bool) ->
         caller.h2.reset_stream(stream.number)
         caller.send_out()
     while True:
-        left.append((figures.watches_count, len(calls)))
+        left.append((metrics.watches_count, len(calls)))
         assert all(before - after <= 500 for before, after in zip(*left[-2:], strict=True))
         if not caller.loop.turn():
             break
@@ -184,7 +184,7 @@ def test_a_stream_that_ends_on_bad_framing_leaves_no_watch(data: bytes) -> None:
     stream.create()
     caller.h2.send_data(stream.number, data, end_stream=True)
     assert stream.status[0] != Code.OK
-    assert backend.keys.figures.watches_count == 0
+    assert backend.keys.metrics.watches_count == 0
 
 
 def test_a_read_error_ends_only_the_streams_that_need_the_history(
@@ -217,4 +217,4 @@ def test_a_read_error_ends_only_the_streams_that_need_the_history(
     again = Watching(caller)
     again.create(start_revision=2)
     assert revisions_by_id(again) == {0: list(range(2, 103))}
-    assert backend.keys.figures.watches_count == 2
+    assert backend.keys.metrics.watches_count == 2

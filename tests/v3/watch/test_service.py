@@ -94,7 +94,7 @@ def test_a_message_that_is_none_ends_the_stream_and_its_watches() -> None:
     text = "grpc: failed to unmarshal the received message: unexpected EOF"
     assert stream.status == (13, text)
     put(backend, b"a")
-    assert not backend.keys.hub.has_news
+    assert not backend.keys.hub.has_batches
 
 
 def test_history_then_what_happens() -> None:
@@ -180,7 +180,7 @@ def test_progress_is_told_after_all_before_it() -> None:
     assert not stream.hear()  # there is no watch
     stream.create(key=b"other")
     others = Watching(caller)
-    for number in range(dispatcher.TOLD_AT_ONCE * 3):
+    for number in range(dispatcher.WATCHERS_PER_SLICE * 3):
         others.create(watch_id=number + 1)
     stream.create()
     stream.hear()
@@ -208,7 +208,7 @@ def test_those_who_can_not_be_told_in_time_hear_of_several_revisions_at_once(
 
 
 def test_a_crowd_that_waits_for_its_turn_hears_at_once_what_has_come_meanwhile() -> None:
-    backend, crowd = SmallBackend(), 3 * dispatcher.TOLD_AT_ONCE
+    backend, crowd = SmallBackend(), 3 * dispatcher.WATCHERS_PER_SLICE
     stream = Watching(Caller(backend))
     for _ in range(crowd):
         stream.create(b"a")
@@ -309,7 +309,7 @@ def test_what_belongs_to_a_stream_ends_with_it() -> None:
         stream.create(start_revision=start)
         stream.cancel()
     assert backend.keys.hub._in_step.is_idle
-    assert not backend.keys.hub.is_behind
+    assert not backend.keys.hub.has_unsynced
 
 
 @pytest.mark.parametrize("is_asked", [True, False])
@@ -318,7 +318,7 @@ def test_progress_does_not_overtake_history_that_is_read_while_it_waits(is_asked
     caller = Caller(backend, count().__next__)  # each slice takes a whole turn
     stream, others = Watching(caller), Watching(caller)
     stream.create(b"b", progress_notify=True)
-    for _ in range(4 * dispatcher.TOLD_AT_ONCE):
+    for _ in range(4 * dispatcher.WATCHERS_PER_SLICE):
         others.create()
     stream.hear()
     own = caller.server._sender.calls[stream.number.to_bytes(4, "big")].state

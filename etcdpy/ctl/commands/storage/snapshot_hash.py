@@ -12,7 +12,7 @@ from etcdpy.ctl.commands.storage.file_lock import shared_lock
 from etcdpy.ctl.errors import ArgumentsError, CtlError
 from etcdpy.ctl.invocation import Invocation
 from etcdpy.ctl.output.formats import table
-from etcdpy.mvcc.machine import Keys
+from etcdpy.mvcc.machine import KVStateMachine
 from etcdpy.pb.errors import V3Error
 from etcdpy.startup.from_backup import INVALID_BACKUP_ERRORS, bumped_in, rows_of
 from etcdpy.v3.maintenance.hashing import hash_history
@@ -54,7 +54,7 @@ def hashkv(call: Invocation) -> None:
 
 def _hash_file(path: Path, revision: int) -> _Hash:
     """Hash up to `revision`, 0 for the latest.  Raises: RefusedError, any of REFUSALS."""
-    keys = Keys()
+    keys = KVStateMachine()
     with BoltFile(path) as file:
         restorer = keys.restorer()
         for row in rows_of(file, index=1):
