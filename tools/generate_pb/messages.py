@@ -131,6 +131,6 @@ def _describe(field: FieldDescriptor) -> tuple[str, str, str]:
     if field.is_repeated:
         assert annotation not in ("int", "bool"), f"{field.full_name} is packed"
         return f"({kind},)", f"Sequence[{annotation}]", "()"
-    if field.containing_oneof is not None or field.name in _OPTIONAL:
+    if field.containing_oneof or (field.message_type and field.name in _OPTIONAL):
         return kind, f"{annotation} | None", "None"
     return kind, annotation, default

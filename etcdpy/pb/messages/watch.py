@@ -19,7 +19,7 @@ class WatchCreateRequest(Message):
     range_end: bytes = b""
     start_revision: int = 0
     progress_notify: bool = False
-    prev_kv: bool | None = None
+    prev_kv: bool = False
     watch_id: int = 0
     fragment: bool = False
     fields: ClassVar[Fields] = (
