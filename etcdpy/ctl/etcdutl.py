@@ -59,8 +59,8 @@ COMMANDS: Final = (
         Flag("target-version", "", "the etcd version to migrate to, as X.Y"),
     )),
     Command("snapshot", "", "Copies of all data"),
-    _OF_CTL["snapshot restore"]._replace(handler="storage.snapshot.make_directory"),
-    Command("snapshot save", "<filename>", "Is done by etcdctl", "etcdutl.refuse_to_save"),
+    _OF_CTL["snapshot restore"]._replace(handler="storage.snapshot.restore_data_dir"),
+    Command("snapshot save", "<filename>", "Is done by etcdctl", "etcdutl.reject_save"),
     _OF_CTL["snapshot status"]._replace(handler="storage.snapshot.show_status"),
     Command("version", "", "Show the version of this command", "etcdutl.show_version"),
 )  # fmt: skip
