@@ -24,7 +24,7 @@ class Caller(Client):
         arrival: ConnectionInfo = PLAIN,
     ) -> None:
         """`clock` tells for how long the loop is kept from others."""
-        super().__init__(arrival=arrival)
+        super().__init__(info=arrival)
         self.methods.update(methods_of(backend, self.loop, clock))
         for interval_s, action in backend.repeated:
             self._repeat(interval_s, action)

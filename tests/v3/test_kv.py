@@ -145,7 +145,7 @@ def test_others_are_served_while_everything_is_read() -> None:
     backend = SmallBackend()
     for number in range(10 * SLICE_KEYS):
         backend.keys.store.put(b"%05d" % number, b"", 0)
-    backend.keys.store.settle()
+    backend.keys.store.commit()
     looks = count()
     caller = Caller(backend, lambda: next(looks) * TURN_S)  # each slice takes a turn's time
     streams = [caller.begin("/etcdserverpb.KV/Range") for _ in range(3)]
@@ -169,7 +169,7 @@ def test_a_client_that_is_gone_costs_no_further_slice() -> None:
     caller = Caller(backend)
     for number in range(1_100):
         backend.keys.store.put(b"%04d" % number, b"", 0)
-    backend.keys.store.settle()
+    backend.keys.store.commit()
     backend.is_held = True
     stream = caller.open("KV/Range", ALL)
     caller.h2.reset_stream(stream)

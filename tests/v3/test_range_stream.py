@@ -27,7 +27,7 @@ COMPACTED = 11, "etcdserver: mvcc: required revision has been compacted"
 def fill(store: Store, keys: int, value: bytes) -> int:
     for number in range(keys):
         store.put(b"k%05d" % number, value, 0)
-    store.settle()
+    store.commit()
     return store.revision
 
 
@@ -117,7 +117,7 @@ def test_writes_during_the_stream_are_not_seen() -> None:
     backend.keys.store.delete(b"k01400")
     fill(backend.keys.store, 1300, b"new")
     backend.keys.store.put(b"k9", b"new", 0)
-    backend.keys.store.settle()
+    backend.keys.store.commit()
     compact(backend.keys.store, revision)
     backend.keys.sweeper.sweep(1_000_000)
     caller.turn()

@@ -16,7 +16,7 @@ def test_the_past_goes_in_slices() -> None:
     assert not loop.later
     for _ in range(2 * SLICE_CHANGES):
         keys.store.put(b"foo", b"", 0)
-        keys.store.settle()
+        keys.store.commit()
     compact(keys.store, keys.store.revision)
     sweeper.look()
     sweeper.when_done(lambda: told.append(1))
@@ -34,7 +34,7 @@ def test_what_is_left_at_a_stop_stays() -> None:
     sweeper.stop()
     for _ in range(2):
         keys.store.put(b"foo", b"", 0)
-        keys.store.settle()
+        keys.store.commit()
     compact(keys.store, 3)
     sweeper.look()
     sweeper.stop()

@@ -55,6 +55,6 @@ def test_those_who_wish_the_same_are_one_audience() -> None:
     for interval in (KeyInterval(b"a"), KeyInterval(b"a", b"b")):
         group = WatcherGroup(interval, NO_PUTS, 1)
         index.add(group)
-        assert index.find_like(Watcher(interval, 0, NO_PUTS)) is group
-        assert index.find_like(Watcher(interval)) is None
-    assert index.find_like(Watcher(KeyInterval(b"b"), 0, NO_PUTS)) is None
+        assert index.find_matching(Watcher(interval, 0, NO_PUTS)) is group
+        assert index.find_matching(Watcher(interval)) is None
+    assert index.find_matching(Watcher(KeyInterval(b"b"), 0, NO_PUTS)) is None

@@ -14,7 +14,7 @@ from tests.v3.backend import SmallBackend
 
 def put(backend: SmallBackend, value: bytes) -> None:
     backend.keys.store.put(b"a", value, 0)
-    backend.keys.store.settle()
+    backend.keys.store.commit()
 
 
 async def compare(ours: bytes, theirs: bytes | None, compacted: int = -1) -> list[Any]:

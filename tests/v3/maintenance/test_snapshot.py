@@ -32,7 +32,7 @@ def answer(
     backend = SmallBackend()
     for number in range(3 * SLICE_KEYS):
         backend.keys.store.put(b"%d" % (number % 7), b"", 0)
-        backend.keys.store.settle()
+        backend.keys.store.commit()
     caller = Caller(backend, count().__next__)  # each slice takes a whole turn
     stream = caller.begin(f"/etcdserverpb.Maintenance/{method}")
     caller.send(stream, b"")

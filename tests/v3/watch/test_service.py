@@ -43,9 +43,9 @@ def put(backend: SmallBackend, *keys: bytes, value: bytes = b"") -> None:
     store = backend.keys.store
     for key in keys:
         store.put(key, value, 0)
-        backend.keys.hub.hear(store, store.writes)
-        backend.keys.hub.settle(store.next_revision)
-        store.settle()
+        backend.keys.hub.on_changes(store, store.writes)
+        backend.keys.hub.commit(store.next_revision)
+        store.commit()
         backend.keys.notify_watchers()
 
 
