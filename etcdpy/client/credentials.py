@@ -5,6 +5,7 @@ from typing import Final
 from etcdpy.client.responses import LastFields
 from etcdpy.http.grpc.client_connection import CallResult, Status
 from etcdpy.http.http2.hpack import Field
+from etcdpy.pb import field_numbers, tags
 from etcdpy.pb.errors import AUTH_DISABLED, INVALID_TOKEN, OLD_AUTH_REVISION, USER_EMPTY
 from etcdpy.pb.wire import bytes_field
 
@@ -15,7 +16,6 @@ LOGINS_MAX: Final = 3
 #: A server rejects a request with these before it executes anything.  The user name is empty when
 #: authentication was enabled after the client had tried to log in.
 _TOKEN_ERRORS: Final = (INVALID_TOKEN.text, OLD_AUTH_REVISION.text, USER_EMPTY.text)
-_TOKEN_FIELD: Final = 2
 
 
 class Credentials:
@@ -25,13 +25,14 @@ class Credentials:
         self.can_log_in = bool(user and password and not token)
         self.needs_login = self.can_log_in
         self.fields: tuple[Field, ...] = ((b"token", token),) if token else ()
-        self.login_request = bytes_field(b"\x0a", user) + bytes_field(b"\x12", password)
+        self.login_request = bytes_field(tags.AUTHENTICATE_REQUEST_NAME, user)
+        self.login_request += bytes_field(tags.AUTHENTICATE_REQUEST_PASSWORD, password)
 
     def on_login(self, response: CallResult) -> Status | None:
         """Take the response to `login_request`; return the error if the login failed."""
         if not response.status.is_ok and response.status.text != AUTH_DISABLED.text:
             return response.status
-        token = LastFields(response.message).bytes(_TOKEN_FIELD)
+        token = LastFields(response.message).bytes(field_numbers.AUTHENTICATE_RESPONSE_TOKEN)
         self.needs_login, self.fields = False, ((b"token", token),) if token else ()
         return None
 

@@ -15,10 +15,10 @@ from etcdpy.client.responses import LastFields
 from etcdpy.client.retry import REQUIRE_LEADER, StreamRetry, is_transient
 from etcdpy.client.watches import PROGRESS_REQUEST, WATCH_PATH, Watches
 from etcdpy.http.grpc.client_connection import TIMED_OUT, Status
+from etcdpy.pb import field_numbers, tags
 from etcdpy.pb.wire import number_field
 
 _KEEP_ALIVE_PATH: Final = "/etcdserverpb.Lease/LeaseKeepAlive"
-_TTL_FIELD: Final = 3
 
 
 class StreamError(Exception):
@@ -110,7 +110,7 @@ class LeaseKeeper:
     ) -> None:
         self.timer = timer
         self._channel = channel
-        self._request = number_field(b"\x08", lease_id)
+        self._request = number_field(tags.LEASE_KEEP_ALIVE_REQUEST_ID, lease_id)
         self._retry = StreamRetry(channel.credentials)
         self._stream: BlockingStream | None = None
 
@@ -137,7 +137,7 @@ class LeaseKeeper:
             switch_s = sent_s + response_s if channel.balancer.has_choice else None
             if (message := stream.receive(earliest(end_s, switch_s))) is not None:
                 self._retry.on_response()
-                ttl_s = LastFields(message).number(_TTL_FIELD)
+                ttl_s = LastFields(message).number(field_numbers.LEASE_KEEP_ALIVE_RESPONSE_TTL)
                 if ttl_s <= 0:
                     return None
                 self.timer = LeaseTimer(sent_s, ttl_s)

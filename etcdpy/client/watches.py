@@ -10,15 +10,12 @@ from etcdpy.client.credentials import Credentials
 from etcdpy.client.responses import LastFields
 from etcdpy.client.retry import LEADERLESS_S, NO_LEADER, StreamRetry, is_transient
 from etcdpy.http.grpc.client_connection import Status
+from etcdpy.pb import field_numbers, tags
 from etcdpy.pb.errors import INVALID_TOKEN, PERMISSION_DENIED
 from etcdpy.pb.wire import number_field, sized
 
 WATCH_PATH: Final = "/etcdserverpb.Watch/Watch"
-PROGRESS_REQUEST: Final = b"\x1a\x00"
-
-# The field numbers of WatchResponse, ResponseHeader, Event and KeyValue.
-_HEADER, _WATCH_ID, _CREATED, _CANCELED, _CANCEL_REASON, _EVENTS = 1, 2, 3, 4, 6, 11
-_REVISION, _KV, _MOD_REVISION = 3, 2, 3
+PROGRESS_REQUEST: Final = sized(tags.WATCH_REQUEST_PROGRESS_REQUEST, b"")
 
 
 class _WatchResponse(NamedTuple):
@@ -35,15 +32,17 @@ class _WatchResponse(NamedTuple):
         """Raises: MalformedError."""
         fields = LastFields(message)
         # History arrives in batches, each with the server's current revision in its header.
-        if event := fields.bytes(_EVENTS):
-            revision = LastFields(LastFields(event).bytes(_KV)).number(_MOD_REVISION)
+        if event := fields.bytes(field_numbers.WATCH_RESPONSE_EVENTS):
+            kv = LastFields(LastFields(event).bytes(field_numbers.EVENT_KV))
+            revision = kv.number(field_numbers.KEY_VALUE_MOD_REVISION)
         else:
-            revision = LastFields(fields.bytes(_HEADER)).number(_REVISION)
+            header = LastFields(fields.bytes(field_numbers.WATCH_RESPONSE_HEADER))
+            revision = header.number(field_numbers.RESPONSE_HEADER_REVISION)
         return _WatchResponse(
-            fields.number(_WATCH_ID),
-            bool(fields.number(_CREATED)),
-            bool(fields.number(_CANCELED)),
-            fields.bytes(_CANCEL_REASON).decode("utf-8", "replace"),
+            fields.number(field_numbers.WATCH_RESPONSE_WATCH_ID),
+            bool(fields.number(field_numbers.WATCH_RESPONSE_CREATED)),
+            bool(fields.number(field_numbers.WATCH_RESPONSE_CANCELED)),
+            fields.bytes(field_numbers.WATCH_RESPONSE_CANCEL_REASON).decode("utf-8", "replace"),
             revision,
         )
 
@@ -143,5 +142,7 @@ class Watches:
 
     def _request(self, watch_id: int) -> bytes:
         self._uncreated.add(watch_id)
-        start = number_field(b"\x18", self.cursors[watch_id].start_revision)
-        return sized(b"\x0a", self._options[watch_id] + start + number_field(b"\x38", watch_id))
+        revision, request = self.cursors[watch_id].start_revision, self._options[watch_id]
+        request += number_field(tags.WATCH_CREATE_REQUEST_START_REVISION, revision)
+        request += number_field(tags.WATCH_CREATE_REQUEST_WATCH_ID, watch_id)
+        return sized(tags.WATCH_REQUEST_CREATE_REQUEST, request)

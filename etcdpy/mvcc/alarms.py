@@ -8,6 +8,7 @@ Source: the v3 API's page on maintenance, "Alarms".
 from typing import Final
 
 from etcdpy.mvcc.lease.requests import LeaseGrant, LeaseRevoke
+from etcdpy.pb import field_numbers, tags
 from etcdpy.pb.base import Request
 from etcdpy.pb.errors import CORRUPT_CLUSTER, NO_SPACE, V3Error
 from etcdpy.pb.requests import CompactionRequest, DeleteRangeRequest, PutRequest
@@ -44,9 +45,9 @@ class AlarmRequest(Request):
         """Return the message's bytes."""
         return b"".join(
             (
-                number_field(b"\x08", self.is_on),
-                number_field(b"\x10", self.member),
-                number_field(b"\x18", self.kind),
+                number_field(tags.ALARM_COMMAND_IS_ON, self.is_on),
+                number_field(tags.ALARM_COMMAND_MEMBER_ID, self.member),
+                number_field(tags.ALARM_COMMAND_ALARM, self.kind),
             )
         )
 
@@ -56,11 +57,11 @@ def read_alarm(data: bytes) -> AlarmRequest:
     request, reader = AlarmRequest(), Reader(data, "AlarmRequest")
     while reader.next():
         field = reader.field
-        if field == 1:
+        if field == field_numbers.ALARM_COMMAND_IS_ON:
             request.is_on = reader.flag("IsOn")
-        elif field == 2:
+        elif field == field_numbers.ALARM_COMMAND_MEMBER_ID:
             request.member = reader.number("MemberID") & 0xFFFF_FFFF_FFFF_FFFF
-        elif field == 3:
+        elif field == field_numbers.ALARM_COMMAND_ALARM:
             request.kind = reader.number("Alarm")
         else:
             reader.skip()

@@ -13,6 +13,7 @@ from etcdpy.mvcc.fetching import changes_of, page_of, version_of
 from etcdpy.mvcc.slices import Slice, Work, drain, sort, weight_of
 from etcdpy.mvcc.store import Store
 from etcdpy.mvcc.version import is_tombstone, key_of, mod_revision, new_version, without_head
+from etcdpy.pb import tags
 from etcdpy.pb.wire import sized
 
 Pieces = Generator[bytes | None, None, None]
@@ -134,5 +135,5 @@ def _entry(version: bytes, place: int) -> tuple[bytes, bytes]:
     """Return key and value of a version's entry."""
     key = _KEY.pack(mod_revision(version), b"_", place)
     if is_tombstone(version):
-        return key + TOMBSTONE, sized(b"\x0a", key_of(version))
+        return key + TOMBSTONE, sized(tags.KEY_VALUE_KEY, key_of(version))
     return key, without_head(version) if key_of(version) else b""

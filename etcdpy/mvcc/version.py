@@ -12,12 +12,20 @@ Every function here is hot; each walks over the few bytes that it needs.
 """
 
 from collections.abc import Iterator
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
+from etcdpy.pb.tags import (
+    KEY_VALUE_CREATE_REVISION,
+    KEY_VALUE_CREATE_REVISION_BYTE,
+    KEY_VALUE_KEY,
+    KEY_VALUE_LEASE,
+    KEY_VALUE_MOD_REVISION,
+    KEY_VALUE_VALUE,
+    KEY_VALUE_VALUE_BYTE,
+    KEY_VALUE_VERSION,
+    RANGE_RESPONSE_KVS,
+)
 from etcdpy.pb.wire import varint
-
-_CREATE: Final = 0x10
-_VALUE: Final = 0x2A
 
 
 class KeyValue(NamedTuple):
@@ -35,7 +43,16 @@ def new_version(
     key: bytes, value: bytes, *, created: int, modified: int, number: int, lease: int
 ) -> bytes:
     """Return a version of which all is known, as where a key is created."""
-    head = b"".join((b"\x0a", varint(len(key)), key, b"\x10", varint(created), b"\x18"))
+    head = b"".join(
+        (
+            KEY_VALUE_KEY,
+            varint(len(key)),
+            key,
+            KEY_VALUE_CREATE_REVISION,
+            varint(created),
+            KEY_VALUE_MOD_REVISION,
+        )
+    )
     return _version(head, varint(modified), varint(number), value, lease)
 
 
@@ -49,37 +66,51 @@ def next_version(previous: bytes, value: bytes, revision: int, lease: int) -> by
 
 def _version(head: bytes, modified: bytes, number: bytes, value: bytes, lease: int) -> bytes:
     """Return a version; `head` is its beginning, up to what tells the revision that made it."""
-    begin = b"\x2a" + varint(len(value)) if value else b""
-    end = b"\x30" + varint(lease) if lease else b""
+    begin = KEY_VALUE_VALUE + varint(len(value)) if value else b""
+    end = KEY_VALUE_LEASE + varint(lease) if lease else b""
     size = len(head) + len(modified) + 1 + len(number) + len(begin) + len(value) + len(end)
-    return b"".join((b"\x12", varint(size), head, modified, b"\x20", number, begin, value, end))
+    return b"".join(
+        (
+            RANGE_RESPONSE_KVS,
+            varint(size),
+            head,
+            modified,
+            KEY_VALUE_VERSION,
+            number,
+            begin,
+            value,
+            end,
+        )
+    )
 
 
 def new_tombstone(key: bytes, revision: int) -> bytes:
     """Return the version that a deletion makes."""
-    body = b"".join((b"\x0a", varint(len(key)), key, b"\x18", varint(revision)))
-    return b"".join((b"\x12", varint(len(body)), body))
+    body = b"".join(
+        (KEY_VALUE_KEY, varint(len(key)), key, KEY_VALUE_MOD_REVISION, varint(revision))
+    )
+    return b"".join((RANGE_RESPONSE_KVS, varint(len(body)), body))
 
 
 def tombstones_of(versions: list[bytes], revision: int) -> list[bytes]:
     """Return the deletions of all these in one revision: a million of them are one command."""
-    tail, found = b"\x18" + varint(revision), []
+    tail, found = KEY_VALUE_MOD_REVISION + varint(revision), []
     for version in versions:
         begin = _after_number(version, 1)
         key = version[begin : _after_key(version)]
-        found.append(b"".join((b"\x12", varint(len(key) + len(tail)), key, tail)))
+        found.append(b"".join((RANGE_RESPONSE_KVS, varint(len(key) + len(tail)), key, tail)))
     return found
 
 
 def is_tombstone(version: bytes) -> bool:
     """Tell whether the key was gone then."""
-    return version[_after_key(version)] != _CREATE
+    return version[_after_key(version)] != KEY_VALUE_CREATE_REVISION_BYTE
 
 
 def mod_revision(version: bytes) -> int:
     """Return the revision that made it."""
     at = _after_key(version)
-    if version[at] == _CREATE:
+    if version[at] == KEY_VALUE_CREATE_REVISION_BYTE:
         at = _after_number(version, at + 1)
     return _number(version, at + 1)
 
@@ -98,7 +129,7 @@ def version_number(version: bytes) -> int:
 def lease_of(version: bytes) -> int:
     """Return the lease that the key had then, 0 for none."""
     at = _after_key(version)
-    if version[at] != _CREATE:
+    if version[at] != KEY_VALUE_CREATE_REVISION_BYTE:
         return 0
     return _lease_at(version, _after_value(version, _after_revisions(version, at)))
 
@@ -114,7 +145,7 @@ def read_version(version: bytes) -> KeyValue:
     """Return all that it says."""
     created = _after_key(version)
     key = version[_key_begin(version) : created]
-    if version[created] != _CREATE:
+    if version[created] != KEY_VALUE_CREATE_REVISION_BYTE:
         return KeyValue(key, 0, _number(version, created + 1), 0, b"", 0)
     modified = _after_number(version, created + 1)
     number = _after_number(version, modified + 1)
@@ -134,7 +165,7 @@ def read_marks(version: bytes) -> tuple[bytes, int, int, int]:
     """Return key, mod_revision, version and lease: all that a restart asks of a million of them."""
     created = _after_key(version)
     key = version[_key_begin(version) : created]
-    if version[created] != _CREATE:
+    if version[created] != KEY_VALUE_CREATE_REVISION_BYTE:
         return key, _number(version, created + 1), 0, 0
     modified = _after_number(version, created + 1)
     number = _after_number(version, modified + 1)
@@ -164,7 +195,9 @@ def without_value(version: bytes) -> bytes:
     if end == begin:
         return version
     size = varint(begin - _after_number(version, 1) + len(version) - end)
-    return b"".join((b"\x12", size, version[_after_number(version, 1) : begin], version[end:]))
+    return b"".join(
+        (RANGE_RESPONSE_KVS, size, version[_after_number(version, 1) : begin], version[end:])
+    )
 
 
 def without_head(version: bytes) -> bytes:
@@ -202,7 +235,7 @@ def _after_revisions(version: bytes, at: int) -> int:
 
 def _after_value(version: bytes, at: int) -> int:
     """Return where the value that may begin at `at` ends."""
-    if at == len(version) or version[at] != _VALUE:
+    if at == len(version) or version[at] != KEY_VALUE_VALUE_BYTE:
         return at
     return _after_number(version, at + 1) + _number(version, at + 1)
 

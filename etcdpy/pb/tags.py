@@ -149,3 +149,11 @@ HEALTH_ENTRY_KEY: Final = b"\x0a"
 HEALTH_ENTRY_VALUE: Final = b"\x12"
 
 KUBERNETES_OBJECT_METADATA: Final = b"\x0a"
+
+# The tags of KeyValue as integers, to compare with one byte of a message.
+KEY_VALUE_KEY_BYTE: Final = 0x0A
+KEY_VALUE_CREATE_REVISION_BYTE: Final = 0x10
+KEY_VALUE_MOD_REVISION_BYTE: Final = 0x18
+KEY_VALUE_VERSION_BYTE: Final = 0x20
+KEY_VALUE_VALUE_BYTE: Final = 0x2A
+KEY_VALUE_LEASE_BYTE: Final = 0x30

@@ -192,3 +192,26 @@ def to_int32(number: int) -> int:
     """Truncate an int64 to an int32, as Go does when it decodes an enum."""
     number &= 0xFFFF_FFFF
     return number - (1 << 32) if number >> 31 else number
+
+
+def find_field(data: bytearray, at: int) -> tuple[int, int, int]:
+    """Return the number of the field at offset `at`, and the offsets of its content.
+
+    The message must be one that this server encoded: it is not validated.
+    """
+    tag, begin = _read_trusted_varint(data, at)
+    value, end = _read_trusted_varint(data, begin)
+    if tag & 7 == VARINT:
+        return tag >> 3, begin, end
+    assert tag & 7 == SIZED  # the API has no fixed-width numbers
+    return tag >> 3, end, end + value
+
+
+def _read_trusted_varint(data: bytearray, at: int) -> tuple[int, int]:
+    """Return the number at offset `at`, and the offset after it."""
+    value = shift = 0
+    while (byte := data[at]) >= 0x80:
+        value |= (byte & 0x7F) << shift
+        shift += 7
+        at += 1
+    return value | byte << shift, at + 1

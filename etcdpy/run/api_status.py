@@ -5,7 +5,7 @@ import logging
 from etcdpy.base.api_warnings import find_open_api_warning
 from etcdpy.http.grpc.calls import Call
 from etcdpy.http.grpc.methods import Method
-from etcdpy.pb.wire import varint
+from etcdpy.pb.messages.api_status import ApiStatusResponse
 from etcdpy.v2.auth.store import USERS
 from etcdpy.v2.backend import Backend
 from etcdpy.v3.auth.root_check import RootCheck
@@ -30,15 +30,14 @@ class ApiStatus(Method):
         """Respond with the current state."""
         tree = self._v2.tree
         users = tree.find_node(USERS)
-        flags = (
-            self._serves_v2,
-            self._v2.authority.store.peek_enabled(),
-            self._v3.is_enabled(),
-            tree.usage.keys > 0,
-            users is not None and bool(users.children),
+        status = ApiStatusResponse(
+            serves_v2=self._serves_v2,
+            has_v2_auth=self._v2.authority.store.peek_enabled(),
+            has_v3_auth=self._v3.is_enabled(),
+            has_v2_keys=tree.usage.keys > 0,
+            has_v2_users=users is not None and bool(users.children),
         )
-        fields = (varint(number << 3) + b"\x01" for number, is_set in enumerate(flags, 1) if is_set)
-        call.reply(b"".join(fields))
+        call.reply(status.encode())
 
     def log_changes(self) -> None:
         """Log a warning once each time that one API is left open while the other is guarded."""

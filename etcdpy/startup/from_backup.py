@@ -32,7 +32,7 @@ from etcdpy.mvcc.etcd_layout import TOMBSTONE
 from etcdpy.mvcc.machine import KVStateMachine
 from etcdpy.mvcc.store import FIRST_REVISION, NEVER
 from etcdpy.mvcc.version import is_tombstone, key_of, lease_of, new_tombstone, without_head
-from etcdpy.pb import auth_pb2
+from etcdpy.pb import auth_pb2, tags
 from etcdpy.pb.kv_pb2 import KeyValue
 from etcdpy.pb.wire import Reader, sized
 from etcdpy.replica.snapshot_taking import write_snapshot_now
@@ -216,7 +216,7 @@ def _changes_in(file: BoltFile) -> Iterator[_Changes]:
             if key.endswith(TOMBSTONE) and len(key) > _REVISION.size:
                 found.append((place, new_tombstone(KeyValue.FromString(value).key, revision)))
             elif value:
-                found.append((place, sized(b"\x12", value)))
+                found.append((place, sized(tags.RANGE_RESPONSE_KVS, value)))
         yield revision, found
 
 
@@ -249,7 +249,7 @@ def _detach(changes: Iterator[_Changes], orphans: dict[bytes, int]) -> Iterator[
                 text = "%s: lease %s is not in the backup, so key %s is restored without a lease"
                 log.warning(text, event, lease, key, extra=extra)
                 pair.lease = 0
-                found[at] = place, sized(b"\x12", pair.SerializeToString())
+                found[at] = place, sized(tags.RANGE_RESPONSE_KVS, pair.SerializeToString())
         yield revision, found
 
 

@@ -19,7 +19,7 @@ from etcdpy.http.grpc.client_connection import TIMED_OUT, Status
 from etcdpy.http.grpc.endpoints import Endpoint
 from etcdpy.http.grpc.keepalive import Pings
 from etcdpy.http.http2.hpack import Field
-from etcdpy.pb import rpc_pb2
+from etcdpy.pb import rpc_pb2, tags
 from etcdpy.pb.wire import bytes_field
 from etcdpy.settings.config import Config
 from etcdpy.tls.contexts import ClientTls
@@ -72,7 +72,8 @@ class V3Registry:
         if not name:
             return
         # Encoded by hand because protobuf rejects a password that is not UTF-8.
-        request = bytes_field(b"\x0a", name) + bytes_field(b"\x12", password)
+        request = bytes_field(tags.AUTHENTICATE_REQUEST_NAME, name)
+        request += bytes_field(tags.AUTHENTICATE_REQUEST_PASSWORD, password)
         try:
             response = await self._call("Auth/Authenticate", request, rpc_pb2.AuthenticateResponse)
         except RequestFailedError as error:

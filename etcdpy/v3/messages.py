@@ -1,15 +1,12 @@
 """Messages that are read by protobuf: all but the hot ones."""
 
-from typing import Final, TypeVar
+from typing import TypeVar
 
 from google.protobuf.message import DecodeError, Message
 
-from etcdpy.pb.wire import SIZED, MalformedError, Reader, sized, varint
+from etcdpy.pb.wire import SIZED, MalformedError, Reader, sized, tag_of
 
 M = TypeVar("M", bound=Message)
-
-#: The number of the field `password` in every request that has one.
-_PASSWORD: Final = 2
 
 
 def parse(kind: type[M], data: bytes) -> M:
@@ -35,8 +32,8 @@ def parse_with_password(kind: type[M], data: bytes) -> tuple[M, str]:
             reader.skip()
             continue
         content = reader.bytes(field.name[0].upper() + field.name[1:])
-        if field.number == _PASSWORD:
+        if field.name == "password":
             password = content
         else:
-            others.append(sized(varint(field.number << 3 | SIZED), content))
+            others.append(sized(tag_of(field.number, SIZED), content))
     return parse(kind, b"".join(others)), password.decode("utf-8", "surrogateescape")

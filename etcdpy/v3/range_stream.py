@@ -14,6 +14,7 @@ from etcdpy.http.grpc.calls import Call
 from etcdpy.http.grpc.methods import RpcError
 from etcdpy.mvcc.checks import check_request
 from etcdpy.mvcc.range_cursor import RangeCursor
+from etcdpy.pb import tags
 from etcdpy.pb.requests import BY_KEY, SORT_ASCEND, SORT_NONE, RangeRequest, read_range
 from etcdpy.pb.wire import number_field, varint
 from etcdpy.v3.context import ServiceContext, Unary
@@ -23,9 +24,6 @@ from etcdpy.v3.responses import PIECE_BYTES, Body, Versions
 
 _NO_SORTING: Final = "RangeStream does not support custom sort orders"
 _NO_FILTERS: Final = "RangeStream does not support revision filters"
-_RANGE_RESPONSE_TAG: Final = b"\x0a"
-_MORE_TAG: Final = b"\x18"
-_COUNT_TAG: Final = b"\x20"
 
 
 class RangeStream(Unary):
@@ -102,7 +100,8 @@ class _Stream:
         call, cursor = self._call, self._cursor
         versions = cursor.next_part(self._context.keys.store)
         if cursor.is_done:
-            totals = number_field(_MORE_TAG, cursor.more) + number_field(_COUNT_TAG, cursor.count)
+            totals = number_field(tags.RANGE_RESPONSE_MORE, cursor.more)
+            totals += number_field(tags.RANGE_RESPONSE_COUNT, cursor.count)
             self._send(versions, self._context.headers.at(cursor.header_revision) + totals)
             call.finish()
             return False
@@ -114,7 +113,7 @@ class _Stream:
     def _send(self, versions: list[bytes], fields: bytes) -> None:
         """Send a RangeStreamResponse; a large one is copied only as the client reads it."""
         size = sum(map(len, versions)) + len(fields)
-        head = _RANGE_RESPONSE_TAG + varint(size)
+        head = tags.RANGE_STREAM_RESPONSE_RANGE_RESPONSE + varint(size)
         if size <= PIECE_BYTES:
             self._call.send(b"".join(chain((head, fields), versions)))
             return

@@ -12,15 +12,17 @@ from etcdpy.base.errors import EtcdError
 from etcdpy.base.histograms import Histogram
 from etcdpy.http.grpc.calls import Call
 from etcdpy.mvcc.reading import Reading
+from etcdpy.pb import tags
 from etcdpy.pb.base import Request
 from etcdpy.pb.errors import INVALID_SORT, V3Error
 from etcdpy.pb.requests import BY_KEY, BY_VALUE, SORT_DESCEND, SORT_NONE, PutRequest, RangeRequest
 from etcdpy.pb.txn import TxnRequest
+from etcdpy.pb.wire import number_field
 from etcdpy.v3.context import ServiceContext, Waiting
 from etcdpy.v3.errors import rpc_error_of
 from etcdpy.v3.responses import PIECE_BYTES
 
-_COUNT_ONE: Final = b"\x20\x01"
+_COUNT_ONE: Final = number_field(tags.RANGE_RESPONSE_COUNT, 1)
 
 
 def check_sorting(request: Request | None) -> None:

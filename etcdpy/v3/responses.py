@@ -11,6 +11,7 @@ from typing import Final
 
 from etcdpy.mvcc.results import DeleteResult, PutResult, RangeResult, Result, TxnResult
 from etcdpy.mvcc.slices import Work
+from etcdpy.pb import tags
 from etcdpy.pb.wire import number_field, sized, varint
 
 #: A piece of a large answer has as much at least; the last one may have less.
@@ -18,9 +19,9 @@ PIECE_BYTES: Final = 32 * 1024
 #: So many versions are measured in a fraction of a millisecond.
 VERSIONS_PER_SLICE: Final = 10_000
 
-_PREV_KVS: Final = b"\x1a"  # the tag that versions have in a DeleteRangeResponse
-_SUCCEEDED: Final = b"\x10\x01"
-_NO_HEADER: Final = b"\x0a\x00"
+_SUCCEEDED: Final = number_field(tags.TXN_RESPONSE_SUCCEEDED, 1)
+_MORE: Final = number_field(tags.RANGE_RESPONSE_MORE, 1)
+_NO_HEADER: Final = sized(tags.TXN_RESPONSE_HEADER, b"")
 
 
 class Versions:
@@ -57,9 +58,9 @@ class Body:
         if items:
             self.parts.append(Versions(items, tag))
 
-    def add_message(self, tags: tuple[bytes, bytes], message: "Body") -> None:
+    def add_message(self, field_tags: tuple[bytes, bytes], message: "Body") -> None:
         """Add a message in a message."""
-        outer, inner = tags
+        outer, inner = field_tags
         head = inner + varint(message.size)
         self.add(outer + varint(len(head) + message.size) + head)
         self.parts += message.parts
@@ -99,7 +100,9 @@ def maybe_encode_short(result: Result) -> bytes | None:
     if isinstance(result, TxnResult) and result.succeeded and len(result.responses) == 1:
         put = result.responses[0]
         if isinstance(put, PutResult) and put.prev_kv is None:
-            return _SUCCEEDED + sized(b"\x1a", sized(_response_tag(put), _inner_header(put)))
+            return _SUCCEEDED + sized(
+                tags.TXN_RESPONSE_RESPONSES, sized(_response_tag(put), _inner_header(put))
+            )
     return None
 
 
@@ -110,19 +113,19 @@ def encode_result(result: Result, header: bytes) -> Work[Body]:
     if isinstance(result, RangeResult):
         yield from body.add_versions(result.versions)
         if result.more:
-            body.add(b"\x18\x01")
-        body.add(number_field(b"\x20", result.count))
+            body.add(_MORE)
+        body.add(number_field(tags.RANGE_RESPONSE_COUNT, result.count))
     elif isinstance(result, PutResult):
         body.add(result.prev_kv or b"")
     elif isinstance(result, DeleteResult):
-        body.add(number_field(b"\x10", result.deleted))
-        yield from body.add_versions(result.prev_kvs, _PREV_KVS)
+        body.add(number_field(tags.DELETE_RANGE_RESPONSE_DELETED, result.deleted))
+        yield from body.add_versions(result.prev_kvs, tags.DELETE_RANGE_RESPONSE_PREV_KVS)
     elif isinstance(result, TxnResult):
         if result.succeeded:
             body.add(_SUCCEEDED)
         for response in result.responses:
             inner = yield from encode_result(response, _inner_header(response))
-            body.add_message((b"\x1a", _response_tag(response)), inner)
+            body.add_message((tags.TXN_RESPONSE_RESPONSES, _response_tag(response)), inner)
     return body
 
 
@@ -130,13 +133,17 @@ def _inner_header(response: Result) -> bytes:
     """Return the header of an answer within that to a transaction."""
     if isinstance(response, TxnResult):
         return _NO_HEADER
-    return sized(b"\x0a", number_field(b"\x18", response.revision))
+    return sized(
+        tags.RANGE_RESPONSE_HEADER, number_field(tags.RESPONSE_HEADER_REVISION, response.revision)
+    )
 
 
 def _response_tag(response: Result) -> bytes:
     """Return which kind of a ResponseOp it is."""
     if isinstance(response, RangeResult):
-        return b"\x0a"
+        return tags.RESPONSE_OP_RESPONSE_RANGE
     if isinstance(response, PutResult):
-        return b"\x12"
-    return b"\x1a" if isinstance(response, DeleteResult) else b"\x22"
+        return tags.RESPONSE_OP_RESPONSE_PUT
+    if isinstance(response, DeleteResult):
+        return tags.RESPONSE_OP_RESPONSE_DELETE_RANGE
+    return tags.RESPONSE_OP_RESPONSE_TXN

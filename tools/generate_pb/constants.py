@@ -25,8 +25,13 @@ _NUMBERS = "The number of each field, named MESSAGE_FIELD, to compare with `wire
 
 def modules(types: Types) -> dict[str, str]:
     """Return the source of both modules, by file name."""
+    tags = _module(types, _TAGS, tag_literal)
+    tags += "\n# The tags of KeyValue as integers, to compare with one byte of a message.\n"
+    for field in types["KeyValue"].fields:
+        name = f"KEY_VALUE_{constant_name(field.name)}_BYTE"
+        tags += f"{name}: Final = 0x{tag_literal(field)[4:-1]}\n"
     return {
-        "tags.py": _module(types, _TAGS, tag_literal),
+        "tags.py": tags,
         "field_numbers.py": _module(types, _NUMBERS, lambda field: str(field.number)),
     }
 

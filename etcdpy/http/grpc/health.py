@@ -10,14 +10,17 @@ from typing import Final
 from etcdpy.base.grpc_codes import Code
 from etcdpy.http.grpc.calls import Call
 from etcdpy.http.grpc.methods import Method, RpcError
+from etcdpy.pb import tags
+from etcdpy.pb.wire import number_field, sized
 
 # `status` of a HealthCheckResponse.
-_SERVING: Final = b"\x08\x01"
-_UNKNOWN: Final = b"\x08\x03"
+_SERVING: Final = number_field(tags.HEALTH_CHECK_RESPONSE_STATUS, 1)
+_UNKNOWN: Final = number_field(tags.HEALTH_CHECK_RESPONSE_STATUS, 3)
 # `statuses` of a HealthListResponse: one map entry, from the empty name to SERVING.
-_ALL_SERVING: Final = b"\x0a\x06\x0a\x00\x12\x02" + _SERVING
+_ENTRY: Final = sized(tags.HEALTH_ENTRY_KEY, b"") + sized(tags.HEALTH_ENTRY_VALUE, _SERVING)
+_ALL_SERVING: Final = sized(tags.HEALTH_LIST_RESPONSE_STATUSES, _ENTRY)
 # A `service` of a HealthCheckRequest that is empty, written out.
-_EMPTY: Final = (b"", b"\x0a\x00")
+_EMPTY: Final = (b"", sized(tags.HEALTH_CHECK_REQUEST_SERVICE, b""))
 
 
 class Check(Method):

@@ -6,6 +6,7 @@ that neither can be read there.
 
 from enum import IntEnum
 
+from etcdpy.pb import field_numbers, tags
 from etcdpy.pb.base import Request
 from etcdpy.pb.wire import MalformedError, Reader, bytes_field, number_field
 
@@ -66,16 +67,16 @@ class UserRequest(Request):
         """Return the message's bytes."""
         return b"".join(
             (
-                number_field(b"\x08", self.action),
-                bytes_field(b"\x12", self.user),
-                bytes_field(b"\x1a", self.role),
-                bytes_field(b"\x22", self.secret),
-                number_field(b"\x28", self.since),
-                number_field(b"\x30", self.has_no_password),
-                number_field(b"\x38", self.has_grant),
-                number_field(b"\x40", self.grant),
-                bytes_field(b"\x4a", self.key),
-                bytes_field(b"\x52", self.range_end),
+                number_field(tags.AUTH_COMMAND_ACTION, self.action),
+                bytes_field(tags.AUTH_COMMAND_USER, self.user),
+                bytes_field(tags.AUTH_COMMAND_ROLE, self.role),
+                bytes_field(tags.AUTH_COMMAND_SECRET, self.secret),
+                number_field(tags.AUTH_COMMAND_SINCE, self.since),
+                number_field(tags.AUTH_COMMAND_HAS_NO_PASSWORD, self.has_no_password),
+                number_field(tags.AUTH_COMMAND_HAS_GRANT, self.has_grant),
+                number_field(tags.AUTH_COMMAND_GRANT, self.grant),
+                bytes_field(tags.AUTH_COMMAND_KEY, self.key),
+                bytes_field(tags.AUTH_COMMAND_RANGE_END, self.range_end),
             )
         )
 
@@ -85,17 +86,17 @@ def read_user_request(data: bytes) -> UserRequest:
     request, reader, action = UserRequest(Action.ENABLE), Reader(data, "UserRequest"), 0
     while reader.next():
         field = reader.field
-        if field == 1:
+        if field == field_numbers.AUTH_COMMAND_ACTION:
             action = reader.number("Action")
-        elif field == 2:
+        elif field == field_numbers.AUTH_COMMAND_USER:
             request.user = reader.bytes("User")
-        elif field == 3:
+        elif field == field_numbers.AUTH_COMMAND_ROLE:
             request.role = reader.bytes("Role")
-        elif field == 4:
+        elif field == field_numbers.AUTH_COMMAND_SECRET:
             request.secret = reader.bytes("Secret")
-        elif field == 5:
+        elif field == field_numbers.AUTH_COMMAND_SINCE:
             request.since = reader.number("Since")
-        elif field == 6:
+        elif field == field_numbers.AUTH_COMMAND_HAS_NO_PASSWORD:
             request.has_no_password = reader.flag("HasNoPassword")
         else:
             _read_permission(request, reader)
@@ -110,13 +111,13 @@ def read_user_request(data: bytes) -> UserRequest:
 def _read_permission(request: UserRequest, reader: Reader) -> None:
     """Take a field that is about keys."""
     field = reader.field
-    if field == 7:
+    if field == field_numbers.AUTH_COMMAND_HAS_GRANT:
         request.has_grant = reader.flag("HasGrant")
-    elif field == 8:
+    elif field == field_numbers.AUTH_COMMAND_GRANT:
         request.grant = reader.number("Grant")
-    elif field == 9:
+    elif field == field_numbers.AUTH_COMMAND_KEY:
         request.key = reader.bytes("Key")
-    elif field == 10:
+    elif field == field_numbers.AUTH_COMMAND_RANGE_END:
         request.range_end = reader.bytes("RangeEnd")
     else:
         reader.skip()

@@ -5,6 +5,7 @@ Source: the v3 API's page on leases, and "Who decides" there.
 
 from typing import Final
 
+from etcdpy.pb import field_numbers, tags
 from etcdpy.pb.base import Request
 from etcdpy.pb.wire import Reader, number_field
 
@@ -24,7 +25,8 @@ class LeaseGrant(Request):
 
     def encode(self) -> bytes:
         """Return the message's bytes."""
-        return number_field(b"\x08", self.ttl_s) + number_field(b"\x10", self.id)
+        ttl = number_field(tags.LEASE_GRANT_REQUEST_TTL, self.ttl_s)
+        return ttl + number_field(tags.LEASE_GRANT_REQUEST_ID, self.id)
 
 
 class FencedLeaseRequest(Request):
@@ -46,9 +48,9 @@ class FencedLeaseRequest(Request):
         """Return the message's bytes."""
         return b"".join(
             (
-                number_field(b"\x08", self.id),
-                number_field(b"\x10", self.term),
-                number_field(b"\x18", self.granted_index),
+                number_field(tags.LEASE_COMMAND_ID, self.id),
+                number_field(tags.LEASE_COMMAND_TERM, self.term),
+                number_field(tags.LEASE_COMMAND_GRANTED_INDEX, self.granted_index),
             )
         )
 
@@ -75,16 +77,16 @@ class LeaseCheckpoint(FencedLeaseRequest):
 
     def encode(self) -> bytes:
         """Return the message's bytes."""
-        return super().encode() + number_field(b"\x20", self.remaining_s)
+        return super().encode() + number_field(tags.LEASE_COMMAND_REMAINING, self.remaining_s)
 
 
 def read_lease_grant(data: bytes) -> LeaseGrant:
     """Return a LeaseGrant.  Raises: MalformedError."""
     request, reader = LeaseGrant(), Reader(data, "LeaseGrantRequest")
     while reader.next():
-        if reader.field == 1:
+        if reader.field == field_numbers.LEASE_GRANT_REQUEST_TTL:
             request.ttl_s = reader.number("TTL")
-        elif reader.field == 2:
+        elif reader.field == field_numbers.LEASE_GRANT_REQUEST_ID:
             request.id = reader.number("ID")
         else:
             reader.skip()
@@ -111,13 +113,13 @@ def _read_fenced(request: FencedLeaseRequest, data: bytes) -> int:
     reader, remaining_s = Reader(data, "LeaseRevokeRequest"), 0
     while reader.next():
         field = reader.field
-        if field == 1:
+        if field == field_numbers.LEASE_COMMAND_ID:
             request.id = reader.number("ID")
-        elif field == 2:
+        elif field == field_numbers.LEASE_COMMAND_TERM:
             request.term = reader.number("Term")
-        elif field == 3:
+        elif field == field_numbers.LEASE_COMMAND_GRANTED_INDEX:
             request.granted_index = reader.number("GrantedIndex")
-        elif field == 4:
+        elif field == field_numbers.LEASE_COMMAND_REMAINING:
             remaining_s = reader.number("Remaining")
         else:
             reader.skip()

@@ -6,10 +6,12 @@ from etcdpy.mvcc.store import Store
 from etcdpy.mvcc.version import is_tombstone, key_of, mod_revision, read_version
 from etcdpy.mvcc.watch.group_index import GroupIndex
 from etcdpy.mvcc.watch.groups import NO_DELETES, NO_PUTS, WITH_PREV_KV, Watcher, WatcherGroup
-from etcdpy.pb.wire import read_varint, varint
+from etcdpy.pb.requests import EVENT_DELETE
+from etcdpy.pb.tags import EVENT_PREV_KV, EVENT_TYPE, WATCH_RESPONSE_EVENTS
+from etcdpy.pb.wire import number_field, read_varint, varint
 
 #: An event's first field where the key was deleted; it is missing for a put.
-_DELETED: Final = b"\x08\x01"
+_DELETED: Final = number_field(EVENT_TYPE, EVENT_DELETE)
 
 
 class EventBatch:
@@ -62,11 +64,11 @@ def distribute(index: GroupIndex, store: Store, version: bytes) -> list[WatcherG
 def new_event(version: bytes, prev_kv: bytes | None, *, is_tombstone: bool) -> bytes:
     """Return an event as field 11 of a WatchResponse; `prev_kv` is the version before it."""
     if prev_kv is None and not is_tombstone:
-        return b"\x5a" + varint(len(version)) + version
+        return WATCH_RESPONSE_EVENTS + varint(len(version)) + version
     parts = [_DELETED, version] if is_tombstone else [version]
     if prev_kv is not None:
-        parts += (b"\x1a", prev_kv[1:])
-    return b"".join([b"\x5a", varint(sum(map(len, parts))), *parts])
+        parts += (EVENT_PREV_KV, prev_kv[1:])
+    return b"".join([WATCH_RESPONSE_EVENTS, varint(sum(map(len, parts))), *parts])
 
 
 def event_revision(event: bytes) -> int:

@@ -20,7 +20,7 @@ from etcdpy.client.retry import LEADERLESS_S, REQUIRE_LEADER, StreamRetry
 from etcdpy.client.watches import PROGRESS_REQUEST, WATCH_PATH, WatchCursor
 from etcdpy.http.grpc.calls import Call
 from etcdpy.mvcc.watch.events import event_revision
-from etcdpy.pb import rpc_pb2
+from etcdpy.pb import rpc_pb2, tags
 from etcdpy.pb.interval import KeyInterval
 from etcdpy.pb.wire import number_field, sized
 from etcdpy.proxy.grpc.cache import RangeCache
@@ -68,7 +68,7 @@ class Watcher:
     ) -> None:
         self.memory = memory
         self.call = call
-        self.id_field = number_field(b"\x10", id_)
+        self.id_field = number_field(tags.WATCH_RESPONSE_WATCH_ID, id_)
         self.keys: Keys = (request.key or b"\0", request.range_end)
         self.since = self.start_revision = request.start_revision
         self.wishes = options_of(request)
@@ -288,7 +288,10 @@ class SharedWatch:
             watcher.since = max(watcher.since, self.position + 1)
             if watcher.since < news.compacted:
                 watcher.since = 0
-                watcher.send(news.header, CANCELED + number_field(b"\x28", news.compacted))
+                watcher.send(
+                    news.header,
+                    CANCELED + number_field(tags.WATCH_RESPONSE_COMPACT_REVISION, news.compacted),
+                )
             else:
                 self._owner.join(watcher)
 
@@ -347,7 +350,7 @@ class SharedWatches:
         header = rpc_pb2.ResponseHeader()
         header.CopyFrom(self._header)
         header.revision = revision
-        return sized(b"\x0a", header.SerializeToString())
+        return sized(tags.WATCH_RESPONSE_HEADER, header.SerializeToString())
 
     def join(self, watcher: Watcher) -> None:
         """Have a watcher told of everything from its revision on."""

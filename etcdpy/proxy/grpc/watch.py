@@ -14,7 +14,7 @@ from etcdpy.base.grpc_codes import Code, describe_status
 from etcdpy.base.tasks import spawn
 from etcdpy.http.grpc.calls import Call
 from etcdpy.http.grpc.methods import Method, RpcError
-from etcdpy.pb import rpc_pb2
+from etcdpy.pb import rpc_pb2, tags
 from etcdpy.pb.errors import COMPACTED
 from etcdpy.pb.wire import MalformedError, number_field, sized
 from etcdpy.proxy.grpc.forwarding import ForwardedMethod
@@ -194,12 +194,12 @@ class WatchStream:
 
     def _refuse(self, reason: str) -> None:
         """Say why a watch is not made: the others go on."""
-        fields = CREATED + CANCELED + sized(b"\x32", reason.encode())
+        fields = CREATED + CANCELED + sized(tags.WATCH_RESPONSE_CANCEL_REASON, reason.encode())
         self._answer(self._watches.revision, fields)
 
     def _answer(self, revision: int, fields: bytes = b"") -> None:
         """Send an answer that is about no watch."""
-        id_field = number_field(b"\x10", NO_WATCH)
+        id_field = number_field(tags.WATCH_RESPONSE_WATCH_ID, NO_WATCH)
         self._call.send(self._watches.header_at(revision) + id_field + fields)
 
     def _cancel(self, id_: int) -> None:

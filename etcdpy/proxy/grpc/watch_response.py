@@ -6,14 +6,12 @@ Source: spec/v3/watch.md section 3.
 """
 
 from collections.abc import Iterator
-from typing import Final
 
 from etcdpy.mvcc.watch.groups import NO_DELETES, NO_PUTS, WITH_PREV_KV
+from etcdpy.pb import field_numbers, tags
+from etcdpy.pb.requests import EVENT_DELETE
 from etcdpy.pb.wire import Reader, number_field, sized
 from etcdpy.proxy.grpc.headers import revision_in
-
-_EVENTS: Final = b"\x5a"
-_DELETE: Final = 1
 
 
 class Event:
@@ -26,24 +24,27 @@ class Event:
         reader = Reader(data, "Event")
         kind, pair, has_former = 0, b"", False
         while reader.next():
-            if reader.field == 1:
+            if reader.field == field_numbers.EVENT_TYPE:
                 kind = reader.number("Type")
-            elif reader.field == 2:
+            elif reader.field == field_numbers.EVENT_KV:
                 pair = reader.bytes("Kv")
             else:
                 has_former = True
                 reader.skip()
-        self.is_delete = kind == _DELETE
+        self.is_delete = kind == EVENT_DELETE
         self.key, self.revision = b"", 0
         about = Reader(pair, "KeyValue")
-        while about.next() and about.field <= 3:
-            if about.field == 1:
+        while about.next() and about.field <= field_numbers.KEY_VALUE_MOD_REVISION:
+            if about.field == field_numbers.KEY_VALUE_KEY:
                 self.key = about.bytes("Key")
             else:
                 self.revision = about.number("ModRevision")  # after that of the creation
-        self.with_former = self.without = sized(_EVENTS, data)
+        self.with_former = self.without = sized(tags.WATCH_RESPONSE_EVENTS, data)
         if has_former:
-            self.without = sized(_EVENTS, number_field(b"\x08", kind) + sized(b"\x12", pair))
+            self.without = sized(
+                tags.WATCH_RESPONSE_EVENTS,
+                number_field(tags.EVENT_TYPE, kind) + sized(tags.EVENT_KV, pair),
+            )
 
 
 class ParsedWatchResponse:
@@ -73,24 +74,24 @@ class ParsedWatchResponse:
         self.reason = ""
         self.events: list[Event] = []
         self._bodies: dict[int, list[bytes]] = {}
-        reader = Reader(message, "WatchResponse", repeated_max=11)
+        reader = Reader(message, "WatchResponse", repeated_max=field_numbers.WATCH_RESPONSE_EVENTS)
         while reader.next():
             field = reader.field
-            if field == 11:
+            if field == field_numbers.WATCH_RESPONSE_EVENTS:
                 self.events.append(Event(reader.bytes("Events")))
-            elif field == 1:
+            elif field == field_numbers.WATCH_RESPONSE_HEADER:
                 header = reader.bytes("Header")
-                self.header = sized(b"\x0a", header)
+                self.header = sized(tags.WATCH_RESPONSE_HEADER, header)
                 self.revision = revision_in(header)
-            elif field == 2:
+            elif field == field_numbers.WATCH_RESPONSE_WATCH_ID:
                 self.id = reader.number("WatchId")
-            elif field == 3:
+            elif field == field_numbers.WATCH_RESPONSE_CREATED:
                 self.is_created = reader.flag("Created")
-            elif field == 4:
+            elif field == field_numbers.WATCH_RESPONSE_CANCELED:
                 self.canceled = reader.flag("Canceled")
-            elif field == 5:
+            elif field == field_numbers.WATCH_RESPONSE_COMPACT_REVISION:
                 self.compacted = reader.number("CompactRevision")
-            elif field == 6:
+            elif field == field_numbers.WATCH_RESPONSE_CANCEL_REASON:
                 self.reason = reader.bytes("CancelReason").decode("utf-8", "replace")
             else:
                 reader.skip()

@@ -19,7 +19,7 @@ from etcdpy.base.gojson.reader import Number, Object, Value, kind_of
 from etcdpy.pb.errors import TOO_MANY_OPERATIONS
 from etcdpy.pb.rpc_pb2 import TxnRequest
 from etcdpy.pb.txn import NESTING_MAX
-from etcdpy.pb.wire import SIZED, VARINT, sized, varint
+from etcdpy.pb.wire import SIZED, VARINT, sized, tag_of, varint
 
 #: Only transactions nest without end, two messages for each level.  The KV service rejects deeper
 #: ones too, but this module would run out of stack first.
@@ -209,7 +209,7 @@ def _fields_of(kind: Descriptor) -> Mapping[str, _Field]:
         fields[field.name] = fields[field.json_name] = _Field(
             field.name,
             field.number,
-            varint(field.number << 3 | (SIZED if field.type in _SIZED_TYPES else VARINT)),
+            tag_of(field.number, SIZED if field.type in _SIZED_TYPES else VARINT),
             type_name,
             field.is_repeated,
             "" if oneof is None else oneof.name,

@@ -19,7 +19,7 @@ from google.protobuf.message_factory import GetMessageClass
 from etcdpy.http.grpc.client import Stream
 from etcdpy.http.grpc.client_connection import MESSAGE_BYTES_MAX
 from etcdpy.http.grpc.messages import PREFIX_BYTES, MessageReader
-from etcdpy.pb.wire import SIZED, VARINT
+from etcdpy.pb.wire import find_field
 from etcdpy.v3.gateway.json_codec import SHORT_BYTES, write_fields, write_message, write_result
 
 #: How much of a long value is encoded at a time.  Base64 adds no padding to a multiple of three.
@@ -112,7 +112,7 @@ class Responses:
 
     async def _convert_long_field(self, kind: type[Message], members: "_Members") -> int:
         """Convert the field at the start of the input, and return its size."""
-        number, begin, end = _find_field(self._input, 0)
+        number, begin, end = find_field(self._input, 0)
         field = kind.DESCRIPTOR.fields_by_number[number]
         if field.type not in (FieldDescriptor.TYPE_MESSAGE, FieldDescriptor.TYPE_BYTES):
             await self._fill(end)  # a name or a URL, which one request has brought
@@ -203,28 +203,8 @@ def _measure_batch(data: bytearray, left_bytes: int) -> int:
     """Return the size of the leading fields that fit into `SHORT_BYTES`; 0 for a long field."""
     size = 0
     while size < left_bytes:
-        end = _find_field(data, size)[2]
+        end = find_field(data, size)[2]
         if end > SHORT_BYTES:
             break
         size = end
     return size
-
-
-def _find_field(data: bytearray, at: int) -> tuple[int, int, int]:
-    """Return the number of the field at `at`, and where its content begins and ends."""
-    tag, begin = _read_varint(data, at)
-    value, end = _read_varint(data, begin)
-    if tag & 7 == VARINT:
-        return tag >> 3, begin, end
-    assert tag & 7 == SIZED  # the API has no numbers of a fixed width
-    return tag >> 3, end, end + value
-
-
-def _read_varint(data: bytearray, at: int) -> tuple[int, int]:
-    """Return the number at `at`, and where it ends."""
-    value = shift = 0
-    while (byte := data[at]) >= 0x80:
-        value |= (byte & 0x7F) << shift
-        shift += 7
-        at += 1
-    return value | byte << shift, at + 1

@@ -24,6 +24,15 @@ from etcdpy.mvcc.slices import SLICE_KEYS, Slice, Work, sort
 from etcdpy.pb import rpc_pb2
 from etcdpy.pb.errors import LEASE_TTL_TOO_LARGE, PERMISSION_DENIED, V3Error
 from etcdpy.pb.keep_alive import read_keep_alive
+from etcdpy.pb.tags import (
+    LEASE_KEEP_ALIVE_RESPONSE_TTL,
+    LEASE_LEASES_RESPONSE_LEASES,
+    LEASE_STATUS_ID,
+    LEASE_TIME_TO_LIVE_RESPONSE_GRANTED_TTL,
+    LEASE_TIME_TO_LIVE_RESPONSE_ID,
+    LEASE_TIME_TO_LIVE_RESPONSE_KEYS,
+    LEASE_TIME_TO_LIVE_RESPONSE_TTL,
+)
 from etcdpy.pb.wire import MalformedError, number_field, sized
 from etcdpy.v3.context import Proposal, ResponseJob, ServiceContext, Unary
 from etcdpy.v3.errors import NO_LEADER, rpc_error_of, stream_decode_error
@@ -54,7 +63,8 @@ def lease_methods(
 
 def _ttl_fields(id_: int, left: TimeLeft) -> bytes:
     """Return the fields that say what a lease has."""
-    return number_field(b"\x10", id_) + number_field(b"\x18", left.left_s)
+    id_field = number_field(LEASE_TIME_TO_LIVE_RESPONSE_ID, id_)
+    return id_field + number_field(LEASE_TIME_TO_LIVE_RESPONSE_TTL, left.left_s)
 
 
 def _find_restricted_user(context: ServiceContext, call: Call) -> Bearer | None:
@@ -230,7 +240,7 @@ class _Renewals:
     def ttl_field(self, ttl_s: int) -> bytes:
         """Return the field of a time to live; most answers on a stream have the same."""
         if ttl_s != self._ttl_s:
-            self._ttl_s, self._ttl = ttl_s, number_field(b"\x18", ttl_s)
+            self._ttl_s, self._ttl = ttl_s, number_field(LEASE_KEEP_ALIVE_RESPONSE_TTL, ttl_s)
         return self._ttl
 
     def add(self, head: bytes) -> "_Renewal":
@@ -344,7 +354,7 @@ class _Inquiry:
         store, id_ = self._context.keys.store, self._request.ID
         body = Body()
         body.add(self._context.headers.at(store.revision) + _ttl_fields(id_, left))
-        body.add(number_field(b"\x20", left.granted_s))
+        body.add(number_field(LEASE_TIME_TO_LIVE_RESPONSE_GRANTED_TTL, left.granted_s))
         keys: list[bytes] = []
         permissions = None
         if self._request.keys:
@@ -357,7 +367,7 @@ class _Inquiry:
             part = keys[begin : begin + SLICE_KEYS]
             if permissions is not None and not permissions.can_read(part):
                 raise V3Error(PERMISSION_DENIED)
-            body.add(b"".join([sized(b"\x2a", key) for key in part]))
+            body.add(b"".join([sized(LEASE_TIME_TO_LIVE_RESPONSE_KEYS, key) for key in part]))
         return body
 
 
@@ -387,7 +397,8 @@ class Leases(Unary):
             if begin:
                 yield
             part = leases[begin : begin + SLICE_KEYS]
-            body.add(b"".join([sized(b"\x12", number_field(b"\x08", each.id)) for each in part]))
+            statuses = [number_field(LEASE_STATUS_ID, each.id) for each in part]
+            body.add(b"".join([sized(LEASE_LEASES_RESPONSE_LEASES, status) for status in statuses]))
         return body
 
 

@@ -14,7 +14,7 @@ from etcdpy.mvcc.auth.users import Users
 from etcdpy.mvcc.etcd_layout import stored_entries
 from etcdpy.mvcc.slices import SLICE_KEYS, Slice
 from etcdpy.mvcc.store import FIRST_REVISION
-from etcdpy.pb import auth_pb2
+from etcdpy.pb import auth_pb2, tags
 from etcdpy.pb.wire import number_field
 from etcdpy.tree.members import Member
 from etcdpy.v3.backend import Backend
@@ -74,7 +74,8 @@ def _small_buckets(backend: Backend) -> dict[bytes, Iterable[Item]]:
 
 
 def _alarm(kind: int, member: int) -> bytes:
-    return number_field(b"\x08", member) + number_field(b"\x10", kind)
+    member_field = number_field(tags.ALARM_MEMBER_MEMBER_ID, member)
+    return member_field + number_field(tags.ALARM_MEMBER_ALARM, kind)
 
 
 def _auth_buckets(users: Users) -> dict[bytes, list[Item]]:
@@ -108,7 +109,7 @@ def _lease_parts(leases: Sequence[tuple[int, int, int]]) -> Parts:
 
 
 def _lease_item(id_: int, ttl_s: int, remaining_s: int) -> Item:
-    fields = (b"\x08", id_), (b"\x10", ttl_s), (b"\x18", remaining_s)
+    fields = (tags.LEASE_ID, id_), (tags.LEASE_TTL, ttl_s), (tags.LEASE_REMAINING_TTL, remaining_s)
     return _NUMBER.pack(id_), b"".join(number_field(tag, number) for tag, number in fields)
 
 

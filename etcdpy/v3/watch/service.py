@@ -15,7 +15,7 @@ from etcdpy.http.grpc.calls import Call
 from etcdpy.http.grpc.methods import Method
 from etcdpy.http.grpc.stream_method import StreamMethod
 from etcdpy.mvcc.watch.groups import Watcher
-from etcdpy.pb import rpc_pb2
+from etcdpy.pb import rpc_pb2, tags
 from etcdpy.pb.errors import COMPACTED, V3Error
 from etcdpy.pb.requests import RangeRequest
 from etcdpy.pb.wire import MalformedError, number_field, sized
@@ -203,12 +203,13 @@ class WatchStream:
     def _reject(self, reason: str) -> None:
         """Say why a watch is not made: the others go on."""
         self._send_stream_response(
-            self._revision, CREATED + CANCELED + sized(b"\x32", reason.encode())
+            self._revision,
+            CREATED + CANCELED + sized(tags.WATCH_RESPONSE_CANCEL_REASON, reason.encode()),
         )
 
     def _send_stream_response(self, revision: int, fields: bytes = b"") -> None:
         """Send an answer that is about no watch."""
-        id_field = number_field(b"\x10", NO_WATCH)
+        id_field = number_field(tags.WATCH_RESPONSE_WATCH_ID, NO_WATCH)
         self._call.send(self._context.headers.at(revision) + id_field + fields)
 
     def _cancel(self, id_: int) -> None:

@@ -11,7 +11,7 @@ from typing import Final
 
 from etcdpy.mvcc.watch.events import EventBatch
 from etcdpy.mvcc.watch.groups import NO_DELETES, NO_PUTS, WITH_PREV_KV, Watcher
-from etcdpy.pb import rpc_pb2
+from etcdpy.pb import rpc_pb2, tags
 from etcdpy.pb.interval import KeyInterval
 from etcdpy.pb.wire import number_field
 from etcdpy.v3.context import ServiceContext
@@ -22,9 +22,9 @@ from etcdpy.v3.watch.dispatcher import Delivery, Dispatcher
 #: As the revision of a header: none.
 NO_REVISION: Final = 0
 
-CREATED: Final = b"\x18\x01"
-CANCELED: Final = b"\x20\x01"
-FRAGMENT: Final = b"\x38\x01"
+CREATED: Final = number_field(tags.WATCH_RESPONSE_CREATED, 1)
+CANCELED: Final = number_field(tags.WATCH_RESPONSE_CANCELED, 1)
+FRAGMENT: Final = number_field(tags.WATCH_RESPONSE_FRAGMENT, 1)
 _FILTERS: Final = {
     rpc_pb2.WatchCreateRequest.NOPUT: NO_PUTS,
     rpc_pb2.WatchCreateRequest.NODELETE: NO_DELETES,
@@ -63,7 +63,7 @@ class Subscription:
         id_: int,
         request: rpc_pb2.WatchCreateRequest,
     ) -> None:
-        self.id_field = number_field(b"\x10", id_)
+        self.id_field = number_field(tags.WATCH_RESPONSE_WATCH_ID, id_)
         self.interval = interval_of(request)
         self.options = options_of(request)
         self.start_revision = request.start_revision
@@ -165,7 +165,7 @@ class Subscription:
             self._blocked_at = batch.until
         if batch.compacted:
             self.end()
-            compacted = number_field(b"\x28", batch.compacted)
+            compacted = number_field(tags.WATCH_RESPONSE_COMPACT_REVISION, batch.compacted)
             self.send(NO_REVISION, CANCELED + compacted)
         else:
             self.has_sent_events = True
