@@ -1,4 +1,4 @@
-"""`etcdctl`, also as `python -m etcdpy.ctl`, and `etcdutl`: begun and ended as fast as can be."""
+"""The entry points of `etcdctl` and `etcdutl`, tuned for fast start-up and exit."""
 
 import gc
 import os
@@ -10,12 +10,12 @@ from typing import NoReturn
 
 
 def main() -> NoReturn:
-    """Run `etcdctl`, and end the process."""
+    """Run `etcdctl` and exit the process."""
     _run(_load_etcdctl)
 
 
 def etcdutl() -> NoReturn:
-    """Run `etcdutl`, and end the process."""
+    """Run `etcdutl` and exit the process."""
     _run(_load_etcdutl)
 
 
@@ -36,16 +36,17 @@ def _load_etcdutl() -> Callable[[], int]:
 
 
 def _run(load: Callable[[], Callable[[], int]]) -> NoReturn:
-    # Both end a command, even if its parent ignores or blocks them, as a shell does for `&`.
+    # These signals stop a command even if the parent ignores or blocks them, as shells do for `&`.
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, signal.SIG_DFL)
     signal.pthread_sigmask(signal.SIG_UNBLOCK, (signal.SIGINT, signal.SIGTERM))
     _open_closed()
     if isinstance(sys.stdin, TextIOWrapper):
         sys.stdin.reconfigure(errors="surrogateescape")  # passwords and keys need not be UTF-8
-    if isinstance(sys.stdout.buffer, FileIO):  # PYTHONUNBUFFERED: each line would be a system call
+    # with PYTHONUNBUFFERED, each line would cost a system call
+    if isinstance(sys.stdout.buffer, FileIO):
         sys.stdout = os.fdopen(sys.stdout.fileno(), "w", closefd=False)
-    gc.disable()  # what is loaded stays
+    gc.disable()  # imports create no garbage worth collecting
     program = load()
     gc.enable()
     code = 1
@@ -54,21 +55,21 @@ def _run(load: Callable[[], Callable[[], int]]) -> NoReturn:
         sys.stdout.flush()
         sys.stderr.flush()
     except BrokenPipeError:
-        # Nobody reads: it ends as others do.  A server that leaves must not end it, so the signal
-        # is left out until now.
+        # The reader has closed the pipe, so die of SIGPIPE like other Unix tools. The signal was
+        # ignored until now so that a server closing its connection does not kill the process.
         signal.signal(signal.SIGPIPE, signal.SIG_DFL)
         signal.raise_signal(signal.SIGPIPE)
-    except OSError:  # of a full disk, for example
+    except OSError:  # for example, the disk is full
         code = code or 1
-    # Python would take everything apart first, which takes as long as a call.
+    # Skip the interpreter's shutdown, which takes as long as a request.
     os._exit(code)
 
 
 def _open_closed() -> None:
-    """Give what was closed, as with `>&-`, a file: else the next socket would be taken for it."""
+    """Reopen closed standard streams on /dev/null, so that no socket gets their descriptors."""
     for name, mode in (("stdin", "r"), ("stdout", "w"), ("stderr", "w")):
         if getattr(sys, name) is None:
-            # It gets the lowest number that is free.
+            # `os.open` returns the lowest free descriptor, which is the closed one.
             setattr(sys, name, os.fdopen(os.open(os.devnull, os.O_RDWR), mode))
 
 

@@ -1,4 +1,4 @@
-"""CtlError: what ends a command, with its text and exit code."""
+"""The exit codes of etcdctl, and the errors that stop a command."""
 
 from typing import Final
 
@@ -13,7 +13,9 @@ BAD_ARGUMENTS: Final = 128
 
 
 class CtlError(Exception):
-    """The command ends; without a text everything has been said."""
+    """Stops the command with an exit code. An empty text means that the error is already
+    printed.
+    """
 
     def __init__(self, text: str, code: int = FAILED) -> None:
         super().__init__(text)
@@ -21,14 +23,14 @@ class CtlError(Exception):
 
 
 class ArgumentsError(CtlError):
-    """Arguments that the command does not take."""
+    """The command's arguments are invalid."""
 
     def __init__(self, text: str) -> None:
         super().__init__(text, BAD_ARGUMENTS)
 
 
 class CallError(CtlError):
-    """A server has refused, or none could be asked; `status` is gRPC's."""
+    """A request was rejected or no server was reachable. `status` is the gRPC status code."""
 
     def __init__(self, text: str, status: int, code: int = FAILED) -> None:
         super().__init__(text, code)

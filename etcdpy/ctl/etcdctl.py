@@ -1,6 +1,6 @@
-"""A command line: finds what was typed in the table, runs it, and gives the exit code.
+"""etcdctl for the v3 API: parses the command line, runs the command and returns its exit code.
 
-How a command is found, and what is said of one that is not, is as cobra does it.
+Command lookup and the error for an unknown command follow cobra, which etcd's etcdctl uses.
 Source: spec/v3/etcdctl3.md sections 1 and 7.
 """
 
@@ -23,12 +23,12 @@ from etcdpy.ctl.parsing.command_table import (
 from etcdpy.ctl.parsing.flags import FlagError, parse_flags, strip_flags
 from etcdpy.ctl.runner import run_main
 
-#: So many letters may differ from a command for it to be suggested.
+#: The largest edit distance at which a command is suggested for a typo.
 _DISTANCE_MAX = 2
 
 
 def main() -> int:
-    """Run what was typed; return the exit code."""
+    """Run the command in `sys.argv` and return its exit code."""
     version = os.environ.get("ETCDCTL_API", "")
     if version not in ("", "3"):
         print(f"unsupported API version: {version}", file=sys.stderr)
@@ -37,7 +37,7 @@ def main() -> int:
 
 
 def run(words: Sequence[str]) -> int:
-    """Run a command line.  Raises: CtlError."""
+    """Run a command line. Raises: CtlError."""
     command, words = find(words)
     if command is ROOT and (typed := strip_flags(words, flags_of(ROOT))):
         return _reject_command(typed[0], words)
@@ -63,7 +63,7 @@ def run(words: Sequence[str]) -> int:
     try:
         code = handler(call)
     except CtlError as error:
-        if call.is_unreachable:  # whatever the command makes of it
+        if call.is_unreachable:  # overrides the handler's exit code
             error.code = NO_CONNECTION
         raise
     return code or 0
@@ -93,13 +93,13 @@ def _reject_command(word: str, words: Sequence[str]) -> int:
 
 
 def _is_similar(word: str, name: str) -> bool:
-    # Of a name of two letters nothing would be left.
+    # At distance 2, every word of two letters would match a name of two letters.
     distance_max = min(_DISTANCE_MAX, len(name) - 1)
     return name.startswith(word) or _distance(word, name) <= distance_max
 
 
 def _distance(word: str, other: str) -> int:
-    """Return how many letters have to be changed, added or left out."""
+    """Return the Levenshtein distance between two words."""
     row = list(range(len(other) + 1))
     for at, letter in enumerate(word, 1):
         last, row[0] = row[0], at

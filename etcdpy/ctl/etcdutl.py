@@ -1,7 +1,7 @@
-"""`etcdutl`: what needs files alone and no server: copies of all data, and data directories.
+"""`etcdutl`: offline tools for snapshot files and data directories.
 
-Its commands are those of `etcdctl` that do the same, and `offline`'s.  Flags and help are as cobra
-has them; there are no variables.
+Most handlers are in `commands/storage/` and are shared with etcdctl. Flags and help follow cobra.
+Unlike etcdctl, etcdutl reads no environment variables.
 Source: spec/v3/etcdctl3.md section 12.
 """
 
@@ -79,21 +79,21 @@ _REQUIRED: Final = {
 
 
 class OfflineInvocation(Invocation):
-    """A command line of etcdutl."""
+    """One run of an etcdutl command."""
 
     @cached_property
     def output(self) -> Output:
-        """Where results go.  Raises: CtlError."""
+        """The writer for results. Raises: CtlError."""
         return Output(self.options.text("write-out"), is_hex=False)
 
 
 def main() -> int:
-    """Run what was typed; return the exit code."""
+    """Run the command in `sys.argv` and return its exit code."""
     return run_main(run)
 
 
 def run(words: Sequence[str]) -> int:
-    """Run a command line.  Raises: CtlError."""
+    """Run a command line. Raises: CtlError."""
     command, left = ROOT, list(words)
     if left[:1] == ["help"]:
         left = [*left[1:], "--help"]
@@ -139,7 +139,7 @@ def _flags_of(command: Command) -> tuple[Flag, ...]:
 
 
 def _usage_error(command: Command, text: str) -> CtlError:
-    """Show how a command is used; return the error, whose text is said twice."""
+    """Print the error with the usage, and return it. As in etcd, the text is printed twice."""
     print(f"Error: {text}\n{_usage(command)}\n", file=sys.stderr)
     return CtlError(text)
 
@@ -175,14 +175,14 @@ def backup(call: Invocation) -> None:
 
 
 def defragment(call: Invocation) -> None:
-    """Tell what there is to defragment."""
+    """Report that a data directory needs no defragmentation."""
     from etcdpy.ctl.commands.storage import data_dir
 
     data_dir.defragment(call.options.text("data-dir"), lock_timeout_s(call.options))
 
 
 def migrate(call: Invocation) -> None:
-    """Explain why a data directory cannot be migrated.  Raises: CtlError, always."""
+    """Explain why a data directory cannot be migrated. Raises: CtlError, always."""
     options = call.options
     from etcdpy.ctl.commands.storage import data_dir
 
@@ -192,7 +192,7 @@ def migrate(call: Invocation) -> None:
 
 
 def complete(call: Invocation) -> None:
-    """Write a shell's script for completion."""
+    """Print a shell completion script."""
     from etcdpy.ctl.commands.shell import completion
 
     program = completion.Program(_NAME, ROOT, COMMANDS, _subcommands_of, _flags_of)
@@ -200,11 +200,11 @@ def complete(call: Invocation) -> None:
 
 
 def reject_save(call: Invocation) -> None:
-    """Name the command that asks a server.  Raises: ArgumentsError."""
+    """Point to `etcdctl snapshot save`. Raises: ArgumentsError, always."""
     print(f'Command "save" is deprecated, {_SAVED_ELSEWHERE}', file=sys.stderr)
     raise ArgumentsError("In order to download snapshot use: `etcdctl snapshot save ...`")
 
 
 def show_version(call: Invocation) -> None:
-    """Show the version of this command."""
+    """Print the version of etcdutl."""
     print(f"{_NAME} version: {VERSION}\nAPI version: {API_VERSION}")

@@ -1,7 +1,7 @@
-"""Invocation: what a command gets: its arguments and flags, its output, and its servers.
+"""The context of a command handler: its arguments, flags, output and client.
 
-Variables and the settings of the connection are looked at when a command first needs a server or a
-format, as etcdctl does: until then only its arguments can be wrong.
+As in etcd's etcdctl, environment variables and connection settings are read only when the handler
+first needs a client or the output format. Errors in the arguments are therefore reported first.
 Source: spec/v3/etcdctl3.md sections 2 to 5.
 """
 
@@ -26,12 +26,12 @@ from etcdpy.http.grpc.keepalive import Pings
 #: The default of --max-request-bytes, as in etcd's Go client.
 _REQUEST_BYTES_MAX: Final = 2 * 1024 * 1024
 _VARIABLE: Final = "ETCDCTL_"
-#: Variables that have their meaning elsewhere.
+#: ETCDCTL_ variables that do not correspond to a global flag.
 _OTHER_VARIABLES: Final = ("ETCDCTL_API", "ETCDCTL_WATCH_KEY", "ETCDCTL_WATCH_RANGE_END")
 
 
 class Invocation:
-    """One command line; `words` are what was typed, without the command's name."""
+    """One run of a command. `words` is the command line without the command's name."""
 
     def __init__(
         self, command: Command, options: Options, arguments: list[str], words: list[str]
@@ -44,12 +44,12 @@ class Invocation:
 
     @property
     def is_unreachable(self) -> bool:
-        """Whether servers were asked, and none could be reached."""
+        """Whether the command tried to connect and reached no server."""
         found = {client.was_reached for client in self._clients}
         return False in found and True not in found
 
     def require_arguments(self, count_min: int, count_max: int | None, message: str) -> list[str]:
-        """Return the arguments if there are as many.  Raises: ArgumentsError."""
+        """Return the arguments after checking their number. Raises: ArgumentsError(message)."""
         if len(self.arguments) < count_min or (
             count_max is not None and len(self.arguments) > count_max
         ):
@@ -58,18 +58,18 @@ class Invocation:
 
     @cached_property
     def output(self) -> Output:
-        """Where results go.  Raises: CtlError."""
+        """The writer for results. The first use applies the environment. Raises: CtlError."""
         self._read_variables()
         return Output(self.options.text("write-out"), is_hex=self.options.is_on("hex"))
 
     @property
     def timeout_s(self) -> float:
-        """How long a short call may take."""
+        """The value of `--command-timeout`, in seconds."""
         return self.options.number("command-timeout") / NS_PER_S
 
     @cached_property
     def security(self) -> Security:
-        """How servers are reached, and as whom.  Raises: CtlError."""
+        """The TLS settings and credentials. Raises: CtlError."""
         options = self.options
         for name in ("cert", "key", "cacert"):
             if options.given.get(name) == "" and name in self._typed:
@@ -88,7 +88,7 @@ class Invocation:
 
     @cached_property
     def channel_options(self) -> ChannelOptions:
-        """The timeouts and message size limits of connections.  Raises: CtlError."""
+        """The timeouts and message size limits of connections. Raises: CtlError."""
         number = self.options.number
         sent, received = number("max-request-bytes"), number("max-recv-bytes")
         if 0 < received < sent:
@@ -107,7 +107,7 @@ class Invocation:
 
     @cached_property
     def endpoints(self) -> list[str]:
-        """The servers, as they were written.  Raises: CtlError."""
+        """The endpoints from SRV discovery or, failing that, as given. Raises: CtlError."""
         _ = self.output
         endpoints = self.options.value("endpoints")
         assert isinstance(endpoints, tuple)
@@ -122,11 +122,11 @@ class Invocation:
 
     @cached_property
     def client(self) -> Client:
-        """The connection to the cluster.  Raises: CtlError."""
+        """The client for all endpoints. Raises: CtlError."""
         return self.client_for([endpoint.strip() for endpoint in self.endpoints])
 
     def client_for(self, endpoints: list[str]) -> Client:
-        """Return a connection to some of the servers.  Raises: CtlError."""
+        """Return a new client for the given endpoints. Raises: CtlError."""
         if endpoints in ([], [""]):
             raise CtlError("etcdclient: no available endpoints", NO_CONNECTION)
         keeps_dialing = "command-timeout" in self.options.given
@@ -142,11 +142,13 @@ class Invocation:
 
     @cached_property
     def _typed(self) -> set[str]:
-        """Which flags were typed, before variables are looked at."""
+        """The names of the flags on the command line, recorded before the environment is
+        applied.
+        """
         return set(self.options.given)
 
     def _read_variables(self) -> None:
-        """Take what was not typed from ETCDCTL_ variables.  Raises: CtlError."""
+        """Fill in missing flags from ETCDCTL_ variables and the context. Raises: CtlError."""
         known = {_VARIABLE + _upper(flag.name): flag for flag in GLOBAL_FLAGS if flag is not HELP}
         typed = self._typed
         for name, text in os.environ.items():
@@ -159,9 +161,9 @@ class Invocation:
                 try:
                     self.options.set(flag, text)
                 except FlagError:
-                    continue  # etcdctl goes on with the default
+                    continue  # etcd's etcdctl also falls back to the default
         if context := self.options.text("context"):
-            # One that was typed is meant, whatever variables say; one of a variable is a default.
+            # --context overrides other variables, whereas ETCDCTL_CONTEXT only supplies defaults.
             overridden = typed if "context" in typed else set(self.options.given)
             from etcdpy.ctl.parsing import contexts
 
@@ -183,7 +185,7 @@ def _upper(name: str) -> str:
 
 
 def _warn(text: str, variable: str) -> None:
-    """Write a line of the form that etcdctl's log has."""
+    """Print a warning in the JSON log format of etcd's etcdctl."""
     shown = quote(os.fsencode(variable)).decode()
     line = f'{{"level":"warn","msg":"{text}","environment-variable":{shown}}}'
     print(line, file=sys.stderr)

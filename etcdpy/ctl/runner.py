@@ -1,4 +1,4 @@
-"""How a command of ours ends: its exit code, and what is said of an error."""
+"""Runs a program's main function and turns its errors into a message and an exit code."""
 
 import sys
 from collections.abc import Callable, Sequence
@@ -7,7 +7,7 @@ from etcdpy.ctl.errors import FAILED, CtlError
 
 
 def run_main(run: Callable[[Sequence[str]], int]) -> int:
-    """Run what was typed; return the exit code."""
+    """Call `run` with the command-line arguments and return the exit code."""
     for stream in (sys.stdout, sys.stderr):  # keys are bytes, whatever the locale
         stream.reconfigure(encoding="utf-8", errors="surrogateescape")  # type: ignore[union-attr]
     try:
@@ -22,7 +22,7 @@ def run_main(run: Callable[[Sequence[str]], int]) -> int:
             print(f"Error: {error}", file=sys.stderr)
         return error.code
     except BrokenPipeError:
-        raise  # who has begun the process ends it
-    except OSError as error:  # of stdin or stdout: a server's are no exceptions
+        raise  # handled in `__main__`
+    except OSError as error:  # from stdin or stdout; network errors arrive as CtlError
         print(f"Error: {error}", file=sys.stderr)
         return FAILED

@@ -22,14 +22,14 @@ from etcdpy.pb.messages import Message
 
 _M = TypeVar("_M", bound=Message)
 
-#: A command without a time limit says after this long why it is still waiting for a server.
+#: A command without a timeout explains after this many seconds why it is still waiting.
 _EXPLAIN_AFTER_S: Final = 2.0
 
 
 class Security(NamedTuple):
-    """How servers are reached, and as whom."""
+    """The TLS settings and credentials of a connection."""
 
-    has_tls: bool  # for an endpoint that does not say
+    has_tls: bool  # the default for endpoints without a scheme
     tls: "ssl.SSLContext | None"
     user: str
     password: str
@@ -47,7 +47,10 @@ class Security(NamedTuple):
         password: str,
         token: str = "",
     ) -> "Security":
-        """Return it from what was given.  Raises: ArgumentsError for files that can't be used."""
+        """Build the settings from flag values, prompting for a missing password.
+
+        Raises: ArgumentsError if a certificate file cannot be used.
+        """
         context = None
         has_tls = bool(cert or key or cacert or not is_plain)
         if has_tls or skips_verification:
@@ -66,7 +69,7 @@ class Security(NamedTuple):
 
 
 class Client:
-    """The cluster, or one server."""
+    """A blocking gRPC client for a cluster or a single server."""
 
     def __init__(
         self,
@@ -77,12 +80,14 @@ class Client:
         *,
         keeps_dialing: bool = False,
     ) -> None:
-        """`timeout_s` limits a short call and the wait for the first server; None is no limit.
+        """Create a client without connecting yet.
 
-        `keeps_dialing`: keep dialling even after errors that waiting rarely cures, such as TLS errors.
+        `timeout_s` limits a unary call and the wait for the first server; None means no limit. With
+        `keeps_dialing`, the client also retries errors that are usually permanent, such as TLS
+        errors.
         """
         self.timeout_s = timeout_s
-        #: Whether a server was ever reached; None until one was dialled.
+        #: Whether any server was ever reached; None before the first attempt.
         self.was_reached: bool | None = None
         self._keeps_dialing = keeps_dialing
         self._endpoints = endpoints
@@ -108,10 +113,10 @@ class Client:
         has_deadline: bool = True,
         is_idempotent: bool = False,
     ) -> _M:
-        """Make a call such as `KV/Range`.  Raises: CallError.
+        """Call a method such as `KV/Range` and return its response. Raises: CallError.
 
-        Without a limit, only the wait for the first server is limited.  `is_idempotent` allows
-        a write to be retried like a read.
+        If `has_deadline` is false, the timeout applies only to the wait for the first server.
+        `is_idempotent` allows a write to be retried like a read.
         """
         message = request.encode() if isinstance(request, Message) else request
         if error := self.transport.options.find_size_error(message):
@@ -136,14 +141,14 @@ class Client:
     def open(
         self, method: str, request: Message | None = None, *, has_deadline: bool = False
     ) -> BlockingStream:
-        """Open a stream; `has_deadline` applies to the wait for a server.  Raises: CallError."""
+        """Open a stream; `has_deadline` applies to the wait for a server. Raises: CallError."""
         stream = self.connect(has_deadline=has_deadline).open(_path(method))
         if request is not None:
             stream.send(request.encode(), is_last=True)
         return stream
 
     def connect(self, *, has_deadline: bool = True) -> BlockingChannel:
-        """Wait for the first server and log in; return the channel.  Raises: CallError."""
+        """Wait for the first server and log in; return the channel. Raises: CallError."""
         if not self.transport.credentials.needs_login:
             self._wait_for_server(self.timeout_s if has_deadline else None)
             return self.transport
@@ -159,7 +164,7 @@ class Client:
 
     @property
     def transport(self) -> BlockingChannel:
-        """The channel, which may not be connected yet.  Raises: CallError."""
+        """The channel, which may not be connected yet. Raises: CallError."""
         if self._transport is None:
             self.was_reached = False
             self._explain()
@@ -172,7 +177,7 @@ class Client:
             self._transport.close()
 
     def _wait_for_server(self, limit_s: float | None) -> None:
-        """Dial until a server responds, because it may be starting.  Raises: CallError."""
+        """Dial until a server responds, because it may still be starting. Raises: CallError."""
         if self.was_reached:
             return
         if limit_s is not None and limit_s <= 0:
@@ -190,7 +195,7 @@ class Client:
             raise error_of(error)
 
     def _is_failure_permanent(self) -> bool:
-        """Return whether each endpoint fails in a way that waiting does not cure."""
+        """Return whether every endpoint fails with an error that retrying will not fix."""
         if self._keeps_dialing:
             return False
         security = self._security
@@ -201,7 +206,7 @@ class Client:
         )
 
     def _explain(self) -> None:
-        """Say once why no server responds."""
+        """Print why no server responds, at most once per client."""
         if self._is_explained or (self.timeout_s is not None and self.timeout_s <= 0):
             return
         self._is_explained = True
@@ -217,7 +222,7 @@ class Client:
 
 
 def error_of(status: Status) -> CallError:
-    """Return what a call's end means, in the words of etcd's client."""
+    """Convert a gRPC status to an error with the same text as in etcd's Go client."""
     text = status.text
     if status.code == Code.DEADLINE_EXCEEDED:
         text = "context deadline exceeded"
@@ -227,7 +232,7 @@ def error_of(status: Status) -> CallError:
 
 
 def _is_etcd_error(status: Status) -> bool:
-    """Tell whether etcd itself has refused, and not what carries its answers."""
+    """Return whether the error comes from the etcd server rather than from the gRPC transport."""
     return status.text.startswith("etcdserver: ")
 
 
@@ -236,7 +241,7 @@ def _path(method: str) -> str:
 
 
 def _normalize(endpoint: str) -> str:
-    """Return an endpoint with the slashes that a socket's file may lack."""
+    """Rewrite `unix:path` as `unix://path`, and return other endpoints unchanged."""
     scheme, colon, rest = endpoint.partition(":")
     if colon and scheme in ("unix", "unixs") and not rest.startswith("//"):
         return f"{scheme}://{rest}"
@@ -244,7 +249,7 @@ def _normalize(endpoint: str) -> str:
 
 
 def _is_usable(endpoint: str) -> bool:
-    """Tell whether it can ever be reached."""
+    """Return whether the endpoint is a valid address."""
     try:
         Endpoint.parse(endpoint)
     except ValueError:

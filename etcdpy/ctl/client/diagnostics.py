@@ -1,8 +1,8 @@
-"""Why a server could not be asked, or has refused: lines on stderr that say what to do.
+"""Hints on stderr that explain why a server was unreachable or rejected a request.
 
-They stand before etcd's own error, which stays as it is, and begin with `etcdctl: `.  A server that
-could not be asked is dialled once more to see what is wrong: whether it speaks TLS, for example,
-is nothing that the connection has found out which failed.
+Each hint starts with `etcdctl: ` and precedes etcd's own error text, which is not changed. An
+unreachable server is probed with a new connection, because the failed one does not reveal details
+such as whether the server uses TLS.
 """
 
 import socket
@@ -16,12 +16,12 @@ from etcdpy.ctl.output.terminal import printable
 from etcdpy.http.grpc.endpoints import Endpoint, context_for
 
 _PREFACE: Final = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0"
-#: What the first frame of HTTP/2 has behind the three bytes of its length.
+#: The type of an HTTP/2 SETTINGS frame. It follows the three length bytes of the first frame.
 _SETTINGS: Final = b"\x04"
-#: Who answers slower than this is not asked any longer.
+#: The timeout of each step of a probe.
 _TIMEOUT_S: Final = 1.0
 
-#: What certificates are refused for, by OpenSSL's numbers.
+#: Explanations of certificate errors, by OpenSSL verification code.
 _CERTIFICATE_ERRORS: Final = {
     10: "its certificate has expired",
     9: "its certificate is not valid yet: is the clock right?",
@@ -32,7 +32,7 @@ _UNKNOWN_AUTHORITY: Final = (
     "certificate signed by an unknown authority: pass its file with --cacert"
 )
 
-#: What to do about refusals of servers, by a part of their text.
+#: Advice for server errors, by a substring of the error text.
 _ADVICE: Final = {
     "user name is empty": "users have to log in here: pass --user NAME",
     "permission denied": "`etcdctl user get NAME --detail` shows root what a user may do",
@@ -47,14 +47,14 @@ _ADVICE: Final = {
 
 
 class _Reason(NamedTuple):
-    """Why a server can't be asked; `is_permanent`: waiting does not help."""
+    """Why a server is unreachable. `is_permanent` means that retrying will not help."""
 
     text: str
     is_permanent: bool = True
 
 
 def advise(error: str) -> None:
-    """Say what to do about a server's refusal, if that is known."""
+    """Print advice for a server error, if there is any."""
     for part, advice in _ADVICE.items():
         if part in error:
             print(f"etcdctl: {advice}", file=sys.stderr)
@@ -63,7 +63,7 @@ def advise(error: str) -> None:
 def explain(
     endpoints: Sequence[str], tls: "ssl.SSLContext | None", *, has_tls: bool, was_reached: bool
 ) -> None:
-    """Print why each endpoint did not respond; without `was_reached`, no request was sent."""
+    """Print why each endpoint did not respond. If `was_reached` is false, no request was sent."""
     for text in endpoints:
         reason = _diagnose(text, tls, has_tls=has_tls)
         if reason is _SLOW and not was_reached:
@@ -75,7 +75,7 @@ def explain(
 def are_failures_permanent(
     endpoints: Sequence[str], tls: "ssl.SSLContext | None", *, has_tls: bool
 ) -> bool:
-    """Return whether each endpoint fails in a way that waiting does not cure."""
+    """Return whether every endpoint fails with an error that retrying will not fix."""
     return all(_diagnose(text, tls, has_tls=has_tls).is_permanent for text in endpoints)
 
 
@@ -87,7 +87,7 @@ def _diagnose(text: str, tls: "ssl.SSLContext | None", *, has_tls: bool) -> _Rea
 
 
 def _probe(endpoint: Endpoint, tls: "ssl.SSLContext | None") -> _Reason:
-    """Return what is wrong with a server."""
+    """Connect to a server and diagnose the problem."""
     try:
         sock = _dial(endpoint)
     except OSError as error:
@@ -140,7 +140,7 @@ def _dial(endpoint: Endpoint) -> socket.socket:
 
 
 def _send_preface(sock: socket.socket) -> _Reason:
-    """Return what is wrong with who answers; etcd speaks HTTP/2.  Raises: OSError."""
+    """Send the HTTP/2 preface and diagnose the server from its reply. Raises: OSError."""
     try:
         sock.sendall(_PREFACE)
         response = sock.recv(64)
@@ -152,7 +152,7 @@ def _send_preface(sock: socket.socket) -> _Reason:
 
 
 def _is_plain(endpoint: Endpoint) -> bool:
-    """Tell whether a server that was asked with TLS has none."""
+    """Return whether the server speaks HTTP/2 without TLS."""
     try:
         with _dial(endpoint) as sock:
             return _send_preface(sock) is _SLOW
@@ -161,7 +161,7 @@ def _is_plain(endpoint: Endpoint) -> bool:
 
 
 def _has_tls(endpoint: Endpoint) -> bool:
-    """Tell whether a server that was asked without TLS wants it."""
+    """Return whether the server accepts a TLS handshake."""
     context = ssl.create_default_context()
     context.check_hostname = False
     context.verify_mode = ssl.CERT_NONE
@@ -169,12 +169,12 @@ def _has_tls(endpoint: Endpoint) -> bool:
         with _dial(endpoint) as sock, context.wrap_socket(sock):
             return True
     except OSError as error:
-        # Who refuses us for a certificate speaks TLS, too.
+        # A TLS alert, for example about a missing client certificate, also proves that it uses TLS.
         return "ALERT" in (getattr(error, "reason", None) or "")
 
 
 def _unreachable(endpoint: Endpoint, error: OSError) -> _Reason:
-    """Return why there is no connection."""
+    """Explain why connecting failed."""
     if isinstance(error, ConnectionRefusedError):
         text = "connection refused: is the server running, and is this its port?"
         return _Reason(text, is_permanent=False)
@@ -190,7 +190,7 @@ def _unreachable(endpoint: Endpoint, error: OSError) -> _Reason:
 
 
 def _diagnose_handshake(error: OSError) -> _Reason:
-    """Return why a connection is of no use."""
+    """Explain an error that occurred after the connection was established."""
     if isinstance(error, TimeoutError):
         return _SLOW
     if isinstance(error, ssl.SSLCertVerificationError):

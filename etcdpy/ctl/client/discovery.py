@@ -1,4 +1,4 @@
-"""`--discovery-srv`: endpoints that a domain's SRV records name."""
+"""`--discovery-srv`: looks up endpoints in a domain's DNS SRV records."""
 
 import sys
 
@@ -8,7 +8,7 @@ _SERVICES = (("etcd-client-ssl", "https"), ("etcd-client", "http"))
 
 
 def find(domain: str, name: str, *, allows_insecure: bool) -> list[str]:
-    """Return the endpoints of a domain, none if it has none; `name` ends the service's name."""
+    """Return a domain's endpoints, which may be none. `name` is the suffix of the service name."""
     endpoints = []
     for service, scheme in _SERVICES:
         full = f"_{service}-{name}._tcp.{domain}" if name else f"_{service}._tcp.{domain}"

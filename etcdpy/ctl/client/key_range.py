@@ -1,4 +1,4 @@
-"""KeyRange: keys as they were at one revision, read as often as is wanted, and never kept."""
+"""A range of keys pinned to one revision, which can be read repeatedly without being cached."""
 
 from collections.abc import Iterator
 from typing import Self
@@ -11,10 +11,13 @@ from etcdpy.pb.requests import RangeRequest
 
 
 class KeyRange:
-    """A range of keys at a revision; `count` is how many there were."""
+    """A range of keys at a fixed revision. `count` is the number of keys in it."""
 
     def __init__(self, client: Client, key: bytes, end: bytes, revision: int = 0) -> None:
-        """Revision 0 is now's.  Raises: CallError if there is no such revision."""
+        """Pin the range to `revision`, or to the current one if it is 0.
+
+        Raises: CallError if the revision is not available.
+        """
         self._client = client
         self._key, self._end = key, end
         request = self._request(revision)
@@ -25,11 +28,11 @@ class KeyRange:
 
     @classmethod
     def of_prefix(cls, client: Client, prefix: bytes, revision: int = 0) -> Self:
-        """Return all keys that begin with a prefix.  Raises: CallError."""
+        """Return the range of all keys with a prefix. Raises: CallError."""
         return cls(client, prefix or b"\0", prefix_end(prefix), revision)
 
     def read(self, *, keys_only: bool = False) -> Iterator[KeyValue]:
-        """Yield them in order.  Raises: CallError."""
+        """Yield the key-value pairs in key order. Raises: CallError."""
         request = self._request(self.revision)
         request.keys_only = keys_only
         for page in pages(self._client, request):

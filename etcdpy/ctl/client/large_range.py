@@ -1,7 +1,7 @@
-"""ManyKeys: an answer with thousands of keys, read by protobuf.
+"""Decodes Range responses with thousands of keys using the protobuf library.
 
-Protobuf takes as long to load as our own messages take for 5,000 keys; then it is
-ten times as fast.
+Importing protobuf takes as long as our own decoder needs for 5,000 keys, but it then decodes ten
+times as fast.
 """
 
 from collections.abc import Sequence
@@ -12,13 +12,13 @@ from etcdpy.pb.messages.kv import KeyValue, RangeResponse, ResponseHeader
 
 
 class LargeRangeResponse(RangeResponse):
-    """What was found.  Its keys have all fields of `KeyValue`, but can't be shown as JSON."""
+    """A Range response whose pairs have all fields of `KeyValue` but cannot be printed as JSON."""
 
     size_bytes = 0
 
     @classmethod
     def read(cls, data: bytes) -> Self:
-        """Return the answer that the bytes are."""
+        """Decode a serialized Range response."""
         found = rpc_pb2.RangeResponse.FromString(data)
         return cls(
             header=ResponseHeader.read(found.header.SerializeToString()),

@@ -1,4 +1,4 @@
-"""Pages: many keys, some at a time and all as of one revision, so that none has to be kept."""
+"""Paginated Range requests, which read many keys at one revision without holding all in memory."""
 
 from collections.abc import Iterator
 from typing import Final
@@ -7,24 +7,24 @@ from etcdpy.ctl.client.connection import Client
 from etcdpy.pb.messages.kv import KeyValue, RangeResponse
 from etcdpy.pb.requests import RangeRequest
 
-#: So many keys are asked for at first: fewer are one request.
+#: The size of the first page. A range with fewer keys takes a single request.
 _FIRST: Final = 500
-#: etcd looks at all keys that are left for each page, so that small pages would take long.
+#: The largest page. etcd scans all remaining keys for each page, so small pages would be slow.
 _PAGE_MAX: Final = 20_000
-#: What a page is to have: the next one's keys are as large as this one's, more or less.
+#: The target size of a page, assuming that its pairs are about as large as the previous page's.
 _PAGE_BYTES: Final = 4 * 1024 * 1024
-#: For more keys `LargeRangeResponse` is worth its loading.
+#: Above this many keys, `LargeRangeResponse` saves more time than its import costs.
 _LARGE_RANGE_KEYS: Final = 5_000
 
 
 class Key(KeyValue):
-    """A key whose value was not asked for."""
+    """A key whose value was not requested."""
 
     fields = tuple(field for field in KeyValue.fields if field[1] != "value")
 
 
 class KeysOnlyResponse(RangeResponse):
-    """Keys without values."""
+    """The response to a `keys_only` request."""
 
     fields = tuple(
         (number, name, (Key,) if name == "kvs" else kind)
@@ -33,9 +33,9 @@ class KeysOnlyResponse(RangeResponse):
 
 
 def fetch_range(client: Client, request: RangeRequest, expected: int = 0) -> RangeResponse:
-    """Return the answer to one request; `expected`: so many keys come now or later.
+    """Send one Range request. Raises: CallError.
 
-    Raises: CallError.
+    `expected` estimates the keys in this and later responses, and selects the faster decoder.
     """
     kind: type[RangeResponse] = KeysOnlyResponse if request.keys_only else RangeResponse
     if expected > _LARGE_RANGE_KEYS:
@@ -48,12 +48,11 @@ def fetch_range(client: Client, request: RangeRequest, expected: int = 0) -> Ran
 def pages(
     client: Client, request: RangeRequest, *, is_for_json: bool = False
 ) -> Iterator[RangeResponse]:
-    """Yield answers until all keys have come that the request, which is changed, asks for.
+    """Yield the requested range page by page, in key order. This modifies `request`.
 
-    They come in their order: one that wants another order needs `ask`.  `is_for_json`: they can be
-    shown as JSON, which takes longer.
-    The answers after the first are of its revision.  Raises: CallError, also when this revision
-    is compacted meanwhile.
+    Use `fetch_range` for any other order. With `is_for_json`, the pages can be printed as JSON, at
+    the cost of slower decoding. All pages are read at the revision of the first.
+    Raises: CallError, also if that revision is compacted meanwhile.
     """
     left, size, expected = request.limit, _FIRST, 0
     while True:

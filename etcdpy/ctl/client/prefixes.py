@@ -1,4 +1,4 @@
-"""Directories: etcd has none, but most keys are written as if a slash made one."""
+"""Key prefixes and directories. v3 has no directories, but most keys use slashes like paths."""
 
 
 def prefix_end(prefix: bytes) -> bytes:
@@ -8,9 +8,9 @@ def prefix_end(prefix: bytes) -> bytes:
 
 
 def directory_in(parent: bytes, key: bytes) -> bytes:
-    """Return which directory right below a parent a key is in; empty if it is in none.
+    """Return the immediate subdirectory of `parent` that contains `key`, or b"" if there is none.
 
-    A parent without a slash at its end has the one that follows it.
+    If `parent` does not end with a slash, a slash directly after it counts as part of `parent`.
     """
     slash = key.find(b"/", len(parent) + (not parent.endswith(b"/")))
     return key[: slash + 1]

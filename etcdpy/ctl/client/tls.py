@@ -1,4 +1,4 @@
-"""The TLS context of a command, made of the files that its flags name."""
+"""Builds the TLS context from the certificate files given in flags."""
 
 import ssl
 
@@ -10,7 +10,10 @@ from etcdpy.tls.settings import TlsError, TlsSettings
 def make_tls_context(
     cert: str, key: str, cacert: str, *, skips_verification: bool
 ) -> ssl.SSLContext:
-    """Return it; `skips_verification` believes any server.  Raises: ArgumentsError."""
+    """Return a client context; `skips_verification` accepts any server certificate.
+
+    Raises: ArgumentsError if a file cannot be used.
+    """
     settings = TlsSettings(cert, key, cacert, is_self_signed=skips_verification)
     try:
         return ClientTls(settings, is_blocking=True).context()

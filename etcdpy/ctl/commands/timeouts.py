@@ -11,7 +11,7 @@ from etcdpy.pb.messages import Message
 
 
 def has_timeout(call: Invocation) -> bool:
-    """Return whether a flag, a variable or a context sets the timeout.  Raises: CtlError."""
+    """Return whether a flag, a variable or a context sets the timeout. Raises: CtlError."""
     _ = call.output  # reads the variables and the context
     return "command-timeout" in call.options.given
 
@@ -21,8 +21,8 @@ def stream_responses(
 ) -> Iterator[bytes]:
     """Yield the responses of a server-streaming call.
 
-    A timeout that the user has set limits the whole call.  `gap_s` limits the wait for each
-    response.  Raises: CallError, possibly after some responses.
+    A timeout that the user has set limits the whole call. `gap_s` limits the wait for each
+    response. Raises: CallError, possibly after some responses.
     """
     client = call.client
     end_s = time.monotonic() + call.timeout_s if has_timeout(call) else None

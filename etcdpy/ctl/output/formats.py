@@ -1,7 +1,7 @@
-"""Output: results in the format that `--write-out` names.
+"""Prints results in the format selected by `--write-out`.
 
-A command gives the lines of the formats that it has, as iterators, of which one is gone through;
-JSON and protobuf come from the answer itself.
+A command passes a lazy iterator of lines for each format that it supports, and only the selected
+iterator is consumed. JSON and protobuf output are derived from the response message.
 Source: spec/v3/etcdctl3.md section 6.
 """
 
@@ -30,7 +30,7 @@ class Output:
     """Writes results to stdout."""
 
     def __init__(self, format_name: str, *, is_hex: bool) -> None:
-        """Raises: CtlError for a format that nobody has."""
+        """Raises: CtlError if the format is unknown."""
         if format_name not in _FORMATS:
             raise CtlError("unsupported output format", BAD_FEATURE)
         self.format_name = format_name
@@ -46,7 +46,10 @@ class Output:
         json: object = None,
         **others: Lines,
     ) -> None:
-        """Write a result; `json` where it is not the answer.  Raises: CtlError."""
+        """Print a result. `json`, if given, replaces the response in JSON output.
+
+        Raises: CtlError if the command does not support the selected format.
+        """
         if self.format_name == "json":
             self.write([to_json(response if json is None else json)])
         elif self.format_name == "text-json":
@@ -62,41 +65,41 @@ class Output:
             self.write(lines)
 
     def unsupported_format_error(self) -> CtlError:
-        """Return what is said of a format that the command does not have."""
+        """Return the error for a format that the command does not support."""
         return CtlError(f"{self.format_name} not supported as output format", BAD_FEATURE)
 
     def text(self, data: bytes) -> bytes:
-        """Return a key or a value as the simple format shows it."""
+        """Return a key or a value for the simple format, hex-encoded with `--hex`."""
         if not self.is_hex:
             return data
         return b"".join([b"\\x%02x" % byte for byte in data])
 
     def pair(self, kv: KeyValue) -> bytes:
-        """Return a key's line and its value's."""
+        """Return a key and its value on two lines."""
         return b"%b\n%b" % (self.text(kv.key), self.text(kv.value))
 
     @staticmethod
     def write(lines: Lines) -> None:
-        """Write lines, whatever the format."""
+        """Write lines to stdout, regardless of the format."""
         sys.stdout.buffer.write(b"".join([line + b"\n" for line in lines]))
         sys.stdout.buffer.flush()
 
     def write_raw(self, parts: Lines) -> None:
-        """Write bytes as they are and nothing between them; a terminal gets what it can show."""
+        """Write bytes without separators. On a terminal, unprintable characters are escaped."""
         for part in parts:
             sys.stdout.buffer.write(escape_text(part, "\n\t") if self.is_terminal else part)
         sys.stdout.buffer.flush()
 
 
 def readable_lines(values: Iterable[object]) -> Lines:
-    """Yield each value as a line of readable JSON."""
+    """Yield each value as one line of text-json."""
     from etcdpy.ctl.output import text_json
 
     yield from text_json.lines(values)
 
 
 def header_fields(header: ResponseHeader) -> Lines:
-    """Yield what every answer begins with."""
+    """Yield the response header for `-w fields`."""
     yield b'"ClusterID" : %d' % header.cluster_id
     yield b'"MemberID" : %d' % header.member_id
     yield b'"Revision" : %d' % header.revision
@@ -104,7 +107,7 @@ def header_fields(header: ResponseHeader) -> Lines:
 
 
 def pair_fields(kv: KeyValue, before: bytes = b"") -> Lines:
-    """Yield all that is known of a key; `before` begins each name."""
+    """Yield a key-value pair for `-w fields`, with `before` as the prefix of each field name."""
     yield b'"%bKey" : %b' % (before, go_quote_bytes(kv.key))
     yield b'"%bCreateRevision" : %d' % (before, kv.create_revision)
     yield b'"%bModRevision" : %d' % (before, kv.mod_revision)
@@ -114,7 +117,7 @@ def pair_fields(kv: KeyValue, before: bytes = b"") -> Lines:
 
 
 def to_json(value: object) -> bytes:
-    """Return JSON as Go writes it: bytes in base64, empty fields of messages left out."""
+    """Encode JSON as Go does: bytes in base64, and empty message fields omitted."""
     match value:
         case None | bool():
             text = _WORDS[value]
@@ -142,19 +145,19 @@ def _object(fields: Mapping[str, object]) -> bytes:
 
 
 def _fields_of(message: Message) -> dict[str, object]:
-    """Return the fields that a message has, in their order."""
+    """Return the non-empty fields of a message in declaration order."""
     given = vars(message)
     found = {name: given.get(name) for _, name, _ in message.fields}
     return {name: value for name, value in found.items() if value or isinstance(value, Message)}
 
 
 def header_object(header: ResponseHeader) -> dict[str, object]:
-    """Return a header for those answers whose JSON has its fields among their own."""
+    """Return the header's fields, for responses whose JSON has them at the top level."""
     return _fields_of(header)
 
 
 def table(heads: Sequence[str], rows: Sequence[Sequence[str]]) -> Lines:
-    """Yield a table: headings centred, cells to the right, long texts in several lines."""
+    """Yield the lines of a table with centred headings and right-aligned, wrapped cells."""
     shown = [[_wrap(cell) for cell in row] for row in rows]
     widths = [
         max([len(head), *(len(line) for row in shown for line in row[at])])
@@ -175,7 +178,7 @@ _CELL_MAX: Final = 30
 
 
 def _wrap(text: str) -> list[str]:
-    """Return a cell's lines, broken at blanks."""
+    """Wrap a cell's text at spaces."""
     lines = [""]
     for word in text.split(" "):
         if lines[-1] and len(lines[-1]) + 1 + len(word) > _CELL_MAX:
@@ -195,7 +198,7 @@ def _row(cells: Sequence[str]) -> bytes:
 
 
 def size_text(size: int) -> str:
-    """Return a size as `8.2 kB` or `20 kB`."""
+    """Format a size in bytes, for example as `8.2 kB` or `20 kB`."""
     if size < 10:
         return f"{size} B"
     value, unit = float(size), 0

@@ -1,7 +1,7 @@
-"""`get -w k8s`: what Kubernetes' API server has stored, as far as it can be read without its types.
+"""`get -w k8s`: decodes objects stored by the Kubernetes API server, without their schemas.
 
-Its own objects are protobuf in an envelope that names their kind; nearly all begin with the same
-metadata, and what follows is told as not decoded.  Objects of others' kinds are JSON.
+Built-in objects are protobuf messages in an envelope that names their kind. Nearly all start with
+the same metadata, which is printed; the rest is reported as not decoded. Custom resources are JSON.
 Source: generated.proto of k8s.io/apimachinery's pkg/runtime and pkg/apis/meta/v1.
 """
 
@@ -20,7 +20,7 @@ from etcdpy.pb.tags import KUBERNETES_OBJECT_METADATA
 from etcdpy.pb.wire import MalformedError, sized
 
 _MAGIC: Final = b"k8s\0"
-#: What is encrypted begins so, and with how.
+#: The prefix of encrypted values. The name of the encryption provider follows it.
 _ENCRYPTED: Final = b"k8s:enc:"
 _YEAR_10000_S: Final = 253_402_300_800
 
@@ -37,7 +37,7 @@ def lines(kvs: Iterable[KeyValue]) -> Iterator[bytes]:
 
 
 def _object(value: bytes) -> Iterator[str]:
-    """Yield an object's lines.  Raises: ValueError, RecursionError."""
+    """Yield an object's lines. Raises: ValueError, RecursionError."""
     if value.startswith(_ENCRYPTED):
         provider = b":".join(value.split(b":", 5)[2:5])
         yield f"# encrypted with {escape_text(provider[:100]).decode()}: {len(value)} bytes"
@@ -56,7 +56,7 @@ def _object(value: bytes) -> Iterator[str]:
 
 
 def _plain(message: Message) -> dict[str, object]:
-    """Return the fields that an object has, as its JSON has them."""
+    """Return an object's non-empty fields in their Kubernetes JSON representation."""
     given = vars(message)
     return {name: _plain_value(given[name]) for _, name, _ in message.fields if given.get(name)}
 

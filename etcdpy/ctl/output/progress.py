@@ -1,19 +1,19 @@
-"""Progress: how much is done, and how quickly, for who looks at a terminal."""
+"""A progress line with a count and a rate, for long commands on a terminal."""
 
 import sys
 import time
 from collections.abc import Callable
 from typing import Final
 
-#: What is over so soon needs no word; the same time is between two.
+#: The delay before the first update and between updates. Quick commands print nothing.
 _PAUSE_S: Final = 0.5
 
 
 class Progress:
-    """Shows on stderr how a number grows; nothing where stderr is no terminal."""
+    """Shows a growing count on stderr, if stderr is a terminal."""
 
     def __init__(self, show: Callable[[int], str]) -> None:
-        """`show` returns a number with its unit."""
+        """`show` formats a count with its unit."""
         self._show = show
         self._is_terminal = sys.stderr.isatty()
         self._begin_s = time.monotonic()
@@ -22,7 +22,7 @@ class Progress:
         self._has_line = False
 
     def add(self, count: int, left: int = 0) -> None:
-        """Count what is done; `left`: how much is still to be done, if that is known."""
+        """Add to the completed count. `left` is the remaining amount, or 0 if it is unknown."""
         self._count += count
         now_s = time.monotonic()
         if not self._is_terminal or now_s < self._next_s:
@@ -35,7 +35,7 @@ class Progress:
         self._has_line = True
 
     def end(self) -> None:
-        """Take the line away."""
+        """Erase the progress line."""
         if self._has_line:
             print("\r\x1b[K", end="", file=sys.stderr, flush=True)
             self._has_line = False

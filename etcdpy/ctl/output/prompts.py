@@ -7,7 +7,7 @@ from etcdpy.ctl.errors import ArgumentsError
 
 
 def read_password(prompt: str) -> str:
-    """Return what was typed, empty at the end of input."""
+    """Read a line without echoing it. Return "" at the end of input."""
     print(prompt, end="", flush=True)
     settings = None
     if sys.stdin.isatty():
@@ -35,7 +35,7 @@ def confirm(warning: str) -> bool:
 
 
 def read_new_password(name: str) -> str:
-    """Return a new password, typed twice.  Raises: ArgumentsError."""
+    """Return a new password, typed twice. Raises: ArgumentsError."""
     password = read_password(f"Password of {name}: ")
     if not password:
         raise ArgumentsError("empty password")

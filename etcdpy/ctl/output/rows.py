@@ -1,4 +1,4 @@
-"""What the commands show that etcd does not have: row by row, each as soon as it is known."""
+"""Streams the output of extension commands such as `ls` and `du`, one row at a time."""
 
 import sys
 from collections.abc import Iterable, Mapping
@@ -9,14 +9,14 @@ from etcdpy.ctl.output.terminal import escape_text
 
 
 class Row(NamedTuple):
-    """A line of text, and the same for JSON."""
+    """One result, as a line of text and as JSON fields."""
 
     line: bytes
     fields: Mapping[str, object]
 
 
 def show_rows(output: Output, rows: Iterable[Row]) -> None:
-    """Write rows: as lines, or in one JSON array, or each as JSON.  Raises: CtlError."""
+    """Print rows as text, as one JSON array or as JSON lines. Raises: CtlError."""
     if output.format_name == "simple":
         lines: Iterable[bytes] = (row.line + b"\n" for row in rows)
     elif output.format_name == "jsonl":
@@ -34,7 +34,7 @@ def show_rows(output: Output, rows: Iterable[Row]) -> None:
 
 
 def text_for(output: Output, data: bytes, kept: str = "") -> bytes:
-    """Return a key or a value for a line of text; a terminal gets it escaped, but for `kept`."""
+    """Format a key or a value. On a terminal, unprintable characters not in `kept` are escaped."""
     return (
         escape_text(data, kept) if output.is_terminal and not output.is_hex else output.text(data)
     )

@@ -1,6 +1,7 @@
-"""What users have stored, as a terminal can show it: nothing of it moves the cursor or rings.
+"""Escapes stored data, so that it cannot send control sequences to the terminal.
 
-Only what etcd's own etcdctl does not have is shown so; elsewhere its bytes go out as they are.
+Only etcdpy's extensions escape their output. The commands that etcd has print raw bytes, as it
+does.
 """
 
 import os
@@ -10,12 +11,12 @@ from etcdpy.base.gotext import go_quote
 
 
 def is_terminal() -> bool:
-    """Tell whether somebody looks at stdout."""
+    """Return whether stdout is a terminal."""
     return sys.stdout.isatty()
 
 
 def escape_text(data: bytes, kept: str = "") -> bytes:
-    """Return a text with `\\x1b` for what cannot be seen, but for the characters `kept`."""
+    r"""Replace unprintable characters with escapes such as `\\x1b`, except for those in `kept`."""
     text = data.decode("utf-8", "surrogateescape")
     if text.isprintable():
         return data
@@ -25,5 +26,5 @@ def escape_text(data: bytes, kept: str = "") -> bytes:
 
 
 def printable(text: bytes | str) -> str:
-    """Return a key, a name or a path as it can stand in a message."""
+    """Return a key, a name or a path, escaped for use in a message."""
     return escape_text(os.fsencode(text)).decode()

@@ -1,8 +1,8 @@
-"""`-w text-json` and `-w jsonl`: JSON in which keys and values are text, and ids are hex.
+"""`-w text-json` and `-w jsonl`: JSON with keys and values as text, and IDs in hexadecimal.
 
-What is no UTF-8 is in base64, and its name says so: `value_base64`.  Unlike etcd's JSON it has
-numbers, texts and lists that are empty, but no ids that are none.  Characters that a terminal would
-obey are escaped, which is the same JSON.
+Data that is not valid UTF-8 is base64-encoded, and its field gets a suffix, as in `value_base64`.
+Unlike etcd's JSON, this format includes zeros, empty strings and empty lists, but it omits unset
+IDs. Terminal control characters are escaped, which does not change the decoded value.
 """
 
 from binascii import b2a_base64
@@ -14,7 +14,7 @@ from etcdpy.pb.messages.kv import ResponseHeader
 
 _WORDS: Final = {None: "null", True: "true", False: "false"}
 _EMPTY: Final[Mapping[Kind, object]] = {INT: 0, UINT: 0, BOOL: False, BYTES: b"", TEXT: ""}
-#: Ids, shown as by `member list` and `endpoint status`, or as by `lease list`.
+#: The format of each ID field, as in `member list`, `endpoint status` and `lease list`.
 _IDS: Final = {
     **dict.fromkeys(("cluster_id", "member_id", "memberID", "leader"), "x"),
     **dict.fromkeys(("lease", "ID", "id"), "016x"),
@@ -23,7 +23,7 @@ _ESCAPES: Final = {
     **{code: f"\\u{code:04x}" for code in (*range(0x20), *range(0x7F, 0xA0))},
     **{ord(char): f"\\{letter}" for char, letter in zip('\b\f\n\r\t"\\', 'bfnrt"\\', strict=True)},
 }
-#: What the numbers of these fields mean.
+#: The names of enum values, by field.
 _NAMES: Final = {
     "alarm": ("NONE", "NOSPACE", "CORRUPT"),
     "permType": ("READ", "WRITE", "READWRITE"),
@@ -32,7 +32,7 @@ _NAMES: Final = {
 
 
 def to_text_json(value: object) -> str:
-    """Return readable JSON, in one line."""
+    """Encode a value as one line of text-json."""
     match value:
         case None | bool():
             return _WORDS[value]
@@ -52,7 +52,7 @@ def to_text_json(value: object) -> str:
 
 
 def quote(text: str) -> str:
-    """Return a string literal that shows what can be seen as it is."""
+    """Return a JSON string literal that leaves printable characters unescaped."""
     if text.isprintable() and '"' not in text and "\\" not in text:
         return f'"{text}"'
     text = text.translate(_ESCAPES)
@@ -60,7 +60,7 @@ def quote(text: str) -> str:
 
 
 def lines(values: Iterable[object]) -> Iterator[bytes]:
-    """Yield each value as a line."""
+    """Yield each value as one line of text-json."""
     for value in values:
         yield to_text_json(value).encode()
 
@@ -73,7 +73,7 @@ def _field(name: str, value: object) -> str:
     if isinstance(value, bytes | str):
         text = _text_of(value)
         return f'"{name}_base64":{_base64(value)}' if text is None else f'"{name}":{quote(text)}'
-    if type(value) is int:  # no bool
+    if type(value) is int:  # excludes bool
         return f'"{name}":"{value % 2**64:{_IDS[name]}}"' if name in _IDS else f'"{name}":{value}'
     return f'"{name}":{to_text_json(value)}'
 
@@ -86,7 +86,7 @@ def _fields_of(message: Message) -> Iterator[tuple[str, object]]:
             value = () if isinstance(kind, tuple) else _EMPTY.get(kind)
         if value is None or (value == 0 and (name in _IDS or isinstance(message, ResponseHeader))):
             continue
-        if kind is UINT and name == "ID":  # a member's
+        if kind is UINT and name == "ID":  # a member ID
             value = f"{value:x}"
         elif name in _NAMES and isinstance(value, int) and value < len(_NAMES[name]):
             value = _NAMES[name][value]
@@ -94,7 +94,7 @@ def _fields_of(message: Message) -> Iterator[tuple[str, object]]:
 
 
 def _text_of(value: str | bytes) -> str | None:
-    """Return a text, None for what is no UTF-8."""
+    """Return the value as text, or None if it is not valid UTF-8."""
     try:
         data = value if isinstance(value, bytes) else value.encode()
         return data.decode()

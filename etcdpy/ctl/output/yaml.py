@@ -1,4 +1,4 @@
-"""YAML for people to read, of what JSON can say; no text in it ends a line or moves a cursor."""
+"""Formats JSON values as readable YAML, with newlines and control characters escaped."""
 
 import re
 from collections.abc import Iterator, Mapping, Sequence
@@ -6,14 +6,14 @@ from typing import Final
 
 from etcdpy.base.gotext import go_quote
 
-#: Texts that need no quotes, but for those that would be another thing.
+#: Strings that need no quotes, unless YAML would read them as a boolean or null.
 _PLAIN: Final = re.compile(r"[A-Za-z/][\w./-]*", re.ASCII)
 _RESERVED: Final = ("true", "false", "null", "yes", "no", "on", "off", "y", "n")
 _WORDS: Final = {None: "null", True: "true", False: "false"}
 
 
 def to_yaml(value: object, indent: str = "") -> Iterator[str]:
-    """Yield the lines of a value.  Raises: RecursionError for one that is too deep."""
+    """Yield the lines of a value. Raises: RecursionError if it is nested too deeply."""
     if isinstance(value, Mapping) and value:
         for name, item in value.items():
             if isinstance(item, Mapping | list) and item:

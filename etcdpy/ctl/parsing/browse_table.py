@@ -1,11 +1,11 @@
-"""Commands and flags that etcd's own etcdctl does not have: to look at keys and their history."""
+"""The commands and flags for browsing keys and their history. etcd's etcdctl does not have them."""
 
 from typing import Final
 
 from etcdpy.ctl.parsing.command import Command
 from etcdpy.ctl.parsing.flags import Flag
 
-#: More flags of `get`.
+#: Extension flags of `get`.
 GET_FLAGS: Final = (
     Flag("must-exist", False, "exit with 6 if there is no such key"),
     Flag("raw", False, "the value's bytes alone, without a line end"),

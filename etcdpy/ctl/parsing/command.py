@@ -1,4 +1,4 @@
-"""What the tables of commands are made of."""
+"""The row type of the command tables."""
 
 from typing import NamedTuple
 
@@ -6,16 +6,16 @@ from etcdpy.ctl.parsing.flags import Flag
 
 
 class Command(NamedTuple):
-    """A command; without a function it is a group of others."""
+    """A command, or a group of subcommands if `handler` is empty."""
 
     name: str
     arguments: str
     summary: str
     handler: str = ""
     flags: tuple[Flag, ...] = ()
-    shared_flags: tuple[Flag, ...] = ()  # a group's, which all of its commands have
+    shared_flags: tuple[Flag, ...] = ()  # the flags that a group passes on to its subcommands
 
     @property
     def last_word(self) -> str:
-        """What it is called within its group."""
+        """The command's name within its group."""
         return self.name.rpartition(" ")[2]

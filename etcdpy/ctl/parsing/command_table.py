@@ -1,7 +1,7 @@
-"""The table of commands: what each is called, which flags it has, and the function that runs it.
+"""The command table of etcdctl for the v3 API: names, flags, help texts and handlers.
 
-Help, completion and suggestions come from here.  A function is named by its file and loaded only
-when it is to run.  A name of two words belongs to the group that the first one names.
+Help, completion and suggestions are generated from this table. A handler is named by its path below
+`commands/` and imported only when it runs. In a name of two words, the first is the group.
 """
 
 from collections.abc import Sequence
@@ -265,7 +265,7 @@ COMMANDS: Final = (
     Command("help", "[command]", "Show the help of a command", "shell.help.help_on"),
 )  # fmt: skip
 
-#: Flags of etcd's commands that etcd's own etcdctl does not have.
+#: By command name: the flags that etcdpy adds to etcd's commands.
 EXTENSION_FLAGS: Final = {
     "": (CONTEXT,),
     "get": GET_FLAGS,
@@ -275,23 +275,23 @@ EXTENSION_FLAGS: Final = {
     "make-mirror": STATE_FLAGS,
 }
 
-#: The command itself: what is typed without any.
+#: The root command, which stands for `etcdctl` without a subcommand.
 ROOT: Final = Command("", "", "A client for etcd's v3 API", shared_flags=GLOBAL_FLAGS)
 
 
 def group_of(command: Command) -> Command:
-    """Return what a command belongs to."""
+    """Return the group that contains a command."""
     name = command.name.rpartition(" ")[0]
     return next((candidate for candidate in COMMANDS if candidate.name == name), ROOT)
 
 
 def subcommands_of(group: Command) -> list[Command]:
-    """Return a group's commands, in the table's order."""
+    """Return a group's subcommands in table order."""
     return [candidate for candidate in COMMANDS if candidate.name.rpartition(" ")[0] == group.name]
 
 
 def flags_of(command: Command) -> tuple[Flag, ...]:
-    """Return all flags that may stand with a command."""
+    """Return all flags that a command accepts, including the inherited ones."""
     if command is ROOT:
         return GLOBAL_FLAGS
     return (*command.flags, *command.shared_flags, *group_of(command).shared_flags, *(
@@ -300,7 +300,7 @@ def flags_of(command: Command) -> tuple[Flag, ...]:
 
 
 def find_subcommand(group: Command, word: str) -> Command | None:
-    """Return the one command of a group that a word means, or the beginning of one of etcd's."""
+    """Return the subcommand that `word` names or uniquely abbreviates, if any."""
     commands = subcommands_of(group)
     exact = [candidate for candidate in commands if candidate.last_word == word]
     near = exact or [
@@ -325,5 +325,8 @@ def find(words: Sequence[str]) -> tuple[Command, list[str]]:
 
 
 def is_upstream(command: Command) -> bool:
-    """Tell whether etcd's own etcdctl has a command: what is short for one there stays so."""
+    """Return whether etcd's etcdctl has this command too.
+
+    Only these commands can be abbreviated, so our extensions never make an abbreviation ambiguous.
+    """
     return command not in (*BROWSING, *EDITING)

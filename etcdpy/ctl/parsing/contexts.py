@@ -1,9 +1,9 @@
-"""Contexts: clusters by name, in a file, each with the flags that reach it.
+"""Contexts: named sets of global flags in a file, typically one per cluster. For example:
 
-prod:
-  endpoints: https://a.example:2379,https://b.example:2379
-  cacert: prod-ca.pem
-  user: alice
+    prod:
+      endpoints: https://a.example:2379,https://b.example:2379
+      cacert: prod-ca.pem
+      user: alice
 """
 
 import os
@@ -17,14 +17,14 @@ from etcdpy.ctl.output.terminal import printable
 from etcdpy.ctl.parsing.command_table import CONTEXT, GLOBAL_FLAGS, HELP
 from etcdpy.ctl.parsing.flags import FlagError, Options
 
-#: Settings that name a file; one without a directory lies beside the contexts.
+#: The settings that name a file. A relative path is resolved against the contexts file's directory.
 _FILES: Final = ("cacert", "cert", "key")
 
 
 def apply(name: str, options: Options, overridden: set[str]) -> None:
-    """Take a context's settings, but for those that something stronger has set.
+    """Apply a context's settings to `options`, except for the flags in `overridden`.
 
-    Raises: ArgumentsError.
+    Raises: ArgumentsError if the context is missing or invalid.
     """
     path = _path()
     shown = printable(str(path))
@@ -46,7 +46,8 @@ def apply(name: str, options: Options, overridden: set[str]) -> None:
         if setting in overridden:
             continue
         value = str(path.parent / Path(text).expanduser()) if setting in _FILES else text
-        options.given.pop(setting, None)  # endpoints would be added to those of a variable
+        # otherwise endpoints would be appended to those from the environment
+        options.given.pop(setting, None)
         try:
             options.set(flags[setting], value)
         except FlagError as error:

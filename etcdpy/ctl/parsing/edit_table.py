@@ -1,4 +1,4 @@
-"""Commands and flags that etcd's own etcdctl does not have: to change keys, and to copy them."""
+"""The commands and flags for editing and copying keys. etcd's etcdctl does not have them."""
 
 from typing import Final
 
@@ -7,15 +7,15 @@ from etcdpy.ctl.parsing.flags import Flag
 
 _DRY: Final = Flag("dry-run", False, "only show what would be changed")
 
-#: More flags of `put`.
+#: Extension flags of `put`.
 PUT_FLAGS: Final = (Flag("ttl", 0, "end the key after so many seconds"),)
-#: More flags of `del`.
+#: Extension flags of `del`.
 DELETE_FLAGS: Final = (
     Flag("backup", "", "first save the keys to this new file, as export does"),
     _DRY,
     Flag("yes", False, "do not ask, however many they are"),
 )
-#: More flags of `watch` and `make-mirror`.
+#: Extension flags of `watch` and `make-mirror`.
 STATE_FLAGS: Final = (
     Flag("state", "", "file to remember how far it has come, and to go on from there"),
 )

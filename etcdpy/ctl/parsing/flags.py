@@ -1,8 +1,6 @@
-"""Flags as etcdctl takes them: what they are, how they are typed, what a refusal says.
+"""Flag definitions and typed flag values for etcdctl and etcdutl.
 
-The rules are those of Go's `pflag`: flags stand anywhere, `--` ends them, one letter after a single
-dash, a value behind `=` or as the next word; booleans only behind `=`.
-Source: spec/v3/etcdctl3.md section 1.
+`base/pflag.py` implements the syntax. Source: spec/v3/etcdctl3.md section 1.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -20,7 +18,7 @@ class FlagError(Exception):
 
 
 class Flag(NamedTuple):
-    """A flag; its default says what it takes, but durations are numbers of nanoseconds."""
+    """A flag definition. The default determines the type; a duration is an int of nanoseconds."""
 
     name: str
     default: Value
@@ -30,11 +28,11 @@ class Flag(NamedTuple):
 
     @property
     def is_boolean(self) -> bool:
-        """Whether it stands alone."""
+        """Whether the flag can be given without a value."""
         return isinstance(self.default, bool)
 
     def parse(self, text: str) -> Value:
-        """Return what a text means.  Raises: ValueError with Go's words."""
+        """Parse a value of this flag. Raises: ValueError with Go's error text."""
         if self.is_duration:
             return parse_duration_ns(text)
         if isinstance(self.default, bool):
@@ -44,7 +42,7 @@ class Flag(NamedTuple):
         return tuple(text.split(",")) if isinstance(self.default, tuple) else text
 
     def show(self, value: Value) -> str:
-        """Return a value as it is shown."""
+        """Format a value as Go prints it."""
         if self.is_duration:
             return format_duration(int(str(value)))
         if isinstance(value, tuple):
@@ -60,7 +58,7 @@ class Options:
         self.given: dict[str, Value] = {}
 
     def set(self, flag: Flag, text: str) -> None:
-        """Take a flag's value.  Raises: FlagError."""
+        """Parse and store a flag's value; a list flag accumulates. Raises: FlagError."""
         try:
             value = flag.parse(text)
         except ValueError as error:
@@ -73,28 +71,28 @@ class Options:
         self.given[flag.name] = value
 
     def value(self, name: str) -> Value:
-        """Return a flag's value."""
+        """Return a flag's value, or its default if it was not given."""
         return self.given.get(name, self.flags[name].default)
 
     def is_on(self, name: str) -> bool:
-        """Return a switch."""
+        """Return the value of a boolean flag."""
         return self.value(name) is True
 
     def number(self, name: str) -> int:
-        """Return a number, or a duration in nanoseconds."""
+        """Return the value of an integer flag, or a duration in nanoseconds."""
         value = self.value(name)
         assert isinstance(value, int)
         return value
 
     def text(self, name: str) -> str:
-        """Return a text."""
+        """Return the value of a string flag."""
         value = self.value(name)
         assert isinstance(value, str)
         return value
 
 
 def parse_flags(words: Sequence[str], flags: Sequence[Flag]) -> tuple[Options, list[str]]:
-    """Return the flags and the other words.  Raises: FlagError."""
+    """Return the flag values and the positional arguments. Raises: FlagError."""
     options, arguments = Options(flags), list[str]()
     letters = {flag.shorthand: flag for flag in flags if flag.shorthand}
     rest = list(reversed(words))
@@ -152,7 +150,7 @@ def _take_letters(
 
 
 def strip_flags(words: Sequence[str], flags: Iterable[Flag]) -> list[str]:
-    """Return those words that may name a command: no flags, and no values as far as is known."""
+    """Return the words that could name a command, skipping flags and their values."""
     switches = {flag.name for flag in flags if flag.is_boolean}
     letters = {flag.shorthand for flag in flags if flag.is_boolean}
     found, rest = list[str](), list(reversed(words))

@@ -1,4 +1,4 @@
-"""Lines of stdin as words: blanks part them, quotes keep them together; Go's escapes."""
+"""Splits interactive input into words, with support for quotes and Go's escape sequences."""
 
 import os
 import re
@@ -25,7 +25,7 @@ def split_words(line: str) -> list[bytes]:
 
 
 def unquote(word: str) -> bytes:
-    """Return what a word means, whether it stands in quotes or not."""
+    """Return a word's bytes, removing its quotes and decoding escapes in double quotes."""
     data = os.fsencode(word)
     if len(data) < 2 or data[:1] != data[-1:] or data[:1] not in (b'"', b"'"):
         return data

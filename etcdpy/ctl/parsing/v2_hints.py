@@ -1,7 +1,7 @@
 """Suggests the v3 equivalent when a command or flag of the v2 API is typed.
 
 A suggestion must never do more than what was typed: a condition stays a condition, a TTL stays a
-TTL, and a directory does not become a prefix that also matches its siblings.  Where v3 has no such
+TTL, and a directory does not become a prefix that also matches its siblings. Where v3 has no such
 equivalent, no command is suggested.
 """
 
@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 
 
 class _Hint(NamedTuple):
-    """What to use instead, and a shell command with placeholders in capitals, if there is one."""
+    """The v3 alternative, and optionally an example command with placeholders in capitals."""
 
     text: str
     example: str = ""
@@ -89,7 +89,7 @@ def suggest_flag(flag: str, known: Collection[str]) -> None:
 
 
 def _flag_names(words: Sequence[str]) -> set[str]:
-    """Return the flags on a v2 command line, where one dash is as good as two."""
+    """Return the flag names on a v2 command line, where one dash and two are equivalent."""
     names = {
         word.lstrip("-").partition("=")[0]
         for word in takewhile(lambda word: word != "--", words)

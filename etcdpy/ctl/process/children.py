@@ -1,4 +1,4 @@
-"""Programs that `watch` and `lock` run: with variables, and Go's words for how they end."""
+"""Runs the child processes of `watch` and `lock`, and reports their exit in Go's wording."""
 
 import os
 import signal
@@ -15,7 +15,7 @@ _POLL_S: Final = 0.02
 
 
 def start(command: Sequence[str], variables: Mapping[bytes, bytes]) -> "subprocess.Popen[bytes]":
-    """Start a program.  Raises: CtlError."""
+    """Start a program. Raises: CtlError."""
     try:
         return subprocess.Popen(command, env={**os.environb, **variables})
     except OSError as error:
@@ -25,7 +25,7 @@ def start(command: Sequence[str], variables: Mapping[bytes, bytes]) -> "subproce
 
 
 def run(command: Sequence[str], variables: Mapping[bytes, bytes]) -> tuple[int, str]:
-    """Run a program to its end; return its exit code, and the error text for one that is not 0."""
+    """Run a program to completion. Return its exit code and the error text for a non-zero code."""
     try:
         code = start(command, variables).wait()
     except CtlError as error:
@@ -44,7 +44,7 @@ def stop_tree(pid: int, grace_s: float) -> None:
     """Send SIGTERM to a process and its descendants, and SIGKILL to those left after `grace_s`.
 
     A process group of its own would cut the program off from the terminal, so descendants are
-    looked up in /proc.  Without /proc, only the process itself is stopped.
+    looked up in /proc. Without /proc, only the process itself is stopped.
     """
     end_s = time.monotonic() + grace_s
     tree = _with_descendants({pid})
@@ -55,13 +55,13 @@ def stop_tree(pid: int, grace_s: float) -> None:
 
 
 def _send(pids: set[int], number: signal.Signals) -> None:
-    for pid in sorted(pids):  # parents first as a rule, so that a shell starts nothing new
+    for pid in sorted(pids):  # usually parents first, so that a shell starts no new children
         with suppress(ProcessLookupError, PermissionError):
             os.kill(pid, number)
 
 
 def _with_descendants(roots: set[int]) -> set[int]:
-    """Return those of some processes that still run, and all their descendants."""
+    """Return the processes in `roots` that are still running, and all their descendants."""
     if not os.path.exists("/proc/self/stat"):
         return roots
     parents: dict[int, int] = {}

@@ -10,7 +10,7 @@ class Signals:
     """Records signals in `received` and sets `wakeup`.
 
     No exception is raised from a handler, so a signal cannot interrupt the clean-up after an
-    earlier one.  For the same reason the handlers stay in place after `close`.
+    earlier one. For the same reason the handlers stay in place after `close`.
     """
 
     def __init__(self, numbers: Sequence[int] = (signal.SIGINT, signal.SIGTERM)) -> None:

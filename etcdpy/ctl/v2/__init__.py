@@ -1,13 +1,14 @@
-"""v2: the commands of `etcdctl` for the v2 API, which `ETCDCTL_API=2` asks for.
+"""etcdctl for the v2 API, which `ETCDCTL_API=2` selects.
 
-    command_line  finds what was typed in the table, and runs it
-    commands      the table: every command, its flags, and the function that runs it
-    words         what was typed, by the rules of Go's `flag`
-    call          what a command gets: arguments, flags, the cluster
-    keys, watch, members, users   the families of commands
-    client        asks the members of a cluster until one answers
-    http1         one request to one server
+    etcdctl        parses the command line and runs the command
+    command_table  the names, flags, help texts and handlers of the commands
+    flags          flag parsing, with the syntax of Go's `flag` package
+    invocation     the handler's context: arguments, flags and client
+    client         tries the members of a cluster until one responds
+    http1          sends one request to one server
+    keys, watch, members, users, importing, help   the handlers
 
-It loads as little as the commands for v3 do, and shares their flags, prompts and programs.
+Like the v3 commands, these import as little as possible. Both share flag types and prompts.
+
 Source: spec/v2/etcdctl2.md.
 """

@@ -1,7 +1,7 @@
-"""Client: asks the members of a cluster, in an order of chance, until one answers.
+"""An HTTP client that tries the members of a cluster in random order until one responds.
 
-An answer is any but one of 5xx: a member that gives that has no leader or is out of order, and the
-next one is asked.
+A 5xx status means that the member has no leader or is broken, so the next member is tried. Any
+other response is returned to the caller.
 Source: spec/v2/etcdctl2.md sections 1 and 2.
 """
 
@@ -27,7 +27,7 @@ _UNPUBLISHED = (
     "Try '--no-sync' if you want to access non-published client endpoints({})."
 )
 _SERVER_ERROR = 500
-#: But 500 and 503, by which a member says that it has no leader.
+#: The names of server errors. 500 and 503 are reported as "has no leader" instead.
 _SERVER_ERRORS = {501: "Not Implemented", 502: "Bad Gateway", 504: "Gateway Timeout"}
 _INVALID_JSON = (
     "client: response is invalid json. The endpoint is probably not valid etcd cluster endpoint"
@@ -35,7 +35,7 @@ _INVALID_JSON = (
 
 
 class RequestError(Exception):
-    """A request has failed; the text is etcd's client's."""
+    """A request failed. The message matches that of etcd's Go client."""
 
     code = SERVER_FAILED
     is_network_error = False
@@ -43,7 +43,7 @@ class RequestError(Exception):
 
 
 class UnavailableError(RequestError):
-    """No member has answered."""
+    """The request failed on every member."""
 
     def __init__(self, errors: Sequence[RequestError | HttpError]) -> None:
         lines = [f"error #{number}: {error}\n" for number, error in enumerate(errors)]
@@ -55,7 +55,7 @@ class UnavailableError(RequestError):
 
 
 class DeadlineExceededError(RequestError):
-    """The time for the whole command is over."""
+    """The total timeout of the command has expired."""
 
     is_network_error = True
 
@@ -64,18 +64,18 @@ class DeadlineExceededError(RequestError):
 
 
 class Request(NamedTuple):
-    """What is asked; `target` is the path with its query, escaped."""
+    """An HTTP request. `target` is the escaped path and query."""
 
     method: str
     target: str
     body: str | None = None
     media_type: str = "application/x-www-form-urlencoded"
-    is_once: bool = False  # must not be done twice: one member is asked
-    is_watch: bool = False  # may wait for its answer
+    is_once: bool = False  # not idempotent, so it is sent to one member only
+    is_watch: bool = False  # a long poll, without a header timeout
 
 
 class Client:
-    """A cluster."""
+    """A client for the v2 API of a cluster."""
 
     def __init__(
         self,
@@ -86,7 +86,7 @@ class Client:
         *,
         is_verbose: bool,
     ) -> None:
-        """`user` is `name:password` or empty; a member has `request_s` to begin its answer."""
+        """`user` is `name:password` or empty. `request_s` limits the wait for response headers."""
         self.endpoints = list(endpoints)
         self.deadline_s: float | None = None
         self._tls = tls
@@ -96,11 +96,11 @@ class Client:
         self._login = b"Authorization: Basic %b\r\n" % token if user else b""
 
     def begin(self, total_s: float) -> None:
-        """Begin what may take so long; 0 is no time, as in etcdctl."""
+        """Start the total timeout. As in etcd's etcdctl, 0 expires immediately."""
         self.deadline_s = time.monotonic() + total_s
 
     def sync(self) -> None:
-        """Take the members' own URLs for endpoints.  Raises: CtlError, RequestError."""
+        """Replace the endpoints with the members' client URLs. Raises: CtlError, RequestError."""
         members = read_json(self.send(Request("GET", "/v2/members")).body)["members"]
         found = [url for member in members for url in member["clientURLs"]]
         if not found:
@@ -109,10 +109,11 @@ class Client:
         self.endpoints = sorted(found, key=lambda _: os.urandom(4))
 
     def send(self, request: Request) -> Response:
-        """Return the first answer.  Raises: RequestError."""
+        """Try the endpoints in turn and return the first response. Raises: RequestError."""
         if request.is_watch and len(self.endpoints) > 1:
-            # A member sends the headers of a watch at once, so one that does not is skipped.  A
-            # proxy may hold them back until the first event: then the wait has no limit after all.
+            # A member sends the headers of a watch immediately, so skip any member that does not. A
+            # proxy may withhold them until the first event, so after a timeout retry without a
+            # limit.
             try:
                 return self.send(request._replace(is_watch=False))
             except UnavailableError as error:
@@ -137,7 +138,7 @@ class Client:
         raise UnavailableError(errors)
 
     def send_to(self, endpoint: str, request: Request) -> Response:
-        """Ask one server, and where it sends us.  Raises: HttpError."""
+        """Send a request to one endpoint, following redirects. Raises: HttpError."""
         url = endpoint.rstrip("/") + request.target
         for _ in range(_REDIRECTS_MAX):
             response = self._send_once(url, request)
@@ -172,7 +173,7 @@ class Client:
         return Deadlines(min(both, default=None), self.deadline_s)
 
     def _prefer(self, endpoint: str) -> None:
-        """Ask the one that has answered first from now on."""
+        """Move the endpoint that responded to the front, for later requests."""
         self.endpoints.sort(key=lambda other: other != endpoint)
 
 
@@ -188,7 +189,7 @@ def _as_request_error(error: RequestError | HttpError) -> RequestError:
 
 
 def _split(authority: str, port: int) -> tuple[str, int]:
-    """Return host and port, which is checked where endpoints are read."""
+    """Return the host and port. The port was validated when the endpoint was parsed."""
     host, colon, digits = authority.rpartition("@")[2].rpartition(":")
     if not colon or "]" in digits:
         return f"{host}{colon}{digits}".strip("[]"), port
@@ -196,7 +197,7 @@ def _split(authority: str, port: int) -> tuple[str, int]:
 
 
 def read_json(body: bytes) -> Any:
-    """Return what a body says.  Raises: RequestError."""
+    """Decode a JSON response body. Raises: RequestError."""
     try:
         return json.loads(body)
     except ValueError:
@@ -204,7 +205,7 @@ def read_json(body: bytes) -> Any:
 
 
 def full_endpoint(text: str) -> str:
-    """Return an endpoint with its scheme.  Raises: CtlError."""
+    """Return the endpoint with `http://` added if it has no scheme. Raises: CtlError."""
     try:
         url, _ = split_url(text)
     except UrlError as error:

@@ -1,6 +1,6 @@
-"""The table of commands for the v2 API: names, flags, and the functions that run them.
+"""The command table of etcdctl for the v2 API: names, flags, help texts and handlers.
 
-A function is named by its file.  A name of two words belongs to the group that the first one names.
+A handler is named as `module.function`. In a name of two words, the first is the group.
 Source: spec/v2/etcdctl2.md.
 """
 
@@ -125,16 +125,16 @@ COMMANDS: Final = (
     Command("help", "[command]", "show the help of a command", "help.help_on"),
 )  # fmt: skip
 
-#: The command itself: what is typed without any.
+#: The root command, which stands for `etcdctl` without a subcommand.
 ROOT: Final = Command("", "", "a client for etcd's v2 API", flags=GLOBAL_FLAGS)
 
 
 def subcommands_of(group: Command) -> list[Command]:
-    """Return a group's commands, in the table's order."""
+    """Return a group's subcommands in table order."""
     return [command for command in COMMANDS if command.name.rpartition(" ")[0] == group.name]
 
 
 def find_subcommand(group: Command, word: str) -> Command | None:
-    """Return the command of a group that a word names."""
+    """Return the subcommand that `word` names, if any."""
     word = "help" if word == "h" and group is ROOT else word
     return next((command for command in subcommands_of(group) if command.last_word == word), None)

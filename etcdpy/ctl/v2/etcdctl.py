@@ -1,4 +1,4 @@
-"""A command line for the v2 API: finds what was typed, runs it, and gives the exit code.
+"""etcdctl for the v2 API: parses the command line, runs the command and returns its exit code.
 
 Source: spec/v2/etcdctl2.md sections 1 and 2.
 """
@@ -19,7 +19,7 @@ _UNKNOWN = 3
 
 
 def main() -> int:
-    """Run what was typed; return the exit code."""
+    """Run the command in `sys.argv` and return its exit code."""
     return run_main(run)
 
 

@@ -1,8 +1,7 @@
-"""Words of a command line as flags and arguments, by the rules of Go's `flag`.
+"""Flag parsing for the v2 commands. `base/goflag.py` implements the syntax.
 
-One dash or two, a value behind `=` or as the next word, of a switch only behind `=`.  A command's
-flags may stand behind its arguments; what is none of its flags is then an argument, so that
-`set /a -5` works.  Flags for all commands stand before the command.
+Global flags precede the command. A command's own flags may also follow its arguments. There, a word
+that is not one of its flags is an argument, so `set /a -5` works.
 Source: spec/v2/etcdctl2.md section 1.
 """
 
@@ -14,7 +13,7 @@ from etcdpy.ctl.parsing.flags import Flag, FlagError, Options
 
 
 def parse(words: Sequence[str], flags: Sequence[Flag]) -> tuple[Options, list[str]]:
-    """Return the flags, and the words from the first that is none.  Raises: FlagError."""
+    """Return the flag values and the words from the first non-flag on. Raises: FlagError."""
     options, rest = Options(flags), list(words)
     known = _by_name(flags)
     while rest and rest[0].startswith("-") and rest[0] != "-":
@@ -36,10 +35,10 @@ def parse(words: Sequence[str], flags: Sequence[Flag]) -> tuple[Options, list[st
 
 
 def in_order(words: Sequence[str], flags: Sequence[Flag]) -> list[str]:
-    """Return the words with a command's flags first.
+    """Reorder the words so that the command's flags come first.
 
-    What follows a flag goes with it, even where that is a switch: so a `--` behind it stays, which
-    `exec-watch` looks for.
+    The word after a flag moves with it, even if the flag is boolean. A later `--` then remains
+    among the arguments, where `exec-watch` looks for it.
     """
     known, first, rest = _by_name(flags), list[str](), list[str]()
     may_be_value = False
@@ -65,8 +64,8 @@ def _by_name(flags: Sequence[Flag]) -> Mapping[str, Flag]:
 
 
 def _set(options: Options, flag: Flag, name: str, text: str) -> None:
-    """Take a flag's value.  Raises: FlagError."""
-    if isinstance(flag.default, tuple):  # each adds one, and a comma is a part of it
+    """Parse and store a flag's value. Raises: FlagError."""
+    if isinstance(flag.default, tuple):  # each use adds one item, which may contain commas
         before = options.given.get(flag.name, ())
         assert isinstance(before, tuple)
         options.given[flag.name] = (*before, text)

@@ -1,4 +1,4 @@
-"""Help texts for the v2 API, made of the table of commands."""
+"""Generates the help output for the v2 API from the command table."""
 
 from collections.abc import Iterable, Sequence
 
@@ -13,17 +13,17 @@ NO_TOPIC_CODE = 3
 
 
 def show(command: Command) -> None:
-    """Write the help of a command."""
+    """Print the help of a command."""
     print("\n".join(_lines(command)))
 
 
 def show_version() -> None:
-    """Write the version of this command."""
+    """Print the version of etcdctl."""
     print(f"etcdctl version: {VERSION}\nAPI version: 2")
 
 
 def help_on(call: Invocation) -> None:
-    """Write the help of the command that the arguments name.  Raises: CtlError."""
+    """Print the help of the command that the arguments name. Raises: CtlError."""
     command = ROOT
     for word in call.arguments:
         found = find_subcommand(command, word)

@@ -1,6 +1,6 @@
-"""One HTTP request and its answer, on a connection of its own; Python's client takes long to load.
+"""A minimal HTTP/1.1 client with one connection per request. `http.client` is slow to import.
 
-Source: spec/v2/etcdctl2.md sections 1 and 2, for the words of failures.
+Source: spec/v2/etcdctl2.md sections 1 and 2, for the error texts.
 """
 
 import os
@@ -17,7 +17,7 @@ _NO_CONTENT = 204
 
 
 class HttpError(Exception):
-    """There is no answer; the text is Go's."""
+    """No response was received. The message matches that of Go's HTTP client."""
 
     def __init__(
         self, text: str, *, is_timeout: bool = False, is_network_error: bool = False
@@ -28,7 +28,7 @@ class HttpError(Exception):
 
 
 class Server(NamedTuple):
-    """Where a server is; `tls` is None where it has none."""
+    """A server's address. `tls` is None for plain HTTP."""
 
     host: str
     port: int
@@ -36,7 +36,7 @@ class Server(NamedTuple):
 
 
 class Response(NamedTuple):
-    """What a server has said; names of headers are in small letters."""
+    """An HTTP response. Header names are lowercase."""
 
     status: int
     headers: dict[str, str]
@@ -44,14 +44,14 @@ class Response(NamedTuple):
 
 
 class Deadlines(NamedTuple):
-    """Until when the head and all of an answer have to be there, by the monotonic clock."""
+    """The deadlines for the headers and for the whole response, on the monotonic clock."""
 
     head_s: float | None = None
     end_s: float | None = None
 
 
 def send_request(server: Server, request: bytes, deadlines: Deadlines) -> Response:
-    """Send a request and read what comes.  Raises: HttpError."""
+    """Send a request and read the response. Raises: HttpError."""
     with _connect(server, deadlines.head_s) as connection:
         try:
             connection.sendall(request)
@@ -69,7 +69,7 @@ def _connect(server: Server, deadline_s: float | None) -> socket.socket:
     """Raises: HttpError."""
     first: HttpError | None = None
     try:
-        # As bytes: else Python loads what names in other letters need.
+        # Passing bytes avoids importing the IDNA codec for an ASCII name.
         name = server.host.encode("ascii" if server.host.isascii() else "idna")
         found = socket.getaddrinfo(name, server.port, type=socket.SOCK_STREAM)
     except (OSError, UnicodeError):
@@ -98,7 +98,7 @@ def _connect(server: Server, deadline_s: float | None) -> socket.socket:
 
 
 def _secure(plain: socket.socket, server: Server) -> socket.socket:
-    """Raises: HttpError if the server is not believed or has no TLS; OSError."""
+    """Start TLS if it is configured. Raises: HttpError if the handshake fails; OSError."""
     if server.tls is None:
         return plain
     try:
@@ -114,7 +114,7 @@ def _secure(plain: socket.socket, server: Server) -> socket.socket:
 
 
 class _Reader:
-    """Bytes of a connection, until a deadline that may change."""
+    """A buffered reader for a connection. Its deadline can change between reads."""
 
     def __init__(self, connection: socket.socket, deadline_s: float | None) -> None:
         self._connection = connection
@@ -122,7 +122,7 @@ class _Reader:
         self.deadline_s = deadline_s
 
     def until(self, mark: bytes) -> bytes:
-        """Return what stands before a mark.  Raises: HttpError, OSError."""
+        """Read up to `mark` and return the bytes before it. Raises: HttpError, OSError."""
         at = 0
         while (found := self._data.find(mark, at)) < 0:
             at = max(0, len(self._data) - len(mark))
@@ -135,7 +135,7 @@ class _Reader:
         return before
 
     def exactly(self, count: int) -> bytes:
-        """Return so many bytes.  Raises: HttpError, OSError."""
+        """Read exactly `count` bytes. Raises: HttpError, OSError."""
         while len(self._data) < count:
             if not self._read_more():
                 raise HttpError("unexpected EOF")
@@ -144,7 +144,7 @@ class _Reader:
         return taken
 
     def rest(self) -> bytes:
-        """Return all that comes.  Raises: OSError."""
+        """Read until the connection closes. Raises: OSError."""
         while self._read_more():
             pass
         return bytes(self._data)
@@ -157,7 +157,7 @@ class _Reader:
 
 
 def _read_head(reader: _Reader) -> tuple[int, dict[str, str]]:
-    """Return the status and the headers.  Raises: HttpError, OSError."""
+    """Return the status and the headers. Raises: HttpError, OSError."""
     first, *lines = reader.until(b"\r\n\r\n").decode("latin-1").split("\r\n")
     version, _, rest = first.partition(" ")
     if not version.startswith("HTTP/1.") or not rest[:3].isdigit():
@@ -190,7 +190,7 @@ def _number(text: bytes, base: int) -> int:
 
 
 def _remaining_s(deadline_s: float | None) -> float | None:
-    """Return how long may be waited.  Raises: TimeoutError when that is over."""
+    """Return the seconds until the deadline. Raises: TimeoutError if it has passed."""
     if deadline_s is None:
         return None
     left_s = deadline_s - time.monotonic()
@@ -200,7 +200,9 @@ def _remaining_s(deadline_s: float | None) -> float | None:
 
 
 def escape(text: str, also: str = "") -> str:
-    """Return a text for a URL or a form; letters, digits and `-_.~` stay, and those in `also`."""
+    """Percent-encode everything except ASCII letters, digits, `-_.~` and the characters in
+    `also`.
+    """
     return "".join(
         chr(byte)
         if chr(byte).isascii() and (chr(byte).isalnum() or chr(byte) in f"-_.~{also}")

@@ -1,6 +1,6 @@
-"""`import`: the keys of a snapshot of etcd 0.4 into a cluster, as with the etcdctl of 2.x.
+"""`import`: writes the keys of an etcd 0.4 snapshot to a cluster, as etcdctl 2.x does.
 
-A snapshot is the saved tree as JSON.  Servers of 0.4 have it in base64, behind a checksum.
+A snapshot is the key tree as JSON. etcd 0.4 stores it base64-encoded, after a checksum.
 Source: spec/v2/etcdctl2.md section 8.
 """
 
@@ -21,7 +21,7 @@ from etcdpy.ctl.v2.client import Client, Request
 from etcdpy.ctl.v2.invocation import Invocation
 from etcdpy.ctl.v2.keys import form_of, request_keys, target_of
 
-#: What would end sooner lives as long: whoever renews it has to find the new cluster first.
+#: Shorter TTLs are raised to this value, to give their clients time to find the new cluster.
 _TTL_S_MIN: Final = 300
 _NO_EXPIRY: Final = "0001-01-01T00:00:00Z"
 _CHECKSUM_DIGITS: Final = 8
@@ -34,11 +34,11 @@ Node = dict[str, Any]
 class _Key(NamedTuple):
     name: str
     value: str
-    ttl_s: int  # 0: for ever
+    ttl_s: int  # 0 means no expiry
 
 
 def import_snapshot(call: Invocation) -> None:
-    """Write all keys, but hidden ones only where they are named."""
+    """Import all keys. Hidden keys are included only if `--hidden` names them."""
     name, writer_count = call.options.text("snap"), call.options.number("c")
     if writer_count < 1:
         raise CtlError(f"-c must be at least 1, got {writer_count}")
@@ -55,7 +55,7 @@ def import_snapshot(call: Invocation) -> None:
     nodes = [root, *(_find(root, path) for path in hidden)]
     keys = [key for node in nodes for key in _keys_in(node)]
     client = call.client
-    client.deadline_s = None  # it takes as long as there are keys
+    client.deadline_s = None  # a large import can take any amount of time
     writer_count, failed = min(writer_count, _WRITERS_MAX), Event()
     with ThreadPoolExecutor(writer_count) as pool:
         shares = [keys[first::writer_count] for first in range(writer_count)]
@@ -66,7 +66,7 @@ def import_snapshot(call: Invocation) -> None:
 
 
 def _write(shared: Client, keys: list[_Key], failed: Event) -> None:
-    """Write keys until all are done or any writer has failed.  Raises: RequestError."""
+    """Write keys until all are done or any writer has failed. Raises: RequestError."""
     client = copy.copy(shared)
     client.endpoints = list(shared.endpoints)  # each request reorders them
     try:
@@ -81,11 +81,11 @@ def _write(shared: Client, keys: list[_Key], failed: Event) -> None:
 
 
 def _read(data: bytes) -> Node:
-    """Return the root of the tree.  Raises: ValueError, KeyError, TypeError."""
+    """Return the root of the tree. Raises: ValueError, KeyError, TypeError."""
     if data[_CHECKSUM_DIGITS : _CHECKSUM_DIGITS + 1] == b"\n":
         data = b64decode(json.loads(data[_CHECKSUM_DIGITS:])["state"])
     root: Node = json.loads(data)["Root"]
-    list(_keys_in(root))  # nothing is written of a file that is damaged
+    list(_keys_in(root))  # validates the whole file before any key is written
     return root
 
 
@@ -101,7 +101,7 @@ def _find(root: Node, path: str) -> Node:
 
 
 def _keys_in(node: Node) -> Iterator[_Key]:
-    """Yield a key, or those in a directory that are not hidden."""
+    """Yield the node if it is a key, or else all keys below it that are not hidden."""
     if node["Children"] is None:
         yield _Key(node["Path"], node["Value"], _ttl_of(node["ExpireTime"]))
         return
@@ -111,7 +111,7 @@ def _keys_in(node: Node) -> Iterator[_Key]:
 
 
 def _ttl_of(end: str) -> int:
-    """Return how many seconds a key is to live.  Raises: ValueError."""
+    """Return the TTL in seconds for an expiry time. Raises: ValueError."""
     if end == _NO_EXPIRY:
         return 0
     moment = datetime.fromisoformat(end)

@@ -1,4 +1,4 @@
-"""Call: what a command for the v2 API gets: its arguments and flags, and the cluster.
+"""The context of a v2 command handler: its arguments, flags and client.
 
 Source: spec/v2/etcdctl2.md sections 1 and 2.
 """
@@ -17,7 +17,7 @@ _DEFAULT = "http://127.0.0.1:2379,http://127.0.0.1:4001"
 
 
 class Invocation:
-    """One command line; `settings` are the flags before the command."""
+    """One run of a command. `settings` holds the global flags, which precede the command."""
 
     def __init__(self, settings: Options, options: Options, arguments: list[str]) -> None:
         self.settings = settings
@@ -26,12 +26,15 @@ class Invocation:
 
     @property
     def output(self) -> str:
-        """The format of what is shown."""
+        """The output format."""
         return self.settings.text("output")
 
     @cached_property
     def client(self) -> Client:
-        """The cluster, all members of which are known.  Raises: CtlError, RequestError."""
+        """The client, using all members' URLs unless `--no-sync` is set.
+
+        Raises: CtlError, RequestError.
+        """
         client, is_verbose = self.unsynced_client, self.settings.is_on("debug")
         if not self.settings.is_on("no-sync"):
             self._sync(client, is_verbose)
@@ -42,7 +45,7 @@ class Invocation:
 
     @cached_property
     def unsynced_client(self) -> Client:
-        """The servers that were given, with no bound for the whole command.  Raises: CtlError."""
+        """A client for the given endpoints only, without a total timeout. Raises: CtlError."""
         endpoints, tls = self._endpoints(), self._tls()
         user = self._text("username")
         if user and ":" not in user:
@@ -69,7 +72,7 @@ class Invocation:
             print(f"got endpoints({','.join(client.endpoints)}) after sync", file=sys.stderr)
 
     def _text(self, name: str) -> str:
-        """Return a setting: what was typed, or its variable."""
+        """Return a global flag's value, falling back to its environment variable."""
         variable = f"ETCDCTL_{name.upper().replace('-', '_')}"
         return self.settings.text(name) or os.environ.get(variable, "")
 

@@ -1,4 +1,4 @@
-"""Commands for keys and directories, and how their results are shown.
+"""The v2 commands for keys and directories, and their output formats.
 
 Source: spec/v2/etcdctl2.md sections 3 and 4.
 """
@@ -13,7 +13,7 @@ from etcdpy.ctl.v2.client import Client, Request, RequestError, read_json
 from etcdpy.ctl.v2.http1 import escape
 from etcdpy.ctl.v2.invocation import Invocation
 
-#: What stands unescaped in a path.
+#: The punctuation that is not escaped in a URL path.
 _PATH = "$&+,/:;=@"
 _NODE_FIELDS = (
     "key",
@@ -25,14 +25,14 @@ _NODE_FIELDS = (
     "expiration",
     "ttl",
 )
-#: Those that are shown of each node.
+#: The fields that JSON output always includes, with their defaults.
 _ALWAYS = {"key": "", "value": "", "nodes": None, "createdIndex": 0, "modifiedIndex": 0}
 
 Node = dict[str, Any]
 
 
 def put(call: Invocation) -> None:
-    """Give a key a value."""
+    """Set a key's value."""
     key, value = key_of(call), _value(call)
     index = call.options.number("swap-with-index")
     query = {
@@ -43,7 +43,7 @@ def put(call: Invocation) -> None:
 
 
 def make(call: Invocation) -> None:
-    """Make a key, or one of the next number."""
+    """Create a key, or an in-order key with `--in-order`."""
     key, value = key_of(call), _value(call)
     if call.options.is_on("in-order"):
         _show(call, _write(call, "POST", key, {}, value))
@@ -52,22 +52,22 @@ def make(call: Invocation) -> None:
 
 
 def update(call: Invocation) -> None:
-    """Give a key that is there a value."""
+    """Update the value of an existing key."""
     _show(call, _write(call, "PUT", key_of(call), {"prevExist": "true"}, _value(call)))
 
 
 def make_dir(call: Invocation) -> None:
-    """Make a directory."""
+    """Create a directory."""
     _put_dir(call, {"dir": "true", "prevExist": "false"})
 
 
 def put_dir(call: Invocation) -> None:
-    """Make a directory, in the place of a key too."""
+    """Create a directory, replacing any key with that name."""
     _put_dir(call, {"dir": "true"})
 
 
 def update_dir(call: Invocation) -> None:
-    """Give a directory a time to live."""
+    """Update the TTL of an existing directory."""
     _put_dir(call, {"dir": "true", "prevExist": "true"})
 
 
@@ -110,7 +110,7 @@ def get(call: Invocation) -> None:
 
 
 def list_keys(call: Invocation) -> None:
-    """Show the keys in a directory."""
+    """List the keys in a directory."""
     key = call.arguments[0] if call.arguments else "/"
     result = _read(call, key, is_recursive=call.options.is_on("recursive"))
     if call.output != "simple":
@@ -138,15 +138,15 @@ def _read(call: Invocation, key: str, *, is_recursive: bool) -> Node:
 def _write(
     call: Invocation, method: str, key: str, query: dict[str, str], value: str | None
 ) -> Node:
-    """Write a value, or a directory if there is none."""
+    """Write a value, or a directory if `value` is None."""
     body = form_of(value, call.options.number("ttl"))
-    # Done twice it would find what it has made itself.
+    # A retry would duplicate the key, or fail on the key that the first attempt created.
     is_once = method == "POST" or query.get("prevExist") == "false"
     return request_keys(call.client, Request(method, target_of(key, query), body, is_once=is_once))
 
 
 def form_of(value: str | None, ttl_s: int) -> str:
-    """Return what a request to write says."""
+    """Return the form-encoded body of a write request."""
     form = {"ttl": str(ttl_s)} if ttl_s > 0 else {}
     if value is not None:
         form["value"] = value
@@ -154,14 +154,14 @@ def form_of(value: str | None, ttl_s: int) -> str:
 
 
 def key_of(call: Invocation) -> str:
-    """Return the key that was typed.  Raises: CtlError."""
+    """Return the key argument. Raises: CtlError."""
     if not call.arguments:
         raise ArgumentsError("Error:  key required")
     return call.arguments[0]
 
 
 def _value(call: Invocation) -> str:
-    """Return the value that was typed, or all of stdin.  Raises: CtlError."""
+    """Return the value argument, or all of stdin if it is missing. Raises: CtlError."""
     value = call.arguments[1] if len(call.arguments) > 1 else None
     if value is None:
         value = sys.stdin.buffer.read().decode("utf-8", "surrogateescape")
@@ -171,7 +171,7 @@ def _value(call: Invocation) -> str:
 
 
 def target_of(key: str, query: dict[str, str]) -> str:
-    """Return the path of a key, with those parts of the query that say something."""
+    """Return the URL path and query for a key, omitting empty parameters."""
     path = posixpath.normpath(f"/{key.lstrip('/')}")
     slash = "/" if key.endswith("/") and path != "/" else ""
     text = "&".join(f"{name}={escape(value)}" for name, value in query.items() if value)
@@ -179,13 +179,13 @@ def target_of(key: str, query: dict[str, str]) -> str:
 
 
 def request_keys(client: Client, request: Request) -> Node:
-    """Return what the store answers, with its index.  Raises: RequestError."""
+    """Send a keys API request and return its result with the etcd index. Raises: RequestError."""
     response = client.send(request)
     if not response.body:
         raise RequestError("client: response body is empty")
     found: Node = read_json(response.body)
     if not isinstance(found, dict) or ("errorCode" not in found and "node" not in found):
-        read_json(b"")  # as any other that is no store's
+        read_json(b"")  # raises the usual error for invalid JSON
     if "errorCode" in found:
         cause, index = found.get("cause", ""), found.get("index", 0)
         raise RequestError(f"{found['errorCode']}: {found['message']} ({cause}) [{index}]")
@@ -198,7 +198,7 @@ def _show(call: Invocation, result: Node) -> None:
 
 
 def show(result: Node, output: str) -> None:
-    """Write a result in one of the formats."""
+    """Print a result in the given output format."""
     node, before = result["node"], result.get("prevNode") or {}
     is_removal = result["action"] == "delete"
     if output == "json":
@@ -224,7 +224,7 @@ def show(result: Node, output: str) -> None:
 
 
 def _full(node: Node) -> Node:
-    """Return a node as etcdctl writes it, with all below it."""
+    """Return a node and its descendants with the JSON fields that etcd's etcdctl prints."""
     full = {name: node.get(name, _ALWAYS.get(name)) for name in _NODE_FIELDS}
     if node.get("nodes"):
         full["nodes"] = [_full(child) for child in node["nodes"]]

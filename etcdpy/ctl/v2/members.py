@@ -28,9 +28,10 @@ Member = Mapping[str, Any]
 def request_api(
     client: Client, method: str, path: str, value: object = None, *, accepted_status: int = 0
 ) -> Any:
-    """Return what a part of the API but the keys answers; `accepted_status` is a status that is good, too.
+    """Send a members or auth API request and return the decoded body, if there is one.
 
-    Raises: CtlError with the server's words.
+    `accepted_status` is an additional status that counts as success.
+    Raises: CtlError with the server's message.
     """
     body = None if value is None else dumps(value).decode("utf-8", "surrogateescape")
     try:
@@ -57,7 +58,7 @@ def _members_of(client: Client) -> list[Member]:
 
 
 def list_members(call: Invocation) -> None:
-    """Show all members."""
+    """List all members."""
     if call.arguments:
         raise CtlError("No arguments accepted")
     members = _members_of(call.client)
@@ -77,7 +78,7 @@ def list_members(call: Invocation) -> None:
 
 
 def add(call: Invocation) -> None:
-    """Announce a member, and show what it has to be started with."""
+    """Add a member and print the environment variables to start it with."""
     if len(call.arguments) != 2:
         raise CtlError("Provide a name and a single member peerURL")
     name, url = call.arguments
@@ -114,7 +115,7 @@ def remove(call: Invocation) -> None:
 
 
 def update(call: Invocation) -> None:
-    """Give a member other URLs."""
+    """Update a member's peer URLs."""
     if len(call.arguments) != 2:
         example = "(0xabcd http://example.com,http://example1.com)"
         raise CtlError(f"Provide an ID and a list of comma separated peerURL {example}")
@@ -132,7 +133,7 @@ def _urls(text: str) -> tuple[str, ...]:
 
 
 def health(call: Invocation) -> int:
-    """Tell whether each member is well; return the exit code."""
+    """Check the health of each member and return the exit code."""
     if call.options.is_on("forever"):
         signal.signal(signal.SIGINT, lambda *_: os._exit(0))
     client = call.unsynced_client
@@ -152,7 +153,7 @@ def health(call: Invocation) -> int:
 
 
 def _is_healthy(client: Client, member: Member) -> bool:
-    """Ask a member at each of its URLs until it says how it is; tell that."""
+    """Try a member's client URLs until one reports its health; print and return the result."""
     name, urls = f"member {member['id']}", member["clientURLs"]
     if not urls:
         print(f"{name} is unreachable: no available published client urls")
@@ -173,7 +174,7 @@ def _is_healthy(client: Client, member: Member) -> bool:
 
 
 def backup(call: Invocation) -> None:
-    """Copy the data directory of a member that is stopped."""
+    """Copy the data directory of a stopped member."""
     from etcdpy.ctl.commands.storage import data_dir
 
     data_dir.backup(call.options)

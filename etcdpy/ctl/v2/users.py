@@ -1,4 +1,4 @@
-"""`user`, `role` and `auth`: who may do what with the keys of the v2 API.
+"""`user`, `role` and `auth`: authentication and permissions for the v2 API.
 
 Source: spec/v2/etcdctl2.md section 7.
 """
@@ -27,7 +27,7 @@ def _role(call: Invocation, method: str, name: str, value: object = None) -> Any
 
 
 def _single_argument(call: Invocation, what: str) -> str:
-    """Return the one argument.  Raises: CtlError."""
+    """Return the one argument. Raises: CtlError."""
     if len(call.arguments) != 1:
         raise CtlError(f"Please provide a {what}")
     return call.arguments[0]
@@ -40,10 +40,10 @@ def _require_no_arguments(call: Invocation) -> None:
 
 
 def add(call: Invocation) -> None:
-    """Add a user; one that is there gets the password."""
+    """Add a user, or set the password of an existing user."""
     text = _single_argument(call, "username")
     name, colon, password = text.partition(":")
-    _ = call.client  # what can be wrong with it is said before anybody types
+    _ = call.client  # reports connection errors before the password prompt
     if not colon:
         password = read_password(_NEW_PASSWORD)
     _user(call, "PUT", name, {"user": name, "password": password, "roles": None})
@@ -58,7 +58,7 @@ def get(call: Invocation) -> None:
 
 
 def list_users(call: Invocation) -> None:
-    """Show all users."""
+    """List all users."""
     _require_no_arguments(call)
     for name in _names(call):
         print(name)
@@ -76,9 +76,9 @@ def remove(call: Invocation) -> None:
 
 
 def change_password(call: Invocation) -> None:
-    """Give a user another password."""
+    """Change a user's password."""
     name = _single_argument(call, "username")
-    if name not in _names(call):  # the server would add one
+    if name not in _names(call):  # otherwise the server would create the user
         raise CtlError(f"auth: User {name} does not exist.")
     _user(
         call, "PUT", name, {"user": name, "password": read_password(_NEW_PASSWORD), "roles": None}
@@ -87,12 +87,12 @@ def change_password(call: Invocation) -> None:
 
 
 def grant(call: Invocation) -> None:
-    """Give a user roles."""
+    """Grant roles to a user."""
     _change_user(call, "grant")
 
 
 def revoke(call: Invocation) -> None:
-    """Take roles from a user."""
+    """Revoke roles from a user."""
     _change_user(call, "revoke")
 
 
@@ -119,7 +119,7 @@ def add_role(call: Invocation) -> None:
 
 
 def get_role(call: Invocation) -> None:
-    """Show what a role may do."""
+    """Print a role's permissions."""
     found = _role(call, "GET", _single_argument(call, "role name"))
     keys = found["permissions"]["kv"]
     print(f"Role: {found['role']}")
@@ -128,7 +128,7 @@ def get_role(call: Invocation) -> None:
 
 
 def list_roles(call: Invocation) -> None:
-    """Show all roles."""
+    """List all roles."""
     _require_no_arguments(call)
     for role in request_api(call.client, "GET", "auth/roles")["roles"] or ():
         print(role["role"])
@@ -142,12 +142,12 @@ def remove_role(call: Invocation) -> None:
 
 
 def grant_role(call: Invocation) -> None:
-    """Let a role read or write keys."""
+    """Grant a role a permission on a key path."""
     _change_role(call, "grant")
 
 
 def revoke_role(call: Invocation) -> None:
-    """Take keys from a role."""
+    """Revoke a role's permission on a key path."""
     _change_role(call, "revoke")
 
 
@@ -175,7 +175,7 @@ def _change_role(call: Invocation, change: str) -> None:
 
 
 def enable_auth(call: Invocation) -> None:
-    """Have users log in from now on."""
+    """Enable authentication for the v2 API."""
     _require_no_arguments(call)
     client = call.client
     request_api(client, "PUT", "auth/enable")
@@ -189,7 +189,7 @@ def enable_auth(call: Invocation) -> None:
 
 
 def disable_auth(call: Invocation) -> None:
-    """Let everybody do everything."""
+    """Disable authentication for the v2 API."""
     _require_no_arguments(call)
     request_api(call.client, "DELETE", "auth/enable")
     print("Authentication Disabled")

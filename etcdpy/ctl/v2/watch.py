@@ -1,4 +1,4 @@
-"""`watch` and `exec-watch`: one request for each change, each behind the one before.
+"""`watch` and `exec-watch`: one long-polling request per event, each starting after the last.
 
 Source: spec/v2/etcdctl2.md section 4.
 """
@@ -17,7 +17,7 @@ from etcdpy.ctl.v2.keys import Node, key_of, request_keys, show, target_of
 
 
 def watch(call: Invocation) -> None:
-    """Show the next change, or each one."""
+    """Print the next event, or every event with `--forever`."""
     key = key_of(call)
     is_recursive = call.options.is_on("recursive")
     for event in _changes(call, key):
@@ -32,15 +32,15 @@ def watch(call: Invocation) -> None:
 
 
 def run_each(call: Invocation) -> None:
-    """Run a command for each change, without waiting for its end."""
+    """Start a command for each event, without waiting for it to exit."""
     words = call.arguments
     if len(words) < 2:
         raise ArgumentsError("Error:  key and command to exec required")
     if "--" in words[1:]:
         key, command = words[0], words[words.index("--", 1) + 1 :]
-    else:  # as etcdctl takes them
+    else:  # the key is the last word, as in etcd's etcdctl
         key, command = words[-1], words[:-1]
-    signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # nobody asks how they end
+    signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # lets the kernel reap the children
     for event in _changes(call, key):
         node = event["node"]
         if node.get("dir"):
@@ -59,7 +59,7 @@ def run_each(call: Invocation) -> None:
 
 
 def _changes(call: Invocation, key: str) -> Iterator[Node]:
-    """Yield each change of a key, until Ctrl-C.  Raises: CtlError, RequestError."""
+    """Yield the events of a key until Ctrl-C. Raises: CtlError, RequestError."""
     client = call.client
     client.deadline_s = None
     signal.signal(signal.SIGINT, lambda *_: os._exit(0))

@@ -1,4 +1,4 @@
-"""`role`: roles, and what they may do.
+"""The `role` commands: manage roles and their permissions.
 
 Source: spec/v3/etcdctl3.md section 11.
 """
@@ -43,7 +43,7 @@ def delete(call: Invocation) -> None:
 
 
 def get(call: Invocation) -> None:
-    """Show what a role may do."""
+    """Print a role's permissions."""
     (role,) = call.require_arguments(1, 1, "role get command requires role name as its argument")
     response = call.client.call(
         "Auth/RoleGet",
@@ -55,7 +55,7 @@ def get(call: Invocation) -> None:
 
 
 def list_roles(call: Invocation) -> None:
-    """Show all roles."""
+    """List all roles."""
     call.require_arguments(0, 0, "role list command requires no arguments")
     response = call.client.call(
         "Auth/RoleList", b"", AuthRoleListResponse, has_deadline=has_timeout(call)
@@ -66,7 +66,7 @@ def list_roles(call: Invocation) -> None:
 
 
 def grant(call: Invocation) -> None:
-    """Let a role use keys."""
+    """Grant a role a permission on a key or a range."""
     role, kind, *keys = call.require_arguments(
         3,
         4,
@@ -85,7 +85,7 @@ def grant(call: Invocation) -> None:
 
 
 def revoke(call: Invocation) -> None:
-    """Take keys from a role."""
+    """Revoke a role's permission on a key or a range."""
     role, *keys = call.require_arguments(
         2,
         3,
@@ -99,7 +99,7 @@ def revoke(call: Invocation) -> None:
 
 
 def role_lines(role: str, response: AuthRoleGetResponse) -> Lines:
-    """Yield a role and what it may do."""
+    """Yield a role's name and permissions in the simple format."""
     yield f"Role {role}".encode()
     for head, other in ((b"KV Read:", _WRITE), (b"KV Write:", _READ)):
         yield head
@@ -109,14 +109,14 @@ def role_lines(role: str, response: AuthRoleGetResponse) -> Lines:
 
 
 def _apply(call: Invocation, method: str, request: Message, done: str) -> None:
-    """Make a change that is told in one line."""
+    """Call a method of the Auth service and print `done` if it succeeds."""
     response = call.client.call(f"Auth/{method}", request, Response, has_deadline=has_timeout(call))
     line = done.encode("utf-8", "surrogateescape")
     call.output.show(response, [line], header_fields(response.header))
 
 
 def _interval(call: Invocation, keys: list[str]) -> tuple[bytes, bytes]:
-    """Return the first key, and where the range ends.  Raises: ArgumentsError."""
+    """Return the `key` and `range_end` that the arguments select. Raises: ArgumentsError."""
     is_prefix, is_from = call.options.is_on("prefix"), call.options.is_on("from-key")
     if is_prefix and is_from:
         raise ArgumentsError("--from-key and --prefix flags are mutually exclusive")

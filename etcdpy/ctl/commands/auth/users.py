@@ -37,7 +37,7 @@ _ROOT = "root"
 
 
 def enable_auth(call: Invocation) -> None:
-    """Judge each call by its user; give `root` its role if that is what lacks."""
+    """Enable authentication, first granting the root role to the root user if necessary."""
     call.require_arguments(0, 0, "auth enable command does not accept any arguments")
     _ = call.output
     client = call.client
@@ -46,7 +46,7 @@ def enable_auth(call: Invocation) -> None:
     except CallError as error:
         if str(error) != NO_ROOT_ROLE.text:
             raise
-        with suppress(CallError):  # it is there
+        with suppress(CallError):  # the role may already exist
             client.call("Auth/RoleAdd", AuthRoleAddRequest(name=_ROOT), Response)
         client.call(
             "Auth/UserGrantRole", AuthUserGrantRoleRequest(user=_ROOT, role=_ROOT), Response
@@ -57,14 +57,14 @@ def enable_auth(call: Invocation) -> None:
 
 
 def disable_auth(call: Invocation) -> None:
-    """Let everybody do everything."""
+    """Disable authentication."""
     call.require_arguments(0, 0, "auth disable command does not accept any arguments")
     call.client.call("Auth/AuthDisable", b"", Response)
     print("Authentication Disabled")
 
 
 def auth_status(call: Invocation) -> None:
-    """Show whether users have to log in."""
+    """Print whether authentication is enabled."""
     call.require_arguments(0, 0, "auth status command does not accept any arguments")
     client = call.client
     response = client.call("Auth/AuthStatus", b"", AuthStatusResponse)
@@ -97,7 +97,7 @@ def add(call: Invocation) -> None:
 
 
 def passwd(call: Invocation) -> None:
-    """Give a user another password."""
+    """Change a user's password."""
     (user,) = call.require_arguments(1, 1, "user passwd command requires user name as its argument")
     client = call.client
     request = AuthUserChangePasswordRequest(name=user, password=_read_password(call, user))
@@ -113,7 +113,7 @@ def delete(call: Invocation) -> None:
 
 
 def get(call: Invocation) -> None:
-    """Show a user's roles, perhaps with what these may do."""
+    """Print a user's roles and, with `--detail`, their permissions."""
     (user,) = call.require_arguments(1, 1, "user get command requires user name as its argument")
     client = call.client
     response = client.call(
@@ -136,7 +136,7 @@ def get(call: Invocation) -> None:
 
 
 def list_users(call: Invocation) -> None:
-    """Show all users."""
+    """List all users."""
     call.require_arguments(0, 0, "user list command requires no arguments")
     response = call.client.call(
         "Auth/UserList", b"", AuthUserListResponse, has_deadline=has_timeout(call)
@@ -145,7 +145,7 @@ def list_users(call: Invocation) -> None:
 
 
 def grant_role(call: Invocation) -> None:
-    """Give a user a role."""
+    """Grant a role to a user."""
     user, role = call.require_arguments(
         2, 2, "user grant command requires user name and role name as its argument"
     )
@@ -154,7 +154,7 @@ def grant_role(call: Invocation) -> None:
 
 
 def revoke_role(call: Invocation) -> None:
-    """Take a role from a user."""
+    """Revoke a role from a user."""
     user, role = call.require_arguments(
         2, 2, "user revoke-role requires user name and role name as its argument"
     )
@@ -165,13 +165,13 @@ def revoke_role(call: Invocation) -> None:
 
 
 def _apply(call: Invocation, method: str, request: Message, done: str, client: Client) -> None:
-    """Make a change that is told in one line."""
+    """Call a method of the Auth service and print `done` if it succeeds."""
     response = client.call(f"Auth/{method}", request, Response, has_deadline=has_timeout(call))
     call.output.show(response, [done.encode()], header_fields(response.header))
 
 
 def _read_password(call: Invocation, name: str) -> str:
-    """Return the password that is typed, or stdin's first word."""
+    """Prompt for a new password or, with `--interactive=false`, read the first word of stdin."""
     if call.options.is_on("interactive"):
         return read_new_password(name)
     return next(iter(sys.stdin.readline().split()), "")

@@ -1,4 +1,4 @@
-"""`diff`: how a key's value has changed between two revisions, as `diff -u` shows it."""
+"""`diff`: shows how a key's value changed between two revisions, in unified diff format."""
 
 import os
 from collections.abc import Iterator
@@ -20,7 +20,7 @@ _NOTHING = KeyValue()
 
 
 def diff(call: Invocation) -> None:
-    """Show what differs."""
+    """Print the difference between two revisions of a key."""
     (name,) = call.require_arguments(1, 1, "diff command needs one key")
     output, client, key = call.output, call.client, os.fsencode(name)
     if output.format_name != "simple":
@@ -35,7 +35,7 @@ def diff(call: Invocation) -> None:
 
 
 def _revisions_of(text: str) -> tuple[int, int]:
-    """Return the revisions of `A..B`, 0 for one that is left out.  Raises: ArgumentsError."""
+    """Parse `A..B` into two revisions, using 0 for an omitted one. Raises: ArgumentsError."""
     first, _, last = text.partition("..")
     try:
         revisions = parse_int(first or "0", 10), parse_int(last or "0", 10)
@@ -47,7 +47,7 @@ def _revisions_of(text: str) -> tuple[int, int]:
 
 
 def _value_at(client: Client, key: bytes, revision: int) -> KeyValue:
-    """Return the key as it was; of version 0 if it was not there.  Raises: CallError."""
+    """Return the key at a revision, with version 0 if it did not exist. Raises: CallError."""
     request = RangeRequest(key)
     request.revision = revision
     return next(iter(fetch_range(client, request).kvs), _NOTHING)
@@ -60,7 +60,7 @@ def _lines(name: bytes, before: KeyValue, after: KeyValue) -> Iterator[bytes]:
         f"revision {kv.mod_revision}" if kv.version else "" for kv in both
     ]
     try:
-        # Only line ends part lines: Python's `splitlines` knows more.
+        # Split only at newlines: `splitlines` also splits at other control characters.
         old, new = [list(StringIO(kv.value.decode(), newline="\n")) for kv in both]
     except UnicodeDecodeError:
         if before.value != after.value:

@@ -1,4 +1,4 @@
-"""`count` and `du`: how many keys there are, and how much room they take."""
+"""`count` and `du`: the number of keys with a prefix, and their total size."""
 
 import os
 from collections.abc import Iterator
@@ -15,7 +15,7 @@ from etcdpy.pb.requests import RangeRequest
 
 
 class Usage:
-    """What the keys take that begin alike."""
+    """The number and total size of the keys with one prefix."""
 
     def __init__(self, name: bytes) -> None:
         self.name = name
@@ -23,13 +23,13 @@ class Usage:
         self.size = 0  # bytes of keys and values
 
     def add(self, keys: int, size: int) -> None:
-        """Count some more."""
+        """Add to the totals."""
         self.keys += keys
         self.size += size
 
 
 def count(call: Invocation) -> None:
-    """Show how many keys there are."""
+    """Print the number of keys with a prefix."""
     request = _request(call)
     request.count_only = True
     output = call.output
@@ -38,7 +38,7 @@ def count(call: Invocation) -> None:
 
 
 def disk_usage(call: Invocation) -> None:
-    """Show the size of each directory."""
+    """Print the size and key count of each directory."""
     request, options, output = _request(call), call.options, call.output
     depth = options.number("depth")
     if depth < 0:
@@ -55,7 +55,7 @@ def disk_usage(call: Invocation) -> None:
 
 
 def _request(call: Invocation) -> RangeRequest:
-    """Return one for all keys with the prefix that was given.  Raises: ArgumentsError."""
+    """Build a request for all keys with the prefix argument. Raises: ArgumentsError."""
     name = call.command.name
     words = call.require_arguments(0, 1, f"{name} command takes one prefix at most")
     prefix = os.fsencode("".join(words))
@@ -65,8 +65,8 @@ def _request(call: Invocation) -> RangeRequest:
 
 
 def _usages(client: Client, request: RangeRequest, prefix: bytes, depth: int) -> Iterator[Usage]:
-    """Yield each directory behind those in it, and last the prefix.  Raises: CallError."""
-    path = [Usage(prefix)]  # of directories, to the one where the last key was
+    """Yield each directory after its subdirectories, and the prefix last. Raises: CallError."""
+    path = [Usage(prefix)]  # the directories above the most recent key
     for response in pages(client, request):
         for kv in response.kvs:
             while not kv.key.startswith(path[-1].name):
@@ -80,7 +80,7 @@ def _usages(client: Client, request: RangeRequest, prefix: bytes, depth: int) ->
 
 
 def _leave(path: list[Usage]) -> Usage:
-    """Return the last directory, which counts in the one before."""
+    """Pop the innermost directory, add its totals to its parent and return it."""
     last = path.pop()
     path[-1].add(last.keys, last.size)
     return last

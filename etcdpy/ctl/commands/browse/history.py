@@ -1,6 +1,6 @@
-"""`history`: what became of a key, from the oldest revision that is still there.
+"""`history`: lists all revisions of a key that have not been compacted.
 
-A watch tells it, since only a watch tells of deletions.
+It uses a watch, because only a watch reports deletions.
 """
 
 import os
@@ -26,13 +26,13 @@ from etcdpy.pb.messages.watch import (
 )
 from etcdpy.pb.requests import RangeRequest
 
-#: etcd looks for what new watches have missed ten times a second; until then 3.4 says that there is
-#: nothing, so that it is asked only after a while.
+#: The delay before requesting progress. etcd syncs new watchers every 100 ms, and until then etcd
+#: 3.4 responds to a progress request as if there were no past events.
 _QUIET_S: Final = 0.3
 
 
 def history(call: Invocation) -> None:
-    """Show all revisions of a key."""
+    """Print all revisions of a key."""
     (key,) = call.require_arguments(1, 1, "history command needs one key")
     output = call.output
     key_history = KeyHistory(call.client, os.fsencode(key))
@@ -45,7 +45,7 @@ def history(call: Invocation) -> None:
 
 
 class KeyHistory:
-    """A key's revisions; `compacted`: from which one on all are there, 0 if from the first."""
+    """Reads a key's revisions. `compacted` becomes the compaction revision, or stays 0 if none."""
 
     def __init__(self, client: Client, key: bytes) -> None:
         self.compacted = 0
@@ -54,7 +54,7 @@ class KeyHistory:
         self._key = key
 
     def revisions(self) -> Iterator[KeyValue]:
-        """Yield the key as each revision has left it; version 0 is a deletion.
+        """Yield the key's state after each change. Version 0 means a deletion.
 
         Raises: CtlError.
         """
@@ -69,7 +69,10 @@ class KeyHistory:
                 break
 
     def _watch_revisions(self, *, exists: bool) -> Iterator[KeyValue]:
-        """Yield what a watch tells, for ever if the key is there.  Raises: CtlError."""
+        """Yield the key's states from a watch, which never ends if the key exists.
+
+        Raises: CtlError.
+        """
         stream, last = self._watch(1), KeyValue()
         while True:
             response = self._next_response(stream)
@@ -79,7 +82,7 @@ class KeyHistory:
                 request.revision = self.compacted
                 for last in fetch_range(self._client, request).kvs:
                     yield last
-                # On a stream with a watch that has failed, etcd 3.5 does not tell how far it is.
+                # etcd 3.5 ignores progress requests on a stream where a watch has failed.
                 stream.cancel()
                 stream = self._watch(self.compacted + 1)
             elif response.canceled:
@@ -98,7 +101,7 @@ class KeyHistory:
         return stream
 
     def _next_response(self, stream: BlockingStream) -> WatchResponse:
-        """Return what the server says next; ask how far it is while it says nothing."""
+        """Return the next watch response, requesting progress whenever the stream is idle."""
         end_s = time.monotonic() + _QUIET_S
         while (data := stream.next_message()) is None:
             if stream.status is not None:

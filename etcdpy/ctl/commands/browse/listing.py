@@ -1,4 +1,4 @@
-"""`ls`: one level of keys, at the cost of what it shows and not of all that is below."""
+"""`ls`: lists one level of keys. The cost depends on the entries listed, not on the keys below."""
 
 import os
 import time
@@ -13,21 +13,22 @@ from etcdpy.ctl.invocation import Invocation
 from etcdpy.ctl.output.rows import Row, show_rows, text_for
 from etcdpy.pb.requests import RangeRequest
 
-#: So many keys are asked for at once, more and more where directories are small.
+#: The smallest and largest page sizes. Pages grow while the subdirectories are small.
 _FEW: Final = 100
 _MANY: Final = 20_000
 _GROWTH: Final = 4
-#: How long a key takes, about.  To ask once more can take as long as thousands of keys: the network
-#: may be slow, and etcd looks at all keys behind the first one.  So it is measured.
+#: The approximate time to transfer one key. An extra request can cost as much as thousands of keys,
+#: because the network may be slow and etcd scans the rest of the range, so its duration is
+#: measured.
 _KEY_S: Final = 15e-6
 
-#: A name, and whether it is a directory's.
+#: A name, and whether it is a directory.
 _Entry = tuple[bytes, bool]
 _Lister = Callable[[Client, bytes, int], Iterator[_Entry]]
 
 
 def ls(call: Invocation) -> None:
-    """Show what is in a directory."""
+    """List the keys and subdirectories in a directory."""
     words = call.require_arguments(0, 1, "ls command takes one directory at most")
     name, output = os.fsencode(words[0]) if words else b"", call.output
     revision = max(0, call.options.number("rev"))
@@ -40,7 +41,7 @@ def ls(call: Invocation) -> None:
 
 
 def _entries_at(client: Client, name: bytes, revision: int, lister: _Lister) -> Iterator[_Entry]:
-    """Yield what is in a directory, or the key if it is none.  Raises: CallError."""
+    """Yield the entries of a directory or, if it has none, the key itself. Raises: CallError."""
     is_key = True
     directory = name if name.endswith(b"/") or not name else name + b"/"
     for entry in lister(client, directory, revision):
@@ -54,7 +55,7 @@ def _entries_at(client: Client, name: bytes, revision: int, lister: _Lister) -> 
 
 
 def keys_below(client: Client, directory: bytes, revision: int = 0) -> Iterator[_Entry]:
-    """Yield each key in a directory and in those below it.  Raises: CallError."""
+    """Yield every key below a directory, at any depth. Raises: CallError."""
     request = RangeRequest(directory or b"\0", prefix_end(directory))
     request.revision, request.keys_only = revision, True
     for response in pages(client, request):
@@ -62,9 +63,9 @@ def keys_below(client: Client, directory: bytes, revision: int = 0) -> Iterator[
 
 
 def children(client: Client, directory: bytes, revision: int = 0) -> Iterator[_Entry]:
-    """Yield each key and each directory in one, and whether it is a directory.
+    """Yield each key and subdirectory in a directory, and whether it is a directory.
 
-    Keys are asked for some at a time; what is left of the last one's directory is passed over.
+    Keys are read in pages. If a page ends inside a subdirectory, the next page starts after it.
     Raises: CallError.
     """
     request = RangeRequest(directory or b"\0", prefix_end(directory))
@@ -91,7 +92,7 @@ def children(client: Client, directory: bytes, revision: int = 0) -> Iterator[_E
         request.select(prefix_end(below) if below else key + b"\0", request.range_end)
         found = len(response.kvs)
         left = response.count - found
-        if number and found <= _FEW * _GROWTH:  # the first one had to connect
+        if number and found <= _FEW * _GROWTH:  # the first request's time includes connecting
             few = max(_FEW, int(took_s / _KEY_S) - found)
         is_flat = entry_count > 1 and found < entry_count * few
         request.limit = min(request.limit * _GROWTH if is_flat else few, _MANY)

@@ -1,6 +1,7 @@
-"""`get --tree`: keys drawn as a tree, a page at a time.
+"""`get --tree`: draws keys as a tree, one page at a time.
 
-Whether a branch is the last one of its directory is seen in the page, or asked for at its end.
+Drawing a branch requires knowing whether it is the last in its directory. The current page usually
+shows this; at the end of a page it takes an extra request.
 """
 
 from bisect import bisect_left
@@ -14,29 +15,29 @@ from etcdpy.ctl.output.terminal import escape_text
 from etcdpy.pb.messages.kv import RangeResponse
 from etcdpy.pb.requests import RangeRequest
 
-#: So many characters of a value are shown.
+#: Values are truncated to this many characters.
 _VALUE_MAX: Final = 80
 
 
 class _Directory(NamedTuple):
     name: bytes
-    indent: bytes  # of what is in it
+    indent: bytes  # the indentation of its entries
 
 
 class Tree:
-    """What has been drawn."""
+    """Draws a tree incrementally, keeping its position between pages."""
 
     def __init__(self, client: Client, request: RangeRequest, root: bytes) -> None:
-        """All keys that the request asks for begin with the root."""
+        """`root` must be a prefix of every key in the requested range."""
         self._client = client
         self._end = request.range_end
         self._revision = request.revision
         self._has_values = not request.keys_only
-        self._path = [_Directory(root, b"")]  # that leads to the last key
+        self._path = [_Directory(root, b"")]  # the directories above the last key drawn
         self._is_begun = False
 
     def lines(self, response: RangeResponse) -> Iterator[bytes]:
-        """Yield what the keys of the next page add.  Raises: CallError."""
+        """Yield the lines for the next page. Raises: CallError."""
         self._revision = self._revision or response.header.revision
         if response.kvs and self._path[0].name and not self._is_begun:
             yield escape_text(self._path[0].name)
@@ -60,7 +61,9 @@ class Tree:
         return directory.indent + line.encode() + escape_text(name[len(directory.name) :])
 
     def _is_last(self, after: bytes, keys: Sequence[bytes], *, has_more: bool) -> bool:
-        """Tell whether the open directory has no key from `after` on.  Raises: CallError."""
+        """Return whether the current directory has no key at or after `after`. Raises:
+        CallError.
+        """
         directory = self._path[-1].name
         place = bisect_left(keys, after)
         if place < len(keys):
@@ -74,7 +77,7 @@ class Tree:
 
 
 def _value(value: bytes) -> bytes:
-    """Return a value, or how it begins."""
+    """Return a value for display, escaped and truncated."""
     text = value.decode("utf-8", "surrogateescape")
     if len(text) <= _VALUE_MAX:
         return escape_text(value)

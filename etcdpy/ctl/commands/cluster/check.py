@@ -1,4 +1,4 @@
-"""`check`: whether a cluster is fast enough, and what much data costs it in memory.
+"""`check perf` and `check datascale`: measure a cluster's write performance and memory use.
 
 Source: spec/v3/etcdctl3.md section 12.
 """
@@ -31,7 +31,7 @@ _METRICS_LIMIT_S: Final = 10.0
 
 
 class _Size(NamedTuple):
-    """How much is written: by so many clients at once, a second or in all."""
+    """A workload: concurrent clients, writes per second (perf) and total keys (datascale)."""
 
     clients: int
     rate: int
@@ -48,7 +48,7 @@ _NAMES: Final = {"small": "s", "medium": "m", "large": "l", "xLarge": "xl"}
 
 
 def perf(call: Invocation) -> None:
-    """Write for a minute and judge the times."""
+    """Write for a minute and check the throughput and latency."""
     size, prefix = _prepare(call, "'etcdctl del --prefix {}'")
     load = LoadGenerator(call.client, prefix, size.clients)
     begin_s = time.monotonic()
@@ -85,7 +85,7 @@ def perf(call: Invocation) -> None:
 
 
 def scale(call: Invocation) -> None:
-    """Store much, and show how much memory the server has taken for it."""
+    """Write test data and report how much server memory it uses."""
     size, prefix = _prepare(call, "etcdctl del --prefix {}")
     before = _memory_of(call)
     print(
@@ -108,7 +108,7 @@ def scale(call: Invocation) -> None:
 
 
 def _prepare(call: Invocation, command: str) -> tuple[_Size, str]:
-    """Return how much is to be written, and where.  Raises: CtlError."""
+    """Return the workload and its key prefix, which must be unused. Raises: CtlError."""
     name = call.options.text("load")
     size = _SIZES.get(_NAMES.get(name, name))
     if size is None:
@@ -123,7 +123,7 @@ def _prepare(call: Invocation, command: str) -> tuple[_Size, str]:
 
 
 def _clean_up(call: Invocation, prefix: str) -> None:
-    """Delete what was written; compact and defragment where that is wished."""
+    """Delete the test keys, then compact and defragment if the flags request it."""
     key, client = os.fsencode(prefix), call.client
     request = DeleteRangeRequest(key, prefix_end(key))
     response = client.call(
@@ -144,7 +144,7 @@ def _show_progress(done: int, count: int) -> None:
 
 
 def _memory_of(call: Invocation) -> int:
-    """Return how much memory the first endpoint's process has.  Raises: CtlError."""
+    """Return the resident memory of the first endpoint's process, in bytes. Raises: CtlError."""
     security = call.security
     endpoint = Endpoint.parse(call.endpoints[0], has_tls=security.has_tls)
     connect: Callable[[], HTTPConnection] = lambda: (  # noqa: E731

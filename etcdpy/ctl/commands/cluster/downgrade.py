@@ -41,7 +41,7 @@ def downgrade(call: Invocation) -> None:
 
 
 def _target_version(call: Invocation) -> str:
-    """Return the version argument, which `cancel` does not have.  Raises: ArgumentsError."""
+    """Return the version argument, which `cancel` does not have. Raises: ArgumentsError."""
     if call.command.last_word == "cancel":
         call.require_arguments(0, 0, "too many arguments")
         return ""

@@ -1,4 +1,4 @@
-"""`endpoint`: what each server says for itself.
+"""`endpoint health`, `status` and `hashkv`, which query each endpoint separately.
 
 Source: spec/v3/etcdctl3.md section 10.
 """
@@ -42,7 +42,7 @@ _STATUS_COLUMNS: Final = (
 
 
 class _Health(NamedTuple):
-    """How one endpoint is; without an error it is well."""
+    """The result of one endpoint's health check. `error` is empty if it is healthy."""
 
     endpoint: str
     took: str
@@ -50,7 +50,7 @@ class _Health(NamedTuple):
 
 
 def endpoints_of(call: Invocation) -> list[str]:
-    """Return the endpoints given or, with `--cluster`, those of all members.  Raises: CtlError."""
+    """Return the endpoints given or, with `--cluster`, those of all members. Raises: CtlError."""
     endpoints = call.endpoints
     if not call.options.is_on("cluster"):
         return endpoints
@@ -65,11 +65,11 @@ def endpoints_of(call: Invocation) -> list[str]:
 
 
 def health(call: Invocation) -> None:
-    """Tell whether each endpoint answers, in the order in which they do."""
+    """Check all endpoints concurrently and print the results in order of completion."""
     output, endpoints = call.output, endpoints_of(call)
     if output.format_name == "protobuf":
         raise output.unsupported_format_error()
-    _ = call.security  # who has to type a password is asked before the threads begin
+    _ = call.security  # prompts for the password before the threads start
     responses: SimpleQueue[_Health] = SimpleQueue()
     for endpoint in endpoints:
         Thread(
@@ -98,14 +98,15 @@ def health(call: Invocation) -> None:
 
 
 def _check_health(call: Invocation, endpoint: str) -> _Health:
-    """Read a key through one endpoint, and ask for alarms."""
+    """Read a key through one endpoint, then check for active alarms."""
     begin_ns, error = time.monotonic_ns(), ""
     try:
         client = call.client_for([endpoint] if endpoint else ["-"])
         try:
             client.call("KV/Range", RangeRequest(b"health").encode(), RangeResponse)
         except CallError as failure:
-            if str(failure) != PERMISSION_DENIED.text:  # who is refused was answered, too
+            # a permission error also proves that the member works
+            if str(failure) != PERMISSION_DENIED.text:
                 raise
         took = format_duration(time.monotonic_ns() - begin_ns)
         if not error:
@@ -134,7 +135,7 @@ def _health_fields(found: list[_Health]) -> Lines:
 
 
 def status(call: Invocation) -> None:
-    """Show what each endpoint's member is doing."""
+    """Print the status of each endpoint."""
     found, failure = list[tuple[str, StatusResponse]](), ""
     output = call.output
     for endpoint in endpoints_of(call):
@@ -198,7 +199,7 @@ def _status_fields(found: list[tuple[str, StatusResponse]]) -> Lines:
 
 
 def hashkv(call: Invocation) -> None:
-    """Show the hash of each endpoint's keys."""
+    """Print the hash of each endpoint's key-value history."""
     found, failure = list[tuple[str, HashKVResponse]](), ""
     output, request = call.output, HashKVRequest(revision=call.options.number("rev"))
     for endpoint in endpoints_of(call):

@@ -1,4 +1,4 @@
-"""Load: many writes at once on one connection, each with the time that it took."""
+"""Sends concurrent writes on one connection and measures their latency."""
 
 import os
 import time
@@ -13,19 +13,19 @@ _VALUE: Final = b"v" * 1024
 
 
 class LoadGenerator:
-    """Writes keys under a prefix; `took_s` has the seconds of each write, `errors` the rest."""
+    """Writes keys under a prefix. Latencies are collected in `took_s` and failures in `errors`."""
 
     def __init__(self, client: Client, prefix: str, clients: int) -> None:
-        """`clients`: as many writes are under way at most."""
+        """`clients` is the maximum number of writes in flight."""
         self.took_s: list[float] = []
         self.errors: list[str] = []
         self._client = client
         self._prefix = os.fsencode(prefix)
         self._clients = clients
-        self._open: dict[BlockingStream, float] = {}  # when each was sent
+        self._open: dict[BlockingStream, float] = {}  # the writes in flight, with their send times
 
     def write(self, count: int, begin_s: float, seconds: float) -> None:
-        """Send so many writes, spread evenly over the seconds from a moment on."""
+        """Send `count` writes, spread evenly over `seconds` starting at `begin_s`."""
         for number in range(count):
             due_s = begin_s + seconds * number / count
             while len(self._open) >= self._clients or time.monotonic() < due_s:
@@ -41,7 +41,9 @@ class LoadGenerator:
             self._open[stream] = time.monotonic()
 
     def finish(self) -> None:
-        """Wait for all responses; once the client is cancelled, at most for its time limit."""
+        """Wait for all responses. After a cancellation, wait no longer than the client's
+        timeout.
+        """
         while self._open and not self._is_cancelled():
             self._wait(None)
         end_s = time.monotonic() + (self._client.timeout_s or 0.0)
@@ -52,7 +54,7 @@ class LoadGenerator:
         return self._client.transport.find_interruption(None) is not None
 
     def _wait(self, limit_s: float | None) -> None:
-        """Hear of the next answers, but no longer than this."""
+        """Wait up to `limit_s` for responses and record their results."""
         self._client.transport.wait(timeout_s=None if limit_s is None else max(0.0, limit_s))
         now_s = time.monotonic()
         for stream in [stream for stream in self._open if stream.status is not None]:

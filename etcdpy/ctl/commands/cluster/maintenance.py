@@ -17,14 +17,14 @@ _GET, _DEACTIVATE = 0, 2
 
 
 def list_alarms(call: Invocation) -> None:
-    """Show all alarms."""
+    """List all alarms."""
     call.require_arguments(0, 0, "alarm list command accepts no arguments")
     response = call.client.call("Maintenance/Alarm", AlarmRequest(action=_GET), AlarmResponse)
     _show(call, response, response)
 
 
 def disarm(call: Invocation) -> None:
-    """End all alarms; show which these were."""
+    """Disarm all alarms and print them."""
     call.require_arguments(0, 0, "alarm disarm command accepts no arguments")
     client, ended = call.client, list[AlarmMember]()
     last: Message = Message()

@@ -32,7 +32,7 @@ _COLUMNS: Final = ("ID", "STATUS", "NAME", "PEER ADDRS", "CLIENT ADDRS", "IS LEA
 
 
 def list_members(call: Invocation) -> None:
-    """Show all members."""
+    """List all members."""
     request = MemberListRequest(linearizable=not is_serializable(call.options))
     response = call.client.call("Cluster/MemberList", request, MemberListResponse)
     rows = [_row(member) for member in response.members]
@@ -47,7 +47,7 @@ def list_members(call: Invocation) -> None:
 
 
 def add(call: Invocation) -> None:
-    """Add a member; show what it has to be started with."""
+    """Add a member and print the environment variables to start it with."""
     name, *others = call.require_arguments(1, None, "member name not provided")
     if others:
         text = "too many arguments"
@@ -87,12 +87,12 @@ def remove(call: Invocation) -> None:
 
 
 def promote(call: Invocation) -> None:
-    """Let a learner vote."""
+    """Promote a learner to a voting member."""
     _change(call, "Cluster/MemberPromote", "promoted in")
 
 
 def update(call: Invocation) -> None:
-    """Give a member other URLs."""
+    """Update a member's peer URLs."""
     member = _member_of(call)
     request = MemberUpdateRequest(ID=member, peerURLs=_peer_urls(call))
     response = call.client.call("Cluster/MemberUpdate", request, MemberUpdateResponse)
@@ -100,7 +100,7 @@ def update(call: Invocation) -> None:
 
 
 def move_leader(call: Invocation) -> None:
-    """Let another member lead."""
+    """Transfer leadership to another member."""
     (text,) = call.require_arguments(1, 1, "move-leader command needs 1 argument")
     try:
         target = parse_uint(text, 16)
@@ -132,7 +132,7 @@ def _done(member: int, done: str, response: Response) -> bytes:
 
 
 def _member_of(call: Invocation) -> int:
-    """Return the member that the argument names.  Raises: ArgumentsError."""
+    """Parse the member ID argument. Raises: ArgumentsError."""
     (text,) = call.require_arguments(1, 1, "member ID is not provided")
     try:
         return parse_uint(text, 16)
@@ -171,7 +171,7 @@ def _fields(response: MemberListResponse) -> Lines:
 
 
 def _with_hex_ids(response: MemberListResponse) -> dict[str, object]:
-    """Return the answer for `-w json --hex`, with etcdctl's own spelling of one name."""
+    """Return the response for `-w json --hex`. `clientURLS` is spelled as in etcd's etcdctl."""
     header = response.header
     return {
         "header": {

@@ -1,4 +1,4 @@
-"""`lease`: leases by their ids, which are hexadecimal here and decimal in JSON.
+"""The `lease` commands. Lease IDs are hexadecimal in arguments and text, and decimal in JSON.
 
 Source: spec/v3/etcdctl3.md section 9.
 """
@@ -32,7 +32,7 @@ _A = TypeVar("_A", bound=Response)
 
 
 def grant(call: Invocation) -> None:
-    """Make a lease."""
+    """Grant a lease."""
     (text,) = call.require_arguments(1, 1, "lease grant command needs TTL argument")
     try:
         ttl_s = parse_int(text, 10)
@@ -49,7 +49,7 @@ def grant(call: Invocation) -> None:
 
 
 def new_lease(call: Invocation) -> int:
-    """Return a lease of as many seconds as `put --ttl` says.  Raises: CtlError."""
+    """Grant a lease for `put --ttl` and return its ID. Raises: CtlError."""
     ttl_s = call.options.number("ttl")
     if ttl_s <= 0:
         raise ArgumentsError("--ttl needs a number of seconds above 0")
@@ -59,7 +59,7 @@ def new_lease(call: Invocation) -> int:
 
 
 def revoke(call: Invocation) -> None:
-    """End a lease."""
+    """Revoke a lease."""
     (text,) = call.require_arguments(1, 1, "lease revoke command needs 1 argument")
     lease = _id_of(text)
     client = call.client
@@ -71,7 +71,7 @@ def revoke(call: Invocation) -> None:
 
 
 def time(call: Invocation) -> None:
-    """Show how long a lease lives."""
+    """Print a lease's remaining TTL."""
     (text,) = call.require_arguments(1, 1, "lease timetolive command needs lease ID as argument")
     lease, has_keys = _id_of(text), call.options.is_on("keys")
     request = LeaseTimeToLiveRequest(ID=lease, keys=has_keys)
@@ -96,7 +96,7 @@ def time(call: Invocation) -> None:
 
 
 def list_leases(call: Invocation) -> None:
-    """Show all leases."""
+    """List all leases."""
     response = _call_without_default_timeout(
         call, "Lease/LeaseLeases", LeaseLeasesRequest(), LeaseLeasesResponse
     )
@@ -108,7 +108,7 @@ def list_leases(call: Invocation) -> None:
 
 
 def keep_alive(call: Invocation) -> None:
-    """Renew a lease, again and again."""
+    """Renew a lease until it is gone or the command is interrupted, or just once with `--once`."""
     (text,) = call.require_arguments(1, 1, "lease keep-alive command needs lease ID as argument")
     lease, is_once = _id_of(text), call.options.is_on("once")
     client = call.client
@@ -133,7 +133,7 @@ def keep_alive(call: Invocation) -> None:
 def _call_without_default_timeout(
     call: Invocation, method: str, request: Message, response: type[_A]
 ) -> _A:
-    """Make a call that waits for a server.  Raises: CtlError."""
+    """Make a call that has a deadline only if the user set a timeout. Raises: CtlError."""
     client = call.client
     try:
         return client.call(method, request, response, has_deadline=has_timeout(call))

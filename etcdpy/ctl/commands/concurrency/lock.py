@@ -1,7 +1,7 @@
-"""`lock` and `elect`: keys under a name, of which the oldest holds.
+"""`lock` and `elect`: the client with the oldest key under a name is the owner or leader.
 
-Each has a key `name/LEASE`, and waits until those before it are gone.  The lease ends the key of
-one who is gone; it is left to run out by one who ends well.
+Each client creates the key `name/LEASE` and waits until all older keys are deleted. If a client
+dies, its key expires with its lease. On a clean exit it deletes the key and lets the lease expire.
 Source: spec/v3/etcdctl3.md section 9.
 """
 
@@ -27,12 +27,12 @@ from etcdpy.pb.messages.watch import WatchCreateRequest, WatchResponse
 from etcdpy.pb.requests import DeleteRangeRequest, PutRequest, RangeRequest
 from etcdpy.pb.txn import Compare, TxnRequest
 
-#: Seconds until an election notices that a candidate is gone.
+#: The lease TTL of a candidate, which limits how long a dead leader blocks the election.
 _ELECTION_TTL_S: Final = 60
 
 
 class _OwnKey(NamedTuple):
-    """Our key among those of one name, and the revision that made it."""
+    """This client's key and its create revision."""
 
     key: bytes
     revision: int
@@ -54,7 +54,7 @@ def lock(call: Invocation) -> None:
 
 
 def elect(call: Invocation) -> None:
-    """Be elected, or show who is."""
+    """Campaign in an election, or observe it with `--listen`."""
     name, *proposals = call.require_arguments(
         1, 2, "elect takes one election name argument and an optional proposal argument"
     )
@@ -78,7 +78,7 @@ def elect(call: Invocation) -> None:
 def _acquired(
     call: Invocation, name: bytes, value: bytes, ttl_s: int, recipe: str
 ) -> Iterator[tuple[Session, _OwnKey]]:
-    """Wait until our key is the oldest, and delete it at the end.  Raises: CtlError."""
+    """Wait until our key is the oldest, and delete it at the end. Raises: CtlError."""
     client = call.client
     with closing(Session(_another_client(call), ttl_s)) as session:
         key = b"%b/%x" % (name, session.lease_id)
@@ -128,7 +128,7 @@ def _watch_for_revocation(call: Invocation, session: Session, own_key: _OwnKey) 
 
 
 def _create_key(client: Client, key: bytes, value: bytes, lease_id: int) -> _OwnKey:
-    """Make our key."""
+    """Create this client's key unless it exists, and return it with its create revision."""
     request = TxnRequest()
     absent = Compare(key)
     absent.target = requests.TARGET_CREATE
@@ -143,7 +143,7 @@ def _create_key(client: Client, key: bytes, value: bytes, lease_id: int) -> _Own
 
 
 def _wait_for_turn(client: Client, name: bytes, own_key: _OwnKey, recipe: str) -> None:
-    """Wait until no older key is there.  Raises: CtlError if ours has gone meanwhile."""
+    """Wait until no older key exists. Raises: CtlError if our own key was deleted meanwhile."""
     while True:
         request = RangeRequest(name + b"/", prefix_end(name + b"/"))
         request.max_create_revision = own_key.revision - 1
@@ -167,7 +167,7 @@ def _wait_for_deletion(client: Client, key: bytes, revision: int) -> None:
 
 
 def _changes(client: Client, key: bytes, end: bytes, revision: int) -> Iterator[WatchResponse]:
-    """Yield the changes from a revision on, until the server cancels.  Raises: CallError."""
+    """Yield the changes from a revision on, until the server cancels. Raises: CallError."""
     with closing(Watcher(client.connect())) as watcher:
         watcher.add(WatchCreateRequest(key=key, range_end=end).encode(), revision)
         try:
@@ -208,7 +208,7 @@ def _observe_until_signal(call: Invocation, name: bytes) -> None:
 
 
 def _observe(call: Invocation, name: bytes) -> None:
-    """Show each new leader."""
+    """Print each new leader."""
     client, shown, prefix = call.client, None, name + b"/"
     while True:
         request = RangeRequest(prefix, prefix_end(prefix))

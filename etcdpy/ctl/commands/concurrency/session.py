@@ -1,4 +1,4 @@
-"""The session of `lock` and `elect`: a lease that is renewed, and what may only run meanwhile."""
+"""The session of `lock` and `elect`: keeps a lease alive, and stops the command if it is lost."""
 
 import os
 import signal
@@ -17,20 +17,20 @@ from etcdpy.ctl.process import children
 from etcdpy.ctl.process.signals import Signals
 from etcdpy.pb.messages.lease import LeaseGrantRequest, LeaseGrantResponse
 
-#: The time between SIGTERM and SIGKILL for a command whose lock is lost, or a tenth of the TTL.
+#: The time between SIGTERM and SIGKILL after a lost lock. It is at most a tenth of the TTL.
 _GRACE_MAX_S: Final = 1.0
 #: etcd's `lock` exits with this code if a signal has killed its command.
 _COMMAND_KILLED: Final = 255
 
 
 class Session:
-    """A lease that a thread renews.  A signal or the loss of the lease sets `wakeup`."""
+    """A lease that a thread renews. A signal or the loss of the lease sets `wakeup`."""
 
     def __init__(self, client: Client, ttl_s: int) -> None:
-        """Grant the lease; `client` belongs to the session from now on.  Raises: CtlError."""
+        """Grant the lease; `client` belongs to the session from now on. Raises: CtlError."""
         channel = client.connect()
         sent_s, request = monotonic(), LeaseGrantRequest(TTL=ttl_s)
-        # A lease that was granted twice leaves an unused one, which expires.
+        # If a retry grants a second lease, the unused lease simply expires.
         lease = client.call(
             "Lease/LeaseGrant", request, LeaseGrantResponse, has_deadline=False, is_idempotent=True
         )
@@ -61,7 +61,7 @@ class Session:
         self._signals.close()
 
     def hold(self, error: str) -> None:
-        """Wait for a signal.  Raises: CtlError with this text if the lease is lost first."""
+        """Wait for a signal. Raises: CtlError with this text if the lease is lost first."""
         while not self.is_lost:
             if self._signals.received:
                 return
@@ -99,7 +99,7 @@ class Session:
             raise CtlError(children.describe_exit(child.returncode), code)
 
     def _restart_timer(self) -> None:
-        """Renew the lease now, however long that takes.  Raises: CtlError."""
+        """Renew the lease now, however long that takes. Raises: CtlError."""
         self._keeper.timer = None
         try:
             if self._keeper.renew() is None:

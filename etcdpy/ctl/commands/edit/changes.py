@@ -1,7 +1,7 @@
-"""Changes that overwrite nobody's: each key is compared with what was seen of it.
+"""Optimistic writes: a key is changed only if it has not been modified since it was read.
 
-What was changed meanwhile ends the command, and stays as it is.  A server takes a bounded number
-of requests at once, so changes go in batches; each is done whole or not at all.
+A conflict stops the command and leaves the key untouched. The server limits the size of a
+transaction, so changes are sent in batches. Each batch is atomic.
 """
 
 import sys
@@ -17,13 +17,13 @@ from etcdpy.pb.messages.kv import KeyValue, TxnResponse
 from etcdpy.pb.requests import DeleteRangeRequest, PutRequest, RangeRequest
 from etcdpy.pb.txn import Compare, TxnRequest
 
-#: A server's own bounds are 128 requests and 1.5 MiB.
+#: The server's default limits are 128 operations and 1.5 MiB per transaction.
 BATCH_MAX: Final = 128
 BATCH_BYTES_MAX: Final = 1024 * 1024
 
 
 class Change(NamedTuple):
-    """A key, what it is to hold (None: it is to go), and what was seen of it."""
+    """A key, its new value (None to delete it) and its state when it was read."""
 
     key: bytes
     value: bytes | None
@@ -31,17 +31,17 @@ class Change(NamedTuple):
 
     @property
     def size(self) -> int:
-        """How many bytes it takes in a request."""
+        """The approximate size of the change in a request, in bytes."""
         return 2 * len(self.key) + len(self.value or b"")
 
     @property
     def expected_revision(self) -> int:
-        """The revision of the key, 0 where there was none."""
+        """The key's `mod_revision` when it was read, or 0 if it did not exist."""
         return self.before.mod_revision if self.before else 0
 
 
 class ChangeCounts:
-    """How many keys were added, changed, removed, and left as they were."""
+    """The numbers of added, changed, removed and unchanged keys."""
 
     def __init__(self) -> None:
         self.added = self.changed = self.removed = self.unchanged = 0
@@ -57,14 +57,14 @@ class ChangeCounts:
 
     @property
     def total(self) -> int:
-        """How many changes there were."""
+        """The number of keys that were added, changed or removed."""
         return self.added + self.changed + self.removed
 
 
 def apply_changes(
     client: Client, changes: Iterable[Change], counts: ChangeCounts, *, is_dry_run: bool
 ) -> None:
-    """Make changes, or show what they would be; say at the end how many.  Raises: CtlError."""
+    """Apply changes, or list them in a dry run, then print a summary. Raises: CtlError."""
     if is_dry_run:
         for change in changes:
             counts.count(change)
@@ -80,7 +80,7 @@ def apply_changes(
 
 
 def write_changes(client: Client, changes: Iterable[Change], counts: ChangeCounts) -> None:
-    """Make changes.  Raises: CtlError if a key is no longer as it was seen."""
+    """Write changes in batches. Raises: CtlError if a key was modified since it was read."""
     progress = Progress("{} keys".format)
     for batch in _batches(changes):
         try:
@@ -97,7 +97,7 @@ def write_changes(client: Client, changes: Iterable[Change], counts: ChangeCount
 
 
 def _batches(changes: Iterable[Change]) -> Iterator[list[Change]]:
-    """Yield changes by as many as a server takes at once."""
+    """Split changes into batches that each fit in one transaction."""
     batch, size = list[Change](), 0
     for change in changes:
         if batch and (len(batch) == BATCH_MAX or size + change.size > BATCH_BYTES_MAX):
@@ -134,12 +134,12 @@ def _request_of(change: Change) -> PutRequest | DeleteRangeRequest:
     if change.value is None:
         return DeleteRangeRequest(change.key)
     put = PutRequest(change.key, change.value)
-    put.ignore_lease = bool(change.before and change.before.lease)  # it ends when it was to end
+    put.ignore_lease = bool(change.before and change.before.lease)  # keeps the key's expiry
     return put
 
 
 class ConflictError(CtlError):
-    """Somebody has changed a key meanwhile."""
+    """Another client modified a key after this command had read it."""
 
     def __init__(self, key: bytes) -> None:
         super().__init__(f"{printable(key)} was changed meanwhile: it is left as it is")

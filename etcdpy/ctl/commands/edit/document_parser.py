@@ -1,8 +1,8 @@
-"""Reads documents of keys, as `export` writes them and as people save them.
+"""Parses key-value documents, whether `export` wrote them or a user edited them.
 
-JSON or YAML by look, in UTF-8 or UTF-16, with a byte-order mark, Windows' line ends, comments.
-All values are texts: `8080`, `yes` and `1.10` stay what was typed.  What could mean two things is
-refused.
+The format, JSON or YAML, is detected from the content. UTF-8, UTF-16, byte-order marks, Windows
+line endings and comments are accepted. All values are strings, so `8080`, `yes` and `1.10` are
+stored as typed. Ambiguous input is rejected.
 """
 
 import json
@@ -24,16 +24,16 @@ _TRAILING_COMMAS: Final = re.compile(r'("(?:\\.|[^"\\])*+")|,(?=\s*+[}\]])')
 _MEMBERS: Final = ("prefix", "revision", "keys", "base64_keys")
 _BASE64: Final = "base64"
 
-#: What both forms are first read as: texts, bytes that were marked, and members by name.
+#: The intermediate form of both formats: strings, bytes tagged as binary, and mappings.
 Tree = str | bytes | dict[str, "Tree"]
 
 
 class DocumentError(ValueError):
-    """The text says where the document is wrong."""
+    """The document is invalid. The message says where."""
 
 
 class Document(NamedTuple):
-    """What a document says; without a prefix it is about its own keys alone."""
+    """A parsed document. Without a prefix, it covers only the keys that it lists."""
 
     prefix: bytes | None
     pairs: dict[bytes, bytes]
@@ -41,7 +41,7 @@ class Document(NamedTuple):
 
 
 def load(data: bytes) -> Document:
-    """Read a document.  Raises: DocumentError."""
+    """Read a document. Raises: DocumentError."""
     text = _decode(data)
     is_complete = bool(_JSON.match(text)) or _has_line(text, END_MARKER)
     if not is_complete and _has_line(text, START_MARKER):
@@ -74,7 +74,7 @@ def _has_line(text: str, line: str) -> bool:
 
 
 def read_tree(data: bytes) -> Tree:
-    """Return what JSON or YAML says: texts, and members by name.  Raises: DocumentError."""
+    """Parse JSON or YAML into nested mappings of strings. Raises: DocumentError."""
     return _parse(_decode(data))
 
 
@@ -83,10 +83,10 @@ def _parse(text: str) -> Tree:
 
 
 def _decode(data: bytes) -> str:
-    """Return the text, however it was saved.  Raises: DocumentError."""
+    """Decode UTF-8 or UTF-16, detecting the encoding. Raises: DocumentError."""
     if data.startswith((BOM_UTF16_LE, BOM_UTF16_BE)):
         encoding = "utf-16"
-    elif data[:2].count(0) == 1:  # a document begins with a character of ASCII
+    elif data[:2].count(0) == 1:  # UTF-16 without a BOM: the first character is ASCII
         encoding = "utf-16-le" if data[1] == 0 else "utf-16-be"
     else:
         encoding, data = "utf-8", data.removeprefix(BOM_UTF8)
@@ -102,7 +102,7 @@ def _from_json(text: str) -> Tree:
     """Raises: DocumentError."""
 
     def blank_out(found: re.Match[str]) -> str:
-        return found[1] or " " * len(found[0])  # errors keep their places
+        return found[1] or " " * len(found[0])  # spaces keep the positions in errors correct
 
     text = _TRAILING_COMMAS.sub(blank_out, _COMMENTS.sub(blank_out, text))
     try:
@@ -122,7 +122,7 @@ def _from_json(text: str) -> Tree:
 
 
 def _members_of(pairs: list[tuple[str, object]]) -> dict[str, object]:
-    """Return an object's members, none of them twice.  Raises: DocumentError."""
+    """Build a JSON object, rejecting duplicate keys, nulls and lists. Raises: DocumentError."""
     found = dict[str, object]()
     for name, value in pairs:
         if name in found:
@@ -149,7 +149,7 @@ def _from_yaml(text: str) -> Tree:
 
 
 def _tree_of(node: object, name: str, level: int) -> Tree:
-    """Return what a node of YAML says.  Raises: DocumentError."""
+    """Convert a YAML node. Raises: DocumentError."""
     line = node.start_mark.line + 1  # type: ignore[attr-defined]
     tag, value = node.tag.removeprefix(_TAG), node.value  # type: ignore[attr-defined]
     if isinstance(node, yaml.ScalarNode):
@@ -179,7 +179,7 @@ def _reject_value(name: str, what: str) -> NoReturn:
 
 
 def _bytes_of(value: Tree, name: str) -> bytes:
-    """Return what a text says, or `{"base64": …}`.  Raises: DocumentError."""
+    """Return the bytes of a string or of `{"base64": …}`. Raises: DocumentError."""
     if isinstance(value, bytes):
         return value
     if isinstance(value, dict):
@@ -188,7 +188,7 @@ def _bytes_of(value: Tree, name: str) -> bytes:
             _reject_value(name, "several levels")
         return _from_base64(data, name)
     try:
-        # JSON writes what needs more than 16 bits as two characters, which YAML leaves apart.
+        # Combine surrogate pairs, which JSON uses above U+FFFF and the YAML parser leaves apart.
         return value.encode("utf-16", "surrogatepass").decode("utf-16").encode()
     except UnicodeDecodeError:
         raise DocumentError(f"{printable(name)} has half a character") from None

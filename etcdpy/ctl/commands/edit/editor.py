@@ -1,4 +1,4 @@
-"""`edit`: a value in the editor of whoever types, written back unless somebody was quicker."""
+"""`edit`: opens a value in the user's editor and writes it back unless the key has changed."""
 
 import os
 import re
@@ -20,18 +20,18 @@ from etcdpy.ctl.output.terminal import printable
 from etcdpy.pb.messages.kv import RangeResponse
 from etcdpy.pb.requests import RangeRequest
 
-#: By what follows the last dot editors know the kind of a text.
+#: The temporary file gets the key's extension, so that the editor recognises the file type.
 _EXTENSION: Final = re.compile(rb"\.[A-Za-z0-9]{1,10}$")
 
 
 def edit(call: Invocation) -> None:
-    """Let somebody change a value."""
+    """Edit a key's value interactively."""
     (name,) = call.require_arguments(1, 1, "edit needs a key")
     key, client = os.fsencode(name), call.client
     kvs = client.call("KV/Range", RangeRequest(key).encode(), RangeResponse).kvs
     before = kvs[0] if kvs else None
     old = before.value if before else b""
-    directory = Path(tempfile.mkdtemp(prefix="etcdctl-"))  # nobody else can look into it
+    directory = Path(tempfile.mkdtemp(prefix="etcdctl-"))  # readable only by this user
     extension = _EXTENSION.search(key)
     path = directory / f"value{extension[0].decode() if extension else ''}"
     path.write_bytes(old)
@@ -46,12 +46,12 @@ def edit(call: Invocation) -> None:
 
 
 def _edit(client: Client, change: Change, path: Path) -> bool:
-    """Have the file edited, and write it; return that it is done.  Raises: CtlError."""
+    """Run the editor on the file, store the result and return True. Raises: CtlError."""
     _run_editor(path)
     old, new = change.value, path.read_bytes()
     assert old is not None
     if not old.endswith(b"\n"):
-        new = new.removesuffix(b"\n")  # editors end the last line, whether it was ended or not
+        new = new.removesuffix(b"\n")  # editors add a final newline
     if new == old:
         print("unchanged")
     else:
@@ -63,7 +63,7 @@ def _edit(client: Client, change: Change, path: Path) -> bool:
 def _run_editor(path: Path) -> None:
     """Raises: CtlError."""
     editor = os.environ.get("VISUAL") or os.environ.get("EDITOR") or "vi"
-    signal.signal(signal.SIGINT, lambda *_: None)  # it is for the editor
+    signal.signal(signal.SIGINT, lambda *_: None)  # Ctrl-C is meant for the editor
     try:
         done = subprocess.run([*shlex.split(editor), str(path)], check=False)
     except (OSError, ValueError) as error:

@@ -1,7 +1,7 @@
-"""Files that are as `export` wrote them, read pair by pair: a million keys take no memory.
+"""Streams pairs from an unmodified export file, using constant memory for any number of keys.
 
-Whether a file is one is asked of `document`: what it writes for the pairs that were found here must
-be the file, to the byte.  So this knows one way of writing only, and all others stay `loading`'s.
+A file counts as unmodified if writing its pairs with `document` reproduces it byte for byte. This
+reader therefore needs to understand only that layout. `document_parser` handles all other files.
 """
 
 import re
@@ -23,21 +23,21 @@ _HEAD: Final = re.compile(
 )
 _HEAD_LINES: Final = 4
 _BINARY_SECTION: Final = (b"base64_keys:\n", b'"base64_keys": {\n')
-#: What goes on with the pair that began in a line before.
+#: A line with one of these prefixes continues the pair from the previous line.
 _CONTINUATION: Final = (b"    ", b"  : ", b"\n")
 _BASE64: Final = '{"base64": '
 _read_string: Final[Callable[[str, int], tuple[str, int]]] = JSONDecoder().raw_decode
 
 
 class Pair(NamedTuple):
-    """A key and what it is to hold."""
+    """A key and its value."""
 
     key: bytes
     value: bytes
 
 
 class ReprefixedPairs:
-    """Pairs as they are for another prefix, read anew as often as they are asked for."""
+    """A re-iterable view of pairs that replaces the prefix of each key."""
 
     def __init__(self, pairs: Iterable[Pair], old_length: int, prefix: bytes) -> None:
         self._pairs, self._old_length, self._prefix = pairs, old_length, prefix
@@ -48,12 +48,12 @@ class ReprefixedPairs:
 
 
 class ExportFile:
-    """The pairs of a file in the order of keys, read anew as often as they are asked for."""
+    """The pairs of an export file, sorted by key. Each iteration reads the file again."""
 
     def __init__(self, path: Path) -> None:
-        """Raises: OSError, ValueError if the file is not as `export` writes it."""
+        """Raises: OSError; ValueError if the file is not exactly as `export` writes it."""
         self._path = path
-        self._binary_offset = 0  # 0: all keys are texts
+        self._binary_offset = 0  # 0 if there are no binary keys
         self._count = 0
         with path.open("rb") as file:
             head = _HEAD.match(b"".join(file.readline() for _ in range(_HEAD_LINES)))
@@ -75,7 +75,9 @@ class ExportFile:
                 raise ValueError("more than an export")
 
     def __iter__(self) -> Iterator[Pair]:
-        """Raises: CtlError before the end if the file has other pairs by now."""
+        """Raises: CtlError before the iteration ends if the file has changed since it was
+            opened.
+        """
         binary = self._section(self._binary_offset, is_text=False) if self._binary_offset else ()
         count = 0
         try:
@@ -88,7 +90,7 @@ class ExportFile:
             raise CtlError(f"{printable(str(self._path))} was changed while it was read")
 
     def _all(self) -> Iterator[KeyValue]:
-        """Yield all keys as they stand there, and learn where those are that are no texts."""
+        """Yield all pairs in file order, and record the offset of the binary section."""
         self._count = 0
         for is_text in (True, False):
             at = self._text_offset if is_text else self._binary_offset
@@ -97,7 +99,7 @@ class ExportFile:
                 yield KeyValue(key=key, value=value)
 
     def _section(self, at: int, *, is_text: bool) -> Iterator[Pair]:
-        """Yield the pairs of a list that begins there.  Raises: ValueError."""
+        """Yield the pairs of the section at offset `at`. Raises: ValueError."""
         last = b""
         with self._path.open("rb") as file:
             file.seek(at)
@@ -109,7 +111,7 @@ class ExportFile:
                 yield pair
 
     def _entries(self, file: BinaryIO) -> Iterator[str]:
-        """Yield each pair of a list as it stands there, with all its lines."""
+        """Yield the source text of each pair in a section, including its continuation lines."""
         entry = list[bytes]()
         for line in file:
             if entry and line.startswith(_CONTINUATION):
@@ -135,7 +137,7 @@ def _pair(entry: str, *, is_text: bool) -> Pair:
 
 
 def _value(text: str, at: int = 0) -> bytes:
-    """Return the value that begins at a place.  Raises: ValueError."""
+    """Parse the value that starts at position `at`. Raises: ValueError."""
     if text.startswith('"', at):
         return _read_string(text, at)[0].encode()
     if text.startswith(_BASE64, at):

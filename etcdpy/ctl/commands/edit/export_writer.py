@@ -1,4 +1,4 @@
-"""Keys and values as a document for people, in YAML or JSON: what `export` writes.
+"""Writes keys and values in the human-readable format of `export`, as YAML or JSON.
 
     # etcdctl export
     prefix: "/app/"
@@ -10,13 +10,14 @@
       "//79": "a value"
     # end of etcdctl export
 
-Both forms have the same members.  Bytes that are no text of UTF-8 stand in base64; keys of that
-kind have a list of their own, for JSON can't mark a key.  Each text is a string of JSON, which YAML
-reads alike, with all that can't be seen as escapes; only several lines that are safe as they are
-stand so in YAML.  `loading` reads both.
+Both formats have the same fields. Data that is not valid UTF-8 is base64-encoded. Such keys have a
+section of their own, because JSON cannot tag an object key. Text is written as a JSON string, which
+is also valid YAML, with unprintable characters escaped. In YAML, a multi-line value is written as a
+literal block if that is unambiguous. `document_parser` reads both formats.
 
-YAML that is cut short is often still valid, so it is enclosed in two marker lines.  They are
-comments because earlier releases reject unknown members.  JSON needs none: it ends with a bracket.
+Truncated YAML is often still valid, so the document is enclosed in two marker lines. They are
+comments because earlier releases reject unknown fields. JSON needs no markers: it ends with a
+brace.
 """
 
 import re
@@ -32,9 +33,9 @@ from etcdpy.pb.messages.kv import KeyValue
 START_MARKER: Final = "# etcdctl export"
 END_MARKER: Final = "# end of etcdctl export"
 
-#: YAML takes no longer key without a mark before it; quotes and the colon count.
+#: YAML needs the explicit `? key` syntax for a longer key. Quotes and the colon count.
 _KEY_MAX: Final = 1000
-#: So many keys are counted at once.
+#: The number of keys between progress updates.
 _STEP: Final = 1000
 _NOT_PRINTABLE_ASCII: Final = re.compile(r"[^\x20-\x7e]")
 
@@ -44,10 +45,10 @@ Pairs = Iterable[KeyValue]
 def write_document(file: BinaryIO, prefix: bytes | None, keys: KeyRange, *, is_json: bool) -> None:
     """Write all keys of a range to a file.
 
-    The prefix is that of all keys which the range could have; None if these have no prefix.
+    `prefix` is the prefix that defines the range, or None if the range is not a prefix.
     Raises: CallError, OSError.
     """
-    # Lines are no place for it.
+    # A progress line would garble a document that is printed on the terminal.
     progress = None if file.isatty() else Progress("{} keys".format)
 
     def read() -> Iterator[KeyValue]:
@@ -71,7 +72,7 @@ def document(
     is_json: bool,
     has_markers: bool = True,
 ) -> Iterator[str]:
-    """Yield the lines of a document; `read` gives all keys, once more if some are no text.
+    """Yield the lines of a document. `read` returns all keys, and runs again if some are binary.
 
     Without `has_markers`, YAML is written as earlier releases wrote it.
     """
@@ -114,7 +115,7 @@ def _binary_keys(pairs: Pairs) -> Iterator[KeyValue]:
 
 
 def _json_members(name: str, pairs: Pairs) -> Iterator[str]:
-    """Yield a member and all that is in it, but the bracket that ends it."""
+    """Yield the lines of a JSON section, except for its closing brace."""
     line = f'"{name}": {{'
     comma = ""
     for kv in pairs:
@@ -158,7 +159,7 @@ def _value(data: bytes) -> str:
 
 
 def quoted(text: str) -> str:
-    """Return a string of JSON, and of YAML, in which nothing is hidden."""
+    """Return a string literal, valid in JSON and YAML, with unprintable characters escaped."""
     shown = encode_basestring(text)
     return (
         shown if text.isascii() and text.isprintable() else _NOT_PRINTABLE_ASCII.sub(_escape, shown)
@@ -166,21 +167,22 @@ def quoted(text: str) -> str:
 
 
 def _escape(found: re.Match[str]) -> str:
-    """Return a character, or its escape where it can't be seen.
+    """Return the matched character, or its escape sequence if it is unprintable.
 
-    Beyond 16 bits JSON would need two, which YAML does not join; what is there moves nothing.
+    Characters above U+FFFF stay unescaped: JSON would need a surrogate pair, which YAML does not
+    combine, and none of them controls a terminal.
     """
     char = found[0]
     return char if char.isprintable() or ord(char) > 0xFFFF else f"\\u{ord(char):04x}"
 
 
 def _block(data: bytes) -> str:
-    """Return several lines as they are, below a `|`; empty where that could mean something else."""
+    """Return a multi-line value as a YAML literal block, or "" if a block would be ambiguous."""
     text = _text_of(data) or ""
     lines = text.removesuffix("\n").split("\n")
     if len(lines) < 2 or not all(line.isprintable() and line[-1:] != " " for line in lines):
         return ""
     if not lines[-1] or lines[0][:1] in ("", " "):
-        return ""  # where blanks and empty lines at the edges belong is hard to see
+        return ""  # leading and trailing whitespace is easy to misread in a block
     head = "|" if text.endswith("\n") else "|-"
     return "\n".join([head, *[f"    {line}" if line else "" for line in lines]])

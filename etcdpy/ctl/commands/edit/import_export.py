@@ -1,4 +1,4 @@
-"""`export`, `import` and `restore`: keys to a document and back, and back to what they were."""
+"""`export`, `import` and `restore`: copy keys to and from a file, or revert them to a revision."""
 
 import os
 import sys
@@ -30,15 +30,15 @@ from etcdpy.pb.txn import TxnRequest
 
 
 class _Contents(NamedTuple):
-    """What a file for `import` holds."""
+    """The contents of an import file."""
 
     prefix: bytes | None
-    pairs: Iterable[Pair]  # in the order of keys
+    pairs: Iterable[Pair]  # sorted by key
     is_complete: bool  # whether the file is known not to be truncated
 
 
 def export(call: Invocation) -> None:
-    """Write a document of all keys that begin with a prefix."""
+    """Print all keys with a prefix as YAML or JSON."""
     (prefix,) = map(
         os.fsencode, call.require_arguments(1, 1, "export needs a prefix; '' is all keys")
     )
@@ -50,7 +50,7 @@ def export(call: Invocation) -> None:
 
 
 def import_file(call: Invocation) -> None:
-    """Make keys what a document says."""
+    """Write the keys and values in a file to the cluster."""
     (name,) = call.require_arguments(1, 1, "import needs a file; - is stdin")
     prefix, wanted, is_complete = _read(name)
     if "dest-prefix" in call.options.given:
@@ -73,7 +73,7 @@ def import_file(call: Invocation) -> None:
 
 
 def _confirm_prune(name: str, removals: Iterable[Change]) -> None:
-    """Ask before pruning by a file that may be truncated.  Raises: CtlError unless confirmed."""
+    """Ask before pruning by a file that may be truncated. Raises: CtlError unless confirmed."""
     warning = f"{printable(name)} does not end with `{END_MARKER}`, so it may be truncated"
     if not can_confirm():
         raise ArgumentsError(f"{warning}: check --prune with --dry-run, then add --yes")
@@ -82,7 +82,7 @@ def _confirm_prune(name: str, removals: Iterable[Change]) -> None:
 
 
 def _read(name: str) -> _Contents:
-    """Read and validate a whole file.  Raises: CtlError."""
+    """Read and validate a whole file. Raises: CtlError."""
     path = Path(name)
     if name != "-" and path.is_file():
         with suppress(OSError, ValueError):
@@ -102,7 +102,7 @@ def _read(name: str) -> _Contents:
 
 
 def _changes_to(client: Client, wanted: Iterable[Pair], counts: ChangeCounts) -> Iterator[Change]:
-    """Yield what makes keys what they should be."""
+    """Yield the changes that give the wanted keys their wanted values."""
     for pairs in _batches(wanted):
         request = TxnRequest()
         request.success = [RangeRequest(pair.key) for pair in pairs]
@@ -113,7 +113,7 @@ def _changes_to(client: Client, wanted: Iterable[Pair], counts: ChangeCounts) ->
 
 
 def _batches(wanted: Iterable[Pair]) -> Iterator[list[Pair]]:
-    """Yield pairs by as many as are asked for at once: what is there may be as large."""
+    """Split pairs into batches to read, assuming that the stored values have similar sizes."""
     batch, size = list[Pair](), 0
     for pair in wanted:
         if batch and (len(batch) == BATCH_MAX or size > BATCH_BYTES_MAX):
@@ -136,7 +136,7 @@ def _change(
 
 
 def _removals(client: Client, prefix: bytes, wanted: Iterable[Pair]) -> Iterator[Change]:
-    """Yield the removal of each key that is not wanted; both are in the order of keys."""
+    """Yield a deletion for each key with the prefix that is not in `wanted`, which is sorted."""
     pairs = iter(wanted)
     pair = next(pairs, None)
     for kv in KeyRange.of_prefix(client, prefix).read(keys_only=True):
@@ -147,7 +147,7 @@ def _removals(client: Client, prefix: bytes, wanted: Iterable[Pair]) -> Iterator
 
 
 def restore(call: Invocation) -> None:
-    """Bring a prefix back to what it was at a revision."""
+    """Revert all keys with a prefix to their state at an earlier revision."""
     (prefix,) = map(
         os.fsencode, call.require_arguments(1, 1, "restore needs a prefix; '' is all keys")
     )
@@ -164,7 +164,7 @@ def restore(call: Invocation) -> None:
 def _differences(
     then: Iterator[KeyValue], now: Iterator[KeyValue], counts: ChangeCounts
 ) -> Iterator[Change]:
-    """Yield what makes the present what the past was; both are in the order of keys."""
+    """Yield the changes that turn `now` into `then`. Both are sorted by key."""
     old, new = next(then, None), next(now, None)
     while old or new:
         if new is None or (old and old.key < new.key):

@@ -1,4 +1,4 @@
-"""`get`, `put`, `del` and `compaction`; transactions use their requests and their output.
+"""`get`, `put`, `del` and `compaction`. `txn` reuses their request builders and formatters.
 
 Source: spec/v3/etcdctl3.md section 8.
 """
@@ -39,7 +39,7 @@ _INCREMENTAL: Final = ("simple", "jsonl", "k8s")
 
 
 def get(call: Invocation) -> None:
-    """Show keys."""
+    """Print a key or a range of keys."""
     options = call.options
     request = range_request(call.arguments, options)
     output = call.output
@@ -55,7 +55,7 @@ def get(call: Invocation) -> None:
     has_keys = False
     show = _display(call, request)
     for response in _responses(call, request):
-        # The count is that of the whole range, whatever the revision filters have left of it.
+        # `count` covers the whole range, including keys that the revision filters removed.
         has_keys = has_keys or bool(response.count if request.count_only else response.kvs)
         show(response)
     if not has_keys and sys.stdout.isatty() and sys.stderr.isatty():
@@ -67,9 +67,9 @@ def get(call: Invocation) -> None:
 
 
 def _responses(call: Invocation, request: RangeRequest) -> Iterable[RangeResponse]:
-    """Return pages where keys can be shown so, else one answer with all.  Raises: CallError."""
+    """Return the range in pages if the output allows it, or as one response. Raises: CallError."""
     options, format_name = call.options, call.output.format_name
-    # A tree looks beyond the end of a page with a plain Range, which would find other keys.
+    # A tree reads past the end of a page with a plain Range, which could return different keys.
     needs_single_response = format_name not in _INCREMENTAL or (
         options.is_on("tree") and (options.is_on("stream") or _has_filter(request))
     )
@@ -93,14 +93,14 @@ def _has_filter(request: RangeRequest) -> bool:
 
 
 def _is_by_key(request: RangeRequest) -> bool:
-    """Tell whether keys come in their own order."""
+    """Return whether the results are in ascending key order."""
     return request.sort_order == requests.SORT_NONE or (
         request.sort_order == requests.SORT_ASCEND and request.sort_target == requests.BY_KEY
     )
 
 
 def _display(call: Invocation, request: RangeRequest) -> Callable[[RangeResponse], None]:
-    """Return what shows each answer."""
+    """Return the function that prints each response."""
     options, output = call.options, call.output
     if options.is_on("raw"):
         return lambda response: output.write_raw(kv.value for kv in response.kvs)
@@ -122,7 +122,7 @@ def _display(call: Invocation, request: RangeRequest) -> Callable[[RangeResponse
 
 
 def _objects(response: RangeResponse) -> Lines:
-    """Yield what Kubernetes has stored."""
+    """Yield the values decoded as Kubernetes objects."""
     from etcdpy.ctl.output import kubernetes
 
     yield from kubernetes.lines(response.kvs)
@@ -163,7 +163,7 @@ def delete(call: Invocation) -> None:
 
 
 def compact(call: Invocation) -> None:
-    """Forget history."""
+    """Compact the history up to a revision."""
     (text,) = call.require_arguments(1, 1, "compaction command needs 1 argument")
     try:
         request = CompactionRequest(parse_int(text, 10))
@@ -178,7 +178,7 @@ def compact(call: Invocation) -> None:
 
 
 def range_request(arguments: list[str], options: Options) -> RangeRequest:
-    """Return what `get` asks for.  Raises: CtlError."""
+    """Build the request for `get`. Raises: CtlError."""
     if not arguments:
         raise ArgumentsError(
             "get command needs one argument as key and an optional argument as range_end"
@@ -211,7 +211,7 @@ def range_request(arguments: list[str], options: Options) -> RangeRequest:
 
 
 def is_serializable(options: Options) -> bool:
-    """Return whether `--consistency` allows a stale read.  Raises: CtlError."""
+    """Return whether `--consistency` allows a stale read. Raises: CtlError."""
     consistency = options.text("consistency")
     if consistency not in ("l", "s"):
         raise CtlError(f"unknown consistency flag {go_quote(consistency)}", BAD_FEATURE)
@@ -219,7 +219,7 @@ def is_serializable(options: Options) -> bool:
 
 
 def _revision_filter(options: Options, low_flag: str, high_flag: str) -> tuple[int, int]:
-    """Return the lowest and the highest revision of a filter, 0 for none.  Raises: CtlError."""
+    """Return the lowest and the highest revision of a filter, 0 for none. Raises: CtlError."""
     low, high = max(0, options.number(low_flag)), max(0, options.number(high_flag))
     if high and low > high:
         raise CtlError(f"--{low_flag}={low} is greater than --{high_flag}={high}", BAD_FEATURE)
@@ -227,7 +227,7 @@ def _revision_filter(options: Options, low_flag: str, high_flag: str) -> tuple[i
 
 
 def put_request(arguments: list[str], options: Options, read: Callable[[], bytes]) -> PutRequest:
-    """Return what `put` asks for; `read` gives the value that is no argument.  Raises: CtlError."""
+    """Build the request for `put`; `read` supplies a missing value. Raises: CtlError."""
     needed = "put command needs 1 argument and input from stdin or 2 arguments"
     if not arguments:
         raise ArgumentsError(needed)
@@ -253,7 +253,7 @@ def put_request(arguments: list[str], options: Options, read: Callable[[], bytes
 
 
 def delete_request(arguments: list[str], options: Options) -> DeleteRangeRequest:
-    """Return what `del` asks for.  Raises: CtlError."""
+    """Build the request for `del`. Raises: CtlError."""
     if not 1 <= len(arguments) <= 2:
         raise ArgumentsError(
             "del command needs one argument as key and an optional argument as range_end"
@@ -264,7 +264,7 @@ def delete_request(arguments: list[str], options: Options) -> DeleteRangeRequest
 
 
 def interval(arguments: list[str], options: Options) -> tuple[bytes, bytes]:
-    """Return the first key, and where the range of keys ends.  Raises: ArgumentsError."""
+    """Return the `key` and `range_end` that the arguments select. Raises: ArgumentsError."""
     is_prefix, is_from = options.is_on("prefix"), options.is_on("from-key")
     if is_prefix and is_from:
         raise ArgumentsError(
@@ -282,7 +282,7 @@ def interval(arguments: list[str], options: Options) -> tuple[bytes, bytes]:
     return key, os.fsencode(arguments[1]) if len(arguments) > 1 else b""
 
 
-# Answers
+# Responses
 
 
 def range_lines(response: RangeResponse, output: Output) -> Lines:
@@ -292,7 +292,7 @@ def range_lines(response: RangeResponse, output: Output) -> Lines:
 
 
 def range_fields(response: RangeResponse) -> Lines:
-    """Yield the answer for `-w fields`."""
+    """Yield a Range response for `-w fields`."""
     yield from header_fields(response.header)
     for kv in response.kvs:
         yield from pair_fields(kv)
@@ -301,28 +301,28 @@ def range_fields(response: RangeResponse) -> Lines:
 
 
 def put_lines(response: PutResponse, output: Output) -> Lines:
-    """Yield `OK` and what was there before."""
+    """Yield `OK` and the previous key-value pair, if it was requested."""
     yield b"OK"
     if response.prev_kv is not None:
         yield output.pair(response.prev_kv)
 
 
 def put_fields(response: PutResponse) -> Lines:
-    """Yield the answer for `-w fields`."""
+    """Yield a Put response for `-w fields`."""
     yield from header_fields(response.header)
     if response.prev_kv is not None:
         yield from pair_fields(response.prev_kv, b"Prev")
 
 
 def delete_lines(response: DeleteRangeResponse, output: Output) -> Lines:
-    """Yield how many keys are gone, and these."""
+    """Yield the number of deleted keys and the deleted pairs, if they were requested."""
     yield b"%d" % response.deleted
     for kv in response.prev_kvs:
         yield output.pair(kv)
 
 
 def delete_fields(response: DeleteRangeResponse) -> Lines:
-    """Yield the answer for `-w fields`."""
+    """Yield a DeleteRange response for `-w fields`."""
     yield from header_fields(response.header)
     yield b'"Deleted" : %d' % response.deleted
     for kv in response.prev_kvs:

@@ -1,4 +1,4 @@
-"""`make-mirror`: the keys of one cluster copied to another, which then follows their changes.
+"""`make-mirror`: copies keys to another cluster, then keeps replicating their changes.
 
 Source: spec/v3/etcdctl3.md section 12.
 """
@@ -27,7 +27,7 @@ _REPORT_S: Final = 30.0
 
 
 def mirror(call: Invocation) -> None:
-    """Copy keys and follow them, until somebody ends it."""
+    """Mirror keys until the command is interrupted."""
     (destination,) = call.require_arguments(1, 1, "make-mirror takes one destination argument")
     options = call.options
     prefix, dest_prefix = options.text("prefix"), options.text("dest-prefix")
@@ -48,7 +48,7 @@ def mirror(call: Invocation) -> None:
         password=options.text("dest-password"),
     )
     source = call.client
-    # It runs for long: clusters come and go.
+    # A mirror runs indefinitely, so it waits for an unavailable cluster to come back.
     source.timeout_s = None
     target = Client([destination], security, None, call.channel_options)
     if not dest_prefix and not options.is_on("no-dest-prefix"):
@@ -65,7 +65,7 @@ def _revision_of(event: Event) -> int:
 
 
 class _Mirror:
-    """Both clusters, and what a key's prefix becomes."""
+    """Copies keys from a source to a destination cluster, replacing their prefix."""
 
     def __init__(
         self,
@@ -97,7 +97,7 @@ class _Mirror:
             raise error_of(error.status) from None
 
     def _copy(self) -> int:
-        """Copy all keys as they are at one revision, which is returned."""
+        """Copy all keys as of one revision and return that revision."""
         request = RangeRequest(self._prefix or b"\0", prefix_end(self._prefix))
         progress = Progress("{} keys".format)
         for page in pages(self._source, request):
@@ -111,7 +111,7 @@ class _Mirror:
         return revision
 
     def _follow(self, revision: int) -> None:
-        """Copy all changes after a revision.  Raises: CtlError, StreamError."""
+        """Copy all changes after a revision. Raises: CtlError, StreamError."""
         watcher = Watcher(self._source.connect())
         request = WatchCreateRequest(key=self._prefix or b"\0", range_end=prefix_end(self._prefix))
         watcher.add(request.encode(), revision + 1)
@@ -135,13 +135,15 @@ class _Mirror:
                 self._state.save(revision)
 
     def _changes(self, events: Iterable[Event]) -> Iterator[Request]:
-        """Yield what a revision's events are in the other cluster."""
+        """Yield the destination's requests for the events of one revision."""
         for event in events:
             key = self._key(event.kv.key)
             yield DeleteRangeRequest(key) if event.type else PutRequest(key, event.kv.value)
 
     def _write(self, changes: Iterable[Request]) -> None:
-        """Make changes there, as many at once as a server takes."""
+        """Write changes to the destination in transactions of at most `--max-txn-ops`
+        operations.
+        """
         left = list(changes)
         self._count += len(left)
         while left:
@@ -153,7 +155,7 @@ class _Mirror:
         return self._dest_prefix + key[len(self._prefix) :]
 
     def _report(self) -> None:
-        """Show from time to time how many changes were copied."""
+        """Periodically print the number of changes copied so far."""
         if time.monotonic() >= self._report_s:
             self._report_s = time.monotonic() + _REPORT_S
             print(self._count, flush=True)

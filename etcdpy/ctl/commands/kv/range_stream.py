@@ -12,7 +12,7 @@ from etcdpy.pb.requests import RangeRequest
 
 
 def parts(call: Invocation, request: RangeRequest) -> Iterator[RangeResponse]:
-    """Yield the parts of the response as they arrive.  Raises: CallError."""
+    """Yield the parts of the response as they arrive. Raises: CallError."""
     for data in stream_responses(call, "KV/RangeStream", request.encode(), gap_s=call.timeout_s):
         yield RangeStreamResponse.read(data).range_response
 

@@ -1,6 +1,6 @@
-"""`del` with care: what would go is shown, saved first, or asked about.
+"""Safeguards for `del`: `--dry-run`, `--backup` and the confirmation of large deletions.
 
-Keys that are many are asked about only where somebody can answer: scripts are never stopped.
+The confirmation prompt appears only on a terminal, so it never blocks a script.
 """
 
 import os
@@ -22,12 +22,12 @@ from etcdpy.pb.messages.kv import DeleteRangeResponse, TxnResponse
 from etcdpy.pb.requests import DeleteRangeRequest, RangeRequest
 from etcdpy.pb.txn import Compare, TxnRequest
 
-#: As many keys go without a question.
+#: Up to this many keys are deleted without confirmation.
 _UNCONFIRMED_MAX: Final = 100
 
 
 def delete(call: Invocation, request: DeleteRangeRequest) -> DeleteRangeResponse | None:
-    """Delete keys as the flags want it; None if nothing was to be deleted.  Raises: CtlError."""
+    """Delete keys with the requested safeguards; return None for a dry run. Raises: CtlError."""
     client, options = call.client, call.options
     keys = KeyRange(client, request.key, request.range_end)
     if options.is_on("dry-run"):
@@ -39,7 +39,7 @@ def delete(call: Invocation, request: DeleteRangeRequest) -> DeleteRangeResponse
     if needs_confirmation and not confirm(f"This deletes {keys.count} keys."):
         raise CtlError("nothing was deleted")
     name = options.text("backup")
-    if name == "-":  # elsewhere that is stdout, which has the number of keys
+    if name == "-":  # `-` usually means stdout, but `del` prints its count there
         raise ArgumentsError("--backup needs a file; one that is called - is ./-")
     if not name:
         return client.call("KV/DeleteRange", request.encode(), DeleteRangeResponse)
@@ -49,7 +49,7 @@ def delete(call: Invocation, request: DeleteRangeRequest) -> DeleteRangeResponse
 
 
 def _show(call: Invocation, keys: KeyRange) -> None:
-    """Show what would go.  Raises: CtlError."""
+    """List the keys that would be deleted. Raises: CtlError."""
     show_rows(call.output, (
         Row(b"- " + escape_text(kv.key), {"key": kv.key})
         for kv in keys.read(keys_only=True)
@@ -59,9 +59,9 @@ def _show(call: Invocation, keys: KeyRange) -> None:
 
 
 def _save(keys: KeyRange, prefix: bytes | None, name: str) -> None:
-    """Write what is to be deleted to a new file, which is on the disk then.  Raises: CtlError."""
+    """Export the keys to a new file and fsync it. Raises: CtlError."""
     try:
-        # Values may be secrets; and a file that is there may be an earlier backup.
+        # Values may be secret, and an existing file may be an earlier backup.
         number = os.open(name, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
         with open(number, "wb") as file:
             write_document(file, prefix, keys, is_json=name.endswith(".json"))
@@ -73,7 +73,7 @@ def _save(keys: KeyRange, prefix: bytes | None, name: str) -> None:
 def _delete_unchanged(
     client: Client, request: DeleteRangeRequest, revision: int
 ) -> DeleteRangeResponse:
-    """Delete keys if none has changed since a revision, nor come.  Raises: CtlError."""
+    """Delete the range unless a key was created or modified after `revision`. Raises: CtlError."""
     compare = Compare(request.key, request.range_end)
     compare.target, compare.result = requests.TARGET_MOD, requests.LESS
     compare.number = revision + 1

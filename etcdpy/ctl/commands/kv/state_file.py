@@ -1,4 +1,4 @@
-"""StateFile: up to which revision a long command has come, so that the next one goes on there."""
+"""`--state`: saves the last processed revision, so that a watch or a mirror can resume from it."""
 
 import json
 import sys
@@ -10,10 +10,13 @@ from etcdpy.ctl.output.terminal import printable
 
 
 class StateFile:
-    """A file with one revision of one cluster; `revision` is 0 before there is one."""
+    """A file that stores one revision of one cluster. `revision` is 0 until the first save."""
 
     def __init__(self, name: str, keys: bytes) -> None:
-        """`keys` tells which ones it is about.  Raises: CtlError for a file of something else."""
+        """Load the file if it exists. `keys` identifies the watched or mirrored range.
+
+        Raises: CtlError if the file is invalid or was saved for another range.
+        """
         self.revision = 0
         self._path = Path(name)
         self._keys = printable(keys)
@@ -32,14 +35,14 @@ class StateFile:
             raise self._error(f"this is the state for {printable(str(saved_keys))}")
 
     def check(self, cluster_id: int) -> None:
-        """See whether this is the cluster that the revision belongs to.  Raises: CtlError."""
+        """Check that the saved revision belongs to this cluster. Raises: CtlError."""
         cluster = f"{cluster_id:x}"
         if self._cluster not in ("", cluster):
             raise self._error(f"this is the state for the cluster {printable(self._cluster)}")
         self._cluster = cluster
 
     def save(self, revision: int) -> None:
-        """Remember that all up to a revision is done.  Raises: OSError."""
+        """Record that all changes up to `revision` have been processed. Raises: OSError."""
         self.revision = revision
         state = {"cluster": self._cluster, "keys": self._keys, "revision": revision}
         part = self._path.with_name(self._path.name + ".part")
@@ -47,7 +50,7 @@ class StateFile:
         part.replace(self._path)
 
     def explain_compaction(self) -> None:
-        """Say what to do if what came behind the revision is gone."""
+        """Print how to recover when the changes after the saved revision have been compacted."""
         text = f"{printable(str(self._path))} is too old: remove it to begin anew"
         print(f"etcdctl: {text}", file=sys.stderr)
 

@@ -1,4 +1,4 @@
-"""`txn`: conditions and two lists of requests, read from stdin.
+"""`txn`: reads comparisons, success requests and failure requests from stdin, and runs them.
 
 Source: spec/v3/etcdctl3.md section 8.
 """
@@ -48,7 +48,7 @@ _UNFINISHED: Final = "etcdctl: an empty line ends each of the three parts, the l
 
 
 def txn(call: Invocation) -> None:
-    """Do what stdin says."""
+    """Run the transaction given on stdin."""
     call.require_arguments(0, 0, "txn command does not accept argument")
     request, is_interactive = TxnRequest(), call.options.is_on("interactive")
     given = _read_lines()
@@ -69,7 +69,7 @@ def _prompt(is_interactive: bool, text: str) -> None:
 
 
 def _read_lines() -> Iterator[bytes]:
-    """Yield stdin's lines as they come, whichever editor has saved them.  Raises: CtlError."""
+    """Yield the lines of stdin, accepting UTF-16 and byte-order marks. Raises: CtlError."""
     first = sys.stdin.buffer.readline()
     if first.startswith((BOM_UTF16_LE, BOM_UTF16_BE)):
         try:
@@ -83,7 +83,7 @@ def _read_lines() -> Iterator[bytes]:
 
 
 def _read_part(given: Iterator[bytes]) -> list[str]:
-    """Return the lines up to an empty one.  Raises: CtlError."""
+    """Return the lines up to the next blank line. Raises: CtlError."""
     lines = list[str]()
     while True:
         line = os.fsdecode(next(given, b""))
@@ -96,7 +96,7 @@ def _read_part(given: Iterator[bytes]) -> list[str]:
 
 
 def _compare_of(line: str) -> Compare:
-    """Return a condition.  Raises: CtlError."""
+    """Parse a comparison. Raises: CtlError."""
     name, bracket, rest = line.partition("(")
     if not bracket:
         raise CtlError(f"malformed comparison: {line}", BAD_INPUT)
@@ -124,7 +124,7 @@ def _compare_of(line: str) -> Compare:
 
 
 def _request_of(line: str) -> Request:
-    """Return one request.  Raises: CtlError."""
+    """Parse a `get`, `put` or `del` request. Raises: CtlError."""
     words = [os.fsdecode(word) for word in split_words(line)]
     if len(words) < 2:
         raise CtlError(f"invalid txn compare request: {line}", BAD_INPUT)
@@ -132,7 +132,7 @@ def _request_of(line: str) -> Request:
     if words[0] not in ("get", _PUT, "del"):
         raise invalid
     command = next(command for command in COMMANDS if command.name == words[0])
-    # What is done around a request by `get`, `put` and `del` is nothing for a transaction.
+    # The extension flags and --stream act outside the request, so a transaction cannot use them.
     more = EXTENSION_FLAGS[command.name]
     flags = [flag for flag in flags_of(command) if flag not in more and flag.name != "stream"]
     try:

@@ -1,4 +1,4 @@
-"""Points out when a key that v3 does not have exists in the v2 store of the same server."""
+"""Prints a hint when a key is missing from v3 but exists in the v2 store of the same server."""
 
 import sys
 import time
@@ -10,15 +10,15 @@ from etcdpy.ctl.output.terminal import printable
 from etcdpy.ctl.v2.http1 import Deadlines, HttpError, Server, send_request
 from etcdpy.http.grpc.endpoints import Endpoint, context_for
 
-#: Nobody waits long for a remark.
+#: A hint is not worth a long wait.
 _TIMEOUT_S: Final = 0.5
 _FOUND: Final = 200
 
 
 def hint_if_in_v2(call: Invocation, key: str) -> None:
-    """Say if the v2 tree of the same server has a key which was not found here."""
+    """Print a hint if the first endpoint has this key in its v2 store."""
     path = key.strip("/")
-    if not path:  # the root is always there
+    if not path:  # the v2 root always exists
         return
     try:
         endpoint = Endpoint.parse(call.endpoints[0].strip(), has_tls=call.security.has_tls)
@@ -32,6 +32,6 @@ def hint_if_in_v2(call: Invocation, key: str) -> None:
         if send_request(server, request, Deadlines(until_s, until_s)).status != _FOUND:
             return
     except (HttpError, OSError, ValueError):
-        return  # it was a remark only
+        return  # the hint is optional
     text = f"the v2 API of this server has {printable(f'/{path}')}: see ETCDCTL_API=2"
     print(f"etcdctl: {text}", file=sys.stderr)

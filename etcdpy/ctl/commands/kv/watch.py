@@ -1,6 +1,6 @@
-"""`watch`: changes as they come, for one range of keys or for many that are read from stdin.
+"""`watch`: streams the changes to one key range, or to several ranges that are read from stdin.
 
-All watches are on one stream.  The client core resumes them when that stream is lost.
+All watches share one stream. The client core resumes them if that stream is lost.
 Source: spec/v3/etcdctl3.md section 8, "watch".
 """
 
@@ -40,12 +40,12 @@ _READ_BYTES: Final = 65536
 
 
 class Watch:
-    """One range of keys that is watched, and the command that each change starts."""
+    """A watched key range, and the command to run for each event."""
 
     def __init__(
         self, words: Sequence[str], options: Options, variables: Mapping[str, str]
     ) -> None:
-        """`words` has the arguments and all that stands behind `--`.  Raises: ArgumentsError."""
+        """`words` holds the arguments, including those after `--`. Raises: ArgumentsError."""
         self.revision = options.number("rev")
         self._wants_prev_kv = options.is_on("prev-kv")
         self._wants_progress = options.is_on("progress-notify")
@@ -59,7 +59,7 @@ class Watch:
 
     @property
     def keys(self) -> bytes:
-        """What is watched, for who remembers it."""
+        """The watched range, as it is identified in a state file."""
         return self._key + b".." + self._end if self._end else self._key
 
     def start(self, watcher: Watcher) -> None:
@@ -74,7 +74,7 @@ class Watch:
 
 
 def watch(call: Invocation) -> None:
-    """Show changes."""
+    """Print events as they arrive."""
     is_interactive, name = call.options.is_on("interactive"), call.options.text("state")
     if is_interactive and name:
         raise ArgumentsError("`--state` is for one watch, and not for `--interactive`")
@@ -89,7 +89,7 @@ def watch(call: Invocation) -> None:
 
 
 class _WatchLoop:
-    """The stream, its watches by number from 1 on, and what stdin says."""
+    """Handles the watch stream and interactive input. Watch IDs are positions, starting at 1."""
 
     def __init__(
         self,
@@ -110,7 +110,7 @@ class _WatchLoop:
             watch.start(self._watcher)
 
     def run(self) -> None:
-        """Go on until something ends it.  Raises: CtlError."""
+        """Run until an error occurs or the server cancels a watch. Raises: CtlError."""
         try:
             while True:
                 if (data := self._watcher.receive(self._files)) is None:
@@ -131,7 +131,7 @@ class _WatchLoop:
             raise CtlError("error reading watch request line: EOF", BAD_INPUT)
 
     def _run_line(self, line: str) -> None:
-        """Do what a line of stdin says."""
+        """Run one line of interactive input."""
         from etcdpy.ctl.parsing import quoting
 
         words = [os.fsdecode(word) for word in quoting.split_words(line)]
@@ -156,7 +156,7 @@ class _WatchLoop:
             print(problem, file=sys.stderr)
 
     def _handle_response(self, response: WatchResponse) -> None:
-        """Show what the server says."""
+        """Print a watch response and run the command for each event."""
         if response.created and not response.canceled:
             watch = self._watches[response.watch_id - 1]
             if self._state is not None:
@@ -183,12 +183,12 @@ class _WatchLoop:
             self._save_position(response.watch_id)
 
     def _save_position(self, watch_id: int) -> None:
-        """Let the next command continue after what this one has shown."""
+        """Save the watch's position in the state file, if there is one."""
         if self._state is not None:
             self._state.save(self._watcher.position_of(watch_id))
 
     def _end(self, response: WatchResponse) -> None:
-        """Say why a watch has ended.  Raises: CtlError."""
+        """Report why the server cancelled a watch. Raises: CtlError, always."""
         reason = response.cancel_reason
         if response.compact_revision:
             if self._state is not None:
@@ -207,7 +207,7 @@ def _before_dashes(words: Sequence[str]) -> Sequence[str]:
 def _arguments_of(
     words: Sequence[str], options: Options, variables: Mapping[str, str]
 ) -> tuple[list[str], list[str]]:
-    """Return the key, perhaps with an end, and the command.  Raises: ArgumentsError."""
+    """Return the key with its optional range end, and the command. Raises: ArgumentsError."""
     keys = parse_flags(_before_dashes(words), tuple(options.flags.values()))[1]
     command = list(words[words.index("--") + 1 :]) if "--" in words else []
     if "--" in words and not command:
@@ -225,7 +225,7 @@ def _arguments_of(
 
 
 def _run(command: list[str], event: Event, revision: int) -> None:
-    """Run the command for one change.  Raises: CtlError."""
+    """Run the command for one event. Raises: CtlError."""
     if not command:
         return
     variables = {

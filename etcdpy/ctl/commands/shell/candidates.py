@@ -1,6 +1,6 @@
-"""What may follow the words that somebody has typed: commands, flags, and keys of the server.
+"""Completion candidates for a partial command line: commands, flags and keys on the server.
 
-Shells ask for it when the tab key is pressed, so it is quick, and silent whatever is wrong.
+The shell runs this code when the user presses Tab, so it must be fast and never print an error.
 """
 
 import os
@@ -20,23 +20,23 @@ from etcdpy.ctl.parsing.command_table import find, flags_of, subcommands_of
 from etcdpy.ctl.parsing.flags import FlagError, Options, parse_flags
 from etcdpy.pb.requests import RangeRequest
 
-#: Commands whose first argument is a key or the beginning of some.
+#: Matches the usage of commands whose first argument is a key or a prefix.
 _TAKES_KEY: Final = re.compile(r"^(\[options\] )?[<\[](key|prefix|directory)\b")
 _TIMEOUT_S: Final = 1.0
-#: Nobody reads more.
+#: A longer list of candidates is not useful.
 _KEYS_MAX: Final = 200
 _PAGE: Final = 100
 
 
 class _Candidate(NamedTuple):
-    """A word, and what it is."""
+    """A completion and its description."""
 
     word: str
     text: str = ""
 
 
 def show(call: Invocation) -> None:
-    """Write the candidates, one a line, for the last argument."""
+    """Print the candidates for the last argument, one per line."""
     has_descriptions = not call.options.is_on("no-descriptions")
     for candidate in _candidates(call.arguments or [""]):
         print(
@@ -53,7 +53,7 @@ def _candidates(words: list[str]) -> Iterator[_Candidate]:
     try:
         options, arguments = parse_flags(left, flags)
     except FlagError:
-        return  # what comes is a flag's value
+        return  # the word being completed is a flag's value
     if current.startswith("-"):
         found = {f"--{flag.name}": flag.help for flag in flags}
     elif not command.handler:
@@ -68,12 +68,12 @@ def _candidates(words: list[str]) -> Iterator[_Candidate]:
 
 
 def _keys(command: Command, options: Options, current: str) -> Iterator[str]:
-    """Yield keys and directories that begin so."""
+    """Yield the keys and directories that start with `current`."""
     call = Invocation(command, options, [], [])
     try:
-        _ = call.output  # reads the variables
+        _ = call.output  # applies the environment variables
         if options.text("user") and not (options.text("password") or ":" in options.text("user")):
-            return  # it would ask for the password
+            return  # connecting would prompt for the password
         client = call.client
         client.timeout_s = _TIMEOUT_S
         for name in islice(_names(client, os.fsencode(current)), _KEYS_MAX):
@@ -85,7 +85,7 @@ def _keys(command: Command, options: Options, current: str) -> Iterator[str]:
 
 
 def _names(client: Client, typed: bytes) -> Iterator[bytes]:
-    """Yield how a word may go on, up to the next slash.  Raises: CallError."""
+    """Yield the completions of `typed`, each up to the next slash. Raises: CallError."""
     request = RangeRequest(typed or b"\0", prefix_end(typed))
     request.keys_only, request.limit = True, _PAGE
     end_s, last = time.monotonic() + _TIMEOUT_S, b""

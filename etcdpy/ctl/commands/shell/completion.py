@@ -1,7 +1,7 @@
-"""`completion`: a script for each shell, made of a program's table of commands.
+"""`completion`: generates shell completion scripts from a program's command table.
 
-A script has all words in it, so that no program runs when somebody presses the tab key; only those
-for etcdctl ask it for keys, where the shell can.
+These static scripts list every command and flag, so no program runs when the user presses Tab. For
+etcdctl in bash, fish and zsh, the scripts in `dynamic_scripts` are used instead.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -14,16 +14,16 @@ from etcdpy.ctl.parsing.flags import Flag
 
 
 class Program(NamedTuple):
-    """A program whose words are to be completed."""
+    """The command table of a program to complete."""
 
     name: str
-    root: Command  # what is typed without a command
+    root: Command  # the program without a subcommand
     commands: Sequence[Command]
     subcommands_of: Callable[[Command], Sequence[Command]]
     flags_of: Callable[[Command], Iterable[Flag]]
 
     def words(self) -> Iterator[tuple[str, list[str]]]:
-        """Yield each command and what may follow it."""
+        """Yield each command's name with the subcommands and flags that can follow it."""
         for command in (self.root, *self.commands):
             inner = (
                 []
@@ -43,7 +43,7 @@ _ETCDCTL: Final = Program(
 
 
 def write(call: Invocation, program: Program = _ETCDCTL) -> None:
-    """Write the script for the shell that the command names."""
+    """Print the completion script for the shell that the subcommand names."""
     has_descriptions, shell = not call.options.is_on("no-descriptions"), call.command.last_word
     if program is _ETCDCTL and shell != "powershell":
         from etcdpy.ctl.commands.shell import dynamic_scripts
@@ -69,7 +69,7 @@ def _bash(program: Program, has_descriptions: bool) -> Iterator[str]:
 
 
 def _zsh(program: Program, has_descriptions: bool) -> Iterator[str]:
-    """Zsh can use the script for bash."""
+    """Wrap the bash script, which zsh can run through bashcompinit."""
     yield f"#compdef {program.name}\nautoload -U +X bashcompinit && bashcompinit"
     yield from _bash(program, has_descriptions)
 

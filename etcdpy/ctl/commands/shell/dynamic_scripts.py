@@ -1,11 +1,11 @@
-"""Shells' scripts that ask etcdctl what may follow: it knows the keys, and all that was typed.
+"""Completion scripts that call etcdctl for candidates, so that they can also complete keys.
 
-PowerShell drops empty words, and so has a script with all words in it: see `completion`.
+PowerShell drops empty arguments, so it gets a static script from `completion` instead.
 """
 
 from typing import Final
 
-#: Readline ends words at `=` and `:` too, and replaces only what is behind the last one.
+#: Readline also splits words at `=` and `:`, and replaces only the part after the last separator.
 _BASH: Final = r"""# bash completion for etcdctl
 _etcdctl() {
     local line=${COMP_LINE:0:COMP_POINT} word typed kept
@@ -46,6 +46,6 @@ complete -c etcdctl -n '__fish_seen_subcommand_from import snapshot' -F"""
 
 
 def script_for(shell: str, has_descriptions: bool) -> str:
-    """Return the script for bash, fish or zsh; fish shows what each word is."""
+    """Return the script for bash, fish or zsh. Only fish shows descriptions."""
     script = {"bash": _BASH, "fish": _FISH, "zsh": _ZSH}[shell]
     return script if has_descriptions else script.replace("words --", "words --no-descriptions --")

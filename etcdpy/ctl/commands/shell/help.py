@@ -1,4 +1,4 @@
-"""Help texts, made of the table of commands."""
+"""Generates the help output from the command table."""
 
 import sys
 from collections.abc import Iterable, Sequence
@@ -22,12 +22,12 @@ from etcdpy.ctl.parsing.flags import Flag
 
 
 def show(command: Command) -> None:
-    """Write the help of a command."""
+    """Print the help of a command."""
     print("\n".join(_lines(command)))
 
 
 def help_on(call: Invocation) -> None:
-    """Write the help of the command that the arguments name."""
+    """Print the help of the command that the arguments name."""
     command = ROOT
     for word in call.arguments:
         found = find_subcommand(command, word)
@@ -48,7 +48,7 @@ def show_options(call: Invocation) -> None:
 
 
 def usage(command: Command) -> str:
-    """Return the short help that stands beside an error."""
+    """Return the short usage text that accompanies an error."""
     own = "\n".join(_flag_lines(_own_flags(command)))
     return f"Usage:\n  {command.name} {command.arguments}\n\nFlags:\n{own}\n"
 

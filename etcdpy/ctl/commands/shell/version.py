@@ -1,4 +1,4 @@
-"""`etcdctl version`: the release whose commands and texts these are."""
+"""`etcdctl version`: the etcd release whose commands and output this program follows."""
 
 from typing import Final
 
@@ -9,5 +9,5 @@ API_VERSION: Final = "3.5"
 
 
 def version(call: Invocation) -> None:
-    """Show it; no server is asked."""
+    """Print the client's version without contacting a server."""
     print(f"etcdctl version: {VERSION}\nAPI version: {API_VERSION}")

@@ -1,8 +1,8 @@
-"""What can be done with the data directory of a member that is stopped.
+"""Operations on the data directory of a stopped member.
 
-backup   a copy, which a member starts from as from the directory itself
-defrag   nothing: there is no database file that could have holes
-migrate  nothing: the data format does not depend on the etcd version
+    backup   makes a copy, from which a member can start as from the original
+    defrag   does nothing: there is no database file that could become fragmented
+    migrate  does nothing: the data format does not depend on the etcd version
 """
 
 import re
@@ -33,7 +33,7 @@ from etcdpy.store.segments import SEGMENT_SUFFIX
 from etcdpy.store.snapshots import RECEIVED_SUFFIX
 from etcdpy.store.snapshots import SUFFIX as SNAPSHOT_SUFFIX
 
-#: Files are copied in pieces of this size, so that a large snapshot need not fit in memory.
+#: Files are copied in chunks of this size, so that a large snapshot need not fit in memory.
 _CHUNK_BYTES: Final = 1 << 20
 
 
@@ -49,7 +49,7 @@ def backup(options: Options, timeout_s: float | None = 0.0) -> None:
 def copy(
     data_dir: str, wal_dir: str, backup_dir: str, backup_wal_dir: str, timeout_s: float | None = 0.0
 ) -> None:
-    """Copy a data directory; `wal_dir` and `backup_wal_dir` are empty if the log lies in them.
+    """Copy a data directory. An empty `wal_dir` or `backup_wal_dir` means the default location.
 
     Raises: CtlError.
     """
@@ -63,9 +63,9 @@ def copy(
 
 
 def copy_store(source: DataDir, path: str, wal_path: str) -> None:
-    """Copy a store, durably.  No member starts on a copy that was interrupted.
+    """Copy a store durably. A member will not start on an interrupted copy.
 
-    Raises: FatalError if the disk refused, or if a file to be written exists already.
+    Raises: FatalError on a disk error, or if a destination file already exists.
     """
     files = source.files
     with attempt("write a backup to", path):
@@ -80,7 +80,7 @@ def copy_store(source: DataDir, path: str, wal_path: str) -> None:
 
 
 def defragment(data_dir: str, timeout_s: float | None = 0.0) -> None:
-    """Say that there is nothing to win.  Raises: CtlError."""
+    """Report that the directory needs no defragmentation. Raises: CtlError."""
     _require_etcdpy(data_dir)
     # The command has no --wal-dir, so a directory whose log is elsewhere cannot be opened.
     has_log = Path(data_dir, WAL_NAME).is_dir()
@@ -89,7 +89,7 @@ def defragment(data_dir: str, timeout_s: float | None = 0.0) -> None:
 
 
 def migrate(data_dir: str, target_version: str, *, is_forced: bool) -> None:
-    """Explain why a data directory cannot be migrated.  Raises: CtlError, always."""
+    """Explain why a data directory cannot be migrated. Raises: CtlError, always."""
     if not re.fullmatch(r"[0-9]+\.[0-9]+", target_version):
         shown = go_quote(target_version)
         raise ArgumentsError(f'wrong target version format, expected "X.Y", got {shown}')
@@ -141,7 +141,7 @@ def _open(path: str, wal_path: str, timeout_s: float | None) -> DataDir:
 
 
 def _copy_files(files: Files, source: str, target: str, suffixes: tuple[str, ...]) -> None:
-    """Copy the files with these suffixes, durably.  Raises: OSError, FatalError."""
+    """Copy the files with these suffixes, durably. Raises: OSError, FatalError."""
     make_dirs(files, target)
     for name in files.list_names(source):
         if name.endswith(suffixes):

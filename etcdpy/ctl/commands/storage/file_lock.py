@@ -10,7 +10,7 @@ from etcdpy.base.durations import NS_PER_S
 from etcdpy.ctl.errors import CtlError
 from etcdpy.ctl.parsing.flags import Options
 
-#: The pause between attempts; bbolt's.
+#: The pause between attempts, as in bbolt.
 _RETRY_S: Final = 0.05
 
 
@@ -20,7 +20,7 @@ def lock_timeout_s(options: Options) -> float | None:
 
 
 def attempts(timeout_s: float | None) -> Iterator[None]:
-    """Yield once at once, then after each pause until the timeout; None is no limit."""
+    """Yield immediately, then after each pause until the timeout. None means no limit."""
     began_s = time.monotonic()
     yield
     while timeout_s is None or time.monotonic() - began_s < timeout_s:

@@ -1,4 +1,4 @@
-"""`snapshot`: copies of all data, taken from a member, looked at, and made a data directory.
+"""The `snapshot` commands: save a snapshot from a member, inspect it and restore it.
 
 Source: spec/v3/etcdctl3.md section 12, spec/v3/snapshot-file.md section 4.
 """
@@ -28,7 +28,7 @@ _REVISION_BYTES: Final = 8
 
 
 def save(call: Invocation) -> None:
-    """Copy all data of one member to a file."""
+    """Save a snapshot of one member to a file."""
     (name,) = call.require_arguments(1, 1, "snapshot save expects one argument")
     if len(call.endpoints) != 1:
         shown = " ".join(call.endpoints)
@@ -37,7 +37,7 @@ def save(call: Invocation) -> None:
     if name == "-":
         _save_to_stdout(call)
         return
-    # A device or a pipe takes the bytes itself: it must not be replaced by a file.
+    # Write directly to a device or a pipe, because a rename would replace it with a regular file.
     is_file = not os.path.exists(name) or os.path.isfile(name)
     part = f"{name}.part" if is_file else name
     client = call.client
@@ -64,7 +64,7 @@ def save(call: Invocation) -> None:
 
 
 def _sync_directory(path: Path) -> None:
-    """Make the backup's name survive a power loss.  Raises: OSError."""
+    """Make the backup's name survive a power loss. Raises: OSError."""
     try:
         directory = os.open(path, os.O_RDONLY)
     except PermissionError:  # a write-only directory cannot be synced
@@ -91,7 +91,7 @@ def _save_to_stdout(call: Invocation) -> None:
 
 
 def _copy(call: Invocation, file: int) -> None:
-    """Write all data of the server.  Raises: CallError, OSError."""
+    """Stream the server's snapshot to a file descriptor. Raises: CallError, OSError."""
     progress = Progress(size_text)
     for data in stream_responses(call, "Maintenance/Snapshot", b""):
         part = SnapshotResponse.read(data)
@@ -101,14 +101,14 @@ def _copy(call: Invocation, file: int) -> None:
 
 
 def _write(file: int, data: bytes) -> None:
-    """Write all of it.  Raises: OSError."""
+    """Write all of `data`, continuing after short writes. Raises: OSError."""
     left = memoryview(data)
     while left:
         left = left[os.write(file, left) :]
 
 
 class _Status(NamedTuple):
-    """What a copy has."""
+    """The summary of a snapshot file."""
 
     hash: int
     revision: int
@@ -118,17 +118,17 @@ class _Status(NamedTuple):
 
 
 def status(call: Invocation) -> None:
-    """Show what a copy has."""
+    """Run the deprecated `etcdctl snapshot status`."""
     _point_to_etcdutl("status")
     show_status(call)
 
 
 def show_status(call: Invocation) -> None:
-    """Do so for etcdutl, whose command it is now."""
+    """Print the hash, revision, key count and size of a snapshot file."""
     (name,) = call.require_arguments(1, 1, "snapshot status requires exactly one argument")
     output = call.output
     lock: AbstractContextManager[None] = nullcontext()
-    if "timeout" in call.options.flags:  # etcdutl's
+    if "timeout" in call.options.flags:  # only etcdutl has this flag
         lock = shared_lock(name, call.options)
     try:
         with lock:
@@ -159,7 +159,7 @@ def show_status(call: Invocation) -> None:
 
 
 def _read_status(path: Path) -> _Status:
-    """Read a whole copy.  Raises: OSError, ValueError."""
+    """Scan a whole snapshot file. Raises: OSError, ValueError."""
     checksum = revision = count = 0
     with BoltFile(path) as file:
         for bucket in file.buckets:
@@ -174,13 +174,13 @@ def _read_status(path: Path) -> _Status:
 
 
 def restore(call: Invocation) -> None:
-    """Make a data directory for a member of ours."""
+    """Run the deprecated `etcdctl snapshot restore`."""
     _point_to_etcdutl("restore")
     restore_data_dir(call)
 
 
 def restore_data_dir(call: Invocation) -> None:
-    """Do so for etcdutl, whose command it is now."""
+    """Create an etcdpy data directory from a snapshot file."""
     (name,) = call.require_arguments(1, 1, "snapshot restore requires exactly one argument")
     options = call.options
     is_bumped, is_marked = options.number("bump-revision") > 0, options.is_on("mark-compacted")
@@ -189,7 +189,7 @@ def restore_data_dir(call: Invocation) -> None:
     if "initial-memory-map-size" in options.given:
         text = "--initial-memory-map-size has no effect: etcdpy does not map its data into memory"
         print(f"Warning: {text}.", file=sys.stderr)
-    # Loaded here: the parts of a server take longer than all other commands.
+    # Imported late, because loading the server's modules takes longer than any other command.
     from etcdpy.ctl.commands.storage import snapshot_restore
 
     snapshot_restore.restore(Path(name), options)

@@ -1,4 +1,4 @@
-"""`snapshot restore`: a member's data directory, made as `etcdpy snapshot restore` makes it."""
+"""`snapshot restore`: creates a data directory with the same code as `etcdpy snapshot restore`."""
 
 import logging
 import sys
@@ -19,14 +19,15 @@ from etcdpy.store.datadir import FORMAT_NAME
 
 
 def restore(backup: Path, options: Options) -> None:
-    """Make the directory.  Raises: CtlError."""
+    """Create a member's data directory from a snapshot file. Raises: CtlError."""
     try:
         backup.open("rb").close()
     except OSError as error:
         raise CtlError(f"open {backup}: {reason_of(error)}") from None
     name, wal_dir = options.text("name"), options.text("wal-dir")
     data_dir = options.text("data-dir") or f"{name}.etcd"
-    # An interrupted restore has created both; the data directory then decides whose log it is.
+    # An interrupted restore leaves both directories. In that case, the restore uses the data
+    # directory to check that the WAL belongs to it.
     if wal_dir and Path(wal_dir).exists() and not Path(data_dir, FORMAT_NAME).exists():
         raise CtlError(f"wal-dir {go_quote(wal_dir)} exists")
     values = {

@@ -1,7 +1,7 @@
 """`etcdutl check v2store`: whether a stopped member holds v2 data, which no v3 snapshot contains.
 
-The v2 store is rebuilt in memory from the newest snapshot and the whole log after it.  Neither is
-modified.  Source: spec/v3/etcdctl3.md section 15.
+The v2 store is rebuilt in memory from the newest snapshot and the whole log after it. Neither is
+modified. Source: spec/v3/etcdctl3.md section 15.
 """
 
 from contextlib import suppress
@@ -48,13 +48,13 @@ def check(call: Invocation) -> None:
 
 
 def _load(data_dir: DataDir) -> Tree:
-    """Return the v2 store at the end of the log.  Raises: FatalError if data is damaged."""
+    """Return the v2 store at the end of the log. Raises: FatalError if data is damaged."""
     files = data_dir.files
     snapshots = Snapshots(files, data_dir.snapshots_path, data_dir.store_id)
     segments = scan(files, data_dir.wal_path, data_dir.store_id).segments
     choice = choose(snapshots, snapshots.listing().snapshots, segments, memory_bytes=0)
     tree = _restore(data_dir, choice)
-    # Also beyond the commit index, which reaches the disk only with the entries that follow.
+    # Include the entries after the stored commit index, which is only persisted with later entries.
     for entry in read_entries(files, choice.log, choice.log.end.index):
         if entry.index > choice.meta.index:
             _apply(tree, entry)
@@ -62,7 +62,7 @@ def _load(data_dir: DataDir) -> Tree:
 
 
 def _restore(data_dir: DataDir, choice: RecoveryPoint) -> Tree:
-    """Return the v2 store of the chosen snapshot.  Raises: FatalError."""
+    """Return the v2 store of the chosen snapshot. Raises: FatalError."""
     if choice.found is None:
         return Tree()
     restorer = ClusterRestorer()
@@ -77,7 +77,7 @@ def _restore(data_dir: DataDir, choice: RecoveryPoint) -> Tree:
 
 
 def _apply(tree: Tree, entry: Entry) -> None:
-    """Apply an entry if it changes the v2 store.  Raises: FatalError."""
+    """Apply an entry if it changes the v2 store. Raises: FatalError."""
     if entry.kind == EntryKind.CONF_CHANGE:
         # It advances the store's index, on which a later compare-and-delete can depend.
         apply_change(tree, decode_conf_change(entry.data), cluster_id=0)
