@@ -48,6 +48,7 @@ OTHER_FLAGS = {
     "ignore-preflight-errors",
     "connections",
     "etcd",
+    "json",
     "only",
     "rounds",
     "seconds",
