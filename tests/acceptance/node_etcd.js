@@ -11,7 +11,7 @@ let base = null;
 function plain(name, value) {
   if (/^(modifiedIndex|createdIndex|index)$/.test(name)) return value - base;
   // The etcd beside us may be of another release.
-  if (name === "reason") return undefined;
+  if (name === "reason" || name === "storage") return undefined;
   if (/^(expiration|etcdserver|etcdcluster)$/.test(name)) return typeof value;
   // etcd lists a directory in any order.
   if (name === "nodes") return [...value].sort((one, other) => (one.key < other.key ? -1 : 1));
