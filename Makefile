@@ -9,6 +9,7 @@
 #   make simulate ARGS='--seed 42 --trace'
 #   make bench COMPILED=1           run, test, soak or bench with the hot modules compiled (setup.py)
 #   make reference                  etcd 3.5 from Debian sid, for tests and benchmarks to compare with
+#   make docs                       the manual as a website with search, in build/site
 #   make wheel                      wheels in dist/ for each Python on the PATH, compiled; run uses them
 
 PYTHON ?= python3
@@ -66,7 +67,7 @@ REFERENCE := build/reference
 test quick bench soak acceptance: export PATH := $(abspath $(REFERENCE)):$(PATH)
 
 .PHONY: run cluster test others quick check bench soak acceptance simulate mutants wheel clean
-.PHONY: reference
+.PHONY: reference docs
 
 run: $(RUN_STAMP) $(RUN_FROM:%=%/.ready)
 	@echo 'for etcdctl in another shell: export PATH="$(abspath $(BIN)):$$PATH"'
@@ -100,11 +101,15 @@ quick: $(DEV_STAMP)
 reference:
 	tests/harness/fetch_etcd.sh $(REFERENCE)
 
-check: $(DEV_STAMP)
+check: $(DEV_STAMP) docs
 	$(BIN)/ruff format --check .
 	$(BIN)/ruff check .
 	$(BIN)/mypy
 	$(BIN)/lint-imports
+
+# Fails on a broken link or anchor. Do not add --quiet, which disables that check.
+docs: $(DEV_STAMP)
+	$(BIN)/mkdocs build
 
 bench: $(DEV_STAMP) $(BUILT)
 	$(IN) $(BIN)/python -m benchmarks $(ARGS)

@@ -63,33 +63,33 @@ EDGES = {
     "length beside chunks": Edge(
         b"GET /version HTTP/1.1\r\nHost: x\r\nConnection: close\r\nContent-Length: 3\r\n"
         b"Transfer-Encoding: chunked\r\n\r\n0\r\n\r\n",
-        "refused with 400, as RFC 9112 allows: a proxy that goes by the length sees other requests"
-        " than etcd, which goes by the chunks",
+        "Rejected with 400, as RFC 9112 allows. etcd uses the chunks, so a proxy that uses the"
+        " length would see different requests.",
     ),
     "long first line": Edge(
         b"GET /v2/keys/%b HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n" % (b"n" * 5000),
-        "answered; etcd closes without a word, unless there is TLS or it is not the first request"
-        " of its connection",
+        "Served. etcd closes the connection without a response, unless it uses TLS or this is"
+        " not its first request.",
     ),
     "http 2 preface": Edge(
         b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + bytes(9),
-        "gRPC, as with etcd; its settings are others",
+        "Served as gRPC, as in etcd, but with different HTTP/2 settings.",
     ),
     "http 2 preface later": Edge(
         b"GET /version HTTP/1.1\r\nHost: x\r\n\r\nPRI * HTTP/2.0\r\n\r\nSM\r\n\r\n",
-        "505, as for every version of HTTP that is not spoken; etcd makes an exception of this one,"
-        " to answer 400",
+        "Rejected with 505, like every unsupported HTTP version. etcd responds with 400 in this"
+        " one case.",
     ),
     "unread chunks": Edge(
         b"PUT /none HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n"
         b"%x\r\n%b\r\n0\r\n\r\n" % (300_000, bytes(300_000)) + END,
-        "answered at once and read to its end, after which the connection goes on; etcd reads"
-        " 256 KiB before it answers, and closes if that was not all",
+        "The response is sent immediately, the body is discarded and the connection stays open."
+        " etcd reads 256 KiB before it responds, and closes the connection if there is more.",
     ),
     "long list of peer URLs": Edge(
         b"PUT /v2/members/0 HTTP/1.1\r\nHost: x\r\nConnection: close\r\n"
         b"Content-Type: application/json\r\nContent-Length: 16386\r\n\r\nnull" + b" " * 16382,
-        "a body of more than 16 KiB is refused with 400: no member has that many URLs, and reading"
-        " them would hold up all else; etcd has no bound",
+        "Rejected with 400. No member has that many URLs, and parsing them would stall other"
+        " requests. etcd has no limit.",
     ),
 }

@@ -1,4 +1,4 @@
-"""What docs/operating.md says of copies: of a directory, and of keys through the API."""
+"""The procedures in docs/backup.md and docs/migrating.md: copying a directory, and v2 keys."""
 
 import os
 import re
@@ -18,14 +18,15 @@ from tests.harness.reference import Trait, lacks
 pytest_plugins = ("tests.harness.plugin",)
 pytestmark = pytest.mark.etcd_3_4
 
-PAGE = ROOT / "docs" / "operating.md"
+BACKUP = ROOT / "docs" / "backup.md"
+MIGRATING = ROOT / "docs" / "migrating.md"
 DEADLINE_S = 30
 
 
 @pytest.fixture
 def script(tmp_path: Path) -> Path:
     """The script as the page shows it."""
-    found = re.search(r'^```python\n("""move\.py .*?)^```', PAGE.read_text(), re.M | re.S)
+    found = re.search(r'^```python\n("""move\.py .*?)^```', MIGRATING.read_text(), re.M | re.S)
     assert found is not None
     path = tmp_path / "move.py"
     path.write_text(found[1])
@@ -149,4 +150,4 @@ def test_etcdctl_backup_fails_as_the_page_says(launch_etcdpy: Launcher, tmp_path
     assert done.returncode != 0
     text = "member/snap: no such file or directory"
     assert text in done.stderr
-    assert text in PAGE.read_text()
+    assert text in BACKUP.read_text()

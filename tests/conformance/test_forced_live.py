@@ -1,6 +1,6 @@
 """`--force-new-cluster` beside etcd's: of three members one goes on alone, and is joined again.
 
-The steps are those of docs/clustering.md.  The one that goes on is told to end, not killed: etcd
+The steps are those of docs/disaster-recovery.md. The survivor is stopped, not killed: etcd
 would drop the last write of one that was killed, and we keep it (docs/differences.md).
 Source: spec/v2/cluster.md section 7.
 """

@@ -46,7 +46,8 @@ def text_files() -> Iterator[Path]:
 
 def prose_files() -> list[Path]:
     """Return what users read."""
-    return [ROOT / "README.md", *sorted((ROOT / "docs").glob("*.md"))]
+    top = [ROOT / name for name in ("README.md", "CONTRIBUTING.md", "SECURITY.md")]
+    return [*top, *sorted((ROOT / "docs").glob("*.md"))]
 
 
 def name_of(path: Path) -> str:

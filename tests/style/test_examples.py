@@ -38,6 +38,7 @@ _ZONE = re.compile(r"^```dns\n(.*?)^```", re.MULTILINE | re.DOTALL)
 _VARYING = (
     (re.compile(r"(?:127\.0\.0\.1|localhost):\d+"), "HOST"),
     (re.compile(r"^http://(?=HOST(?: is healthy|, ))", re.MULTILINE), ""),  # as it was given
+    (re.compile(r"(?<=member\[)http://"), ""),
     (re.compile(r'"id":"[0-9a-f]+"'), '"id":"ID"'),
     (re.compile(r"(?<=member )[0-9a-f]{12,16}|^[0-9a-f]{12,16}(?=: name=)", re.MULTILINE), "ID"),
     (re.compile(r'(?<=_id":")\d+'), "ID"),
@@ -45,15 +46,18 @@ _VARYING = (
     (re.compile(r"^\d{4}-\d\d-\d\d [\d:.]+(?= \w \| )", re.MULTILINE), "TIME"),
     (re.compile(r"took = [0-9.]+[mµ]?s"), "took = TIME"),
     (re.compile(r"^[0-9a-f]{12,16}(?=, started)|(?<=HOST, )[0-9a-f]{12,16}", re.MULTILINE), "ID"),
+    (re.compile(r"(?<=^Member ) *[0-9a-f]+|(?<= cluster ) *[0-9a-f]{12,16}$", re.MULTILINE), "ID"),
     (re.compile(r"(?<=^chief/)[0-9a-f]+$", re.MULTILINE), "LEASE"),
     (re.compile(r"(?<=, )\d+, \d+, \d+(?=, $)", re.MULTILINE), "TERM, INDEX, APPLIED"),
 )
 #: Else they would be said twice.
 _NAMED_ENDPOINTS = "env --unset=ETCDCTL_ENDPOINTS etcdctl --endpoints"
 _WATCHERS = ("etcd_debugging_store_watchers", "etcd_debugging_mvcc_watcher_total")
-_MORE_PORTS = re.compile(r"\b(?:[1-9]23(?:79|80)|4001)\b")
+_PORTS = re.compile(r"\b(?:[1-9]?23(?:79|80)|23790|4001)\b")
 _LISTENS = re.compile(r"--listen-addr 127\.0\.0\.1:(\d+)")
 _WATCHES = re.compile(r"\b(?:exec-)?watch ")
+#: Pages that take too long for `make test`.
+_SLOW = {"discovery.md", "membership.md", "tls.md"}
 
 pytestmark = pytest.mark.skipif(shutil.which("curl") is None, reason="curl is not on PATH")
 
@@ -128,22 +132,26 @@ class Shell:
 
 
 @pytest.mark.parametrize(
-    "path", [path for path in prose_files() if any(examples(path))], ids=name_of
+    "path",
+    [
+        pytest.param(path, marks=[pytest.mark.soak] if path.name in _SLOW else [])
+        for path in prose_files()
+        if any(examples(path))
+    ],
+    ids=name_of,
 )
 def test_a_document_shows_what_a_new_member_prints(path: Path, tmp_path: Path) -> None:
     # Else passwords take most of the time.
     with Member(Kind.ETCDPY, tmp_path, "--bcrypt-cost", "4", name="default") as member:
         member.start()
-        address = member.client_url.removeprefix("http://")
         kept = {name: value for name, value in os.environ.items() if not name.startswith("ETCD")}
         kept.pop("PYTHONUNBUFFERED", None)  # lines of two programs would mix
         kept["PATH"] = f"{Path(sys.executable).parent}:{kept['PATH']}"
         kept["ETCDCTL_ENDPOINTS"] = member.client_url  # as the v2 API has them
         with Shell(tmp_path / "shell", kept) as shell, ExitStack() as stack:
-            ports = dict[str, str]()
+            ports = {"2379": str(member.client_port), "2380": str(member.peer_port)}
             for example in examples(path):
-                command = example.command.replace("127.0.0.1:2379", address)
-                command = command.replace("etcdctl --endpoints", _NAMED_ENDPOINTS)
+                command = example.command.replace("etcdctl --endpoints", _NAMED_ENDPOINTS)
                 command = _with_free_ports(command, ports)
                 if "--discovery-srv" in command:
                     names = stack.enter_context(NameServer(tmp_path))
@@ -173,7 +181,7 @@ def _is_watched(member: Member) -> bool:
 
 
 def _with_free_ports(command: str, ports: dict[str, str]) -> str:
-    """Give further members of a page ports that nobody has; `ports` has those given so far."""
-    for port in _MORE_PORTS.findall(command):
+    """Replace a page's ports with free ones; `ports` holds the replacements made so far."""
+    for port in _PORTS.findall(command):
         ports[port] = ports.get(port) or str(free_port())
-    return _MORE_PORTS.sub(lambda found: ports[found[0]], command)
+    return _PORTS.sub(lambda found: ports[found[0]], command)

@@ -37,7 +37,7 @@ ROWS = {
         rate_limit.FRAMES_MAX,
         rate_limit.FRAMES_PER_STREAM,
         rate_limit.FRAMES_PER_S,
-        rate_limit.EARNED,
+        rate_limit.FRAMES_PER_RESPONSE,
     ],
     "what counts as a control frame": [
         rate_limit.UPDATE_BYTES_MIN,
@@ -66,7 +66,7 @@ ROWS = {
 
 
 def test_the_table_of_grpc_limits_has_the_values_of_the_source() -> None:
-    text = (ROOT / "docs" / "operating.md").read_text().partition("### gRPC limits\n")[2]
+    text = (ROOT / "docs" / "limits.md").read_text().partition("## gRPC limits\n")[2]
     table = text[text.index("\n|") :].partition("\n\n")[0]
     found = {}
     for row in table.strip().splitlines()[2:]:

@@ -1,9 +1,9 @@
 """Contexts: named sets of global flags in a file, typically one per cluster. For example:
 
-    prod:
-      endpoints: https://a.example:2379,https://b.example:2379
-      cacert: prod-ca.pem
-      user: alice
+prod:
+  endpoints: https://a.example:2379,https://b.example:2379
+  cacert: prod-ca.pem
+  user: alice
 """
 
 import os

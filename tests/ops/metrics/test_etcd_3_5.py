@@ -50,8 +50,8 @@ ASKED_FOR = {
 def not_there(name: str) -> bool:
     """Tell whether the list of differences has a metric, by its name or how that begins."""
     page = (ROOT / "docs" / "differences.md").read_text()
-    _, _, listed = page.partition("### Metrics that are not there")
-    rows = listed.partition("\nOthers are of")[0].split("\n| ")
+    _, _, listed = page.partition("### Metrics that etcdpy does not export")
+    rows = listed.partition("\n### ")[0].split("\n| ")
     return any(
         name.startswith(begin) if dots else name == begin
         for row in rows

@@ -76,7 +76,7 @@ class ExportFile:
 
     def __iter__(self) -> Iterator[Pair]:
         """Raises: CtlError before the iteration ends if the file has changed since it was
-            opened.
+        opened.
         """
         binary = self._section(self._binary_offset, is_text=False) if self._binary_offset else ()
         count = 0

@@ -1,8 +1,8 @@
 """Operations on the data directory of a stopped member.
 
-    backup   makes a copy, from which a member can start as from the original
-    defrag   does nothing: there is no database file that could become fragmented
-    migrate  does nothing: the data format does not depend on the etcd version
+backup   makes a copy, from which a member can start as from the original
+defrag   does nothing: there is no database file that could become fragmented
+migrate  does nothing: the data format does not depend on the etcd version
 """
 
 import re

@@ -1,0 +1,65 @@
+"""MkDocs hooks that let the manual link to files outside `docs/`.
+
+Links are written relative to the repository, so that they work in a checkout. Each file outside
+`docs/` that a page links to is published under `repository/`, and the links are adjusted to match.
+A link to a missing file is left unchanged, so that MkDocs reports it.
+"""
+
+import os
+import re
+from pathlib import Path
+
+from mkdocs.config.defaults import MkDocsConfig
+from mkdocs.structure.files import File, Files
+from mkdocs.structure.pages import Page
+
+DOCS = Path(__file__).resolve().parent
+ROOT = DOCS.parent
+_OUTSIDE = "repository/"
+#: The path of a relative link, without its anchor.
+_LINK = re.compile(r"(?<=\]\()(?![a-z]+:)[^)#\s]+")
+
+
+def on_files(files: Files, config: MkDocsConfig) -> Files:
+    """Add the files outside `docs/` that the pages link to, directly or indirectly."""
+    pending = [_source_of(file) for file in files.documentation_pages()]
+    while pending:
+        page = pending.pop()
+        for link in _LINK.findall(page.read_text()):
+            target = _find_target(page, link)
+            if target is None or target.is_relative_to(DOCS):
+                continue
+            if _uri_of(target) not in files.src_uris:
+                files.append(File.generated(config, _uri_of(target), abs_src_path=str(target)))
+                if target.suffix == ".md":
+                    pending.append(target)
+    return files
+
+
+def on_page_markdown(markdown: str, page: Page, **_: object) -> str:
+    """Point each relative link at its target's location in the site."""
+
+    def relocate(link: re.Match[str]) -> str:
+        target = _find_target(_source_of(page.file), link[0])
+        if target is None:
+            return link[0]
+        return os.path.relpath(_uri_of(target), Path(page.file.src_uri).parent)
+
+    return _LINK.sub(relocate, markdown)
+
+
+def _source_of(file: File) -> Path:
+    assert file.abs_src_path is not None
+    return Path(file.abs_src_path)
+
+
+def _find_target(page: Path, link: str) -> Path | None:
+    target = (page.parent / link).resolve()
+    return target if target.is_relative_to(ROOT) and target.is_file() else None
+
+
+def _uri_of(path: Path) -> str:
+    if path.is_relative_to(DOCS):
+        return str(path.relative_to(DOCS))
+    # Browsers would download a file such as Procfile instead of showing it.
+    return f"{_OUTSIDE}{path.relative_to(ROOT)}{'' if path.suffix else '.txt'}"

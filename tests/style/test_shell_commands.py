@@ -1,0 +1,94 @@
+"""The commands that the manual cannot run on one machine are at least valid.
+
+`test_examples.py` runs the `console` blocks. This module checks the `sh` blocks: bash must accept
+their syntax, and the real parsers must accept every command line of our programs.
+"""
+
+import re
+import shlex
+import subprocess
+from collections.abc import Iterator
+from pathlib import Path
+from types import ModuleType
+
+import pytest
+
+from etcdpy.ctl import etcdctl, etcdutl
+from etcdpy.ctl.errors import CtlError
+from etcdpy.ctl.v2 import etcdctl as v2_etcdctl
+from etcdpy.run import gateway, grpc_proxy_command, restore_command
+from etcdpy.settings import sources
+from etcdpy.settings.config import Config
+from tests.style.files import ROOT, name_of, prose_files
+
+_BLOCK = re.compile(r"^```sh\n(.*?)^```", re.MULTILINE | re.DOTALL)
+_SUBCOMMANDS = {"gateway": gateway.COMMAND, "grpc-proxy": grpc_proxy_command.COMMAND}
+
+
+def commands(block: str) -> Iterator[tuple[list[str], bool]]:
+    """Yield the words of each line, and whether `ETCDCTL_API=2` is in effect for it."""
+    exported = ""
+    for line in block.replace("\\\n", " ").splitlines():
+        match shlex.split(line, comments=True):
+            case ["export", setting] if setting.startswith("ETCDCTL_API="):
+                exported = setting
+            case ["ETCDCTL_API=2", *words]:
+                yield words, True
+            case [_, *_] as words:
+                yield words, exported == "ETCDCTL_API=2"
+
+
+def check_block(block: str) -> None:
+    subprocess.run(["bash", "-n", "-c", block], check=True)
+    targets = re.findall(r"^([a-z]+):", (ROOT / "Makefile").read_text(), re.MULTILINE)
+    for (program, *arguments), is_v2 in commands(block):
+        if program in ("etcd", "etcdpy"):
+            check_server(arguments)
+        elif program == "etcdctl":
+            check_client(v2_etcdctl if is_v2 else etcdctl, "load_handler", arguments)
+        elif program == "etcdutl":
+            check_client(etcdutl, "_load_handler", arguments)
+        elif program == "make":
+            assert {word for word in arguments if "=" not in word} <= set(targets)
+
+
+def check_server(arguments: list[str]) -> None:
+    if arguments and arguments[0] in _SUBCOMMANDS:
+        assert _SUBCOMMANDS[arguments[0]].run(arguments[1:], lambda _: 0) == 0, arguments
+        return
+    line = sources.read_command_line(restore_command.split(arguments)[1])
+    assert not line.extra, arguments
+    if not {sources.VERSION_FLAG, sources.CONFIG_FILE_FLAG} & set(line.values):
+        Config(**sources.values_of_command_line(line))
+
+
+def check_client(program: ModuleType, loader: str, arguments: list[str]) -> None:
+    """Parse a command line, with a stub in place of the handler that would execute it."""
+    invocations = []
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(program, loader, lambda _: invocations.append)
+        program.run(arguments)
+    assert invocations, arguments
+
+
+@pytest.mark.parametrize(
+    "path", [path for path in prose_files() if _BLOCK.search(path.read_text())], ids=name_of
+)
+def test_the_commands_of_a_page_are_valid(path: Path) -> None:
+    for block in _BLOCK.findall(path.read_text()):
+        check_block(block)
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        "etcdctl cluster-health",
+        "ETCDCTL_API=2 etcdctl put a b",
+        "etcdpy gateway start --name a",
+        "etcdpy stray",
+        "make nothing",
+    ],
+)
+def test_an_invalid_command_is_detected(command: str) -> None:
+    with pytest.raises((AssertionError, CtlError)):
+        check_block(command)
