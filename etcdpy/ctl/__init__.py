@@ -1,19 +1,20 @@
-"""ctl: the `etcdctl` command for the v3 API, also as `python -m etcdpy.ctl`.
+"""The `etcdctl` and `etcdutl` programs. `python -m etcdpy.ctl` runs etcdctl.
 
-A command runs for a few milliseconds, so it loads nothing that it does not need: no asyncio, no
-protobuf, no argparse.
+A command typically runs for a few milliseconds, so start-up time matters. The common commands load
+neither asyncio, protobuf nor argparse, and a module that only some commands need is imported inside
+the function that uses it. Modules never import each other in a cycle, not even inside functions.
 
-    command_line  finds what was typed in the table, and runs it
-    commands      the table: every command, its flags, and the function that runs it
-    flags         what was typed, by Go's rules
-    invocation    what a command gets: arguments, flags, output, connection
-    keys, txn, watch, lease, …   the families of commands
-    formats       `--write-out`; `readable` has the JSON that etcd does not have
-    pages, rows   many keys, and what is shown of them, some at a time
-    connection    calls to the servers; `timeouts` applies `--command-timeout` to long ones
-    v2            the same for the v2 API
-    utl           `etcdutl`; `offline` has what is done with data directories
+    etcdctl, etcdutl   parse the command line and run the command
+    invocation         the handler's context: arguments, flags, output and client
+    parsing/           the command tables, flags and contexts
+    commands/          the handlers, in one package per command family
+    client/            connections, paginated reads and diagnostics
+    output/            the `--write-out` formats, progress and prompts
+    process/           child processes and signals
+    v2/                etcdctl for the v2 API
 
-A new command is a row in `commands` and a function in its family's file.
+To add a command, write a handler in `commands/`, a row in `parsing/command_table.py` and an example
+in `commands/shell/examples.py`. List a new handler module in `commands/dispatch.py`.
+
 Source: spec/v3/etcdctl3.md.
 """

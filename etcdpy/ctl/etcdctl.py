@@ -8,6 +8,7 @@ import os
 import sys
 from collections.abc import Sequence
 
+from etcdpy.base.flag_syntax import FlagError
 from etcdpy.base.gotext import go_quote
 from etcdpy.ctl.commands.dispatch import load_handler
 from etcdpy.ctl.errors import FAILED, NO_CONNECTION, CtlError
@@ -20,7 +21,7 @@ from etcdpy.ctl.parsing.command_table import (
     flags_of,
     is_upstream,
 )
-from etcdpy.ctl.parsing.flags import FlagError, parse_flags, strip_flags
+from etcdpy.ctl.parsing.flags import parse_flags, strip_flags
 from etcdpy.ctl.runner import run_main
 
 #: The largest edit distance at which a command is suggested for a typo.

@@ -11,6 +11,7 @@ from functools import cached_property
 from typing import Final
 
 from etcdpy.base.durations import NS_PER_S
+from etcdpy.base.flag_syntax import FlagError
 from etcdpy.base.gotext import go_quote
 from etcdpy.ctl.commands.dispatch import load_handler
 from etcdpy.ctl.commands.shell.version import API_VERSION, VERSION
@@ -21,7 +22,7 @@ from etcdpy.ctl.output.formats import Output
 from etcdpy.ctl.parsing.command import Command
 from etcdpy.ctl.parsing.command_table import COMMANDS as CTL_COMMANDS
 from etcdpy.ctl.parsing.command_table import HELP
-from etcdpy.ctl.parsing.flags import Flag, FlagError, parse_flags, strip_flags
+from etcdpy.ctl.parsing.flags import Flag, parse_flags, strip_flags
 from etcdpy.ctl.runner import run_main
 
 _OF_CTL: Final = {command.name: command for command in CTL_COMMANDS}

@@ -11,6 +11,7 @@ from functools import cached_property
 from typing import Final
 
 from etcdpy.base.durations import NS_PER_S
+from etcdpy.base.flag_syntax import FlagError
 from etcdpy.base.gojson.writer import quote
 from etcdpy.client.balancer import CONNECT_S
 from etcdpy.client.options import ChannelOptions
@@ -19,7 +20,7 @@ from etcdpy.ctl.errors import NO_CONNECTION, ArgumentsError, CtlError
 from etcdpy.ctl.output.formats import Output
 from etcdpy.ctl.parsing.command import Command
 from etcdpy.ctl.parsing.command_table import CONTEXT, GLOBAL_FLAGS, HELP
-from etcdpy.ctl.parsing.flags import FlagError, Options
+from etcdpy.ctl.parsing.flags import Options
 from etcdpy.http.grpc.client_connection import MESSAGE_BYTES_MAX
 from etcdpy.http.grpc.keepalive import Pings
 

@@ -9,13 +9,12 @@ Source: spec/v2/cluster.md section 10.
 import csv
 import re
 import sys
-from collections import deque
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, fields
 from typing import Any
 
 from etcdpy.base.durations import parse_duration_s
-from etcdpy.base.gotext import go_quote
+from etcdpy.base.flag_syntax import FlagError, PflagParser, UnknownFlagError
 from etcdpy.base.strconv import parse_bool, parse_int
 from etcdpy.settings.kinds import parse_uint32
 from etcdpy.settings.sources import HelpWanted, UsageError
@@ -83,58 +82,30 @@ Use "etcdpy {self.name} [command] --help" for more information about a command.
 
 
 def _take_start(words: list[str]) -> bool:
-    """Remove the first word that is neither a flag nor the value of one; tell if it is `start`."""
-    at = 0
-    while at < len(words) and (word := words[at]) != "--":
-        if not word.startswith("-") or word == "-":
-            return words.pop(at) == "start"
-        # A flag is not known here, so that what follows it counts as its value.
-        is_whole = "=" in word or (not word.startswith("--") and len(word) != 2)
-        at += 1 if is_whole else 2
-    return False
+    """Remove the first positional argument, and return whether it is `start`."""
+    position = next(PflagParser({}, {}).argument_positions(words), None)
+    return position is not None and words.pop(position) == "start"
 
 
 def parse_flags(words: Sequence[str], flags: Mapping[str, Flag]) -> dict[str, Any]:
-    """Return the values of flags by their fields.  Raises: UsageError, HelpWanted."""
+    """Return the flag values by settings field. Raises: UsageError, HelpWanted."""
     values: dict[str, Any] = {}
-    left = deque(words)
-    while left and left[0] != "--":
-        word = left.popleft()
-        if not word.startswith("-") or word == "-":
-            continue
-        name, equals, text = _split(word)
-        flag = flags.get(name)
-        if flag is None:
-            raise UsageError(f"unknown flag: --{name}")
-        if not equals and flag.parse is parse_bool:
-            text = "true"
-        elif not equals:
-            if not left:
-                raise UsageError(f"flag needs an argument: --{name}")
-            text = left.popleft()
-        try:
-            value = flag.parse(text)
-        except ValueError as reason:
-            refusal = f'invalid argument {go_quote(text)} for "--{name}" flag: {reason}'
-            raise UsageError(refusal) from None
-        if isinstance(value, tuple):  # lists add up
+
+    def store(name: str, text: str) -> None:
+        flag = flags[name]
+        value = flag.parse(text)
+        if isinstance(value, tuple):  # a repeated list flag accumulates
             value = values.get(flag.field, ()) + value
         values[flag.field] = value
+
+    is_boolean = {name: flag.parse is parse_bool for name, flag in flags.items()}
+    try:
+        PflagParser(is_boolean, {}).parse(words, store)
+    except FlagError as error:
+        if isinstance(error, UnknownFlagError) and error.word in _HELP:
+            raise HelpWanted from None
+        raise UsageError(str(error)) from None
     return values
-
-
-def _split(word: str) -> tuple[str, str, str]:
-    """Return the name of a flag, `=` if that follows, and what follows it.
-
-    Raises: UsageError, HelpWanted.
-    """
-    if word in _HELP:
-        raise HelpWanted
-    if not word.startswith("--"):
-        raise UsageError(f"unknown shorthand flag: '{word[1]}' in {word}")
-    if word[2] in "-=":
-        raise UsageError(f"bad flag syntax: {word}")
-    return word[2:].partition("=")
 
 
 # Kinds of values

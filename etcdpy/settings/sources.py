@@ -11,12 +11,12 @@ Source: spec/v2/config.md sections 1 and 3.
 
 import logging
 import os
-from collections import deque
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
 from etcdpy.base.errors import ConfigError
+from etcdpy.base.flag_syntax import FlagError, UnknownFlagError, parse_goflags
 from etcdpy.base.gotext import go_quote
 from etcdpy.settings.config import FIELDS, host_port
 from etcdpy.settings.flags.discovery import SECRET_FLAGS, redact
@@ -115,41 +115,17 @@ def read_command_line(arguments: Sequence[str]) -> CommandLine:
     Raises: UsageError at the first flag that is wrong; HelpWanted.
     """
     line = CommandLine()
-    left = deque(arguments)
-    while left and left[0].startswith("-") and left[0] != "-":
-        word = left.popleft()
-        if word == "--":
-            break
-        _read_flag(line, word, left)
-    line.extra = list(left)
-    return line
-
-
-def _read_flag(line: CommandLine, word: str, following: deque[str]) -> None:
-    """Read one flag, which may take the first of the following words.  Raises: UsageError."""
-    body = word[2:] if word.startswith("--") else word[1:]
-    if body[0] in "-=":
-        raise UsageError(f"bad flag syntax: {word}")
-    flag, equals, text = body.partition("=")
-    if flag not in _KINDS:
-        if flag in HELP:
-            raise HelpWanted
-        hint = explain_old(flag)
-        refusal = f"flag provided but not defined: -{flag}"
-        raise UsageError(f"{refusal}\n-{flag}: {hint}" if hint else refusal)
-    is_boolean = _KINDS[flag].yaml_type == "bool"
-    if not equals and is_boolean:
-        text = "true"
-    elif not equals:
-        if not following:
-            raise UsageError(f"flag needs an argument: -{flag}")
-        text = following.popleft()
+    is_boolean = {flag: kind.yaml_type == "bool" for flag, kind in _KINDS.items()}
     try:
-        line.put(flag, text)
-    except ValueError as reason:
-        shown = go_quote(text)
-        words = f"boolean value {shown} for" if is_boolean else f"value {shown} for flag"
-        raise UsageError(f"invalid {words} -{flag}: {reason}") from None
+        line.extra = parse_goflags(arguments, is_boolean, line.put)
+    except UnknownFlagError as error:
+        if error.name in HELP:
+            raise HelpWanted from None
+        hint = explain_old(error.name)
+        raise UsageError(f"{error}\n-{error.name}: {hint}" if hint else str(error)) from None
+    except FlagError as error:
+        raise UsageError(str(error)) from None
+    return line
 
 
 def read_environment(line: CommandLine, environ: Mapping[str, str]) -> None:

@@ -10,12 +10,13 @@ import os
 from pathlib import Path
 from typing import Final
 
+from etcdpy.base.flag_syntax import FlagError
 from etcdpy.base.os_errors import reason_of
 from etcdpy.ctl.commands.edit.document_parser import DocumentError, read_tree
 from etcdpy.ctl.errors import ArgumentsError
 from etcdpy.ctl.output.terminal import printable
 from etcdpy.ctl.parsing.command_table import CONTEXT, GLOBAL_FLAGS, HELP
-from etcdpy.ctl.parsing.flags import FlagError, Options
+from etcdpy.ctl.parsing.flags import Options
 
 #: The settings that name a file. A relative path is resolved against the contexts file's directory.
 _FILES: Final = ("cacert", "cert", "key")

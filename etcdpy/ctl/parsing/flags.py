@@ -1,20 +1,16 @@
 """Flag definitions and typed flag values for etcdctl and etcdutl.
 
-`base/pflag.py` implements the syntax. Source: spec/v3/etcdctl3.md section 1.
+`base/flag_syntax.py` implements the syntax. Source: spec/v3/etcdctl3.md section 1.
 """
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Sequence
 from typing import NamedTuple
 
 from etcdpy.base.durations import format_duration, parse_duration_ns
-from etcdpy.base.gotext import go_quote
+from etcdpy.base.flag_syntax import PflagParser
 from etcdpy.base.strconv import parse_bool, parse_int
 
 Value = bool | int | str | tuple[str, ...]
-
-
-class FlagError(Exception):
-    """Words that are no flags of the command; the text is pflag's."""
 
 
 class Flag(NamedTuple):
@@ -58,17 +54,15 @@ class Options:
         self.given: dict[str, Value] = {}
 
     def set(self, flag: Flag, text: str) -> None:
-        """Parse and store a flag's value; a list flag accumulates. Raises: FlagError."""
-        try:
-            value = flag.parse(text)
-        except ValueError as error:
-            shown = f"-{flag.shorthand}, --{flag.name}" if flag.shorthand else f"--{flag.name}"
-            problem = f"invalid argument {go_quote(text)} for {go_quote(shown)} flag: {error}"
-            raise FlagError(problem) from None
-        before = self.given.get(flag.name)
-        if isinstance(value, tuple) and isinstance(before, tuple):
-            value = before + value
-        self.given[flag.name] = value
+        """Set a flag from a variable or a context. Raises: FlagError."""
+        _parser([flag]).set(flag.name, text, self.store)
+
+    def store(self, name: str, text: str) -> None:
+        """Parse and store a flag's value; a list flag accumulates. Raises: ValueError."""
+        value, earlier = self.flags[name].parse(text), self.given.get(name)
+        if isinstance(value, tuple) and isinstance(earlier, tuple):
+            value = earlier + value
+        self.given[name] = value
 
     def value(self, name: str) -> Value:
         """Return a flag's value, or its default if it was not given."""
@@ -93,79 +87,18 @@ class Options:
 
 def parse_flags(words: Sequence[str], flags: Sequence[Flag]) -> tuple[Options, list[str]]:
     """Return the flag values and the positional arguments. Raises: FlagError."""
-    options, arguments = Options(flags), list[str]()
-    letters = {flag.shorthand: flag for flag in flags if flag.shorthand}
-    rest = list(reversed(words))
-    while rest:
-        word = rest.pop()
-        if word == "--":
-            return options, arguments + rest[::-1]
-        if word.startswith("--"):
-            _take_long(word, options, rest)
-        elif word.startswith("-") and word != "-":
-            _take_letters(word, letters, options, rest)
-        else:
-            arguments.append(word)
-    return options, arguments
+    options = Options(flags)
+    return options, _parser(flags).parse(words, options.store)
 
 
-def _take_long(word: str, options: Options, rest: list[str]) -> None:
-    name, equals, text = word[2:].partition("=")
-    if not name or name.startswith("-"):
-        raise FlagError(f"bad flag syntax: {word}")
-    flag = options.flags.get(name)
-    if flag is None:
-        raise FlagError(f"unknown flag: --{name}")
-    if not equals:
-        if flag.is_boolean:
-            text = "true"
-        elif not rest:
-            raise FlagError(f"flag needs an argument: --{name}")
-        else:
-            text = rest.pop()
-    options.set(flag, text)
-
-
-def _take_letters(
-    word: str, letters: Mapping[str, Flag], options: Options, rest: list[str]
-) -> None:
-    """Take `-x`, `-xvalue`, `-x=value`, or several switches in one word."""
-    left = word[1:]
-    while left:
-        letter, remainder = left[0], left[1:]
-        flag = letters.get(letter)
-        if flag is None:
-            raise FlagError(f"unknown shorthand flag: '{letter}' in -{left}")
-        if remainder.startswith("="):
-            options.set(flag, remainder[1:])
-            return
-        if flag.is_boolean:
-            options.set(flag, "true")
-            left = remainder
-            continue
-        if not remainder and not rest:
-            raise FlagError(f"flag needs an argument: '{letter}' in -{left}")
-        options.set(flag, remainder or rest.pop())
-        return
-
-
-def strip_flags(words: Sequence[str], flags: Iterable[Flag]) -> list[str]:
+def strip_flags(words: Sequence[str], flags: Sequence[Flag]) -> list[str]:
     """Return the words that could name a command, skipping flags and their values."""
-    switches = {flag.name for flag in flags if flag.is_boolean}
-    letters = {flag.shorthand for flag in flags if flag.is_boolean}
-    found, rest = list[str](), list(reversed(words))
-    while rest:
-        word = rest.pop()
-        if word == "--":
-            break
-        has_value = "=" not in word and (
-            (word.startswith("--") and word[2:] not in switches)
-            or (word.startswith("-") and len(word) == 2 and word[1:] not in letters)
-        )
-        if has_value:
-            if len(rest) <= 1:
-                break
-            rest.pop()
-        elif word and not word.startswith("-"):
-            found.append(word)
-    return found
+    arguments = (words[position] for position in _parser(flags).argument_positions(words))
+    return [word for word in arguments if word not in ("", "-")]
+
+
+def _parser(flags: Sequence[Flag]) -> PflagParser:
+    return PflagParser(
+        {flag.name: flag.is_boolean for flag in flags},
+        {flag.shorthand: flag.name for flag in flags if flag.shorthand},
+    )

@@ -6,9 +6,9 @@ Source: spec/v2/etcdctl2.md sections 1 and 2.
 import sys
 from collections.abc import Callable, Sequence
 
+from etcdpy.base.flag_syntax import FlagError
 from etcdpy.ctl.errors import FAILED, CtlError
 from etcdpy.ctl.parsing.command import Command
-from etcdpy.ctl.parsing.flags import FlagError
 from etcdpy.ctl.runner import run_main
 from etcdpy.ctl.v2.client import RequestError
 from etcdpy.ctl.v2.command_table import HELP, ROOT, find_subcommand

@@ -1,4 +1,4 @@
-"""Flag parsing for the v2 commands. `base/goflag.py` implements the syntax.
+"""Flag parsing for the v2 commands. `base/flag_syntax.py` implements the syntax.
 
 Global flags precede the command. A command's own flags may also follow its arguments. There, a word
 that is not one of its flags is an argument, so `set /a -5` works.
@@ -7,30 +7,16 @@ Source: spec/v2/etcdctl2.md section 1.
 
 from collections.abc import Mapping, Sequence
 
-from etcdpy.base.gotext import go_quote
+from etcdpy.base.flag_syntax import parse_goflags
 from etcdpy.base.strconv import StrconvError
-from etcdpy.ctl.parsing.flags import Flag, FlagError, Options
+from etcdpy.ctl.parsing.flags import Flag, Options
 
 
 def parse(words: Sequence[str], flags: Sequence[Flag]) -> tuple[Options, list[str]]:
     """Return the flag values and the words from the first non-flag on. Raises: FlagError."""
-    options, rest = Options(flags), list(words)
-    known = _by_name(flags)
-    while rest and rest[0].startswith("-") and rest[0] != "-":
-        word = rest.pop(0)
-        if word == "--":
-            break
-        name, equals, text = word.removeprefix("-").removeprefix("-").partition("=")
-        if not name or name.startswith("-"):
-            raise FlagError(f"bad flag syntax: {word}")
-        flag = known.get(name)
-        if flag is None:
-            raise FlagError(f"flag provided but not defined: -{name}")
-        if not equals:
-            if not flag.is_boolean and not rest:
-                raise FlagError(f"flag needs an argument: -{name}")
-            text = "true" if flag.is_boolean else rest.pop(0)
-        _set(options, flag, name, text)
+    options, known = Options(flags), _by_name(flags)
+    is_boolean = {name: flag.is_boolean for name, flag in known.items()}
+    rest = parse_goflags(words, is_boolean, lambda name, text: _store(options, known[name], text))
     return options, rest
 
 
@@ -63,8 +49,8 @@ def _by_name(flags: Sequence[Flag]) -> Mapping[str, Flag]:
     return {name: flag for flag in flags for name in (flag.name, flag.shorthand) if name}
 
 
-def _set(options: Options, flag: Flag, name: str, text: str) -> None:
-    """Parse and store a flag's value. Raises: FlagError."""
+def _store(options: Options, flag: Flag, text: str) -> None:
+    """Parse and store a flag's value. Raises: ValueError with the reason that Go gives."""
     if isinstance(flag.default, tuple):  # each use adds one item, which may contain commas
         before = options.given.get(flag.name, ())
         assert isinstance(before, tuple)
@@ -74,6 +60,4 @@ def _set(options: Options, flag: Flag, name: str, text: str) -> None:
         options.given[flag.name] = flag.parse(text)
     except ValueError as error:
         reason = error.brief if isinstance(error, StrconvError) else "parse error"
-        kind = "boolean value" if flag.is_boolean else "value"
-        at = "for" if flag.is_boolean else "for flag"
-        raise FlagError(f"invalid {kind} {go_quote(text)} {at} -{name}: {reason}") from None
+        raise ValueError(reason) from None

@@ -2,7 +2,8 @@
 
 import pytest
 
-from etcdpy.ctl.parsing.flags import Flag, FlagError, parse_flags
+from etcdpy.base.flag_syntax import FlagError
+from etcdpy.ctl.parsing.flags import Flag, parse_flags
 
 FLAGS = (
     Flag("rev", 0, ""),

@@ -2,7 +2,7 @@
 
 import pytest
 
-from etcdpy.ctl.parsing.flags import FlagError
+from etcdpy.base.flag_syntax import FlagError
 from etcdpy.ctl.v2.command_table import COMMANDS
 from etcdpy.ctl.v2.flags import in_order, parse
 

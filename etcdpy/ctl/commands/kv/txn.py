@@ -10,6 +10,7 @@ from codecs import BOM_UTF8, BOM_UTF16_BE, BOM_UTF16_LE
 from collections.abc import Iterator
 from typing import Final
 
+from etcdpy.base.flag_syntax import FlagError
 from etcdpy.base.gotext import go_quote
 from etcdpy.base.strconv import parse_int
 from etcdpy.ctl.commands.kv import keys
@@ -19,7 +20,7 @@ from etcdpy.ctl.errors import BAD_INPUT, CtlError
 from etcdpy.ctl.invocation import Invocation
 from etcdpy.ctl.output.formats import Lines, Output, header_fields
 from etcdpy.ctl.parsing.command_table import COMMANDS, EXTENSION_FLAGS, flags_of
-from etcdpy.ctl.parsing.flags import FlagError, parse_flags
+from etcdpy.ctl.parsing.flags import parse_flags
 from etcdpy.ctl.parsing.quoting import split_words, unquote
 from etcdpy.pb import requests
 from etcdpy.pb.base import Request

@@ -9,6 +9,7 @@ import sys
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Final
 
+from etcdpy.base.flag_syntax import FlagError
 from etcdpy.base.gotext import go_quote, go_quote_bytes
 from etcdpy.client.retry import NO_LEADER
 from etcdpy.client.streams import StreamError, Watcher
@@ -25,7 +26,7 @@ from etcdpy.ctl.output.formats import (
     readable_lines,
 )
 from etcdpy.ctl.parsing.edit_table import STATE_FLAGS
-from etcdpy.ctl.parsing.flags import FlagError, Options, parse_flags
+from etcdpy.ctl.parsing.flags import Options, parse_flags
 from etcdpy.pb.errors import COMPACTED
 from etcdpy.pb.messages.watch import Event, WatchCreateRequest, WatchResponse
 
