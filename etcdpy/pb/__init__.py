@@ -1,10 +1,15 @@
-"""pb: the v3 API's messages, and what it refuses.
+"""The messages and errors of the v3 API. Only this package defines protobuf tags and field numbers.
 
-`readers` and `requests` are by hand, for what is hot: the requests of the KV service.  `interval`
-says which keys a request is about.  All other messages are what protoc makes of the .proto files:
+The .proto files are the source. `python -m tools.generate_pb` generates these modules from them:
 
-    python -m grpc_tools.protoc -I. --python_out=. --pyi_out=. etcdpy/pb/*.proto
+    requests              the KV requests, with fast readers and writers
+    messages/             the other messages that etcdctl uses, without the protobuf library
+    tags, field_numbers   constants for hot paths that encode or decode single fields
+    *_pb2                 classes of the protobuf library, for the server's less frequent calls
 
-Their packages begin with `etcdpy`, so that a program may use etcd's own Python clients beside us.
-Nothing here knows what a key holds.
+The other modules are written by hand: `wire` (varints and fields), `base` (the base classes of
+requests), `txn`, `keep_alive`, `interval` (key ranges) and `errors`.
+
+The protobuf package names begin with `etcdpy`, so that a program can also load etcd's Python
+clients. This package does no I/O and knows nothing about the contents of the store.
 """

@@ -1,6 +1,6 @@
-"""What the v3 API refuses, with the codes and texts that its clients compare: the one list of them.
+"""The errors of the v3 API, with the status codes and texts that clients compare.
 
-Source: the v3 API's errors.
+Source: spec/v3/rpc.md.
 """
 
 from typing import Final, NamedTuple
@@ -10,7 +10,7 @@ from etcdpy.base.grpc_codes import Code
 
 
 class ErrorKind(NamedTuple):
-    """One way to refuse: gRPC's status code, and etcd's text."""
+    """A v3 API error: its gRPC status code and etcd's text."""
 
     status: int
     text: str
@@ -40,7 +40,7 @@ LEASE_TTL_TOO_LARGE: Final = ErrorKind(Code.OUT_OF_RANGE, "etcdserver: too large
 NO_SPACE: Final = ErrorKind(Code.RESOURCE_EXHAUSTED, "etcdserver: mvcc: database space exceeded")
 CORRUPT_CLUSTER: Final = ErrorKind(Code.DATA_LOSS, "etcdserver: corrupt cluster")
 
-# Users, roles and rights.
+# Authentication and authorization.
 NO_ROOT_USER: Final = ErrorKind(Code.FAILED_PRECONDITION, "etcdserver: root user does not exist")
 NO_ROOT_ROLE: Final = ErrorKind(
     Code.FAILED_PRECONDITION, "etcdserver: root user does not have root role"
@@ -72,7 +72,7 @@ OLD_AUTH_REVISION: Final = ErrorKind(
     Code.INVALID_ARGUMENT, "etcdserver: revision of auth store is old"
 )
 INVALID_TOKEN: Final = ErrorKind(Code.UNAUTHENTICATED, "etcdserver: invalid auth token")
-#: Not one of etcd's.  Our etcdctl answers it by repeating the call with v2 credentials.
+#: Specific to etcdpy. Our etcdctl handles it by repeating the call with v2 credentials.
 V2_ROOT_NEEDED: Final = ErrorKind(
     Code.PERMISSION_DENIED,
     "etcdserver: permission denied: v2 authentication is enabled,"
@@ -81,7 +81,7 @@ V2_ROOT_NEEDED: Final = ErrorKind(
 
 
 class V3Error(EtcdError):
-    """A refusal as the result of a request: `code` is gRPC's status, `cause` etcd's text."""
+    """A rejected v3 request. `code` is the gRPC status code, and `cause` is etcd's text."""
 
     def __init__(self, kind: ErrorKind) -> None:
         super().__init__(kind.status, kind.text.encode())

@@ -1,17 +1,18 @@
-"""KeyInterval: which keys a request is about.
+"""The key range of a request, as a half-open interval.
 
-Made once, when `key` and `range_end` are read.  Selection, rights, the rule of duplicates and
-watches see only this, so that none of them can take the two fields for other keys than the rest.
+The interval is computed once, when `key` and `range_end` are decoded. Key selection, permission
+checks, duplicate key checks and watches all use it, so they cannot interpret the two fields
+differently.
 """
 
-#: As `range_end`: no end.
+#: The `range_end` that selects all keys from `key` onwards.
 NO_END = b"\0"
 
 
 class KeyInterval:
-    """The keys x with low <= x < high, in the order of bytes; `high` None is no end.
+    """The keys with low <= key < high, in byte order. A `high` of None means no upper limit.
 
-    `is_single`: it is one key, `low`, and was asked for as such.
+    `is_single` is true if the request had no `range_end`, and so names only the key `low`.
     """
 
     __slots__ = ("high", "is_single", "low")
@@ -27,7 +28,7 @@ class KeyInterval:
 
     @property
     def is_empty(self) -> bool:
-        """Whether no key can lie in it."""
+        """Whether the interval cannot contain any key."""
         return self.high is not None and self.high <= self.low
 
     def __contains__(self, key: bytes) -> bool:

@@ -1,8 +1,9 @@
-"""Protobuf's wire format: walking over the fields of a message, and writing them.
+"""Readers and writers for the protobuf wire format.
 
-The rules are those of etcd's own decoder, which is stricter than protobuf's: a known field of
-another wire type is an error, not an unknown field.  Its texts are seen by clients.
-Source: the v3 API's wire, "undecodable protobuf" and "unknown fields".
+The rules are those of etcd's decoder, which is stricter than the protobuf library: a known field
+with the wrong wire type is an error, not an unknown field. The error texts are etcd's and reach
+clients.
+Source: spec/v3/rpc.md, on undecodable protobuf and unknown fields.
 """
 
 from typing import Final
@@ -21,20 +22,21 @@ _FIELD_MAX: Final = (1 << 31) - 1
 
 
 class MalformedError(ValueError):
-    """Bytes that are no message; the text is the one that etcd's clients are told."""
+    """The bytes are not a valid message. The text is the one that etcd sends to its clients."""
 
 
 class Reader:
-    """Walks over a message's fields: `next` until it is False, for each one of the others.
+    """Iterates over the fields of a message. After each `next`, read the field or `skip` it.
 
-    `is_canonical` tells whether the fields came in ascending order, all of them known and none given
-    anew: then no release that knows them can take the bytes for something else.
+    `is_canonical` stays true while all fields are known and in ascending order, and only repeated
+    fields occur more than once. Every release that knows the fields decodes such a message in the
+    same way.
     """
 
     __slots__ = ("_at", "_data", "_end", "_kind", "_name", "_repeated_max", "field", "is_canonical")
 
     def __init__(self, data: bytes, name: str, repeated_max: int = 0) -> None:
-        """`name` is the message's, for errors; its fields up to `repeated_max` are lists."""
+        """`name` names the message in errors. Fields numbered up to `repeated_max` may repeat."""
         self._data = data
         self._at = 0
         self._end = len(data)
@@ -50,13 +52,14 @@ class Reader:
         return self._kind
 
     def next(self) -> bool:
-        """Go to the next field; False at the end.  Raises: MalformedError."""
+        """Advance to the next field, or return False at the end. Raises: MalformedError."""
         at = self._at
         if at >= self._end:
             return False
         tag = self._data[at]
         field, kind = tag >> 3, tag & 7
-        if self.field < field < 16 and kind != _GROUP_END:  # nearly always: one byte, and in order
+        # The usual case: a one-byte tag, in ascending order.
+        if self.field < field < 16 and kind != _GROUP_END:
             self._at = at + 1
             self._kind = kind
             self.field = field
@@ -73,14 +76,14 @@ class Reader:
         return True
 
     def bytes(self, name: str) -> bytes:
-        """Return the field's bytes; `name` is the field's."""
+        """Return the content of a length-delimited field. `name` names the field in errors."""
         if self._kind != SIZED:
             raise self._wrong_type(name)
         size = self._varint()
         begin = self._at
         self._at = begin + size
         if self._at > self._end:
-            raise _cut_off()
+            raise _truncated()
         return self._data[begin : self._at]
 
     def number(self, name: str) -> int:
@@ -97,7 +100,7 @@ class Reader:
         return self._varint() != 0
 
     def skip(self) -> None:
-        """Pass over a field that is not known here."""
+        """Skip an unknown field, which makes the message non-canonical."""
         self.is_canonical = False
         kind, depth = self._kind, 0
         while True:
@@ -113,11 +116,11 @@ class Reader:
             elif kind == _GROUP:
                 depth += 1
             elif kind == _GROUP_END:
-                depth -= 1  # the group that is passed over, or one in it
+                depth -= 1  # ends the skipped group or a nested one
             else:
                 raise MalformedError(f"proto: illegal wireType {kind}")
             if self._at > self._end:
-                raise _cut_off()
+                raise _truncated()
             if depth == 0:
                 return
             kind = self._varint() & 7
@@ -127,22 +130,22 @@ class Reader:
 
     def _varint(self) -> int:
         data, at = self._data, self._at
-        if at < self._end and data[at] < 0x80:  # nearly always
+        if at < self._end and data[at] < 0x80:  # the usual case
             self._at = at + 1
             return data[at]
-        if at + 1 < self._end and data[at + 1] < 0x80:  # the size of most values
+        if at + 1 < self._end and data[at + 1] < 0x80:  # two bytes hold the size of most values
             self._at = at + 2
             return data[at] - 0x80 + data[at + 1] * 0x80
         value, self._at = read_varint(data, at)
         return value
 
 
-def _cut_off() -> MalformedError:
+def _truncated() -> MalformedError:
     return MalformedError("unexpected EOF")
 
 
 def read_varint(data: bytes, at: int) -> tuple[int, int]:
-    """Return the number that begins at `at`, and where it ends.  Raises: MalformedError."""
+    """Return the varint at offset `at`, and the offset after it. Raises: MalformedError."""
     value = shift = 0
     for place in range(at, min(at + 10, len(data))):
         byte = data[place]
@@ -150,11 +153,11 @@ def read_varint(data: bytes, at: int) -> tuple[int, int]:
         if byte < 0x80:
             return (value if shift < 63 else value % _TWO_64), place + 1
         shift += 7
-    raise MalformedError("proto: integer overflow") if shift == 70 else _cut_off()
+    raise MalformedError("proto: integer overflow") if shift == 70 else _truncated()
 
 
 def varint(value: int) -> bytes:
-    """Return a number as protobuf writes it; negative ones take ten bytes."""
+    """Encode a number as a varint. Negative numbers take ten bytes."""
     if value < 0x80:
         return _BYTES[value] if value >= 0 else varint(value + _TWO_64)
     if value < 0x4000:
@@ -169,17 +172,17 @@ def varint(value: int) -> bytes:
 
 
 def sized(tag: bytes, data: bytes) -> bytes:
-    """Return a field that has bytes or a message."""
+    """Encode a length-delimited field, even if it is empty."""
     return b"".join((tag, varint(len(data)), data))
 
 
 def bytes_field(tag: bytes, data: bytes) -> bytes:
-    """Return a field of bytes, which is not written when empty."""
+    """Encode a bytes field, or return nothing if it is empty."""
     return sized(tag, data) if data else b""
 
 
 def number_field(tag: bytes, number: int) -> bytes:
-    """Return a field with a number, which is not written when nought."""
+    """Encode a varint field, or return nothing if it is zero."""
     return tag + varint(number) if number else b""
 
 

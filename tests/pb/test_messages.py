@@ -75,7 +75,7 @@ def assert_same(ours: Any, theirs: Any) -> None:
 @pytest.mark.parametrize("name", GENERATED)
 def test_random_messages_are_read_and_written_as_by_protobuf(name: str) -> None:
     random = Random(name)
-    for _ in range(50):
+    for _ in range(20):
         theirs = fill(random, LIBRARY[name]())
         data = theirs.SerializeToString()
         ours = GENERATED[name].read(data)

@@ -1,4 +1,4 @@
-"""What is read by hand is what protobuf reads, or is refused as etcd refuses it."""
+"""The request readers agree with protobuf, and reject malformed input as etcd does."""
 
 from collections.abc import Callable
 from random import Random
