@@ -1,6 +1,6 @@
-"""The client core for the v3 API, shared by etcdctl and the gRPC proxy.  It is not a public API.
+"""The client core for the v3 API, shared by etcdctl and the gRPC proxy. It is not a public API.
 
-The policy modules make every decision.  They do no I/O and take the time as an argument:
+The policy modules make every decision. They do no I/O and take the time as an argument:
 
     balancer     which endpoint to use, and in which order to dial when there is none
     retry        whether a failed call or stream is tried again, and after which pause
@@ -8,9 +8,9 @@ The policy modules make every decision.  They do no I/O and take the time as an 
     watches      the revision at which each watch resumes
     leases       when a lease is renewed, and when it counts as expired
 
-Two transports carry them out.  `blocking` (with `sockets`, `streams` and `cancellation`) needs no
-event loop and loads in a few milliseconds; `aio` runs on asyncio.  Keepalive pings belong to an
-HTTP/2 connection, so their policy is in `http.grpc.keepalive`, which both use as well.
+Two transports apply these policies. `blocking` (with `sockets`, `streams` and `cancellation`) needs
+no event loop and loads in a few milliseconds; `aio` runs on asyncio. Keepalive pings belong to an
+HTTP/2 connection, so their policy is in `http.grpc.keepalive`, which both transports use.
 
 A request that may have changed something is never sent twice.
 """

@@ -1,6 +1,6 @@
 """The asyncio transport: many concurrent calls to a cluster.
 
-It has no credentials of its own: the caller passes a token in `fields`.  A failure is returned as
+It has no credentials of its own: the caller passes a token in `fields`. A failure is returned as
 a status, never raised.
 """
 
@@ -36,14 +36,14 @@ class AsyncChannel:
         tls: Callable[[], ssl.SSLContext] | None = None,
         options: ChannelOptions | None = None,
     ) -> None:
-        """`tls` returns the context for each dial.  Raises: ValueError for a bad endpoint."""
+        """`tls` returns the context for each dial. Raises: ValueError for a bad endpoint."""
         self._tls = tls
         self._options = options or ChannelOptions()
         self._balancer = Balancer(endpoints)
         self._clients = {text: self._make_client(text) for text in endpoints}
         self._streams = WeakKeyDictionary[object, str]()  # the endpoint of each open stream
         self._checks: dict[str, asyncio.Task[None]] = {}  # in progress, by endpoint
-        self._errors: dict[str, Status | None] = {}  # the result of each one's last check
+        self._errors: dict[str, Status | None] = {}  # the last check's result, by endpoint
 
     @property
     def endpoints(self) -> Sequence[str]:
@@ -103,14 +103,16 @@ class AsyncChannel:
         return stream
 
     def fail_over(self, stream: object) -> None:
-        """Move on from the endpoint of a stream that ended because its member does not serve."""
+        """Switch away from the endpoint of a stream that ended because its member is
+        unavailable.
+        """
         endpoint = self._streams.pop(stream, "")
         self._balancer.fail_over(endpoint)
         if endpoint in self._clients:
             self._check(endpoint)  # other calls may be waiting for the same member
 
     def fail_over_current(self) -> None:
-        """Move on to the next endpoint."""
+        """Switch to the next endpoint."""
         self._balancer.fail_over(self._balancer.current)
 
     async def _call(
@@ -204,7 +206,7 @@ class AsyncChannel:
                 stream.send(b"", is_last=True)
                 status = (await stream.read_response()).status
         except TimeoutError:
-            log.warning("%s is silent: another member is asked", endpoint)
+            log.warning("%s did not respond to a health check; trying another endpoint", endpoint)
             self._balancer.fail_over(endpoint)
             await client.close()  # its reads and streams continue at another endpoint
             status = Status(Code.UNAVAILABLE, f"{endpoint} does not respond")

@@ -1,13 +1,13 @@
 """Endpoint selection: a client stays with one endpoint for as long as that endpoint serves.
 
-Staying keeps serializable reads from going back in time.  The kernel accepts connections for a
+Staying keeps serializable reads from going back in time. The kernel accepts connections for a
 process that hangs, so an endpoint is chosen only after the server itself has responded.
 """
 
 from collections.abc import Sequence
 from typing import Final
 
-#: A response proves for this long that an endpoint is alive.  After that it is checked before the
+#: A response proves for this long that an endpoint is alive. After that it is checked before the
 #: next request, because a write that was sent to a hanging server cannot be retried.
 FRESH_S: Final = 1.0
 #: The head start of each endpoint before the next one is dialled too.
@@ -20,7 +20,7 @@ SILENCE_S: Final = 3.0
 PAUSE_MIN_S: Final = 0.02
 PAUSE_MAX_S: Final = 0.5
 
-#: The call that checks an endpoint.  Pings cannot: servers reject them on an idle connection.
+#: The call that checks an endpoint. Pings cannot: servers reject them on an idle connection.
 HEALTH_PATH: Final = "/grpc.health.v1.Health/Check"
 
 
@@ -44,7 +44,7 @@ class Balancer:
         if not endpoints:
             raise ValueError("no endpoints")
         self.endpoints = list(dict.fromkeys(endpoints))
-        self._responded_s: float | None = None  # the current endpoint
+        self._responded_s: float | None = None  # when the current endpoint last responded
 
     @property
     def current(self) -> str:
@@ -73,7 +73,7 @@ class Balancer:
             self._responded_s = now_s
 
     def fail_over(self, endpoint: str) -> None:
-        """Move on from an endpoint that failed, unless another call has already done so."""
+        """Switch away from a failed endpoint, unless another call has already done so."""
         if endpoint == self.current:
             self._rotate(1)
 
@@ -96,7 +96,7 @@ class DialSchedule:
     def __init__(
         self, endpoints: Sequence[str], now_s: float, repeat_s: float | None = None
     ) -> None:
-        """After `repeat_s` an endpoint is dialled again beside an attempt that is still pending.
+        """After `repeat_s`, an endpoint is dialled again even if an attempt is still pending.
 
         Behind a load balancer or a gateway, the new connection may reach another member.
         """

@@ -1,7 +1,7 @@
 """The blocking transport: calls to a cluster from one thread, without an event loop.
 
-Nothing runs in the background.  Sockets are read and pings are sent while the caller waits in one
-of these methods.  A failure is returned as a status, never raised.
+Nothing runs in the background. Sockets are read and pings are sent while the caller waits in one
+of these methods. A failure is returned as a status, never raised.
 """
 
 import select
@@ -25,7 +25,7 @@ CANCELED: Final = Status(Code.CANCELED, "context canceled")
 
 
 class BlockingChannel:
-    """The connections to a cluster.  Deadlines are on the monotonic clock, and None is never."""
+    """The connections to a cluster. Deadlines are on the monotonic clock, and None is never."""
 
     def __init__(
         self,
@@ -36,7 +36,7 @@ class BlockingChannel:
         *,
         has_tls: bool,
     ) -> None:
-        """`has_tls` applies to endpoints without a scheme.  Raises: ValueError for a bad one."""
+        """`has_tls` applies to endpoints without a scheme. Raises: ValueError for a bad one."""
         self.balancer = Balancer(endpoints)
         self.credentials = credentials
         self.cancellation: Cancellation | None = None
@@ -85,7 +85,7 @@ class BlockingChannel:
     def open(
         self, path: str, *, fields: Sequence[Field] = (), deadline_s: float | None = None
     ) -> "BlockingStream":
-        """Open a stream, which is not retried.  The deadline only limits the wait for a server."""
+        """Open a stream, which is not retried. The deadline only limits the wait for a server."""
         if error := self.log_in(deadline_s) or self.connect(deadline_s):
             return BlockingStream(self, None, ClientCall.failed(error))
         return self._begin(path, (*self.credentials.fields, *fields), None)
@@ -142,12 +142,12 @@ class BlockingChannel:
         return [number for number in others if number in ready]
 
     def sleep_until(self, end_s: float | None) -> None:
-        """Keep the connections alive until then, or until the channel is cancelled."""
+        """Keep the connections alive until `end_s`, or until the channel is cancelled."""
         while self.find_interruption(end_s) is None:
             self.wait(timeout_s=_left(end_s))
 
     def find_interruption(self, deadline_s: float | None) -> Status | None:
-        """Return why the caller has to stop waiting, if it has to."""
+        """Return the error status if the channel is cancelled or the deadline has passed."""
         if self.cancellation is not None and self.cancellation.is_set:
             return CANCELED
         return TIMED_OUT if deadline_s is not None and monotonic() >= deadline_s else None
@@ -168,7 +168,7 @@ class BlockingChannel:
         *,
         tries_once: bool,
     ) -> Status | None:
-        """Select the first endpoint that responds: to a dial, or on `idle` to a health check."""
+        """Select the first endpoint that responds to a dial, or to a health check on `idle`."""
         schedule = DialSchedule(self.balancer.endpoints, monotonic(), self.options.dial_s)
         self._link = None
         while (error := self.find_interruption(deadline_s)) is None:
@@ -217,7 +217,7 @@ class BlockingChannel:
 
 
 class BlockingStream:
-    """One call.  `receive` until it returns None; then `status` says how the call has ended."""
+    """One call. `receive` until it returns None; then `status` says how the call has ended."""
 
     def __init__(self, channel: BlockingChannel, link: SocketLink | None, call: ClientCall) -> None:
         self.endpoint = channel.balancer.current
@@ -240,7 +240,7 @@ class BlockingStream:
         return None if self._link is None else self._link.connection.next_message(self._call)
 
     def receive(self, deadline_s: float | None = None) -> bytes | None:
-        """Wait for the next message.  The deadline or a cancellation ends the call."""
+        """Wait for the next message. The deadline or a cancellation ends the call."""
         while (message := self.next_message()) is None and self.status is None:
             if error := self._channel.find_interruption(deadline_s):
                 self.cancel(error)

@@ -8,7 +8,7 @@ from contextlib import suppress
 class Cancellation:
     """A flag with a pipe, so that a thread which waits for sockets also wakes up for the flag.
 
-    One thread waits at a time.  A write to `wakeup_fd` wakes it without cancelling anything.
+    One thread waits at a time. A write to `wakeup_fd` wakes it without cancelling anything.
     """
 
     def __init__(self) -> None:

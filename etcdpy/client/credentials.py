@@ -13,7 +13,7 @@ LOGIN_PATH: Final = "/etcdserverpb.Auth/Authenticate"
 #: How often in a row one call or stream logs in again before it fails.
 LOGINS_MAX: Final = 3
 
-#: A server rejects a request with these before it executes anything.  The user name is empty when
+#: A server rejects a request with these before it executes anything. The user name is empty when
 #: authentication was enabled after the client had tried to log in.
 _TOKEN_ERRORS: Final = (INVALID_TOKEN.text, OLD_AUTH_REVISION.text, USER_EMPTY.text)
 
@@ -29,7 +29,7 @@ class Credentials:
         self.login_request += bytes_field(tags.AUTHENTICATE_REQUEST_PASSWORD, password)
 
     def on_login(self, response: CallResult) -> Status | None:
-        """Take the response to `login_request`; return the error if the login failed."""
+        """Handle the response to `login_request`; return the error if the login failed."""
         if not response.status.is_ok and response.status.text != AUTH_DISABLED.text:
             return response.status
         token = LastFields(response.message).bytes(field_numbers.AUTHENTICATE_RESPONSE_TOKEN)

@@ -11,7 +11,7 @@ _RESPONSE_MIN_S: Final = 1.0
 class LeaseTimer:
     """The schedule of one lease after a grant or a renewal.
 
-    Times count from when the request was sent.  The server starts the TTL later than that, so
+    Times count from when the request was sent. The server starts the TTL later than that, so
     the lease cannot expire there before `expires_s`.
     """
 

@@ -1,6 +1,6 @@
 """Whether a failed call or stream is tried again.
 
-A read is retried whenever its endpoint is unavailable.  A write is retried only if the server
+A read is retried whenever its endpoint is unavailable. A write is retried only if the server
 certainly did not execute it, because a second execution would be a second write.
 Source: spec/v3/rpc.md section 5.
 """
@@ -18,7 +18,7 @@ from etcdpy.pb.wire import MalformedError
 
 #: How often a call is sent at most, as in etcd's Go client.
 ATTEMPTS_MAX: Final = 100
-#: How long a stream that was lost looks for a member with a leader: an election takes less.
+#: How long a lost stream looks for a member with a leader. An election takes less time.
 LEADERLESS_S: Final = 3.0
 
 #: Metadata with which a member rejects a call at once if it has no leader.
@@ -46,7 +46,7 @@ _READS: Final = frozenset(
 )
 #: The services that a member cannot serve without a leader, apart from serializable reads.
 _NEED_LEADER: Final = ("/etcdserverpb.KV/", "/etcdserverpb.Lease/", "/etcdserverpb.Auth/")
-#: A member says this until its cluster has agreed on a version, shortly after its start.
+#: A member returns this error after starting, until its cluster has agreed on a version.
 _STARTING: Final = NOT_CAPABLE.decode()
 #: The status code of this error and of the previous one depends on the server's version.
 _LEARNER: Final = "etcdserver: rpc not supported for learner"
@@ -92,7 +92,7 @@ class CallRetry:
         """Return additional metadata for an attempt.
 
         A member that is cut off would hold the request until it times out, so the first attempt
-        at each endpoint requires a leader.  A later one waits for the election.
+        at each endpoint requires a leader. A later one waits for the election.
         """
         return (REQUIRE_LEADER,) if self._prefers_leader and endpoint not in self._failed else ()
 
@@ -173,11 +173,11 @@ class StreamRetry:
 
 def is_transient(status: Status) -> bool:
     """Return whether a stream ended because of its endpoint, and not because of its request."""
-    # A server that shuts down ends its streams with OK or CANCELED.  INTERNAL is a reset stream.
+    # A server that shuts down ends its streams with OK or CANCELED. INTERNAL is a reset stream.
     codes = (Code.OK, Code.CANCELED, Code.INTERNAL, Code.UNAVAILABLE)
     return status.code in codes or status.text == _LEARNER
 
 
 def is_alive(status: Status) -> bool:
-    """Return whether the status of a health check shows a server that takes requests."""
+    """Return whether the status of a health check shows that the server accepts requests."""
     return status.code != Code.UNAVAILABLE or status.text == _LEARNER

@@ -1,7 +1,7 @@
 """One HTTP/2 connection on a non-blocking socket, from the dial to its end.
 
 One `poll` can wait for several dials, keepalive timers and a cancellation, and a server that has
-stopped reading cannot block a write.  Only a name lookup blocks, and the second handshake with a
+stopped reading cannot block a write. Only a name lookup blocks, and the second handshake with a
 server whose certificate has to be verified by Go's rules (see `tls.verifying`).
 """
 
@@ -9,7 +9,6 @@ import errno
 import os
 import select
 import socket
-from importlib import import_module
 from typing import Final, cast
 
 from etcdpy.base.grpc_codes import Code
@@ -46,8 +45,9 @@ class SocketLink:
         self._addresses: list[_Address] = []  # the current one, then those not tried yet
         self._is_disputed = False  # OpenSSL has rejected a certificate that Go may accept
         self._socket: socket.socket | None = None
-        self._is_connected = self._is_open = False  # TCP; TLS too, where it is used
-        self._limit_s = 0.0  # for the current step of the dial
+        # after the TCP handshake; after the TLS handshake too
+        self._is_connected = self._is_open = False
+        self._limit_s = 0.0  # the deadline for the current step of the dial
         self._keepalive: Keepalive | None = None
         self._unsent = bytearray()
 
@@ -78,7 +78,7 @@ class SocketLink:
             self._start_dial(now_s)
 
     def advance(self, now_s: float, *, is_ready: bool) -> None:
-        """Do what the socket and the timers allow now."""
+        """Handle socket readiness and expired timers."""
         if not self._is_open:
             self._advance_dial(now_s, is_ready=is_ready)
             return
@@ -91,7 +91,7 @@ class SocketLink:
             self.close(PING_FAILED)
 
     def flush(self) -> None:
-        """Send as much as the socket takes."""
+        """Send as much as the socket accepts without blocking."""
         if not self._is_open or self._socket is None:
             return
         self._unsent += self.connection.take_output()
@@ -100,7 +100,8 @@ class SocketLink:
                 del self._unsent[: self._socket.send(self._unsent[:_PORTION_BYTES])]
         except OSError as error:
             if not self._would_block(error):
-                self._unsent.clear()  # the next read fails too, after what the server has sent
+                # the next read reports the error, after any data from the server
+                self._unsent.clear()
         self.events = select.POLLIN | (select.POLLOUT if self._unsent else 0)
 
     def close(self, reason: str = "grpc: the client connection is closing") -> None:
@@ -153,7 +154,7 @@ class SocketLink:
             self._dial_next(TimeoutError(), now_s)
 
     def _shake_hands(self) -> bool:
-        """Continue the TCP and TLS handshakes; return whether they are done.  Raises: OSError."""
+        """Continue the TCP and TLS handshakes; return whether they are done. Raises: OSError."""
         assert self._socket is not None
         if not self._is_connected:
             _check(self._socket.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR))
@@ -206,7 +207,12 @@ class SocketLink:
 def _is_disputed(error: OSError) -> bool:
     """Return whether OpenSSL has rejected a certificate that Go may accept."""
     code = getattr(error, "verify_code", None)
-    return code is not None and code in import_module("etcdpy.tls.verdicts").DISPUTED
+    if code is None:
+        return False
+    # Imported late because it loads `ssl`, which would slow down etcdctl without TLS.
+    from etcdpy.tls.verdicts import DISPUTED  # noqa: PLC0415
+
+    return code in DISPUTED
 
 
 def _check(code: int) -> None:

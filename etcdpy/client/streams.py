@@ -40,7 +40,7 @@ class Watcher:
         self._stream: BlockingStream | None = None
 
     def add(self, options: bytes, start_revision: int) -> None:
-        """Add a WatchCreateRequest that has no start revision or ID.  IDs count from 1."""
+        """Add a WatchCreateRequest that has no start revision or ID. IDs count from 1."""
         request = self._watches.add(options, start_revision)
         if self._stream is not None:
             self._stream.send(request)
@@ -61,9 +61,11 @@ class Watcher:
         self._stream = None
 
     def receive(self, others: Sequence[int] = (), until_s: float | None = None) -> bytes | None:
-        """Return the next WatchResponse; None once one of `others` is readable, or at `until_s`.
+        """Return the next WatchResponse, or None once one of `others` is readable or at `until_s`.
 
-        Neither interrupts the wait for a server.  Raises: StreamError.
+        Neither of these interrupts a connection attempt.
+
+        Raises: StreamError.
         """
         channel = self._channel
         while True:
@@ -91,7 +93,7 @@ class Watcher:
         return self._stream
 
     def _recover(self, endpoint: str, status: Status) -> None:
-        """Raises: StreamError."""
+        """Prepare to replace a lost stream. Raises: StreamError if the error is final."""
         self._stream, now_s = None, monotonic()
         pause_s = self._watches.find_pause_s(
             endpoint, status, now_s, needs_leader=self._needs_leader

@@ -74,16 +74,16 @@ class WatchCursor:
 
 
 class Watches:
-    """The watches of one stream, numbered from 1.  They must not ask for fragments."""
+    """The watches of one stream, numbered from 1. They must not ask for fragments."""
 
     def __init__(self, credentials: Credentials) -> None:
         self.cursors: dict[int, WatchCursor] = {}
         self._options: dict[int, bytes] = {}
         self._retry = StreamRetry(credentials)
-        self._uncreated: set[int] = set()  # on the current stream
-        self._was_created = False  # any watch, on any stream
-        self._leaderless: list[str] = []  # endpoints, since a stream last worked
-        self._leaderless_s = 0.0  # when the first of them said so
+        self._uncreated: set[int] = set()  # watches not yet confirmed on the current stream
+        self._was_created = False  # whether any watch was ever confirmed
+        self._leaderless: list[str] = []  # endpoints without a leader, since a stream last worked
+        self._leaderless_s = 0.0  # when the first of them reported that
 
     def add(self, options: bytes, start_revision: int) -> bytes:
         """Add a WatchCreateRequest that has no start revision or ID; return the request to send."""

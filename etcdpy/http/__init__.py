@@ -1,15 +1,23 @@
-"""HTTP without etcd: from sockets and bytes to requests, and from answers back.
+"""The HTTP server: it parses requests from sockets and writes responses. It knows nothing of etcd.
 
-The main object is `server.Server`, of which members and proxies have one for each kind of client:
+The main object is `server.Server`. Members and proxies subclass it:
 
-    server = ...                    # a subclass, whose `serve` answers
-    await server.start(listeners)   # accepts, and stays silent
-    server.set_ready()              # answers
-    await server.stop()             # cuts
+    server = ...                    # a subclass, whose `serve` handles each request
+    await server.start(listeners)   # accepts connections, but does not respond yet
+    server.set_ready()              # starts serving
+    await server.stop()             # closes all connections
 
-`connection` is the socket's side, with etcd's manners.  Each request that comes there becomes an
-`exchange`, which is ended by whoever answers it.  `receiver`, `heads` and `chunks` turn bytes into
-requests or refusals by etcd's rules, without I/O; `target`, `form` and `body_buffer` read what they
-ask for, `wire` writes the answer.  `http2` has the same for gRPC, and `stream` makes exchanges of
-the other requests that arrive over HTTP/2.
+`connection` is the HTTP/1 protocol, and behaves like etcd's server. Each request becomes an
+`exchange`, which its handler must end. `receiver`, `request_head` and `chunks` parse bytes into
+requests or error responses by etcd's rules, without I/O. `target`, `form` and `body_buffer` read
+the path, the parameters and the body, and `wire` encodes the response. `grpc` serves HTTP/2
+connections, whose wire format is in `http2`. `stream` turns the HTTP/2 requests that are not gRPC
+into exchanges.
+
+Backpressure has asyncio's names at every layer. When a client stops reading, the connection sets
+`is_writing_paused` and calls `pause_writing` on the producer of the response, and later
+`resume_writing`. A coroutine awaits `FlowControl.drain` instead. A gRPC method checks
+`Call.waiting_bytes` after sending, and also gets `resume_writing`. `send_timeout` disconnects a
+client that reads nothing for too long. In the other direction, `pause_reading` and `resume_reading`
+slow down a client that sends faster than its requests are handled.
 """

@@ -1,12 +1,13 @@
-"""Acceptor: takes connections from listening sockets, up to a bound.
+"""Accepts connections from listening sockets, up to a limit.
 
-asyncio's servers accept whatever comes, but each idle connection holds a file descriptor, and the
-log and the snapshots need some too.  At the bound nothing is accepted; who connects waits in the
-kernel's queue until another connection has ended, as with etcd.
+asyncio's servers accept without limit, but each idle connection holds a file descriptor, and the
+WAL and the snapshots need descriptors too. At the limit, new connections wait in the kernel's queue
+until another connection closes, as with etcd.
 
-A socket may serve plain HTTP, TLS, or both: then the first byte tells.  What is no TLS on a socket
-that has nothing else is closed without a byte.  A connection gets its protocol only when the
-handshake is done and the client has been admitted; until then nothing of it is read.
+A socket may serve plain HTTP, TLS, or both, in which case the first byte decides. A TLS-only socket
+closes a plain connection without responding. A TLS connection gets its protocol only after the
+handshake has finished and the client has been admitted; no request is read before that.
+
 Source: spec/v2/config.md section 5, spec/v2/tls.md section 3.
 """
 
@@ -30,28 +31,28 @@ from etcdpy.tls.verification import (
     log_rejected_connection,
 )
 
-#: Connections taken in one turn of the loop, so that a flood of them does not starve the others.
+#: Connections accepted per event loop iteration, so that a flood does not starve existing clients.
 ACCEPTS_PER_TURN_MAX = 64
-#: How long to wait when the system has no descriptor or memory left for one more.
+#: How long to stop accepting when the system runs out of file descriptors or memory.
 STARVED_S = 0.5
 #: How long a client may take from connecting to the end of the TLS handshake, as in etcd.
 HANDSHAKE_S = 10.0
 #: How long a client may stay silent on a socket that also serves plain HTTP.
 FIRST_BYTE_S = 60.0
-#: After how long a silent client is asked for a sign of life, and how often; Go's number.
+#: The idle time before the first TCP keepalive probe, and the interval between probes, as in Go.
 KEEPALIVE_S = 30
-#: For a Python that lacks these names: Linux's numbers, the same on every architecture.
+#: Some Python builds lack these constants. Linux's values are the same on every architecture.
 TCP_KEEPIDLE: int = getattr(socket, "TCP_KEEPIDLE", 4)
 TCP_KEEPINTVL: int = getattr(socket, "TCP_KEEPINTVL", 5)
 
 _STARVED = {errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM}
-#: The first byte of TLS: a record that carries a handshake.
+#: The first byte of a TLS connection: the type of a handshake record.
 _HANDSHAKE_RECORD = b"\x16"
 
 
 @dataclass(frozen=True, slots=True)
 class Listener:
-    """A listening socket and what is spoken there."""
+    """A listening socket, and whether it serves plain HTTP, TLS or both."""
 
     socket: socket.socket
     is_plain: bool = True
@@ -60,10 +61,11 @@ class Listener:
 
 @dataclass(frozen=True, slots=True)
 class ConnectionInfo:
-    """What is known of a connection before its first request.
+    """The properties of a connection that are known before its first request.
 
-    `certificate_names` are the common names of the client's verified certificates, its own first,
-    where these stand for users.  `is_http2`: so it was agreed in the handshake.
+    `certificate_names` are the common names in the client's verified chain, leaf first. They are
+    set only if the listener uses client certificates for authentication. `is_http2` is true if the
+    TLS handshake negotiated HTTP/2.
     """
 
     is_tls: bool = False
@@ -75,7 +77,7 @@ PLAIN = ConnectionInfo()
 
 
 class NoTlsError(Exception):
-    """Something else than a handshake came to a socket that serves TLS only."""
+    """A client sent something other than a TLS handshake to a TLS-only socket."""
 
 
 class ProbeError(Exception):
@@ -83,9 +85,9 @@ class ProbeError(Exception):
 
 
 class Acceptor:
-    """Accepts from `listeners`, which are its own from now on, while fewer than `connections_max`.
+    """Accepts connections while fewer than `connections_max` are open.
 
-    `make_protocol` is called once for each connection.
+    The acceptor takes ownership of `listeners`, and calls `make_protocol` once for each connection.
     """
 
     def __init__(
@@ -95,7 +97,7 @@ class Acceptor:
         connections_max: int,
         tls: ServerTls | None,
     ) -> None:
-        """`tls` is needed where a listener has it."""
+        """`tls` is required if any listener serves TLS."""
         assert tls is not None or not any(listener.is_tls for listener in listeners)
         self._loop = asyncio.get_running_loop()
         self._listeners = tuple(listeners)
@@ -104,26 +106,26 @@ class Acceptor:
         self._tls = tls
         self._handshakes = HandshakeQueue()
         self._open_count = 0  # accepted and not yet closed
-        self.full_count = 0  # how often as many were open as may be
+        self.full_count = 0  # how often the connection limit was reached
         self._arriving: dict[asyncio.Task[None], socket.socket] = {}
-        self._connecting: set[asyncio.Task[None] | None] = set()  # those of them at the last step
+        self._connecting: set[asyncio.Task[None] | None] = set()  # tasks that must not be cancelled
         self._is_listening = False
         self._is_closed = False
         self._timer: asyncio.TimerHandle | None = None
 
     def start(self) -> None:
-        """Begin to accept."""
+        """Start accepting connections."""
         for listener in self._listeners:
             listener.socket.setblocking(False)
         self._listen()
 
     def connection_closed(self) -> None:
-        """Take note that one of the connections has ended."""
+        """Record that a connection has closed, which makes room for another."""
         self._open_count -= 1
         self._listen()
 
     async def close(self) -> None:
-        """Stop listening, and forget connections that have no transport yet."""
+        """Stop listening, and close the connections that have no transport yet."""
         self._is_closed = True
         self._pause()
         if self._timer is not None:
@@ -136,7 +138,7 @@ class Acceptor:
                 task.cancel()
         await asyncio.gather(*arriving, return_exceptions=True)
         for task, accepted in arriving.items():
-            if task.cancelled():  # perhaps before it had begun
+            if task.cancelled():  # possibly before the task had started
                 accepted.close()
 
     def _listen(self) -> None:
@@ -154,7 +156,7 @@ class Acceptor:
                 self._loop.remove_reader(listener.socket)
 
     def _accept(self, listener: Listener) -> None:
-        """Take what waits at one listener."""
+        """Accept the pending connections of one listener."""
         for _ in range(ACCEPTS_PER_TURN_MAX):
             if self._open_count >= self._connections_max:
                 self.full_count += 1
@@ -202,11 +204,14 @@ class Acceptor:
             accepted.close()
             report("failed to set up a connection; closing it", error)
         finally:
-            if not is_connected:  # else it tells us when the connection ends
+            if not is_connected:  # otherwise the protocol reports the close
                 self.connection_closed()
 
     async def _speaks_tls(self, accepted: socket.socket, listener: Listener) -> bool:
-        """Tell it by a client's first byte.  Raises: ProbeError, NoTlsError."""
+        """Return whether the client's first byte starts a TLS handshake.
+
+        Raises: ProbeError, NoTlsError.
+        """
         try:
             async with asyncio.timeout(FIRST_BYTE_S if listener.is_plain else HANDSHAKE_S):
                 first = await self._peek(accepted)
@@ -219,9 +224,13 @@ class Acceptor:
         return first == _HANDSHAKE_RECORD
 
     async def _connect_plain(self, accepted: socket.socket) -> bool:
-        """Connect a client; return that its protocol knows of it.  Raises: OSError."""
-        # Not to be cancelled: uvloop would close a transport whose protocol has it already, and
-        # tell it nothing.  It takes a turn or two, and waits for nobody.
+        """Set up a plain connection, and return True once its protocol is attached.
+
+        Raises: OSError.
+        """
+        # This step must not be cancelled: uvloop would close the transport without notifying the
+        # protocol that already holds it. It takes one or two event loop iterations and never waits
+        # for the client.
         task = asyncio.current_task()
         self._connecting.add(task)
         try:
@@ -231,15 +240,18 @@ class Acceptor:
         return True
 
     async def _connect_tls(self, accepted: socket.socket, host: str, silent_s: float) -> bool:
-        """Connect a client; return if its protocol knows.  Raises: OSError, NotAdmittedError.
+        """Set up a TLS connection, and return whether a protocol was attached.
 
-        The `silent_s` before its first byte count against its time; the wait in our queue does not.
+        `silent_s`, the time before the client's first byte, counts against the handshake timeout.
+        The time in our handshake queue does not.
+
+        Raises: OSError, NotAdmittedError.
         """
         assert self._tls is not None
         await self._handshakes.wait()
         gate = _Gate()
         set_alert_socket(accepted)
-        left_s = max(HANDSHAKE_S - silent_s, 0.001)  # the loop wants a positive number
+        left_s = max(HANDSHAKE_S - silent_s, 0.001)  # the event loop requires a positive timeout
         transport, _ = await self._loop.connect_accepted_socket(
             lambda: gate, accepted, ssl=self._tls.context(), ssl_handshake_timeout=left_s
         )
@@ -260,7 +272,7 @@ class Acceptor:
         return True
 
     async def _peek(self, accepted: socket.socket) -> bytes:
-        """Return the first byte that a client sends, which stays unread; nothing at its end."""
+        """Return the client's first byte without consuming it, or no bytes at EOF."""
         while True:
             with suppress(BlockingIOError):
                 return accepted.recv(1, socket.MSG_PEEK)
@@ -278,7 +290,7 @@ def host_of(address: object) -> str:
 
 
 def _keep_alive(accepted: socket.socket) -> None:
-    """Have the system find out when the client is gone."""
+    """Enable TCP keepalive, so that the kernel detects a client that has vanished."""
     if accepted.family in (socket.AF_INET, socket.AF_INET6):
         accepted.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
         accepted.setsockopt(socket.IPPROTO_TCP, TCP_KEEPIDLE, KEEPALIVE_S)
@@ -286,20 +298,20 @@ def _keep_alive(accepted: socket.socket) -> None:
 
 
 def show_source(address: object) -> str:
-    """Return where a connection comes from, as etcd's log shows it."""
+    """Return a connection's remote address, formatted as in etcd's log."""
     return join_host_port(host_of(address), address[1]) if isinstance(address, tuple) else "@"
 
 
 class _Gate(asyncio.Protocol):
-    """Holds a connection from its handshake until its client is admitted."""
+    """A placeholder protocol from the TLS handshake until the client is admitted."""
 
     def __init__(self) -> None:
         self.is_lost = False
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Read nothing before the real protocol is there."""
+        """Pause reading until the real protocol is attached."""
         cast(asyncio.ReadTransport, transport).pause_reading()
 
     def connection_lost(self, exc: BaseException | None) -> None:
-        """Note that there is nobody to admit any more."""
+        """Record that the client disconnected before it was admitted."""
         self.is_lost = True

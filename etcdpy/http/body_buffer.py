@@ -1,7 +1,8 @@
-"""The body of a request on its way from the connection to who answers it.
+"""The buffer for a request body, between the connection and the handler.
 
-The client's connection feeds it; who answers the request takes what there is, waits for more, or
-has it whole.  Who takes slowly makes the client wait.  How large one may be is a setting.
+The connection feeds the buffer. The handler reads the available bytes, waits for more, or reads the
+whole body. If the handler reads slowly, backpressure slows the client down. The limit on the total
+size of a body is a setting, and is not enforced here.
 """
 
 import asyncio
@@ -10,12 +11,12 @@ from collections.abc import Callable
 from etcdpy.http.receiver import BodyPart
 from etcdpy.http.request_head import CHUNKED
 
-#: So much may wait to be taken before the client has to wait.
+#: The connection stops reading from the client while more than this is buffered.
 HELD_BYTES_MAX = 1 << 20
 
 
 class BodyError(Exception):
-    """The body cannot be read whole; `cause` is Go's text."""
+    """The body cannot be read completely; `cause` is Go's error text."""
 
     def __init__(self, cause: bytes) -> None:
         super().__init__(cause.decode(errors="replace"))
@@ -23,9 +24,10 @@ class BodyError(Exception):
 
 
 class Body:
-    """A body that is being received; it `is_over` when nothing more of it comes.
+    """A request body that is being received.
 
-    It `is_awaited` as soon as somebody waits for all of it: then it may not stand still.
+    `is_over` is true once no more bytes will arrive. `is_awaited` is true once the handler waits
+    for the complete body; from then on the body timeout applies.
     """
 
     __slots__ = (
@@ -45,9 +47,10 @@ class Body:
     def __init__(
         self, size: int, on_change: Callable[[], None], *, expects_continue: bool = False
     ) -> None:
-        """`size` may be CHUNKED; `on_change` is called when it is wanted, and when there is room.
+        """`size` may be CHUNKED.
 
-        `expects_continue` says that the client waits with it for a "100 Continue".
+        `on_change` is called when the body becomes awaited, and when a full buffer has room again.
+        `expects_continue` means that the client sends the body only after a "100 Continue".
         """
         self._on_change = on_change
         self._on_over: Callable[[], None] | None = None
@@ -55,26 +58,26 @@ class Body:
         self._waiter: asyncio.Future[None] | None = None
         self.buffered_bytes = 0
         self.is_chunked = size == CHUNKED
-        self.left_bytes = 0 if size == CHUNKED else size  # as far as that is known
+        self.left_bytes = 0 if size == CHUNKED else size  # 0 if the size is unknown
         self.is_over = False
         self.expects_continue = expects_continue
         self.is_awaited = False
-        self.fault = b""  # why it broke off, in Go's words
+        self.fault = b""  # Go's error text if the body is truncated or malformed
 
     @property
     def is_full(self) -> bool:
-        """Whether so much waits to be taken that the client has to wait."""
+        """Whether the buffer is full, so that the connection has to stop reading."""
         return self.buffered_bytes > HELD_BYTES_MAX
 
     @property
     def is_consumed(self) -> bool:
-        """Whether nothing more of it is there or will come."""
+        """Whether the body has ended and all of it has been read."""
         return self.is_over and not self._parts
 
-    # What the connection calls
+    # Called by the connection
 
     def feed(self, part: BodyPart) -> None:
-        """Take what has come."""
+        """Add a received part of the body."""
         data = part.data
         if data:
             self._parts.append(data)
@@ -87,7 +90,7 @@ class Body:
             self._wake()
 
     def end(self, fault: bytes) -> None:
-        """Hear that nothing more comes; with a `fault` it is not whole."""
+        """Mark the end of the body. A non-empty `fault` means that it is incomplete."""
         self.is_over = True
         self.left_bytes = 0
         self.fault = fault
@@ -97,20 +100,20 @@ class Body:
             on_over()
 
     def abort(self, fault: bytes) -> None:
-        """Hear that the client is gone, and its request with it."""
+        """End the body because the client has disconnected, without calling `on_over`."""
         self._on_over = None
         if not self.is_over:
             self.end(fault)
 
-    # What its reader calls
+    # Called by the handler
 
     def call_when_over(self, on_over: Callable[[], None]) -> None:
-        """Have `on_over` called when nothing more comes, unless the client is gone by then."""
+        """Call `on_over` when the body has ended, unless the client disconnects first."""
         self._on_over = on_over
         self._want()
 
     def read_available(self) -> bytes:
-        """Return what is there."""
+        """Remove and return the buffered bytes."""
         parts = self._parts
         data = bytes(parts[0]) if len(parts) == 1 else b"".join(parts)
         parts.clear()
@@ -118,7 +121,8 @@ class Body:
         return data
 
     async def read(self, bytes_max: int) -> bytes:
-        """Return all of it, or what has come when that is more than `bytes_max`.
+        """Return the whole body, or stop early and return what was read once it exceeds
+        `bytes_max`.
 
         Raises: BodyError.
         """
@@ -135,7 +139,8 @@ class Body:
     async def readexactly(self, count: int) -> bytes:
         """Return the next `count` bytes.
 
-        Raises: asyncio.IncompleteReadError if it ends before, BodyError if it breaks off.
+        Raises: asyncio.IncompleteReadError if the body is shorter, BodyError if it is truncated or
+            malformed.
         """
         taken: list[bytes | memoryview] = []
         left = count
@@ -155,14 +160,14 @@ class Body:
         return b"".join(taken)
 
     async def wait_buffered(self) -> bool:
-        """Wait until the body is here whole, or as much of it as is held; return whether whole."""
+        """Wait until the body has ended or the buffer is full; return whether it has ended."""
         self._want()
         while not self.is_over and not self.is_full:
             await self._change()
         return self.is_over
 
     async def wait_readable(self) -> None:
-        """Wait until there is something to take, or it is over."""
+        """Wait until bytes are available or the body has ended."""
         while not self.is_over and not self._parts:
             await self._change()
 

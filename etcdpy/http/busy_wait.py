@@ -1,10 +1,11 @@
-"""Waiting awake for a client's next request, where it is likely to come at once.
+"""Busy-waits briefly for a client's next request when it is likely to arrive at once.
 
-Where one client asks, waits and asks again, half of what it waits for is the time that this
-process, and its processor, take to wake up.  Go's scheduler looks around before it sleeps too.  So
-after a single answer the loop goes on looking at its sockets for a moment; if that was in vain it
-is done more and more seldom, until it is worth it again.  One client gets 25,000 Ranges a second
-so, and 20,300 with a `POLL_S` of 0 (compiled, by turns, medians of 7).
+For a single client that sends requests sequentially, half of the latency is the time that this
+process and its CPU need to wake up. Go's scheduler also spins before it sleeps. So after writing a
+single response, the event loop keeps polling its sockets for a moment. Each time that nothing
+arrives, polling is tried half as often, until it succeeds again. One client gets 25,000 Range
+responses per second this way, and 20,300 with a `POLL_S` of 0 (compiled build, alternating runs,
+medians of 7).
 """
 
 import asyncio
@@ -13,14 +14,14 @@ from time import perf_counter
 
 from etcdpy.base.spare_time import SpareTime
 
-# Longer than a client on the same machine takes to wake up and to ask again.
+# Longer than a client on the same machine needs to wake up and send its next request.
 POLL_S = 0.000_1
-# After so many looks in vain one in 2 ** so many answers is followed by another.
+# After n misses in a row, only one in 2 ** n responses is followed by polling. This limits n.
 MISSES_MAX = 10
 
 
 class BusyWait:
-    """Keeps the loop awake for a moment.  `arrivals` is counted up by whoever hears of bytes."""
+    """Keeps the event loop polling for a moment. Connections increment `arrivals` on each read."""
 
     def __init__(
         self,
@@ -28,7 +29,7 @@ class BusyWait:
         spare_time: SpareTime,
         clock: Callable[[], float] = perf_counter,
     ) -> None:
-        """`spare_time` is told for how long the loop was kept awake."""
+        """The time spent polling is added to `spare_time`."""
         self._loop = loop
         self._spare_time = spare_time
         self._clock = clock
@@ -41,11 +42,11 @@ class BusyWait:
 
     @property
     def has_found(self) -> bool:
-        """Whether what has just arrived is all that a look has waited for."""
+        """Whether the current read is the first one since polling started."""
         return self._is_polling and self.arrivals == self._arrivals_before + 1
 
     def begin(self) -> None:
-        """Look for what comes next, unless that has been in vain of late or is in the way."""
+        """Start polling, unless recent polls have missed or a disk flush is in progress."""
         if self._spare_time.is_flushing:
             return
         self._skipped += 1

@@ -1,7 +1,8 @@
-"""Bodies that come in chunks: their data, their end, and Go's words for what is wrong with them.
+"""A parser for chunked request bodies, with Go's error texts.
 
-It is a small automaton over bytes, without I/O, whose words reach clients: the cause of error 210
-is the chunk reader's error text.
+It is a small state machine without I/O. Its error texts reach clients, as the cause of v2 error
+210.
+
 Source: spec/v2/errors.md section 4; RFC 9112 section 7.1.
 """
 
@@ -22,7 +23,7 @@ _BARE_LF = b"chunked line ends with bare LF"
 _STRAY_CR = b"invalid CR in chunked line"
 _LONG_TRAILER = b"http: suspiciously long trailer after chunked body"
 
-# Go's read buffer: a line of a size, and a whole trailer, must fit.
+# The size of Go's read buffer. A chunk size line, and the whole trailer, must fit into it.
 LINE_BYTES_MAX = 4096
 _DIGITS_MAX = 16
 _HEX = re.compile(rb"[0-9a-fA-F]*")
@@ -31,7 +32,7 @@ _SPACE = b" \t\r\n"
 
 
 class _Part(Enum):
-    """What comes next."""
+    """The element that the parser expects next."""
 
     SIZE = 1
     DATA = 2
@@ -41,10 +42,10 @@ class _Part(Enum):
 
 
 class ChunkReader:
-    """One chunked body.
+    """The parser for one chunked body.
 
-    `is_done` when nothing more of it can come: it is whole, or `fault` says what is wrong, and
-    then nobody knows where the next request begins.
+    `is_done` becomes true when the body is complete or malformed. If it is malformed, `fault` holds
+    the error, and the start of the next request is unknown.
     """
 
     __slots__ = ("_left", "_part", "_rest", "_steps", "fault")
@@ -52,8 +53,8 @@ class ChunkReader:
     def __init__(self) -> None:
         self.fault = b""
         self._part = _Part.SIZE
-        self._left = 0  # bytes of the chunk that have not come
-        self._rest = b""  # of a line or trailer that has begun: less than LINE_BYTES_MAX
+        self._left = 0  # bytes of the current chunk that have not arrived
+        self._rest = b""  # an incomplete line or trailer, below LINE_BYTES_MAX
         self._steps = {
             _Part.SIZE: self._read_size,
             _Part.DATA_END: self._read_data_end,
@@ -62,18 +63,18 @@ class ChunkReader:
 
     @property
     def is_done(self) -> bool:
-        """Whether nothing more of this body can come."""
+        """Whether the body has ended."""
         return self._part is _Part.NOTHING
 
     @property
     def truncation(self) -> bytes:
-        """Go's words for an end of the connection here."""
+        """Go's error text if the connection ended at this point."""
         if self._part is not _Part.TRAILER:
             return TRUNCATED
         return _TRUNCATED_TRAILER if len(self._rest) < len(b"\r\n") else _LONG_TRAILER
 
     def feed(self, data: bytes) -> tuple[list[bytes], bytes]:
-        """Take what has come; returns parts of the body, and what follows its end."""
+        """Parse received bytes; return the body parts, and the bytes after the end of the body."""
         parts: list[bytes] = []
         if self._rest:
             data, self._rest = self._rest + data, b""
@@ -100,9 +101,9 @@ class ChunkReader:
 
     @staticmethod
     def _take_whole(data: bytes, position: int, parts: list[bytes]) -> int:
-        """Take chunks that are whole and without extensions; returns where another kind begins.
+        """Parse complete chunks without extensions; return the position after the last one.
 
-        A client can send millions of small ones, so they must cost little.
+        A client can send millions of small chunks, so this path must be cheap.
         """
         match = _PLAIN_SIZE.match
         while (found := match(data, position)) is not None:
@@ -114,7 +115,7 @@ class ChunkReader:
             position = end + 2
         return position
 
-    # Each of these reads one thing at a position; returns the position after it, -1 for more.
+    # Each of these parses one element and returns the position after it, or -1 if it is incomplete.
 
     def _read_size(self, data: bytes, position: int) -> int:
         newline = data.find(b"\n", position, position + LINE_BYTES_MAX - 1)
@@ -162,7 +163,9 @@ class ChunkReader:
         return end
 
     def _need(self, data: bytes, position: int, complaint: bytes) -> int:
-        """Wait for more of a line or trailer, unless it is too long already."""
+        """Return -1 to wait for the rest of a line or trailer, or fail if it is already too
+        long.
+        """
         return -1 if len(data) - position < LINE_BYTES_MAX else self._break(complaint)
 
     def _break(self, fault: bytes) -> int:

@@ -1,10 +1,10 @@
-"""One client's connection that speaks HTTP/1: requests in, answers out, one after the other.
+"""The HTTP/1 protocol for one client connection, which handles requests one at a time.
 
-It is the socket's side of HTTP, with etcd's manners, for members and proxies alike.  Requests are
-read by `receiver`, by Go's rules; each becomes an `exchange`, which whoever answers it has to end,
-and what comes behind it waits until then.  A half-closed client still gets its answers.  There is
-no task for a connection: a client that waits for an event costs this object, its transport, and
-what holds its exchange.
+It behaves like etcd's server, for members and proxies alike. `receiver` parses requests by Go's
+rules. Each request becomes an `exchange`, and pipelined requests wait until its handler ends it. A
+client that has half-closed the connection still gets its responses. A connection has no task: an
+idle watch costs only this object, its transport and the exchange's responder.
+
 Source: spec/v2/keys.md section 19, spec/v2/watch.md section 5; RFC 9112.
 """
 
@@ -25,13 +25,13 @@ from etcdpy.http.wire import Framing, Response
 if TYPE_CHECKING:
     from etcdpy.http.server import Server
 
-#: How long a client may go on sending after the last bytes that it gets, so that they are not lost
-#: to a reset; Go's number.
+#: How long a client may keep sending after our last response, so that a TCP reset does not destroy
+#: that response. The value is Go's.
 LINGER_S = 0.5
-#: Of what stands behind the request that is being answered, so much is taken in.  Not nothing: who
-#: reads hears that the client is gone.
+#: The limit on pipelined bytes that are read ahead of the current request. It is not 0, because
+#: only reading detects that the client has disconnected.
 _AHEAD_BYTES_MAX = 64 * 1024
-#: A body so short that came with its head is no `Body`, which has to be waited for.
+#: A body up to this size that arrives with its head is passed as bytes, without a `Body`.
 _SHORT_BYTES_MAX = 64 * 1024
 
 
@@ -60,14 +60,12 @@ class Connection(asyncio.Protocol):
         self.transport: asyncio.Transport | None = None
         self.info = info
         self._exchange: Exchange | None = None
-        self._timer: asyncio.TimerHandle | None = None  # of a head, a body, or of lingering
-        self._send_timeout: SendTimeout | None = None  # since the client did not read at first
-        self._is_processing = (
-            False  # `_process_events` runs: whoever ends an exchange returns to it
-        )
-        self._is_reading_paused = False  # the transport does not read
-        self._is_draining = False  # to be closed as soon as nothing is owed
-        self._is_closing = False  # what comes is thrown away
+        self._timer: asyncio.TimerHandle | None = None  # head, body or linger timeout
+        self._send_timeout: SendTimeout | None = None  # created on the first `pause_writing`
+        self._is_processing = False  # `_process_events` is running and must not be re-entered
+        self._is_reading_paused = False
+        self._is_draining = False  # close after the current response
+        self._is_closing = False  # further input is discarded
         self.is_half_closed = False
         self.is_writing_paused = False
 
@@ -78,26 +76,26 @@ class Connection(asyncio.Protocol):
 
     @property
     def has_pending_request(self) -> bool:
-        """Whether a request has come that is not answered."""
+        """Whether a request is waiting for its response."""
         return self._exchange is not None
 
     @property
     def client_host(self) -> str:
-        """The address that the requests come from, empty for a unix socket."""
+        """The client's IP address, or an empty string for a unix socket."""
         return "" if self.transport is None else host_of(self.transport.get_extra_info("peername"))
 
-    # What exchanges call
+    # Called by exchanges
 
     def write(self, data: bytes) -> None:
-        """Send bytes, if the client is still there."""
+        """Send bytes, unless the client has disconnected."""
         if self.transport is not None:
             self.server.write_batch.flush(self.transport)
             self.transport.write(data)
 
     def respond_soon(self, exchange: Exchange, data: bytes) -> None:
-        """Send a whole answer at the end of the loop's turn, and end its exchange.
+        """Send a complete response at the end of this event loop iteration, and end its exchange.
 
-        It is for a request with plain framing.
+        The request must have the default framing, `wire.PLAIN`.
         """
         if not exchange.is_done and self.transport is not None:
             exchange.is_done = True
@@ -105,7 +103,7 @@ class Connection(asyncio.Protocol):
             self.exchange_done(exchange, True)
 
     def exchange_done(self, exchange: Exchange, is_keep_alive: bool) -> None:
-        """Go on to the next request, or close."""
+        """Continue with the next request, or close the connection."""
         self._exchange = None
         self.server.serving_count -= 1
         body = exchange.body
@@ -125,13 +123,15 @@ class Connection(asyncio.Protocol):
             self.abort()
 
     def reject(self, response: bytes) -> None:
-        """Say the last words, maybe none, to a client that sends what is no request."""
+        """Send the response to a malformed request, which may be empty, and close the
+        connection.
+        """
         self._leave_exchange()
         self.write(response)
         self._close(is_more_due=bool(response))
 
     def abort(self) -> None:
-        """End the connection now, in the middle of whatever it does."""
+        """Close the connection now, even in the middle of a request or response."""
         self._is_closing = True
         self._stop_timer()
         transport, self.transport = self.transport, None
@@ -143,13 +143,13 @@ class Connection(asyncio.Protocol):
             transport.close()
 
     def close_gracefully(self) -> None:
-        """End the connection now, or as soon as it has answered what it was asked."""
+        """Close the connection after the current response, or now if it is idle."""
         self._is_draining = True
         if self._exchange is None:
             self.abort()
 
     def _leave_exchange(self) -> None:
-        """Tell whatever has the request that nobody reads an answer."""
+        """Abandon the current exchange, and notify its responder that the client is gone."""
         exchange, self._exchange = self._exchange, None
         if exchange is None:
             return
@@ -161,34 +161,34 @@ class Connection(asyncio.Protocol):
         if responder is not None:
             responder.on_disconnect()
 
-    # What the transport calls
+    # Called by the transport
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Take the connection."""
+        """Store the transport, and register with the server."""
         self.transport = cast(asyncio.Transport, transport)
         self.server.connection_made(self)
 
     def data_received(self, data: bytes) -> None:
-        """Take what has arrived."""
+        """Parse and handle the received bytes."""
         self.server.write_batch.busy_wait.arrivals += 1
         if not self._is_closing:
             self._receiver.feed(data)
             self.process_input()
 
     def eof_received(self) -> bool:
-        """Keep the sending side open for as long as an answer is due."""
+        """Keep the sending side open while a response is pending."""
         self.is_half_closed = True
         if self._exchange is not None and self._exchange.responder is not None:
             self._exchange.responder.on_half_close()
         self.process_input()
         if self.transport is None or self.transport.is_closing():
             return False
-        # With TLS the transport closes both sides, whatever is said here.
+        # A TLS transport closes both directions, whatever this returns.
         self.server.write_batch.flush(self.transport)
         return not self.info.is_tls
 
     def connection_lost(self, exc: BaseException | None) -> None:
-        """Forget the connection."""
+        """Stop the timers, abandon the current exchange, and unregister from the server."""
         self.transport = None
         self._is_closing = True
         self._stop_timer()
@@ -198,7 +198,7 @@ class Connection(asyncio.Protocol):
         self.server.connection_lost(self)
 
     def pause_writing(self) -> None:
-        """Hear that the client does not read."""
+        """Pause the response because the client has stopped reading."""
         self.is_writing_paused = True
         server = self.server
         if self._send_timeout is None and self.transport is not None:
@@ -211,7 +211,7 @@ class Connection(asyncio.Protocol):
             self._exchange.responder.pause_writing()
 
     def resume_writing(self) -> None:
-        """Hear that the client reads again."""
+        """Resume the response, or pipelined requests, because the client is reading again."""
         self.is_writing_paused = False
         if self._send_timeout is not None:
             self._send_timeout.stop()
@@ -225,7 +225,7 @@ class Connection(asyncio.Protocol):
     # Reading
 
     def process_input(self) -> None:
-        """Take requests and bodies, until what follows has to wait."""
+        """Process buffered requests and body parts until the next one has to wait."""
         if self._is_processing:
             return
         receiver = self._receiver
@@ -264,9 +264,11 @@ class Connection(asyncio.Protocol):
                 self._handle_rejection(event)
 
     def _begin(self, head: Head) -> None:
-        """Have a request answered, with as much of its body as is here."""
+        """Start an exchange with the part of the body that has arrived, and pass it to the
+        server.
+        """
         if self._timer is not None:
-            self._stop_timer()  # this head is whole; the next one has its own time
+            self._stop_timer()  # this head is complete; the next one gets a new timeout
         server, fields = self.server, head.fields
         framing = wire.PLAIN
         if head.method == "HEAD" or head.is_http10 or not fields.is_keep_alive:
@@ -287,7 +289,7 @@ class Connection(asyncio.Protocol):
             server.serve(exchange)
 
     def _begin_body(self, head: Head) -> Body:
-        """Return a body with as much of it as is here."""
+        """Return a body buffer that holds the part of the body that has arrived."""
         expects_continue = bool(head.fields.headers.get("Expect")) and not head.is_http10
         body = Body(head.fields.body_size, self.process_input, expects_continue=expects_continue)
         while not body.is_over:
@@ -301,7 +303,7 @@ class Connection(asyncio.Protocol):
         exchange = self._exchange
         if exchange is not None and exchange.body is not None:
             exchange.body.feed(part)
-        elif part.fault:  # the request was answered, and nobody reads the rest
+        elif part.fault:  # the response was sent, and the rest of the body is being discarded
             self._close(is_more_due=False)
 
     def _handle_rejection(self, rejection: Rejection) -> None:
@@ -310,7 +312,7 @@ class Connection(asyncio.Protocol):
         self.reject(rejection.data)
 
     def _end_input(self) -> None:
-        """Judge what is left when nothing more comes, and close if nothing is owed."""
+        """Handle an incomplete request at EOF, and close unless a response is pending."""
         exchange = self._exchange
         if exchange is not None:
             if exchange.body is not None and not exchange.body.is_over:
@@ -323,7 +325,7 @@ class Connection(asyncio.Protocol):
             self._close(is_more_due=False)
 
     def _update_reading(self) -> None:
-        """Read nothing while there is enough that has to wait, else read on."""
+        """Pause reading while too much input is buffered, and otherwise resume it."""
         exchange = self._exchange
         is_much = self._receiver.unread_bytes > _AHEAD_BYTES_MAX or (
             exchange is not None and exchange.body is not None and exchange.body.is_full
@@ -339,12 +341,13 @@ class Connection(asyncio.Protocol):
             else:
                 self.transport.resume_reading()
 
-    # The pace, and the end
+    # Timeouts and closing
 
     def _update_timeout(self) -> None:
-        """Give a head or a body that has begun its time; a body anew whenever some of it has come.
+        """Start or stop the timeout of an incomplete head or body.
 
-        It has none while what has come of it has to wait here, nor has a body that nobody wants.
+        The body timeout restarts whenever data arrives. No timeout runs while the server itself
+        delays the request, or for a body that the handler does not wait for.
         """
         limits = self.server.limits
         if self._exchange is None:
@@ -364,7 +367,7 @@ class Connection(asyncio.Protocol):
             self._timer = self.server.loop.call_later(time_s, self._drop_slow, limit)
 
     def _drop_slow(self, limit: Limit) -> None:
-        """Cut a client that has begun a request and does not go on."""
+        """Disconnect a client that has stalled in the middle of a request."""
         self.server.reached[limit] += 1
         self.abort()
 
@@ -374,9 +377,10 @@ class Connection(asyncio.Protocol):
             self._timer = None
 
     def _close(self, *, is_more_due: bool) -> None:
-        """Close when the client has had the last bytes.
+        """Close the connection once all written bytes have been sent.
 
-        Where it may still send, it gets its time, so that a reset does not swallow them.
+        If the client may still be sending, linger, so that a TCP reset does not destroy the
+        response.
         """
         self._is_closing = True
         self._stop_timer()
@@ -385,7 +389,7 @@ class Connection(asyncio.Protocol):
             return
         self.server.write_batch.flush(transport)
         if transport.get_write_buffer_size():
-            # Whoever does not read it is watched, and `resume_writing` says that all has left.
+            # This starts the send timeout, and makes `resume_writing` signal an empty buffer.
             transport.set_write_buffer_limits(high=0)
         is_more_due = is_more_due or self._receiver.unread_bytes > 0
         if not is_more_due or self.is_half_closed or not transport.can_write_eof():
@@ -398,7 +402,7 @@ class Connection(asyncio.Protocol):
         self._linger()
 
     def _linger(self) -> None:
-        """Give the client its time, from when the last byte has left, before it is cut off."""
+        """Abort the connection `LINGER_S` after the last byte has been sent."""
         transport = self.transport
         if transport is not None and not transport.is_closing() and not self.is_writing_paused:
             self._stop_timer()
@@ -406,5 +410,5 @@ class Connection(asyncio.Protocol):
 
 
 def _is_supported(expectation: str) -> bool:
-    """Tell whether what a client expects can be done."""
+    """Return whether the value of an Expect header is supported."""
     return not expectation or "100-continue" in expectation.lower().replace(",", " ").split()

@@ -1,9 +1,9 @@
-"""Who may ask from a browser: the origins that may read answers, the names we may be called by.
+"""Access control for browsers: the allowed CORS origins and the host whitelist.
 
-Both are judged before any route is looked for.  An origin only decides on headers, whatever is
-asked is served; a name that is not on the list is refused, so that a page of a stranger whose name
-has been made to lead here (DNS rebinding) gets nothing.  With TLS the certificate has said who we
-are, and names are not looked at.
+Both are checked before routing. The origin only determines the CORS headers; the request is served
+either way. A request whose Host is not on the whitelist is rejected, which prevents DNS rebinding
+attacks. The host is not checked over TLS, where the certificate already identifies the server.
+
 Source: spec/v2/config.md sections 6 and 7.
 """
 
@@ -33,10 +33,10 @@ This requirement has been added to help prevent "DNS Rebinding" attacks (CVE-201
 
 
 class AccessPolicy:
-    """The two lists of a member; either lets everybody in where it holds `*`."""
+    """The allowed origins and host names. A list that contains `*` allows everything."""
 
     def __init__(self, origins: Iterable[str] = (ANY,), hosts: Iterable[str] = (ANY,)) -> None:
-        """`origins` are URLs without a path, `hosts` names without a port, as they are typed."""
+        """`origins` are URLs without a path and `hosts` are names without a port, as configured."""
         listed, names = frozenset(origins), frozenset(hosts)
         self._headers: dict[str, bytes] | None = None
         if ANY not in listed:
@@ -44,11 +44,11 @@ class AccessPolicy:
         self._hosts = None if ANY in names else names
 
     def cors_for(self, origin: str) -> bytes:
-        """Return the lines with which a page of `origin` may read the answer."""
+        """Return the CORS header lines for `origin`, or no bytes if it is not allowed."""
         return wire.CORS if self._headers is None else self._headers.get(origin, b"")
 
     def find_rejection(self, host: str) -> Response | None:
-        """Return the answer to a request for another `Host` than we may be called by."""
+        """Return the error response if `host` is not on the whitelist, otherwise None."""
         if self._hosts is None or _name_of(host) in self._hosts:
             return None
         quoted = go_quote(_name_of(host))
@@ -65,6 +65,6 @@ def _name_of(host: str) -> str:
 
 
 def make_access(origins: Iterable[str], hosts: Iterable[str]) -> AccessPolicy | None:
-    """Return the access that two settings describe, None if everybody is let in."""
+    """Return the policy for these settings, or None if both allow everything."""
     origins, hosts = tuple(origins), tuple(hosts)
     return None if ANY in origins and ANY in hosts else AccessPolicy(origins, hosts)

@@ -1,9 +1,11 @@
-"""One request of a client, and the way back for its answer; whatever holds it meanwhile.
+"""An exchange is one HTTP request together with the means to respond to it.
 
-This is all that those who answer know of a client.  Each exchange is ended once, by whoever has it:
-with a whole answer (`respond`, `finish`), with words to what is no request (`reject`), or in the
-middle (`cut`).  Until then no other request of that connection is looked at.  Once the client is
-gone nothing of it does anything.  Over HTTP/2 a `stream.HttpStream` stands for the connection.
+It is a handler's only view of the client. The handler ends each exchange exactly once: with a
+complete response (`respond`, `finish`), by rejecting a malformed request (`reject`), or by closing
+the connection in mid-response (`abort`). Until then, no other request on that connection is
+processed. After the client has disconnected, these methods do nothing. Over HTTP/2, a
+`stream.HttpStream` takes the place of the connection.
+
 Source: RFC 9112.
 """
 
@@ -21,30 +23,30 @@ if TYPE_CHECKING:
     from etcdpy.http.connection import Connection
     from etcdpy.http.stream import HttpStream
 
-#: A body that nobody reads is waited for if it is smaller; a larger one ends the connection.
+#: An unread body below this size is discarded; a larger one closes the connection.
 _UNREAD_BYTES_MAX = 256 * 1024
-#: What is wrong with a body that is longer than its handler reads.
+#: The error text for a body that exceeds its handler's limit.
 BODY_TOO_LARGE = b"http: request body too large"
 
 
 class Responder(Protocol):
-    """What holds a request that is not answered yet, and wants to hear of its client."""
+    """The producer of a pending response, which is notified of backpressure and disconnects."""
 
     def on_disconnect(self) -> None:
-        """Hear that the client is gone: nobody reads an answer."""
+        """Stop responding because the client has disconnected."""
 
     def on_half_close(self) -> None:
-        """Hear that the client sends nothing more."""
+        """Handle EOF from the client, which may still be reading."""
 
     def pause_writing(self) -> None:
-        """Hear that the client does not read."""
+        """Pause the response because the client has stopped reading."""
 
     def resume_writing(self) -> None:
-        """Hear that it reads again."""
+        """Resume the response because the client is reading again."""
 
 
 class Exchange:
-    """One request on a connection, and the way back for its answer."""
+    """One request on a connection, with the methods that send its response."""
 
     __slots__ = (
         "began_ns",
@@ -69,48 +71,48 @@ class Exchange:
         data: bytes = b"",
         body: Body | None = None,
     ) -> None:
-        """`data` is a body that came whole with its head, `body` one that has to be waited for."""
+        """`data` is a body that arrived with its head; `body` buffers one that did not."""
         self.connection = connection
         self.head = head
-        self.path = head.target  # decoded, once it is known who answers
-        self.query = b""  # as it came, from then on
+        self.path = head.target  # the raw target, until routing decodes it
+        self.query = b""  # the raw query, set by routing
         self.framing = framing
         self.data = data
         self.body = body
-        self.cors = connection.server.cors  # what tells a browser who may read the answer
+        self.cors = connection.server.cors  # the CORS header lines of the response
         self.responder: Responder | None = None
-        self.is_begun = False  # some of an answer without a known end was sent
+        self.is_begun = False  # a streaming response has started
         self.is_done = False
-        self.began_ns = monotonic_ns()  # a wall clock can be set
+        self.began_ns = monotonic_ns()  # monotonic, because the wall clock can jump
 
     @property
     def date(self) -> bytes:
-        """The Date line of now."""
+        """The Date header line for the current time."""
         return self.connection.server.date()
 
     @property
     def caller(self) -> Caller:
-        """Who asks, as far as head and connection tell."""
+        """The client's credentials, from the Authorization header and the TLS certificate."""
         return Caller(self.head.fields.authorization, self.connection.info.certificate_names)
 
     def header(self, name: str) -> str:
-        """Return the first header of that name, empty where there is none."""
+        """Return the value of the first header with this name, or an empty string."""
         return self.head.fields.headers.get(name, "")
 
     def took_ns(self) -> int:
-        """Return for how long the request has been served."""
+        """Return the time since the request arrived."""
         return monotonic_ns() - self.began_ns
 
     def frame(self) -> Framing:
-        """Return how the request is to be answered, now that its body was taken or left.
+        """Return the framing of the response, given how much of the request body was read.
 
-        The connection ends where nobody knows where the next request begins, where the rest may
-        never come, and where it is too much to throw away.
+        Keep-alive is disabled if the start of the next request is unknown, if the rest of the body
+        may never arrive, or if the rest is too large to discard.
         """
         body = self.body
         if body is None:
             return self.framing
-        # Who waits to be asked for a body that nobody takes may never send it, or has already.
+        # Without a "100 Continue", the client may or may not send the body that we did not read.
         is_lost = body.expects_continue and not (body.is_consumed and not body.fault)
         is_lost = is_lost or (body.is_chunked and bool(body.fault))
         if is_lost or body.buffered_bytes + body.left_bytes >= _UNREAD_BYTES_MAX:
@@ -118,21 +120,22 @@ class Exchange:
         return self.framing
 
     def send_continue(self) -> None:
-        """Tell a client that waits with its body that it is wanted."""
+        """Send "100 Continue" if the client is waiting for it."""
         if self.body is not None and self.body.expects_continue:
             self.write(wire.CONTINUE)
 
     def open_body(self) -> Body:
-        """Return the body, to be read in parts."""
+        """Return the body as a buffer that can be read in parts."""
         if self.body is None:
             self.body = Body(len(self.data), self.connection.process_input)
             self.body.feed(BodyPart(self.data, is_last=True))
         return self.body
 
     async def read_body(self, bytes_max: int) -> bytes:
-        """Return the body; it is given up one part after `bytes_max`.
+        """Return the body. Reading stops with the first part that exceeds `bytes_max`.
 
-        Raises: BodyError for one that breaks off, ConnectionError when the client is gone.
+        Raises: BodyError if the body is truncated or malformed, ConnectionError if the client has
+            disconnected.
         """
         if self.body is None:
             return self.data
@@ -141,12 +144,12 @@ class Exchange:
             return await self.body.read(bytes_max)
         finally:
             if self.is_done:
-                raise ConnectionResetError("the client is gone")
+                raise ConnectionResetError("the client has disconnected")
 
     async def read_whole(self, bytes_max: int, too_large: bytes = BODY_TOO_LARGE) -> bytes:
-        """Return a body that is no longer than that, nor than the listener allows.
+        """Return the body, which must not exceed `bytes_max` or the listener's limit.
 
-        Raises: as `read_body`; BodyError with `too_large` for a longer one.
+        Raises: the errors of `read_body`; BodyError with `too_large` if the body is too long.
         """
         server = self.connection.server
         bytes_max = min(bytes_max, server.limits.body_bytes_max)
@@ -156,56 +159,56 @@ class Exchange:
             raise BodyError(too_large)
         return body
 
-    # Answers
+    # Responses
 
     def respond(self, response: Response) -> None:
-        """Send a whole answer, and end the exchange."""
+        """Send a complete response, and end the exchange."""
         framing = self.frame()
         self.write(wire.encode(response, framing, self.date, self.cors))
         self.finish(is_keep_alive=wire.is_keep_alive(response, framing))
 
     def begin(self, headers: bytes, data: bytes = b"") -> None:
-        """Begin an answer that goes on for as long as there is something to `send`."""
+        """Start a streaming response, which continues with `send` until `end`."""
         self.framing = self.frame()
         self.is_begun = True
         head = wire.encode_stream_head(headers, self.framing, self.date, self.cors)
         self.write(head + self.pack(data))
 
     def pack(self, data: bytes) -> bytes:
-        """Return some of the body of an answer that was begun, as it is sent."""
+        """Return a part of a streaming response in its wire format."""
         return data if self.framing.is_http10 or not data else wire.chunk(data)
 
     def send(self, data: bytes) -> None:
-        """Send some more of an answer that was begun."""
+        """Send a part of a streaming response."""
         self.write(self.pack(data))
 
     def end(self, data: bytes = b"") -> None:
-        """End an answer that was begun, and the exchange."""
+        """End a streaming response, and the exchange."""
         framing = self.framing
         self.write(data if framing.is_http10 else self.pack(data) + wire.LAST_CHUNK)
         self.finish(is_keep_alive=framing.is_keep_alive and not framing.is_http10)
 
     def write(self, data: bytes) -> None:
-        """Send bytes as they are."""
+        """Send raw bytes."""
         if not self.is_done:
             self.connection.write(data)
 
-    # Ends
+    # Ending the exchange
 
     def finish(self, *, is_keep_alive: bool) -> None:
-        """End the exchange after its whole answer; `is_keep_alive` says that another may follow."""
+        """End the exchange after its response; `is_keep_alive` allows another request."""
         if not self.is_done:
             self.is_done = True
             self.responder = None
             self.connection.exchange_done(self, is_keep_alive)
 
     def reject(self, status: int) -> None:
-        """Answer a request that is none, and end the connection."""
+        """Reject the request with a bare error response, and close the connection."""
         if not self.is_done:
             self.is_done = True
             self.connection.reject(wire.rejection(status))
 
     def abort(self) -> None:
-        """End the connection in the middle of the answer, so that the client notices."""
+        """Close the connection in mid-response, so that the client sees that it is incomplete."""
         if not self.is_done:
             self.connection.abort()

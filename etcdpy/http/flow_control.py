@@ -1,4 +1,4 @@
-"""Pace: a client that takes a long answer, and may be slower than who makes it."""
+"""Flow control for long responses to slow clients."""
 
 import asyncio
 from collections.abc import Callable
@@ -7,12 +7,12 @@ from etcdpy.http.exchange import Exchange
 
 
 class FlowControl:
-    """Holds an exchange, so that what answers it can wait until its client reads."""
+    """The responder of an exchange whose handler is a coroutine, which awaits `drain`."""
 
     def __init__(self, exchange: Exchange, on_disconnect: Callable[[], None] | None = None) -> None:
-        """`on_disconnect` is called when the client is gone.
+        """`on_disconnect` is called when the client disconnects.
 
-        Who sends nothing more counts as gone then, as with etcd: a closed socket looks the same.
+        As in etcd, it is also called on a half-close, which looks the same as a closed socket.
         """
         self._on_disconnect = on_disconnect
         self._is_writable = asyncio.Event()
@@ -23,24 +23,24 @@ class FlowControl:
             self.on_half_close()
 
     async def drain(self) -> None:
-        """Wait while the client does not take what was sent, or until it is gone."""
+        """Wait until the client has read enough of the response, or has disconnected."""
         await self._is_writable.wait()
 
     def pause_writing(self) -> None:
-        """Hear that the client does not read."""
+        """Pause the response because the client has stopped reading."""
         self._is_writable.clear()
 
     def resume_writing(self) -> None:
-        """Hear that it reads again."""
+        """Resume the response because the client is reading again."""
         self._is_writable.set()
 
     def on_disconnect(self) -> None:
-        """Hear that the client is gone."""
+        """Wake the handler, and call `on_disconnect`."""
         self._is_writable.set()
         if self._on_disconnect is not None:
             self._on_disconnect()
 
     def on_half_close(self) -> None:
-        """Go on, unless somebody wants to know: who sends nothing more still gets its answer."""
+        """Call `on_disconnect` if there is one; otherwise the response continues."""
         if self._on_disconnect is not None:
             self._on_disconnect()

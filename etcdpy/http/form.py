@@ -1,7 +1,8 @@
-"""Query strings, form bodies and media types, with Go's rules and Go's error texts.
+"""Parsers for query strings, form bodies and media types, with Go's rules and error texts.
 
-These parsers of bytes know nothing of etcd: `parse_qsl` and the `email` package accept what etcd
-refuses, and word their refusals in another way.
+`parse_qsl` and the `email` package are not used because they accept input that etcd rejects, and
+their error texts differ.
+
 Source: spec/v2/keys.md section 3.
 """
 
@@ -13,12 +14,13 @@ from etcdpy.base.gotext import go_quote_bytes
 FORM_TYPE = b"application/x-www-form-urlencoded"
 
 _BAD_ESCAPE = re.compile(rb"%(?![0-9A-Fa-f]{2})")
-# Long texts are decoded in pieces, which is faster, and leaves other threads their turns.
+# Long texts are decoded in pieces, which is faster and lets other threads run in between.
 _PIECE_BYTES = 8192
-_PIECES = re.compile(rb"(?s).{1,%d}(?:(?<=%%)..|(?<=%%.).)?" % _PIECE_BYTES)  # no escape is cut
+# never splits an escape
+_PIECES = re.compile(rb"(?s).{1,%d}(?:(?<=%%)..|(?<=%%.).)?" % _PIECE_BYTES)
 _TOKEN = rb"[!#$%&'*+\-.^_`{|}~0-9A-Za-z]"
 _TYPE = re.compile(rb"(?s)(%b*)(/?)(%b*)(.*)" % (_TOKEN, _TOKEN))
-# A backslash counts before a quote and before itself; elsewhere it changes no end of a string.
+# A backslash escapes a quote or a backslash. Elsewhere it does not affect where a string ends.
 _QUOTED = rb'"(?:\\["\\]|[^"\r\n])*+"'
 _PARAMETER = re.compile(rb";\s*(%b+)\s*=\s*(%b+|%b)\s*" % (_TOKEN, _TOKEN, _QUOTED))
 
@@ -32,7 +34,7 @@ class FormError(ValueError):
 
 
 def unescape(text: bytes) -> bytes:
-    """Decode percent escapes, once; `+` stays.  Raises: FormError."""
+    """Decode percent escapes once, and leave `+` unchanged. Raises: FormError."""
     bad = _BAD_ESCAPE.search(text)
     if bad is not None:
         escape = go_quote_bytes(text[bad.start() : bad.start() + 3])
@@ -43,10 +45,10 @@ def unescape(text: bytes) -> bytes:
 
 
 def parse(text: bytes, values: dict[bytes, bytes]) -> FormError | None:
-    """Add the fields of a query or form body to `values`, where the first of a name stays.
+    """Add the fields of a query or form body to `values`; the first value of each name wins.
 
-    A bad field is left out and the rest is read on, as etcd does; the error is returned, since
-    the caller weighs it against those of other parts.
+    As in etcd, a malformed field is skipped and parsing continues. The error is returned instead of
+    raised, because the caller decides which of several errors to report.
     """
     if b"%" not in text and b";" not in text:
         for field in text.replace(b"+", b" ").split(b"&"):
@@ -79,9 +81,9 @@ def _parse_escaped(text: bytes, values: dict[bytes, bytes]) -> FormError | None:
 
 
 def media_type(header: bytes) -> bytes:
-    """Return the lower-case media type of a Content-Type header; an absent one has none.
+    """Return the lower-case media type of a Content-Type header, which may be empty.
 
-    Raises: FormError as Go's mime.ParseMediaType words it.
+    Raises: FormError with the text of Go's mime.ParseMediaType.
     """
     if header == FORM_TYPE or not header:
         return header
@@ -106,7 +108,7 @@ def _check_type(kind: bytes) -> None:
 
 
 def _check_parameters(text: bytes) -> None:
-    """Raise FormError unless `text` is a list of `; name=value` and perhaps a last `;`."""
+    """Raise FormError unless `text` is a list of `; name=value`, with an optional final `;`."""
     seen: dict[bytes, bytes] = {}
     position = 0
     while found := _PARAMETER.match(text, position):

@@ -1,7 +1,7 @@
 """Limits how many TLS handshakes start in one event loop iteration.
 
-A handshake takes milliseconds of processor time.  Thousands of clients that reconnect at
-once would otherwise hold the loop for seconds, and the followers would elect another leader.
+A handshake takes milliseconds of CPU time. Thousands of clients that reconnect at once would
+otherwise block the loop for seconds, and the followers would elect another leader.
 """
 
 import asyncio
@@ -12,11 +12,12 @@ HANDSHAKES_PER_TURN_MAX = 4
 
 
 class HandshakeQueue:
-    """Lets handshakes start in the order of arrival; the limit on connections bounds its length."""
+    """Starts handshakes in the order of arrival. The connection limit also limits this queue."""
 
     def __init__(self) -> None:
         self._loop = asyncio.get_running_loop()
-        self._waiting: deque[asyncio.Future[None]] = deque()  # not empty while a release is due
+        # non-empty while `_release` is scheduled
+        self._waiting: deque[asyncio.Future[None]] = deque()
 
     async def wait(self) -> None:
         """Return when the caller may start its handshake."""

@@ -1,9 +1,9 @@
-"""The limits of `settings.flags.limits` as servers carry them, and how often each was reached.
+"""The limits of `settings.flags.limits` as servers use them, and counts of reaching them.
 
-Every protocol keeps to the same bounds and counts them alike.  The defaults are those of etcd, or
-so generous that no client of etcd's finds out.  A connection holds no more than one head, one body
-and one answer at a time, and what waits behind a client that does not read is one answer, or a
-watch's bounded list of events.
+All protocols enforce and count the same limits. The defaults are etcd's, or so generous that no
+etcd client reaches them. A connection holds at most one head, one body and one response at a time.
+For a client that does not read, the server buffers one response, or a watch's limited list of
+events.
 """
 
 from collections import Counter
@@ -23,7 +23,7 @@ _MS_PER_S = 1000
 
 
 class Limit(StrEnum):
-    """A bound, by the flag that sets it."""
+    """A limit, named after the flag that sets it."""
 
     CONNECTIONS = "connections-max"
     PEER_CONNECTIONS = "peer-connections-max"
@@ -38,18 +38,18 @@ class Limit(StrEnum):
     QUOTA_BYTES = "quota-bytes"
 
 
-#: How often somebody was refused, kept waiting or cut off, by why.
+#: How often each limit caused a client to be rejected, delayed or disconnected.
 LimitCounts = Counter[Limit]
 
 
 @dataclass(frozen=True, slots=True)
 class Limits:
-    """The bounds of one connection.  Times are in seconds, None is for ever.
+    """The limits of one connection. Timeouts are in seconds, and None disables them.
 
-    `head_s` is for a head from its first byte on; `body_s` and `send_s` are how long a body, and
-    what waits to be sent, may stand still.  Neither head nor body has its time while it waits
-    here, for an answer before it or for a client that does not read.  Idle connections are not
-    limited.
+    `head_s` limits the time from the first to the last byte of a head. `body_s` and `send_s` limit
+    how long a request body and a response may make no progress. The head and body timeouts do not
+    run while the request waits for an earlier response or for the client to read. Idle connections
+    have no timeout.
     """
 
     head_s: float | None = REQUEST_TIMEOUT_MS / _MS_PER_S
@@ -60,7 +60,7 @@ class Limits:
 
     @classmethod
     def of(cls, settings: LimitSettings) -> Self:
-        """Return what an operator has set."""
+        """Return the limits that the settings specify."""
         return cls(
             head_s=settings.head_timeout_ms / _MS_PER_S or None,
             body_s=settings.body_timeout_ms / _MS_PER_S or None,

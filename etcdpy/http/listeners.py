@@ -1,8 +1,9 @@
-"""The sockets a member listens on, opened before anything is read from disk, as etcd does.
+"""A member's listening sockets. As in etcd, they are opened before any data is read from disk.
 
-A unix socket `unix://NAME:PORT` is the file `NAME:PORT` in the working directory; it is removed
-when the member stops.  One that another process has left behind is replaced where the caller
-says so; no other kind of file is.
+The unix socket `unix://NAME:PORT` is the file `NAME:PORT` in the working directory, and is removed
+when the member stops. A socket file left by another process is replaced if the caller asks for
+that; other kinds of files are never replaced.
+
 Source: spec/v2/config.md section 5 (order, texts), spec/v2/keys.md section 19 (keep-alive).
 """
 
@@ -19,9 +20,9 @@ from etcdpy.base.os_errors import reason_of
 from etcdpy.base.urls import TLS_SCHEMES, parse_listen_url
 from etcdpy.http.acceptor import Listener
 
-#: Connections that the kernel holds for us; the value Go's runtime asks for on a stock Linux.
+#: The length of the kernel's accept queue; Go's runtime uses this value on a stock Linux.
 BACKLOG = 4096
-#: Hosts that stand for all interfaces, of both families where the machine has both, as in Go.
+#: Hosts that mean all interfaces. As in Go, that includes both IPv4 and IPv6 if available.
 WILDCARDS = ("", "0.0.0.0", "::")
 
 
@@ -32,15 +33,16 @@ def open_listeners(
     is_shared: bool = True,
     is_port_reused: bool = False,
 ) -> list[Listener]:
-    """Return one listener per address of `urls`; the caller closes them.
+    """Return one listener per address in `urls`; the caller closes them.
 
-    Plain HTTP and TLS share a socket where both are wanted at one address, unless not
-    `is_shared`: then a second URL finds its address taken.  With `is_port_reused` other processes
-    that ask for it too may listen at the same addresses.
-    Raises: ConfigError with etcd's text when an address can't be bound.
+    If `is_shared`, plain and TLS URLs with the same address share a socket; otherwise the second
+    URL fails to bind. `is_port_reused` sets SO_REUSEPORT, which lets other processes with that
+    option listen on the same addresses.
+
+    Raises: ConfigError with etcd's text if an address cannot be bound.
     """
     opened: list[Listener] = []
-    wanted: dict[str, set[bool]] = {}  # address with its network: whether TLS is spoken there
+    wanted: dict[str, set[bool]] = {}  # network and address -> TLS (True), plain (False) or both
     try:
         for url in map(parse_listen_url, urls):
             network = "unix" if url.scheme.startswith("unix") else "tcp"
@@ -72,7 +74,7 @@ def close_listeners(listeners: Iterable[Listener]) -> None:
 
 @contextlib.contextmanager
 def rejecting_connections(listeners: Iterable[Listener]) -> Iterator[None]:
-    """Close whatever connects meanwhile: who would wait for an answer can go on without."""
+    """Close all incoming connections during the block, so that clients do not wait in vain."""
     loop = asyncio.get_running_loop()
     sockets = [listener.socket for listener in listeners]
     for each in sockets:
@@ -90,14 +92,14 @@ def _reject_one(listener: socket.socket) -> None:
 
 
 def listening_address(listener: Listener) -> str:
-    """Return where a listener really listens, as the log shows it."""
+    """Return the address that a listener is bound to, formatted for the log."""
     name = listener.socket.getsockname()
     return name if isinstance(name, str) else join_host_port(name[0], name[1])
 
 
 @contextlib.contextmanager
 def _binding(family: socket.AddressFamily, shown: str) -> Iterator[socket.socket]:
-    """Yield a new socket to be bound, which listens afterwards.  Raises: ConfigError."""
+    """Yield a new socket for the caller to bind, then listen on it. Raises: ConfigError."""
     listener = socket.socket(family, socket.SOCK_STREAM)
     try:
         yield listener
@@ -110,7 +112,7 @@ def _binding(family: socket.AddressFamily, shown: str) -> Iterator[socket.socket
 
 def _listen_unix(path: str, *, is_replaced: bool) -> socket.socket:
     with _binding(socket.AF_UNIX, f"unix {path}") as listener:
-        if is_replaced and Path(path).is_socket():  # a mistyped URL must not cost a file
+        if is_replaced and Path(path).is_socket():  # a mistyped URL must not delete a file
             Path(path).unlink(missing_ok=True)
         listener.bind(path)
     return listener
@@ -140,7 +142,7 @@ def listen_tcp(address: str, *, is_port_reused: bool = False) -> socket.socket:
 
 
 def _resolve(host: str) -> tuple[socket.AddressFamily, str]:
-    """Map an IP, `localhost` or a wildcard to what is bound; names were refused before."""
+    """Return the bind address for an IP, `localhost` or a wildcard; other names never get here."""
     if host in WILDCARDS:
         if socket.has_dualstack_ipv6():
             return socket.AF_INET6, "::"
@@ -151,9 +153,9 @@ def _resolve(host: str) -> tuple[socket.AddressFamily, str]:
 
 
 def _find_localhost() -> tuple[socket.AddressFamily, str]:
-    """Return what the name means on this machine, for others are told it: IPv4 first, as in Go.
+    """Resolve `localhost` as clients on this machine will, and prefer IPv4 as Go does.
 
-    Where it means nothing, it is what it should be everywhere (RFC 6761, section 6.3).
+    If the name does not resolve, use the loopback address (RFC 6761, section 6.3).
     """
     try:
         found = socket.getaddrinfo("localhost", None, type=socket.SOCK_STREAM)

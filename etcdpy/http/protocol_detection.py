@@ -1,7 +1,7 @@
-"""Front: a client that has not said yet whether it speaks HTTP/1 or HTTP/2.
+"""Detects from the first bytes of a connection whether the client speaks HTTP/1 or HTTP/2.
 
-Its first bytes tell, and then its transport gets the protocol that understands them: so who speaks
-HTTP/1 is looked at once.  With TLS only those come here who have agreed on HTTP/2.
+The transport is then handed to the matching protocol, so the check runs once per connection. A TLS
+connection passes through here only if it has negotiated HTTP/2.
 """
 
 import asyncio
@@ -16,11 +16,11 @@ if TYPE_CHECKING:
 
 
 class ProtocolDetector(asyncio.Protocol):
-    """A new connection, until it is handed over."""
+    """The protocol of a new connection until its HTTP version is known."""
 
     __slots__ = ("_data", "_loop", "_owner", "_timer", "info", "transport")
 
-    #: What every connection of a server can be asked: nothing has been asked here.
+    #: Part of the interface of all connections. No request has been read yet.
     has_pending_request = False
 
     def __init__(
@@ -35,16 +35,16 @@ class ProtocolDetector(asyncio.Protocol):
 
     @property
     def is_open(self) -> bool:
-        """Whether the client is there."""
+        """Whether the client is still connected."""
         return self.transport is not None
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Take a connection."""
+        """Store the transport, and register with the server."""
         self.transport = cast(asyncio.Transport, transport)
         self._owner.connection_made(self)
 
     def data_received(self, data: bytes) -> None:
-        """Look at what the client begins with."""
+        """Compare the first bytes with the HTTP/2 preface."""
         if self._data:
             data = self._data + data
         if not PREFACE.startswith(data[: len(PREFACE)]):
@@ -58,7 +58,7 @@ class ProtocolDetector(asyncio.Protocol):
                 self._timer = self._loop.call_later(head_s, self._drop_slow)
 
     def eof_received(self) -> bool:
-        """Let HTTP/1 judge a request that breaks off with its first letters."""
+        """Pass an incomplete preface to the HTTP/1 protocol, which rejects it."""
         transport = self.transport
         if not self._data or transport is None:
             return False
@@ -67,17 +67,17 @@ class ProtocolDetector(asyncio.Protocol):
         return bool(successor.eof_received())
 
     def connection_lost(self, exc: BaseException | None) -> None:
-        """Forget the connection."""
+        """Stop the timer, and unregister from the server."""
         self.transport = None
         self._stop_timer()
         self._owner.connection_lost(self)
 
     def close_gracefully(self) -> None:
-        """End the connection: it was asked for nothing."""
+        """Close the connection, which has no pending request."""
         self.abort()
 
     def abort(self) -> None:
-        """End the connection."""
+        """Close the connection."""
         if self.transport is not None:
             self.transport.close()
 
@@ -91,6 +91,6 @@ class ProtocolDetector(asyncio.Protocol):
             self._timer = None
 
     def _drop_slow(self) -> None:
-        """Close on a client that has begun a request and does not go on."""
+        """Disconnect a client that has stalled in the middle of the preface."""
         self._owner.reached[Limit.HEAD_TIMEOUT] += 1
         self.abort()

@@ -1,8 +1,8 @@
-"""What a client sends, as events: heads, parts of bodies, or the words that end the connection.
+"""Parses the input of an HTTP/1 connection into events: heads, body parts and rejections.
 
-It is the automaton of one connection's incoming side, without I/O: it is fed bytes in any portions
-and gives one event after the other, so that a request is known before anything behind it is looked
-at, and a bad one spoils none before it.
+It is a state machine without I/O that accepts bytes in portions of any size. It returns one event
+at a time, so a malformed request does not affect the pipelined requests before it.
+
 Source: RFC 9112.
 """
 
@@ -13,12 +13,12 @@ from etcdpy.http.chunks import TRUNCATED, ChunkReader
 from etcdpy.http.request_head import CHUNKED, Head, HeadReader, find_end
 from etcdpy.settings.flags.limits import HEAD_BYTES_MAX
 
-# So many CR and LF after the body of a POST are skipped, for the sake of very old clients.
+# Up to this many CR and LF bytes are skipped after the body of a POST, for very old clients.
 _STRAY_BYTES_MAX = 4
 
 
 class BodyPart(NamedTuple):
-    """Some of the body of the request that began last; a `fault` ends it before its end."""
+    """A part of the current request's body. A non-empty `fault` ends the body prematurely."""
 
     data: bytes
     is_last: bool
@@ -26,7 +26,7 @@ class BodyPart(NamedTuple):
 
 
 class Rejection(NamedTuple):
-    """The end: what comes is no request; `data` are the last words, maybe none."""
+    """The input is not a valid request. Send `data`, which may be empty, and close."""
 
     data: bytes
     is_too_long: bool = False
@@ -36,7 +36,7 @@ Event = Head | BodyPart | Rejection
 
 
 class Receiver:
-    """The incoming side of one connection.  `feed` it, then take events until there is none."""
+    """The parser of one connection. Call `feed`, then `next_event` until it returns None."""
 
     __slots__ = (
         "_chunks",
@@ -56,44 +56,44 @@ class Receiver:
         self._heads = heads
         self._head_bytes_max = head_bytes_max
         self._is_first = True  # no request has been read
-        self._is_over = False  # after a refusal or fault: no boundary is known any more
+        self._is_over = False  # after an error, the start of the next request is unknown
         self._data = b""
-        self._position = 0  # in `_data`: what is before it has been given out
-        self._head = bytearray()  # one that has begun in an earlier portion
-        self._is_line_seen = False  # the first line of `_head`, and found good
-        self._stray_bytes = 0  # CR and LF that may still be skipped
-        self._left = 0  # bytes of the body that have not come
+        self._position = 0  # the first unparsed byte of `_data`
+        self._head = bytearray()  # an incomplete head
+        self._is_line_seen = False  # the first line of `_head` has been validated
+        self._stray_bytes = 0  # CR and LF bytes that may still be skipped
+        self._left = 0  # bytes of the body that have not arrived
         self._chunks: ChunkReader | None = None
 
     @property
     def has_begun_head(self) -> bool:
-        """Whether there is a head that is not whole."""
+        """Whether an incomplete head is buffered."""
         return bool(self._head)
 
     @property
     def is_idle(self) -> bool:
-        """Whether nothing is here that was not given out, nor a head that is not whole."""
+        """Whether there are no unparsed bytes and no incomplete head."""
         return self._position >= len(self._data) and not self._head
 
     @property
     def unread_bytes(self) -> int:
-        """How much has come that was not looked at, and may hold the next event."""
+        """The number of received bytes that have not been parsed yet."""
         return 0 if self._is_over else len(self._data) - self._position
 
     @property
     def truncation(self) -> bytes:
-        """Go's words for a body that ends here."""
+        """Go's error text for a body that is truncated at this point."""
         return TRUNCATED if self._chunks is None else self._chunks.truncation
 
     def feed(self, data: bytes) -> None:
-        """Take what has come."""
+        """Add received bytes."""
         if self._position < len(self._data):
             data = self._data[self._position :] + data
         self._data = data
         self._position = 0
 
     def end(self) -> Rejection | None:
-        """Hear that nothing more comes; returns what is to be said of a head that is not whole."""
+        """Handle EOF; return the rejection if a head is incomplete."""
         if self._is_over or not self._head:
             return None
         line = bytes(self._head).partition(b"\n")[0]
@@ -101,7 +101,7 @@ class Receiver:
         return self._reject(wire.rejection(400) if rejection is None else rejection)
 
     def next_event(self) -> Event | None:
-        """Return what comes next, None when that needs more bytes."""
+        """Return the next event, or None if more bytes are needed."""
         if self._is_over or self._position >= len(self._data):
             return None
         if self._chunks is not None:
@@ -114,7 +114,7 @@ class Receiver:
         return self._next_head()
 
     def take_whole_body(self) -> bytes | None:
-        """Return the body of the head that was the last event, None if it is not all here."""
+        """Return the body for the head that was just returned, or None if it is incomplete."""
         end = self._position + self._left
         if end > len(self._data) or self._chunks is not None:
             return None
@@ -159,7 +159,7 @@ class Receiver:
         self._stray_bytes = 0
 
     def _continue_head(self) -> bytes | None:
-        """Add what has come to the head that has begun; returns it when it is whole."""
+        """Add the received bytes to the incomplete head; return the head once it is complete."""
         searched = max(0, len(self._head) - 2)
         self._head += self._data[self._position :]
         self._position = len(self._data)
@@ -173,7 +173,7 @@ class Receiver:
         return whole
 
     def _wait(self) -> Rejection | None:
-        """Look at the first line of a head that is not whole, once it is there."""
+        """Validate the first line of an incomplete head as soon as that line has arrived."""
         if self._is_line_seen or not self._head:
             return None
         newline = self._head.find(b"\n")

@@ -1,9 +1,10 @@
-"""Request heads: where one ends, what etcd's HTTP server makes of it, and which words refuse it.
+"""Parses and validates HTTP/1 request heads (the request line and the headers) as etcd does.
 
-This decides what is a request at all, before anybody answers it.  Pure: bytes come in, a `Head` or
-the bytes of a refusal go out.  Rules for changing it: Go's net/http is the measure, in what it
-takes, in what it refuses and in the order of its checks; two readers of one stream that disagree
-about where a request ends are a security hole, so nothing behind this file parses a head again.
+The module does no I/O: it takes bytes and returns a `Head`, or the bytes of an error response.
+Rules for changing it: match Go's net/http in what it accepts, what it rejects and the order of its
+checks. Two parsers that disagree about where a request ends allow request smuggling, so no other
+code may parse a head again.
+
 Source: spec/v2/keys.md sections 1 and 19, spec/v2/errors.md section 4; RFC 9112.
 """
 
@@ -19,17 +20,17 @@ from etcdpy.base.strconv import INT64_MAX
 from etcdpy.http import target as targets
 from etcdpy.http import wire
 
-#: The size of a body that comes in chunks.
+#: The `body_size` of a chunked body.
 CHUNKED = -1
 
-# What a connection ends with when etcd's multiplexer finds no HTTP/1 in the first line.
+# etcd's multiplexer closes the connection without a response if the first line is not HTTP/1.
 SILENCE = b""
 
-# Blocks of header lines repeat from request to request; so many are remembered, of so many bytes.
+# Header blocks repeat from request to request, so they are cached, up to this count and size.
 _BLOCKS_MAX = 256
 _BLOCK_BYTES_MAX = 1024
 
-# The lines of nearly all requests, without a regular expression.
+# Nearly all request lines can be parsed with these tables, without a regular expression.
 _METHODS = {name: name.decode() for name in (b"GET", b"HEAD", b"PUT", b"POST", b"DELETE")}
 _VERSIONS = {b"HTTP/1.1": (1, 1), b"HTTP/1.0": (1, 0)}
 
@@ -40,9 +41,9 @@ _CONTROL = re.compile(rb"[\x00-\x08\x0a-\x1f\x7f]")
 _LENGTH = re.compile(rb"0*[0-9]{0,19}")
 _BAD_TRAILERS = frozenset((b"transfer-encoding", b"trailer", b"content-length"))
 _BLANK = b" \t"
-# What is never remembered.
+# This header is never cached.
 _SECRET = b"authorization"
-# A line that can be taken out, and leaves the rest of its block as it is.
+# An Authorization line that can be removed without changing the meaning of the other headers.
 _SECRET_LINE = re.compile(rb"(?m)^(?i:authorization): *([!-~]+(?: [!-~]+)*) *\r?\n(?![ \t])")
 _PLAIN_SECRET_PART = b"uthorization: "
 
@@ -54,11 +55,11 @@ _BAD_VERSION = wire.rejection(505, ": unsupported protocol version")
 
 
 class Fields:
-    """What a block of header lines says.
+    """The parsed headers of a request. Treat them as immutable: many requests share one object.
 
-    `authorization` is the first header of that name, which may be missing in `headers`;
-    `content_type` is the first one as it came; `has_expectation` says that there is an `Expect`.
-    Not to be changed: many requests share one.
+    `authorization` is the first Authorization header, which may be missing from `headers`.
+    `content_type` is the first Content-Type header, unparsed. `has_expectation` is true if there is
+    an Expect header.
     """
 
     __slots__ = (
@@ -88,7 +89,7 @@ class Fields:
         self.has_expectation = has_expectation
 
     def with_authorization(self, value: bytes) -> "Fields":
-        """Return the same fields with that header, which was taken out of the block."""
+        """Return a copy with the Authorization header that was removed before caching."""
         return Fields(
             self.headers,
             self.body_size,
@@ -100,7 +101,7 @@ class Fields:
 
 
 class Head:
-    """A request without its body, whose size is in bytes, or CHUNKED."""
+    """A request line and its headers. `fields.body_size` is in bytes, or CHUNKED."""
 
     __slots__ = ("fields", "is_http10", "method", "target")
 
@@ -112,7 +113,7 @@ class Head:
 
 
 class FieldError(ValueError):
-    """A line that is no header line; `cause` is Go's text."""
+    """A header line is malformed; `cause` is Go's error text."""
 
     def __init__(self, cause: bytes) -> None:
         super().__init__(cause)
@@ -120,9 +121,9 @@ class FieldError(ValueError):
 
 
 def find_end(data: bytes | bytearray, start: int = 0) -> int:
-    """Return the position after the empty line that ends a head or trailer, -1 for none.
+    """Return the position after the empty line that ends a head or trailer, or -1.
 
-    Lines end with LF; a CR before it belongs to the end.
+    Lines end with LF or CRLF.
     """
     end = data.find(b"\n\r\n", start)
     bare = data.find(b"\n\n", start, end + 1 if end >= 0 else len(data))
@@ -132,9 +133,9 @@ def find_end(data: bytes | bytearray, start: int = 0) -> int:
 
 
 def split_fields(block: bytes) -> Iterator[tuple[bytes, bytes]]:
-    """Yield names and values; a line that begins with a blank goes on with the one before.
+    """Yield header names and values. A line that starts with a blank continues the previous one.
 
-    Names are as they came; Go lets blanks in them pass here, to refuse them later.
+    Names are not normalised. Like Go, this accepts blanks in names, which are rejected later.
 
     Raises: FieldError.
     """
@@ -160,7 +161,7 @@ def split_fields(block: bytes) -> Iterator[tuple[bytes, bytes]]:
 
 
 def read_fields(block: bytes, *, is_http10: bool, needs_host: bool) -> Fields | bytes:
-    """Return what a block of header lines says, or its refusal; it ends with the empty line."""
+    """Parse a header block, including its empty line; return the fields or an error response."""
     try:
         fields = list(split_fields(block))
     except FieldError:
@@ -180,7 +181,7 @@ def read_fields(block: bytes, *, is_http10: bool, needs_host: bool) -> Fields | 
         return _BAD_NAME
     headers = CIMultiDict((_text(name), _text(value)) for name, value in fields)
     connection = values.get(b"connection", [])
-    if is_http10:  # and then "close" beside it has no meaning to Go
+    if is_http10:  # Go then ignores a "close" next to "keep-alive"
         is_keep_alive = b"keep-alive" in _options(connection[:1])
     else:
         is_keep_alive = b"close" not in _options(connection)
@@ -199,15 +200,15 @@ def _text(value: bytes) -> str:
 
 
 def _options(values: list[bytes]) -> set[bytes]:
-    """Return the lower-case members of headers that are lists."""
+    """Return the lower-case items of comma-separated header values."""
     return {option.strip(_BLANK).lower() for value in values for option in value.split(b",")}
 
 
 def _body_size(values: dict[bytes, list[bytes]], *, is_http10: bool) -> int | bytes:
-    """Return the body's size, or the refusal of headers that leave it in doubt.
+    """Return the size of the body, or an error response if the headers are ambiguous.
 
-    HTTP/1.0 has no transfer encodings.  A length beside chunks is refused as RFC 9112 allows;
-    Go drops it.
+    HTTP/1.0 has no transfer encodings. A chunked request with a Content-Length is rejected, as RFC
+    9112 allows; Go ignores the length instead.
     """
     encodings = [] if is_http10 else values.get(b"transfer-encoding", [])
     lengths = {value.strip() for value in values.get(b"content-length", [])}
@@ -221,7 +222,7 @@ def _body_size(values: dict[bytes, list[bytes]], *, is_http10: bool) -> int | by
 
 
 def _read_length(lengths: set[bytes]) -> int | bytes:
-    """Return the one length that is given, 0 for none, or the refusal of several and of others."""
+    """Return the Content-Length (0 if absent), or an error response if invalid or ambiguous."""
     digits = lengths.pop() if lengths else b""
     if lengths or not _LENGTH.fullmatch(digits):
         return _BAD_REQUEST
@@ -236,7 +237,7 @@ class _Line(NamedTuple):
 
 
 def _read_line(line: bytes, *, is_muxed: bool) -> _Line | bytes:
-    """Return a request line's parts, or its refusal."""
+    """Return the parts of a request line, or an error response."""
     name, _, rest = line.partition(b" ")
     target, _, protocol = rest.partition(b" ")
     version = _VERSIONS.get(protocol)
@@ -254,22 +255,24 @@ def _read_line(line: bytes, *, is_muxed: bool) -> _Line | bytes:
 
 
 class HeadReader:
-    """Judges heads, and remembers what blocks of header lines say, for they repeat.
+    """Parses request heads, and caches header blocks because they repeat.
 
-    One serves all connections of a port.  `is_muxed` says that etcd looks at the first line of a
-    connection to this port itself, before Go does.
+    One reader serves all connections of a port. `is_muxed` is true for a port on which etcd's
+    multiplexer checks the first line of a connection before Go's HTTP server does.
     """
 
     def __init__(self, *, is_muxed: bool) -> None:
         self._is_muxed = is_muxed
-        # By whether it is of HTTP/1.0 and needs a host: block to its meaning.
+        # The cache: (is_http10, needs_host) -> header block -> parsed fields.
         self._blocks: defaultdict[tuple[bool, bool], dict[bytes, Fields]] = defaultdict(dict)
         self._usual = self._blocks[False, True]
 
     def read(self, head: bytes, *, is_first: bool) -> Head | bytes:
-        """Return what a whole head says, or the bytes that end the connection, maybe none."""
+        """Parse a complete head. If it is invalid, return the error response, which may be
+        empty.
+        """
         first, _, block = head.partition(b"\n")
-        # The requests of nearly all clients, at a third of the cost (tests/http/measure.py).
+        # The fast path for nearly all requests, at a third of the cost (tests/http/measure.py).
         usual = self._usual.get(block) or self._find_authorized(block)
         if usual is not None:
             words = first.split(b" ")
@@ -289,14 +292,14 @@ class HeadReader:
         return Head(line.method, line.target, is_http10, fields)
 
     def check_line(self, line: bytes, *, is_first: bool) -> bytes | None:
-        """Return the refusal of a first line without its end, None for a good one."""
+        """Return the error response for a request line without its LF, or None if it is valid."""
         read = _read_line(line.removesuffix(b"\r"), is_muxed=is_first and self._is_muxed)
         return read if isinstance(read, bytes) else _check_target(read) or None
 
     def _find_authorized(self, block: bytes) -> Fields | None:
-        """Return what a block with one plain Authorization line says, None unless it is usual.
+        """Look up a block that has one simple Authorization line; return None on a cache miss.
 
-        Usual is a block whose rest is remembered: at a sixth of what `_read_fields` takes.
+        The rest of the block is the cache key. A hit takes a sixth of the time of `_read_fields`.
         """
         start = block.find(_PLAIN_SECRET_PART) - 1
         line = _SECRET_LINE.match(block, start) if start >= 0 else None
@@ -306,7 +309,7 @@ class HeadReader:
         return None if fields is None else fields.with_authorization(line[1])
 
     def _read_fields(self, block: bytes, *, is_http10: bool, needs_host: bool) -> Fields | bytes:
-        """Return what a block says, remembering it without the password that it may hold."""
+        """Parse a header block, and cache it without any credentials that it contains."""
         blocks = self._blocks[is_http10, needs_host]
         if block in blocks:
             return blocks[block]
@@ -324,7 +327,7 @@ class HeadReader:
 
 
 def _check_target(line: _Line) -> bytes:
-    """Return the refusal of a target, which Go looks at before any header; empty for none."""
+    """Return the error response for an invalid target, or no bytes. Go checks it before headers."""
     try:
         targets.split(line.target, line.method)
     except targets.TargetError:

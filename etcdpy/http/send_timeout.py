@@ -1,7 +1,7 @@
-"""Clients that do not read: how long what waits for them may stand still.
+"""The send timeout, which disconnects clients that have stopped reading.
 
-A closed transport still waits for them: one that is full is watched until it has been emptied or
-aborted, whatever becomes of the connection meanwhile.
+Even a closed transport waits for the client to read its buffer. So the timeout keeps running until
+the transport has drained or is aborted, whatever the state of the connection.
 """
 
 import asyncio
@@ -10,9 +10,9 @@ from etcdpy.http.limit_tracking import Limit, LimitCounts, Limits
 
 
 class SendTimeout:
-    """Watches one full transport from `begin` to `end`, which may come again and again.
+    """Aborts a full transport if its client reads nothing for `Limits.send_s`.
 
-    Aborts it when its client has taken nothing for as long as may be.
+    It runs from `start` to `stop`, and can be started again.
     """
 
     __slots__ = ("_left_bytes", "_loop", "_reached", "_timeout_s", "_timer", "_transport")
@@ -32,13 +32,13 @@ class SendTimeout:
         self._timer: asyncio.TimerHandle | None = None
 
     def start(self) -> None:
-        """Hear that the transport is full."""
+        """Start the timeout because the transport's write buffer is full."""
         if self._timer is None and self._timeout_s is not None:
             self._left_bytes = self._transport.get_write_buffer_size()
             self._timer = self._loop.call_later(self._timeout_s, self._check_progress)
 
     def stop(self) -> None:
-        """Hear that it is not any more, or is lost."""
+        """Stop the timeout because the transport has drained or is lost."""
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None

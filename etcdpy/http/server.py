@@ -1,7 +1,8 @@
-"""Server: takes clients on listening sockets, tells what they speak, and ends their connections.
+"""The base HTTP server: it accepts connections, detects their protocol and closes them.
 
-What their requests are answered with is a subclass's to say, in `serve`: a member's (`v2.server`)
-and a proxy's.  Nothing of a request is looked at before the server is ready.
+Subclasses, such as a member's (`v2.server`) and the proxies', handle requests in `serve`. No
+request is parsed before the server is ready.
+
 Source: spec/v2/cluster.md section 6, spec/v2/watch.md section 5.
 """
 
@@ -27,20 +28,20 @@ from etcdpy.http.wire import DateLine
 from etcdpy.http.write_batch import WriteBatch
 from etcdpy.tls.contexts import ServerTls
 
-#: Without a caller's bound: as many as a process can have descriptors on a stock Linux.
+#: The default connection limit: the most file descriptors a process can have on a stock Linux.
 CONNECTIONS_MAX = 1 << 20
 
-# How long stopping waits for bytes that were written already to leave, and how often it looks
-# whether those who may still be answered have been.
+# During shutdown: how long to wait for written bytes to be sent, and how often to check whether the
+# pending requests have finished.
 _FLUSH_S = 0.05
 _DRAIN_INTERVAL_S = 0.01
 
 
 class Server:
-    """Any number of listening sockets, made on the loop that serves them.
+    """Serves any number of listening sockets. Create it on the event loop that runs it.
 
-    Connections are accepted from `start` on and stay silent until `set_ready`; `stop` cuts them
-    within milliseconds, watches without the end of their bodies.
+    Connections are accepted after `start`, but get no response before `set_ready`. `stop` closes
+    them within milliseconds, without terminating the bodies of watch responses.
     """
 
     def __init__(
@@ -54,10 +55,10 @@ class Server:
         is_muxed: bool = False,
         spare_time: SpareTime | None = None,
     ) -> None:
-        """`connections_max` are held at once, more of them wait to be accepted.
+        """At most `connections_max` connections are open at once; others wait to be accepted.
 
-        Without `grpc`, HTTP/2 is served only where TLS has negotiated it.  `is_muxed`: without TLS
-        the first line tells gRPC and HTTP/1 apart, as on etcd's port for clients.
+        Without `grpc`, HTTP/2 is served only where TLS has negotiated it. With `is_muxed`, the
+        first line of a plain connection distinguishes gRPC from HTTP/1, as on etcd's client port.
         """
         self.loop = asyncio.get_running_loop()
         self.write_batch = WriteBatch(self.loop, spare_time or SpareTime())
@@ -68,7 +69,7 @@ class Server:
         self._connections_max = connections_max
         self._connections: set[Connection | Http2Connection | ProtocolDetector] = set()
         self.is_ready = False
-        self.serving_count = 0  # exchanges that are not ended, watches too
+        self.serving_count = 0  # open exchanges, including watches
         self._heads = {
             is_tls: HeadReader(is_muxed=is_muxed and not is_tls) for is_tls in (False, True)
         }
@@ -79,30 +80,30 @@ class Server:
         self.grpc = None if grpc is None else self._http2
         self._waiting_for_ready: dict[
             ProtocolDetector, bytes
-        ] = {}  # speak HTTP/2, and came before `set_ready`
-        self._tasks: set[asyncio.Task[None]] = set()  # of exchanges that take their time
+        ] = {}  # HTTP/2 clients that connected before `set_ready`
+        self._tasks: set[asyncio.Task[None]] = set()  # of asynchronous handlers
         self._acceptor: Acceptor | None = None
         self._is_stopping = False
 
-    # A subclass's part
+    # Implemented by subclasses
 
     def serve(self, exchange: Exchange) -> None:
-        """Answer a request, now or later; raises nothing."""
+        """Handle a request, now or later. This must not raise."""
         raise NotImplementedError
 
     def log_failure(self, error: BaseException) -> None:
-        """Log that a request met a bug of ours."""
+        """Log an unexpected exception from a handler."""
         raise NotImplementedError
 
-    # Life
+    # Lifecycle
 
     async def start(self, listeners: Sequence[Listener], tls: ServerTls | None = None) -> None:
-        """Accept connections on listening sockets, which are ours from now on."""
+        """Take ownership of the listening sockets, and start accepting connections."""
         self._acceptor = Acceptor(listeners, self._make_connection, self._connections_max, tls)
         self._acceptor.start()
 
     def set_ready(self) -> None:
-        """Begin to answer."""
+        """Start serving requests."""
         self.is_ready = True
         for connection in list(self._connections):
             if isinstance(connection, Connection):
@@ -114,10 +115,10 @@ class Server:
                 self.hand_over(detector, data, is_http2=True)
 
     async def stop(self, drain_s: float = 0.0) -> None:
-        """Close listeners and connections; returns when all tasks have ended.
+        """Close the listeners and connections, and wait until all tasks have ended.
 
-        Requests that came with TLS may take `drain_s` more, watches as well, and so may calls of
-        gRPC, but none of its streams.
+        Requests over TLS, including watches, get up to `drain_s` to finish. So do unary gRPC calls,
+        but not gRPC streams.
         """
         self._is_stopping = True
         if self._acceptor is not None:
@@ -134,7 +135,9 @@ class Server:
         await self._flush(transports)
 
     async def _drain(self, drain_s: float) -> None:
-        """Cut connections with TLS or gRPC when they have answered what they were asked."""
+        """Close TLS and gRPC connections gracefully, and wait up to `drain_s` for their
+        requests.
+        """
         serving = {c for c in self._connections if c.info.is_tls or isinstance(c, Http2Connection)}
         for connection in serving:
             connection.close_gracefully()
@@ -145,8 +148,8 @@ class Server:
             await asyncio.sleep(_DRAIN_INTERVAL_S)
 
     async def _flush(self, transports: list[asyncio.Transport]) -> None:
-        """Give written bytes a moment to leave, then abort those whose clients don't read."""
-        await asyncio.sleep(0)  # what was written in this turn leaves at its end
+        """Wait briefly for written bytes to be sent, then abort clients that do not read."""
+        await asyncio.sleep(0)  # batched writes are sent at the end of the iteration
         slow = [transport for transport in transports if transport.get_write_buffer_size()]
         if slow:
             await asyncio.sleep(_FLUSH_S)
@@ -155,18 +158,18 @@ class Server:
 
     @property
     def connection_count(self) -> int:
-        """How many connections are open."""
+        """The number of open connections."""
         return len(self._connections)
 
     @property
     def full_count(self) -> int:
-        """How often no more connections were accepted, because as many were open as may be."""
+        """How often accepting was paused because the connection limit was reached."""
         return 0 if self._acceptor is None else self._acceptor.full_count
 
-    # What connections call
+    # Called by connections
 
     def hand_over(self, connection: ProtocolDetector, data: bytes, *, is_http2: bool) -> None:
-        """Take a client whose first bytes are `data`, now or when clients are served."""
+        """Switch a connection to its protocol and pass it `data`; HTTP/2 waits for `set_ready`."""
         transport = connection.transport
         if transport is None or transport.is_closing():
             return
@@ -185,13 +188,13 @@ class Server:
         successor.data_received(data)
 
     def connection_made(self, connection: Connection | Http2Connection | ProtocolDetector) -> None:
-        """Take note of a new connection."""
+        """Register a new connection."""
         self._connections.add(connection)
-        if self._is_stopping:  # accepted before, made known after the others were cut
+        if self._is_stopping:  # accepted just before `stop` closed the others
             connection.abort()
 
     def connection_lost(self, connection: Connection | Http2Connection | ProtocolDetector) -> None:
-        """Take note that a connection has ended."""
+        """Unregister a closed connection."""
         self._connections.discard(connection)
         assert self._acceptor is not None
         self._acceptor.connection_closed()
@@ -215,27 +218,27 @@ class Server:
         except Exception as error:  # the other streams of the connection continue
             call.abort_with_error(error)
 
-    # Requests that take their time
+    # Asynchronous handlers
 
     def spawn(self, exchange: Exchange, serving: Coroutine[Any, Any, None]) -> None:
-        """Run in a task what ends an exchange in its own time."""
+        """Run a coroutine that ends the exchange, in a task that the server tracks."""
         self.track_task(exchange, self.loop.create_task(serving))
 
     def track_task(self, exchange: Exchange, task: "asyncio.Task[None]") -> None:
-        """End an exchange with its task, whatever becomes of that."""
+        """Track a handler's task, and end its exchange if the task fails or is cancelled."""
         self._tasks.add(task)
         task.add_done_callback(partial(self._served, exchange))
 
     def _served(self, exchange: Exchange, task: "asyncio.Task[None]") -> None:
         self._tasks.discard(task)
         error = None if task.cancelled() else task.exception()
-        if task.cancelled() or isinstance(error, ConnectionError):  # we stop, or the client is gone
+        if task.cancelled() or isinstance(error, ConnectionError):  # shutdown or disconnect
             exchange.abort()
         elif error is not None:
             self.fail(exchange, error)
 
     def fail(self, exchange: Exchange, error: BaseException) -> None:
-        """Answer a request that met a bug of ours."""
+        """Log a handler's exception, and respond with 500 or abort a response that has started."""
         self.log_failure(error)
         if exchange.is_begun:
             exchange.abort()

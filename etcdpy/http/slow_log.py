@@ -35,10 +35,10 @@ class SlowLog:
         return True
 
     def log(self, request: str, took_ns: int, details: Mapping[str, bytes | int]) -> None:
-        """Log a slow request.  `details` must not contain values, passwords or tokens."""
+        """Log a slow request. `details` must not contain values, passwords or tokens."""
         skipped, self._skipped_count = self._skipped_count, 0
         shown = {name: _quote(v) if isinstance(v, bytes) else v for name, v in details.items()}
-        suffix = f", and {skipped} others before it" if skipped else ""
+        suffix = f", as did {skipped} earlier requests that were not logged" if skipped else ""
         if shown:
             suffix += "; " + " ".join(f"{name}:{value}" for name, value in shown.items())
         took = format_duration(took_ns)

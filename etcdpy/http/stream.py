@@ -1,9 +1,10 @@
-"""HttpStream: presents one HTTP/2 stream to handlers as a connection with a single request.
+"""Presents one HTTP/2 stream to handlers as a connection with a single request.
 
-Handlers are the same for both versions of HTTP.  On a stream they get the framing of HTTP/1.0: they
-write a head and then the plain body, which ends with the exchange.  The head becomes a header
-block, and the body DATA frames.  A reset looks like a closed connection to the handler, and an
-exhausted flow-control window like a full socket buffer.
+Handlers are the same for both versions of HTTP. On a stream they get the framing of HTTP/1.0: they
+write a head and then the plain body, which ends with the exchange. The head becomes a header block,
+and the body becomes DATA frames. To the handler, a reset looks like a closed connection, and an
+exhausted flow-control window looks like a full socket buffer.
+
 Source: RFC 9113 section 8.
 """
 
@@ -56,7 +57,7 @@ class HttpStream:
         self._is_head_sent = False
         self._has_response_body = True
         self.info = ConnectionInfo(call.sender.is_tls, True, call.certificate_names)
-        self.is_half_closed = False  # always: a client that leaves resets the stream
+        self.is_half_closed = False  # never set: a departing client resets the stream
         self.is_writing_paused = False
         call.state = self
 
@@ -67,7 +68,7 @@ class HttpStream:
 
     @property
     def client_host(self) -> str:
-        """The address that the request comes from, empty for a unix socket."""
+        """The client's IP address, or an empty string for a unix socket."""
         transport = self.transport
         return "" if transport is None else host_of(transport.get_extra_info("peername"))
 
@@ -103,10 +104,10 @@ class HttpStream:
         self.server.serving_count += 1
         self._call.submit(partial(self.server.serve, exchange))
 
-    # What exchanges call
+    # Called by exchanges
 
     def write(self, data: bytes) -> None:
-        """Send bytes of the response.  A head must not be split between two calls."""
+        """Send bytes of the response. A head must not be split between two calls."""
         call = self._call
         if data and not self._is_head_sent:
             head, _, data = data.partition(b"\r\n\r\n")
@@ -136,11 +137,11 @@ class HttpStream:
         self._call.finish()
 
     def abort(self) -> None:
-        """Reset the stream, so that the client does not take half a response for all of it."""
+        """Reset the stream, so that the client sees that the response is incomplete."""
         self._call.reset(frames.INTERNAL_ERROR)
 
     def process_input(self) -> None:
-        """Do nothing: no request waits behind this one."""
+        """Do nothing, because a stream has no pipelined requests."""
 
     def _pause(self) -> None:
         if not self.is_writing_paused:
@@ -148,7 +149,7 @@ class HttpStream:
             if self._exchange is not None and self._exchange.responder is not None:
                 self._exchange.responder.pause_writing()
 
-    # What the call reports
+    # Called by `StreamEvents`
 
     def resume_writing(self) -> None:
         """Resume the handler because all of the queued response has been sent."""
@@ -158,7 +159,7 @@ class HttpStream:
                 self._exchange.responder.resume_writing()
 
     def leave_exchange(self) -> None:
-        """Notify the handler that no client reads its response any more."""
+        """Abandon the exchange, and notify its responder that the client is gone."""
         exchange, self._exchange = self._exchange, None
         if exchange is None:
             return

@@ -1,7 +1,8 @@
-"""From a request target to a path: decoding, cleaning, redirects, as Go's net/http does it.
+"""Decodes and cleans request targets, and builds redirects, as Go's net/http does.
 
-The path of a key is data: it must be taken from the raw bytes of the request line, decoded exactly
-once, and never be put right by a framework on its way.
+A key's path is data. It must be taken from the raw bytes of the request line and decoded exactly
+once, and no framework may normalise it on the way.
+
 Source: spec/v2/keys.md sections 1 and 2.
 """
 
@@ -13,34 +14,35 @@ from etcdpy.http.form import FormError, unescape
 
 _BAD_BYTE = re.compile(rb"[\x00-\x20\x7f]")
 _SCHEME = re.compile(rb"[A-Za-z][A-Za-z0-9+.-]*:")
-# By Go's rules, by which escapes in a host are for bytes above ASCII and the percent sign only.
+# Go's rules: a host may percent-encode only non-ASCII bytes and the percent sign itself.
 _USER = re.compile(rb"(?:[A-Za-z0-9\-._:~!$&'()*+,;=@]|%[0-9A-Fa-f]{2})*")
 _HOST = re.compile(
     rb"(?:[A-Za-z0-9\-._~!$&'()*+,;=:\[\]<>\"\x80-\xff]|%25|%[89A-Fa-f][0-9A-Fa-f])*"
 )
-# Nothing but a port follows the last bracket of a host that begins with one, else its last colon.
+# Only a port may follow the closing bracket of an IPv6 host, or the last colon of another host.
 _PORT = re.compile(rb"\[.*\](?::[0-9]*)?|(?!\[)(?:[^:]*|.*:[0-9]*)")
 _PATH_SAFE = "-_.~$&+,/:;=@"
 _HTML_ESCAPES = str.maketrans({"&": "&amp;", "<": "&lt;", ">": "&gt;", '"': "&#34;", "'": "&#39;"})
 
 
 class Target(NamedTuple):
-    """A request target, taken apart: the decoded path and the query as it came."""
+    """A parsed request target: the decoded path and the raw query."""
 
     path: bytes
     raw_query: bytes
 
 
 class TargetError(ValueError):
-    """The target is not one that a request line may carry."""
+    """The request target is invalid."""
 
 
 def split(raw: bytes, method: str = "GET") -> Target:
-    """Take a target apart; the host of an absolute one is ignored.
+    """Split a target into path and query; the host of an absolute URL is ignored.
 
-    `method` matters for CONNECT only, whose target may be a host.
+    `method` matters only for CONNECT, whose target may be a host.
 
-    Raises: TargetError for control bytes, bad escapes, and what is neither path nor URL.
+    Raises: TargetError for control bytes, bad escapes, or a target that is neither a path nor a
+        URL.
     """
     if _BAD_BYTE.search(raw):
         raise TargetError("control byte or space in the target")
@@ -56,9 +58,9 @@ def split(raw: bytes, method: str = "GET") -> Target:
 
 
 def host_of(raw: bytes, method: str) -> bytes:
-    """Return the host that a good target names itself, maybe with a port; empty for a path.
+    """Return the host and optional port of a valid absolute target, or no bytes for a path.
 
-    It goes before that of the header, by RFC 9112 section 3.2.2.
+    This host takes precedence over the Host header (RFC 9112 section 3.2.2).
     """
     text = raw.partition(b"?")[0]
     if text[:1] == b"/":
@@ -70,7 +72,7 @@ def host_of(raw: bytes, method: str) -> bytes:
 
 
 def _path_of_url(text: bytes) -> bytes:
-    """Return the path of `*` or of an absolute URL; what has a scheme and no slash has none."""
+    """Return the path of `*` or an absolute URL; it is empty if no slash follows the scheme."""
     if text == b"*":
         return text
     scheme = _SCHEME.match(text)
@@ -82,12 +84,12 @@ def _path_of_url(text: bytes) -> bytes:
     authority, slash, path = rest[2:].partition(b"/")
     user, _, host = authority.rpartition(b"@")
     if not (_USER.fullmatch(user) and _HOST.fullmatch(host) and _PORT.fullmatch(host)):
-        raise TargetError("no host in the URL")
+        raise TargetError("invalid host in the URL")
     return slash + path
 
 
 def clean(path: bytes) -> bytes:
-    """Return the shortest equal path; a trailing slash stays."""
+    """Return the shortest equivalent path, keeping a trailing slash."""
     if path[:1] == b"/" and b"//" not in path and b"/." not in path:
         return path
     kept: list[bytes] = []
@@ -102,7 +104,7 @@ def clean(path: bytes) -> bytes:
 
 
 def redirect_to(path: bytes, raw_query: bytes) -> tuple[bytes, bytes]:
-    """Return location and page of the redirect to a cleaned path; the query stays as it came."""
+    """Return the Location and the HTML body of a redirect to `path`, with the query unchanged."""
     url = quote_from_bytes(path, _PATH_SAFE).encode()
     if raw_query:
         url += b"?" + raw_query

@@ -1,7 +1,8 @@
-"""Traffic: what is counted of the requests for keys, and which of them took too long.
+"""Metrics and the slow-request log for v2 key requests.
 
-Every request for keys passes here, on whatever connection it came: it costs two additions and one
-look at the clock, since its beginning was looked up anyway.  Watches are not counted, as in etcd.
+Every key request is recorded here, whatever its connection. That costs two additions and one clock
+read, because the start time is already known. As in etcd, watches are not counted.
+
 Source: spec/v2/observability.md section 4 (`etcd_http_…`).
 """
 
@@ -11,18 +12,18 @@ from etcdpy.base.histograms import HTTP_BUCKETS, Histogram
 from etcdpy.http.limit_tracking import LimitCounts
 from etcdpy.http.slow_log import SlowLog
 
-#: What a quorum read is called.
+#: The method label of a quorum read.
 QUORUM_GET = "QGET"
 METHODS = ("GET", "HEAD", "PUT", "POST", "DELETE", QUORUM_GET)
-#: A request that takes longer is worth a line.
+#: A request that takes longer is logged.
 SLOW_NS = 1_000_000_000
 
 
 class Traffic:
-    """The counters of all listeners of a member.
+    """The request counters for all listeners of a member.
 
-    A method is that of the request, `QGET` for a quorum read.  `failed` is by status and method,
-    `reached` by the limit that was reached.
+    The method is the HTTP method, or `QGET` for a quorum read. `failed` is keyed by status and
+    method, and `reached` by the limit that was reached.
     """
 
     def __init__(self) -> None:
@@ -35,7 +36,7 @@ class Traffic:
         self._slow = SlowLog(SLOW_NS)
 
     def succeeded(self, method: str, path: bytes, took_ns: int) -> None:
-        """Count a request that was answered with what it asked for."""
+        """Record a successful request, and log it if it was slow."""
         self.durations[method].observe(took_ns)
         if took_ns > SLOW_NS and self._slow.is_due():
             self._slow.log(f"method:{method} path:{path.decode('utf-8', 'replace')}", took_ns, {})

@@ -1,6 +1,7 @@
-"""Responses as values and as bytes: status lines, header blocks and framing of HTTP/1.x.
+"""HTTP/1.x responses as values and as bytes: status lines, header blocks and framing.
 
-It knows HTTP but neither sockets nor etcd's store.
+This module knows nothing of sockets or of etcd's store.
+
 Source: spec/v2/keys.md sections 16 and 17.
 """
 
@@ -12,7 +13,7 @@ from typing import NamedTuple
 
 
 def cors_lines(origin: str) -> bytes:
-    """Return the lines that let pages of `origin` read an answer."""
+    """Return the CORS header lines that let pages from `origin` read a response."""
     return (
         b"Access-Control-Allow-Headers: accept, content-type, authorization\r\n"
         b"Access-Control-Allow-Methods: POST, GET, OPTIONS, PUT, DELETE\r\n"
@@ -26,17 +27,18 @@ TEXT_TYPE = b"Content-Type: text/plain; charset=utf-8\r\n"
 NOSNIFF = b"X-Content-Type-Options: nosniff\r\n"
 CONTINUE = b"HTTP/1.1 100 Continue\r\n\r\n"
 
-# A longer body is sent chunked: etcd's writer learns its length only after its buffer is full.
+# A longer body is sent chunked, as by etcd, which knows the length only if it fits its buffer.
 UNCHUNKED_BYTES_MAX = 2048
 
 LAST_CHUNK = b"0\r\n\r\n"
 
 
 class Caller(NamedTuple):
-    """Who sends a request, as far as the connection tells.
+    """The credentials that a request carries.
 
-    `authorization` is that header as it came.  `certificate_names` are the common names of the
-    client's verified certificates, its own first, on a listener where these stand for users.
+    `authorization` is the raw Authorization header. `certificate_names` are the common names in the
+    client's verified chain, leaf first, if the listener uses client certificates for
+    authentication.
     """
 
     authorization: bytes = b""
@@ -44,7 +46,7 @@ class Caller(NamedTuple):
 
 
 class Request(NamedTuple):
-    """A request as a value, for parsers: path decoded, query and form as they came."""
+    """A request as input for parsers. The path is decoded; the query and the body are raw."""
 
     method: str
     path: bytes
@@ -55,9 +57,10 @@ class Request(NamedTuple):
 
 
 class Response(NamedTuple):
-    """An answer.  `headers` holds whole lines; framing, Date and CORS lines are added by `encode`.
+    """A response. `headers` holds complete lines; `encode` adds framing, Date and CORS headers.
 
-    A bare one is of the connection, not of a resource: no CORS lines, and a refusal ends it.
+    `is_bare` omits the CORS headers, for responses that concern the connection and not a resource.
+    `is_closing` closes the connection afterwards.
     """
 
     status: int
@@ -69,7 +72,7 @@ class Response(NamedTuple):
 
 
 class Framing(NamedTuple):
-    """How the request wants to be answered."""
+    """The properties of a request that determine how its response is framed."""
 
     is_head: bool = False
     is_http10: bool = False
@@ -78,7 +81,7 @@ class Framing(NamedTuple):
 
 PLAIN = Framing()
 
-#: The JSON gateway's status for a cancelled call.  It is in no RFC, so Go has no phrase for it.
+#: The JSON gateway's status for a cancelled call. It is in no RFC, so Go has no phrase for it.
 _CLIENT_CLOSED = {499: "status code 499"}
 _REASONS = {status.value: status.phrase for status in HTTPStatus} | _CLIENT_CLOSED
 _STATUS_LINES = {
@@ -89,7 +92,7 @@ _STATUS_LINES = {
 
 
 def status_line(status: int, is_http10: bool = False) -> bytes:
-    """Return the first line of an answer, in Go's words."""
+    """Return the status line of a response, with Go's reason phrase."""
     known = _STATUS_LINES.get((status, is_http10))
     return known or f"HTTP/1.{0 if is_http10 else 1} {status} status code {status}\r\n".encode()
 
@@ -123,21 +126,21 @@ def encode(response: Response, framing: Framing, date: bytes, cors: bytes = CORS
 
 
 def _connection_line(response: Response, framing: Framing) -> bytes:
-    """Return the Connection header that tells what `is_keep_alive` decides, where etcd sends one."""
+    """Return the Connection header that matches `is_keep_alive`, if etcd would send one."""
     if framing.is_http10:
         return b"Connection: keep-alive\r\n" if is_keep_alive(response, framing) else b""
     return b"" if is_keep_alive(response, framing) else b"Connection: close\r\n"
 
 
 def is_keep_alive(response: Response, framing: Framing) -> bool:
-    """Tell whether the connection can take another request after this response."""
+    """Return whether the connection can serve another request after this response."""
     if response.is_closing or not framing.is_keep_alive:
         return False
     return not framing.is_http10 or len(response.body) <= UNCHUNKED_BYTES_MAX
 
 
 def encode_stream_head(headers: bytes, framing: Framing, date: bytes, cors: bytes = CORS) -> bytes:
-    """Return the head of a response whose body comes in chunks, as events happen."""
+    """Return the head of a streaming response."""
     tail = b""
     if not framing.is_http10:
         tail = b"" if framing.is_keep_alive else b"Connection: close\r\n"
@@ -152,7 +155,7 @@ def chunk(data: bytes) -> bytes:
 
 
 def rejection(status: int, detail: str = "") -> bytes:
-    """Return the whole answer to a request that is not HTTP enough for a handler; it ends all."""
+    """Return the error response to a malformed request; it announces that the connection closes."""
     reason = f"{status} {_REASONS[status]}{detail}"
     return (
         f"HTTP/1.1 {reason}\r\nContent-Type: text/plain; charset=utf-8\r\n"
@@ -172,7 +175,7 @@ def text(status: int, body: bytes, headers: bytes = b"") -> Response:
 
 
 def message(status: int, words: bytes, headers: bytes = b"") -> Response:
-    """Return the error object of the routes other than keys; `words` is a JSON string."""
+    """Return the JSON error of v2 routes other than keys; `words` is an encoded JSON string."""
     return Response(status, JSON_TYPE + headers, b'{"message":%b}' % words)
 
 
@@ -180,12 +183,12 @@ NOT_FOUND = text(404, b"404 page not found\n")
 
 
 def method_not_allowed(allowed: bytes) -> Response:
-    """Return the 405 that names the methods a path has."""
+    """Return a 405 response that lists the allowed methods."""
     return text(405, b"Method Not Allowed\n", b"Allow: %b\r\n" % allowed)
 
 
 class DateLine:
-    """The Date header, made anew once a second."""
+    """The Date header line, cached for one second."""
 
     def __init__(self, clock: Callable[[], float] = time.time) -> None:
         self._clock = clock
@@ -193,7 +196,7 @@ class DateLine:
         self._line = b""
 
     def __call__(self) -> bytes:
-        """Return the header line of now."""
+        """Return the header line for the current time."""
         second = int(self._clock())
         if second != self._second:
             self._second = second
@@ -202,5 +205,5 @@ class DateLine:
 
 
 def http_date(second: int) -> bytes:
-    """Return a Date line; not by strftime, whose names follow the process's locale."""
+    """Return a Date header line. strftime is avoided because its names depend on the locale."""
     return f"Date: {formatdate(second, usegmt=True)}\r\n".encode()

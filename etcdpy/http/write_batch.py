@@ -1,8 +1,8 @@
-"""What leaves at the end of the loop's turn: the answers that were made in it, one after the other.
+"""Batches the responses of one event loop iteration, and writes them together at its end.
 
-A client that sleeps is woken by the write of its answer, which costs more than the write itself; by
-a row of writes it is woken once.  A seventh more is answered so at 64 connections and more, and at
-one connection nothing is lost.
+Waking a sleeping client process costs more than the write itself, and consecutive writes wake it
+only once. This raises throughput by a seventh at 64 or more connections, and costs nothing at one
+connection.
 """
 
 import asyncio
@@ -10,12 +10,12 @@ import asyncio
 from etcdpy.base.spare_time import SpareTime
 from etcdpy.http.busy_wait import BusyWait
 
-# More than that is not held back for one client.
+# A client's batch is written immediately when it exceeds this size.
 HELD_BYTES_MAX = 16 * 1024
 
 
 class WriteBatch:
-    """The answers of one server that have not been written yet, by the transport they are for."""
+    """The unwritten responses of one server, by transport."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop, spare_time: SpareTime) -> None:
         self._loop = loop
@@ -23,7 +23,7 @@ class WriteBatch:
         self._data: dict[asyncio.Transport, bytes] = {}
 
     def add(self, transport: asyncio.Transport, data: bytes) -> None:
-        """Write `data` soon, behind what waits for this transport already."""
+        """Queue `data` after the bytes already queued for this transport."""
         waiting = self._data
         if not waiting:
             self._loop.call_soon(self._write_all)
@@ -35,7 +35,7 @@ class WriteBatch:
             self.flush(transport)
 
     def flush(self, transport: asyncio.Transport) -> None:
-        """Write now what waits for this transport: what comes next must not overtake it."""
+        """Write this transport's queued bytes now, so that a direct write cannot overtake them."""
         data = self._data.pop(transport, None)
         if data is not None:
             transport.write(data)
@@ -43,7 +43,7 @@ class WriteBatch:
     def _write_all(self) -> None:
         waiting, self._data = self._data, {}
         for transport, data in waiting.items():
-            if not transport.is_closing():  # a client that is gone
+            if not transport.is_closing():  # the client may have disconnected
                 transport.write(data)
         if len(waiting) == 1:
             self.busy_wait.begin()

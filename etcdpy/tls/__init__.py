@@ -1,8 +1,8 @@
-"""TLS: what a connection is secured with, and whom it lets in.
+"""TLS contexts and certificate verification.
 
-`contexts` makes OpenSSL's contexts of an operator's files, again whenever these change;
-`certificates` and `ciphers` are its rules on plain values; `self_signed` makes certificates for
-`--auto-tls`.  A connection that verifies the other side is a `session` of `engine`, and
-`chains` decides by Go's rules whether its certificates are valid.
-It knows nothing of HTTP or of settings: `startup.tls_setup` brings these together.
+`contexts` builds OpenSSL contexts from the configured files, and reloads them when the files
+change. `certificates` and `ciphers` hold rules on plain values, and `self_signed` generates
+certificates for `--auto-tls`. A connection that verifies its peer uses a `session` of `engine`, and
+`chains` validates the peer's certificates by Go's rules. This package knows nothing of HTTP or of
+flags; the `startup` package connects them.
 """

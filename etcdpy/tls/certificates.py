@@ -1,9 +1,9 @@
-"""Host names in verified certificates, and revocation lists.
+"""Host name matching for verified certificates, and parsing of revocation lists.
 
-All of it is rules on plain values: which names a certificate has, whether one of them is a host's,
-which serial numbers a revocation list holds.  Go's rules, for these decide who gets in: a host is
-compared with the alternative names only, never with the common name, and a revocation list counts
-by its serial numbers alone.
+These functions work on plain values. Like etcd, they follow Go's rules for certificates: a host is
+compared only with the subject alternative names, never with the common name, and only the serial
+numbers of a revocation list are used.
+
 Source: spec/v2/tls.md sections 3 and 4; RFC 5280 section 5.1, RFC 6125 section 6.4.
 """
 
@@ -23,7 +23,7 @@ _TIMES = (Tag.UTC_TIME, Tag.GENERALIZED_TIME)
 
 @dataclass(frozen=True, slots=True)
 class CertificateNames:
-    """Whom a verified certificate speaks for."""
+    """The names and the serial number of a verified certificate."""
 
     common_name: str = ""
     ips: tuple[str, ...] = ()
@@ -32,7 +32,7 @@ class CertificateNames:
 
 
 def find_host_mismatch(names: CertificateNames, host: str) -> str:
-    """Return why a certificate is not one for `host`, in Go's words; nothing if it is."""
+    """Return Go's error text if the certificate is not valid for `host`, or an empty string."""
     literal = host[1:-1] if host.startswith("[") and host.endswith("]") else host
     if is_ip(literal):
         if not names.ips:
@@ -52,7 +52,7 @@ def find_host_mismatch(names: CertificateNames, host: str) -> str:
 
 
 def is_peer_name(patterns: Sequence[str], resolved: str) -> bool:
-    """Tell whether a name that an address resolves to is one of a certificate's host names."""
+    """Return whether the result of a reverse DNS lookup matches a certificate's host names."""
     name = resolved.removesuffix(".")
     return any(
         name.endswith(pattern[1:]) if pattern.startswith("*.") else name == pattern
@@ -61,9 +61,9 @@ def is_peer_name(patterns: Sequence[str], resolved: str) -> bool:
 
 
 def parse_revoked(content: bytes) -> frozenset[int]:
-    """Return the serial numbers of a revocation list, PEM or DER.
+    """Return the serial numbers in a PEM or DER revocation list.
 
-    Raises: ValueError where it is none.
+    Raises: ValueError if the content is not a revocation list.
     """
     pem = _PEM.search(content)
     try:
@@ -73,7 +73,7 @@ def parse_revoked(content: bytes) -> frozenset[int]:
 
 
 def _revoked_serials(content: bytes) -> Iterator[int]:
-    """Yield the serials.  Raises: IndexError or ValueError for another structure."""
+    """Yield the revoked serial numbers. Raises: IndexError or ValueError for malformed input."""
     signed, _, _ = single(content).children()
     fields = signed.children()
     at = 1 if fields[0].tag == Tag.INTEGER else 0  # the version may be left out
@@ -89,7 +89,7 @@ def _revoked_serials(content: bytes) -> Iterator[int]:
 
 
 def _plain_ip(text: str) -> str:
-    """Return an address in its one short form, what is none as it is."""
+    """Return an IP address in its canonical form, or other text unchanged."""
     try:
         return plain_ip(text.strip())
     except ValueError:
@@ -97,9 +97,9 @@ def _plain_ip(text: str) -> str:
 
 
 def _is_match(pattern: str, host: str) -> bool:
-    """Tell whether a host name is that of a certificate; `*` stands for one whole first label."""
+    """Return whether a host matches a certificate's name; `*` matches the whole first label."""
     if not _HOST.fullmatch(host) or ".." in host:
-        return pattern == host != ""  # no host name: nothing but the same text
+        return pattern == host != ""  # an invalid host name only matches exactly
     host = host.removesuffix(".")
     if pattern.startswith("*."):
         _, dot, rest = host.partition(".")

@@ -1,7 +1,7 @@
-"""Certificate chain verification by Go's rules, which decide whom etcd accepts.
+"""Certificate chain verification by Go's rules, so that we accept what etcd accepts.
 
 OpenSSL builds a single chain, guided by key identifiers, and also checks the leaf's key usage and
-Netscape type.  Go tries every issuer with the right name and checks only the extended key usage.
+Netscape type. Go tries every issuer with the right name and checks only the extended key usage.
 A change here must never accept a chain that Go rejects: `tests/tls/kinds.py` lists the cases that
 are compared with etcd.
 Source: the documentation of Go's crypto/x509.Certificate.Verify; RFC 5280 section 6.1.
@@ -16,25 +16,25 @@ from etcdpy.tls.signatures import find_key, is_signed_by
 from etcdpy.tls.verdicts import Verdict, rejection
 from etcdpy.tls.x509 import Certificate, Usage, parse_certificate
 
-#: Issuers that are tried for one chain, as in Go.  It bounds the work that a stranger can cause.
+#: Issuers tried for one chain, as in Go. This limits the work that an unknown client can cause.
 SIGNATURE_CHECKS_MAX = 100
-#: Verified chains that are remembered, so that a client that reconnects costs no signature check.
+#: The size of the cache of verified chains, which saves signature checks when clients reconnect.
 REMEMBERED_MAX = 1024
-#: A client chooses what it presents, so larger lists of certificates are not remembered.
+#: A client chooses what it presents, so larger lists of certificates are not cached.
 REMEMBERED_BYTES_MAX = 8192
 
 Chain = tuple[Certificate, ...]
 
 
 class Verified(NamedTuple):
-    """What the other side presented, and a valid chain for it; both start with the leaf."""
+    """The certificates that the peer presented, and a valid chain; both start with the leaf."""
 
     presented: Chain
     chain: Chain
 
 
 class TrustStore:
-    """The trusted certificates, and the use that the other side's certificate must allow."""
+    """The trusted certificates, and the key usage that a peer's certificate must allow."""
 
     def __init__(self, roots: Iterable[Certificate], usage: Usage) -> None:
         self.usage = usage
@@ -52,7 +52,7 @@ class TrustStore:
         return certificate in self._roots.get(certificate.subject, ())
 
     def verify(self, presented: tuple[bytes, ...], now_s: float) -> Verified:
-        """Verify the DER certificates that the other side sent, of which the first is its own.
+        """Verify the DER certificates that the peer sent, leaf first.
 
         Raises: ssl.SSLCertVerificationError.
         """
@@ -71,7 +71,7 @@ class TrustStore:
         return verified
 
     def _find_chain(self, presented: Chain, now_s: float) -> Chain:
-        """Return the first valid chain.  Raises: ssl.SSLCertVerificationError."""
+        """Return the first valid chain. Raises: ssl.SSLCertVerificationError."""
         leaf = presented[0]
         if find_key(leaf) is None:
             raise rejection(Verdict.UNSUPPORTED_KEY)
@@ -126,7 +126,7 @@ class _Search:
 
 
 def _is_same(one: Certificate, other: Certificate) -> bool:
-    """Return whether two certificates are of one entity, which may appear only once in a chain."""
+    """Return whether two certificates name the same entity, which a chain may hold only once."""
     return (
         one.subject == other.subject
         and one.public_key == other.public_key
@@ -139,7 +139,7 @@ def _is_current(certificate: Certificate, now_s: float) -> bool:
 
 
 def _find_own_fault(certificate: Certificate, now_s: float) -> Verdict | None:
-    """Return what makes a certificate invalid in any chain."""
+    """Return the defect that makes a certificate invalid in any chain, if it has one."""
     if certificate.has_unhandled_extension:
         return Verdict.CRITICAL_EXTENSION
     if now_s < certificate.not_before_s:

@@ -1,7 +1,8 @@
-"""Cipher suites and versions: their names in Go, which flags take, and in OpenSSL.
+"""Maps Go's names of cipher suites and TLS versions, which the flags use, to OpenSSL's.
 
-Suites of TLS 1.3 can't be chosen, in Go neither: they are taken and have no effect.  Suites that no
-OpenSSL of today has are taken too, since a list of etcd's may name them beside others.
+As in Go, TLS 1.3 suites cannot be configured: their names are accepted and have no effect. Suites
+that current OpenSSL versions lack are also accepted, because an etcd configuration may list them.
+
 Source: spec/v2/tls.md section 3.
 """
 
@@ -11,7 +12,7 @@ from collections.abc import Sequence
 _TLS13 = ("TLS_AES_128_GCM_SHA256", "TLS_AES_256_GCM_SHA384", "TLS_CHACHA20_POLY1305_SHA256")
 
 _VERSIONS = {"TLS1.2": ssl.TLSVersion.TLSv1_2, "TLS1.3": ssl.TLSVersion.TLSv1_3}
-#: Go's names to OpenSSL's.
+#: OpenSSL's name for each of Go's names; empty if the suite has no effect.
 SUITES: dict[str, str] = {
     **dict.fromkeys(_TLS13, ""),
     "TLS_RSA_WITH_AES_128_CBC_SHA": "AES128-SHA",
@@ -47,7 +48,7 @@ def to_openssl(names: Sequence[str]) -> str:
 
 
 def limit_versions(context: ssl.SSLContext, lowest: str, highest: str) -> None:
-    """Let `context` speak these versions and those in between; an empty one is the widest."""
+    """Limit `context` to this range of TLS versions; an empty string selects the default."""
     context.minimum_version = _VERSIONS[lowest or "TLS1.2"]
     if highest:
         context.maximum_version = _VERSIONS[highest]

@@ -1,7 +1,7 @@
-"""The common name in a certificate of our own, where it must have none.
+"""Finds a common name in one of our own certificates, for callers that must reject it.
 
-Like `self_signed` it needs the package `cryptography`, for OpenSSL shows only others' certificates:
-it is imported when such a certificate is to be looked at.
+`ssl` only exposes the peer's certificate, so this needs `cryptography`. Like `self_signed`, the
+module is imported only when it is used.
 """
 
 from pathlib import Path
@@ -11,9 +11,9 @@ from cryptography.x509.oid import NameOID
 
 
 def find_common_name(path: str) -> str:
-    """Return the common name in a file of certificates, empty if none has one.
+    """Return the first common name in a PEM file of certificates, or an empty string.
 
-    Raises: OSError, ValueError for what is no such file.
+    Raises: OSError; ValueError if the file does not hold PEM certificates.
     """
     for certificate in x509.load_pem_x509_certificates(Path(path).read_bytes()):
         for attribute in certificate.subject.get_attributes_for_oid(NameOID.COMMON_NAME):

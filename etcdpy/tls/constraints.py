@@ -14,7 +14,7 @@ from etcdpy.tls.x509 import Certificate, Name, NameKind
 
 _ANY_POLICY = "2.5.29.32.0"
 _DOMAIN = re.compile(rb"[!-\-/-~]+(?:\.[!-\-/-~]+)*")
-#: Quoted local parts are left out: they have several spellings, which could evade an exclusion.
+#: Quoted local parts are not accepted: they have several spellings, which could evade an exclusion.
 _MAILBOX = re.compile(rb"[\w!#$%&'*+/=?^`{|}~.-]+@([^@]+)")
 
 

@@ -1,9 +1,9 @@
-"""TLS: contexts made of an operator's files, made anew when the files change.
+"""TLS contexts that are built from the configured files, and rebuilt when the files change.
 
-Nearly everything that depends on OpenSSL, and on what Python shows of it, is here.  Rules for
-changing it: the files are looked at before each handshake and each dial, so that certificates,
-keys, authorities and revocation lists are replaced without a restart; a pair that can't be used
-(half of it is written) leaves the former one in use.
+Rules for changing this module: the files are checked before each handshake and each dial, so that
+certificates, keys, CAs and revocation lists can be replaced without a restart. If a new key pair is
+unusable, for example because it is half written, the previous one stays in use.
+
 Source: spec/v2/tls.md sections 1 to 4.
 """
 
@@ -31,29 +31,31 @@ from etcdpy.tls.verifying import VerifyingContext
 
 log = logging.getLogger("etcdpy.embed")
 
-#: What may be spoken behind the handshake, by the names that are agreed on there.
+#: The ALPN protocol names.
 HTTP1 = "http/1.1"
 HTTP2 = "h2"
-#: OpenSSL's X509_V_FLAG_POLICY_CHECK, for which `ssl` has no name.  Go always checks policies.
+#: OpenSSL's X509_V_FLAG_POLICY_CHECK, for which `ssl` has no name. Go always checks policies.
 _POLICY_CHECK = 0x80
 
 
 class _Tls:
-    """A context of files, with the last one that could be used."""
+    """A context that is reloaded from files, and falls back to the last usable one."""
 
     def __init__(self, settings: TlsSettings, make: Callable[[], ssl.SSLContext]) -> None:
         self.settings = settings
         paths = (settings.cert_file, settings.key_file, settings.trusted_ca_file)
         self._files = FromFiles(paths, make)
         self._last: ssl.SSLContext | None = None
-        self._logged_error = ""  # said last
+        self._logged_error = ""  # so that each error is logged only once
 
     def check(self) -> None:
-        """Read the files now.  Raises: TlsError, with etcd's text."""
+        """Read the files now. Raises: TlsError, with etcd's text."""
         self._last = self._files.get()
 
     def context(self) -> ssl.SSLContext:
-        """Return the context for a handshake of now.  Raises: TlsError if there never was one."""
+        """Return the context for a new handshake. Raises: TlsError if the files never were
+        usable.
+        """
         try:
             self._last = self._files.get()
         except TlsError as error:
@@ -68,32 +70,34 @@ class _Tls:
 
 
 class ServerTls(_Tls):
-    """TLS of listeners: a context for each handshake, then the check of who came."""
+    """TLS for listeners: a context for each handshake, and the check of the client afterwards."""
 
     def __init__(self, settings: TlsSettings, *, has_http2: bool = False) -> None:
-        """Raises: TlsError for files that can't be used, with etcd's text."""
-        # In the order of preference.  A client that offers both may need gRPC, and so HTTP/2.
+        """Raises: TlsError with etcd's text if the files are unusable."""
+        # In the order of preference. A client that offers both may need gRPC, and so HTTP/2.
         protocols = [HTTP2, HTTP1] if has_http2 else [HTTP1]
         super().__init__(settings, lambda: _server_context(settings, protocols))
         self.check()
-        #: Returns a client's common names, where these are users.  Raises: NotAdmittedError.
+        #: Returns a client's common names, if they identify users. Raises: NotAdmittedError.
         self.admit = Verification(settings).admit
 
 
 class ClientTls(_Tls):
-    """TLS of outgoing connections; nothing is read before `check`, or a dial that needs it."""
+    """TLS for outgoing connections. The files are first read by `check` or by the first dial."""
 
     def __init__(self, settings: TlsSettings = NO_SETTINGS, *, is_blocking: bool = False) -> None:
-        """`is_blocking` is for blocking sockets, which seldom need pyOpenSSL: it loads later."""
+        """`is_blocking` is for blocking sockets; they rarely need pyOpenSSL, so it is loaded
+        late.
+        """
         super().__init__(settings, lambda: _client_context(settings, is_blocking=is_blocking))
-        #: The name for which a peer must be certified, None for that of its URL.
+        #: The name that a peer's certificate must match, or None for the host in the peer's URL.
         self.server_name = settings.server_name or None
         #: The local IP address from which peers are dialled; empty if the system chooses it.
         self.source_address = ""
 
 
 def _check_pair(settings: TlsSettings) -> None:
-    """Refuse settings that contradict each other.  Raises: TlsError."""
+    """Raise TlsError if the key pair is incomplete or the settings contradict each other."""
     if not settings.cert_file or not settings.key_file:
         raise TlsError(
             "KeyFile and CertFile must both be present"
@@ -108,7 +112,7 @@ def _check_pair(settings: TlsSettings) -> None:
 
 
 def _server_context(settings: TlsSettings, protocols: list[str]) -> ssl.SSLContext:
-    """Raises: TlsError."""
+    """Build a server context. Raises: TlsError."""
     _check_pair(settings)
     is_verifying = bool(settings.trusted_ca_file) or settings.client_cert_auth
     context = (VerifyingContext if is_verifying else AlertingContext)(ssl.PROTOCOL_TLS_SERVER)
@@ -122,7 +126,7 @@ def _server_context(settings: TlsSettings, protocols: list[str]) -> ssl.SSLConte
 
 
 def _client_context(settings: TlsSettings, *, is_blocking: bool = False) -> ssl.SSLContext:
-    """Raises: TlsError."""
+    """Build a client context. Raises: TlsError."""
     if not settings.is_empty:
         _check_pair(settings)
     kind = ssl.SSLContext if settings.is_self_signed else VerifyingContext
@@ -141,14 +145,14 @@ def _client_context(settings: TlsSettings, *, is_blocking: bool = False) -> ssl.
 
 
 def _set_up(context: ssl.SSLContext, settings: TlsSettings) -> None:
-    """Set what both sides have in common.  Raises: TlsError."""
+    """Apply the settings that servers and clients share. Raises: TlsError."""
     limit_versions(context, settings.min_version, settings.max_version)
-    context.options |= ssl.OP_NO_RENEGOTIATION  # as with Go; OpenSSL 3 has it so by itself
+    context.options |= ssl.OP_NO_RENEGOTIATION  # as in Go; already the default in OpenSSL 3
     if settings.cipher_suites:
         ciphers = to_openssl(settings.cipher_suites)
         if ciphers:
             context.set_ciphers(ciphers)
-        else:  # suites of TLS 1.3 only
+        else:  # only TLS 1.3 suites are listed
             context.minimum_version = ssl.TLSVersion.TLSv1_3
     if settings.is_empty:
         return
@@ -165,13 +169,13 @@ def _set_up(context: ssl.SSLContext, settings: TlsSettings) -> None:
 
 
 def _no_password() -> str:
-    """Give an encrypted key no password: OpenSSL would ask for it on the terminal."""
+    """Reject an encrypted key; otherwise OpenSSL would prompt for its password on the terminal."""
     raise ValueError("the key is encrypted")
 
 
 def _trust(context: VerifyingContext, settings: TlsSettings) -> None:
-    """Verify the other side by the authorities in a file, or by the system's.  Raises: TlsError."""
-    # As with Go, whatever stands in the file is trusted, be it a root or not.
+    """Trust the CAs in the configured file, or else the system's CAs. Raises: TlsError."""
+    # As in Go, every certificate in the file is trusted, even if it is not a root.
     context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN | _POLICY_CHECK
     context.settings = settings
     path = settings.trusted_ca_file

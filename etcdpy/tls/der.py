@@ -70,7 +70,7 @@ def elements(content: bytes) -> Iterator[Element]:
     while at < len(content):
         expect(at + 2 <= len(content))
         start, tag, size = at, content[at], content[at + 1]
-        expect(tag & 0x1F != 0x1F)  # a tag of several bytes
+        expect(tag & 0x1F != 0x1F)  # multi-byte tags are not supported
         at += 2
         if size & 0x80:
             count = size & 0x7F

@@ -1,8 +1,8 @@
 """The pyOpenSSL context of connections whose certificates are verified by Go's rules.
 
 Python's `ssl` has no verification callback, so a certificate that OpenSSL rejects ends the
-handshake.  Connections that verify the other side therefore do their handshake with pyOpenSSL (see
-`session`).  OpenSSL still proves that the other side has the key of its certificate.
+handshake. Connections that verify the other side therefore do their handshake with pyOpenSSL (see
+`session`). OpenSSL still proves that the other side has the key of its certificate.
 Rules for changing this module: a handshake succeeds only after `TrustStore.verify` has accepted
 the chain, whatever the callback returned; sessions are never resumed, so each one is verified.
 Source: SSL_CTX_set_verify(3).
@@ -48,7 +48,7 @@ class Engine:
         authorities: Sequence[bytes],
         protocols: Sequence[str] = (),
     ) -> None:
-        """Take side, versions and ciphers from `model`; a server offers `protocols` by ALPN.
+        """Copy the role, versions and ciphers from `model`; a server offers `protocols` by ALPN.
 
         Raises: TlsError.
         """
@@ -77,7 +77,9 @@ class Engine:
             context.set_alpn_select_callback(partial(_select_protocol, offered))
 
     def verify(self, presented: tuple[bytes, ...], host: str | None) -> Verified:
-        """Verify a chain, and for a client that it is for `host`.  Raises: ssl.SSLError."""
+        """Verify a chain; a client also checks that it is valid for `host`. Raises:
+        ssl.SSLError.
+        """
         verified = self.store.verify(presented, time.time())
         if not self.is_server:
             mismatch = find_host_mismatch(verified.chain[0].names, host or "")
@@ -135,7 +137,7 @@ def _may_continue(  # noqa: PLR0917 (pyOpenSSL chooses the parameters)
 ) -> bool:
     """Return whether the handshake continues after OpenSSL has checked one certificate.
 
-    Only a handshake that ends here sends the alert that names the cause.  So it ends here whenever
+    Only a handshake that ends here sends the alert that names the cause. So it ends here whenever
     this certificate is enough to know that Go would reject the chain too.
     """
     if ok or (code in DISPUTED and not _is_certain(store, der_of(shown), code, depth)):
@@ -145,7 +147,7 @@ def _may_continue(  # noqa: PLR0917 (pyOpenSSL chooses the parameters)
 
 
 def _is_certain(store: TrustStore, der: bytes, code: int, depth: int) -> bool:
-    """Return whether an error of OpenSSL stands, whatever else the other side has presented."""
+    """Return whether an OpenSSL error is final, whatever else the other side has presented."""
     try:
         certificate = parse_certificate(der)
     except ValueError:

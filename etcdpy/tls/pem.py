@@ -1,7 +1,8 @@
-"""PEM files as people have them: what is wrong with a certificate or a key, and what to do.
+"""Diagnoses unusable certificate and key files, and suggests how to fix them.
 
-These are rules on plain bytes.  Each refusal begins with etcd's words, where etcd refuses too;
-behind them stand the file and the cause.
+These functions work on plain bytes. Each error starts with etcd's text, if etcd also rejects the
+file, followed by the file name and the cause.
+
 Source: Go's crypto/tls.X509KeyPair; recorded from etcd 3.5.16; SSL_CTX_set_security_level(3).
 """
 
@@ -16,22 +17,23 @@ _BYTE_ORDER_MARK = b"\xef\xbb\xbf"
 _UTF16 = (b"\xff\xfe", b"\xfe\xff")
 _DER = b"\x30"
 _AUTHORITIES = (b"CERTIFICATE", b"X509 CERTIFICATE")
-_REISSUE = "have it issued again"
+_REISSUE = "reissue the certificate"
 
-#: What OpenSSL refuses of a pair: etcd's words, or those for what etcd takes, then the cause.
+#: By OpenSSL's reason for rejecting a key pair: the error text (etcd's, if it has one) and the
+#: cause.
 _PAIR_ERRORS = {
     "KEY_VALUES_MISMATCH": (
         "tls: private key does not match public key",
         "{key} is not the key of the first certificate in {cert}",
     ),
-    # So it says it of a key of another kind.
+    # OpenSSL reports this for a key of another algorithm.
     "NO_CERTIFICATE_ASSIGNED": (
         "tls: private key type does not match public key type",
         "{key} is not the key of the first certificate in {cert}",
     ),
     "BAD_END_LINE": (
         "tls: failed to parse certificate or key",
-        "a block in {cert} or {key} is cut off",
+        "a block in {cert} or {key} is truncated",
     ),
     "EE_KEY_TOO_SMALL": (
         "tls: the certificate is too weak",
@@ -39,9 +41,9 @@ _PAIR_ERRORS = {
     ),
     "CA_KEY_TOO_SMALL": (
         "tls: the certificate is too weak",
-        "{cert}: the key of an authority in it has less than 2048 bits; "
+        "{cert}: the key of a CA in this file has less than 2048 bits; "
         + _REISSUE
-        + " by another",
+        + " with another CA",
     ),
     "CA_MD_TOO_WEAK": (
         "tls: the certificate is too weak",
@@ -51,7 +53,7 @@ _PAIR_ERRORS = {
 
 
 def find_certificate_fault(path: str, content: bytes) -> str:
-    """Return why there is no certificate in a file; nothing if there is one."""
+    """Return the error text if a file holds no certificate, or an empty string."""
     labels = _labels(content)
     if any(label.endswith("CERTIFICATE") for label in labels):
         return ""
@@ -70,12 +72,12 @@ def find_certificate_fault(path: str, content: bytes) -> str:
 
 
 def find_key_fault(path: str, content: bytes) -> str:
-    """Return why there is no usable key in a file; nothing if there is one."""
+    """Return the error text if a file holds no usable key, or an empty string."""
     labels = _labels(content)
     if "ENCRYPTED PRIVATE KEY" in labels or b"\nProc-Type: 4,ENCRYPTED" in content:
         return (
-            f"tls: failed to parse private key ({path}: the key is encrypted, and there is no flag"
-            f" for its password; remove that with: openssl pkey -in {path} -out NEW)"
+            f"tls: failed to parse private key ({path}: the key is encrypted, and etcdpy cannot"
+            f" use a password; decrypt it with: openssl pkey -in {path} -out NEW)"
         )
     if any(label.endswith("PRIVATE KEY") for label in labels):
         return ""
@@ -95,14 +97,14 @@ def find_key_fault(path: str, content: bytes) -> str:
 
 
 def find_authorities(content: bytes) -> str:
-    """Return the certificates in a file of authorities, without what stands around them."""
+    """Return the PEM certificates in a CA file, without any surrounding text."""
     whole = _BLOCK.finditer(content.removeprefix(_BYTE_ORDER_MARK))
     blocks = [block[0].decode("ascii", "ignore") for block in whole if block[1] in _AUTHORITIES]
     return "".join(f"{block}\n" for block in blocks)
 
 
 def decode_authorities(content: bytes) -> list[bytes]:
-    """Return the distinct certificates in a PEM file as DER, without blocks that are damaged."""
+    """Return the distinct certificates in a PEM file as DER, and skip damaged blocks."""
     found: dict[bytes, None] = {}
     for block in _BLOCK.finditer(content.removeprefix(_BYTE_ORDER_MARK)):
         if block[1] in _AUTHORITIES:
@@ -112,14 +114,14 @@ def decode_authorities(content: bytes) -> list[bytes]:
 
 
 def describe_no_authority(path: str, content: bytes) -> str:
-    """Return why nobody can be verified with a file of authorities."""
+    """Return the error text for a CA file that holds no certificate."""
     conversion = f"openssl x509 -inform DER -in {path} -out NEW"
     cause = "there is no certificate in it" if _labels(content) else _form(content, conversion)
     return f"x509: malformed certificate in {path} ({cause})"
 
 
 def describe_pair_error(reason: str, cert: str, key: str) -> str:
-    """Return what OpenSSL's `reason` to refuse the files `cert` and `key` means."""
+    """Return the error text for OpenSSL's `reason` to reject the files `cert` and `key`."""
     words, cause = _PAIR_ERRORS.get(
         reason, (f"tls: failed to parse certificate or key: {reason}", "{cert}, {key}")
     )
@@ -127,19 +129,19 @@ def describe_pair_error(reason: str, cert: str, key: str) -> str:
 
 
 def _labels(content: bytes) -> list[str]:
-    """Return what the blocks of a file say they are."""
+    """Return the labels of the PEM blocks in a file."""
     return [label.decode() for label in _BLOCK.findall(content.removeprefix(_BYTE_ORDER_MARK))]
 
 
 def _form(content: bytes, conversion: str) -> str:
-    """Return what a file without any block is."""
+    """Describe a file that has no PEM block."""
     if not content.strip():
         return "the file is empty"
     if content.startswith(_UTF16):
         return "it is saved as UTF-16; save it as plain text"
     if content.startswith(_DER):
-        return f"it is binary, as DER; convert it with: {conversion}"
-    return "it has no whole block from a line -----BEGIN to a line -----END"
+        return f"it looks like binary DER; convert it with: {conversion}"
+    return "it has no complete -----BEGIN ... -----END block"
 
 
 def _listed(labels: list[str]) -> str:

@@ -65,7 +65,9 @@ class Records:
         self._failure = ""
 
     def decrypt(self, data: bytes) -> bytes:
-        """Accept any received bytes, and return what they complete.  Raises: ssl.SSLError."""
+        """Add received bytes, and return the plaintext of complete records. Raises:
+        ssl.SSLError.
+        """
         if self._failure:
             raise failure(self._failure)
         if self._partial:
@@ -91,7 +93,7 @@ class Records:
         return b"".join(pieces)
 
     def encrypt(self, data: bytes) -> bytes:
-        """Return the records for all of `data`.  Raises: ssl.SSLError."""
+        """Return the records for all of `data`. Raises: ssl.SSLError."""
         records = []
         try:
             for at in range(0, len(data), RECORD_BYTES_MAX):  # OpenSSL's buffer never shrinks

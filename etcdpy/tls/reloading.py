@@ -1,4 +1,4 @@
-"""What is made of an operator's files, and made anew when they change."""
+"""Values that are built from files, and rebuilt when the files change."""
 
 import contextlib
 import glob
@@ -12,14 +12,14 @@ from etcdpy.base.durations import NS_PER_S
 from etcdpy.base.os_errors import reason_of
 from etcdpy.tls.settings import TlsError
 
-#: A file that is younger may change again without another time stamp.
+#: A file that is newer than this may change again without getting a new timestamp.
 _SETTLED_S = 2.0
 
 _T = TypeVar("_T")
 
 
 class FromFiles(Generic[_T]):
-    """A value made of files when it is first needed, and again when one of them has changed."""
+    """A value that is built on first use, and again after any of its files has changed."""
 
     _value: _T
 
@@ -29,7 +29,7 @@ class FromFiles(Generic[_T]):
         self._stamp: object = None
 
     def get(self) -> _T:
-        """Return the value; raises what `make` raises, and then again until the files change."""
+        """Return the value. If `make` fails, its error is raised, and the next call tries again."""
         stamp = self._stat()
         if stamp != self._stamp or not _is_settled(stamp):
             self._value = self._make()
@@ -37,7 +37,7 @@ class FromFiles(Generic[_T]):
         return self._value
 
     def _stat(self) -> tuple[tuple[int, int, int], ...]:
-        """Return inode, size and time of each file; zeros for one that is not there."""
+        """Return the inode, size and modification time of each file, or zeros if it is missing."""
         found = []
         for path in self._paths:
             try:
@@ -55,7 +55,7 @@ def _is_settled(stamp: tuple[tuple[int, int, int], ...]) -> bool:
 
 
 def read_system_authorities() -> bytes:
-    """Return the PEM files of the CAs that the system's OpenSSL trusts, one after the other."""
+    """Return the concatenated PEM files of the CAs that the system's OpenSSL trusts."""
     defaults = ssl.get_default_verify_paths()
     paths = [defaults.cafile] if defaults.cafile else []
     if defaults.capath:
@@ -69,7 +69,7 @@ def read_system_authorities() -> bytes:
 
 
 def read(path: str) -> bytes:
-    """Return what a file holds.  Raises: TlsError."""
+    """Return the content of a file. Raises: TlsError."""
     try:
         with open(path, "rb") as file:
             return file.read()

@@ -1,7 +1,8 @@
-"""Certificates that a member makes for itself: `--auto-tls` and `--peer-auto-tls`.
+"""Generates the self-signed certificates for `--auto-tls` and `--peer-auto-tls`.
 
-It alone needs the package `cryptography`, which is as large as all else together: this module is
-imported when a certificate is to be made, and by nobody else.
+This needs the large package `cryptography`, so the module is imported only when a certificate is
+needed.
+
 Source: spec/v2/tls.md section 5.
 """
 
@@ -37,10 +38,11 @@ class SelfSigned:
 
 
 def make_self_signed(directory: Path, addresses: Sequence[str], years: int = 1) -> SelfSigned:
-    """Return the certificate in `directory` for `host:port` addresses; it is made if there is none.
+    """Return the certificate in `directory`, or generate one for the `host:port` addresses.
 
-    One that is there is used as it is, be it expired or for other hosts: so has etcd it.
-    Raises: ConfigError where it can't be made.
+    As in etcd, an existing certificate is reused even if it has expired or names other hosts.
+
+    Raises: ConfigError if the certificate cannot be generated.
     """
     made = SelfSigned(directory / "cert.pem", directory / "key.pem")
     if made.cert.exists() and made.key.exists():
@@ -49,7 +51,7 @@ def make_self_signed(directory: Path, addresses: Sequence[str], years: int = 1) 
         raise ConfigError("selfSignedCertValidity is invalid,it should be greater than 0")
     hosts = []
     for address in addresses:
-        with contextlib.suppress(ValueError):  # the path of a socket names no host
+        with contextlib.suppress(ValueError):  # a unix socket path has no host
             hosts.append(split_host_port(address).host)
     try:
         directory.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -61,7 +63,7 @@ def make_self_signed(directory: Path, addresses: Sequence[str], years: int = 1) 
 
 
 def _write(made: SelfSigned, hosts: Sequence[str], valid_for: datetime.timedelta) -> None:
-    """Write key and certificate; the key is readable by its owner only.  Raises: OSError."""
+    """Write key and certificate; the key is readable by its owner only. Raises: OSError."""
     key = ec.generate_private_key(ec.SECP521R1())
     organisation = x509.Name([x509.NameAttribute(NameOID.ORGANIZATION_NAME, "etcd")])
     begin = datetime.datetime.now(datetime.UTC)

@@ -1,4 +1,4 @@
-"""One end of a connection of `engine`, behind the interface of `ssl.SSLObject`.
+"""A TLS connection that uses `engine` and has the interface of `ssl.SSLObject`.
 
 Nothing can be read or written before the engine has verified the other side's chain.
 """
@@ -38,7 +38,7 @@ class Session:
         connection = SSL.Connection(engine.context)
         connection.set_app_data(self._notes)
         self._connection: SSL.Connection | None = connection  # until the handshake has ended
-        self._records: Records | None = None  # from then on, if it has succeeded
+        self._records: Records | None = None  # set after a successful handshake
         self._verified: Verified | None = None
         self._unread = b""  # received during the handshake, and not given to OpenSSL
         self._plain = b""  # decrypted, and not returned yet
@@ -145,7 +145,7 @@ class Session:
         return len(plain)
 
     def unwrap(self) -> None:
-        """Send close_notify.  Raises: ssl.SSLWantReadError until the other side has sent one."""
+        """Send close_notify. Raises: ssl.SSLWantReadError until the other side has sent one."""
         if not self._is_closed:
             self._is_closed = True
             self._outgoing.write(self._established().close())

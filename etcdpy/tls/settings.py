@@ -1,4 +1,4 @@
-"""What one side was told of TLS, and the error of files that can't be used."""
+"""The TLS settings of client or peer connections, and the error for unusable files."""
 
 from dataclasses import dataclass
 from typing import Final
@@ -7,12 +7,12 @@ from etcdpy.base.errors import ConfigError
 
 
 class TlsError(ConfigError, ValueError):
-    """Files that can't be used; the text is etcd's."""
+    """A certificate, key or CA file is unusable; the message is etcd's."""
 
 
 @dataclass(frozen=True, slots=True)
 class TlsSettings:
-    """What one side, clients' or peers', was told: files are paths, empty ones are not used."""
+    """The TLS settings for clients or for peers. An empty path means that the file is not used."""
 
     cert_file: str = ""
     key_file: str = ""
@@ -24,13 +24,13 @@ class TlsSettings:
     cipher_suites: tuple[str, ...] = ()
     min_version: str = ""  # `TLS1.2` if empty
     max_version: str = ""
-    has_source_check: bool = False  # names in a certificate must be those of its sender
-    server_name: str = ""  # whom we dial must be certified for it, whatever the address
-    is_self_signed: bool = False  # our own certificate: nobody can verify it when we dial
+    has_source_check: bool = False  # the certificate must match the remote address
+    server_name: str = ""  # the name to verify when dialling, instead of the URL's host
+    is_self_signed: bool = False  # auto-TLS: servers are not verified when dialling
 
     @property
     def is_empty(self) -> bool:
-        """Whether there is no certificate."""
+        """Whether neither a certificate nor a key is configured."""
         return not self.cert_file and not self.key_file
 
     def __str__(self) -> str:

@@ -1,6 +1,6 @@
 """The keys and signature algorithms that a certificate chain may use.
 
-They are those of Go, without RSA keys below 2048 bits.  SHA-1 and MD5 are never accepted.
+They are those of Go, without RSA keys below 2048 bits. SHA-1 and MD5 are never accepted.
 Source: RFC 4055, RFC 5758, RFC 8410.
 """
 
@@ -57,7 +57,7 @@ def is_signed_by(certificate: Certificate, issuer: Certificate) -> bool:
         elif isinstance(key, rsa.RSAPublicKey) and oid in _PKCS1:
             key.verify(signature, signed, padding.PKCS1v15(), _PKCS1[oid])
         elif isinstance(key, rsa.RSAPublicKey) and oid == _PSS:
-            # The mask must use the same digest, and the salt must be as long as that.
+            # The mask must use the same digest, and the salt must be as long as the digest.
             named = single(parameters[0].children()[0].of(0xA0)).children()[0]
             digest = _DIGESTS[named.oid()]
             scheme = padding.PSS(padding.MGF1(digest), digest.digest_size)

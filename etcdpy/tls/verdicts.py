@@ -1,4 +1,4 @@
-"""Why a certificate is rejected: OpenSSL's error numbers, Go's words, and the remedy.
+"""The reasons to reject a certificate: OpenSSL's error codes, Go's error texts, and remedies.
 
 Source: X509_STORE_CTX_get_error(3); the error texts of Go's crypto/x509.
 """
@@ -8,7 +8,7 @@ from enum import IntEnum
 
 
 class Verdict(IntEnum):
-    """A reason to reject a certificate, with the number that OpenSSL has for it."""
+    """A reason to reject a certificate; the value is OpenSSL's error code."""
 
     MALFORMED = 1
     ISSUER_MISSING = 2
@@ -34,11 +34,11 @@ class Verdict(IntEnum):
     NOT_A_CA = 79
 
 
-#: OpenSSL found no way to a trusted certificate.
+#: OpenSSL found no path to a trusted certificate.
 NO_ISSUER = frozenset(
     (Verdict.ISSUER_MISSING, Verdict.SELF_SIGNED, Verdict.UNKNOWN_ROOT, Verdict.UNKNOWN_AUTHORITY)
 )
-#: OpenSSL reports these for chains that Go may accept, so `chains` decides.  All others are final.
+#: OpenSSL reports these for chains that Go may accept, so `chains` decides. All others are final.
 DISPUTED = NO_ISSUER | {
     Verdict.BAD_SIGNATURE,
     Verdict.NOT_YET_VALID,
@@ -73,12 +73,12 @@ _TEXTS: dict[int, str] = {
 
 
 def describe_rejection(error: ssl.SSLCertVerificationError) -> str:
-    """Return why a certificate was rejected, by us or by `ssl`, in Go's words if there are any."""
+    """Return why a certificate was rejected, using Go's error text if there is one."""
     return _TEXTS.get(error.verify_code, error.verify_message)
 
 
 def rejection(code: int, text: str = "") -> ssl.SSLCertVerificationError:
-    """Return the error that `ssl` raises for a rejected certificate; `text` replaces the usual."""
+    """Return the error that `ssl` raises for a rejected certificate; `text` overrides its text."""
     text = text or _TEXTS.get(code, f"rejected by OpenSSL with verification error {code}")
     error = ssl.SSLCertVerificationError(ssl.SSL_ERROR_SSL, f"x509: {text}")
     error.reason, error.verify_code, error.verify_message = "CERTIFICATE_VERIFY_FAILED", code, text

@@ -1,8 +1,8 @@
-"""The check of a certificate that a client or a peer has shown: who gets in, and who does not.
+"""Decides after the handshake whether to accept the certificate of a client or a peer.
 
-The handshake has verified the chain by then.  This module checks allowed names, the address that
-the connection comes from, and revocation.  If the revocation list can't be read, every
-certificate is rejected.
+The handshake has already verified the chain. This module checks the allowed names, the source
+address and revocation. If the revocation list cannot be read, every certificate is rejected.
+
 Source: spec/v2/tls.md sections 2 to 4.
 """
 
@@ -31,17 +31,17 @@ if TYPE_CHECKING:
 
 log = logging.getLogger("etcdpy.embed")
 
-#: How long names may be asked for when a peer's certificate is compared with its address.
+#: The timeout for the DNS lookups that match a peer's certificate with its address.
 LOOKUP_S = 10.0
 
-#: What OpenSSL says, in Go's words; a client's or a peer's log is searched for these.
+#: Go's error texts for OpenSSL's reasons, because operators search the logs for them.
 _GO_REASONS = {
     "PEER_DID_NOT_RETURN_A_CERTIFICATE": "tls: client didn't provide a certificate",
     "UNSUPPORTED_PROTOCOL": "tls: client offered only unsupported versions",
     "NO_SHARED_CIPHER": "tls: no cipher suite supported by both client and server",
     "DECRYPTION_FAILED_OR_BAD_RECORD_MAC": "local error: tls: bad record MAC",
 }
-#: The same for alerts of the other side, by what follows `ALERT_`: the prefix varies by version.
+#: Go's texts for received alerts, keyed by the part after `ALERT_`; the prefix varies by version.
 _GO_ALERTS = {
     "BAD_CERTIFICATE": "bad certificate",
     "UNKNOWN_CA": "unknown certificate authority",
@@ -53,7 +53,7 @@ _GO_ALERTS = {
 
 
 class NotAdmittedError(Exception):
-    """A handshake succeeded, and the other side is still none whom we serve."""
+    """The handshake succeeded, but the certificate failed one of the additional checks."""
 
     def __init__(self, reason: str, names: CertificateNames) -> None:
         super().__init__(reason)
@@ -61,7 +61,7 @@ class NotAdmittedError(Exception):
 
 
 class Verification:
-    """The check of all who come to one listener."""
+    """The certificate checks for the clients of one listener."""
 
     def __init__(self, settings: TlsSettings) -> None:
         self._settings = settings
@@ -69,13 +69,15 @@ class Verification:
         self._revoked = FromFiles([path], lambda: parse_revoked(read(path)))
 
     async def admit(self, session: "Session | ssl.SSLObject", source: str) -> tuple[str, ...]:
-        """Return the common names of a client's verified certificates, its own first.
+        """Check a client's certificate, and return the common names in its chain, leaf first.
 
-        Nothing is returned where these do not stand for users.  `source` is the address that the
-        connection comes from, empty if it has none.  Raises: NotAdmittedError.
+        The result is empty unless client certificates are used for authentication. `source` is the
+        client's IP address, or empty for a unix socket.
+
+        Raises: NotAdmittedError.
         """
         settings = self._settings
-        if isinstance(session, ssl.SSLObject):  # no certificate was asked for
+        if isinstance(session, ssl.SSLObject):  # no certificate was requested
             return ()
         presented, chain = session.verified
         leaf = chain[0].names
@@ -100,7 +102,7 @@ class Verification:
         return "client certificate authentication failed" if is_rejected else ""
 
     def _find_revoked(self, presented: "Chain") -> str:
-        """Return why one of the presented certificates does not count, or that nobody can know."""
+        """Return an error text if a certificate is revoked or the revocation list is unreadable."""
         try:
             revoked = self._revoked.get()
         except ValueError as error:
@@ -115,7 +117,7 @@ class Verification:
 
 
 def describe_handshake_error(error: BaseException) -> str:
-    """Return why a handshake failed, in Go's words where there are some."""
+    """Return why a handshake failed, using Go's error text if there is one."""
     if isinstance(error, NotAdmittedError):
         return str(error)
     if isinstance(error, ssl.SSLCertVerificationError):
@@ -126,13 +128,13 @@ def describe_handshake_error(error: BaseException) -> str:
         if alert:
             return f"remote error: tls: {alert}"
         return _GO_REASONS.get(reason, f"tls: {reason or error}")
-    if isinstance(error, TimeoutError | ConnectionAbortedError):  # the loop aborts a slow one
+    if isinstance(error, TimeoutError | ConnectionAbortedError):  # a handshake timeout
         return "i/o timeout"
     return "EOF" if isinstance(error, ConnectionError) else str(error) or type(error).__name__
 
 
 def log_rejected_connection(remote: str, error: BaseException, level: int = logging.INFO) -> None:
-    """Say who was not let in, and why, in etcd's line."""
+    """Log a rejected connection and the reason, in etcd's format."""
     line = f'rejected connection from "{remote}" (error {go_quote(describe_handshake_error(error))}'
     line += ', ServerName ""'
     if isinstance(error, NotAdmittedError):
@@ -142,7 +144,7 @@ def log_rejected_connection(remote: str, error: BaseException, level: int = logg
 
 
 async def _find_source_mismatch(names: CertificateNames, source: str) -> str:
-    """Return why a peer at `source` may not use this certificate, in etcd's words.
+    """Return etcd's error text if a peer at `source` may not use this certificate.
 
     Certificates without alternative names may be used from anywhere.
     """
@@ -156,7 +158,7 @@ async def _find_source_mismatch(names: CertificateNames, source: str) -> str:
 
 
 async def _is_one_of(source: str, hosts: Sequence[str]) -> bool:
-    """Tell whether an address resolves to one of the host names, or one of them to it."""
+    """Return whether the address matches one of the host names, by reverse or forward lookup."""
     loop = asyncio.get_running_loop()
     with suppress(TimeoutError):
         async with asyncio.timeout(LOOKUP_S):

@@ -21,7 +21,7 @@ _READ_BYTES = 16 * 1024
 
 
 class VerifyingContext(ssl.SSLContext):
-    """A context that accepts the certificates that Go accepts.  Set its three fields first."""
+    """A context that accepts the certificates that Go accepts. Set its three fields first."""
 
     settings: TlsSettings
     #: Returns the trusted certificates as DER.
@@ -37,7 +37,7 @@ class VerifyingContext(ssl.SSLContext):
         super().set_alpn_protocols(self._protocols)
 
     def load_engine(self) -> "Engine":
-        """Return the pyOpenSSL context, which the first call makes.  Raises: TlsError."""
+        """Return the pyOpenSSL context, and create it on the first call. Raises: TlsError."""
         if self._engine is None:
             from etcdpy.tls.engine import Engine  # noqa: PLC0415
             from etcdpy.tls.session import Session  # noqa: PLC0415
@@ -70,7 +70,7 @@ class VerifyingContext(ssl.SSLContext):
     def wrap_socket(  # type: ignore[override]
         self, sock: socket.socket, *, server_hostname: str, **options: Any
     ) -> ssl.SSLSocket:
-        """Secure a connected, blocking socket as a client.  Raises: OSError.
+        """Secure a connected, blocking socket as a client. Raises: OSError.
 
         If OpenSSL rejects the server for a reason that Go may not share, the result is a new
         connection to the same address.
@@ -97,7 +97,7 @@ class VerifyingContext(ssl.SSLContext):
         return secured
 
     def _fetch_chain(self, sock: socket.socket, host: str) -> list[bytes]:
-        """Return the certificates of a server, if they are valid.  Raises: OSError."""
+        """Return the certificates of a server, if they are valid. Raises: OSError."""
         incoming, outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
         session = self._open(incoming, outgoing, host)
         while True:
@@ -119,7 +119,7 @@ def _ascii(host: str | bytes | None) -> str | None:
 
 
 def _connect(family: socket.AddressFamily, address: Any, timeout_s: float | None) -> socket.socket:
-    """Raises: OSError."""
+    """Connect a blocking socket. Raises: OSError."""
     sock = socket.socket(family)
     try:
         sock.settimeout(timeout_s)

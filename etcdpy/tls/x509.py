@@ -76,7 +76,7 @@ class Policies(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Certificate:
-    """A parsed certificate; nothing in it has been verified.  Fields of bytes are DER."""
+    """A parsed certificate; nothing in it has been verified. Fields of bytes are DER."""
 
     der: bytes
     signed: bytes
@@ -105,7 +105,7 @@ class Certificate:
 
 
 def parse_certificate(der: bytes) -> Certificate:
-    """Parse one certificate.  Raises: ValueError if it is malformed."""
+    """Parse one certificate. Raises: ValueError if it is malformed."""
     try:
         return _parse(der)
     except (IndexError, ValueError) as error:

@@ -139,7 +139,7 @@ def test_nobody_is_answered_before_the_server_is_ready(services: Services) -> No
             caller = Caller(sock)
             caller.begin(ECHO, b"x")
             Caller(gone).begin(ECHO, b"x")
-            wait_until(lambda: len(http._early) == 2, DEADLINE_S, "both have come")
+            wait_until(lambda: len(http._waiting_for_ready) == 2, DEADLINE_S, "both have come")
             gone.close()
             server.call(http.set_ready)
             assert caller.wait_for(h2.events.StreamEnded)
@@ -177,7 +177,7 @@ def test_the_system_holds_little_that_an_event_could_not_pass(
         caller.wait_for(h2.events.DataReceived)
         (call,) = services.chat.calls
         caller.begin(LARGE, b"20000000")
-        wait_until(lambda: call.sender.is_paused, DEADLINE_S, "the client's way is full")
+        wait_until(lambda: call.sender.is_writing_paused, DEADLINE_S, "the client's way is full")
         server.call(lambda: call.send(b"event"))
         passed_bytes = 0
         while True:

@@ -38,8 +38,8 @@ def test_only_a_client_that_takes_nothing_is_cut_off() -> None:
     async def main() -> None:
         transport, reached = FullTransport(1_000), LimitCounts()
         watch = SendTimeout(asyncio.get_running_loop(), transport, A_MINUTE, reached)
-        watch.begin()
-        watch.begin()
+        watch.start()
+        watch.start()
         for _ in range(10):
             await asyncio.sleep(59)
             transport.left_bytes -= 1
@@ -55,15 +55,15 @@ def test_who_reads_again_has_its_whole_time_the_next_time() -> None:
     async def main() -> None:
         transport = FullTransport(1_000)
         watch = SendTimeout(asyncio.get_running_loop(), transport, A_MINUTE, LimitCounts())
-        watch.begin()
+        watch.start()
         await asyncio.sleep(59)
-        watch.end()
-        watch.end()
+        watch.stop()
+        watch.stop()
         await asyncio.sleep(1_000)
-        watch.begin()
+        watch.start()
         await asyncio.sleep(59)
         assert not transport.is_aborted
-        watch.end()
+        watch.stop()
 
     run_virtual(main)
 

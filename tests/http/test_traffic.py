@@ -117,7 +117,7 @@ def test_a_slow_request_is_said_once_a_second_with_how_many_there_were(
     assert caplog.messages == [
         'request "method:PUT path:/v2/keys/a" took too long (2.5s) to execute',
         'request "method:GET path:/v2/keys/b\ufffd" took too long (1.000000001s) to execute,'
-        " and 2 others before it",
+        " as did 2 earlier requests that were not logged",
     ]
 
 

@@ -439,8 +439,8 @@ def test_settings_that_cannot_be_used_are_refused_in_etcds_words(
         f"tls: private key does not match public key ({other.key} is not the key of the first"
         f" certificate in {pair.cert})": TlsSettings(str(pair.cert), str(other.key)),
         "open /ca: no such file or directory": settings(pair, trusted_ca_file="/ca"),
-        f"x509: malformed certificate in {empty} (it has no whole block from a line -----BEGIN to a"
-        " line -----END)": settings(pair, trusted_ca_file=str(empty)),
+        f"x509: malformed certificate in {empty} (it has no complete -----BEGIN ... -----END"
+        " block)": settings(pair, trusted_ca_file=str(empty)),
         "AllowedCNs and AllowedHostnames are mutually exclusive"
         ' (cns=["a"], hostnames=["b"])': settings(pair, allowed_cn="a", allowed_hostname="b"),
     }

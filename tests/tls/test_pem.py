@@ -82,8 +82,7 @@ NO_KEY = "tls: failed to find any PEM data in key input"
         ),
         (
             lambda cert, key: (cert, key[:100]),
-            f"{NO_KEY} (server-key.pem: it has no whole block from a line -----BEGIN to a line"
-            " -----END)",
+            f"{NO_KEY} (server-key.pem: it has no complete -----BEGIN ... -----END block)",
         ),
         (
             lambda cert, key: (key, cert),
@@ -110,7 +109,7 @@ NO_KEY = "tls: failed to find any PEM data in key input"
         (
             lambda cert, key: (cert + b"-----BEGIN CERTIFICATE-----\n", key),
             "tls: failed to parse certificate or key (a block in server.pem or server-key.pem is"
-            " cut off)",
+            " truncated)",
         ),
     ],
 )
@@ -127,8 +126,8 @@ def test_what_is_wrong_with_a_file_is_said(
 def test_of_an_encrypted_key_it_is_said_how_to_decrypt_it(pair: Pair, kind: PrivateFormat) -> None:
     pair.key.write_bytes(rewrite_key(pair.key.read_bytes(), kind, b"secret"))
     assert load(pair.cert, pair.key) == (
-        "tls: failed to parse private key (server-key.pem: the key is encrypted, and there is no"
-        " flag for its password; remove that with: openssl pkey -in server-key.pem -out NEW)"
+        "tls: failed to parse private key (server-key.pem: the key is encrypted, and etcdpy"
+        " cannot use a password; decrypt it with: openssl pkey -in server-key.pem -out NEW)"
     )
 
 
@@ -136,7 +135,7 @@ def test_binary_files_are_said_to_be_converted(pair: Pair) -> None:
     command = ["openssl", "x509", "-outform", "DER", "-in", str(pair.cert), "-out", str(pair.cert)]
     subprocess.run(command, check=True, capture_output=True)
     assert load(pair.cert, pair.key) == (
-        f"{NO_CERTIFICATE} (server.pem: it is binary, as DER; convert it with:"
+        f"{NO_CERTIFICATE} (server.pem: it looks like binary DER; convert it with:"
         " openssl x509 -inform DER -in server.pem -out NEW)"
     )
 
@@ -159,8 +158,12 @@ def write_rsa(directory: Path, bits: int, *flags: str) -> Pair:
 @pytest.mark.parametrize(
     ("bits", "flags", "cause"),
     [
-        (1024, (), "its RSA key has less than 2048 bits; make a new key and have it issued again"),
-        (2048, ("-sha1",), "it is signed with SHA-1 or MD5; have it issued again with SHA-256"),
+        (
+            1024,
+            (),
+            "its RSA key has less than 2048 bits; make a new key and reissue the certificate",
+        ),
+        (2048, ("-sha1",), "it is signed with SHA-1 or MD5; reissue the certificate with SHA-256"),
     ],
 )
 def test_weak_certificates_are_named(

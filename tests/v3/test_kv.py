@@ -295,4 +295,4 @@ def test_an_error_of_our_own_ends_the_call_and_nothing_else(
     backend.make_current()
     caller.turn()
     assert caller.status(writing) == caller.status(reading_) == (13, "internal error")
-    assert "a call failed" in caplog.text
+    assert "unexpected error in the handler" in caplog.text

@@ -1,17 +1,17 @@
-"""http2: HTTP/2 and gRPC, for whatever services; nothing here knows etcd.
+"""A gRPC server and client, with their HTTP/2 connections. Nothing here is specific to etcd.
 
-The main object is `connection.Connection`, a protocol for asyncio's transports, for each client:
+The main object is `connection.Connection`, the asyncio protocol of one client connection:
 
     server = GrpcServer(owner, Grpc({b"/package.Service/Name": method}), loop, busy_wait)
-    connection = Connection(server, arrival)
+    connection = Connection(server, info)
 
-`connection` reads frames and finds the call's `methods.Method`, which answers a `calls.Call` now or
-later: no task, future or timer is made for it.  `sender` is the way out that a connection's calls
-share.  `frames`, `fields`, `huffman`, `heads`, `header_blocks` and `messages` turn bytes into
-values and back, without I/O; `patience`, `pings` and `deadlines` bound what a client may take.
-`receive_queue` buffers the requests of a call, and `admission` applies backpressure to those of a connection.
-`http_call` and `translation` carry the requests that are not gRPC.
+`reader` parses frames and passes each `calls.Call` to its `methods.Method`, which responds now or
+later. No task, future or timer is created per call. `sender` writes the frames of all calls on a
+connection, and `send_queue` buffers a response until flow control allows it. `receive_queue`
+buffers the requests of a call, and `admission` applies backpressure to the requests of a
+connection. `request_head` and `messages` parse without I/O. `ping_policy` and `deadlines` limit
+pings and the duration of calls. `http_call` carries the requests that are not gRPC.
 
-The other side is `client_connection`, without I/O as well; `client` carries its bytes on a loop and
-`blocking_client` without one.  Both return a status where a call fails, and raise nothing.
+The client side is `client_connection`, which does no I/O either; `client` runs it on an event loop.
+A failed call returns a status and does not raise.
 """

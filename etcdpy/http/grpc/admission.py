@@ -1,18 +1,19 @@
-"""Backpressure for the requests of one connection: a burst waits, and is never rejected.
+"""Admission control for the requests of one connection: a burst waits, and is never rejected.
 
-Two budgets bound what a connection holds.
+Two mechanisms limit the memory that a connection uses.
 
-*Delayed dispatch.*  Unary calls that are being served are charged to `ACTIVE_BYTES_MAX` until
-their response has been written.  Further calls wait in one queue per method.  Streams and calls
-that may block on other clients, such as locks, are never charged or delayed: that could deadlock.
+*Delayed dispatch.* Unary calls that are being served are charged to `ACTIVE_BYTES_MAX` until their
+response has been written. Further calls wait in one queue per method. Streams and calls that may
+block on other clients, such as locks, are never charged or delayed, because that could deadlock.
 
-*Throttling.*  Streams start with a large window, so that a large request needs no round trip.  But
-clients interleave their streams, so a burst arrives as many incomplete messages.  Withholding the
-connection's window would then deadlock: no message could complete.  Instead, SETTINGS shrinks the
-windows of all streams, and messages are granted a window in order, a few at a time.  Small
-requests, keep-alives and control frames are not affected.
+*Throttling.* Streams start with a large window, so that a large request needs no round trip. But
+clients interleave their streams, so a burst arrives as many incomplete messages. Withholding the
+connection's window would then deadlock, because no message could complete. Instead, a SETTINGS
+frame shrinks the windows of all streams, and messages are granted a window in order, a few at a
+time. Small requests, keep-alives and control frames are not affected.
 
-Nothing here refers to the sender permanently, because that would be a reference cycle.
+This class keeps no reference to the sender, because that would be a reference cycle.
+
 Source: RFC 9113 sections 5.2 and 6.9.2.
 """
 
@@ -27,14 +28,14 @@ if TYPE_CHECKING:
     from etcdpy.http.grpc.calls import Call
     from etcdpy.http.grpc.sender import Sender
 
-#: What a client may send on one stream without waiting: a whole message of the default size.
+#: The initial stream window, which fits a whole message of the default maximum size.
 STREAM_WINDOW: Final = 4 * 1024 * 1024
 #: Messages of one client that are dispatched in one event loop iteration: a few milliseconds.
 MESSAGES_AT_ONCE_MAX: Final = 100
 
-#: The requests and buffered responses of the unary calls that are being served.
+#: The budget for the requests and buffered responses of the unary calls being served.
 ACTIVE_BYTES_MAX: Final = 32 * 1024 * 1024
-#: Each such call is also charged the largest response that a member copies.  That allows 1,024
+#: Each such call is also charged the largest response that a member copies. That allows 1,024
 #: small calls, which is one full batch of proposals.
 CALL_BYTES: Final = 32 * 1024
 
@@ -45,10 +46,11 @@ _UNTHROTTLE_BYTES: Final = THROTTLE_BYTES // 4
 THROTTLED_WINDOW: Final = 256
 #: The window of a stream of messages, such as keep-alives, while throttled.
 _STREAMING_WINDOW: Final = 64 * 1024
-#: No further message is granted a window while granted ones of this size are not dispatched.
+#: New windows are granted only while the granted, undispatched messages total less than this.
 GRANTED_BYTES_MAX: Final = 6 * 1024 * 1024
-#: Beyond this and one message, a client ignores flow control and its call is rejected.  It covers
-#: `THROTTLE_BYTES`, one connection window in flight, the grants and all throttled windows.
+#: A client with more undispatched bytes than this plus one message is ignoring flow control, and
+#: its call is rejected. The limit covers `THROTTLE_BYTES`, one connection window in flight, the
+#: grants and all throttled windows.
 UNREAD_BYTES_MAX: Final = 64 * 1024 * 1024
 
 
@@ -67,11 +69,11 @@ class Admission:
 
     def __init__(self) -> None:
         self.active_bytes = 0
-        self.is_busy = False  # the budget is used up or calls are queued: ask `admit`
+        self.is_busy = False  # the budget is used up or calls are queued; call `admit`
         self.is_throttled = False
         self._is_due = False
-        self._queues: dict[Method, OrderedDict[Call, None]] = {}  # none is empty
-        # Each method may run one call beyond the budget.  So a health check is served even while
+        self._queues: dict[Method, OrderedDict[Call, None]] = {}  # never holds an empty queue
+        # Each method may run one call beyond the budget. So a health check is served even while
         # a burst of writes waits for a leader.
         self._extra: dict[Method, Call] = {}
         self._ungranted: OrderedDict[Call, int] = OrderedDict()  # with the bytes that are missing
@@ -81,7 +83,9 @@ class Admission:
     # Delayed dispatch
 
     def admit(self, call: "Call") -> bool:
-        """Return whether to dispatch a whole request now; if not, it is queued for `dispatch`."""
+        """Return whether to dispatch a complete request now; if not, it is queued for
+        `dispatch`.
+        """
         method = call.method
         if method not in self._queues:
             if self._has_room(method):
@@ -104,7 +108,7 @@ class Admission:
             self.is_busy = True
 
     def release(self, call: "Call") -> None:
-        """Return the charge of a call that has ended."""
+        """Release the bytes charged to a call that has ended."""
         self.active_bytes -= call.charged_bytes
         call.charged_bytes = 0
         if self._extra and self._extra.get(call.method) is call:
@@ -147,7 +151,7 @@ class Admission:
         self.regulate(sender)
 
     def _find_next(self) -> "Call | None":
-        """Return the oldest call of the method whose turn it is, if there is room for one."""
+        """Return the oldest queued call of the next method that has room, in round-robin order."""
         for method in list(self._queues):
             if self._has_room(method):
                 queue = self._queues[method] = self._queues.pop(method)
@@ -168,13 +172,13 @@ class Admission:
             sender.put(frames.settings({frames.INITIAL_WINDOW_SIZE: THROTTLED_WINDOW}))
             for call in list(sender.calls.values()):
                 if call.received_bytes - call.opened_bytes >= THROTTLED_WINDOW:
-                    call.request_window()  # nothing more would arrive to trigger that
+                    call.request_window()  # no further frame would arrive to trigger it
 
     def open_window(self, call: "Call", missing_bytes: int) -> None:
         """Let the client send more on a stream that is ready for it, now or when it is granted.
 
-        `missing_bytes` complete a request that is buffered as a whole; 0 is for a stream whose
-        data is consumed as it arrives.
+        `missing_bytes` is the size of the rest of a request that is buffered as a whole. It is 0
+        for a stream whose data is consumed as it arrives.
         """
         size = STREAM_WINDOW
         left = call.opened_bytes - call.received_bytes

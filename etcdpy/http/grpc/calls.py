@@ -1,7 +1,7 @@
-"""Call: one client's call, which is a stream of HTTP/2.
+"""The server side of one gRPC call, which is one HTTP/2 stream.
 
-A short answer that is whole is three frames in one piece of bytes; everything else takes the long
-way, frame by frame as the client takes them (`sender`).
+A short unary response takes a fast path that builds its three frames as one byte string. All other
+responses are sent frame by frame, as flow control allows (see `sender`).
 """
 
 import logging
@@ -25,84 +25,65 @@ from etcdpy.http.http2.rate_limit import UPDATE_BYTES_MIN
 
 log = logging.getLogger("etcdpy.etcdserver.api.v2http")
 
-#: A longer answer is sent as it is to a client that would take it compressed: to compress a
-#: megabyte stops the loop for thirty milliseconds.
+#: A longer response is never compressed: compressing a megabyte blocks the event loop for 30 ms.
 PACKED_BYTES_MAX: Final = 64 * 1024
 
-# A short answer's constant bytes: each piece goes before the stream's four.
+# The headers of the first and last frame of a short response, without the stream ID.
 _BEGIN: Final = b"\x00\x00\x02\x01\x04"
 _END: Final = b"\x00\x00\x01\x01\x05"
 _SHORT_MAX: Final = 4096
-# By the size of a message: how its frame begins, and how it does itself.
+# By message size: the DATA frame header without the stream ID, and the gRPC message prefix.
 _DATA: Final[list[bytes]] = [(size + 5 << 16).to_bytes(5, "big") for size in range(_SHORT_MAX)]
 _PREFIXES: Final[list[bytes]] = [size.to_bytes(5, "big") for size in range(_SHORT_MAX)]
 
 
 class Call:
-    """One call.  Services read `head`, `state`, `is_over` and `waiting_bytes`, and answer it."""
+    """One call. Methods read `head`, `state`, `is_over` and `waiting_bytes`, and respond."""
 
     __slots__ = (
-        "_ending",
-        "_receive_queue",
-        "_send_queue",
-        "began_ns",
-        "charged_bytes",
-        "has_message",
-        "head",
-        "is_begun",
-        "is_input_over",
-        "is_over",
-        "is_read_only",
-        "method",
-        "metrics",
-        "opened_bytes",
-        "received_bytes",
-        "request",
-        "response_bytes",
-        "sender",
-        "state",
-        "stream",
-        "waiting_bytes",
-        "window",
+        "_ending", "_receive_queue", "_send_queue", "began_ns", "charged_bytes", "has_message",
+        "head", "is_begun", "is_input_over", "is_over", "is_read_only", "method", "metrics",
+        "opened_bytes", "received_bytes", "request", "response_bytes", "sender", "state", "stream",
+        "waiting_bytes", "window",
     )  # fmt: skip
 
     def __init__(
         self, sender: Sender, stream: bytes, head: Head, method: Method, metrics: CallMetrics
     ) -> None:
-        """`stream` is the number's four bytes, as they go into frames."""
+        """`stream` is the stream ID as four bytes, as it appears in frames."""
         self.metrics = metrics
         if head.fields:
             metrics.count_version(head.fields)
         self.began_ns = perf_counter_ns()
         self.request = b""  # kept for the slow-request log until the call ends
         self.response_bytes = 0
-        self.is_read_only = False  # set by a method whose reads are measured apart from its writes
+        self.is_read_only = False  # set by a method that measures reads and writes separately
         self.sender = sender
         self.stream = stream
         self.head = head
         self.method = method
-        self.state: object = None  # the service's own; dropped at the end, as it refers back here
+        self.state: object = None  # owned by the method; cleared at the end to break cycles
         self.window = sender.initial_window
         self.received_bytes = 0  # of DATA frames, except a whole request in one frame
         self.opened_bytes = 0  # the sum of the stream's window updates
-        self.charged_bytes = 0  # to the connection's `admission`
+        self.charged_bytes = 0  # charged to the connection's `admission`
         self.has_message = False
         self.is_input_over = False
         self.is_begun = False
         self.is_over = False
-        self.waiting_bytes = 0  # were sent, and the client has not taken them
+        self.waiting_bytes = 0  # response bytes that are queued because of backpressure
         self._receive_queue: ReceiveQueue | None = None
         self._send_queue: SendQueue | None = None
-        self._ending: bytes | None = None  # goes behind it
+        self._ending: bytes | None = None  # the trailers, sent after the queued data
 
     @property
     def certificate_names(self) -> tuple[str, ...]:
-        """The common names of the client's verified certificates, its own first."""
+        """The common names in the client's verified certificate chain, leaf first."""
         return self.sender.certificate_names
 
     @property
     def is_incomplete(self) -> bool:
-        """Whether a message has begun that is not whole, and nothing here keeps it from coming."""
+        """Whether a request message is incomplete, and the server is not the one delaying it."""
         return self._receive_queue is not None and self._receive_queue.is_incomplete
 
     @property
@@ -110,10 +91,10 @@ class Call:
         """The part of `waiting_bytes` that is buffered, rather than produced on demand."""
         return 0 if self._send_queue is None else self._send_queue.buffered_bytes
 
-    # What the client sends
+    # Requests
 
     def on_whole_message(self, message: bytes) -> None:
-        """Take the one message of a client that sends no more."""
+        """Handle a request that consists of one message in one frame."""
         sender, method = self.sender, self.method
         if sender.admission.is_busy:
             self.on_data(pack(message), is_last=True)
@@ -134,7 +115,7 @@ class Call:
             self.abort_with_error(error)
 
     def on_data(self, data: bytes, *, is_last: bool) -> None:
-        """Take a part of the client's messages."""
+        """Handle the payload of a DATA frame."""
         if self._receive_queue is None:
             self._receive_queue = ReceiveQueue(self)
         self.is_input_over = is_last
@@ -162,7 +143,7 @@ class Call:
             self.sender.soon(self._receive_queue.drain)
 
     def end_input(self) -> None:
-        """Hear that the client sends no more."""
+        """Handle the client's half-close."""
         self.is_input_over = True
         if self._receive_queue is not None:
             self._receive_queue.drain()
@@ -173,16 +154,16 @@ class Call:
             self.abort_with_error(error)
 
     def complete_input(self, left_bytes: int) -> None:
-        """Handle the end of the messages; `left_bytes` are of an incomplete one."""
+        """Handle the end of the messages; `left_bytes` is the size of an incomplete last one."""
         if self.method.is_stream and not left_bytes:
             self.method.on_half_close(self)
         elif not self.has_message or self.method.is_stream:
             self.abort(Code.UNKNOWN, "unexpected EOF" if left_bytes else "EOF")
 
-    # What the client gets
+    # Responses
 
     def reply(self, message: bytes) -> None:
-        """Answer with one message, and that was all."""
+        """Send one message, and end the call successfully."""
         sender = self.sender
         size = len(message)
         if (
@@ -217,12 +198,12 @@ class Call:
             self.drop_receive_queue()
 
     def reply_parts(self, size: int, parts: Iterator[bytes]) -> None:
-        """Answer with one message of `size` bytes, drawn from `parts` as the client takes it."""
+        """Send one message as `send_parts` does, and end the call successfully."""
         self.send_parts(size, parts)
         self.finish()
 
     def send(self, message: bytes) -> None:
-        """Send one message of an answer that has more."""
+        """Send one message of a response stream."""
         if self.is_over or self._ending is not None:
             return
         self.metrics.sent += 1
@@ -238,7 +219,7 @@ class Call:
             self._enqueue(data)
 
     def send_parts(self, size: int, parts: Iterator[bytes]) -> None:
-        """Send one message of `size` bytes, drawn from `parts` as the client takes it."""
+        """Send one message of `size` bytes, drawn from `parts` as the client reads it."""
         if self.is_over or self._ending is not None:
             return
         self.metrics.sent += 1
@@ -250,41 +231,41 @@ class Call:
         self.waiting_bytes += size
 
     def begin(self) -> None:
-        """Send the head of an answer."""
+        """Send the response headers, unless they have been sent."""
         if not self.is_begun and not self.is_over:
             self.is_begun = True
             self.sender.put(frames.headers(0, self.stream, self._begin_block()))
 
     def finish(self) -> None:
-        """End an answer well."""
+        """End the call with the status OK."""
         if not self.is_over and self._ending is None:
             self.metrics.finish(self)
         self.begin()
         self._end(b"")
 
     def fail(self, code: int, text: str) -> None:
-        """End a call with an error; if nothing was sent yet, that is the whole answer."""
+        """End the call with an error status; a trailers-only response if nothing was sent yet."""
         if not self.is_over and self._ending is None:
             self.metrics.fail(self, code)
         self._end(status_block(code, text))
 
     def fail_with_headers(self, block: bytes) -> None:
-        """Send the whole of an answer that is no gRPC."""
+        """End the call with this header block as its whole response."""
         self.is_begun = True
         self._end(block)
 
     def fail_with_error(self, error: Exception) -> None:
-        """End a call whose method raised something."""
+        """End the call with the status for an exception; log the exception if it is unexpected."""
         if isinstance(error, ConnectionFault):
             raise error
         if isinstance(error, RpcError):
             self.fail(error.code, error.text)
         else:
-            log.error("a call failed: %s", self.head.path, exc_info=error)
+            log.error("unexpected error in the handler for %s", self.head.path, exc_info=error)
             self.fail(Code.INTERNAL, "internal error")
 
     def abort_with_error(self, error: Exception) -> None:
-        """Do what `fail_with_error` does, and have the method cancel what it has begun for the call."""
+        """Call `fail_with_error`, then the method's `on_cancel` if the call has state."""
         state = self.state
         self.fail_with_error(error)
         if state is not None:
@@ -297,7 +278,7 @@ class Call:
         return self.sender.take_block(head.begin_block)
 
     def _reserve_window(self, size: int) -> bool:
-        """Count a frame of so many bytes as sent, if nothing is in its way; return whether."""
+        """Deduct a frame from the windows if it can be sent now, and return whether it can."""
         sender = self.sender
         if (
             size > FRAME_BYTES_MAX
@@ -331,7 +312,7 @@ class Call:
                 self._close()
 
     def _close(self) -> None:
-        """Send the end of an answer."""
+        """Send the trailers, and release the call."""
         sender, block = self.sender, self._ending
         assert block is not None
         if block:
@@ -350,18 +331,24 @@ class Call:
         sender.calls.pop(self.stream, None)
         self._release()
 
-    # Turns
+    # Flow control
 
     def send_frame(self, room_bytes: int) -> int:
-        """Send at most so much of what waits, and the end behind it; return how much it was."""
+        """Send up to `room_bytes` of queued data, and any trailers after it; return the data
+        size.
+        """
         send_queue, size = self._send_queue, min(room_bytes, self.window, self.waiting_bytes)
-        if send_queue is None or size <= 0:  # the window was made smaller meanwhile
+        if send_queue is None or size <= 0:  # the window has shrunk since the call was queued
             return 0
         buffered_before = send_queue.buffered_bytes
         try:
             pieces = send_queue.pop(size)
         except Exception as error:
-            log.error("an answer broke off: %s", self.head.path, exc_info=error)
+            log.error(
+                "failed to send the response to %s; resetting the stream",
+                self.head.path,
+                exc_info=error,
+            )
             self.reset(frames.INTERNAL_ERROR)
             return 0
         self.window -= size
@@ -380,7 +367,7 @@ class Call:
         return size
 
     def _resume(self) -> None:
-        """Go on, now that the client has taken all."""
+        """Resume the method and its requests, because the send queue is empty."""
         try:
             self.method.resume_writing(self)
         except Exception as error:
@@ -389,23 +376,23 @@ class Call:
             self._receive_queue.drain()
 
     def open_window(self, size: int) -> None:
-        """Hear that the client takes `size` bytes more of this call."""
+        """Add `size` bytes to the stream's send window."""
         self.window += size
         if self.window > WINDOW_MAX:
             self.reset(frames.FLOW_CONTROL_ERROR)
         elif self.waiting_bytes and self.window > 0:
             self.sender.queue(self)
 
-    # Ends that are no answers
+    # Cancellation
 
     def reset(self, code: int) -> None:
-        """End the call without an answer."""
+        """Reset the stream, and cancel the call."""
         if not self.is_over:
             self.sender.put(frames.reset(self.stream, code))
             self.cancel()
 
     def cancel(self) -> None:
-        """Forget the call: its client has done so, or is gone."""
+        """Cancel the call because its stream was reset or its connection was lost."""
         if not self.is_over:
             self.is_over = True
             if self._ending is None:
@@ -415,26 +402,26 @@ class Call:
             self._cancel_handler(self.state)
 
     def abort(self, code: int, text: str) -> None:
-        """End the call with an error that its method does not know of."""
+        """End the call with an error from outside its method, and call the method's `on_cancel`."""
         if not self.is_over:
             state = self.state
             self.fail(code, text)
             self._cancel_handler(state)
 
     def _cancel_handler(self, state: object) -> None:
-        """Tell the method that nobody waits any more, if it knows of the call."""
+        """Call the method's `on_cancel`, if the method has received a message of this call."""
         if not self.has_message:
             return
-        self.state = state  # the method finds it there once more
+        self.state = state  # restored for the duration of `on_cancel`
         try:
             self.method.on_cancel(self)
-        except Exception as error:  # others are to be cut as well
-            log.error("a call was not given up: %s", self.head.path, exc_info=error)
+        except Exception as error:  # the connection's other calls must still be cancelled
+            log.error("failed to cancel the handler for %s", self.head.path, exc_info=error)
         if self.is_over:
             self.state = None
 
     def _release(self) -> None:
-        """Give back what the connection counts of this call."""
+        """Release the call's queues, and its share of the connection's budgets."""
         sender = self.sender
         sender.unqueue(self.stream)
         self.drop_receive_queue()
@@ -446,7 +433,7 @@ class Call:
         self.waiting_bytes = 0
 
     def drop_receive_queue(self) -> None:
-        """Discard what is left of the client's messages."""
+        """Discard the buffered requests."""
         receive_queue, self._receive_queue = self._receive_queue, None
         if receive_queue is not None:
             receive_queue.close()

@@ -1,8 +1,8 @@
-"""Client: gRPC on an event loop, for programs that make many calls at once.
+"""An asyncio gRPC client for many concurrent calls.
 
-All calls share one connection, made when it is needed, to the first of several endpoints that can
-be reached; there are more only if the server bounds the calls of one.  What a server or the network
-does is told by a status, never raised.
+All calls share one connection, which is opened on demand to the first reachable endpoint. More
+connections are opened only if the server limits the streams per connection. A server or network
+failure is returned as a status, never raised.
 """
 
 import asyncio
@@ -29,12 +29,12 @@ from etcdpy.http.grpc.endpoints import (
 from etcdpy.http.grpc.keepalive import PING_FAILED, Keepalive, Pings
 from etcdpy.http.http2.hpack import Field
 
-#: How long a server that is left may take to read the rest: a silent one would take for ever.
+#: How long `close` waits for the server to read the remaining bytes before it aborts.
 CLOSE_S: Final = 1.0
 
 
 class Client:
-    """Makes calls; `close` it at the end."""
+    """A gRPC client. Call `close` when finished."""
 
     def __init__(
         self,
@@ -45,7 +45,7 @@ class Client:
         size_max: int = MESSAGE_BYTES_MAX,
         pings: Pings | None = None,
     ) -> None:
-        """`tls` gives the context for each dial.  Raises: ValueError for what is no endpoint."""
+        """`tls` returns the context for each dial. Raises: ValueError for an invalid endpoint."""
         self._rotation = Rotation(endpoints, has_tls=tls is not None)
         self._tls = tls
         self._connect_s = connect_s
@@ -53,10 +53,10 @@ class Client:
         self._pings = pings
         self._links: list[Link] = []
         self._connecting = asyncio.Lock()
-        self._failure = TIMED_OUT  # of the last dials; another object each time
+        self._failure = TIMED_OUT  # of the last dial; a new object after each failure
 
     async def close(self) -> None:
-        """Leave the server; calls under way end with a status."""
+        """Close all connections; calls in progress end with a status."""
         links, self._links = self._links, []
         for link in links:
             link.close()
@@ -73,28 +73,28 @@ class Client:
         fields: Sequence[Field] = (),
         timeout_s: float | None = None,
     ) -> CallResult:
-        """Make a unary call; once more, elsewhere, if the server has done nothing of it."""
-        answer = CallResult(TIMED_OUT)
+        """Make a unary call, and retry at the next endpoint if the server did not process it."""
+        result = CallResult(TIMED_OUT)
         try:
             async with asyncio.timeout(timeout_s):
                 for _ in range(self._rotation.count):
                     stream = await self.open(path, fields=fields, timeout_s=timeout_s)
                     stream.send(message, is_last=True)
-                    answer = await stream.read_response()
+                    result = await stream.read_response()
                     if not stream.is_unprocessed:
                         break
                     self._rotation.advance()
         except TimeoutError:
             return CallResult(TIMED_OUT)
-        return answer
+        return result
 
     async def open(
         self, path: str, *, fields: Sequence[Field] = (), timeout_s: float | None = None
     ) -> "Stream":
-        """Begin a call with any number of messages both ways; the server heeds `timeout_s`."""
+        """Start a bidirectional streaming call. `timeout_s` is enforced by the server."""
         known = self._failure
         async with self._connecting:
-            # A dial fails for all who wait: else the hundredth would wait for a hundred of them.
+            # All waiting calls share a failed dial; otherwise each would wait for its own.
             link = await self._connect() if self._failure is known else self._failure
         if isinstance(link, Status):
             self._failure = link
@@ -102,7 +102,7 @@ class Client:
         return Stream(link, link.connection.begin(path, fields, timeout_s))
 
     async def _connect(self) -> "Link | Status":
-        """Return a connection that takes a call, or why there is none."""
+        """Return a connection that can start a call, or the error status of the last dial."""
         for link in self._links:
             if link.connection.can_begin:
                 return link
@@ -125,7 +125,7 @@ class Client:
         return status
 
     async def _dial(self, endpoint: Endpoint) -> "Link":
-        """Raises: OSError."""
+        """Connect to an endpoint. Raises: OSError."""
         loop = asyncio.get_running_loop()
         connection = ClientConnection(
             endpoint.authority, is_tls=endpoint.is_tls, size_max=self._size_max
@@ -154,7 +154,7 @@ class Client:
 
 
 class Link(asyncio.Protocol):
-    """A connection with its transport, and who waits for which call."""
+    """The asyncio protocol that runs a `ClientConnection` and wakes the tasks waiting for calls."""
 
     def __init__(self, connection: ClientConnection, pings: Pings | None = None) -> None:
         self.connection = connection
@@ -167,7 +167,7 @@ class Link(asyncio.Protocol):
         self._waiting: dict[ClientCall, asyncio.Future[None]] = {}
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Greet the server."""
+        """Send the HTTP/2 preface, and start the keepalive timer."""
         self._transport = cast(asyncio.Transport, transport)
         self.flush()
         if self._pings is not None:
@@ -175,14 +175,14 @@ class Link(asyncio.Protocol):
             self._poll_keepalive()
 
     def data_received(self, data: bytes) -> None:
-        """Take what has come, and wake who waits for it."""
+        """Parse the received bytes, and wake the tasks whose calls have progressed."""
         if self._keepalive is not None:
             self._keepalive.on_data(asyncio.get_running_loop().time())
         self._wake(self.connection.receive(data))
         self.flush()
 
     def connection_lost(self, exc: Exception | None) -> None:
-        """End all calls."""
+        """Fail all open calls."""
         self._transport = None
         if self._timer is not None:
             self._timer.cancel()
@@ -190,7 +190,7 @@ class Link(asyncio.Protocol):
         self.closed.set()
 
     def flush(self) -> None:
-        """Send what is to be sent, with all else of this turn: one write wakes a server once."""
+        """Send the output at the end of this event loop iteration, to wake the server only once."""
         if not self._is_flush_due:
             self._is_flush_due = True
             asyncio.get_running_loop().call_soon(self._flush_now)
@@ -202,14 +202,14 @@ class Link(asyncio.Protocol):
             self._transport.write(output)
 
     def close(self) -> None:
-        """Leave."""
+        """Send the pending output, fail all open calls, and close the connection."""
         self._flush_now()
         self._wake(self.connection.fail_calls("grpc: the client connection is closing"))
         if self._transport is not None:
             self._transport.close()
 
     def abort(self) -> None:
-        """End the connection now, whatever has not left."""
+        """Close the connection now, and discard unsent bytes."""
         if self._transport is not None:
             self._transport.abort()
 
@@ -224,13 +224,13 @@ class Link(asyncio.Protocol):
             self.abort()
 
     def cancel(self, call: ClientCall) -> None:
-        """Give a call up; who waits for it hears of that."""
+        """Cancel a call, and wake the task that waits for it."""
         self.connection.cancel(call, Status(Code.CANCELED, "context canceled"))
         self._wake([call])
         self.flush()
 
     async def wait(self, call: ClientCall) -> None:
-        """Wait for news of a call."""
+        """Wait until a call receives a frame or ends."""
         future = self._waiting[call] = asyncio.get_running_loop().create_future()
         try:
             await future
@@ -245,7 +245,7 @@ class Link(asyncio.Protocol):
 
 
 class Stream:
-    """One call.  `receive` until it returns None; then `status` tells how it has ended."""
+    """One call. Call `receive` until it returns None; `status` then holds the result."""
 
     def __init__(self, link: Link | None, call: ClientCall) -> None:
         self._link = link
@@ -253,28 +253,28 @@ class Stream:
 
     @property
     def status(self) -> Status | None:
-        """How it has ended, None while it goes on."""
+        """The final status, or None while the call is in progress."""
         return self._call.status
 
     @property
     def is_unprocessed(self) -> bool:
-        """Whether the server has done nothing of it, so that it can be made again."""
+        """Whether the server certainly did not process the call, so that a retry is safe."""
         return self._call.is_unprocessed
 
     def send(self, message: bytes, *, is_last: bool = False) -> None:
-        """Send a message as the server lets it through."""
+        """Queue a message, which is sent as flow control allows."""
         if self._link is not None:
             self._link.connection.send(self._call, message, is_last=is_last)
             self._link.flush()
 
     def finish(self) -> None:
-        """Say that no more messages come."""
+        """Half-close the stream: no more messages will be sent."""
         if self._link is not None:
             self._link.connection.finish(self._call)
             self._link.flush()
 
     async def receive(self) -> bytes | None:
-        """Wait for the next message; None when no more come."""
+        """Wait for the next message; return None once the call has ended."""
         link, call = self._link, self._call
         while link is not None:
             message = link.connection.next_message(call)
@@ -285,7 +285,7 @@ class Stream:
         return None
 
     async def read_response(self) -> CallResult:
-        """Wait for the one message of a unary call; who is cancelled gives the call up."""
+        """Wait for the response of a unary call. Cancelling the task also cancels the call."""
         try:
             message = await self.receive()
             while await self.receive() is not None:
@@ -296,6 +296,6 @@ class Stream:
         return CallResult.of(self.status or TIMED_OUT, message)
 
     def cancel(self) -> None:
-        """Give the call up."""
+        """Cancel the call."""
         if self._link is not None:
             self._link.cancel(self._call)

@@ -1,8 +1,8 @@
-"""ClientConnection: the client's side of HTTP/2 and gRPC, without I/O.
+"""The client side of an HTTP/2 connection that carries gRPC calls, without I/O.
 
-Bytes go in and out, calls get messages and a status; whoever has a socket, in a loop or blocking,
-carries the bytes.  Nothing is raised for what a server does: a call ends with a status, whose words
-are grpc-go's where there are some, since people search for them.
+The caller moves bytes between this object and a socket. A server error never raises: the call ends
+with a status, whose text is grpc-go's where possible, because users search for those texts.
+
 Source: RFC 9113; gRPC over HTTP/2.
 """
 
@@ -13,15 +13,16 @@ from typing import Final, NamedTuple
 from etcdpy.base.grpc_codes import Code
 from etcdpy.http.grpc.messages import MessageReader, pack
 from etcdpy.http.grpc.methods import RpcError
+from etcdpy.http.grpc.trailers import unescape
 from etcdpy.http.http2 import frames
 from etcdpy.http.http2.frames import FRAME_BYTES_MAX, NO_STREAM, ConnectionFault
 from etcdpy.http.http2.header_blocks import OpenBlock, strip
 from etcdpy.http.http2.hpack import Field, FieldReader, literal
 
-#: What the server may send of one answer before it is read, and of all together.
+#: The receive windows of one stream and of the whole connection.
 STREAM_WINDOW: Final = 4 * 1024 * 1024
 CONNECTION_WINDOW: Final = 64 * 1024 * 1024
-#: As much as gRPC can say; who calls decides what is too much.
+#: gRPC's largest message size; callers may set a lower limit.
 MESSAGE_BYTES_MAX: Final = 2**31 - 1
 
 _PREFACE: Final = (
@@ -30,7 +31,6 @@ _PREFACE: Final = (
     + frames.window_update(NO_STREAM, CONNECTION_WINDOW - frames.WINDOW_DEFAULT)
 )
 _GRPC: Final = literal(b"content-type", b"application/grpc") + literal(b"te", b"trailers")
-_HEX: Final = b"0123456789ABCDEFabcdef"
 _CODES_BY_HTTP: Final = {
     400: Code.INTERNAL,
     401: Code.UNAUTHENTICATED,
@@ -49,38 +49,38 @@ _CODES_BY_RESET: Final = {
 
 
 class Status(NamedTuple):
-    """How a call has ended."""
+    """The final status of a call."""
 
     code: int
     text: str = ""
 
     @property
     def is_ok(self) -> bool:
-        """Whether it did what it was asked for."""
+        """Whether the call succeeded."""
         return self.code == Code.OK
 
 
 class CallResult(NamedTuple):
-    """What came of a unary call; the message counts where the status is good."""
+    """The result of a unary call. `message` is valid only if the status is OK."""
 
     status: Status
     message: bytes = b""
-    is_unprocessed: bool = False  # the server has done nothing of it: it can be made again
+    is_unprocessed: bool = False  # the server did not process the call, so a retry is safe
 
     @staticmethod
     def of(status: Status, message: bytes | None, *, is_unprocessed: bool = False) -> "CallResult":
-        """Return it from what a stream has brought."""
+        """Return the result for a stream's status and message; OK without a message is an error."""
         if status.is_ok and message is None:
-            status = Status(Code.INTERNAL, "the answer has no message")
+            status = Status(Code.INTERNAL, "the response has no message")
         return CallResult(status, message or b"", is_unprocessed)
 
 
-#: How a call ends whose time is over.
+#: The status of a call whose deadline has passed.
 TIMED_OUT: Final = Status(Code.DEADLINE_EXCEEDED, "context deadline exceeded")
 
 
 class ClientCall:
-    """One call; `status` is None until it is over, and messages may still be there then."""
+    """One call. `status` is None until it ends, and unread messages may remain after that."""
 
     __slots__ = (
         "_messages",
@@ -102,19 +102,19 @@ class ClientCall:
         self.stream = stream
         self.window = window
         self.status: Status | None = None
-        self.is_finished = False  # all of our messages have left
-        self.is_unprocessed = False  # the server has done nothing of it: it can be made again
-        self.is_raw = False  # the caller takes bytes as they come, and finds the messages itself
+        self.is_finished = False  # all of our messages have been sent
+        self.is_unprocessed = False  # the server did not process the call, so a retry is safe
+        self.is_raw = False  # the caller reads raw bytes and splits the messages itself
         self.http_status = 0
-        self.unsent: deque[memoryview | None] = deque()  # None: the end
-        self.received_bytes = 0  # since the window was opened last
+        self.unsent: deque[memoryview | None] = deque()  # None marks the end of the stream
+        self.received_bytes = 0  # since the last window update
         self._size_max = size_max
         self._messages: deque[bytes] = deque()
         self._unread_bytes = 0
         self._reader: MessageReader | None = None
 
     def on_headers(self, fields: list[Field]) -> None:
-        """Take the head of an answer."""
+        """Handle the response headers."""
         found = dict(fields)
         status = found.get(b":status", b"")
         self.http_status = int(status) if status.isdigit() else 0
@@ -122,7 +122,7 @@ class ClientCall:
         self._reader = MessageReader(self._size_max, is_gzip=is_gzip)
 
     def on_data(self, data: bytes) -> None:
-        """Take a part of the answer.  Raises: RpcError."""
+        """Handle the payload of a DATA frame. Raises: RpcError."""
         self.received_bytes += len(data)
         if self._reader is None:
             raise RpcError(Code.INTERNAL, "server sent data before its headers")
@@ -137,14 +137,14 @@ class ClientCall:
 
     @staticmethod
     def failed(status: Status) -> "ClientCall":
-        """Return a call that could not even begin."""
+        """Return a call that failed before it was sent."""
         call = ClientCall(NO_STREAM, 0, 0)
         call.status = status
         call.is_unprocessed = True
         return call
 
     def next_message(self) -> bytes | None:
-        """Return the next message, None if there is none now."""
+        """Return the next received message, or None if there is none yet."""
         if not self._messages:
             return None
         message = self._messages.popleft()
@@ -153,12 +153,12 @@ class ClientCall:
 
     @property
     def needs_window(self) -> bool:
-        """Whether the server should be allowed more: not while much of it lies here unread."""
+        """Whether a window update is due. It is withheld while much data is unread."""
         return self.received_bytes >= STREAM_WINDOW // 2 and self._unread_bytes < STREAM_WINDOW
 
 
 class ClientConnection:
-    """One connection.  `receive` says which calls have news; `take_output` is for the server."""
+    """One connection. Pass received bytes to `receive`, and send those from `take_output`."""
 
     def __init__(self, authority: str, *, is_tls: bool, size_max: int = MESSAGE_BYTES_MAX) -> None:
         self._fixed = literal(b":method", b"POST")
@@ -175,12 +175,12 @@ class ClientConnection:
         self._streams_max = 2**32 - 1
         self._received_bytes = 0
         self.has_too_many_pings = False  # the server gave this as its reason to disconnect
-        self.has_preface = False  # the server speaks HTTP/2: it has sent its settings
-        self.is_draining = False  # the server takes no more calls here
+        self.has_preface = False  # the server has sent its first SETTINGS frame
+        self.is_draining = False  # the server accepts no new calls on this connection
 
     @property
     def can_begin(self) -> bool:
-        """Whether a call can be made here."""
+        """Whether another call can start on this connection."""
         return (
             not self.is_draining
             and len(self._calls) < self._streams_max
@@ -189,24 +189,24 @@ class ClientConnection:
 
     @property
     def has_calls(self) -> bool:
-        """Whether an answer is awaited."""
+        """Whether any call is in progress."""
         return bool(self._calls)
 
     def send_ping(self) -> None:
-        """Have the server send something, whatever it does."""
+        """Queue a keepalive ping."""
         self._output.append(frames.frame(frames.PING, 0, NO_STREAM, b"are you?"))
 
     def take_output(self) -> bytes:
-        """Return what has to be sent to the server."""
+        """Remove and return the bytes to send to the server."""
         output, self._output = self._output, []
         return b"".join(output)
 
-    # What a caller does
+    # Sending
 
     def begin(
         self, path: str, fields: Sequence[Field] = (), timeout_s: float | None = None
     ) -> ClientCall:
-        """Begin a call; the server ends it after `timeout_s`."""
+        """Start a call. `timeout_s` is enforced by the server."""
         assert self.can_begin
         stream = self._next_stream.to_bytes(4, "big")
         self._next_stream += 2
@@ -220,7 +220,7 @@ class ClientConnection:
         return call
 
     def send(self, call: ClientCall, message: bytes, *, is_last: bool = False) -> None:
-        """Send a message as the server lets it through."""
+        """Queue a message, which is sent as flow control allows."""
         if call.status is None:
             call.unsent.append(memoryview(pack(message)))
             if is_last:
@@ -228,19 +228,19 @@ class ClientConnection:
             self._pump(call)
 
     def finish(self, call: ClientCall) -> None:
-        """Say that no more messages come."""
+        """Half-close a call: no more messages will be sent."""
         if call.status is None:
             call.unsent.append(None)
             self._pump(call)
 
     def cancel(self, call: ClientCall, status: Status) -> None:
-        """Give a call up."""
+        """Reset a call's stream, and end the call with `status`."""
         if call.status is None:
             self._output.append(frames.reset(call.stream, frames.CANCEL))
             self._end(call, status)
 
     def next_message(self, call: ClientCall) -> bytes | None:
-        """Return a call's next message, None if there is none now."""
+        """Return a call's next message, or None if there is none yet."""
         message = call.next_message()
         self._open_window(call)
         return message
@@ -277,10 +277,10 @@ class ClientConnection:
             self._output.append(frames.window_update(call.stream, call.received_bytes))
             call.received_bytes = 0
 
-    # What the server does
+    # Receiving
 
     def receive(self, data: bytes) -> list[ClientCall]:
-        """Take what has come; return the calls that have messages or a status now."""
+        """Parse received bytes; return the calls that may have new messages or a status."""
         data, at, changed = self._unread + data, 0, dict[bytes, ClientCall]()
         try:
             while len(data) - at >= frames.HEADER_SIZE:
@@ -306,7 +306,7 @@ class ClientConnection:
         return list(changed.values())
 
     def fail_calls(self, text: str) -> list[ClientCall]:
-        """End all calls: the connection is gone; return them."""
+        """End all calls as UNAVAILABLE because the connection is lost, and return them."""
         self.is_draining = True
         calls = list(self._calls.values())
         for call in calls:
@@ -315,7 +315,7 @@ class ClientConnection:
         return calls
 
     def _take(self, kind: int, flags: int, stream: bytes, payload: bytes) -> None:
-        """Take one frame.  Raises: ConnectionFault."""
+        """Handle one frame. Raises: ConnectionFault."""
         call = self._calls.get(stream)
         if kind == frames.DATA:
             self._handle_data(call, flags, payload)
@@ -354,7 +354,7 @@ class ClientConnection:
             self._end(call, Status(Code.INTERNAL, text))
 
     def _end_block(self, flags: int) -> None:
-        """Read a header block once it is whole."""
+        """Decode a header block once it is complete."""
         block = self._block
         if block is None or not flags & frames.END_HEADERS:
             return
@@ -369,10 +369,10 @@ class ClientConnection:
         if not call.http_status:
             call.on_headers(fields)
         if block.flags & frames.END_STREAM:
-            if not call.is_finished:  # else the server would wait for our end
+            if not call.is_finished:  # otherwise the server waits for our half-close
                 self._output.append(frames.reset(call.stream, frames.NO_ERROR))
             self._end(call, _status_of(call.http_status, fields))
-        elif call.http_status > 200:  # what follows is a page for people
+        elif call.http_status > 200:  # the body is an error page, not gRPC
             self.cancel(call, _status_of(call.http_status, fields))
 
     def _handle_settings(self, flags: int, payload: bytes) -> None:
@@ -405,7 +405,7 @@ class ClientConnection:
         self._end(call, Status(_CODES_BY_RESET.get(code, Code.INTERNAL), text))
 
     def _handle_goaway(self, payload: bytes) -> dict[bytes, ClientCall]:
-        """End the calls that the server will not begin; return them."""
+        """End the calls that the server will not process, and return them."""
         self.is_draining = True
         self.has_too_many_pings = payload[8:] == b"too_many_pings"
         ended = {stream: call for stream, call in self._calls.items() if stream > payload[:4]}
@@ -421,27 +421,17 @@ class ClientConnection:
 
 
 def _status_of(http_status: int, fields: list[Field]) -> Status:
-    """Return what an answer's last fields say."""
+    """Return the gRPC status in a response's trailers, or derive one from the HTTP status."""
     found = dict(fields)
     code = found.get(b"grpc-status", b"")
     if code.isdigit():
-        return Status(int(code), _unescape(found.get(b"grpc-message", b"")))
+        return Status(int(code), unescape(found.get(b"grpc-message", b"")))
     text = f"unexpected HTTP status code received from server: {http_status}"
     return Status(_CODES_BY_HTTP.get(http_status, Code.UNKNOWN), text)
 
 
-def _unescape(text: bytes) -> str:
-    """Return a message in which bytes may stand as `%XX`; what is no such escape is left."""
-    first, *parts = text.split(b"%")
-    out = [first]
-    for part in parts:
-        is_escape = len(part) >= 2 and not part[:2].strip(_HEX)
-        out.append(bytes((int(part[:2], 16),)) + part[2:] if is_escape else b"%" + part)
-    return b"".join(out).decode("utf-8", "replace")
-
-
 def _timeout(timeout_s: float) -> bytes:
-    """Return a time as gRPC sends it: at most eight digits and a unit."""
+    """Encode a grpc-timeout header: at most eight digits and a unit."""
     for unit, per_s in ((b"u", 1e6), (b"m", 1e3), (b"S", 1.0)):
         count = max(0, int(timeout_s * per_s))
         if count < 100_000_000:

@@ -1,8 +1,9 @@
-"""Connection: one client that speaks HTTP/2, as asyncio's transports see it.
+"""The asyncio protocol for the server side of one HTTP/2 connection.
 
-It is no subclass of asyncio's Protocol, which would cost the compiled class its quick attributes;
-it has the same methods.  What comes is read by `reader`, what leaves goes through `sender`; here is
-when either has to wait for the client, and how a connection ends.
+It has the methods of `asyncio.Protocol` but does not subclass it, because the compiled class would
+lose its fast attribute access. `reader` parses the input and `sender` writes the output. This
+module pauses and resumes both, and closes the connection.
+
 Source: spec/v3/rpc.md sections 4 and 5.
 """
 
@@ -25,21 +26,21 @@ from etcdpy.http.send_timeout import SendTimeout
 
 log = logging.getLogger("etcdpy.etcdserver.api.v2http")
 
-#: What the system may hold that has not left, where it would take some megabytes: an event cannot
-#: pass them.
+#: The limit on unsent bytes in the kernel. By default it buffers megabytes, which a watch event
+#: could not overtake.
 UNSENT_BYTES_MAX: Final = 128 * 1024
-_TCP_NOTSENT_LOWAT: Final = 25  # Linux's number, which Python has no name for before 3.12
+_TCP_NOTSENT_LOWAT: Final = 25  # Linux's value; Python has no name for it before 3.12
 
 #: Calls of a lost connection that are cancelled in one event loop iteration: a few milliseconds.
 CANCELS_AT_ONCE_MAX: Final = 500
 
 _PING: Final = b"\x00\x00\x08\x06\x00\x00\x00\x00\x00"
-#: What a ping of ours carries that asks for a sign of life.
+#: The payload of our keepalive pings.
 _KEEPALIVE_PAYLOAD: Final = b"are you?"
 
 
 class Connection:
-    """One client's connection."""
+    """One client's HTTP/2 connection."""
 
     __slots__ = (
         "_is_ended",
@@ -61,17 +62,17 @@ class Connection:
         self._reader = FrameReader(server, self._sender)
         self._unread = b""
         self._is_ended = False
-        self._is_reading_paused = False  # the transport does not read
+        self._is_reading_paused = False
         self._send_timeout: SendTimeout | None = None
         self.info = info
-        self.has_received = True  # the client, since the server has set this to False
-        self.has_progress = True  # the same, for messages that are not whole
+        self.has_received = True  # data has arrived since the last idle check
+        self.has_progress = True  # data has arrived since the last `abort_if_stalled`
         self.idle_checks = 0
 
-    # What the transport calls
+    # Called by the transport
 
     def connection_made(self, transport: asyncio.Transport) -> None:
-        """Take a connection; the settings are the first that a server sends."""
+        """Store the transport, and send the server's preface, which is a SETTINGS frame."""
         self._sender.transport = transport
         sock = transport.get_extra_info("socket")
         if sock is not None and sock.family in (socket.AF_INET, socket.AF_INET6):
@@ -86,7 +87,7 @@ class Connection:
         self._server.connection_made(self)
 
     def data_received(self, data: bytes) -> None:
-        """Take what has arrived."""
+        """Parse and handle the received frames."""
         if self._is_ended:
             return
         self.has_received = self.has_progress = True
@@ -113,18 +114,20 @@ class Connection:
             self._server.soon(self._continue_reading)
         elif self._is_reading_paused:
             self._resume_reading()
-        elif self._server.busy_wait.has_found:  # a client alone need not wait for the turn's end
+        elif self._server.busy_wait.has_found:  # a lone client gets its response without batching
             sender.write_gathered()
 
     def eof_received(self) -> bool:
-        """Keep our side open for as long as an answer is due, where the transport can."""
+        """Keep the sending side open while a response is pending, if the transport supports
+        that.
+        """
         sender = self._sender
-        sender.flush()  # there may be no later chance
+        sender.flush()  # the transport may close right after this call
         sender.is_draining = True
         return not self.info.is_tls and not self._is_ended and sender.has_pending_request
 
     def connection_lost(self, exc: BaseException | None) -> None:
-        """Forget all calls."""
+        """Cancel all calls, and unregister from the server."""
         self._is_ended = True
         self._sender.transport = None
         if self._send_timeout is not None:
@@ -140,7 +143,7 @@ class Connection:
             self._server.soon(partial(self._cancel_calls, calls))
 
     def pause_writing(self) -> None:
-        """Hear that the client does not read: it is asked for nothing more until it does."""
+        """Pause responses and stop reading requests, because the client has stopped reading."""
         sender, server = self._sender, self._server
         sender.pause_writing()
         transport = sender.transport
@@ -153,36 +156,37 @@ class Connection:
         self._pause_reading()
 
     def resume_writing(self) -> None:
-        """Hear that the client reads again."""
+        """Resume responses and requests, because the client is reading again."""
         if self._send_timeout is not None:
             self._send_timeout.stop()
-        self._server.soon(self._continue_reading)  # before anything is closed that seems to be done
+        # first, so that a draining connection does not close early
+        self._server.soon(self._continue_reading)
         self._sender.resume_writing()
 
     def _continue_reading(self) -> None:
-        """Take what has come and had to wait."""
+        """Handle the frames that were received but not yet processed."""
         self.data_received(b"")
 
     def _pause_reading(self) -> None:
-        """Read nothing more for now."""
+        """Stop reading from the socket."""
         transport = self._sender.transport
         if not self._is_reading_paused and transport is not None and not transport.is_closing():
             self._is_reading_paused = True
             transport.pause_reading()
 
     def _resume_reading(self) -> None:
-        """Read again, unless the client still does not."""
+        """Resume reading from the socket, unless writing is still paused."""
         transport = self._sender.transport
         if self._sender.is_writing_paused or transport is None or transport.is_closing():
             return
         self._is_reading_paused = False
         transport.resume_reading()
 
-    # Ends
+    # State and shutdown
 
     @property
     def transport(self) -> asyncio.Transport | None:
-        """The transport, None when the client is gone."""
+        """The transport, or None after the client has disconnected."""
         return self._sender.transport
 
     @property
@@ -192,19 +196,22 @@ class Connection:
 
     @property
     def has_pending_request(self) -> bool:
-        """Whether a call has come that is not answered; watches and other streams do not count."""
+        """Whether a call is waiting for its response; watches and other streams do not count."""
         return self._sender.has_pending_request
 
     @property
     def has_partial_message(self) -> bool:
-        """Whether a message has begun that is not whole."""
+        """Whether an incomplete request message is buffered."""
         return self._sender.unread_bytes > 0
 
     def abort_if_stalled(self) -> bool:
-        """Cut a client that has begun a message and sent nothing since this was last asked."""
+        """Close if a message is incomplete and nothing has arrived since the last check.
+
+        Return whether the connection was closed.
+        """
         is_moving, self.has_progress = self.has_progress, False
         calls = self._sender.calls.values()
-        if self._is_reading_paused:  # we do not read, so its silence says nothing
+        if self._is_reading_paused:  # we are not reading, so the client is not at fault
             return False
         if (
             is_moving
@@ -216,17 +223,20 @@ class Connection:
         return True
 
     def close_gracefully(self) -> None:
-        """Have the client make no more calls here, and close when the last one is answered."""
-        # The highest number first, then the last stream: what is on its way is not lost.
+        """Send GOAWAY, and close the connection after the last pending response."""
+        # The first GOAWAY allows all stream IDs, so that calls in flight are not lost. The second,
+        # after the ping's ACK, names the last stream.
         self._sender.put(frames.goaway(frames.LAST_STREAM, frames.NO_ERROR, ""))
         self._sender.put(_PING + DRAIN_PAYLOAD)
 
     def abort(self) -> None:
-        """End the connection now; who waits for an answer learns what was not begun."""
+        """Close the connection now, with a GOAWAY that tells the client which calls were not
+        started.
+        """
         self._end(ConnectionFault(frames.NO_ERROR, ""))
 
     def send_ping(self) -> None:
-        """Ask a silent client whether it is there, and end the connection if it is not."""
+        """Ping an idle client, and abort the connection if it does not respond in time."""
         self._sender.put(_PING + _KEEPALIVE_PAYLOAD)
         self._server.loop.call_later(self._server.limits.ping_timeout_s, self._end_dead)
 
@@ -236,10 +246,10 @@ class Connection:
             transport.abort()
 
     def _end(self, fault: ConnectionFault) -> None:
-        """Say what the client did wrong, and close."""
+        """Send GOAWAY with the error, and close the connection."""
         if self._is_ended:
             return
-        log.debug("connection ended: %s", fault.text)
+        log.debug("closing an HTTP/2 connection: %s", fault.text)
         self._is_ended = True
         sender = self._sender
         sender.put(frames.goaway(self._reader.last, fault.code, fault.text))

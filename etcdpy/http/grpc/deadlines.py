@@ -1,8 +1,8 @@
-"""Deadlines: ends calls whose clients have waited for as long as they would.
+"""Ends calls whose deadline (`grpc-timeout`) has passed.
 
-Most calls are answered before anybody asks: a timer for each would cost more than the answer.  So
-only calls that wait are noted, and looked through ten times a second; the client itself gives up on
-time, whatever we do.
+Most calls get their response immediately, and a timer would cost more than the response. So only
+calls that wait are recorded, and they are checked ten times a second. That is precise enough,
+because the client enforces its own deadline.
 """
 
 from collections.abc import Callable
@@ -26,19 +26,19 @@ class Deadlines:
         later: Callable[[float, Callable[[], None]], object],
         clock: Callable[[], float],
     ) -> None:
-        """`later` is the loop's call_later, `clock` one that never goes back."""
+        """`later` is the event loop's `call_later`, and `clock` is a monotonic clock."""
         self._later = later
         self._clock = clock
-        self._calls: list[tuple[float, Call]] = []  # with the time at which each is late
+        self._calls: list[tuple[float, Call]] = []  # each with its deadline
         self._is_sweep_due = False
 
     def add(self, call: Call, timeout_ns: int) -> None:
-        """Note a call that was not answered at once."""
+        """Track a call that did not get its response immediately."""
         self._calls.append((self._clock() + timeout_ns / NS_PER_S, call))
         self._sweep_later()
 
     def sweep(self) -> None:
-        """End what is late, and forget what is over."""
+        """End the calls whose deadline has passed, and drop those that have finished."""
         self._is_sweep_due = False
         now_s = self._clock()
         calls, self._calls = self._calls, []
@@ -58,8 +58,8 @@ class Deadlines:
 
 
 def expire(call: Call) -> None:
-    """End a call whose client does not wait any more."""
-    if call.waiting_bytes:  # the middle of an answer is no place for a status
+    """End a call whose deadline has passed."""
+    if call.waiting_bytes:  # trailers cannot be sent in the middle of a message
         call.reset(CANCEL)
     else:
         call.abort(Code.DEADLINE_EXCEEDED, "context deadline exceeded")

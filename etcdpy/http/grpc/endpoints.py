@@ -1,4 +1,4 @@
-"""Endpoints: where a client finds its servers, as people write it.
+"""Parses the endpoints that users give to a client, and describes connection failures.
 
 Source: spec/v3/rpc.md section 1.
 """
@@ -24,7 +24,7 @@ class Endpoint(NamedTuple):
 
     @staticmethod
     def parse(text: str, *, has_tls: bool = False) -> "Endpoint":
-        """Read a URL, or `host:port`, which has TLS if the client has.  Raises: ValueError."""
+        """Parse a URL, or `host:port`, which uses TLS if `has_tls`. Raises: ValueError."""
         scheme, found, rest = text.partition("://")
         if not found:
             scheme, rest = ("https" if has_tls else "http"), text
@@ -37,22 +37,22 @@ class Endpoint(NamedTuple):
         if not port.isdigit() or int(port) > PORT_MAX:
             raise ValueError(f"no port in endpoint {text}")
         try:
-            host.encode("idna")  # as the system will be asked for it
+            host.encode("idna")  # as the resolver will encode it
         except UnicodeError:
-            raise ValueError(f"no host in endpoint {text}") from None
+            raise ValueError(f"invalid host in endpoint {text}") from None
         return Endpoint(host, int(port), is_tls=is_tls)
 
     @property
     def authority(self) -> str:
-        """Whom a request names."""
+        """The value of the `:authority` header."""
         return self.host if self.path else join_host_port(self.host, self.port)
 
 
 class Rotation:
-    """Several endpoints by turns: one that answers is kept, the next follows one that does not."""
+    """A ring of endpoints. The client stays with the current one until it fails."""
 
     def __init__(self, texts: Sequence[str], *, has_tls: bool) -> None:
-        """Raises: ValueError."""
+        """Raises: ValueError if an endpoint is invalid or there are none."""
         self._endpoints = [Endpoint.parse(text, has_tls=has_tls) for text in texts]
         if not self._endpoints:
             raise ValueError("no endpoints")
@@ -60,23 +60,23 @@ class Rotation:
 
     @property
     def current(self) -> Endpoint:
-        """The one to be asked."""
+        """The endpoint in use."""
         return self._endpoints[self._at]
 
     @property
     def count(self) -> int:
-        """How many there are."""
+        """The number of endpoints."""
         return len(self._endpoints)
 
     def advance(self) -> None:
-        """Go on with the next one."""
+        """Switch to the next endpoint."""
         self._at = (self._at + 1) % len(self._endpoints)
 
 
 def describe_failure(endpoint: Endpoint, error: OSError) -> str:
-    """Return why an endpoint could not be reached, as grpc-go says it."""
+    """Return grpc-go's error text for a failed connection attempt."""
     if isinstance(error, ssl.SSLError):
-        # Only what OpenSSL has raised has a reason.
+        # Only errors raised by OpenSSL have a `reason`.
         cause = f"authentication handshake failed: {getattr(error, 'reason', None) or error}"
     elif isinstance(error, socket.gaierror):
         cause = f"Error while dialing: dial tcp: lookup {endpoint.host}: no such host"
@@ -88,9 +88,9 @@ def describe_failure(endpoint: Endpoint, error: OSError) -> str:
 
 
 def context_for(endpoint: Endpoint, tls: "ssl.SSLContext | None") -> "ssl.SSLContext | None":
-    """Return what a handshake with an endpoint needs, None if there is none.
+    """Return the TLS context for an endpoint, or None if the endpoint does not use TLS.
 
-    Without a context of the client's own the system's authorities count.
+    If `tls` is None, the system's CAs are trusted.
     """
     if not endpoint.is_tls:
         return None
@@ -100,6 +100,6 @@ def context_for(endpoint: Endpoint, tls: "ssl.SSLContext | None") -> "ssl.SSLCon
 
 
 def check_protocol(agreed: str | None) -> None:
-    """Refuse a server with TLS that does not speak HTTP/2.  Raises: OSError."""
+    """Raise OSError unless the TLS handshake has negotiated HTTP/2."""
     if agreed != "h2":
         raise ssl.SSLError(0, "cannot check peer: missing selected ALPN property")

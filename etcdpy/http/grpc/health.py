@@ -1,7 +1,8 @@
-"""Health: gRPC's standard service by which balancers and kubelets ask whether a server serves.
+"""gRPC's standard health service, which load balancers and kubelets use for probes.
 
-Its messages have at most one field each, so they are read and written here.  As in etcd, the only
-known service is the server as a whole, under the empty name, and it is always SERVING.
+Its messages have at most one field each, so they are encoded by hand. As in etcd, the only known
+service is the server as a whole, under the empty name, and it is always SERVING.
+
 Source: grpc.health.v1, spec/v3/rpc.md section 2.
 """
 
@@ -19,15 +20,15 @@ _UNKNOWN: Final = number_field(tags.HEALTH_CHECK_RESPONSE_STATUS, 3)
 # `statuses` of a HealthListResponse: one map entry, from the empty name to SERVING.
 _ENTRY: Final = sized(tags.HEALTH_ENTRY_KEY, b"") + sized(tags.HEALTH_ENTRY_VALUE, _SERVING)
 _ALL_SERVING: Final = sized(tags.HEALTH_LIST_RESPONSE_STATUSES, _ENTRY)
-# A `service` of a HealthCheckRequest that is empty, written out.
+# The two encodings of a HealthCheckRequest whose `service` is empty.
 _EMPTY: Final = (b"", sized(tags.HEALTH_CHECK_REQUEST_SERVICE, b""))
 
 
 class Check(Method):
-    """Tells how a service is."""
+    """Returns the status of one service."""
 
     def on_message(self, call: Call, message: bytes) -> None:
-        """Answer at once."""
+        """Respond at once."""
         if message not in _EMPTY:
             raise RpcError(Code.NOT_FOUND, "unknown service")
         call.reply(_SERVING)
@@ -42,12 +43,12 @@ class List(Method):
 
 
 class Watch(Method):
-    """Tells how a service is, and then each time that this changes, which it does not."""
+    """Streams the status of a service. The status never changes, so only one message is sent."""
 
     is_endless = True
 
     def on_message(self, call: Call, message: bytes) -> None:
-        """Answer once, and leave the stream open."""
+        """Send the status, and leave the stream open."""
         call.send(_SERVING if message in _EMPTY else _UNKNOWN)
 
 

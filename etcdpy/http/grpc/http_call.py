@@ -1,8 +1,9 @@
-"""HttpCall: an HTTP/2 stream that carries an ordinary HTTP request instead of a gRPC call.
+"""An HTTP/2 stream that carries an ordinary HTTP request instead of a gRPC call.
 
-It shares the connection's flow control, stream limit and send order with gRPC calls.  Its bodies
-are plain bytes in both directions, and its response ends without trailers.  The body and send
-timeouts apply to each stream and reset only that stream.
+It shares the connection's flow control, stream limit and send order with gRPC calls. Its bodies are
+plain bytes in both directions, and its response ends without trailers. The body and send timeouts
+apply to each stream and reset only that stream.
+
 Source: RFC 9113 section 8.1.
 """
 
@@ -38,7 +39,7 @@ class _StreamBody(Body):
 
 
 class HttpCall(Call):
-    """One request.  `method` is notified when the response has drained or the stream is reset."""
+    """One request. `method` is notified when the response has drained or the stream is reset."""
 
     __slots__ = (
         "_body",
@@ -46,9 +47,9 @@ class HttpCall(Call):
         "_body_timer",
         "_counted_bytes",
         "_handler",
-        "_queued_bytes",
         "_send_timer",
         "_server",
+        "_total_queued_bytes",
     )
 
     def __init__(
@@ -61,7 +62,7 @@ class HttpCall(Call):
         self._handler: Callable[[], None] | None = None  # while `admission` delays the request
         self._body_bytes = 0  # received so far
         self._counted_bytes = 0  # this stream's share of `sender.unread_bytes`
-        self._queued_bytes = 0  # total of the response that had to wait for flow control
+        self._total_queued_bytes = 0  # total of the response that had to wait for flow control
         self._body_timer: asyncio.TimerHandle | None = None
         self._send_timer: asyncio.TimerHandle | None = None
 
@@ -91,7 +92,7 @@ class HttpCall(Call):
         self._on_body_change()
 
     def on_whole_message(self, message: bytes) -> None:
-        """Take a body that happens to look like one gRPC message, whose prefix was removed."""
+        """Handle a body that happens to look like one gRPC message, by restoring its prefix."""
         self.on_data(pack(message), is_last=True)
 
     def on_data(self, data: bytes, *, is_last: bool) -> None:
@@ -176,7 +177,7 @@ class HttpCall(Call):
             self._put(frames.frame(frames.DATA, 0, self.stream, data))
             return
         self._enqueue(data)
-        self._queued_bytes += len(data)
+        self._total_queued_bytes += len(data)
         if self._send_timer is None:
             self._check_progress(-1)
 
@@ -188,10 +189,10 @@ class HttpCall(Call):
         return size
 
     def finish(self) -> None:
-        """End the response after all that is queued."""
+        """End the response after the queued data has been sent."""
         self._drop_body()
-        # Only a complete response is charged.  Until then the request may be a watch or a lock,
-        # and others must not wait for it.
+        # Only a complete response is charged to `admission`. Until then the request may be a watch
+        # or a lock, and other requests must not wait for it.
         if self.waiting_bytes:
             self.sender.admission.charge(self, self.waiting_bytes)
         self._end(b"")
@@ -247,7 +248,7 @@ class HttpCall(Call):
         send_s = owner.limits.send_s
         if not self.waiting_bytes or send_s is None:
             return
-        sent_bytes = self._queued_bytes - self.waiting_bytes
+        sent_bytes = self._total_queued_bytes - self.waiting_bytes
         if sent_bytes > sent_before_bytes:
             self._send_timer = self._server.loop.call_later(
                 send_s, self._check_progress, sent_bytes

@@ -10,18 +10,18 @@ from etcdpy.http.grpc.client_connection import ClientConnection
 
 #: grpc-go never pings more often than this, because servers disconnect clients that do.
 INTERVAL_MIN_S: Final = 10.0
-#: grpc-go's limit for the response, where none is configured.
+#: grpc-go's default timeout for the ping response.
 _TIMEOUT_DEFAULT_S: Final = 20.0
 
 PING_FAILED: Final = "keepalive ping failed to receive ACK within timeout"
 
 
 class Pings(NamedTuple):
-    """After how much silence a server is pinged, and how long its response may take."""
+    """The idle time after which a server is pinged, and the timeout for its response."""
 
     interval_s: float
     ping_timeout_s: float
-    permit_without_stream: bool = False  # also while there are no calls
+    permit_without_stream: bool = False  # also ping while no call is open
 
     @staticmethod
     def from_flags(
@@ -39,7 +39,7 @@ class Pings(NamedTuple):
 
 
 class Keepalive:
-    """The ping timer of one connection.  Call `poll` at `due_s`, or more often."""
+    """The ping timer of one connection. Call `poll` at `due_s`, or more often."""
 
     def __init__(self, pings: Pings, now_s: float) -> None:
         self.due_s = now_s + pings.interval_s

@@ -1,8 +1,8 @@
-"""LocalPort: where a process calls its own services, as any client does but without a socket.
+"""An in-process gRPC connection, through which a member calls its own services.
 
-For what is made of other calls, such as locks and the JSON gateway: rights, limits and deadlines
-hold for them as for all.  Bytes go from memory to memory, in the loop's next turn; what waits there
-is bounded by the windows of HTTP/2.
+Features that are built on other calls, such as locks and the JSON gateway, use it so that
+authorization, limits and deadlines apply as for any client. Bytes are delivered in the next event
+loop iteration, and HTTP/2 flow control limits how many are buffered.
 """
 
 import asyncio
@@ -24,7 +24,7 @@ from etcdpy.http.limit_tracking import LimitCounts, Limits
 
 
 class LocalPort:
-    """Serves `methods`, which may grow, to clients in this process."""
+    """Serves `methods` to clients in this process. The caller may add methods later."""
 
     def __init__(
         self, methods: dict[bytes, Method], limits: GrpcLimits, loop: asyncio.AbstractEventLoop
@@ -32,13 +32,13 @@ class LocalPort:
         self.message_bytes_max = limits.message_bytes_max
         self.limits = Limits()
         self.reached = LimitCounts()
-        # Nobody here takes time to ask again: this clock says at once that it was waited for.
+        # Busy-waiting is useless in-process. With this fake clock, every poll ends at once.
         busy_wait = BusyWait(loop, SpareTime(), clock=count().__next__)
         self._loop = loop
         self.server = GrpcServer(self, Grpc(methods, limits), loop, busy_wait)
 
     def connect(self, certificate_names: tuple[str, ...] = ()) -> "LocalClient":
-        """Return a client on a connection of its own; the names are those of whom it acts for."""
+        """Return a client with its own connection, which acts with these certificate names."""
         link = Link(ClientConnection("localhost", is_tls=False))
         connection = Connection(self.server, ConnectionInfo(certificate_names=certificate_names))
         near, far = _Half(self._loop, link), _Half(self._loop, connection)
@@ -48,14 +48,14 @@ class LocalPort:
         return LocalClient(link)
 
     def connection_made(self, connection: object) -> None:
-        """Hear of a connection: whoever has the client ends it."""
+        """Do nothing: the owner of the client closes the connection."""
 
     def connection_lost(self, connection: object) -> None:
-        """Hear that a connection has ended."""
+        """Do nothing: connections are not tracked here."""
 
 
 class LocalClient:
-    """Makes calls; `close` it at the end."""
+    """An in-process gRPC client. Call `close` when finished."""
 
     def __init__(self, link: Link) -> None:
         self._link = link
@@ -63,11 +63,11 @@ class LocalClient:
     def open(
         self, path: str, *, fields: Sequence[Field] = (), timeout_s: float | None = None
     ) -> Stream:
-        """Begin a call with any number of messages both ways."""
+        """Start a bidirectional streaming call."""
         return Stream(self._link, self._link.connection.begin(path, fields, timeout_s))
 
     def open_raw(self, path: str, *, fields: Sequence[Field] = ()) -> Stream:
-        """Begin a call whose `receive` returns bytes as they come, with the messages' prefixes.
+        """Start a call whose `receive` returns raw bytes as they arrive, with message prefixes.
 
         A long response is then never in memory as a whole.
         """
@@ -89,12 +89,12 @@ class LocalClient:
         return await stream.read_response()
 
     def close(self) -> None:
-        """Leave; calls under way end with a status."""
+        """Close the connection; calls in progress end with a status."""
         self._link.close()
 
 
 class _Half(asyncio.Transport):
-    """One side's way to the other: what is written here arrives there in the next turn."""
+    """One end of an in-memory transport. Writes arrive in the next event loop iteration."""
 
     other: "_Half"
 
@@ -107,7 +107,7 @@ class _Half(asyncio.Transport):
         self._is_closed = False
 
     def write(self, data: bytes | bytearray | memoryview) -> None:
-        """Send some bytes."""
+        """Send bytes to the other end."""
         if not self._is_closed:
             self.other.arrive(bytes(data))
 
@@ -116,7 +116,7 @@ class _Half(asyncio.Transport):
         self.write(b"".join(list_of_data))
 
     def arrive(self, data: bytes) -> None:
-        """Take what the other side has sent."""
+        """Buffer bytes from the other end, and schedule their delivery."""
         if not self._arrived and not self._is_reading_paused:
             self._loop.call_soon(self._deliver)
         self._arrived.append(data)
@@ -132,24 +132,24 @@ class _Half(asyncio.Transport):
                 self.close()
 
     def pause_reading(self) -> None:
-        """Keep what arrives."""
+        """Buffer incoming bytes instead of delivering them."""
         self._is_reading_paused = True
 
     def resume_reading(self) -> None:
-        """Hand on what was kept, and what comes."""
+        """Deliver the buffered bytes, and all later ones."""
         self._is_reading_paused = False
         self._loop.call_soon(self._deliver)
 
     def get_write_buffer_size(self) -> int:
-        """Return what has not left: nothing ever waits on this side."""
+        """Return 0, because only the receiving end buffers."""
         return 0
 
     def is_closing(self) -> bool:
-        """Tell whether this side has left."""
+        """Return whether this end is closed."""
         return self._is_closed
 
     def close(self) -> None:
-        """Leave; what was sent before still arrives."""
+        """Close both ends; bytes that were already written are still delivered."""
         if not self._is_closed:
             self._is_closed = True
             self._loop.call_soon(self._protocol.connection_lost, None)

@@ -1,7 +1,8 @@
-"""MessageReader: gRPC's messages out of the bytes of a stream, in whatever portions these come.
+"""Splits the bytes of a stream into gRPC messages, and encodes messages.
 
-Server and client read the same way, and the bounds of a message are judged here: before it has
-come, and again while it is unpacked.
+The server and the client share this code. The size limit is checked twice: when a message's prefix
+arrives, and during decompression.
+
 Source: spec/v3/rpc.md sections 2 to 4.
 """
 
@@ -11,43 +12,43 @@ from typing import Final
 from etcdpy.base.grpc_codes import Code
 from etcdpy.http.grpc.methods import RpcError
 
-#: Each message has as much before it: whether it is compressed, and its size.
+#: The prefix of each message: a compressed flag and the length.
 PREFIX_BYTES: Final = 5
 _GZIP_BITS: Final = 31
 _GZIP_HEAD_BYTES: Final = 10
 
 
 class MessageReader:
-    """`feed` it, then take messages until there is none; `unread_bytes` have not been given out."""
+    """Call `feed`, then `next` until it returns None. `unread_bytes` counts the buffered bytes."""
 
     __slots__ = ("_at", "_data", "_is_gzip", "_later", "_needed_bytes", "_size_max", "unread_bytes")
 
     def __init__(self, size_max: int, *, is_gzip: bool) -> None:
-        """`is_gzip`: the other side said that it may compress."""
+        """`is_gzip` is true if the peer has declared gzip as its grpc-encoding."""
         self._size_max = size_max
         self._is_gzip = is_gzip
         self._data = b""
-        self._at = 0  # in `_data`: what is before it has been given out
-        self._later: list[bytes] = []  # behind `_data`
+        self._at = 0  # the first unread byte of `_data`
+        self._later: list[bytes] = []  # received after `_data`
         self._needed_bytes = PREFIX_BYTES
         self.unread_bytes = 0
 
     def feed(self, data: bytes) -> None:
-        """Take what has come."""
+        """Add received bytes."""
         self._later.append(data)
         self.unread_bytes += len(data)
 
     @property
     def missing_bytes(self) -> int:
-        """What is known to be missing of the next message, after `is_whole` has returned False."""
+        """The bytes known to be missing from the next message, after `is_whole` returned False."""
         return self._needed_bytes - self.unread_bytes
 
     def next(self) -> bytes | None:
-        """Return the next message, None until it is whole.  Raises: RpcError."""
+        """Return the next message, or None if it is incomplete. Raises: RpcError."""
         return self.pop() if self.is_whole() else None
 
     def is_whole(self) -> bool:
-        """Return whether the next message has arrived completely.  Raises: RpcError."""
+        """Return whether the next message has arrived completely. Raises: RpcError."""
         if self.unread_bytes < self._needed_bytes:
             return False
         if len(self._data) - self._at < self._needed_bytes:
@@ -70,7 +71,7 @@ class MessageReader:
         return len(data) - at >= self._needed_bytes or self.is_whole()
 
     def pop(self) -> bytes:
-        """Return the next message, after `is_whole` has returned True.  Raises: RpcError."""
+        """Return the next message, after `is_whole` has returned True. Raises: RpcError."""
         data, at = self._data, self._at
         message = data[at + PREFIX_BYTES : at + self._needed_bytes]
         self._at += self._needed_bytes
@@ -82,7 +83,7 @@ class MessageReader:
 
 
 def _unpack(message: bytes, size_max: int) -> bytes:
-    """Return what was compressed.  Raises: RpcError."""
+    """Decompress a gzip message. Raises: RpcError."""
     unpacker = zlib.decompressobj(_GZIP_BITS)
     try:
         data = unpacker.decompress(message, size_max + 1)
@@ -105,7 +106,7 @@ def _broken(cause: str) -> RpcError:
 
 
 def _describe_error(error: zlib.error) -> str:
-    """Return what Go says of it, where that is known."""
+    """Return Go's text for a zlib error, if there is an equivalent."""
     text = str(error)
     if "header check" in text:
         return "gzip: invalid header"

@@ -1,7 +1,7 @@
-"""What a service is to HTTP/2: a method that takes calls, and the errors that end them.
+"""The interface that gRPC services implement: `Method`, and the `RpcError` that fails a call.
 
-This is the contract between the two, and plain Python on purpose: compiled and interpreted modules
-can both make methods of their own.
+This module is deliberately not compiled, so that both compiled and interpreted modules can subclass
+`Method`.
 """
 
 from typing import TYPE_CHECKING
@@ -11,7 +11,7 @@ if TYPE_CHECKING:
 
 
 class RpcError(Exception):
-    """A call fails, with a status that the client gets."""
+    """Fails a call with a gRPC status code and message."""
 
     def __init__(self, code: int, text: str) -> None:
         super().__init__(text)
@@ -20,20 +20,20 @@ class RpcError(Exception):
 
 
 class Method:
-    """What answers the calls of one path.  Nothing here may block.
+    """The handler for the calls to one gRPC method. Its callbacks must not block the event loop.
 
-    `take`, `end` and `resume` may raise an RpcError, which ends the call.
+    `on_message`, `on_half_close` and `resume_writing` may raise RpcError, which fails the call.
     """
 
-    #: Whether a client sends any number of messages; else only the first one is taken.
+    #: Whether the client streams messages. Otherwise only its first message is delivered.
     is_stream = False
-    #: Whether an answer goes on for as long as its client listens: a server that stops ends it.
+    #: Whether the response continues until the client cancels it. Shutdown does not wait for it.
     is_endless = False
-    #: Whether an answer may wait for other clients, as that of a lock does: then it is never slow.
+    #: Whether a call may wait for other clients, as a lock does. Such calls are not logged as slow.
     may_block = False
 
     def on_message(self, call: "Call", message: bytes) -> None:
-        """Take a client's message, and answer now or later."""
+        """Handle a request message, and respond now or later."""
         raise NotImplementedError
 
     def describe(self, _call: "Call") -> dict[str, bytes]:
@@ -44,11 +44,11 @@ class Method:
         return {}
 
     def on_half_close(self, call: "Call") -> None:
-        """Hear that the client of a stream sends no more."""
+        """Handle the end of the client's stream of messages."""
         call.finish()
 
     def resume_writing(self, call: "Call") -> None:
-        """Hear that the client has taken all for which `waiting_bytes` was not 0."""
+        """Resume sending, because the call's `waiting_bytes` has dropped to 0."""
 
     def on_cancel(self, call: "Call") -> None:
-        """Hear that nobody waits any more for the answer to a call that was taken here."""
+        """Clean up after a call that had sent a message was cancelled or aborted."""

@@ -21,11 +21,11 @@ CALL_BUCKETS: Final = Buckets(0.005, 12)
 #: The buckets of `etcd_server_request_duration_seconds`: 1 ms to 8 s.
 REQUEST_BUCKETS: Final = Buckets(0.001, 14)
 #: Clients choose their version label, so its length and the number of labels per method are
-#: limited.  Further versions are counted as unknown.
+#: limited. Further versions are counted as unknown.
 VERSIONS_MAX: Final = 16
 VERSION_BYTES_MAX: Final = 32
 
-#: The upper bounds of both metrics, so that one observation per call serves both.
+#: The bucket boundaries of both metrics, so that one observation per call serves both.
 _BOUNDS_NS: Final = sorted(
     round(bound * NS_PER_S) for bound in CALL_BUCKETS.bounds() + REQUEST_BUCKETS.bounds()
 )
@@ -94,7 +94,7 @@ class CallMetrics:
         return histogram
 
     def count_version(self, metadata: list[Field]) -> None:
-        """Count a new call under the API version that its metadata names, if it names one."""
+        """Count a new call under the API version in its metadata, if there is one."""
         for name, value in metadata:
             if name == b"client-api-version":
                 counts = self.by_version

@@ -1,7 +1,9 @@
-"""PingPolicy: how often a client may ask whether we are alive.
+"""The server's keepalive enforcement policy, which limits how often a client may ping.
 
-etcd ends the connections of those who ask too often, and clients know its words for it: they then
-ask half as often.  What is sent to a client allows it another ping, since it measures the way so.
+Like etcd, the server disconnects a client that pings too often, with the reason `too_many_pings`.
+Clients recognise it and halve their rate. Each response allows another ping, because clients also
+use pings to estimate the bandwidth.
+
 Source: spec/v3/rpc.md section 4.
 """
 
@@ -9,9 +11,9 @@ from typing import Final
 
 from etcdpy.http.http2.frames import ENHANCE_YOUR_CALM, ConnectionFault
 
-#: So often while no call is open; nobody has to know then.
+#: The minimum interval between pings while no call is open.
 IDLE_S: Final = 7200.0
-#: Pings that may come too early, one after the other.
+#: How many pings in a row may arrive too early.
 STRIKES_MAX: Final = 2
 
 
@@ -21,14 +23,14 @@ class PingPolicy:
     __slots__ = ("_last_s", "_min_s", "_sent_before", "_strikes")
 
     def __init__(self, min_s: float) -> None:
-        """`min_s` is the time between two pings that an open call allows."""
+        """`min_s` is the minimum interval between pings while a call is open."""
         self._min_s = min_s
         self._last_s = -IDLE_S
         self._strikes = 0
         self._sent_before = 0
 
     def on_ping(self, now_s: float, sent_count: int, *, has_calls: bool) -> None:
-        """Take note of a ping.  Raises: ConnectionFault."""
+        """Record a ping. Raises: ConnectionFault if the client pings too often."""
         last_s, self._last_s = self._last_s, now_s
         if sent_count != self._sent_before:
             self._sent_before = sent_count

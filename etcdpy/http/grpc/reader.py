@@ -1,7 +1,8 @@
-"""FrameReader: a client's HTTP/2 frames, to calls that are given to their methods.
+"""Parses a client's HTTP/2 frames, and dispatches its calls to their methods.
 
-This is on the path of every request: what a unary call needs comes first, and all else is seen to
-further down.
+This is on the path of every request. The code for unary calls comes first, and the rarer frames
+follow.
+
 Source: RFC 9113, spec/v3/rpc.md sections 1 to 4.
 """
 
@@ -30,13 +31,13 @@ from etcdpy.http.http2.rate_limit import (
     FrameRateLimiter,
 )
 
-#: What a client may send on all streams before we have said more.  It is opened again when half of
-#: it is used: seldom.
+#: The connection's receive window. It is replenished when half of it is used, which is rare.
 CONNECTION_WINDOW: Final = 16 * 1024 * 1024
-#: Buffered responses that are streamed, whose requests cannot be delayed.  Beyond this, new
-#: streams and HTTP requests are refused until the client reads.
+#: The limit on buffered streaming responses, whose requests `admission` cannot delay. Beyond it,
+#: new streams and HTTP requests get REFUSED_STREAM until the client reads.
 BUFFERED_BYTES_MAX: Final = 64 * 1024 * 1024
-#: What a ping of ours carries that asks whether all has come that was sent before our GOAWAY.
+#: The payload of the ping after our first GOAWAY. Its ACK shows that all earlier calls have
+#: arrived.
 DRAIN_PAYLOAD: Final = b"we leave"
 
 _UPDATE_AT: Final = CONNECTION_WINDOW // 2
@@ -57,7 +58,7 @@ def _accept_stream(call: Call) -> bool:
 
 
 class FrameReader:
-    """The incoming side of one connection; what is answered goes to its `sender`."""
+    """The receiving side of one connection. Responses go to its `sender`."""
 
     __slots__ = (
         "_block",
@@ -84,16 +85,16 @@ class FrameReader:
         self._heads = HeadReader(has_grpc=server.has_grpc, has_http=has_http)
         self._rate_limiter = FrameRateLimiter(server.clock)
         self._pings = PingPolicy(server.limits.ping_min_s)
-        self.last = NO_STREAM  # the highest stream that the client has opened
-        self._received_bytes = 0  # since the window was opened last
+        self.last = NO_STREAM  # the highest stream ID that the client has opened
+        self._received_bytes = 0  # since the last window update
         self._has_preface = False
         self._block: OpenBlock | None = None
-        self.has_more = False  # the rest may hold whole frames, and others have their turn first
-        self.is_final = False  # no stream after the last one is taken
-        self._timed: list[Call] = []  # have a deadline, and came just now
+        self.has_more = False  # `read` stopped early so that other connections can run
+        self.is_final = False  # the final GOAWAY was sent, so new streams are refused
+        self._timed: list[Call] = []  # calls with a deadline from the current `read`
 
     def read(self, data: bytes) -> int:
-        """Do what whole frames say; return where the rest begins.  Raises: ConnectionFault."""
+        """Handle the complete frames; return the offset of the rest. Raises: ConnectionFault."""
         at, end = 0, len(data)
         if not self._has_preface:
             at = self._handle_preface(data)
@@ -118,7 +119,7 @@ class FrameReader:
             if data[begin - 4] >= 0x80:  # a reserved bit, to be ignored
                 stream = bytes((stream[0] & 0x7F,)) + stream[1:]
             if self._block is not None and kind != frames.CONTINUATION:
-                raise ConnectionFault(frames.PROTOCOL_ERROR, "a header block was not ended")
+                raise ConnectionFault(frames.PROTOCOL_ERROR, "expected a CONTINUATION frame")
             if kind == frames.DATA:
                 self._handle_data(stream, flags, data[begin:stop])
             elif kind == frames.HEADERS and flags & 0x2C == frames.END_HEADERS:
@@ -130,28 +131,28 @@ class FrameReader:
         return at
 
     def _handle_preface(self, data: bytes) -> int:
-        """Return where the first frame begins, 0 while that is not known."""
+        """Return the offset of the first frame, or 0 if the preface is incomplete."""
         size = len(frames.PREFACE)
         if not frames.PREFACE.startswith(data[:size]):
-            raise ConnectionFault(frames.PROTOCOL_ERROR, "no preface")
+            raise ConnectionFault(frames.PROTOCOL_ERROR, "invalid connection preface")
         if len(data) < size:
             return 0
         self._has_preface = True
         return size
 
     def _open(self, stream: bytes, flags: int, block: bytes) -> None:
-        """Begin a call, or end what a client sends by trailers."""
-        head = self._heads.read(block)  # always: it may change the table
+        """Start a call, or handle the client's trailers on an open stream."""
+        head = self._heads.read(block)  # always decode, to keep the HPACK table in sync
         sender = self._sender
         if stream <= self.last:
             call = sender.calls.get(stream)
             if call is not None and not call.is_input_over:
                 if not flags & frames.END_STREAM:
-                    raise ConnectionFault(frames.PROTOCOL_ERROR, "a second head")
+                    raise ConnectionFault(frames.PROTOCOL_ERROR, "trailers without END_STREAM")
                 call.end_input()
             return
         if not stream[3] & 1:
-            raise ConnectionFault(frames.PROTOCOL_ERROR, "not a client's stream")
+            raise ConnectionFault(frames.PROTOCOL_ERROR, "client stream IDs must be odd")
         self.last = stream
         if head.http_fields is not None:
             self._open_http(stream, flags, head)
@@ -176,7 +177,7 @@ class FrameReader:
                 call.end_input()
 
     def _open_http(self, stream: bytes, flags: int, head: Head) -> None:
-        """Begin an ordinary HTTP request."""
+        """Start an ordinary HTTP request."""
         sender, serve = self._sender, self._server.serve_http
         assert serve is not None
         if self._is_full(None):
@@ -186,7 +187,7 @@ class FrameReader:
             serve(sender, stream, head, flags & frames.END_STREAM != 0)
 
     def _is_full(self, method: Method | None) -> bool:
-        """Tell whether no more calls are taken; who makes one can make it again elsewhere."""
+        """Return whether to refuse a new stream, which the client can safely retry elsewhere."""
         sender = self._sender
         if (
             sender.buffered_bytes
@@ -202,7 +203,7 @@ class FrameReader:
         return self.is_final
 
     def _handle_data(self, stream: bytes, flags: int, payload: bytes) -> None:
-        """Take a part of a call's messages, or the only one as a whole."""
+        """Handle a DATA frame, with a fast path for a complete unary request."""
         size = len(payload)
         self._received_bytes += size
         if self._received_bytes >= _UPDATE_AT:
@@ -211,9 +212,9 @@ class FrameReader:
         call = self._sender.calls.get(stream)
         if call is None:
             if stream > self.last or stream == NO_STREAM:
-                raise ConnectionFault(frames.PROTOCOL_ERROR, "data of no stream")
+                raise ConnectionFault(frames.PROTOCOL_ERROR, "DATA on an unopened stream")
             if size < UPDATE_BYTES_MIN:
-                self._spend(1)  # it was answered already, or given up
+                self._spend(1)  # the call has already finished or was cancelled
         elif (
             flags == frames.END_STREAM
             and size >= 5
@@ -227,7 +228,7 @@ class FrameReader:
             self._handle_part(call, flags, payload)
 
     def _handle_part(self, call: Call, flags: int, payload: bytes) -> None:
-        """Take data that is not one whole message."""
+        """Handle a DATA frame that is not a complete unary request."""
         if call.is_input_over:
             call.reset(frames.STREAM_CLOSED)
             return
@@ -244,31 +245,31 @@ class FrameReader:
         call.on_data(payload, is_last=is_last)
 
     def _handle_ping(self, stream: bytes, flags: int, payload: bytes) -> None:
-        """Answer a ping.  Go's client asks so for the way's bandwidth, before nearly every call."""
+        """Handle a PING. Go's client sends one before nearly every call to estimate bandwidth."""
         if len(payload) != 8:
-            raise ConnectionFault(frames.FRAME_SIZE_ERROR, "ping of another size")
+            raise ConnectionFault(frames.FRAME_SIZE_ERROR, "invalid PING length")
         if stream != NO_STREAM:
-            raise ConnectionFault(frames.PROTOCOL_ERROR, "ping of a stream")
+            raise ConnectionFault(frames.PROTOCOL_ERROR, "PING with a stream ID")
         sender = self._sender
         self._spend(1)
         if not flags & frames.ACK:
-            if not sender.is_tls:  # etcd's does not count them there
+            if not sender.is_tls:  # etcd does not enforce its ping policy over TLS
                 now_s = self._server.clock()
                 self._pings.on_ping(now_s, sender.sent_count, has_calls=len(sender.calls) > 0)
             sender.put(_PING_ACK + payload)
-        elif payload == DRAIN_PAYLOAD:  # all that was sent before our GOAWAY is here
+        elif payload == DRAIN_PAYLOAD:  # all calls sent before our GOAWAY have arrived
             sender.put(frames.goaway(self.last, frames.NO_ERROR, ""))
             sender.is_draining = self.is_final = True
 
     def _open_window(self, stream: bytes, payload: bytes) -> None:
         if len(payload) != 4:
-            raise ConnectionFault(frames.FRAME_SIZE_ERROR, "window update of another size")
+            raise ConnectionFault(frames.FRAME_SIZE_ERROR, "invalid WINDOW_UPDATE length")
         size = int.from_bytes(payload, "big") & frames.WINDOW_MAX
         if size < UPDATE_BYTES_MIN:
             self._spend(1)
         if stream == NO_STREAM:
             if not size:
-                raise ConnectionFault(frames.PROTOCOL_ERROR, "window update of nothing")
+                raise ConnectionFault(frames.PROTOCOL_ERROR, "WINDOW_UPDATE of 0 bytes")
             self._sender.open_window(size)
             return
         call = self._sender.calls.get(stream)
@@ -278,10 +279,10 @@ class FrameReader:
             else:
                 call.reset(frames.PROTOCOL_ERROR)
         elif stream > self.last:
-            raise ConnectionFault(frames.PROTOCOL_ERROR, "window update of no stream")
+            raise ConnectionFault(frames.PROTOCOL_ERROR, "WINDOW_UPDATE on an unopened stream")
 
     def _handle_other(self, kind: int, flags: int, stream: bytes, payload: bytes) -> None:
-        """Take any frame but data, and heads that are whole and no more than that."""
+        """Handle any frame other than DATA and a simple, complete HEADERS."""
         if kind == frames.PING:
             self._handle_ping(stream, flags, payload)
         elif kind == frames.WINDOW_UPDATE:
@@ -299,8 +300,8 @@ class FrameReader:
         elif kind == frames.CONTINUATION:
             self._handle_continuation(flags, stream, payload)
         elif kind == frames.PUSH_PROMISE:
-            raise ConnectionFault(frames.PROTOCOL_ERROR, "a client promised something")
-        else:  # PRIORITY, GOAWAY (its sender opens no more streams, and closes), unknown kinds
+            raise ConnectionFault(frames.PROTOCOL_ERROR, "PUSH_PROMISE from a client")
+        else:  # PRIORITY, GOAWAY (the client will close by itself) or an unknown type
             self._spend(1)
 
     def _handle_continuation(self, flags: int, stream: bytes, payload: bytes) -> None:
@@ -314,9 +315,9 @@ class FrameReader:
 
     def _handle_reset(self, stream: bytes, payload: bytes) -> None:
         if stream > self.last or stream == NO_STREAM:
-            raise ConnectionFault(frames.PROTOCOL_ERROR, "reset of no stream")
+            raise ConnectionFault(frames.PROTOCOL_ERROR, "RST_STREAM on an unopened stream")
         if len(payload) != 4:
-            raise ConnectionFault(frames.FRAME_SIZE_ERROR, "reset of another size")
+            raise ConnectionFault(frames.FRAME_SIZE_ERROR, "invalid RST_STREAM length")
         call = self._sender.calls.get(stream)
         if call is None or call.is_begun:
             self._rate_limiter.spend_late_reset(self._sender.sent_count)
@@ -327,14 +328,14 @@ class FrameReader:
 
     def _handle_settings(self, flags: int, stream: bytes, payload: bytes) -> None:
         if stream != NO_STREAM:
-            raise ConnectionFault(frames.PROTOCOL_ERROR, "settings of a stream")
+            raise ConnectionFault(frames.PROTOCOL_ERROR, "SETTINGS with a stream ID")
         if len(payload) % 6 or (flags & frames.ACK and payload):
-            raise ConnectionFault(frames.FRAME_SIZE_ERROR, "settings of another size")
+            raise ConnectionFault(frames.FRAME_SIZE_ERROR, "invalid SETTINGS length")
         if flags & frames.ACK:
             return
         sender = self._sender
         self._spend(SETTINGS_COST)
-        # First of all: a client goes by its new settings from our acknowledgement on.
+        # Acknowledge first: the client applies its new settings only to frames after the ACK.
         sender.put(frames.frame(frames.SETTINGS, frames.ACK, NO_STREAM, b""))
         for at in range(0, len(payload), 6):
             key = int.from_bytes(payload[at : at + 2], "big")
@@ -346,11 +347,11 @@ class FrameReader:
                 sender.forget_table()
 
     def _spend(self, cost: int) -> None:
-        """Take note of a frame that brings nobody forward.  Raises: ConnectionFault."""
+        """Charge the rate limiter for a frame without progress. Raises: ConnectionFault."""
         self._rate_limiter.spend(cost, self._sender.sent_count)
 
     def _track_deadlines(self) -> None:
-        """Note the deadlines of calls that came just now and wait."""
+        """Track the deadlines of the new calls that are still waiting for a response."""
         timed, self._timed = self._timed, []
         for call in timed:
             timeout_ns = call.head.timeout_ns

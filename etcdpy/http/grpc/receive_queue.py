@@ -1,7 +1,7 @@
-"""Inflow: the request messages of a call that are not dispatched as they arrive.
+"""Buffers the request messages of a call that cannot be dispatched as they arrive.
 
-A short request in one frame never gets here.  This is for streams, for messages of several frames,
-and for calls that `admission` delays.
+A short request in one frame never gets here. The queue is for streams, for messages that span
+several frames, and for calls that `admission` delays.
 """
 
 from typing import TYPE_CHECKING
@@ -38,27 +38,27 @@ class ReceiveQueue:
         self._reader = MessageReader(call.sender.message_bytes_max, is_gzip=is_gzip)
         self._counted_bytes = 0
         self._is_closed = False
-        self._is_starved = False  # every whole message is dispatched
-        self.is_reading_paused = False  # by the method
+        self._is_starved = False  # all complete messages have been dispatched
+        self.is_reading_paused = False  # set by the method
 
     @property
     def is_incomplete(self) -> bool:
-        """Whether a message has begun, and only the client keeps it from completing."""
+        """Whether a message is incomplete, and the server is not the one delaying it."""
         call = self._call
         is_begun = self._is_starved and self._reader.unread_bytes > 0
         return is_begun and not call.waiting_bytes and not call.sender.admission.is_waiting(call)
 
     def feed(self, data: bytes) -> None:
-        """Take the payload of a DATA frame."""
+        """Add the payload of a DATA frame."""
         call, sender = self._call, self._call.sender
         self._reader.feed(data)
         self.drain()
         sender.admission.regulate(sender)
         if sender.unread_bytes > UNREAD_BYTES_MAX + sender.message_bytes_max:
-            call.abort(Code.RESOURCE_EXHAUSTED, "grpc: too many messages that are not whole")
+            call.abort(Code.RESOURCE_EXHAUSTED, "grpc: too much data in incomplete messages")
 
     def drain(self, is_admitted: bool = False) -> None:
-        """Dispatch whole messages, unless earlier responses still wait for the client."""
+        """Dispatch complete messages, unless earlier responses are still queued for the client."""
         call = self._call
         enough = call.sender.dispatched_count + MESSAGES_AT_ONCE_MAX
         self._is_starved = False
@@ -109,7 +109,7 @@ class ReceiveQueue:
             self.request_window()
 
     def request_window(self) -> None:
-        """Let the client send more, if all that it has sent is consumed or needs the rest."""
+        """Open the stream's window, if all complete messages have been dispatched."""
         call = self._call
         if self._is_starved and not call.is_input_over and not call.waiting_bytes:
             is_streaming = call.has_message or call.method.is_stream
@@ -118,7 +118,7 @@ class ReceiveQueue:
             )
 
     def close(self) -> None:
-        """Give back what the connection counts of this call."""
+        """Release this call's share of the connection's budgets."""
         self._is_closed = True
         self._count(0)
         self._call.sender.admission.forget(self._call)

@@ -1,4 +1,4 @@
-"""How a call is answered that cannot be made: in grpc-go's words, with its codes.
+"""Rejects invalid or unknown gRPC calls, with grpc-go's status codes and error texts.
 
 Source: spec/v3/rpc.md section 3.
 """
@@ -12,12 +12,12 @@ from etcdpy.http.grpc.request_head import GRPC, GZIP, Rejection
 from etcdpy.http.grpc.trailers import status_block
 from etcdpy.http.http2.hpack import literal, sized
 
-# A field whose name is ":status", by its place in the static table.
+# The start of a literal field named ":status", by its index in the static table.
 _STATUS = b"\x08"
 
 
 def reject(call: Call, known_paths: Iterable[bytes]) -> None:
-    """Answer a call whose head is not one that we serve."""
+    """Reject a call whose headers are invalid or whose method is unknown."""
     rejection = call.head.rejection
     if rejection is None:
         call.fail(Code.UNIMPLEMENTED, _describe_error(call, known_paths))
@@ -28,13 +28,13 @@ def reject(call: Call, known_paths: Iterable[bytes]) -> None:
 
 
 def _head_block(rejection: Rejection) -> bytes:
-    """Return an answer that is no gRPC, but for who understands it."""
+    """Return the header block of an HTTP error response that also carries a gRPC status."""
     block = _STATUS + sized(rejection.status) + literal(b"content-type", GRPC)
     return block + status_block(rejection.code, rejection.text)
 
 
 def _describe_error(call: Call, known_paths: Iterable[bytes]) -> str:
-    """Return what there is not: a service, one of its methods, or a way to unpack."""
+    """Return the error text for an unknown service, method or compression."""
     head = call.head
     service, slash, name = head.path.removeprefix(b"/").rpartition(b"/")
     if not slash:

@@ -1,9 +1,10 @@
-"""Heads: what a request's fields ask of a gRPC server, and what is wrong with them.
+"""Parses and validates the request headers of gRPC calls.
 
-Clients send the same few fields again and again: a block that is all references to the table means
-the same until the table changes, so it is read once and then looked up.  A client that gives
-deadlines changes the table with every request; for it the reading itself has to be quick.
-Refusals are grpc-go's, to the letter: clients show them.
+Clients repeat the same few headers. A block that only refers to the HPACK table has the same
+meaning until the table changes, so it is parsed once and cached. A client that sets deadlines
+changes the table with every request, so the parsing itself has to be fast too. The error texts are
+exactly grpc-go's, because clients display them.
+
 Source: spec/v3/rpc.md section 3.
 """
 
@@ -18,7 +19,7 @@ from etcdpy.http.http2.hpack import Field, FieldReader, literal
 GRPC: Final = b"application/grpc"
 GZIP: Final = b"gzip"
 _HEADS_KNOWN_MAX: Final = 64
-# Longer blocks are not kept: with the bound above, some kB for a connection.
+# Longer blocks are not cached, which limits the cache to a few kilobytes per connection.
 _KNOWN_BYTES_MAX: Final = 256
 
 _UNITS_NS: Final = {
@@ -34,12 +35,14 @@ _BASE64: Final = re.compile(
     rb"(?:[A-Za-z0-9+/]{4})*(?:[A-Za-z0-9+/]{2}(?:==)?|[A-Za-z0-9+/]{3}=?)?"
 ).fullmatch
 _NOT_BASE64: Final = re.compile(rb"[^A-Za-z0-9+/]").search
-# What is said once and is no metadata.
+# Transport headers that are not passed on as metadata.
 _OWN_FIELDS: Final = frozenset([b":scheme", b"te", b"user-agent", b"grpc-accept-encoding"])
 
 
 class Rejection:
-    """Why a call is not made: an answer with a status of HTTP's, or the stream's end by a reset."""
+    """How to reject a call: with an HTTP and a gRPC status, or with RST_STREAM if `reset` is
+    set.
+    """
 
     __slots__ = ("code", "reset", "status", "text")
 
@@ -51,7 +54,7 @@ class Rejection:
 
 
 class Head:
-    """What a request's fields say.  Many calls share one: it is only read."""
+    """The parsed request headers. Treat them as immutable: many calls share one object."""
 
     __slots__ = (
         "authority",
@@ -75,18 +78,18 @@ class Head:
         self.authority = b""
         self.encoding = b""
         self.timeout_ns: int | None = None
-        self.token: bytes | None = None  # of etcd's `Authenticate`
+        self.token: bytes | None = None  # the auth token from etcd's `Authenticate`
         self.requires_leader = False
-        self.fields: list[Field] = []  # all others, as sent
-        self.is_valid = True  # else it is refused
-        self.is_usual = True  # the answer begins as most do
-        self.begin_block = b""  # else it begins with these fields
+        self.fields: list[Field] = []  # the metadata, as sent
+        self.is_valid = True  # otherwise the call is rejected
+        self.is_usual = True  # the response uses the default headers
+        self.begin_block = b""  # the response headers, unless `is_usual`
         self.rejection: Rejection | None = None
-        self.http_fields: list[Field] | None = None  # all fields, if the request is not for gRPC
+        self.http_fields: list[Field] | None = None  # all fields, if the request is not gRPC
 
 
 class HeadReader:
-    """Reads the heads of one connection's requests."""
+    """Parses the request headers of one connection."""
 
     __slots__ = ("_fields", "_has_grpc", "_has_http", "_known")
 
@@ -98,7 +101,7 @@ class HeadReader:
         self._known: dict[bytes, Head] = {}
 
     def read(self, block: bytes) -> Head:
-        """Return what a block says; the same object may come again.  Raises: ConnectionFault."""
+        """Parse a header block; the result may be a cached object. Raises: ConnectionFault."""
         known = self._known.get(block)
         if known is not None:
             return known
@@ -127,7 +130,7 @@ def _http_head(fields: list[Field]) -> Head:
 
 
 def read_head(fields: list[Field], has_http: bool = False) -> Head:
-    """Return what fields say; without `has_http` a request that is not gRPC is rejected."""
+    """Interpret decoded fields. Without `has_http`, a request that is not gRPC is rejected."""
     head = Head()
     content_type = b""
     for field in fields:
@@ -153,11 +156,11 @@ def read_head(fields: list[Field], has_http: bool = False) -> Head:
 
 
 def _handle_other(head: Head, field: Field) -> None:
-    """Take a field that few requests have."""
+    """Handle a less common header."""
     name, value = field
     if name == b"grpc-encoding":
         head.encoding = b"" if value == b"identity" else value
-    elif name == b"connection" or name.startswith(b":"):  # one more of those that are known
+    elif name == b"connection" or name.startswith(b":"):  # an unknown or repeated pseudo-header
         head.rejection = Rejection(b"", 0, "", PROTOCOL_ERROR)
     else:
         if name == b"token" or (name == b"authorization" and head.token is None):
@@ -177,7 +180,7 @@ def _handle_other(head: Head, field: Field) -> None:
 
 
 def _handle_host(head: Head) -> None:
-    """Refuse a request that names two servers."""
+    """Reject a request that has more than one host header."""
     count = 1 + sum(name == b"host" for name, _ in head.fields)
     if count > 1:
         text = (
@@ -188,13 +191,13 @@ def _handle_host(head: Head) -> None:
 
 
 def _reject_unless_reset(head: Head, rejection: Rejection) -> None:
-    """Note what is wrong unless the stream is to be reset anyway; the last complaint is told."""
+    """Record a rejection, which replaces any earlier one except a stream reset."""
     if head.rejection is None or not head.rejection.reset:
         head.rejection = rejection
 
 
 def _validate(head: Head, content_type: bytes) -> None:
-    """Refuse what is no gRPC, and note how an unusual call is to be answered."""
+    """Reject a request that is not gRPC, and prepare non-default response headers."""
     rejection = head.rejection
     is_reset = rejection is not None and rejection.reset
     subtype = b""
@@ -216,7 +219,7 @@ def _validate(head: Head, content_type: bytes) -> None:
 
 
 def _handle_timeout(head: Head, value: bytes) -> None:
-    """Take how long the client will wait."""
+    """Parse the grpc-timeout header."""
     unit_ns = _UNITS_NS.get(value[-1:])
     digits = value[:-1]
     if unit_ns is not None and digits.isdigit() and len(digits) <= 8:
@@ -238,7 +241,7 @@ def _handle_timeout(head: Head, value: bytes) -> None:
 
 
 def _first_bad(value: bytes) -> int:
-    """Return where base64 breaks off: at its first byte that is none, or at a lonely last one."""
+    """Return the offset of the first byte that is not base64, or else of the last byte."""
     found = _NOT_BASE64(value)
     return len(value) - 1 if found is None else found.start()
 

@@ -1,7 +1,7 @@
-"""Backlog: what of one call's answers its client has not taken.
+"""The response data of one call that flow control has not allowed to be sent yet.
 
-Whole messages are kept as they are; parts of a large one are drawn only when there is room for
-them, so that it costs no more memory than a frame.
+Complete messages are buffered as they are. A large message is drawn from an iterator only as it can
+be sent, so it needs no more memory than one frame.
 """
 
 from collections import deque
@@ -9,28 +9,28 @@ from collections.abc import Iterator
 
 
 class SendQueue:
-    """`buffered_bytes` are of whole messages; an iterator's are not made yet."""
+    """A queue of bytes and iterators. `buffered_bytes` does not count the iterators' data."""
 
     __slots__ = ("_items", "_piece", "buffered_bytes")
 
     def __init__(self) -> None:
         self._items: deque[bytes | Iterator[bytes]] = deque()
-        self._piece: memoryview | None = None  # what is left of the first one's
+        self._piece: memoryview | None = None  # the unsent rest of the first item's current piece
         self.buffered_bytes = 0
 
     def add(self, data: bytes) -> None:
-        """Keep bytes."""
+        """Queue bytes."""
         self._items.append(data)
         self.buffered_bytes += len(data)
 
     def add_parts(self, size: int, parts: Iterator[bytes]) -> None:
-        """Take what makes up `size` bytes."""
+        """Queue an iterator that yields exactly `size` bytes."""
         self._items.append(_check_size(size, parts))
 
     def pop(self, size: int) -> list[bytes | memoryview]:
-        """Return the next `size` bytes, less if there are no more.
+        """Remove and return the next `size` bytes, or fewer if the queue runs empty.
 
-        Raises: whatever the iterators raise; ValueError if one had not the size that it was to.
+        Raises: any exception of an iterator; ValueError if an iterator yields the wrong total size.
         """
         pieces: list[bytes | memoryview] = []
         while size > 0:
@@ -66,11 +66,11 @@ class SendQueue:
 
 
 def _check_size(size: int, parts: Iterator[bytes]) -> Iterator[bytes]:
-    """Pass on what makes up a message of `size` bytes, no more and no less."""
+    """Yield the parts, and raise ValueError unless they total exactly `size` bytes."""
     for part in parts:
         size -= len(part)
         if size < 0:
             break
         yield part
     if size:
-        raise ValueError("an answer has not the size that was announced")
+        raise ValueError("the response does not have its announced size")

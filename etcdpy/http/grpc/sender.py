@@ -1,9 +1,9 @@
-"""Sender: the way out that all calls of a connection share.
+"""The sending side of an HTTP/2 connection, which all of its calls share.
 
-What is made in one turn of the loop leaves in one write.  Short answers go into it at once; what is
-long, or has no window, waits at its call, and the calls that have something to send take turns,
-frame by frame, while the client reads: so an event or a keep-alive passes a large answer, and the
-transport never holds much that could not be passed.
+The frames of one event loop iteration are sent in one write. Short responses join that write
+immediately. A response that is long, or has no window, waits in its call's queue, and those calls
+send one frame each in round-robin order while the client reads. So a watch event or a keep-alive
+can overtake a large response, and the transport, where nothing can overtake, buffers little.
 """
 
 import asyncio
@@ -22,26 +22,27 @@ if TYPE_CHECKING:
     from etcdpy.http.grpc.calls import Call
     from etcdpy.http.grpc.server import GrpcServer
 
-#: Pieces that are gathered before a write: more of them are no fewer wakings of a client.
+#: Pieces collected before a write. Collecting more would not save any client wake-ups.
 _PARTS_MAX: Final = 64
-#: What one connection sends of long answers before others have their turn of the loop.
+#: The queued bytes that one connection sends per event loop iteration, for fairness to others.
 _TURN_BYTES_MAX: Final = 256 * 1024
 
-# ":status: 200" and "content-type: application/grpc", then "grpc-status: 0": written out, and put
-# into the client's table, where they are found by a byte each from then on.
+# The HPACK blocks for ":status: 200" with "content-type: application/grpc", and for "grpc-status:
+# 0". The NEW blocks add the fields to the client's dynamic table, and the KNOWN blocks then refer
+# to each with one byte.
 _HEAD_NEW: Final = b"\x88\x5f\x10application/grpc"
-_HEAD_ALONE: Final = b"\x88\xbe"  # while the status has not been put there
+_HEAD_ALONE: Final = b"\x88\xbe"  # while "grpc-status: 0" is not in the table yet
 HEAD_KNOWN: Final = b"\x88\xbf"
 _OK_NEW: Final = b"\x40\x0bgrpc-status\x010"
 OK_KNOWN: Final = b"\xbe"
-# The same for a client that keeps no table.
+# The same blocks for a client whose dynamic table we do not use.
 _HEAD_PLAIN: Final = b"\x88" + literal(b"content-type", b"application/grpc")
 _OK_PLAIN: Final = literal(b"grpc-status", b"0")
-_NO_TABLE: Final = b"\x20"  # its size is nought from here on
+_NO_TABLE: Final = b"\x20"  # a dynamic table size update to 0
 
 
 class Sender:
-    """Gathers what a connection sends, and counts what it may send."""
+    """Batches a connection's outgoing frames, and tracks its send window."""
 
     __slots__ = (
         "_head_block",
@@ -51,7 +52,7 @@ class Sender:
         "_ok_block",
         "_parts",
         "_server",
-        "_table_notice",
+        "_table_update",
         "_urgent",
         "admission",
         "buffered_bytes",
@@ -78,43 +79,44 @@ class Sender:
         self.certificate_names = info.certificate_names
         self.is_tls = info.is_tls
         self._parts: list[bytes | memoryview] = []
-        self._is_in_pieces = False  # of a long answer, which is not to be copied again
+        self._is_in_pieces = False  # `_parts` holds large pieces that should not be copied
         self._is_flush_due = False
         self.transport: asyncio.Transport | None = None
-        self.calls: dict[bytes, Call] = {}  # by the four bytes of the stream's number
-        self.ready: OrderedDict[bytes, Call] = OrderedDict()  # have data and a window, by turns
-        self._urgent: OrderedDict[bytes, None] = OrderedDict()  # those with a short stream message
+        self.calls: dict[bytes, Call] = {}  # by stream ID
+        self.ready: OrderedDict[bytes, Call] = OrderedDict()  # have queued data and a window
+        # ready calls with a short stream message
+        self._urgent: OrderedDict[bytes, None] = OrderedDict()
         self.admission = Admission()
-        self.is_writing_paused = False  # the client does not read
-        self.is_draining = False  # to be closed when nothing is owed any more
-        self.has_rest = False  # there are frames that had to wait, maybe with calls
+        self.is_writing_paused = False  # the client has stopped reading
+        self.is_draining = False  # close once no response is pending
+        self.has_rest = False  # unprocessed frames remain, which may contain calls
         self.window = WINDOW_DEFAULT
         self.initial_window = WINDOW_DEFAULT
-        self.sent_count = 0  # answers and frames that were worth a client's frames
-        self.dispatched_count = 0  # messages that were given to their methods
-        self.buffered_bytes = 0  # of answers that wait here
-        self.unread_bytes = 0  # of requests that are not whole, or not taken yet
+        self.sent_count = 0  # responses and response frames, for the rate limits
+        self.dispatched_count = 0  # request messages passed to their methods
+        self.buffered_bytes = 0  # in the send queues of all calls
+        self.unread_bytes = 0  # of requests that are incomplete or not dispatched yet
         self._keeps_table = True
-        self._table_notice = b""
+        self._table_update = b""
         self._head_block = _HEAD_NEW
         self._ok_block = _OK_NEW
-        self.has_fast_path = False  # the client's table has both of our fields, and it reads
+        self.has_fast_path = False  # the KNOWN blocks can be used, and writing is not paused
 
     # Writes
 
     def put(self, data: bytes) -> None:
-        """Send bytes with all else of this turn: one write wakes a client once."""
+        """Add bytes to this event loop iteration's write, which wakes the client only once."""
         self._parts.append(data)
         self.flush_soon()
 
     def flush_soon(self) -> None:
-        """Have `flush` called at the end of the loop's turn."""
+        """Schedule `flush` for the end of this event loop iteration."""
         if not self._is_flush_due:
             self._is_flush_due = True
             self._server.flush_soon(self)
 
     def flush(self) -> None:
-        """Write what was gathered, and what waits at the calls."""
+        """Write the batched frames, and the queued data that flow control allows."""
         if self.ready:
             self._send_ready()
         self._is_flush_due = False
@@ -126,9 +128,9 @@ class Sender:
 
     @property
     def has_pending_request(self) -> bool:
-        """Whether a client has sent all of a call that is not answered, or may have.
+        """Whether a complete request is waiting for its response, or may be among unread frames.
 
-        An ordinary HTTP request counts from its head on, as it does over HTTP/1.
+        An ordinary HTTP request counts as soon as its headers arrive, as it does over HTTP/1.
         """
         calls = self.calls.values()
         return self.has_rest or any(
@@ -137,7 +139,7 @@ class Sender:
         )
 
     def write_gathered(self) -> None:
-        """Write what was gathered so far."""
+        """Write the frames that have been batched so far."""
         if not self._parts:
             return
         parts, self._parts = self._parts, []
@@ -145,7 +147,7 @@ class Sender:
         transport = self.transport
         if transport is None or transport.is_closing():
             return
-        if is_in_pieces and not self.is_tls:  # there each piece would be a record of its own
+        if is_in_pieces and not self.is_tls:  # with TLS, each piece would become a record
             self._server.sent_bytes += sum(map(len, parts))
             transport.writelines(parts)
         else:
@@ -154,26 +156,26 @@ class Sender:
             transport.write(data)
 
     def soon(self, what: Callable[[], None]) -> None:
-        """Have something done in the loop's next turn."""
+        """Schedule a callback for the next event loop iteration."""
         self._server.soon(what)
 
     def queue(self, call: "Call") -> None:
-        """Let a call have its turns: it has something to send, and a window for it."""
+        """Add a call that has queued data and a window to the send order."""
         self.ready[call.stream] = call
         if call.method.is_stream and call.waiting_bytes <= FRAME_BYTES_MAX:
             self._urgent[call.stream] = None
         self.flush_soon()
 
     def unqueue(self, stream: bytes) -> None:
-        """Take a call out of the send order."""
+        """Remove a call from the send order."""
         self.ready.pop(stream, None)
         self._urgent.pop(stream, None)
 
     def _send_ready(self) -> None:
-        """Send a frame of each call that is ready, again and again.
+        """Send one frame of each ready call, in round-robin order.
 
-        Every other frame is for urgent calls: otherwise an event or a keep-alive would wait for
-        one frame of each of a thousand responses.
+        Every other frame is reserved for urgent calls. Otherwise a watch event or a keep-alive
+        could wait for one frame of each of a thousand responses.
         """
         left_bytes, is_urgent = _TURN_BYTES_MAX, False
         while self.ready and self.window > 0 and not self.is_writing_paused and left_bytes > 0:
@@ -186,43 +188,43 @@ class Sender:
                 self.write_gathered()
 
     def put_data(self, stream: bytes, pieces: list[bytes | memoryview], size: int) -> None:
-        """Send one frame of an answer."""
+        """Add one DATA frame to the batch."""
         self.window -= size
         head = b"".join([size.to_bytes(3, "big"), b"\x00\x00", stream])
         self._parts.append(head)
         self._parts += pieces
         self._is_in_pieces = self._is_in_pieces or size > 1024
 
-    # What the transport says
+    # Backpressure from the transport
 
     def pause_writing(self) -> None:
-        """Hear that the client does not read."""
+        """Stop sending queued data, because the client has stopped reading."""
         self.is_writing_paused = True
         self.has_fast_path = False
 
     def resume_writing(self) -> None:
-        """Hear that it reads again."""
+        """Resume sending queued data, because the client is reading again."""
         self.is_writing_paused = False
         self.has_fast_path = self._ok_block is OK_KNOWN
         if self.ready:
-            # Not at once: the transport would be full again before the event loop has read from
-            # it, and keep-alives and pings would wait until all responses are sent.
+            # Delay the flush. Otherwise the transport would be full again before the event loop has
+            # read from it, and keep-alives and pings would wait until all responses are sent.
             self.soon(partial(self.soon, self.flush_soon))
 
-    # The client's table
+    # The client's HPACK table
 
     def take_head_block(self) -> bytes:
-        """Return the block that begins an answer, and note what it does to the client's table."""
-        block = self._table_notice + self._head_block
-        self._table_notice = b""
+        """Return the block for the response headers, and track its effect on the client's table."""
+        block = self._table_update + self._head_block
+        self._table_update = b""
         if self._head_block is _HEAD_NEW:
             self._head_block = _HEAD_ALONE
         return block
 
     def take_ok_block(self) -> bytes:
-        """Return the block that ends an answer well, which has begun with `take_head_block`."""
-        block = self._table_notice + self._ok_block
-        self._table_notice = b""
+        """Return the OK trailers for a response that started with `take_head_block`."""
+        block = self._table_update + self._ok_block
+        self._table_update = b""
         if self._ok_block is _OK_NEW:
             self._ok_block = OK_KNOWN
             self._head_block = HEAD_KNOWN
@@ -230,22 +232,22 @@ class Sender:
         return block
 
     def take_block(self, block: bytes) -> bytes:
-        """Return a block that leaves the client's table alone, with what has to be said of it."""
-        notice, self._table_notice = self._table_notice, b""
-        return notice + block
+        """Return a block that does not use the table, after any pending table size update."""
+        update, self._table_update = self._table_update, b""
+        return update + block
 
     def forget_table(self) -> None:
-        """Use the client's table no more: it wants a smaller one."""
+        """Stop using the client's table, because the client has reduced its size."""
         if self._keeps_table:
             self._keeps_table = self.has_fast_path = False
             self._head_block = _HEAD_PLAIN
             self._ok_block = _OK_PLAIN
-            self._table_notice = _NO_TABLE
+            self._table_update = _NO_TABLE
 
     # Windows
 
     def open_window(self, size: int) -> None:
-        """Hear that the client takes `size` bytes more on all streams together."""
+        """Add `size` bytes to the connection's send window."""
         self.window += size
         if self.window > WINDOW_MAX:
             raise ConnectionFault(frames.FLOW_CONTROL_ERROR, "window too large")
@@ -253,12 +255,12 @@ class Sender:
             self.flush_soon()
 
     def drop_queued(self) -> None:
-        """Send nothing more of the responses that wait."""
+        """Stop sending queued responses."""
         self.ready.clear()
         self._urgent.clear()
 
     def change_initial_window(self, size: int) -> None:
-        """Hear how much may be sent on a stream at first, which holds for open ones too."""
+        """Apply a new initial stream window, which also adjusts the windows of open streams."""
         if size > WINDOW_MAX:
             raise ConnectionFault(frames.FLOW_CONTROL_ERROR, "window too large")
         more, self.initial_window = size - self.initial_window, size

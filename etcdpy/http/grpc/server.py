@@ -1,7 +1,7 @@
-"""GrpcServer: what the HTTP/2 connections of one port have in common.
+"""The state that all HTTP/2 connections of one port share.
 
-Its methods, its bounds, and the few timers: one sweep for all calls that wait, and one for all
-connections that may have died in silence.
+It holds the methods, the limits and a few shared timers, which check for expired deadlines, stalled
+messages and dead connections.
 """
 
 import asyncio
@@ -25,22 +25,22 @@ if TYPE_CHECKING:
 
 log = logging.getLogger("etcdpy.etcdserver.api.v2http")
 
-#: Calls that one connection may have open: each costs half a kilobyte while it only waits.
+#: The limit on open calls per connection. An idle call costs half a kilobyte.
 STREAMS_MAX: Final = 100_000
-#: So many looks are in the time after which a silent client is asked for a sign of life.
+#: How many times connections are checked during one `GrpcLimits.idle_s`.
 _IDLE_CHECKS: Final = 4
 
 
 @dataclass(frozen=True, slots=True)
 class GrpcLimits:
-    """The bounds that an operator can set, with etcd's defaults."""
+    """The configurable gRPC limits, with etcd's defaults."""
 
     message_bytes_max: int = 2 * 1024 * 1024
     streams_max: int = STREAMS_MAX
-    ping_min_s: float = 5.0  # between two pings of a client
-    idle_s: float = 7200.0  # of a client, after which it is asked whether it is there
-    ping_timeout_s: float = 20.0  # for its answer
-    slow_ns: int = 100_000_000  # a call that takes longer is worth a line of the log
+    ping_min_s: float = 5.0  # the minimum interval between a client's pings
+    idle_s: float = 7200.0  # a client that is silent for this long is pinged
+    ping_timeout_s: float = 20.0  # how long the client has to respond to that ping
+    slow_ns: int = 100_000_000  # a call that takes longer is logged
 
 
 DEFAULT_GRPC_LIMITS: Final = GrpcLimits()
@@ -48,23 +48,23 @@ DEFAULT_GRPC_LIMITS: Final = GrpcLimits()
 
 @dataclass(frozen=True, slots=True)
 class Grpc:
-    """What is served, by its paths, and within which bounds."""
+    """The methods to serve, by path, and their limits."""
 
     methods: dict[bytes, Method]
     limits: GrpcLimits = DEFAULT_GRPC_LIMITS
 
 
 class Owner(Protocol):
-    """Who has the connections: a port with sockets, or the process itself."""
+    """The owner of the connections: an HTTP server, or the in-process `LocalPort`."""
 
     limits: Limits
     reached: LimitCounts
 
     def connection_made(self, connection: "Connection") -> None:
-        """Take note of a new connection."""
+        """Register a new connection."""
 
     def connection_lost(self, connection: "Connection") -> None:
-        """Take note that a connection has ended."""
+        """Unregister a closed connection."""
 
 
 def _can_be_slow(method: Method) -> bool:
@@ -72,7 +72,7 @@ def _can_be_slow(method: Method) -> bool:
 
 
 class GrpcServer:
-    """Serves `grpc` on every connection that is made with it."""
+    """Serves the methods of `grpc` on every `Connection` that is created with this object."""
 
     __slots__ = (
         "_connections",
@@ -108,9 +108,9 @@ class GrpcServer:
         clock: Callable[[], float] = monotonic,
         serve_http: Callable[[Sender, bytes, Head, bool], None] | None = None,
     ) -> None:
-        """`serve_http` gets the requests that are not gRPC, and without `grpc` all of them.
+        """`serve_http` handles the requests that are not gRPC, or all requests without `grpc`.
 
-        It is called with the stream's number, its head, and whether the request ends there.
+        It is called with the sender, the stream ID, the head, and whether the request has no body.
         """
         self.has_grpc = grpc is not None
         grpc = grpc or Grpc({})
@@ -128,7 +128,7 @@ class GrpcServer:
         }
         self.received_bytes = 0
         self.sent_bytes = 0
-        self.http_received_bytes = 0  # the part of these two that is not gRPC
+        self.http_received_bytes = 0  # the share of the two totals that is not gRPC
         self.http_sent_bytes = 0
         self._grpc_received_bytes = 0  # as last reported
         self._grpc_sent_bytes = 0
@@ -140,13 +140,13 @@ class GrpcServer:
         self._due: list[Sender] = []
 
     def connection_made(self, connection: "Connection") -> None:
-        """Take note of a new connection."""
+        """Register a new connection."""
         self._connections.add(connection)
         self._schedule_idle_check()
         self.owner.connection_made(connection)
 
     def connection_lost(self, connection: "Connection") -> None:
-        """Take note that a connection has ended."""
+        """Unregister a closed connection."""
         self._connections.discard(connection)
         self.owner.connection_lost(connection)
 
@@ -163,9 +163,9 @@ class GrpcServer:
         return self._grpc_sent_bytes
 
     def flush_soon(self, sender: Sender) -> None:
-        """Have a sender flushed at the end of the loop's turn, in a row with all others.
+        """Flush a sender at the end of this event loop iteration, together with all others.
 
-        A client's process that sleeps is woken by a write, which costs more than the write itself.
+        Waking a sleeping client process costs more than the write itself, so writes are batched.
         """
         if not self._due:
             self.soon(self._flush)
@@ -176,22 +176,24 @@ class GrpcServer:
         for sender in due:
             try:
                 sender.flush()
-            except Exception:  # an edge: the others are owed their answers
-                log.exception("a connection failed")
+            except Exception:  # the other connections must still be flushed
+                log.exception("failed to write to an HTTP/2 connection; closing it")
                 if sender.transport is not None:
                     sender.transport.abort()
-        if len(due) == 1:  # its client may ask again at once
+        if len(due) == 1:  # a lone client may send its next request at once
             self.busy_wait.begin()
 
     def watch_partial_messages(self) -> None:
-        """Hear that a message has begun that is not whole: it may not stand still for ever."""
+        """Schedule the body timeout check, because a connection has an incomplete message."""
         body_s = self.owner.limits.body_s
         if not self._is_stall_check_due and body_s is not None:
             self._is_stall_check_due = True
             self.loop.call_later(body_s, self._check_stalled)
 
     def _check_stalled(self) -> None:
-        """Cut who has begun a message and said nothing since the last look."""
+        """Close the connections whose incomplete messages have made no progress since the last
+        check.
+        """
         self._is_stall_check_due = False
         for connection in list(self._connections):
             if connection.abort_if_stalled():
@@ -205,7 +207,7 @@ class GrpcServer:
             self.loop.call_later(self.limits.idle_s / _IDLE_CHECKS, self._check_idle)
 
     def _check_idle(self) -> None:
-        """Ask who has said nothing for long."""
+        """Ping the clients that have been silent for `GrpcLimits.idle_s`."""
         self._is_idle_check_due = False
         for connection in list(self._connections):
             if connection.has_received:

@@ -19,7 +19,7 @@ class StreamMethod(Method):
     def open(self, call: "Call") -> None:
         """Accept a new stream, or reject it by raising RpcError.
 
-        `cut` is called only for streams that have sent a message, so this must not allocate
-        anything that needs it.
+        `on_cancel` is called only for streams that have sent a message, so this must not allocate
+        anything that needs cleaning up.
         """
         raise NotImplementedError

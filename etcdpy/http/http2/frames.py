@@ -1,6 +1,7 @@
-"""What HTTP/2 frames look like: numbers, limits, and the bytes of small frames.
+"""HTTP/2 constants, and functions that encode frames.
 
-Reader, writer, client and tests need the same numbers; nothing here keeps state.
+The server, the client and the tests share them. Nothing here keeps state.
+
 Source: RFC 9113 sections 4, 6 and 7.
 """
 
@@ -8,7 +9,7 @@ from typing import Final
 
 PREFACE: Final = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 HEADER_SIZE: Final = 9
-#: Nobody may send longer frames unless the other side said so, and neither side says so here.
+#: The default maximum frame size. We never advertise a larger one, and never send larger frames.
 FRAME_BYTES_MAX: Final = 16384
 
 DATA: Final = 0
@@ -50,14 +51,14 @@ WINDOW_MAX: Final = 2**31 - 1
 WINDOW_DEFAULT: Final = 65535
 TABLE_BYTES_DEFAULT: Final = 4096
 
-#: The connection itself, where a stream's number stands.
+#: Stream ID 0, which refers to the connection itself.
 NO_STREAM: Final = b"\x00\x00\x00\x00"
-#: Higher than any stream's.
+#: The highest possible stream ID.
 LAST_STREAM: Final = b"\x7f\xff\xff\xff"
 
 
 class ConnectionFault(Exception):
-    """The other side broke a rule that ends the whole connection."""
+    """An HTTP/2 connection error: the peer violated the protocol, and the connection must close."""
 
     def __init__(self, code: int, text: str) -> None:
         super().__init__(text)
@@ -66,12 +67,12 @@ class ConnectionFault(Exception):
 
 
 def frame(kind: int, flags: int, stream: bytes, payload: bytes) -> bytes:
-    """Return a whole frame; `stream` is the number's four bytes."""
+    """Encode a frame; `stream` is the stream ID as four bytes."""
     return b"".join([(len(payload) << 16 | kind << 8 | flags).to_bytes(5, "big"), stream, payload])
 
 
 def headers(flags: int, stream: bytes, block: bytes) -> bytes:
-    """Return a header block in as many frames as it needs; `flags` are the first one's."""
+    """Encode a header block as HEADERS and CONTINUATION frames; `flags` go on the first."""
     kind, before = HEADERS, b""
     while len(block) > FRAME_BYTES_MAX:
         before += frame(kind, flags, stream, block[:FRAME_BYTES_MAX])
@@ -80,31 +81,31 @@ def headers(flags: int, stream: bytes, block: bytes) -> bytes:
 
 
 def window_update(stream: bytes, size: int) -> bytes:
-    """Return the frame that lets the other side send `size` bytes more."""
+    """Encode a WINDOW_UPDATE frame that allows `size` more bytes."""
     return frame(WINDOW_UPDATE, 0, stream, size.to_bytes(4, "big"))
 
 
 def reset(stream: bytes, code: int) -> bytes:
-    """Return the frame that ends a stream at once."""
+    """Encode a RST_STREAM frame."""
     return frame(RST_STREAM, 0, stream, code.to_bytes(4, "big"))
 
 
 def settings(values: dict[int, int]) -> bytes:
-    """Return the frame with one side's settings."""
+    """Encode a SETTINGS frame."""
     pairs = [key.to_bytes(2, "big") + value.to_bytes(4, "big") for key, value in values.items()]
     return frame(SETTINGS, 0, NO_STREAM, b"".join(pairs))
 
 
 def goaway(last: bytes, code: int, text: str) -> bytes:
-    """Return the frame that says that no stream after `last` is taken."""
+    """Encode a GOAWAY frame; streams after `last` will not be processed."""
     return frame(GOAWAY, 0, NO_STREAM, last + code.to_bytes(4, "big") + text.encode())
 
 
 def unpad(payload: bytes) -> bytes:
-    """Return what is between a padded frame's first byte and its padding.
+    """Return the payload of a padded frame without its padding.
 
     Raises: ConnectionFault.
     """
     if not payload or payload[0] >= len(payload):
-        raise ConnectionFault(PROTOCOL_ERROR, "more padding than frame")
+        raise ConnectionFault(PROTOCOL_ERROR, "padding exceeds the frame length")
     return payload[1 : len(payload) - payload[0]]

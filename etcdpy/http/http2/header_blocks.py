@@ -1,6 +1,7 @@
-"""Header blocks that come with padding, with a priority, or in several frames.
+"""Header blocks that have padding or a priority, or that span several frames.
 
-Few clients send such; what nearly all send is read where it comes.
+Few clients send these. The frame reader handles the common case itself.
+
 Source: RFC 9113 sections 6.2, 6.3 and 6.10.
 """
 
@@ -10,25 +11,24 @@ from etcdpy.http.http2 import frames
 from etcdpy.http.http2.frames import ConnectionFault
 from etcdpy.http.http2.hpack import FIELDS_BYTES_MAX
 
-#: As many frames as the longest list of fields needs, and as many again: each is joined to those
-#: before it.
+#: Twice the frames that the largest header list needs. Each frame copies the block so far.
 CONTINUATIONS_MAX: Final = 8
 _PRIORITY_BYTES: Final = 5
 
 
 def strip(flags: int, payload: bytes) -> bytes:
-    """Return the block that a HEADERS frame has.  Raises: ConnectionFault."""
+    """Return a HEADERS payload without padding and priority. Raises: ConnectionFault."""
     if flags & frames.PADDED:
         payload = frames.unpad(payload)
     if flags & frames.PRIORITISED:
         if len(payload) < _PRIORITY_BYTES:
-            raise ConnectionFault(frames.FRAME_SIZE_ERROR, "short priority")
+            raise ConnectionFault(frames.FRAME_SIZE_ERROR, "truncated priority in HEADERS")
         payload = payload[_PRIORITY_BYTES:]
     return payload
 
 
 class OpenBlock:
-    """A block whose end has not come; nothing else may come before it."""
+    """An incomplete header block. Only its CONTINUATION frames may arrive until it ends."""
 
     __slots__ = ("_count", "data", "flags", "stream")
 
@@ -40,8 +40,8 @@ class OpenBlock:
         self._count = 0
 
     def add(self, data: bytes) -> None:
-        """Take a CONTINUATION frame.  Raises: ConnectionFault."""
+        """Append the payload of a CONTINUATION frame. Raises: ConnectionFault."""
         self.data += data
         self._count += 1
         if self._count > CONTINUATIONS_MAX or len(self.data) > FIELDS_BYTES_MAX:
-            raise ConnectionFault(frames.ENHANCE_YOUR_CALM, "endless header block")
+            raise ConnectionFault(frames.ENHANCE_YOUR_CALM, "header block too large")

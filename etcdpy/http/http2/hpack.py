@@ -1,7 +1,8 @@
-"""FieldReader: HPACK header blocks to fields, and fields to blocks.
+"""HPACK: decodes header blocks into fields, and encodes fields as literals.
 
-It holds the one table that both sides of a connection must keep alike: every block has to be read,
-that of a refused request as well.  What is written here never uses the other side's table.
+The decoder holds the dynamic table, which must stay in sync with the peer's. So every block has to
+be decoded, even that of a rejected request. The encoding functions never use a dynamic table.
+
 Source: RFC 7541.
 """
 
@@ -12,10 +13,10 @@ from etcdpy.http.http2.huffman import decompress
 
 Field = tuple[bytes, bytes]
 
-# What an entry costs beyond its text, by HPACK's own count.
+# The overhead that HPACK counts for each table entry.
 _ENTRY_BYTES: Final = 32
 _STATIC_COUNT: Final = 61
-# Names and, behind a space, values.  Source: RFC 7541 appendix A.
+# One field per line: its name, then a space and its value. Source: RFC 7541 appendix A.
 _STATIC_FIELDS: Final = b"""\
 :authority
 :method GET
@@ -78,18 +79,18 @@ user-agent
 vary
 via
 www-authenticate"""
-#: As much is read of a list of fields, counted as the table counts.  etcd takes more; a token of
-#: some thousand bytes is the longest that its clients send.
+#: The limit on a header list, by HPACK's size calculation. etcd accepts more, but the longest
+#: header that its clients send is a token of a few kilobytes.
 FIELDS_BYTES_MAX: Final = 64 * 1024
 _SHORT_BYTES: Final = 256
-# Short texts that came compressed, for all connections: a deadline's digits come again and again.
+# A cache of short Huffman-coded strings for all connections, because timeout values repeat.
 _TEXTS_KNOWN_MAX: Final = 4096
 _SHORT_TEXT_MAX: Final = 8
 _TEXTS_KNOWN: Final[dict[bytes, bytes]] = {}
 
 
 def _static_table() -> list[Field]:
-    """Return the fields that both sides know from the beginning, counted from 1."""
+    """Return the static table, indexed from 1."""
     table = [(b"", b"")]
     for line in _STATIC_FIELDS.split(b"\n"):
         name, _, value = line.partition(b" ")
@@ -101,19 +102,21 @@ _STATIC: Final[list[Field]] = _static_table()
 
 
 class FieldReader:
-    """Reads the header blocks of one connection, in their order."""
+    """Decodes the header blocks of one connection, which must be passed in order."""
 
     __slots__ = ("_at", "_dynamic", "_dynamic_bytes", "_size_max", "is_changed")
 
     def __init__(self) -> None:
-        self._dynamic: list[Field] = []  # the newest first, as it is counted
+        self._dynamic: list[Field] = []  # newest first, in HPACK's index order
         self._dynamic_bytes = 0
         self._size_max = TABLE_BYTES_DEFAULT
         self._at = 0
-        self.is_changed = False  # the table, since whoever asks has set this to False
+        self.is_changed = False  # set when the table changes; the caller resets it
 
     def read(self, block: bytes) -> list[Field] | None:
-        """Return a block's fields, None if there are too many.  Raises: ConnectionFault."""
+        """Return a block's fields, or None if they exceed the size limit. Raises:
+        ConnectionFault.
+        """
         try:
             return self._read(block)
         except (IndexError, ValueError):
@@ -124,7 +127,7 @@ class FieldReader:
         at, end = 0, len(block)
         while at < end:
             first = block[at]
-            if 0x80 < first < 0xFF:  # nearly always: a field that the table has, in one byte
+            if 0x80 < first < 0xFF:  # the common case: a one-byte indexed field
                 index = first - 0x80
                 known = index <= _STATIC_COUNT
                 fields.append(_STATIC[index] if known else self._dynamic[index - _STATIC_COUNT - 1])
@@ -139,18 +142,18 @@ class FieldReader:
                 fields.append(field)
             elif first >= 0x20:
                 if fields:
-                    raise ValueError("late change of the table's size")
+                    raise ValueError("table size update after a header field")
                 self._resize(self._int(block, 0x1F))
-            else:  # not to be indexed, or never
+            else:  # a literal without indexing, or never indexed
                 fields.append(self._literal(block, 0x0F))
             at = self._at
-        # A short block is no harm: its fields are the table's own.
+        # A short block needs no size check: it mostly refers to fields that are already in memory.
         if end > _SHORT_BYTES and _size_of(fields) > FIELDS_BYTES_MAX:
             return None
         return fields
 
     def _entry(self, index: int) -> Field:
-        """Return a field of the table.  Raises: IndexError."""
+        """Return a field of the table. Raises: IndexError."""
         if index <= 0:
             raise IndexError
         if index <= _STATIC_COUNT:
@@ -163,7 +166,7 @@ class FieldReader:
         return name, self._text(block)
 
     def _int(self, block: bytes, mask: int) -> int:
-        """Read a number whose first bits are those of `mask`.  Raises: IndexError, ValueError."""
+        """Read an integer whose prefix bits are `mask`. Raises: IndexError, ValueError."""
         value = block[self._at] & mask
         self._at += 1
         if value < mask:
@@ -198,7 +201,7 @@ class FieldReader:
 
     def _resize(self, size: int) -> None:
         if size > TABLE_BYTES_DEFAULT:
-            raise ValueError("the table may not be that large")
+            raise ValueError("table size exceeds the limit")
         self.is_changed = True
         self._size_max = size
         self._evict()
@@ -215,7 +218,7 @@ def _size_of(fields: list[Field]) -> int:
 
 
 def _decompress(data: bytes) -> bytes:
-    """Return what Huffman's code says.  Raises: ValueError."""
+    """Decode a Huffman-coded string, using the cache. Raises: ValueError."""
     text = _TEXTS_KNOWN.get(data)
     if text is None:
         text = decompress(data)
@@ -227,12 +230,12 @@ def _decompress(data: bytes) -> bytes:
 
 
 def literal(name: bytes, value: bytes) -> bytes:
-    """Return a field as a block has it that changes no table."""
+    """Encode a field as a literal that does not change the dynamic table."""
     return b"\x00" + sized(name) + sized(value)
 
 
 def sized(text: bytes) -> bytes:
-    """Return a string of HPACK, not compressed."""
+    """Encode a string with its length, without Huffman coding."""
     size = len(text)
     if size < 127:
         return bytes((size,)) + text

@@ -1,14 +1,15 @@
-"""Strings that HPACK has compressed.
+"""The decoder for HPACK's Huffman-coded strings.
 
-The code is canonical: how many bits each byte has says all of it.  Nearly all texts of a head are
-made of codes of up to eight bits, which are found by one look into a table.
+The code is canonical, so the code lengths define it completely. Nearly all header text uses codes
+of up to eight bits, which are decoded with one table lookup.
+
 Source: RFC 7541 section 5.2 and appendix B.
 """
 
 from typing import Final
 
 _SHORT_BITS: Final = 8
-#: How many bits the code of each byte has.
+#: The code length in bits of each byte value.
 _SIZES: Final = bytes.fromhex(
     "0d171c1c1c1c1c1c1c181e1c1c1e1c1c1c1c1c1c1c1c1e1c1c1c1c1c1c1c1c1c"
     "060a0a0c0d06080b0a0a080b080606060505050606060606060607080f060c0a"
@@ -22,7 +23,7 @@ _SIZES: Final = bytes.fromhex(
 
 
 def _codes() -> dict[int, tuple[int, int]]:
-    """Return the code of each byte, and how many bits it has."""
+    """Return the code and the code length of each byte value."""
     codes, code, last_size = {}, 0, 0
     for size, symbol in sorted(zip(_SIZES, range(256), strict=True)):
         code <<= size - last_size
@@ -32,7 +33,7 @@ def _codes() -> dict[int, tuple[int, int]]:
 
 
 def _short_table(codes: dict[int, tuple[int, int]]) -> list[int]:
-    """Return, for each eight bits, the byte that they begin with and its bits; 0: a longer code."""
+    """Map each 8-bit prefix to `symbol << 8 | length`, or to 0 if the code is longer."""
     table = [0] * (1 << _SHORT_BITS)
     for symbol, (code, size) in codes.items():
         spare = _SHORT_BITS - size
@@ -44,16 +45,16 @@ def _short_table(codes: dict[int, tuple[int, int]]) -> list[int]:
 
 _CODES: Final = _codes()
 _SHORT: Final[list[int]] = _short_table(_CODES)
-_LONG: Final[dict[int, int]] = {  # a one before the code's bits tells how many there are
+_LONG: Final[dict[int, int]] = {  # keyed by the code after a 1 bit, which marks its length
     1 << size | code: symbol for symbol, (code, size) in _CODES.items() if size > _SHORT_BITS
 }
 _LONG_BITS_MAX: Final = max(size for _, size in _CODES.values())
 
 
 def decompress(data: bytes) -> bytes:
-    """Return what the code says.  Raises: ValueError."""
+    """Decode a Huffman-coded string. Raises: ValueError."""
     text = bytearray()
-    bits = count = 0  # those that have not been used
+    bits = count = 0  # the bits not yet decoded, and their number
     for byte in data:
         bits = bits << 8 | byte
         count += 8
@@ -69,7 +70,7 @@ def decompress(data: bytes) -> bytes:
                 count -= size
                 text.append(_LONG[1 << size | bits >> count])
             bits &= (1 << count) - 1
-    while 0 < count < _SHORT_BITS:  # codes, then ones
+    while 0 < count < _SHORT_BITS:  # the last short codes, then padding of 1 bits
         spare = _SHORT_BITS - count
         found = _SHORT[bits << spare | (1 << spare) - 1]
         if not found or found & 0xFF > count:
@@ -83,13 +84,13 @@ def decompress(data: bytes) -> bytes:
 
 
 def _long_size(bits: int, count: int) -> int:
-    """Return how many bits the long code has that `bits` begin with, 0 if it is not whole.
+    """Return the length of the long code at the start of `bits`, or 0 if it is incomplete.
 
-    Raises: ValueError for one that stands for no byte.
+    Raises: ValueError for an invalid code.
     """
     for size in range(_SHORT_BITS + 1, min(count, _LONG_BITS_MAX) + 1):
         if 1 << size | bits >> (count - size) in _LONG:
             return size
     if count >= _LONG_BITS_MAX:
-        raise ValueError("no such Huffman code")
+        raise ValueError("invalid Huffman code")
     return 0

@@ -1,12 +1,13 @@
-"""Patience: what a client may send that brings nobody forward, before its connection is ended.
+"""A rate limiter for HTTP/2 frames that make no progress, such as pings, settings and resets.
 
-Each such frame is cheap, and its sender pays as much as we do; but some cost more here than there
-(a new window is told to every open call, a call that is given up at once may have been proposed),
-and none of them waits for an answer that would slow its sender down.  What clients really send
-comes with calls and answers, or seldom: Go's asks by a window update and a ping before nearly every
-request how fast the way is.  So a client earns frames by the answers that it takes.
+Most such frames cost the client as much as the server. But some cost the server more: a new initial
+window updates every open call, and a call that is reset at once may already have been proposed.
+None of them makes the client wait for a response, so nothing else limits their rate.
 
-Such frames also come once per stream, so a client with many open streams may send more at once.
+Real clients send these frames rarely, or along with calls. Go's client, for example, sends a window
+update and a ping before nearly every request to estimate the bandwidth. So the limiter is a token
+bucket that refills with time and with each response. Some of these frames occur once per stream, so
+the bucket also grows with the number of open streams.
 """
 
 from collections.abc import Callable
@@ -14,27 +15,27 @@ from typing import Final
 
 from etcdpy.http.http2.frames import ENHANCE_YOUR_CALM, ConnectionFault
 
-#: Frames that a client may send at once without making progress.
+#: The size of the bucket: how many such frames a client may send in a burst.
 FRAMES_MAX: Final = 10_000
-#: And so many more for each stream that it had open at the same time: all may end together.
+#: Added to the bucket for each concurrently open stream, because all may end together.
 FRAMES_PER_STREAM: Final = 4
-#: And in each second after that: a hundredth of what a core can read.
+#: The refill per second: a hundredth of the frames that one core can parse.
 FRAMES_PER_S: Final = 1_000
-#: What comes with one answer, or with one frame of it: an update of each window, a ping, an empty
-#: frame at the end, and as much again.
+#: The refill per response or response frame. It is twice what a client needs for two window
+#: updates, a ping and an empty final frame.
 FRAMES_PER_RESPONSE: Final = 10
 
-#: To cancel a call that has waited this long is no rapid reset: the stream limit bounds the rate.
+#: Resetting a call that is at least this old is free, because the stream limit bounds that rate.
 RAPID_RESET_S: Final = 1.0
 
-#: Of new settings, in such frames: nobody changes them more than a few times.
+#: The cost of a SETTINGS frame, in frames. Real clients send only a few.
 SETTINGS_COST: Final = 100
-#: A smaller window update lets us send less than it costs.
+#: A smaller window update counts as a frame without progress.
 UPDATE_BYTES_MIN: Final = 1_000
 
 
 class FrameRateLimiter:
-    """What is left of it for one connection."""
+    """The token bucket of one connection."""
 
     __slots__ = ("_clock", "_free_resets", "_left", "_seen_s", "_sent_before", "streams_peak")
 
@@ -47,12 +48,12 @@ class FrameRateLimiter:
         self.streams_peak = 0
 
     def raise_peak(self) -> None:
-        """Note that one more stream is open than ever before on this connection."""
+        """Grow the bucket because the number of open streams has reached a new peak."""
         self.streams_peak += 1
         self._left += FRAMES_PER_STREAM
 
     def spend_late_reset(self, sent_count: int) -> None:
-        """Note the reset of a stream that was responded to; one is free for each response.
+        """Charge for the reset of a stream that has had a response. One per response is free.
 
         Raises: ConnectionFault.
         """
@@ -62,9 +63,9 @@ class FrameRateLimiter:
             self.spend(1, sent_count)
 
     def spend(self, cost: int, sent_count: int) -> None:
-        """Take note of a frame for nothing; `sent_count` frames of answers have been sent.
+        """Charge for a frame without progress; `sent_count` is the total of response frames sent.
 
-        Raises: ConnectionFault.
+        Raises: ConnectionFault if the bucket is empty.
         """
         self._left -= cost
         if self._left >= 0:
@@ -76,4 +77,4 @@ class FrameRateLimiter:
         self._seen_s = now_s
         self._sent_before = sent_count
         if self._left < 0:
-            raise ConnectionFault(ENHANCE_YOUR_CALM, "too many frames for nothing")
+            raise ConnectionFault(ENHANCE_YOUR_CALM, "too many control or empty frames")

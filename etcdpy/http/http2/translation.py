@@ -1,8 +1,9 @@
 """Translates the heads of ordinary HTTP messages between HTTP/2 fields and HTTP/1 text.
 
-Handlers read and write heads in one form, that of HTTP/1.  A request is validated here first: a
-line break or a framing header in an HTTP/2 field must never become part of that text, which the v2
-proxy forwards to members.  No I/O.
+Handlers read and write heads only in the HTTP/1 form. A request is validated here first: a line
+break or a framing header in an HTTP/2 field must never become part of that text, because the v2
+proxy forwards it to members. The module does no I/O.
+
 Source: RFC 9113 sections 8.2 and 8.3.
 """
 
@@ -21,7 +22,7 @@ _PSEUDO_NAMES: Final = frozenset([b":method", b":scheme", b":authority", b":path
 _CONNECTION_NAMES: Final = frozenset(
     [b"connection", b"keep-alive", b"proxy-connection", b"transfer-encoding", b"upgrade"]
 )
-# A field whose name is ":status", by its index in the static table.
+# The start of a literal field named ":status", by its index in the static table.
 _STATUS: Final = b"\x08"
 #: Most header lines repeat from response to response, so this many are cached.
 _LINES_MAX: Final = 64

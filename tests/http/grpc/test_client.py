@@ -21,7 +21,7 @@ from tests.harness.blocking_client import BlockingClient
 from tests.harness.certificates import Authority
 from tests.harness.process import wait_until
 from tests.http.grpc.services import CHAT, ECHO, LARGE, Services
-from tests.http.grpc.services import TIMED_OUT as LATE_PATH
+from tests.http.grpc.services import LATE as LATE_PATH
 from tests.http.server import ServerThread
 
 DEADLINE_S = 10.0

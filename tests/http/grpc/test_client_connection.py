@@ -93,7 +93,7 @@ def test_a_call_is_what_a_server_expects() -> None:
     assert server.requests[1] == pack(b"hi")
     assert server.ended == {1}
     server.answer(1, b"there")
-    assert (server.client.take(call), call.status) == (b"there", Status(0))
+    assert (server.client.next_message(call), call.status) == (b"there", Status(0))
 
 
 def test_large_messages_go_both_ways_through_windows() -> None:
@@ -101,7 +101,7 @@ def test_large_messages_go_both_ways_through_windows() -> None:
     call = begin(server, message)
     assert server.requests[1] == pack(message)
     server.answer(1, message)
-    assert server.client.take(call) == message
+    assert server.client.next_message(call) == message
 
 
 def test_nothing_is_sent_beyond_a_window() -> None:
@@ -125,7 +125,7 @@ def test_a_stream_that_is_not_read_gets_no_more_than_its_window() -> None:
         sent_bytes += room
         server.turn()
     assert sent_bytes < 3 * STREAM_WINDOW
-    while server.client.take(call) is not None:
+    while server.client.next_message(call) is not None:
         pass
     server.turn()
     assert server.h2.local_flow_control_window(1) > 0

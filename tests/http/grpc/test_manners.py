@@ -19,7 +19,7 @@ from tests.http.grpc.client import Client
 from tests.http.grpc.services import CHAT, ECHO, LATE
 
 FIRST = b"\0\0\0\1"
-CALM = b"\0\0\0\x0btoo many frames for nothing"
+CALM = b"\0\0\0\x0btoo many control or empty frames"
 PORTION_BYTES = 64 * 1024
 TLS = ConnectionInfo(is_tls=True)
 
@@ -173,7 +173,7 @@ def test_a_header_block_without_end_ends_the_connection() -> None:
         client.raw(frame(frames.HEADERS, 0, FIRST, part))
         for _ in range(CONTINUATIONS_MAX + 1):
             client.raw(frame(frames.CONTINUATION, 0, FIRST, part))
-        assert client.goaway == (frames.ENHANCE_YOUR_CALM, "endless header block")
+        assert client.goaway == (frames.ENHANCE_YOUR_CALM, "header block too large")
 
 
 def test_a_list_of_fields_that_is_too_long_is_refused_and_its_table_kept() -> None:
