@@ -1,140 +1,143 @@
-# All settings of etcdpy with their defaults: `etcdpy --config-file config.example.yml` is `etcdpy`.
-# A file is used alone: flags and ETCD_* variables are then ignored.
-# The two settings that follow others are commented out.
+# Every etcdpy setting with its default value. Use it with `etcdpy --config-file config.example.yml`.
+# With a configuration file, all other flags and ETCD_* variables are ignored.
+# data-dir and initial-cluster are commented out, because their defaults depend on other settings.
 
 # --- Member ---
 
-# What people call this member; unique in its cluster.
+# Human-readable name of this member, unique in its cluster.
 name: 'default'
 
-# Where the data is kept; `NAME.etcd` if empty.
+# Path of the data directory; `NAME.etcd` if empty.
 # data-dir: 'default.etcd'
 
-# Where the log is kept; inside the data dir if empty.
+# Path of a dedicated write-ahead log (WAL) directory; inside the data directory if empty.
 wal-dir: ''
 
-# Entries that are applied between two snapshots.
+# Number of applied log entries after which the member writes a snapshot.
 # (entries, 0 means 100000)
 snapshot-count: 100000
 
-# Where this member listens for other members.
-# (host is an IP address or localhost)
+# URLs to listen on for traffic from other members.
+# (the host must be an IP address or localhost)
 listen-peer-urls: 'http://localhost:2380'
 
-# Where this member listens for clients; needs --advertise-client-urls.
-# (host is an IP address or localhost)
+# URLs to listen on for client traffic. Requires --advertise-client-urls.
+# (the host must be an IP address or localhost)
 listen-client-urls: 'http://localhost:2379'
 
-# Where this member listens for clients as well; HTTP and gRPC are spoken at all their URLs.
-# (host is an IP address or localhost)
+# Additional URLs to listen on for client traffic. Every client URL serves both HTTP and gRPC.
+# (the host must be an IP address or localhost)
 listen-client-http-urls: ''
 
-# Snapshot files that are kept.
+# Maximum number of snapshot files to keep.
 # (files, 0 keeps all)
 max-snapshots: 5
 
-# Log files that are kept; those still needed for a restart always are.
+# Maximum number of WAL files to keep. Files that a restart needs are never removed.
 # (files, 0 keeps all)
 max-wals: 5
 
 socket-options:
-  # Listen with SO_REUSEPORT: another process that does so too may have the same port.
+  # Set SO_REUSEPORT on listeners, so that several processes can bind the same port.
   reuse-port: false
 
-  # Accepted for etcd's sake; every listener has SO_REUSEADDR.
+  # Accepted for compatibility with etcd. Every listener always has SO_REUSEADDR set.
   reuse-address: false
 
-# Entries that stay in memory behind a snapshot, for members that lag a little.
+# Number of log entries kept in memory after a snapshot, so that slow followers can catch up.
 # (entries, 0 means 5000)
 experimental-snapshot-catch-up-entries: 5000
 
-# Serve the v2 API; without it `/v2` is not found.
+# Serve the v2 API. If false, requests for `/v2` return 404.
 enable-v2: true
 
-# How many learners the cluster may have when this member is asked to add one.
+# Maximum number of learners in the cluster, checked when this member is asked to add one.
 # (members)
 max-learners: 1
 
-# How often the leader tells the others that it is there.
+# Interval between the leader's heartbeats.
 # (ms, > 0)
 heartbeat-interval: 100
 
-# How long a member waits for a leader before it stands for election.
-# (ms, 5 heartbeats to 50000)
+# Time without contact from a leader after which a member starts an election.
+# (ms, from 5 heartbeat intervals to 50000)
 election-timeout: 1000
 
-# How long another member may be silent before it is dialled anew; the longer one of this and
-# --raft-write-timeout counts.
-# (5s at least)
+# Time without data from a peer after which the connection is reopened. The longer of this and
+# --raft-write-timeout applies.
+# (at least 5s)
 raft-read-timeout: '5s'
 
-# See --raft-read-timeout.
-# (5s at least)
+# Time without data from a peer after which the connection is reopened. The longer of this and
+# --raft-read-timeout applies.
+# (at least 5s)
 raft-write-timeout: '5s'
 
-# What --auto-compaction-retention counts: time, or revisions.
+# Whether --auto-compaction-retention is a time (`periodic`) or a number of revisions.
 # (`periodic` or `revision`)
 auto-compaction-mode: 'periodic'
 
-# History of v3's keys that stays where nobody compacts.
-# (hours, or a duration, or revisions; 0 keeps all)
+# Amount of v3 history that automatic compaction keeps: a number of hours or a duration in
+# `periodic` mode, a number of revisions in `revision` mode.
+# (0 disables automatic compaction)
 auto-compaction-retention: '0'
 
-# Revisions that a compaction removes before it lets other requests run.
-# (revisions, 0 means 500; 50000 at most)
+# Number of revisions that a compaction removes in one batch, before other requests can run.
+# (revisions, 0 means 500; at most 50000)
 experimental-compaction-batch-limit: 0
 
 # Pause between two batches of a compaction.
 # (0s means 4ms)
 experimental-compaction-sleep-interval: '0s'
 
-# Size of v3's keys with their history from which on they can only be read and deleted.
-# (bytes, 0 means 2147483648; negative: no quota)
+# Storage quota for v3 keys and their history. Once it is reached, clients can only read and delete.
+# (bytes, 0 means 2147483648; a negative value disables the quota)
 quota-backend-bytes: 0
 
-# Compare v3's keys with the other members' before clients are served.
+# Check for data corruption before serving clients, by comparing v3 keys with the other members.
 experimental-initial-corrupt-check: false
 
-# How often the leader does that, and raises the alarm CORRUPT where they differ.
+# Interval between corruption checks, in which the leader compares its v3 keys with the other
+# members and raises the CORRUPT alarm if they differ.
 # (0s means never)
 experimental-corrupt-check-time: '0s'
 
-# The same, every --experimental-compact-hash-check-time.
+# Make the leader run a corruption check every --experimental-compact-hash-check-time.
 experimental-compact-hash-check-enabled: false
 
-# How often that is.
+# Interval between the corruption checks that --experimental-compact-hash-check-enabled turns on.
 # (more than 0s)
 experimental-compact-hash-check-time: '1m'
 
-# Size of a write of the v3 API; any other request may have 512 KiB more.
+# Maximum size of a v3 write request. Other v3 requests may be 512 KiB larger.
 # (bytes)
 max-request-bytes: 1572864
 
-# Operations of a transaction of the v3 API, and comparisons.
+# Maximum number of operations, and of comparisons, in a v3 transaction.
 # (operations)
 max-txn-ops: 128
 
-# Calls of gRPC that one connection may have open, watches too.
-# (calls, 100000 at most, whatever is given)
+# Maximum number of concurrent gRPC streams on one connection, including watch streams.
+# (streams, capped at 100000)
 max-concurrent-streams: 4294967295
 
-# How often a client of gRPC may ask whether it is still connected.
+# Minimum time that a gRPC client must wait between keepalive pings.
 # (0s means 5m)
 grpc-keepalive-min-time: '5s'
 
-# After how long a silent client of gRPC is asked whether it is there.
-# (1s at least, 0s means 2h)
+# Idle time after which the server sends a keepalive ping to a gRPC client.
+# (at least 1s; 0s means 2h)
 grpc-keepalive-interval: '2h'
 
-# How long it may take for its answer before its connection is closed.
+# Time to wait for the response to a keepalive ping before closing a gRPC connection.
 # (0s means 20s)
 grpc-keepalive-timeout: '20s'
 
-# Serve the v3 API as JSON too, below `/v3/`.
+# Enable the gRPC gateway, which serves the v3 API as JSON under `/v3/`.
 enable-grpc-gateway: true
 
-# How often a watch of the v3 API that has heard nothing, and asked for it, is told so.
-# (100ms at least, 0s means 10m)
+# Interval between progress notifications for idle v3 watches that have requested them.
+# (at least 100ms; 0s means 10m)
 experimental-watch-progress-notify-interval: '10m'
 
 # Log a warning when applying log entries takes longer than this.
@@ -144,10 +147,12 @@ experimental-warning-apply-duration: '100ms'
 # (0s means --experimental-warning-apply-duration)
 experimental-warning-unary-request-duration: '0s'
 
-# Keep what is left of leases of more than five minutes, so that a new leader knows.
+# Checkpoint the remaining TTL of leases longer than five minutes, so that a leader change does not
+# reset it.
 experimental-enable-lease-checkpoint: false
 
-# Accepted for etcd's sake, with the flag before it; that is always kept on disk too.
+# Accepted for compatibility with etcd: lease checkpoints are always written to disk. Requires
+# --experimental-enable-lease-checkpoint.
 experimental-enable-lease-checkpoint-persist: false
 
 # Enable or disable optional features, as `Name=true,Name=false`.
@@ -156,50 +161,49 @@ feature-gates: ''
 
 # --- Clustering ---
 
-# Where the other members reach this one.
-# (host is not empty)
+# Peer URLs of this member to advertise to the rest of the cluster.
+# (the host must not be empty)
 initial-advertise-peer-urls: 'http://localhost:2380'
 
-# The founding members, `name=peer-url,...`; ignored once there is a log. Follows --name and
-# --initial-advertise-peer-urls where only a name is given.
+# Initial members of the cluster, as `name=peer-url,...`. Ignored once the member has data. If
+# omitted, it is derived from --name and --initial-advertise-peer-urls.
 # initial-cluster: 'default=http://localhost:2380'
 
-# Whether to found a cluster (`new`) or to join one (`existing`).
+# Whether to bootstrap a new cluster (`new`) or join a running one (`existing`).
 initial-cluster-state: 'new'
 
-# Goes into the ids of a new cluster, so that two clusters never mix.
+# Token from which a new cluster derives its IDs. A unique token keeps clusters from mixing.
 initial-cluster-token: 'etcd-cluster'
 
-# Where clients reach this member, as the members list tells them.
-# (host is not empty)
+# Client URLs of this member to advertise in the member list.
+# (the host must not be empty)
 advertise-client-urls: 'http://localhost:2379'
 
-# A URL of some v2 server under which the founders meet; in place of --initial-cluster.
+# URL of a v2 discovery service at which the initial members register; replaces --initial-cluster.
 discovery: ''
 
-# What to do when the cluster under --discovery is full: become its `proxy`, or `exit`.
-# (`proxy` or `exit`)
+# Action if the cluster at --discovery is already full: run as a v2 `proxy`, or `exit`.
 discovery-fallback: 'proxy'
 
-# The HTTP proxy through which --discovery is reached.
+# HTTP proxy for requests to the --discovery URL.
 discovery-proxy: ''
 
-# A domain whose SRV records name the founders; in place of --initial-cluster.
+# DNS domain whose SRV records list the initial members; replaces --initial-cluster.
 discovery-srv: ''
 
-# A suffix of the names of these records: `_etcd-server-ssl-NAME._tcp`.
+# Suffix of the SRV service name for DNS discovery, as in `_etcd-server-ssl-NAME._tcp`.
 discovery-srv-name: ''
 
-# Serve `/new?size=N`, which makes a URL for --discovery, to other clusters.
+# Act as a discovery service for other clusters: `/new?size=N` creates a URL for --discovery.
 discovery-service: false
 
-# Refuse changes of members that would lose the quorum.
+# Reject membership changes that would cause a loss of quorum.
 strict-reconfig-check: true
 
-# Hold the first election after a start as soon as a majority is connected.
+# Hold the first election after start-up as soon as a majority of members is connected.
 initial-election-tick-advance: true
 
-# Hold a pre-vote before each election; always on, `false` warns.
+# Hold a Raft pre-vote before each election. Always enabled; `false` only logs a warning.
 pre-vote: true
 
 discovery-config:
@@ -220,21 +224,21 @@ discovery-config:
     request-timeout: '5s'
 
     # Idle time after which a discovery endpoint is pinged.
-    # (raised to 10s as in gRPC, 0s means never)
+    # (at least 10s as in gRPC; 0s means never)
     keepalive-time: '2s'
 
-    # How long to wait for the response to a ping before leaving a discovery endpoint.
+    # Time to wait for the response to a ping before disconnecting from a discovery endpoint.
     # (0s means 20s)
     keepalive-timeout: '6s'
 
     secure:
-      # Client certificate for the discovery registry, PEM.
+      # Path of the client certificate (PEM) for the discovery registry.
       cert: ''
 
-      # Key of --discovery-cert, PEM, without a password.
+      # Path of the unencrypted private key (PEM) for --discovery-cert.
       key: ''
 
-      # CA certificates that verify the discovery registry, PEM; the system's if empty.
+      # Path of the CA bundle (PEM) that verifies the discovery registry; the system CAs if empty.
       cacert: ''
 
       # Connect without TLS to discovery endpoints that have no scheme, unless another discovery TLS
@@ -245,7 +249,7 @@ discovery-config:
       insecure-skip-tls-verify: false
 
     auth:
-      # User at the discovery registry, `name` or `name:password`.
+      # User for the discovery registry, as `name` or `name:password`.
       username: ''
 
       # Password of --discovery-user.
@@ -253,139 +257,146 @@ discovery-config:
 
 # --- Proxy ---
 
-# Hand requests to the members of --initial-cluster instead of being one of them; `readonly` hands
-# on GET only. Once a data directory is used, it is what decides. In a YAML file, in quotes.
+# Run as a v2 proxy for the members of --initial-cluster instead of as a member. `readonly` forwards
+# only GET requests. A data directory that was used before keeps its role regardless of this flag.
+# Quote the value in YAML.
 proxy: 'off'
 
-# How long a member is left alone that could not be reached.
+# Time for which the v2 proxy avoids a member after failing to reach it.
 # (ms)
 proxy-failure-wait: 5000
 
-# How often the members are asked who they are and where clients reach them.
-# (ms, 100 at least)
+# Interval at which the v2 proxy refreshes the member list and the client URLs.
+# (ms, at least 100)
 proxy-refresh-interval: 30000
 
-# How long a connection to a member may take.
-# (ms, 0 for any time)
+# Timeout for the v2 proxy to connect to a member.
+# (ms, 0 means no timeout)
 proxy-dial-timeout: 1000
 
-# How long a member may leave a request unread.
-# (ms, 0 for any time)
+# Timeout for the v2 proxy to send a request to a member.
+# (ms, 0 means no timeout)
 proxy-write-timeout: 5000
 
-# How long a member may be silent; ends watches too.
-# (ms, 0 for any time)
+# Timeout for the v2 proxy to receive data from a member. It also ends idle watches.
+# (ms, 0 means no timeout)
 proxy-read-timeout: 0
 
-# Hold watches of the same key by the same user as one watch at a member, and tell all of them what it
-# is told.
+# Make the v2 proxy combine watches of the same key by the same user into one watch on a member.
 proxy-coalesce: false
 
 # --- Security ---
 
 client-transport-security:
-  # Certificate for clients, PEM; the authorities in between may follow it.
+  # Path of the TLS certificate (PEM) for the client URLs, optionally followed by intermediate CAs.
   cert-file: ''
 
-  # Key of --cert-file, PEM, without a password.
+  # Path of the unencrypted private key (PEM) for --cert-file.
   key-file: ''
 
-  # Certificate that a proxy shows to members, in place of --cert-file.
+  # Path of the client certificate that a v2 proxy presents to members instead of --cert-file.
   client-cert-file: ''
 
-  # Key of --client-cert-file, PEM, without a password.
+  # Path of the unencrypted private key (PEM) for --client-cert-file.
   client-key-file: ''
 
-  # Clients need a certificate, whose common name can be a user of auth.
+  # Require a client certificate (mTLS). Its common name can serve as the user name for
+  # authentication.
   client-cert-auth: false
 
-  # Authorities that verify clients' certificates, PEM; clients then need one.
+  # Path of the CA bundle (PEM) that verifies client certificates. Setting it makes a client
+  # certificate mandatory.
   trusted-ca-file: ''
 
-  # Make a certificate for clients, below the data dir.
+  # Generate a self-signed certificate for the client URLs and store it in the data directory.
   auto-tls: false
 
-# Certificates of clients that do not count any more, PEM or DER.
+# Path of the certificate revocation list (PEM or DER) for client certificates.
 client-crl-file: ''
 
-# A client's certificate must have one of these common names, `a,b`.
+# Comma-separated common names, one of which a client certificate must have.
 client-cert-allowed-cn: ''
 
-# A client's certificate must be one for one of these hosts or addresses, `a,b`.
+# Comma-separated host names or IP addresses, for one of which a client certificate must be valid.
 client-cert-allowed-hostname: ''
 
 peer-transport-security:
-  # Certificate for other members, to be served and to be shown to them, PEM.
+  # Path of the TLS certificate (PEM) for the peer URLs. Also used as the client certificate for
+  # outgoing peer connections.
   cert-file: ''
 
-  # Key of --peer-cert-file, PEM, without a password.
+  # Path of the unencrypted private key (PEM) for --peer-cert-file.
   key-file: ''
 
-  # Certificate to be shown to other members, in place of --peer-cert-file.
+  # Path of the client certificate for outgoing peer connections, used instead of --peer-cert-file.
   client-cert-file: ''
 
-  # Key of --peer-client-cert-file, PEM, without a password.
+  # Path of the unencrypted private key (PEM) for --peer-client-cert-file.
   client-key-file: ''
 
-  # Other members need a certificate.
+  # Require a client certificate (mTLS) on incoming peer connections.
   client-cert-auth: false
 
-  # Authorities that verify other members, both who dials and who is dialled, PEM.
+  # Path of the CA bundle (PEM) that verifies peers, on incoming and outgoing connections.
   trusted-ca-file: ''
 
-  # Make a certificate for other members, who are then encrypted but not verified.
+  # Generate a self-signed certificate for the peer URLs. Peer traffic is then encrypted, but peers
+  # are not authenticated.
   auto-tls: false
 
-# How long a certificate counts that --auto-tls or --peer-auto-tls makes.
+# Validity period of the certificates that --auto-tls and --peer-auto-tls generate.
 # (years, > 0)
 self-signed-cert-validity: 1
 
-# Certificates of members that do not count any more, PEM or DER.
+# Path of the certificate revocation list (PEM or DER) for peer certificates.
 peer-crl-file: ''
 
-# Another member's certificate must have one of these common names, `a,b`.
+# Comma-separated common names, one of which a peer certificate must have.
 peer-cert-allowed-cn: ''
 
-# Another member's certificate must be one for one of these hosts or addresses, `a,b`.
+# Comma-separated host names or IP addresses, for one of which a peer certificate must be valid.
 peer-cert-allowed-hostname: ''
 
-# Do not compare the names in a member's certificate with its address.
+# Do not check that the subject alternative names (SANs) of a connecting peer's certificate match
+# its address.
 experimental-peer-skip-client-san-verification: false
 
-# Suites up to TLS 1.2, in Go's names, for both sides; all that are safe if empty.
+# Allowed TLS 1.2 cipher suites for clients and peers, by their Go names; all secure suites if
+# empty.
 cipher-suites: []
 
-# The least version of TLS that is spoken, with clients and members.
+# Minimum TLS version for client and peer connections.
 # (TLS1.2, TLS1.3)
 tls-min-version: 'TLS1.2'
 
-# The newest version of TLS that is spoken; the newest that there is if empty.
+# Maximum TLS version for client and peer connections; the newest supported if empty.
 # (TLS1.2, TLS1.3)
 tls-max-version: ''
 
-# Origins whose pages may read answers; `*` is any.
-# (each needs a port)
+# Origins allowed by cross-origin resource sharing (CORS); `*` allows all.
+# (each origin needs a port)
 cors: '*'
 
-# Names that a request without TLS may ask for in its Host header; `*` is any.
+# Host names accepted in the Host header of requests without TLS; `*` accepts all.
 host-whitelist: '*'
 
-# Tokens of v3's users: `simple`, or `jwt` with sign-method, priv-key, pub-key and ttl.
-# (`jwt,sign-method=RS256,priv-key=FILE`; empty: nobody can log in)
+# Type of v3 authentication token: `simple`, or `jwt` with the options sign-method, priv-key,
+# pub-key and ttl, as in `jwt,sign-method=RS256,priv-key=FILE`.
+# (if empty, no user can log in)
 auth-token: simple
 
-# How long a simple token counts after it was used.
+# Time after its last use at which a `simple` authentication token expires.
 # (s, 0 means 300)
 auth-token-ttl: 300
 
-# How slowly new passwords of v3's users are hashed; one more doubles the time.
-# (4 to 31, else 10)
+# Bcrypt cost for hashing new v3 passwords. Each increment doubles the hashing time.
+# (4 to 31; any other value means 10)
 bcrypt-cost: 10
 
 # --- Monitoring ---
 
-# Where `/metrics` and the health pages are served as well, beside the clients' URLs.
-# (host is an IP address or localhost)
+# Additional URLs to listen on that serve only `/metrics` and the health endpoints.
+# (the host must be an IP address or localhost)
 listen-metrics-urls: ''
 
 # The etcd version that clients see in Status, `/version` and metrics. Not an etcd flag.
@@ -394,8 +405,8 @@ reported-version: '3.7.1'
 
 # --- Logging ---
 
-# The form of log lines: `capnslog` (plain text) or `zap` (JSON); `zap` where --log-outputs has what
-# needs it.
+# Logger to use: `capnslog` (plain text) or `zap` (JSON). Defaults to `zap` if --log-outputs has a
+# file, the journal or several outputs.
 # (capnslog, zap)
 logger: 'capnslog'
 
@@ -404,85 +415,90 @@ logger: 'capnslog'
 # (json, console)
 log-format: 'json'
 
-# The least serious lines that are written.
+# Minimum severity of the messages to log.
 # (debug, info, warn, error, panic, fatal)
 log-level: 'info'
 
-# Where log lines go: `default` (stderr, or the journal under systemd), `stderr`, `stdout`; with
-# `zap` also a file's path or `systemd/journal`, and several.
+# Log destination: `default` (stderr, or the journal under systemd), `stderr` or `stdout`. The `zap`
+# logger also accepts a file path, `systemd/journal` and a list of destinations.
 log-outputs: ['default']
 
-# Put the log file aside when it is large, and begin a new one.
+# Rotate the log file in --log-outputs when it reaches its maximum size.
 enable-log-rotation: false
 
-# When that is (MB), how many days and how many files are kept (0 for all), whether their names have
-# local time, and whether they are compressed.
+# Log rotation settings as JSON: `maxsize` of a file in MB, `maxage` in days and `maxbackups` of the
+# rotated files (0 keeps all), `localtime` in their names, and whether to `compress` them.
 log-rotation-config-json: '{"maxsize": 100, "maxage": 0, "maxbackups": 0, "localtime": false, "compress": false}'
 
-# Levels of single parts, `etcdserver=DEBUG,*=WARNING`; with `capnslog` only.
+# Log levels of individual packages, such as `etcdserver=DEBUG,*=WARNING`; `capnslog` only.
 log-package-levels: ''
 
-# How much `/metrics` shows: `extensive` has more for those who work on etcdpy.
+# Level of detail of `/metrics`. `extensive` adds gRPC latency histograms and metrics for etcdpy
+# developers.
 # (basic, extensive)
 metrics: 'basic'
 
 # --- Limits (not etcd's) ---
 
-# Connections of clients at once; who comes then waits until another one ends.
-# (connections, 0 means as many as there are file descriptors, less 150)
+# Maximum number of client connections. At the limit, new connections wait until one closes.
+# (connections, 0 means the file descriptor limit minus 150)
 connections-max: 0
 
-# The same for the peers' port, and for that of --listen-metrics-urls; leave room for ten of each
-# other member.
-# (connections, 0 means no bound)
+# Maximum number of connections to the peer URLs and, separately, to --listen-metrics-urls. Allow
+# ten for each other member.
+# (connections, 0 means no limit)
 peer-connections-max: 0
 
-# Size of a request's head, with its target; a larger one is refused with 431.
+# Maximum size of an HTTP request line and headers. A larger request is rejected with 431.
 # (bytes, 1024 to 1052672)
 head-bytes-max: 1052672
 
-# Size of a request's body, with its value in escaped form; a larger one is refused.
+# Maximum size of an HTTP request body, measured with its value URL-encoded. A larger request is
+# rejected.
 # (bytes, 1 to 10485760)
 body-bytes-max: 10485760
 
-# How long a client may take for a head from its first byte on.
-# (ms, 0 means for ever)
+# Timeout for receiving the HTTP request line and headers, counted from the first byte.
+# (ms, 0 means no timeout)
 head-timeout: 60000
 
-# How long nothing may come of a body that has begun.
-# (ms, 0 means for ever)
+# Maximum pause while receiving an HTTP request body.
+# (ms, 0 means no timeout)
 body-timeout: 60000
 
-# How long a client may take nothing of an answer or a watch that waits for it.
-# (ms, 0 means for ever)
+# Time after which a client is disconnected if it reads none of a pending response or watch event.
+# (ms, 0 means no timeout)
 send-timeout: 600000
 
-# Watches at once; one more is refused. A connection never has more than one.
-# (watches, 0 means no bound)
+# Maximum number of concurrent v2 watches; further ones are rejected. A connection has at most one.
+# (watches, 0 means no limit)
 watchers-max: 0
 
-# Writes that wait for their result at once; one more is refused.
+# Maximum number of writes that wait for their result; further writes are rejected.
 # (writes, 1 to 100000)
 proposals-max: 100000
 
-# Keys and directories of clients from which on they can only read and delete.
+# Quota for the number of v2 keys and directories. Once it is reached, clients can only read and
+# delete.
 # (keys, 0 means no quota)
 quota-keys: 0
 
-# Total size of v2's key names and values at which clients can only read and delete.
-# (bytes, 0 means no quota; negative: --quota-backend-bytes, or none in older clusters)
+# Quota for the total size of v2 key names and values. Once it is reached, clients can only read and
+# delete.
+# (bytes, 0 means no quota; a negative value means --quota-backend-bytes, or no quota in a cluster
+# created by an older release)
 quota-bytes: -1
 
 # --- Unsafe ---
 
-# Go on alone with the data of a cluster that has lost its majority; for one start, ignored where
-# there is no log.
+# Turn this member into a one-member cluster with its existing data, to recover from a loss of
+# quorum. Use it for one start only. Ignored if the member has no data.
 force-new-cluster: false
 
-# Answer writes before they are safe on disk: a power cut loses data.
+# Acknowledge writes without fsync. A power failure then loses data.
 unsafe-no-fsync: false
 
 # --- Deprecated ---
 
-# The same as --log-level=debug.
+# Same as --log-level=debug.
 debug: false

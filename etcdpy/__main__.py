@@ -1,7 +1,6 @@
-"""The `etcdpy` command, also as `python -m etcdpy`: first the signals, then all the rest."""
+"""Entry point of `etcdpy` and `python -m etcdpy`: sets up signals, then imports the rest."""
 
 import sys
-from importlib import import_module
 
 from etcdpy.base import signals
 from etcdpy.base.collector import gc_paused
@@ -9,14 +8,13 @@ from etcdpy.base.process_title import show_as_etcd
 
 
 def main() -> int:
-    """Run the command; return the exit code."""
+    """Run the command and return its exit code."""
     signals.begin()
     show_as_etcd(sys.argv)
-    # Not at the top: a signal that comes during these imports must find us ready.
+    # Imported late, so that signal handling is set up before the slow imports begin.
     with gc_paused():
-        cli = import_module("etcdpy.cli")
-    code: int = cli.main()
-    return code
+        from etcdpy import cli  # noqa: PLC0415
+    return cli.main()
 
 
 if __name__ == "__main__":

@@ -1,9 +1,10 @@
-"""The `etcdpy` command: from words to a running member, and from a refusal to one line.
+"""The `etcdpy` command: parses the arguments, then starts a member or reports an error.
 
-Exit codes and streams are etcd's: 2 for a command line that can't be read (the reason and the
-usage on stderr), 1 for settings or a disk that can't be used (one log line), 0 for `--help` and
-`--version`.  No input, signal or closed pipe ends in a traceback.  What a plain member has no use
-for is loaded where it is called.
+Exit codes and output streams match etcd. A command line that cannot be parsed exits with 2, after
+printing the reason and the usage to stderr. Unusable settings or storage exit with 1, after one log
+line. `--help` and `--version` exit with 0. No input, signal or closed pipe causes a traceback.
+Modules that an ordinary member does not need are imported on demand.
+
 Source: spec/v2/config.md section 1, spec/v2/cluster.md sections 1, 6 and 11.
 """
 
@@ -13,8 +14,8 @@ import platform
 import socket
 import sys
 from collections.abc import Mapping, Sequence
-from importlib import import_module
 from itertools import groupby
+from typing import Any
 
 from etcdpy import __version__
 from etcdpy.base import logs, system
@@ -32,31 +33,35 @@ from etcdpy.startup.discovery import DiscoveryError, explain
 
 log = logging.getLogger("etcdpy.etcdmain")
 
-#: The modules of commands with flags of their own, by their first word.
-SUBCOMMANDS = {"gateway": "etcdpy.run.gateway", "grpc-proxy": "etcdpy.run.grpc_proxy_command"}
-
 USAGE = """Usage:
 
   etcdpy [flags]
-    Run a member.
+    Start a member of an etcd-compatible key-value store. Without flags, it forms a one-member
+    cluster that serves clients at http://localhost:2379.
+    Example: etcdpy --name node1 --data-dir node1.etcd
 
   etcdpy --config-file FILE
-    Run a member with the settings of a YAML file; other flags and ETCD_* variables are ignored.
+    Start a member with settings from a YAML file. Other flags and ETCD_* variables are ignored.
+    Example: etcdpy --config-file etcd.yml
 
   etcdpy gateway start [flags]
-    Pass TCP connections on to the members of a cluster; `etcdpy gateway start -h` has its flags.
+    Start a TCP proxy that forwards connections to a cluster's members. Add -h to list its flags.
+    Example: etcdpy gateway start --endpoints 10.0.0.1:2379,10.0.0.2:2379
 
   etcdpy grpc-proxy start [flags]
-    Serve the v3 API out of the members of a cluster; `etcdpy grpc-proxy start -h` has its flags.
+    Start a gRPC proxy for a cluster's v3 API. Add -h to list its flags.
+    Example: etcdpy grpc-proxy start --endpoints 10.0.0.1:2379,10.0.0.2:2379
 
   etcdpy snapshot restore FILE [flags]
-    Make a new member's data directory from a backup by `etcdctl snapshot save`.
+    Create a new member's data directory from a backup made by `etcdctl snapshot save`. It accepts
+    a member's flags, --skip-hash-check, and --bump-revision N together with --mark-compacted.
+    Example: etcdpy snapshot restore backup.db --data-dir restored.etcd
 
   etcdpy --version
-    Show the version.
+    Print the version.
 
   etcdpy -h | --help
-    Show this and every flag.
+    Print this help and all flags of a member.
 """
 
 _ADVERTISE_HINT = (
@@ -66,7 +71,7 @@ _ADVERTISE_HINT = (
 
 
 def main(argv: Sequence[str] | None = None) -> int:
-    """Run the command with `argv` (default: the process's); return the exit code."""
+    """Run the command with `argv` (by default `sys.argv[1:]`) and return its exit code."""
     _open_standard_streams()
     log_outputs.make_non_blocking(log_outputs.STDERR)
     logs.setup()
@@ -74,76 +79,90 @@ def main(argv: Sequence[str] | None = None) -> int:
 
 
 def _open_standard_streams() -> None:
-    """Put the null device where the caller has closed stdin, stdout or stderr.
+    """Open the null device in place of stdin, stdout or stderr if the parent has closed them.
 
-    Otherwise the first files that are opened get their numbers, and what the C library has to say
-    in the end lands in one of them.
+    Otherwise the first files to be opened would get those descriptor numbers, and a fatal message
+    from the C library could be written into a data file.
     """
     for number in range(3):
         try:
             os.fstat(number)
         except OSError:
-            os.open(os.devnull, os.O_RDWR)  # takes the lowest free number: this one
+            os.open(os.devnull, os.O_RDWR)  # gets the lowest free descriptor, which is `number`
     for name in ("stdout", "stderr"):
         if getattr(sys, name) is None:
             setattr(sys, name, open(os.devnull, "w"))  # noqa: SIM115 - as long as the process
 
 
 def _run(arguments: Sequence[str], environ: Mapping[str, str]) -> int:
-    if arguments and arguments[0] in SUBCOMMANDS:
-        code: int = import_module(SUBCOMMANDS[arguments[0]]).run(arguments[1:])
-        return code
+    command = arguments[0] if arguments else ""
+    if command == "gateway":
+        from etcdpy.run import gateway  # noqa: PLC0415 - a member does not need it
+
+        return gateway.run(arguments[1:])
+    if command == "grpc-proxy":
+        from etcdpy.run import grpc_proxy_command  # noqa: PLC0415 - a member does not need it
+
+        return grpc_proxy_command.run(arguments[1:])
+    return _run_member_command(arguments, environ)
+
+
+def _run_member_command(arguments: Sequence[str], environ: Mapping[str, str]) -> int:
+    """Handle the commands that take a member's flags, and return the exit code."""
     try:
         backup, arguments = restore_command.split(arguments)
         line = sources.read_command_line(arguments)
     except sources.HelpWanted:
         print(USAGE, file=sys.stderr)
-        return _show(render_flags())
-    except sources.UsageError as refusal:
-        print(f"{refusal}\n{USAGE}", file=sys.stderr)
-        return refusal.exit_code
+        return _print_output(render_flags())
+    except sources.UsageError as error:
+        print(f"{error}\n{USAGE}", file=sys.stderr)
+        return error.exit_code
     try:
         if line.extra:
             raise ConfigError(f"'{line.extra[0]}' is not a valid flag")
         if line.values.get(sources.VERSION_FLAG):
-            return _show("\n".join(version_lines(_find_reported_version(line, environ))))
+            return _print_output("\n".join(version_lines(_find_reported_version(line, environ))))
         config = _load(line, environ)
-    except ConfigError as refusal:
-        return _refuse(refusal)
+    except ConfigError as error:
+        return _report_config_error(error)
     return _start(config, backup)
 
 
-def _show(text: str) -> int:
-    """Print what was asked for; return the exit code, 1 when it could not be written."""
+def _print_output(text: str) -> int:
+    """Print `text` to stdout and return the exit code: 0, or 1 if the write failed."""
     try:
         print(text, flush=True)
     except OSError:
-        # Nobody reads, or the disk behind stdout is full; what is still buffered would fail again
-        # when the interpreter closes it.
+        # The pipe is closed or the disk is full. Discard the buffered output, which would fail
+        # again when the interpreter closes stdout.
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
         return 1
     return 0
 
 
 def _load(line: sources.CommandLine, environ: Mapping[str, str]) -> Config:
-    """Return the settings from the file, if one is selected, else from flags and environment.
+    """Load the settings from the configuration file, if given, or else from flags and variables.
 
-    Raises: ConfigError and its kinds.
+    Raises: ConfigError or a subclass.
     """
     flag = sources.CONFIG_FILE_FLAG
     path = str(line.values.get(flag) or sources.read_variable(flag_to_env(flag), environ))
+    values: dict[str, Any]
     if path:
         log.info(
             'Loading server configuration from "%s". Other configuration command line flags and'
             " environment variables will be ignored if provided.",
             path,
         )
-        values = import_module("etcdpy.settings.yaml_file").values_of_file(path)
+        from etcdpy.settings import yaml_file  # noqa: PLC0415 - PyYAML is slow to load
+
+        values = yaml_file.values_of_file(path)
     else:
         sources.read_environment(line, environ)
         values = sources.values_of_command_line(line)
     values = sources.advertise_default_host(values, find_default_host)
-    # Refusals below this line already have the form that the operator asked for.
+    # Select the logger first, so that validation errors are logged in the requested format.
     if values.get("logger") == "zap":
         logs.setup("zap", log_format=values.get("log_format", "json"))
     config = Config(**values)
@@ -165,41 +184,41 @@ def _load(line: sources.CommandLine, environ: Mapping[str, str]) -> Config:
 
 
 def _start(config: Config, backup: restore_command.Backup | None) -> int:
-    """Run the member, or make one of a backup; return the exit code."""
+    """Run the member, or restore its data directory from `backup`; return the exit code."""
     for text in version_lines(config.reported_version):
         log.info("%s", text)
     try:
         return member_process.run(config) if backup is None else restore_command.run(config, backup)
-    except DiscoveryError as refusal:
-        explain(refusal, url=config.discovery, name=config.name, data_dir=config.data_dir)
-        return refusal.exit_code
-    except (ConfigError, FatalError) as refusal:
-        log.critical("%s", refusal)
-        return refusal.exit_code if isinstance(refusal, ConfigError) else 1
+    except DiscoveryError as error:
+        explain(error, url=config.discovery, name=config.name, data_dir=config.data_dir)
+        return error.exit_code
+    except (ConfigError, FatalError) as error:
+        log.critical("%s", error)
+        return error.exit_code if isinstance(error, ConfigError) else 1
 
 
-def _refuse(refusal: ConfigError) -> int:
-    """Say in one line why nothing was started; return the exit code."""
-    match refusal:
+def _report_config_error(error: ConfigError) -> int:
+    """Report a configuration error in one line and return the exit code."""
+    match error:
         case sources.EnvironmentConflictError():
-            sources.pkg_flags_log.critical("%s", refusal)
+            sources.pkg_flags_log.critical("%s", error)
         case StartFailedError():
-            log.critical("%s", refusal)
+            log.critical("%s", error)
         case sources.UnloggedConfigError():
-            print(refusal, file=sys.stderr)
+            print(error, file=sys.stderr)
         case _:
             log.error(
                 "error verifying flags, %s. See 'etcd --help'.",
-                refusal,
-                extra=logs.fields("failed to verify flags", error=str(refusal)),
+                error,
+                extra=logs.fields("failed to verify flags", error=str(error)),
             )
-            if str(refusal).startswith("--advertise-client-urls is required"):
+            if str(error).startswith("--advertise-client-urls is required"):
                 log.error(_ADVERTISE_HINT)
-    return refusal.exit_code
+    return error.exit_code
 
 
 def _find_reported_version(line: sources.CommandLine, environ: Mapping[str, str]) -> str:
-    """Return the version for `--version`, without reading other settings.  Raises: ConfigError."""
+    """Return the version for `--version`, without reading other settings. Raises: ConfigError."""
     setting = vars(MonitoringSettings)["reported_version"]
     name = flag_to_env(setting.flag)
     text = line.values.get(setting.flag) or sources.read_variable(name, environ) or setting.default
@@ -210,7 +229,7 @@ def _find_reported_version(line: sources.CommandLine, environ: Mapping[str, str]
 
 
 def version_lines(reported: str) -> list[str]:
-    """Return etcd's four lines, which clients parse, then our own."""
+    """Return the output of `--version`: etcd's four lines, which scripts parse, then our own."""
     machine = {"x86_64": "amd64", "aarch64": "arm64"}.get(platform.machine(), platform.machine())
     return [
         f"etcd Version: {reported}",
@@ -222,16 +241,16 @@ def version_lines(reported: str) -> list[str]:
 
 
 def render_flags() -> str:
-    """Return the list of all flags, by section, with defaults and help."""
+    """Return the help for all flags, grouped by section."""
     lines: list[str] = []
     for section, rows in groupby(FIELDS, lambda row: row.section):
         lines += ["", f"{section}:", *map(_render_flag, rows)]
-    lines += ["", "Names from etcd 3.6 on:"]
+    lines += ["", "Flag names of etcd 3.6 and later:"]
     lines += [f"  --{flag}\n    {row.help}" for flag, row in NEW_NAMES.items()]
-    lines += ["", "Without effect, taken so that a unit file of etcd's works:"]
+    lines += ["", "Flags without effect, accepted for compatibility with etcd:"]
     lines += [f"  --{flag}\n    No effect: {row.help}." for flag, row in WITHOUT_EFFECT.items()]
-    lines += ["", "Commands:", "  --config-file ''", "    Path to a YAML file with the settings."]
-    lines += ["  --version 'false'", "    Show the version and exit."]
+    lines += ["", "General:", "  --config-file ''", "    Path of a YAML configuration file."]
+    lines += ["  --version 'false'", "    Print the version and exit."]
     return "\n".join(lines[1:])
 
 
@@ -242,20 +261,20 @@ def _render_flag(setting: Setting[object]) -> str:
 
 
 def show_default(row: Setting[object]) -> str:
-    """Return a setting's default as one would type it."""
+    """Return a setting's default as it would be typed on the command line."""
     if isinstance(row.default, tuple):
         return ",".join(row.default)
     return str(row.default).lower() if isinstance(row.default, bool) else str(row.default)
 
 
 def find_default_host() -> str | None:
-    """Return this machine's IPv4 address on its default route, None if it has none.
+    """Return this machine's IPv4 address on its default route, or None if there is none.
 
-    Connecting a datagram socket asks the routing table and sends nothing.
+    Connecting a datagram socket only consults the routing table; no packet is sent.
     """
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
         try:
-            probe.connect(("203.0.113.1", 9))  # TEST-NET-3: never a neighbour
+            probe.connect(("203.0.113.1", 9))  # TEST-NET-3, which is never on a local network
             return str(probe.getsockname()[0])
         except OSError:
             return None

@@ -1,5 +1,5 @@
-# Alerts for Prometheus.  `job="etcdpy"` is what prometheus.yml calls the members' job; the cluster
-# is told apart by its job.  What each means and what to do: docs/monitoring.md.
+# Prometheus alerting rules for etcdpy. They assume one scrape job per cluster, named "etcdpy" in
+# prometheus.yml. docs/monitoring.md explains each alert and what to do about it.
 groups:
   - name: etcdpy
     rules:
@@ -8,7 +8,7 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} members of {{ $labels.job }} are not answering"
+          summary: "{{ $value }} members of {{ $labels.job }} are not responding"
 
       - alert: EtcdpyQuorumInDanger
         expr: |
@@ -18,33 +18,33 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.job }}: one member more is lost, and no write is possible any more"
+          summary: "{{ $labels.job }} cannot tolerate another member failure without losing quorum"
 
       - alert: EtcdpyNoLeader
         expr: etcd_server_has_leader{job="etcdpy"} == 0
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} knows no leader"
+          summary: "{{ $labels.instance }} has no leader"
 
       - alert: EtcdpyLeaderChanges
         expr: increase(etcd_server_leader_changes_seen_total{job="etcdpy"}[15m]) > 3
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} has seen {{ $value }} leaders within 15 minutes"
+          summary: "{{ $labels.instance }} has seen {{ $value }} leader changes in 15 minutes"
 
       - alert: EtcdpyProposalsFail
         expr: increase(etcd_server_proposals_failed_total{job="etcdpy"}[15m]) > 5
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }}: {{ $value }} writes were not done in time"
+          summary: "{{ $labels.instance }}: {{ $value }} writes timed out in 15 minutes"
 
       - alert: EtcdpyProposalsPile
         expr: etcd_server_proposals_pending{job="etcdpy"} > 1000
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }}: {{ $value }} writes wait"
+          summary: "{{ $labels.instance }}: {{ $value }} writes are pending"
 
       - alert: EtcdpyDiskSlow
         expr: |
@@ -56,33 +56,33 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }}: one fsync of the log in a hundred takes {{ $value }} s"
+          summary: "{{ $labels.instance }}: 99th percentile WAL fsync latency is {{ $value }} s"
 
       - alert: EtcdpyHeartbeatsLate
         expr: increase(etcd_server_heartbeat_send_failures_total{job="etcdpy"}[5m]) > 10
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} leads, and its heartbeats are late: disk or processor"
+          summary: "{{ $labels.instance }} is sending heartbeats late: check its disk and CPU"
 
       - alert: EtcdpyLoopStalls
         expr: increase(etcdpy_loop_stalls_total{job="etcdpy"}[5m]) > 5
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} stood still {{ $value }} times within 5 minutes"
+          summary: "{{ $labels.instance }}: the event loop stalled {{ $value }} times in 5 minutes"
 
       - alert: EtcdpyFollowerLags
         expr: etcdpy_raft_follower_lag_entries{job="etcdpy"} > 5000
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "member {{ $labels.To }} lacks {{ $value }} entries: it will need a snapshot"
+          summary: "member {{ $labels.To }} is {{ $value }} entries behind and will need a snapshot"
 
       - alert: EtcdpyPeerLost
         expr: etcd_network_active_peers{job="etcdpy"} == 0
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.Local }} and {{ $labels.Remote }} do not hear each other"
+          summary: "{{ $labels.Local }} and {{ $labels.Remote }} have lost their peer connection"
 
       - alert: EtcdpyClocksDiffer
         expr: abs(etcdpy_clock_difference_seconds{job="etcdpy"}) > 1
@@ -98,13 +98,13 @@ groups:
           ) > 5
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} refuses who dials it: {{ $labels.cause }}"
+          summary: "{{ $labels.instance }} is rejecting peer connections: {{ $labels.cause }}"
 
       - alert: EtcdpySnapshotsFail
         expr: increase(etcd_network_snapshot_send_failures{job="etcdpy"}[1h]) > 3
         labels: {severity: warning}
         annotations:
-          summary: "member {{ $labels.To }} does not get a whole snapshot"
+          summary: "sending a snapshot to member {{ $labels.To }} keeps failing"
 
       - alert: EtcdpyHttpErrors
         expr: |
@@ -113,7 +113,7 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }}: more than one request in a hundred fails"
+          summary: "{{ $labels.instance }}: more than 1% of v2 requests are failing"
 
       - alert: EtcdpyRequestsSlow
         expr: |
@@ -125,13 +125,13 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }}: one {{ $labels.method }} in a hundred takes {{ $value }} s"
+          summary: "{{ $labels.instance }}: 99th percentile v2 {{ $labels.method }} latency is {{ $value }} s"
 
       - alert: EtcdpyQuotaExceeded
         expr: etcdpy_quota_exceeded{job="etcdpy"} == 1
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }}: clients can only read and delete, its quota is used up"
+          summary: "{{ $labels.instance }}: the v2 quota is exceeded, so clients can only read and delete"
 
       - alert: EtcdpyQuotaNear
         expr: |
@@ -144,30 +144,30 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} uses four fifths of its quota"
+          summary: "{{ $labels.instance }} is using more than 80% of its quota"
 
       - alert: EtcdpyLimitReached
         expr: increase(etcdpy_limit_reached_total{job="etcdpy", flag!~"quota-.*"}[15m]) > 10
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} refuses or cuts off clients: --{{ $labels.flag }}"
+          summary: "{{ $labels.instance }} is rejecting or disconnecting clients because of --{{ $labels.flag }}"
 
       - alert: EtcdpyDescriptorsScarce
         expr: process_open_fds{job="etcdpy"} / process_max_fds{job="etcdpy"} > 0.8
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} uses four fifths of its file descriptors"
+          summary: "{{ $labels.instance }} is using more than 80% of its file descriptors"
 
       - alert: EtcdpyLogUnread
         expr: increase(etcdpy_log_lines_dropped_total{job="etcdpy"}[15m]) > 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} drops lines of its log"
+          summary: "{{ $labels.instance }} is dropping log lines"
 
       - alert: EtcdpyVersionsDiffer
         expr: count by (job) (count by (job, version) (etcdpy_build_info{job="etcdpy"})) > 1
         for: 1d
         labels: {severity: info}
         annotations:
-          summary: "{{ $labels.job }} runs more than one version for a day"
+          summary: "{{ $labels.job }} has been running mixed versions for a day"

@@ -1,1 +1,1 @@
-"""credentials: passwords, hashed and checked off the loop, for both APIs; tokens, for v3."""
+"""Password hashing and checking for both APIs, and authentication tokens for v3."""

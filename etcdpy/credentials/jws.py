@@ -20,10 +20,10 @@ _CERTIFICATE = b"-----BEGIN CERTIFICATE-----"
 
 
 class _AnySecret(HMACAlgorithm):
-    """HMAC with any file as its secret.
+    """HMAC that accepts any file as its secret.
 
     PyJWT rejects secrets that look like PEM, to protect verifiers that let a token choose between
-    HMAC and a public key.  `Signer` knows a single algorithm, so no token has that choice.
+    HMAC and a public key. `Signer` accepts a single algorithm, so no token has that choice.
     """
 
     def prepare_key(self, key: str | bytes) -> bytes:
@@ -67,7 +67,7 @@ class Signer:
                     raise ValueError("priv-key is a public key")
                 self._public = self._private.public_key()
         except (ValueError, TypeError, UnsupportedAlgorithm, PyJWTError) as error:
-            raise ConfigError(f"--auth-token has a key that is none for {name}: {error}") from None
+            raise ConfigError(f"--auth-token: the key is not valid for {name}: {error}") from None
 
     def sign(self, payload: bytes) -> str:
         """Return a token with this payload."""

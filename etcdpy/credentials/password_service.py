@@ -1,4 +1,4 @@
-"""Passwords for services that do not wait: each answer is a call back."""
+"""A callback interface to `Passwords`, for services that cannot await."""
 
 import asyncio
 from collections.abc import Coroutine
@@ -11,19 +11,19 @@ from etcdpy.credentials.passwords import Passwords
 
 
 class Waiter(Protocol):
-    """Who waits for an answer; hears of it once."""
+    """Receives the outcome of one operation. Exactly one method is called, once."""
 
     def set_result(self, result: Any, /) -> None:
-        """Hear it."""
+        """Receive the result."""
 
     def set_exception(self, error: EtcdError, /) -> None:
-        """Hear why there is none."""
+        """Receive the error that made the operation fail."""
 
 
 class PasswordService:
-    """Hashes and checks passwords for the services of one member, off its loop.
+    """Hashes and checks passwords for the services of one member, outside its event loop.
 
-    A password may be any bytes: those that are not UTF-8 are given as surrogate escapes.
+    A password may contain any bytes. Pass bytes that are not valid UTF-8 as surrogate escapes.
     """
 
     def __init__(self, cost: int) -> None:
@@ -31,21 +31,21 @@ class PasswordService:
         self._tasks: set[asyncio.Task[None]] = set()
 
     def hash(self, password: str, waiter: Waiter) -> None:
-        """Tell the hash of a new password, as a text."""
-        self._begin(self._passwords.hash(password), waiter)
+        """Hash a new password and pass the hash to `waiter` as a string."""
+        self._start(self._passwords.hash(password), waiter)
 
     def check(self, hashed: bytes, password: str, waiter: Waiter) -> None:
-        """Tell what `Passwords.check` finds."""
+        """Check a password and pass the result of `Passwords.check` to `waiter`."""
         secret = password.encode("utf-8", "surrogateescape")
-        self._begin(self._passwords.check(hashed.decode(), secret), waiter)
+        self._start(self._passwords.check(hashed.decode(), secret), waiter)
 
-    def _begin(self, work: Coroutine[Any, Any, object], waiter: Waiter) -> None:
-        task = spawn(_tell(work, waiter), "password check")
-        self._tasks.add(task)  # the loop itself does not keep it
+    def _start(self, work: Coroutine[Any, Any, object], waiter: Waiter) -> None:
+        task = spawn(_deliver(work, waiter), "password check")
+        self._tasks.add(task)  # the event loop keeps only a weak reference
         task.add_done_callback(self._tasks.discard)
 
 
-async def _tell(work: Coroutine[Any, Any, object], waiter: Waiter) -> None:
+async def _deliver(work: Coroutine[Any, Any, object], waiter: Waiter) -> None:
     try:
         result = await work
     except EtcdError as error:

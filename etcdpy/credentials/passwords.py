@@ -1,7 +1,8 @@
-"""Passwords: hashed and checked off the event loop, in turn, each only once.
+"""Hashes and checks passwords with bcrypt, outside the event loop.
 
-A check is as slow as bcrypt is meant to be: it is done in a thread, on a part of the processors,
-and many requests that wait for the same answer wait for one check.
+bcrypt is deliberately slow, so it runs in threads that use at most half of the CPUs. Concurrent
+checks of the same password against the same hash share one computation.
+
 Source: spec/v2/auth.md section 2.
 """
 
@@ -17,24 +18,26 @@ from etcdpy.base.error_texts import RAFT_INTERNAL, TOO_MANY
 from etcdpy.base.errors import EtcdError
 from etcdpy.base.processors import usable_count
 
-#: etcd's cost and prefix, so that its members could check what ours have hashed.
+#: etcd's bcrypt cost and prefix, so that etcd can verify our hashes.
 COST = 10
 _PREFIX = b"2a"
 
-#: What bcrypt looks at; its library refuses more, where etcd's leaves the rest aside.
+#: bcrypt uses only this many bytes. Its Python library rejects longer input, while etcd truncates
+#: it.
 PASSWORD_BYTES_MAX = 72
 
-#: Checks and hashings that may be under way or wait: ten seconds' worth, the wait being in turn.
+#: Maximum number of running or queued bcrypt operations: about ten seconds of work.
 WAITING_MAX = 256
 
 _Result = TypeVar("_Result")
 
-# Nobody's, and of the usual cost: who guesses names learns nothing from how long it takes.
+# A dummy hash of the default cost, checked for unknown users so that timing does not reveal which
+# user names exist.
 _NOBODY = "$2a$10$zu3zw5Pi8raKeT2qNuQprezpWZ/TcMpD0a9yvFDaupVB97ejHZl/y"
 
 
 def new_digest() -> Callable[[bytes], bytes]:
-    """Return a digest under a new key that nobody knows: what it was made of cannot be guessed."""
+    """Return a hash function with a new random key, so that its digests cannot be brute-forced."""
     keyed = blake2b(key=secrets.token_bytes(32), digest_size=32)
 
     def digest(secret: bytes) -> bytes:
@@ -46,27 +49,29 @@ def new_digest() -> Callable[[bytes], bytes]:
 
 
 class Passwords:
-    """Hashes and checks; one for all listeners of a member.  Used on one loop."""
+    """Hashes and checks passwords. All listeners of a member share one instance, on one loop."""
 
     def __init__(self, cost: int = COST) -> None:
-        """`cost` is that of new hashes."""
+        """`cost` is the bcrypt cost of new hashes."""
         self._cost = cost
         self._digest = new_digest()
-        self._checks: dict[tuple[str, bytes], asyncio.Task[bool]] = {}  # by hash and password
-        # Half of our processors: a flood of wrong passwords must not stop everything else.
-        self._turns = asyncio.Semaphore(max(1, usable_count() // 2))
+        # by hash and password digest
+        self._checks: dict[tuple[str, bytes], asyncio.Task[bool]] = {}
+        # Use only half of the CPUs, so that a flood of wrong passwords cannot starve other work.
+        self._slots = asyncio.Semaphore(max(1, usable_count() // 2))
         self.waiting_count = 0
 
     async def hash(self, password: str) -> str:
-        """Return the hash of a new password.  Raises: EtcdError 300 when too many wait."""
+        """Return the hash of a new password. Raises: EtcdError 300 if the queue is full."""
         secret = password.encode("utf-8", "surrogateescape")[:PASSWORD_BYTES_MAX]
         return (await self._run(_hash, secret, self._cost)).decode()
 
     async def check(self, hashed: str, password: bytes) -> bool:
-        """Tell whether a password is the one that was hashed.
+        """Return whether a password matches a hash.
 
-        `hashed` is empty for a user that does not exist: to say no takes as long as any check.
-        Raises: EtcdError 300 when too many wait to be checked.
+        Pass an empty `hashed` for an unknown user: the check then fails, but takes the usual time.
+
+        Raises: EtcdError 300 if the queue is full.
         """
         secret = password[:PASSWORD_BYTES_MAX]
         if not hashed:
@@ -77,15 +82,15 @@ class Passwords:
         if task is None:
             task = self._checks[key] = asyncio.create_task(self._run(_matches, secret, hashed))
             task.add_done_callback(lambda _: self._checks.pop(key))
-        return await asyncio.shield(task)  # which is of no single request
+        return await asyncio.shield(task)  # other requests may be waiting for the same task
 
     async def _run(self, work: Callable[..., _Result], *arguments: bytes | str | int) -> _Result:
-        """Do in a thread what would hold up the loop, when it is its turn."""
+        """Run `work` in a thread once a slot is free."""
         if self.waiting_count >= WAITING_MAX:
             raise EtcdError(RAFT_INTERNAL, TOO_MANY)
         self.waiting_count += 1
         try:
-            async with self._turns:
+            async with self._slots:
                 return await asyncio.to_thread(work, *arguments)
         finally:
             self.waiting_count -= 1
@@ -98,5 +103,5 @@ def _hash(secret: bytes, cost: int) -> bytes:
 def _matches(secret: bytes, hashed: str) -> bool:
     try:
         return bcrypt.checkpw(secret, hashed.encode())
-    except ValueError:  # what is stored is no hash
+    except ValueError:  # the stored value is not a bcrypt hash
         return False

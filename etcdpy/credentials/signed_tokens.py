@@ -1,30 +1,27 @@
-"""Tokens that say themselves whose they are: JSON Web Tokens, signed with a key from a file.
+"""JSON Web Tokens (JWT) for v3 authentication, signed with a key from a file.
 
-They count on every member that has the key, until their time is up or users, roles or rights have
-changed.
+A token is valid on every member that has the key, until it expires or any user, role or permission
+changes.
+
 Source: spec/v3/auth.md section 3.
 """
 
 import json
 import time
-from importlib import import_module
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from etcdpy.credentials.simple_tokens import Bearer
 from etcdpy.settings.flags.tokens import TOKEN_TTL_S
-
-if TYPE_CHECKING:
-    from etcdpy.credentials.jws import Signer
 
 _REVISION_MAX: Final = 1 << 63
 
 
 class VerifyOnlyError(Exception):
-    """There is no private key."""
+    """A token cannot be signed because only a public key is configured."""
 
 
 class SignedTokens:
-    """Signs and reads tokens; `algorithm` is one of JWT's, such as RS256."""
+    """Signs and verifies tokens. `algorithm` is a JWT algorithm, such as RS256."""
 
     def __init__(
         self,
@@ -33,13 +30,14 @@ class SignedTokens:
         public_key: bytes,
         ttl_s: float | None,
     ) -> None:
-        """`ttl_s` is how long a token counts.  Raises: ConfigError for keys that are none."""
-        jws = import_module("etcdpy.credentials.jws")  # only now: it is slow to load
-        self._signer: Signer = jws.Signer(algorithm, private_key, public_key)
+        """`ttl_s` is the lifetime of a token. Raises: ConfigError if a key is invalid."""
+        from etcdpy.credentials.jws import Signer  # noqa: PLC0415 - slow to load
+
+        self._signer = Signer(algorithm, private_key, public_key)
         self._ttl_s = TOKEN_TTL_S if ttl_s is None else ttl_s
 
     def sign(self, user: bytes, auth_revision: int) -> str:
-        """Return a token of a user.  Raises: VerifyOnlyError."""
+        """Return a new token for `user`. Raises: VerifyOnlyError."""
         if not self._signer.can_sign:
             raise VerifyOnlyError
         claims = {
@@ -50,7 +48,7 @@ class SignedTokens:
         return self._signer.sign(json.dumps(claims, separators=(",", ":")).encode())
 
     def find(self, token: bytes) -> Bearer | None:
-        """Return whose token it is; None for one that does not count."""
+        """Return the user that a token identifies, or None if it is invalid or has expired."""
         payload = self._signer.find_payload(token)
         if payload is None:
             return None
@@ -63,7 +61,7 @@ class SignedTokens:
         user, revision = claims.get("username"), claims.get("revision")
         if not isinstance(user, str) or not isinstance(revision, int | float):
             return None
-        if not 0 < revision < _REVISION_MAX:  # which is nobody's
+        if not 0 < revision < _REVISION_MAX:  # not a valid auth revision
             return None
         return Bearer(user.encode(), int(revision))
 

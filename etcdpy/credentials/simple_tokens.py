@@ -1,8 +1,9 @@
-"""Tokens that stand for a login in the log: sixteen letters, and the index of its entry.
+"""Simple tokens for v3 authentication: 16 random letters and the log index of the login.
 
-Every member hears of each login and remembers the digest of its token.  A token ends when it was
-not used here for a while, when its user's password is changed, and with the process: what a restart
-reads again from its log is not told anew.
+Every member applies each login and stores the digest of its token. A token expires on a member when
+it has not been used there for the TTL, when the user's password changes, and when the process
+exits: logins that are replayed from the log at a restart are ignored.
+
 Source: spec/v3/auth.md section 3.
 """
 
@@ -20,7 +21,7 @@ _DIGITS_MAX: Final = 20
 
 
 class Bearer(NamedTuple):
-    """Who asks.  `auth_revision` is that of a signed token, 0 for all others."""
+    """The user that a token identifies. `auth_revision` is 0 unless the token is a JWT."""
 
     user: bytes
     auth_revision: int
@@ -30,25 +31,25 @@ ANONYMOUS: Final = Bearer(b"", 0)
 
 
 class _Known(NamedTuple):
-    """A login, and until when it counts if it is not used."""
+    """A login, and the time at which its token expires unless it is used again."""
 
     login: Login
     end_s: float
 
 
 def digest_of(letters: bytes) -> bytes:
-    """Return what the log says of a token: nobody can tell it from that."""
+    """Return the digest that is stored in the log, from which the token cannot be recovered."""
     return blake2b(letters, digest_size=32).digest()
 
 
 def index_of(token: bytes) -> int:
-    """Return which entry a token names, 0 if it names none."""
+    """Return the log index in a token, or 0 if it has none."""
     digits = token.partition(b".")[2]
     return int(digits) if digits.isdigit() and len(digits) <= _DIGITS_MAX else 0
 
 
 class SimpleTokens:
-    """The tokens of one member."""
+    """The simple tokens that are valid on one member."""
 
     def __init__(
         self,
@@ -64,37 +65,37 @@ class SimpleTokens:
         self._now_s = now_s
         self._since = since
         self._since_term = since_term
-        self._known: dict[bytes, _Known] = {}  # by digest; those come first that end first
-        keys.on_logins = self._hear
+        self._known: dict[bytes, _Known] = {}  # by digest, in order of expiry
+        keys.on_logins = self._on_logins
 
     def generate(self) -> str:
-        """Return the letters of a new token."""
+        """Return the random letters for a new token."""
         return "".join(secrets.choice(ascii_letters) for _ in range(_LETTERS))
 
     def find(self, token: bytes) -> Bearer | None:
-        """Return whose token it is, and let it last longer; None for one that does not count."""
-        self._forget_old()
+        """Return the user that a token identifies and extend its life; None if it is invalid."""
+        self._remove_expired()
         digest = digest_of(token.partition(b".")[0])
         known = self._known.get(digest)
         if known is None or known.login.index != index_of(token):
             return None
         login = known.login
-        del self._known[digest]  # and behind those that were used before
+        del self._known[digest]  # reinserted below, to keep the order of expiry
         if not self._keys.store.users.is_login_valid(login.user, login.index):
             return None
         self._known[digest] = _Known(login, self._now_s() + self._ttl_s)
         return Bearer(login.user, 0)
 
-    def _hear(self, logins: Collection[Login]) -> None:
-        """Remember new logins."""
-        self._forget_old()
+    def _on_logins(self, logins: Collection[Login]) -> None:
+        """Store the tokens of newly applied logins."""
+        self._remove_expired()
         end_s = self._now_s() + self._ttl_s
         for login in logins:
             # A later leader may replace the uncommitted tail of the log, and so reuse its indexes.
             if login.index > self._since or login.term > self._since_term:
                 self._known[login.digest] = _Known(login, end_s)
 
-    def _forget_old(self) -> None:
+    def _remove_expired(self) -> None:
         now_s, old = self._now_s(), []
         for digest, known in self._known.items():
             if known.end_s > now_s:

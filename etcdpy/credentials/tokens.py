@@ -1,4 +1,4 @@
-"""The kind of tokens that a member's settings name, with its keys from their files."""
+"""Creates the token provider that `--auth-token` selects, and loads its key files."""
 
 from collections.abc import Callable
 from pathlib import Path
@@ -13,14 +13,14 @@ from etcdpy.settings.flags.tokens import SIMPLE, TOKEN_TTL_S, TokenOptions
 
 
 class NoTokens:
-    """What there is where nobody can log in."""
+    """The provider for an empty `--auth-token`, with which no user can log in."""
 
     def sign(self, user: bytes, auth_revision: int) -> str:
-        """Refuse.  Raises: RefusedError."""
+        """Always fail the login. Raises: V3Error."""
         raise V3Error(AUTH_FAILED)
 
     def find(self, token: bytes) -> Bearer | None:
-        """Return that it does not count."""
+        """Return None, because no token is valid."""
         return None
 
 
@@ -36,9 +36,9 @@ def open_tokens(
     since: int,
     since_term: int,
 ) -> Tokens:
-    """Return the tokens of a member; the arguments after `options` are those of `SimpleTokens`.
+    """Return a member's token provider. The arguments after `options` are for `SimpleTokens`.
 
-    Raises: ConfigError for keys that can't be read or are none.
+    Raises: ConfigError if a key file is missing, unreadable or invalid.
     """
     if options.kind == SIMPLE:
         return SimpleTokens(keys, ttl_s or TOKEN_TTL_S, now_s, since, since_term)
@@ -54,5 +54,5 @@ def _read(path: str) -> bytes:
     try:
         return Path(path).read_bytes() if path else b""
     except OSError as error:
-        words = f"auth: invalid auth options (open {path}: {reason_of(error)})"
-        raise ConfigError(words) from None
+        message = f"auth: invalid auth options (open {path}: {reason_of(error)})"
+        raise ConfigError(message) from None

@@ -1,1 +1,1 @@
-"""ops: what operators ask of a server, whatever the API: health, version, metrics, variables."""
+"""Operational endpoints shared by both APIs: health, version, metrics and debug variables."""

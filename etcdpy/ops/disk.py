@@ -1,7 +1,8 @@
-"""Disk: the files of a member, with what they cost measured on the way.
+"""File operations that record write and fsync latencies for the disk metrics.
 
-The store keeps to its few operations and knows nothing of clocks: here they are done as ever, in
-the threads that own the files, and counted by what they are done to.
+The storage layer has no clock, so these subclasses time its operations. Each operation still runs
+in the thread that owns the file, and is counted as a WAL or snapshot operation by the file's name.
+
 Source: spec/v2/observability.md section 4 (`etcd_disk_wal_…`, `etcd_snap_fsync_…`).
 """
 
@@ -20,12 +21,12 @@ from etcdpy.store.snapshots import SUFFIX as SNAPSHOT_SUFFIX
 
 log = logging.getLogger("etcdpy.wal")
 
-#: An fsync that takes longer is worth a line; etcd's number.
+#: A WAL fsync that takes longer than this logs a warning, as in etcd.
 SLOW_SYNC_NS = 1_000_000_000
 
 
 class DiskStats:
-    """What the files of a member have cost so far."""
+    """The latencies and byte counts of a member's disk operations."""
 
     def __init__(self) -> None:
         self.wal_syncs = Histogram.of_durations(DISK_BUCKETS)
@@ -35,20 +36,20 @@ class DiskStats:
 
 
 class MeasuredFiles(OsFiles):
-    """The files of this machine, measured."""
+    """`OsFiles` that records its latencies in `stats`."""
 
     def __init__(self) -> None:
         self.stats = DiskStats()
-        self._syncs: dict[int, Histogram] = {}  # where those of a file count, by handle
+        self._syncs: dict[int, Histogram] = {}  # the fsync histogram of each open file
 
     def create(self, path: str) -> int:
-        return self._known(super().create(path), path)
+        return self._track(super().create(path), path)
 
     def open(self, path: str) -> int:
-        return self._known(super().open(path), path)
+        return self._track(super().open(path), path)
 
     def close(self, handle: int) -> None:
-        self._syncs.pop(handle, None)  # before the number can be another file's
+        self._syncs.pop(handle, None)  # first, because the descriptor can be reused
         super().close(handle)
 
     def write(self, handle: int, offset: int, data: bytes) -> None:
@@ -68,16 +69,16 @@ class MeasuredFiles(OsFiles):
         return None if flusher is None else _MeasuredFlusher(flusher, self)
 
     def synced(self, handle: int, took_ns: int) -> None:
-        """Note how long it took to make a file durable."""
+        """Record the duration of an fsync of the file `handle`."""
         syncs = self._syncs.get(handle)
         if syncs is not None:
             syncs.observe(took_ns)
         if took_ns > SLOW_SYNC_NS and syncs is self.stats.wal_syncs:
-            _say_slow(took_ns)
+            _log_slow_sync(took_ns)
 
-    def _known(self, handle: int, path: str) -> int:
+    def _track(self, handle: int, path: str) -> int:
         name = os.path.basename(path)
-        # While one is made or received it has another suffix too.
+        # Not `endswith`: a file has a temporary suffix while it is being written or received.
         if SEGMENT_SUFFIX in name:
             self._syncs[handle] = self.stats.wal_syncs
         elif SNAPSHOT_SUFFIX in name or RECEIVED_SUFFIX in name:
@@ -86,7 +87,7 @@ class MeasuredFiles(OsFiles):
 
 
 class _MeasuredFlusher:
-    """A flusher, measured until its end is taken."""
+    """Wraps a `Flusher` and records the time from `begin` to `end` as an fsync."""
 
     def __init__(self, flusher: Flusher, files: MeasuredFiles) -> None:
         self._flusher = flusher
@@ -113,10 +114,10 @@ class _MeasuredFlusher:
 
 
 class MeasuredUnsyncedFiles(MeasuredFiles, UnsyncedFiles):
-    """The same where nothing waits for the disk (`--unsafe-no-fsync`)."""
+    """`MeasuredFiles` for `--unsafe-no-fsync`, which skips every fsync."""
 
 
-def _say_slow(took_ns: int) -> None:
+def _log_slow_sync(took_ns: int) -> None:
     took, limit = format_duration(took_ns), format_duration(SLOW_SYNC_NS)
     log.warning(
         "sync duration of %s, expected less than %s",

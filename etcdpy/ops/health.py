@@ -1,7 +1,8 @@
-"""Health: what probes are told, be it of the member alone or of the cluster behind it.
+"""Health checks of a member and of its connection to the cluster.
 
-`/health` is one question with one reason; `/livez` and `/readyz` are lists of checks.  A check that
-fails says so once in the log, for who restarts a member wants to know why.
+`/health` gives one result with one reason, while `/livez` and `/readyz` run lists of checks. Each
+failure is logged, so that an operator can find out why a probe restarted the member.
+
 Source: the `/health`, `/livez` and `/readyz` of etcd 3.5.30.
 """
 
@@ -17,12 +18,12 @@ from etcdpy.ops.metrics.parts import Parts
 
 log = logging.getLogger("etcdpy.etcdserver.api.etcdhttp")
 
-#: How long `/health` waits for the quorum: etcd's number where it has the v2 API.
+#: How long `/health` waits for a quorum. etcd uses this value when its v2 API is enabled.
 HEALTH_TIMEOUT_S = 1.0
 
 
 class Health:
-    """How one member is, on its loop."""
+    """Runs the health checks of one member, on its event loop."""
 
     def __init__(self, parts: Parts) -> None:
         self._parts = parts
@@ -30,23 +31,23 @@ class Health:
     async def find_problem(
         self, excluded_alarms: Collection[str] = (), *, is_local: bool = False
     ) -> str:
-        """Return why the member is not healthy, in etcd's words; empty where it is.
+        """Return etcd's reason why the member is unhealthy, or an empty string if it is healthy.
 
-        `is_local` asks for the member alone, whoever else can be reached.
+        With `is_local`, the check does not need a leader or a quorum.
         """
         probes = self._parts.probes
-        trouble = self._find_alarm(excluded_alarms)
-        if not trouble and not is_local:
-            trouble = await self._find_trouble_of_cluster()
-        if trouble:
+        problem = self._find_alarm(excluded_alarms)
+        if not problem and not is_local:
+            problem = await self._find_cluster_problem()
+        if problem:
             probes.unhealthy_count += 1
         else:
             probes.healthy_count += 1
-            self._parts.tree.stats.gets_success += 1  # the probe is a read
-        return trouble
+            self._parts.tree.stats.gets_success += 1  # etcd counts the probe as a v2 read
+        return problem
 
     def _find_alarm(self, excluded: Collection[str]) -> str:
-        """Return what alarm is on: of this member's tree, or of v3's keys."""
+        """Return the reason for the first active alarm (v2 quota or v3), or an empty string."""
         quota = self._parts.quota
         quota.check()
         alarms = self._parts.keys.store.alarms.find()
@@ -60,7 +61,7 @@ class Health:
             log.debug("/health excluded alarm %s", format_alarm(alarm))
         return ""
 
-    async def _find_trouble_of_cluster(self) -> str:
+    async def _find_cluster_problem(self) -> str:
         if self._parts.raft.leader_id == 0:
             log.warning("/health error; no leader (status code 503)")
             return "RAFT NO LEADER"
@@ -77,24 +78,26 @@ class Health:
         return f"RANGE ERROR:{cause}"
 
     async def check(self, page: str, name: str) -> str:
-        """Return what is wrong by one check of `livez` or `readyz`; empty where nothing is."""
-        trouble = ""
+        """Run one check of `livez` or `readyz`; return its error, or an empty string if it
+        passed.
+        """
+        problem = ""
         if name == "data_corruption" and self._parts.keys.store.alarms.find(CORRUPT):
-            trouble = "alarm activated: CORRUPT"
+            problem = "alarm activated: CORRUPT"
         elif name == "non_learner" and self._parts.raft.is_learner:
-            trouble = "not supported for learner"
+            problem = "not supported for learner"
         elif name == "linearizable_read":
             try:
                 await self._parts.linearizer.read()
             except EtcdError as error:
-                trouble = error.cause.decode()
-        self._parts.probes.note(page, name, is_well=not trouble)
-        if trouble:
-            log.error("/%s error; %s failed: %s (status code 503)", page, name, trouble)
-        return trouble
+                problem = error.cause.decode()
+        self._parts.probes.note(page, name, has_passed=not problem)
+        if problem:
+            log.error("/%s error; %s failed: %s (status code 503)", page, name, problem)
+        return problem
 
 
-#: The checks of each page.  That a local read works is shown by the answer.
+#: The checks of each endpoint. `serializable_read` passes whenever the member can respond.
 CHECKS: Final = {
     "livez": ("serializable_read",),
     "readyz": ("data_corruption", "serializable_read", "linearizable_read", "non_learner"),

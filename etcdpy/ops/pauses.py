@@ -1,7 +1,7 @@
-"""Pauses: how late the event loop is, and for how long the collector keeps the process.
+"""Measures event loop lag and garbage collection pauses.
 
-Everything else in a member runs on that loop: if it stands still, no heartbeat leaves, no request
-is answered, and no other figure moves.
+All of a member's work runs on one event loop. While the loop is blocked, the member sends no
+heartbeats, responds to no requests and updates no other metrics.
 """
 
 import asyncio
@@ -15,15 +15,15 @@ from etcdpy.base.histograms import Buckets, Histogram
 
 log = logging.getLogger("etcdpy.etcdserver")
 
-#: The bounds of how late the loop is, and of pauses of the collector: 1 ms to 16 s.
+#: Histogram buckets for event loop lag and garbage collection pauses: 1 ms to 16 s.
 PAUSE_BUCKETS = Buckets(0.001, 15)
 
 
 class LoopMonitor:
-    """Looks once in each interval how late it comes to it.
+    """Samples the event loop's lag once per heartbeat interval.
 
-    The interval is that of heartbeats.  A lateness of more than two is a stall: a leader's
-    followers have then missed a heartbeat.
+    A lag of more than two intervals counts as a stall, because a leader's followers have then
+    missed a heartbeat.
     """
 
     def __init__(self) -> None:
@@ -32,18 +32,18 @@ class LoopMonitor:
         self._interval_s = 0.0
         self._timer: asyncio.TimerHandle | None = None
 
-    def start(self, interval_s: float, on_look: Callable[[], None]) -> None:
-        """Begin to look, on the running loop; `on_look` is called each time."""
+    def start(self, interval_s: float, on_sample: Callable[[], None]) -> None:
+        """Start sampling on the running loop. `on_sample` is called after each sample."""
         self._interval_s = interval_s
-        self._plan(on_look)
+        self._schedule(on_sample)
 
     def stop(self) -> None:
-        """End it."""
+        """Stop sampling."""
         if self._timer is not None:
             self._timer.cancel()
 
     def note_lag(self, lag_ns: int) -> None:
-        """Count how late the loop was; the timer's part."""
+        """Record one lag sample, and log a warning if it is a stall."""
         self.lags.observe(lag_ns)
         limit_ns = int(2 * self._interval_s * NS_PER_S)
         if lag_ns > limit_ns:
@@ -54,35 +54,35 @@ class LoopMonitor:
                 format_duration(limit_ns),
             )
 
-    def _plan(self, on_look: Callable[[], None]) -> None:
-        # Not the loop's own clock: uvloop's counts in ms and stands still within a turn.
+    def _schedule(self, on_sample: Callable[[], None]) -> None:
+        # Do not use the loop's clock: uvloop's has 1 ms resolution and is cached per iteration.
         due_ns = time.monotonic_ns() + int(self._interval_s * NS_PER_S)
         loop = asyncio.get_running_loop()
-        self._timer = loop.call_later(self._interval_s, self._look, due_ns, on_look)
+        self._timer = loop.call_later(self._interval_s, self._sample, due_ns, on_sample)
 
-    def _look(self, due_ns: int, on_look: Callable[[], None]) -> None:
+    def _sample(self, due_ns: int, on_sample: Callable[[], None]) -> None:
         self.note_lag(time.monotonic_ns() - due_ns)
-        on_look()
-        self._plan(on_look)
+        on_sample()
+        self._schedule(on_sample)
 
 
 class GcMonitor:
-    """Measures each run of the cyclic collector, in whatever thread it happens."""
+    """Measures each run of Python's cyclic garbage collector, in any thread."""
 
     def __init__(self) -> None:
         self.pauses = Histogram.of_durations(PAUSE_BUCKETS)
         self._began_ns = 0
 
     def start(self) -> None:
-        """Begin to measure."""
-        gc.callbacks.append(self._note)
+        """Start measuring."""
+        gc.callbacks.append(self._on_gc_phase)
 
     def stop(self) -> None:
-        """End it; harmless when it never began."""
-        if self._note in gc.callbacks:
-            gc.callbacks.remove(self._note)
+        """Stop measuring. Does nothing if `start` was never called."""
+        if self._on_gc_phase in gc.callbacks:
+            gc.callbacks.remove(self._on_gc_phase)
 
-    def _note(self, phase: str, info: dict[str, int]) -> None:
+    def _on_gc_phase(self, phase: str, info: dict[str, int]) -> None:
         if phase == "start":
             self._began_ns = time.perf_counter_ns()
         else:

@@ -1,6 +1,6 @@
-"""What the system tells of this process, read when somebody asks.
+"""Resource usage of this process, read from the operating system on demand.
 
-That is Linux: each figure is left out where the system does not have it.
+Most values come from Linux's /proc, and are None on a system without it.
 """
 
 import os
@@ -13,33 +13,34 @@ from etcdpy.base.system import OPEN_FILES, get_limits
 
 _PROC = Path("/proc/self")
 _DESCRIPTORS = "/proc/self/fd"
-_INFINITE = 2**64 - 1  # how an address space without a limit is shown
-_START_FIELD, _VIRTUAL_FIELD, _RESIDENT_FIELD = 19, 20, 21  # of stat, after the name
+_INFINITE = 2**64 - 1  # the value reported for an unlimited address space
+# positions in /proc/self/stat, after the process name
+_START_FIELD, _VIRTUAL_FIELD, _RESIDENT_FIELD = 19, 20, 21
 
 
 def cpu_s() -> float:
-    """Return the processor time used so far, in seconds."""
+    """Return the CPU time used so far, in seconds."""
     return time.process_time()
 
 
 def find_resident_bytes() -> int | None:
-    """Return how much of the process is in memory, None where there is no /proc."""
+    """Return the resident memory size, or None if there is no /proc."""
     fields = _read_stat()
     return None if fields is None else int(fields[_RESIDENT_FIELD]) * resource.getpagesize()
 
 
 def find_virtual_bytes() -> int | None:
-    """Return how large the process' address space is, None where there is no /proc."""
+    """Return the virtual memory size, or None if there is no /proc."""
     fields = _read_stat()
     return None if fields is None else int(fields[_VIRTUAL_FIELD])
 
 
 @cache
 def find_start_s() -> float | None:
-    """Return when the process started, Unix seconds; None where the system does not tell.
+    """Return the start time of the process in Unix seconds, or None if it is unavailable.
 
-    Always the same: a change tells others that the process was started anew.  Not by /proc/uptime,
-    which in some containers is that of the container.
+    The result is cached, because monitoring treats any change as a restart. It does not use
+    /proc/uptime, which some containers replace with the container's uptime.
     """
     fields = _read_stat()
     if fields is None or not hasattr(time, "CLOCK_BOOTTIME"):
@@ -49,7 +50,7 @@ def find_start_s() -> float | None:
 
 
 def _read_stat() -> list[bytes] | None:
-    """Return the fields after the name, which may hold anything, brackets too."""
+    """Return the fields of /proc/self/stat after the process name, which may contain brackets."""
     try:
         stat = (_PROC / "stat").read_bytes()
     except OSError:
@@ -58,20 +59,20 @@ def _read_stat() -> list[bytes] | None:
 
 
 def find_descriptor_count() -> int | None:
-    """Return how many descriptors are open, None where the system does not tell."""
+    """Return the number of open file descriptors, or None if it is unavailable."""
     try:
-        # Newer kernels tell it as the size; listing 50,000 names would take the loop's time.
+        # Newer kernels report the count as the size. Listing 50,000 names would block the loop.
         return os.stat(_DESCRIPTORS).st_size or len(os.listdir(_DESCRIPTORS))
     except OSError:
         return None
 
 
 def descriptors_max() -> int:
-    """Return how many descriptors may be open."""
+    """Return the limit on open file descriptors."""
     return get_limits(resource.RLIMIT_NOFILE, OPEN_FILES)[0]
 
 
 def virtual_bytes_max() -> int:
-    """Return how large the address space may be."""
+    """Return the limit on the virtual memory size."""
     limit = get_limits(resource.RLIMIT_AS, "Max address space")[0]
     return _INFINITE if limit == resource.RLIM_INFINITY else limit

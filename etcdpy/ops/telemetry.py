@@ -1,7 +1,8 @@
-"""Telemetry: one member, seen from outside: its metrics and its variables, and its health.
+"""`Telemetry`: the metrics, debug variables and health checks of one member.
 
-The parts keep plain numbers, which are read when somebody asks.  Rules for changing it: it changes
-nothing that it looks at but counters, and a scrape takes no longer with more keys.
+Components keep plain counters, which are read on each scrape. Code here must not modify any state
+other than counters, and the time of a scrape must not grow with the number of keys.
+
 Source: spec/v2/observability.md sections 4, 5 and 6.
 """
 
@@ -31,14 +32,14 @@ from etcdpy.v3.maintenance.corruption import compute_checksum
 log = logging.getLogger("etcdpy.etcdserver.api.etcdhttp")
 server_log = logging.getLogger("etcdpy.etcdserver")
 
-#: Every metric of a member.  Dashboards and alerts name these.
+#: All metrics of a member. Dashboards and alerts depend on their names.
 METRICS = (*ETCD, *V3, *KEYS, *REQUESTS, *OWN)
 
 
 class Telemetry:
-    """What an operator sees of a member: the Monitor that the handlers know.
+    """The implementation of the `Monitor` interface that the HTTP handlers use.
 
-    Made and used on one loop; `start`, then `stop`, once each.
+    Create and use it on one event loop, and call `start` and `stop` once each.
     """
 
     def __init__(self, parts: Parts, *, heartbeat_s: float, is_extensive: bool) -> None:
@@ -47,21 +48,21 @@ class Telemetry:
         self._parts = parts
         self._heartbeat_s = heartbeat_s
         self._is_extensive = is_extensive
-        self._late_beats_said = 0
+        self._late_beats_logged = 0
 
     def start(self, local: GrpcServer | None = None, **servers: Server) -> None:
-        """Start monitoring the event loop, the collector and the servers, by their names.
+        """Start monitoring the event loop, the garbage collector and the named `servers`.
 
         `local` serves the calls that the process makes to itself.
         """
         all_grpc = (local, *(server.grpc for server in servers.values()))
         self._parts.grpc_servers.extend(filter(None, all_grpc))
         self._parts.servers.update(servers)
-        self._parts.loop.start(self._heartbeat_s, self._look)
+        self._parts.loop.start(self._heartbeat_s, self._warn_of_late_heartbeats)
         self._parts.collector.start()
 
     def stop(self) -> None:
-        """End it; harmless when it never began."""
+        """Stop monitoring. Does nothing if `start` was never called."""
         self._parts.loop.stop()
         self._parts.collector.stop()
 
@@ -73,7 +74,7 @@ class Telemetry:
         return {
             "cmdline": redact_command_line(sys.orig_argv),
             "file_descriptor_limit": process_stats.descriptors_max(),
-            "memstats": _memory_figures(parts),
+            "memstats": _memstats(parts),
             "raft.status": _raft_status(parts),
         }
 
@@ -82,7 +83,7 @@ class Telemetry:
         return {"hash": checksum.value, "compact_revision": checksum.compacted}
 
     def set_log_level(self, level: str) -> bool:
-        """Have every part log from `level` on, one of capnslog's; False if it has no such."""
+        """Set the level of all loggers to a capnslog level; return False if `level` is unknown."""
         name = logs.find_level(level)
         if name is None:
             return False
@@ -90,12 +91,12 @@ class Telemetry:
         logs.set_level(name)
         return True
 
-    def _look(self) -> None:
-        """Say, at most once in a heartbeat interval, that heartbeats of this leader were late."""
+    def _warn_of_late_heartbeats(self) -> None:
+        """Warn if this leader has sent heartbeats late. Called once per heartbeat interval."""
         driver = self._parts.driver
-        late, said = driver.late_heartbeats_count, self._late_beats_said
-        self._late_beats_said = late
-        if late == said or driver.status.role is not Role.LEADER:
+        late, logged = driver.late_heartbeats_count, self._late_beats_logged
+        self._late_beats_logged = late
+        if late == logged or driver.status.role is not Role.LEADER:
             return
         beat_ns = int(self._heartbeat_s * NS_PER_S)
         peers = [peer for peer in self._parts.transport.peers if not peer.is_unknown]
@@ -103,23 +104,23 @@ class Telemetry:
             server_log.warning(
                 "failed to send out heartbeat on time (exceeded the %s timeout for %s, to %x)",
                 format_duration(beat_ns),
-                format_duration((late - said) * beat_ns),
+                format_duration((late - logged) * beat_ns),
                 peer.member_id,
             )
         if peers:
             server_log.warning("server is likely overloaded")
 
 
-def _memory_figures(parts: Parts) -> dict[str, int]:
-    """Return of Go's figures those that mean something here, under the names that they have."""
+def _memstats(parts: Parts) -> dict[str, int]:
+    """Return the fields of Go's `memstats` that have an equivalent in Python."""
     resident, virtual = process_stats.find_resident_bytes(), process_stats.find_virtual_bytes()
-    figures = {
+    stats = {
         "NumGC": sum(parts.collector.pauses.counts),
         "PauseTotalNs": parts.collector.pauses.total,
     }
     if resident is not None and virtual is not None:
-        figures = {"Alloc": resident, "Sys": virtual, **figures}
-    return figures
+        stats = {"Alloc": resident, "Sys": virtual, **stats}
+    return stats
 
 
 def _raft_status(parts: Parts) -> dict[str, Any]:
@@ -146,5 +147,5 @@ def _raft_status(parts: Parts) -> dict[str, Any]:
 
 
 def _state_name(state: Role | ProgressState) -> str:
-    """Return what etcd calls it: `StatePreCandidate`."""
+    """Return etcd's name for a Raft state, such as `StatePreCandidate`."""
     return "State" + state.name.title().replace("_", "")

@@ -1,6 +1,6 @@
-"""run: the processes of a member and of proxies, from their settings to their end.
+"""Assembles and runs each kind of process: a member, the proxies and the restore command.
 
-`member_process` runs one `member`, which is built of `replica`, `cluster` and `serving`.  The other
-processes are `v2_proxy`, `grpc_proxy`, `gateway` and `restoring`; `subcommands` reads the flags of
-those that do not take a member's.
+`member_process` runs one `member`, which consists of `replica`, `cluster` and `servers`. The other
+processes are `v2_proxy`, `grpc_proxy`, `gateway` and `restore_command`. `subcommands` handles the
+command lines of `gateway` and `grpc-proxy`, which have their own flags.
 """

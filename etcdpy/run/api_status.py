@@ -1,4 +1,4 @@
-"""Reports the state of both APIs to the log and to etcdctl, which warn about an open one."""
+"""Reports the auth state of both APIs, so that the log and etcdctl can warn if one is open."""
 
 import logging
 
@@ -40,7 +40,9 @@ class ApiStatus(Method):
         call.reply(status.encode())
 
     def log_changes(self) -> None:
-        """Log a warning once each time that one API is left open while the other is guarded."""
+        """Log a warning whenever the state changes to one API having authentication and not the
+        other.
+        """
         warning = find_open_api_warning(
             serves_v2=self._serves_v2,
             has_v2_auth=self._v2.authority.store.peek_enabled(),

@@ -1,6 +1,7 @@
-"""OwnCluster: what one member has to do with the others, beside copying a log.
+"""`ClusterManager`: a member's cluster duties other than log replication.
 
-Who is a member and where, who leads and how soon, and which release all of them are.
+These are membership changes, early elections, leadership transfer and feature level upgrades.
+
 Source: spec/v2/cluster.md sections 3, 6 and 8, spec/v2/members.md section 5.
 """
 
@@ -28,12 +29,12 @@ log = logging.getLogger("etcdpy.raft")
 
 
 class ClusterManager:
-    """All of it; made on the loop, `start`, then `stop`, once each."""
+    """Owns the clustering components. Create it on the loop; call `start` and `stop` once each."""
 
     def __init__(
         self, config: Config, start: StartUp, replica: Replica, clock: WallClock, stats: ServerStats
     ) -> None:
-        """`stats` hear who leads."""
+        """`stats` is notified of each leader change."""
         driver, transport = replica.driver, replica.transport
         self._config = config
         self._replica = replica
@@ -41,7 +42,7 @@ class ClusterManager:
         self._stats = stats
         self._loop = asyncio.get_running_loop()
         self._member_id = start.member_id
-        self._soft_state = SoftState()  # as told last
+        self._soft_state = SoftState()  # the last state that Raft reported
         election_s = config.election_timeout_ms / 1000
         self.members = Cluster(start.tree, transport, election_s, start.remotes)
         self.clocks = ClockDriftMonitor(transport)
@@ -64,18 +65,18 @@ class ClusterManager:
             config.heartbeat_interval_ms / 1000,
             random.Random(secrets.randbits(64)),
         )
-        self._hurrying: asyncio.Task[None] | None = None  # the first election
+        self._hurrying: asyncio.Task[None] | None = None  # speeds up the first election
         transport.on_peer_lost = self._early_election.peer_lost
         transport.on_removed = lambda _: self.members.leave(is_reported_by_peer=True)
-        # Once started, it has the newest commands that all members know be in force.
+        # Once started, this raises the feature level to the newest one that all members support.
         self.level_upgrader = LevelUpgrader(
             replica.level, driver.status, self.members.levels, replica.proposer
         )
 
-    # Life
+    # Lifecycle
 
     def start(self) -> None:
-        """Take part in the cluster."""
+        """Start participating in the cluster."""
         callbacks = ReplicaCallbacks(
             self._apply_change, self.members.follow, self._soft_state_changed
         )
@@ -89,7 +90,7 @@ class ClusterManager:
             self._hurrying = spawn(hurrying, "first election")
 
     async def hand_over(self) -> None:
-        """Have another member lead, if this one does; clients are served meanwhile."""
+        """Transfer leadership if this member is the leader. Clients are still served meanwhile."""
         await hand_over(
             self._replica.driver,
             self._member_id,
@@ -99,7 +100,7 @@ class ClusterManager:
         )
 
     def stop(self) -> None:
-        """Take no part in elections any more, and ask for nothing."""
+        """Stop the background tasks for elections, membership and feature level upgrades."""
         self.level_upgrader.stop()
         self._early_election.stop()
         if self._hurrying is not None:
@@ -107,17 +108,17 @@ class ClusterManager:
         self.members.stop()
 
     def withdraw(self) -> None:
-        """Fail what has waited for too long, and say why."""
+        """Fail the proposals and reads that have timed out, with the likely cause."""
         now_s = self._loop.time()
         self._replica.proposer.expire(now_s, self._causes.explain)
         self._replica.linearizer.expire(now_s, self._causes.explain)
 
-    # What happens
+    # Callbacks from the replica
 
     def _apply_change(self, change: ConfChange) -> bool:
-        refusal = self.members.apply(change)
-        self.reconfiguration.applied(change, refusal)
-        return refusal is None
+        error = self.members.apply(change)
+        self.reconfiguration.applied(change, error)
+        return error is None
 
     def _soft_state_changed(self, state: SoftState) -> None:
         term = self._replica.driver.status.term
@@ -129,5 +130,5 @@ class ClusterManager:
             self._causes.became_leader()
         if state.leader_id and state.leader_id != before.leader_id:
             self._stats.led_by(state.leader_id, self._clock.now_ns())
-            words = "raft.node: %x elected leader %x at term %d"
-            log.info(words, self._member_id, state.leader_id, term)
+            message = "raft.node: %x elected leader %x at term %d"
+            log.info(message, self._member_id, state.leader_id, term)

@@ -28,7 +28,8 @@ from etcdpy.v3.errors import rpc_error_of
 from etcdpy.v3.messages import parse
 
 _ALARM: Final = b"/etcdserverpb.Maintenance/Alarm"
-#: Services whose methods are all cluster-wide except `_OPEN`, so that a new method starts guarded.
+#: Services whose methods are all cluster-wide except `_OPEN`, so a new method is protected by
+#: default.
 _SERVICES: Final = (b"/etcdserverpb.Auth/", b"/etcdserverpb.Cluster/")
 _OPEN: Final = (
     b"/etcdserverpb.Auth/Authenticate",

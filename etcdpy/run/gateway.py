@@ -1,4 +1,4 @@
-"""`etcdpy gateway`: its flags, its help and its refusals, which are those of etcd's.
+"""The `etcdpy gateway` command. Its flags, flag descriptions and errors match etcd's.
 
 Source: spec/v2/cluster.md section 10.
 """
@@ -16,7 +16,7 @@ from etcdpy.proxy.gateway.service import Gateway
 from etcdpy.proxy.gateway.startup import Settings, find_endpoints
 from etcdpy.run.subcommands import Subcommand, flags_of
 
-#: How long inactive endpoints wait where no delay is wanted; etcd's.
+#: The delay before retrying a failed endpoint if `--retry-delay` is 0, as in etcd.
 DEFAULT_RETRY_DELAY_S = 300.0
 
 _START_FLAGS = """\
@@ -35,17 +35,17 @@ COMMAND = Subcommand("gateway", "gateway related command", "start the gateway", 
 
 
 def run(arguments: Sequence[str]) -> int:
-    """Run the command whose words follow `gateway`; return the exit code."""
+    """Run `etcdpy gateway` with the arguments that follow it, and return the exit code."""
     return COMMAND.run(arguments, lambda values: _start(Settings(**values)))
 
 
 def _start(settings: Settings) -> int:
-    """Serve until a signal ends the process; return the exit code of a refusal."""
+    """Serve until a signal ends the process. Return the exit code if the start fails."""
     logs.setup_gateway()
     try:
         run_on_loop(_serve(settings))
-    except StartError as refusal:
-        print(refusal, end=refusal.end, file=sys.stdout if refusal.is_on_stdout else sys.stderr)
+    except StartError as error:
+        print(error, end=error.end, file=sys.stdout if error.is_on_stdout else sys.stderr)
     return 1
 
 
@@ -55,6 +55,7 @@ async def _serve(settings: Settings) -> None:
     endpoints = Endpoints(records, random.Random())
     delay_s = settings.retry_delay_s or DEFAULT_RETRY_DELAY_S
     descriptors = raise_descriptor_limit() - RESERVED_DESCRIPTORS
-    gateway = Gateway(endpoints, delay_s, max(1, descriptors // 2))  # a client takes two
+    # each client needs two descriptors
+    gateway = Gateway(endpoints, delay_s, max(1, descriptors // 2))
     notify_systemd()
     await gateway.serve(listener)

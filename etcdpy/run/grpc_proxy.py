@@ -1,6 +1,8 @@
-"""One gRPC proxy as one process: what it is built of, its event loop, its signals and its end.
+"""The gRPC proxy process: builds its components, runs the event loop and handles signals.
 
-The order of the start is etcd's: the listener, then the members' TLS and endpoints.
+Start-up follows etcd's order: the listener first, then the TLS settings and endpoints of the
+members.
+
 Source: spec/v3/gateway.md section 6.
 """
 
@@ -50,16 +52,16 @@ from etcdpy.tls.settings import TlsError, TlsSettings
 
 log = logging.getLogger("etcdpy.grpcproxy")
 
-#: What a client may send in one message, as with every server of grpc-go that sets nothing.
+#: Maximum size of a message from a client, which is grpc-go's default for servers.
 MESSAGE_BYTES_MAX: Final = 4 * 1024 * 1024
-#: What `--max-send-bytes 0` stands for: the default of etcd's client.
+#: The limit for `--max-send-bytes 0`, which is the default of etcd's client.
 _SENT_BYTES_DEFAULT: Final = 2 * 1024 * 1024
 
 
 def run(settings: Settings) -> int:
-    """Run a proxy until a signal ends it; return the exit code.
+    """Run a proxy until it receives a signal, and return the exit code.
 
-    Raises: ConfigError where it can't start.
+    Raises: ConfigError if it cannot start.
     """
     settings.check()
     connections_max = client_descriptors()
@@ -72,26 +74,28 @@ def run(settings: Settings) -> int:
         stack.callback(close_listeners, [listener])
         address = logs.fields(address=settings.listen_addr)
         log.info("listening for gRPC proxy client requests", extra=address)
-        dialing = _secure_members(settings)
-        received = run_on_loop(_live(settings, listener, listening, dialing, connections_max))
+        dialing = _build_member_tls(settings)
+        received = run_on_loop(
+            _serve_until_signal(settings, listener, listening, dialing, connections_max)
+        )
     return exit_by_signal(received)
 
 
-async def _live(
+async def _serve_until_signal(
     settings: Settings,
     listener: Listener,
     listening: ServerTls | None,
     dialing: ClientTls | None,
     connections_max: int,
 ) -> signal.Signals:
-    """Serve until a signal comes; return it.  Raises: ConfigError."""
+    """Serve until a signal arrives, and return the signal. Raises: ConfigError."""
     endpoints = await find_endpoints(settings)
     members = _members_of(settings, endpoints, dialing)
     cluster: Cluster = Ordered(members) if settings.experimental_serializable_ordering else members
     if settings.namespace:
         cluster = Namespace(cluster, settings.namespace.encode("utf-8", "surrogateescape"))
     own, prefix = settings.advertise_client_url, settings.resolver_prefix
-    # Who the proxies are; without it clients are told of the members.
+    # The registry of proxies, for MemberList. Without it, clients get the real member list.
     registry = Registry(cluster, prefix, own, settings.resolver_ttl_s) if own else None
     parts = Parts(Shared(cluster))
     grpc, port = complete_services(methods_of(parts.shared, registry), limits_of(settings))
@@ -116,7 +120,7 @@ async def _live(
         tasks.append(spawn_restarting(registry.run, "proxy registration"))
     if interval_s := settings.endpoints_auto_sync_interval_s:
         tasks.append(
-            spawn_restarting(lambda: _follow_members(members, interval_s), "endpoint sync")
+            spawn_restarting(lambda: _sync_endpoints(members, interval_s), "endpoint sync")
         )
     try:
         if settings.metrics_addr:
@@ -143,7 +147,7 @@ async def _live(
 def _members_of(
     settings: Settings, endpoints: Sequence[str], tls: ClientTls | None
 ) -> AsyncChannel:
-    """Return the proxy's connection to the cluster.  Raises: ConfigError."""
+    """Return the proxy's connection to the cluster. Raises: ConfigError."""
     options = ChannelOptions(
         pings=pings_of(settings),
         sent_bytes_max=max(0, settings.max_send_bytes) or _SENT_BYTES_DEFAULT,
@@ -156,7 +160,7 @@ def _members_of(
 
 
 def limits_of(settings: Settings) -> GrpcLimits:
-    """Return the bounds of clients; 0 stands for what there is without the flag, as in grpc-go."""
+    """Return the limits for clients. As in grpc-go, a setting of 0 selects the default."""
     return GrpcLimits(
         message_bytes_max=MESSAGE_BYTES_MAX,
         streams_max=min(settings.max_concurrent_streams or STREAMS_MAX, STREAMS_MAX),
@@ -167,7 +171,7 @@ def limits_of(settings: Settings) -> GrpcLimits:
 
 
 def pings_of(settings: Settings) -> Pings | None:
-    """Return how members are asked whether they are there, None where they are not."""
+    """Return the keepalive settings for connections to members, or None if keepalive is off."""
     return Pings.from_flags(
         settings.dial_keepalive_time_s,
         settings.dial_keepalive_timeout_s,
@@ -175,21 +179,25 @@ def pings_of(settings: Settings) -> Pings | None:
     )
 
 
-async def _follow_members(members: AsyncChannel, interval_s: float) -> None:
-    """Ask again and again who the members are, and go to these."""
+async def _sync_endpoints(members: AsyncChannel, interval_s: float) -> None:
+    """Periodically replace the endpoints with the client URLs in the member list."""
     is_warned = False
     while True:
         await asyncio.sleep(interval_s)
-        answer = await members.call("/etcdserverpb.Cluster/MemberList", b"", timeout_s=interval_s)
-        if answer.status.is_ok:
-            found = rpc_pb2.MemberListResponse.FromString(answer.message).members
+        response = await members.call("/etcdserverpb.Cluster/MemberList", b"", timeout_s=interval_s)
+        if response.status.is_ok:
+            found = rpc_pb2.MemberListResponse.FromString(response.message).members
             urls = [url for member in found if not member.isLearner for url in member.clientURLs]
             if urls:
                 try:
                     await members.replace(urls)
                 except ValueError as error:
-                    log.warning("the endpoints are kept, for the members say: %s", error)
-        elif answer.status.text == USER_EMPTY.text and not is_warned:
+                    log.warning(
+                        "keeping the current endpoints because the member list has an invalid"
+                        " client URL: %s",
+                        error,
+                    )
+        elif response.status.text == USER_EMPTY.text and not is_warned:
             is_warned = True
             log.warning(
                 "keeping the current endpoints: --endpoints-auto-sync-interval cannot list the"
@@ -198,7 +206,7 @@ async def _follow_members(members: AsyncChannel, interval_s: float) -> None:
 
 
 async def find_endpoints(settings: Settings) -> Sequence[str]:
-    """Return where the members are.  Raises: StartError."""
+    """Return the members' endpoints, from DNS discovery or `--endpoints`. Raises: StartError."""
     if settings.discovery_srv:
         found = await discover_endpoints(
             settings.discovery_srv,
@@ -218,13 +226,13 @@ async def find_endpoints(settings: Settings) -> Sequence[str]:
 
 
 def build_client_tls(settings: Settings) -> ServerTls | None:
-    """Return the TLS of the listeners, None for none.  Raises: ConfigError."""
+    """Return the TLS configuration of the listeners, or None without TLS. Raises: ConfigError."""
     cert_file, key_file = settings.cert_file, settings.key_file
     if not (cert_file or key_file or settings.trusted_ca_file):
         if not settings.auto_tls:
             _warn_of_unused_tls_flags(settings)
             return None
-        # Only who asks for it waits for the large package that it needs.
+        # Imported late, because `cryptography` is slow to load.
         from etcdpy.tls.self_signed import make_self_signed  # noqa: PLC0415
 
         directory = Path(settings.data_dir) / "fixtures" / "proxy"
@@ -246,7 +254,7 @@ def build_client_tls(settings: Settings) -> ServerTls | None:
 
 
 def _warn_of_unused_tls_flags(settings: Settings) -> None:
-    """Warn of each flag that suggests TLS on a listener which has none."""
+    """Warn about each TLS flag that is set although the listener has no TLS."""
     given = {
         "--client-crl-file": settings.client_crl_file,
         "--listen-cipher-suites": settings.listen_cipher_suites,
@@ -257,8 +265,8 @@ def _warn_of_unused_tls_flags(settings: Settings) -> None:
         log.warning("%s has no effect without --cert-file and --key-file, or --auto-tls", flag)
 
 
-def _secure_members(settings: Settings) -> ClientTls | None:
-    """Return the TLS with which members are dialled, None for none.  Raises: ConfigError."""
+def _build_member_tls(settings: Settings) -> ClientTls | None:
+    """Return the TLS configuration for connecting to members, or None. Raises: ConfigError."""
     is_any_trusted = settings.insecure_skip_tls_verify
     if not (settings.cert or settings.key or settings.cacert or is_any_trusted):
         return None
@@ -270,18 +278,18 @@ def _secure_members(settings: Settings) -> ClientTls | None:
     )
     if is_any_trusted:
         log.warning(
-            "--insecure-skip-tls-verify was given: whoever answers at an endpoint is taken for a"
-            " member; this is for tests only"
+            "--insecure-skip-tls-verify is set: the members' certificates are not verified;"
+            " use it only for testing"
         )
     tls = ClientTls(files)
     tls.check()
-    _refuse_user(settings.cert)
+    _reject_common_name(settings.cert)
     log.info("gRPC proxy client TLS", extra=logs.fields(tls_info=str(files)))
     return tls
 
 
-def _refuse_user(path: str) -> None:
-    """Refuse a certificate that names a user: clients without a token would be taken for it.
+def _reject_common_name(path: str) -> None:
+    """Reject a certificate with a common name: clients without a token would act as that user.
 
     Raises: TlsError.
     """

@@ -1,4 +1,4 @@
-"""`etcdpy grpc-proxy`: its flags, its help and its refusals, which are etcd's.
+"""The `etcdpy grpc-proxy` command. Its flags, flag descriptions and errors match etcd's.
 
 Source: spec/v3/gateway.md section 6.
 """
@@ -67,18 +67,18 @@ COMMAND = Subcommand(
 
 
 def run(arguments: Sequence[str]) -> int:
-    """Run the command whose words follow `grpc-proxy`; return the exit code."""
+    """Run `etcdpy grpc-proxy` with the arguments that follow it, and return the exit code."""
     return COMMAND.run(arguments, lambda values: _start(Settings(**values)))
 
 
 def _start(settings: Settings) -> int:
-    """Serve until a signal ends the process; return the exit code of a refusal."""
+    """Serve until a signal ends the process, and return the exit code."""
     logs.setup("zap", "debug" if settings.debug else "info")
     if settings.enable_pprof:
-        log.warning("--enable-pprof has no effect: it profiles programs that are written in Go")
+        log.warning("--enable-pprof has no effect: pprof only profiles Go programs")
     try:
         return grpc_proxy.run(settings)
-    except ConfigError as refusal:
-        is_on_stdout = isinstance(refusal, StartError) and refusal.is_on_stdout
-        print(refusal, file=sys.stdout if is_on_stdout else sys.stderr)
+    except ConfigError as error:
+        is_on_stdout = isinstance(error, StartError) and error.is_on_stdout
+        print(error, file=sys.stdout if is_on_stdout else sys.stderr)
     return 1

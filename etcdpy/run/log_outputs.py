@@ -1,7 +1,7 @@
-"""Where log lines go: the streams, files and the journal that `--log-outputs` names.
+"""Opens the log destinations in `--log-outputs`: standard streams, files and the journal.
 
-Here something is opened, and refused in etcd's words; `logs` gives the lines their form and knows
-only that they go somewhere.
+Errors use etcd's messages. Formatting is done by `logs`, which does not know the destinations.
+
 Source: spec/v2/config.md sections 2 and 8.
 """
 
@@ -38,11 +38,11 @@ DEFAULT, STDERR, STDOUT = STREAMS
 JOURNAL = "systemd/journal"
 
 JOURNAL_SOCKET = "/run/systemd/journal/socket"
-#: Readable by all, as etcd's log files are.
+#: Log files are world-readable, as in etcd.
 _FILE_MODE = 0o644
 _FILE_FLAGS = os.O_CREAT | os.O_APPEND | os.O_CLOEXEC
 _COMPRESSED = ".gz"
-#: syslog's priorities.
+#: The syslog priority of each log level.
 _PRIORITIES = {
     logging.CRITICAL: 2,
     logging.ERROR: 3,
@@ -54,9 +54,9 @@ _DEBUG_PRIORITY = 7
 
 
 class JournalOutput(Output):
-    """Sends lines to systemd's journal by its own protocol; what it does not take goes to stderr.
+    """Sends lines to the systemd journal over its native protocol, falling back to stderr.
 
-    Raises: OSError where there is no journal.
+    Raises: OSError if there is no journal.
     """
 
     def __init__(self, path: str = JOURNAL_SOCKET) -> None:
@@ -90,29 +90,29 @@ def _encode_field(name: str, value: str) -> bytes:
     data = value.encode("utf-8", "backslashreplace")
     if b"\n" not in data:
         return b"%b=%b\n" % (name.encode(), data)
-    # A value of several lines has its length before it.
+    # A multi-line value is prefixed with its length.
     return b"%b\n%b%b\n" % (name.encode(), struct.pack("<Q", len(data)), data)
 
 
 def make_non_blocking(name: str) -> TextIO:
-    """Return `sys.stderr` or `sys.stdout`, as one whose reader nobody waits for from now on.
+    """Replace `sys.stderr` or `sys.stdout` with a stream that never blocks, and return it.
 
-    So it is for what is printed, too.  A stream that somebody has put there stays as it is.
+    This also affects `print`. A stream that was already replaced, for example by a test, is kept.
     """
     stream: TextIO = getattr(sys, name)
     if stream is not getattr(sys, f"__{name}__"):
         return stream
-    file = BackgroundFile(stream.fileno(), _explain, partial(_complain, name))
-    freed = open_text(file, stream.encoding)
-    setattr(sys, name, freed)
+    file = BackgroundFile(stream.fileno(), _describe_dropped, partial(_report_write_error, name))
+    replacement = open_text(file, stream.encoding)
+    setattr(sys, name, replacement)
     atexit.register(logs.finish)
-    return freed
+    return replacement
 
 
 class Rotator:
-    """Puts a log file aside before it becomes too large, under etcd's names.
+    """Rotates a log file before it grows too large, naming the rotated files as etcd does.
 
-    The descriptor stays the same one, so that whoever writes to it need not know.
+    The file descriptor keeps its number, so the writer is not affected by a rotation.
     """
 
     def __init__(self, path: str, handle: int, rotation: Rotation) -> None:
@@ -122,18 +122,18 @@ class Rotator:
         self._is_tidying = threading.Lock()
 
     def make_room(self, size_bytes: int) -> None:
-        """Begin a new file if `size_bytes` more are too many; if none can be had, go on in this."""
+        """Rotate if `size_bytes` more would exceed the limit. On failure, keep the current file."""
         written_bytes = os.fstat(self._handle).st_size
         if not written_bytes or written_bytes + size_bytes <= self._rotation.size_bytes_max:
             return
         stem, suffix = os.path.splitext(self._path)
         now = datetime.now(None if self._rotation.is_local_time else UTC)
         stamp = now.isoformat(timespec="milliseconds")[:23].replace(":", "-")
-        aside = f"{stem}-{stamp}{suffix}"
-        if os.path.exists(aside):  # of this millisecond
+        rotated = f"{stem}-{stamp}{suffix}"
+        if os.path.exists(rotated):  # already rotated in this millisecond
             return
         try:
-            os.rename(self._path, aside)
+            os.rename(self._path, rotated)
             fresh = os.open(self._path, _FILE_FLAGS | os.O_WRONLY, _FILE_MODE)
         except OSError:
             return
@@ -142,13 +142,16 @@ class Rotator:
         threading.Thread(target=self.tidy, name="log files", daemon=True).start()
 
     def tidy(self) -> None:
-        """Remove files that were put aside too long ago or are too many; compress the others."""
+        """Delete rotated files beyond the age or count limit, and compress the rest if
+        configured.
+        """
         rotation = self._rotation
         stem, suffix = map(glob.escape, os.path.splitext(self._path))
         oldest_s = time.time() - rotation.age_s_max
-        with self._is_tidying, contextlib.suppress(OSError):  # others may tidy here too
-            aside = glob.glob(f"{stem}-[0-9]*-*-*T*-*-*{suffix}*")
-            for number, path in enumerate(sorted(aside, reverse=True)):
+        # another process may delete the same files
+        with self._is_tidying, contextlib.suppress(OSError):
+            rotated = glob.glob(f"{stem}-[0-9]*-*-*T*-*-*{suffix}*")
+            for number, path in enumerate(sorted(rotated, reverse=True)):
                 is_old = rotation.age_s_max and os.stat(path).st_mtime < oldest_s
                 if is_old or (rotation.kept_max and number >= rotation.kept_max):
                     os.unlink(path)
@@ -164,12 +167,12 @@ def _compress(path: str) -> None:
     os.unlink(path)
 
 
-def _explain(count: int, reason: str) -> str:
+def _describe_dropped(count: int, reason: str) -> str:
     return logs.render(f"{count} lines were dropped here: {reason}")
 
 
-def _complain(name: str, reason: str) -> None:
-    if name != STDERR:  # else there is nobody to tell
+def _report_write_error(name: str, reason: str) -> None:
+    if name != STDERR:  # a failure of stderr itself cannot be reported
         sys.stderr.write(logs.render(f"cannot write the log to {name}: {reason}"))
 
 
@@ -182,11 +185,12 @@ def setup(
     *,
     log_format: str = "json",
 ) -> None:
-    """Send log lines where `names` say, in the form of `logger`, from `level` upwards.
+    """Configure logging to the outputs `names`, in the format of `logger`, at `level` and above.
 
-    `part_levels` are the levels of single parts; where they can't be read that is said, and all
-    have `level`.
-    Raises: ConfigError in etcd's words.
+    `part_levels` is the value of `--log-package-levels`. If it is invalid, a warning is logged and
+    all packages use `level`.
+
+    Raises: ConfigError with etcd's message.
     """
     if logger == "zap":
         _check_zap(names)
@@ -200,7 +204,7 @@ def setup(
         return
     name = _check_capnslog(names)
     journal = _find_journal() if name == DEFAULT and os.getppid() == 1 else None
-    if journal is not None:  # started by systemd: the journal has time and level of its own
+    if journal is not None:  # started by systemd; the journal records time and level itself
         stderr = Output(sys.stderr)
         logs.install(logs.LogHandler(logs.BareFormatter(), [journal], stderr), logs.LEVELS[level])
     else:
@@ -209,12 +213,12 @@ def setup(
         log.warning('"--enable-log-rotation" has no effect: --log-outputs names no file')
     if log_format == logs.CONSOLE:
         log.warning('"--log-format" has no effect with --logger=capnslog')
-    if part_levels and (refusal := logs.set_part_levels(part_levels)):
-        log.warning("couldn't parse log level string: %s, continuing with default levels", refusal)
+    if part_levels and (error := logs.set_part_levels(part_levels)):
+        log.warning("couldn't parse log level string: %s, continuing with default levels", error)
 
 
 def _check_capnslog(names: Sequence[str]) -> str:
-    """Return the one output that there may be.  Raises: ConfigError."""
+    """Return the single output that capnslog supports. Raises: ConfigError."""
     if len(names) != 1:
         raise ConfigError(
             f"--logger=capnslog supports only 1 value in '--log-outputs', got {go_strings(names)}"
@@ -239,7 +243,7 @@ def _check_zap(names: Sequence[str]) -> None:
 
 
 def _open(name: str, rotation: Rotation | None = None) -> Output:
-    """Open one output of the JSON form.  Raises: ConfigError."""
+    """Open one log output. Raises: ConfigError."""
     if name == JOURNAL:
         try:
             return JournalOutput()
@@ -260,15 +264,15 @@ def _open_file(name: str, rotation: Rotation | None) -> Output:
         raise ConfigError(f'open sink "{name}": no sink found for scheme "{scheme}"')
     path = name.removeprefix("file://")
     try:
-        # A pipe that is open at both ends needs no reader to be opened, nor to stay open.
+        # Opening a FIFO for both reading and writing works even while it has no reader.
         is_pipe = Path(path).is_fifo()
         access = os.O_RDWR if is_pipe else os.O_WRONLY
         handle = os.open(path, access | _FILE_FLAGS, _FILE_MODE)
     except OSError as error:
         raise ConfigError(f'open sink "{name}": open {path}: {reason_of(error)}') from None
     make_room = Rotator(path, handle, rotation).make_room if rotation and not is_pipe else None
-    complain = partial(_complain, path)
-    file = BackgroundFile(handle, _explain, complain, is_owned=True, make_room=make_room)
+    complain = partial(_report_write_error, path)
+    file = BackgroundFile(handle, _describe_dropped, complain, is_owned=True, make_room=make_room)
     return Output(open_text(file), is_owned=True)
 
 

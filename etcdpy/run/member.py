@@ -1,7 +1,8 @@
-"""Member: builds one member of a cluster from below, starts it and stops it.
+"""`Member`: builds, starts and stops the components of one cluster member.
 
-First what is replicated, then the life among others, then what clients and operators see.  It
-decides nothing that a part below can decide, and holds no state that one of them could hold.
+It builds the replica first, then the clustering components, and then the client APIs and
+monitoring. Keep logic and state in those components; this module only connects them.
+
 Source: spec/v2/cluster.md sections 6 and 8.
 """
 
@@ -49,21 +50,21 @@ from etcdpy.v3.services import methods_of
 
 log = logging.getLogger("etcdpy.embed")
 
-#: How often waiting proposals are looked at for their time-out.
+#: How often pending proposals are checked for timeouts.
 WITHDRAW_INTERVAL_S = 0.1
-#: How often the quota is looked at while nobody writes.
+#: How often the quota is checked in the absence of writes.
 QUOTA_INTERVAL_S = 0.5
 #: How often the member checks whether only one API has authentication enabled.
 OPEN_API_INTERVAL_S = 0.5
-#: How often the clocks of the others are.
+#: How often the peers' clocks are compared with ours.
 CLOCKS_INTERVAL_S = 3.0
 
 
 class Member:
-    """One member of the cluster.  Made and used on one loop; `start`, then `stop`, once each.
+    """One cluster member. Create and use it on one loop, and call `start` and `stop` once each.
 
-    `failed` is done when the member can't go on truthfully; its result says why.  `removed` is
-    when it was removed from the cluster and has no more to say there.
+    The future `failed` completes with a `FatalError` when it is unsafe for the member to continue.
+    The future `removed` completes when the member has been removed from the cluster and can exit.
     """
 
     def __init__(
@@ -74,7 +75,7 @@ class Member:
         tls: MemberTls = NO_TLS,
         disk: DiskStats | None = None,
     ) -> None:
-        """`client_connections_max` are held at once; `disk` is what is measured of the files."""
+        """`client_connections_max` limits concurrent clients; `disk` holds the disk metrics."""
         self._config = config
         self._tls = tls
         self._reported = ReportedVersion(config.reported_version)
@@ -218,9 +219,9 @@ class Member:
             self.failed.set_result(error)
 
     async def start(self, listeners: Listeners) -> None:
-        """Serve: peers at once, clients as soon as the cluster knows of this start.
+        """Start serving, and return once the member is ready for clients.
 
-        Returns then.
+        Peers are served at once, and clients after the member has published itself to the cluster.
         """
         await self._servers.start(listeners)
         self.cluster.start()
@@ -238,13 +239,13 @@ class Member:
         self._servers.clients.set_ready()
         log.info("ready to serve client requests")
         self._versions.start()
-        # Only now, because the replay of the log passes through states that no longer hold.
+        # Started only now, because replaying the log passes through outdated auth states.
         self._timers.repeat(OPEN_API_INTERVAL_S, self._api_status.log_changes)
         if self._config.corruption_check_s:
             self._comparison.start(self._config.corruption_check_s)
 
     async def stop(self) -> None:
-        """Cut the clients, finish what is being written, close the files."""
+        """Disconnect the clients, finish pending disk writes and close the files."""
         self._timers.stop()
         self._versions.stop()
         self.replica.stop_sweeping()

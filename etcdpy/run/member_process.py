@@ -1,7 +1,8 @@
-"""One member as one process: its event loop, listeners, data directory, signals and end.
+"""The member process: opens the listeners and data directory, runs the loop and handles signals.
 
-The order of the start is etcd's: peer listeners, client listeners, the directory's lock, the log.
-Signals keep their default action until the member is ready.  What is to be a proxy is `v2_proxy`'s.
+Start-up follows etcd's order: peer listeners, client listeners, the data directory's lock, the WAL.
+Signals keep their default action until the member is ready. In proxy mode, `v2_proxy` runs instead.
+
 Source: spec/v2/cluster.md sections 1, 6 and 11; spec/v2/config.md section 5.
 """
 
@@ -11,7 +12,6 @@ import signal
 import time
 from collections.abc import Sequence
 from contextlib import ExitStack, nullcontext
-from importlib import import_module
 from typing import Any
 
 from etcdpy.base.collector import tune_gc
@@ -50,25 +50,27 @@ embed_log = logging.getLogger("etcdpy.embed")
 server_log = logging.getLogger("etcdpy.etcdserver")
 store_log = logging.getLogger("etcdpy.wal")
 
-#: How often a locked data directory is tried again, and after how long the operator is told.
+#: How often to retry a locked data directory, and how long to wait before logging a warning.
 LOCK_RETRY_S = 0.2
 LOCK_WARN_S = 10.0
 
 
 def run(config: Config) -> int:
-    """Run a member, or a proxy, until a signal or a fault ends it; return the exit code.
+    """Run a member or a v2 proxy until a signal or a fatal error, and return the exit code.
 
-    Raises: ConfigError or FatalError where it can't start or go on.
+    Raises: ConfigError or FatalError if it cannot start or continue.
     """
     if not should_run_as_proxy(config):
         try:
             return _run_member(config)
-        except DiscoveryError as refusal:
-            if refusal.failure is not Failure.FULL or config.discovery_fallback != "proxy":
+        except DiscoveryError as error:
+            if error.failure is not Failure.FULL or config.discovery_fallback != "proxy":
                 raise
         main_log.log(NOTICE, "discovery cluster full, falling back to proxy")
-    code: int = import_module("etcdpy.run.v2_proxy").run(config)  # a member loads nothing of it
-    return code
+    # imported late because a member does not need it
+    from etcdpy.run import v2_proxy  # noqa: PLC0415 - a member does not need it
+
+    return v2_proxy.run(config)
 
 
 def _run_member(config: Config) -> int:
@@ -109,11 +111,12 @@ async def _serve(
     *,
     clients_max: int,
 ) -> signal.Signals | None:
-    """Start the member, wait for a reason to stop it, stop it; return the signal, if it was one.
+    """Start the member, run it and stop it. Return the signal that stopped it, if any.
 
-    Raises: FatalError when the reason was a fault.
+    Raises: FatalError if the member failed.
     """
-    # Founders ask each other whether the cluster runs already: none is to wait for one that asks.
+    # New members ask each other whether the cluster already exists. Reject those requests while
+    # starting, so that they do not wait for each other.
     with rejecting_connections(listeners.peers) if data_dir.is_fresh else nullcontext():
         start = await start_up(config, data_dir, tls.dialing)
     for note in start.findings:
@@ -139,37 +142,37 @@ async def _serve(
     )
     member = Member(config, start, clients_max, tls, disk)
     try:
-        return await _live(member, listeners)
+        return await _run_until_stopped(member, listeners)
     finally:
         await member.stop()
 
 
-async def _live(member: Member, listeners: Listeners) -> signal.Signals | None:
-    """Serve until a signal comes, or the member fails or is removed from the cluster."""
+async def _run_until_stopped(member: Member, listeners: Listeners) -> signal.Signals | None:
+    """Serve until a signal arrives, the member fails, or it is removed from the cluster."""
     for listener in listeners.peers:
         embed_log.info("listening for peers on %s", listening_address(listener))
     for listener in listeners.metrics:
         embed_log.info("listening for metrics on %s", listening_address(listener))
     starting = asyncio.ensure_future(member.start(listeners))
-    if await _is_over(member, starting):
+    if await _wait_unless_removed(member, starting):
         starting.cancel()
         return None
     starting.result()
     for listener in listeners.clients:
         _log_service(listener)
     notify_systemd()
-    asked = catch_signals()
-    if await _is_over(member, asked):
+    stop_signal = catch_signals()
+    if await _wait_unless_removed(member, stop_signal):
         return None
-    log_signal(asked.result())
+    log_signal(stop_signal.result())
     handing_over = spawn(member.cluster.hand_over(), "leadership transfer")
-    await _is_over(member, handing_over)
+    await _wait_unless_removed(member, handing_over)
     handing_over.cancel()
-    return asked.result()
+    return stop_signal.result()
 
 
 def _log_service(listener: Listener) -> None:
-    """Say that clients are served at an address, and how."""
+    """Log the address of a client listener and whether it uses TLS."""
     address = listening_address(listener)
     if listener.is_plain:
         embed_log.log(
@@ -181,8 +184,8 @@ def _log_service(listener: Listener) -> None:
         embed_log.info("serving client requests on %s", address)
 
 
-async def _is_over(member: Member, event: "asyncio.Future[Any]") -> bool:
-    """Wait for `event`, or until the member was removed from the cluster: then True.
+async def _wait_unless_removed(member: Member, event: "asyncio.Future[Any]") -> bool:
+    """Wait for `event` or for the member's removal, and return whether it was removed.
 
     Raises: FatalError if the member fails first.
     """
@@ -200,18 +203,18 @@ async def _is_over(member: Member, event: "asyncio.Future[Any]") -> bool:
 
 
 def _lock_data_dir(config: Config, files: Files) -> DataDir:
-    """Open the data directory; wait, as etcd does, while another process has it."""
+    """Open the data directory. As in etcd, wait while another process holds its lock."""
     for directory in (config.data_dir, config.wal_dir):
         warn_if_directory_is_shared(directory)
     began_s = time.monotonic()
-    is_told = False
+    has_warned = False
     while True:
         try:
             data_dir = DataDir.open(files, config.data_dir, config.wal_dir)
             break
         except DataDirInUseError as error:
-            if not is_told and time.monotonic() - began_s > LOCK_WARN_S:
-                is_told = True
+            if not has_warned and time.monotonic() - began_s > LOCK_WARN_S:
+                has_warned = True
                 server_log.warning("%s", error)
                 server_log.warning("waiting for it to exit before starting...")
             time.sleep(LOCK_RETRY_S)
@@ -230,7 +233,7 @@ def _lock_data_dir(config: Config, files: Files) -> DataDir:
 
 
 def _log_settings(config: Config) -> None:
-    """Say how this member runs, in the lines that operators know."""
+    """Log the main settings, in the same lines as etcd."""
     embed_log.info("name = %s", config.name)
     embed_log.info("data dir = %s", config.data_dir)
     if config.wal_dir:

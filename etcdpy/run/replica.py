@@ -1,7 +1,8 @@
-"""Replica: one member's copy of what is replicated: its log, state machines and snapshots.
+"""`Replica`: one member's copy of the replicated state: its log, state machines and snapshots.
 
-It is what the driver hands committed entries to.  It knows nobody who asks for anything: who else
-has to follow a change is told by `ReplicaCallbacks`, from `start` on.
+The Raft driver passes committed entries to it. It has no knowledge of clients, and notifies other
+components through the `ReplicaCallbacks` that are passed to `start`.
+
 Source: spec/v2/cluster.md sections 5 and 8.
 """
 
@@ -50,9 +51,9 @@ from etcdpy.v3.sweeping import CompactionRunner
 
 
 class ReplicaCallbacks(NamedTuple):
-    """Who follows what the log decides; called on the loop."""
+    """Callbacks for changes of the cluster's state. They are called on the event loop."""
 
-    apply_conf_change: Callable[[ConfChange], bool]  # tells whether it took effect
+    apply_conf_change: Callable[[ConfChange], bool]  # returns whether it took effect
     snapshot_installed: Callable[[], None]
     soft_state_changed: Callable[[SoftState], None]
 
@@ -62,7 +63,7 @@ def _is_lease_revoke(command: object) -> bool:
 
 
 class Replica:
-    """All of it; made on the loop, `start`, then `stop`, once each."""
+    """Owns the replication components. Create it on the loop; call `start` and `stop` once each."""
 
     def __init__(
         self,
@@ -74,7 +75,7 @@ class Replica:
         *,
         fail: Callable[[FatalError], None],
     ) -> None:
-        """`tls` is for other members; `fail` ends this one."""
+        """`tls` is used to connect to peers, and `fail` stops the member with a fatal error."""
         loop = asyncio.get_running_loop()
         self._callbacks: ReplicaCallbacks | None = None
         self.tree = start.tree
@@ -174,31 +175,31 @@ class Replica:
             spare_time=spare_time,
         )
 
-    # Life
+    # Lifecycle
 
     def start(self, callbacks: ReplicaCallbacks) -> None:
-        """Speak with the other members, and apply what is committed."""
+        """Start communicating with peers and applying committed entries."""
         self._callbacks = callbacks
         self.transport.start(self.driver)
         self.driver.start()
 
     def stop_sweeping(self) -> None:
-        """Leave to the next start what can wait."""
+        """Stop background cleanup. The remaining work is resumed after the next start."""
         self._sweeper.stop()
         self.keys_sweeper.stop()
 
     async def stop(self) -> None:
-        """Finish what is being written, close the files; the transport has stopped."""
+        """Finish pending disk writes and close the files. Stop the transport first."""
         await self.driver.stop()
         await self.snapshotter.stop()
         await self._archiver.stop()
         self.applier.fail_all(STOPPED)
         self.storage.close()
 
-    # What the driver calls
+    # Callbacks from the Raft driver
 
     def apply(self, entries: Sequence[Entry]) -> Applied:
-        """Apply committed entries, as far as one turn has time for."""
+        """Apply as many committed entries as fit into one event loop iteration."""
         applied = self.applier.apply(entries)
         self.snapshotter.note_applied(applied.index)
         self.received.note_applied(applied.index)

@@ -1,13 +1,13 @@
-"""`etcdpy snapshot restore`: a new member's data directory from a backup that etcd's tools took.
+"""`etcdpy snapshot restore`: creates a new member's data directory from an etcd backup.
 
-It takes the flags of a member that is founded: its name, its directory, its cluster.
+It accepts the flags of a new member, such as its name, data directory and initial cluster.
+
 Source: spec/v3/snapshot-file.md section 5.
 """
 
 import asyncio
 import logging
 from collections.abc import Sequence
-from importlib import import_module
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -23,15 +23,16 @@ log = logging.getLogger("etcdpy.snapshot")
 _COMMAND: Final = "snapshot"
 _SKIP, _BUMP, _MARK = "--skip-hash-check", "--bump-revision", "--mark-compacted"
 
-#: Half of all revisions that there are.
+#: Half of the revision range.
 _BUMP_MAX: Final = 2**62
 
 
 class Backup(NamedTuple):
-    """What is to be restored, and how.
+    """The backup file to restore, and the restore options.
 
-    `is_checked`: it ends with a digest, which is looked at.  By `bump` the revision goes up, with
-    all before it compacted: so nobody who has seen later revisions takes new ones for those.
+    If `is_checked`, the hash at the end of the file is verified. `bump` is added to the revision,
+    and all earlier revisions are marked as compacted, so that clients which saw revisions newer
+    than the backup do not confuse them with new ones.
     """
 
     path: Path
@@ -40,7 +41,9 @@ class Backup(NamedTuple):
 
 
 def split(arguments: Sequence[str]) -> tuple[Backup | None, Sequence[str]]:
-    """Return the backup that the words name, if they are for this command, and a member's flags.
+    """Split the arguments into the backup to restore and the member's flags.
+
+    The backup is None unless the command is `snapshot restore`.
 
     Raises: UsageError.
     """
@@ -56,24 +59,28 @@ def split(arguments: Sequence[str]) -> tuple[Backup | None, Sequence[str]]:
         else:
             own[name] = next(words, "")
     if arguments[1:2] != ["restore"] or not rest or rest[0].startswith("-"):
-        raise UsageError("snapshot restore needs the name of a backup")
+        raise UsageError("snapshot restore requires the path of a backup file")
     try:
         is_skipped, is_marked = parse_bool(own[_SKIP]), parse_bool(own[_MARK])
         bump = parse_uint(own[_BUMP])
     except ValueError:
-        raise UsageError(f"{_BUMP} needs a number, {_SKIP} and {_MARK} true or false") from None
+        raise UsageError(
+            f"{_BUMP} takes a number; {_SKIP} and {_MARK} take true or false"
+        ) from None
     if bump > _BUMP_MAX:
         raise UsageError(f"{_BUMP} can be at most {_BUMP_MAX}")
     if is_marked != (bump > 0):
-        raise UsageError(f"{_BUMP} and {_MARK} go together")
+        raise UsageError(f"{_BUMP} and {_MARK} must be used together")
     return Backup(Path(rest[0]), not is_skipped, bump), rest[1:]
 
 
 def run(config: Config, backup: Backup) -> int:
-    """Restore; return the exit code.  Raises: ConfigError, FatalError."""
+    """Restore the backup and return the exit code. Raises: ConfigError, FatalError."""
     if not 0 <= backup.bump <= _BUMP_MAX:
         raise ConfigError(f"{_BUMP} must be from 0 to {_BUMP_MAX}, got {backup.bump}")
-    restore = import_module("etcdpy.startup.from_backup").restore  # no other start needs it
+    # imported late because only a restore needs it
+    from etcdpy.startup.from_backup import restore  # noqa: PLC0415 - only a restore needs it
+
     data_dir = DataDir.open(OsFiles(), config.data_dir, config.wal_dir, is_for_restore=True)
     try:
         revision = asyncio.run(

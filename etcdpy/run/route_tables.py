@@ -1,6 +1,7 @@
-"""Which paths each kind of listener has, and who answers them.
+"""The HTTP routes of each kind of listener.
 
-The list of all that a member serves, and nothing else.
+This module lists every path that a member serves, and contains no logic.
+
 Source: spec/v2/keys.md section 1, spec/v2/observability.md section 0, spec/v2/cluster.md section 2.
 """
 
@@ -50,10 +51,10 @@ CLIENT_ROUTES = Routes(_FOR_CLIENTS, {**_CLIENT_SUBTREES, **_GATEWAY})
 CLIENT_ROUTES_WITHOUT_V2 = Routes(
     {path: route for path, route in _FOR_CLIENTS.items() if not path.startswith(b"/v2/")}, _GATEWAY
 )
-#: For who lets other clusters meet here.
+#: The client routes with `--discovery-service`.
 CLIENT_ROUTES_WITH_DISCOVERY = Routes(
     {**_FOR_CLIENTS, **_DISCOVERY}, {**_CLIENT_SUBTREES, **_GATEWAY}
 )
-#: What a listener for metrics only has.
+#: The routes of `--listen-metrics-urls`.
 METRICS_ROUTES = Routes(_FOR_METRICS, {}, has_cors=False)
 PEER_ROUTES = Routes(_FOR_PEERS, {b"/raft/stream": Route(AsyncRoute.PEERS, b"GET")}, has_cors=False)

@@ -1,20 +1,21 @@
-"""How soon others get what the loop holds: threads the interpreter, the system the processor.
+"""Tunes the GIL and the kernel scheduler, so that a busy event loop does not delay disk writes.
 
-Both are set for all of the process at once.
+Both settings apply to the whole process.
 
-A thread that comes back from the disk asks for the interpreter only when it has waited for the
-switch interval without seeing it given up.  A loop that has something to do in each turn gives it
-up once a turn, to look at its sockets, for less than it takes the thread to wake up: the thread
-sees that it is held again, and begins to wait anew.  While turns are shorter than the interval a
-write that is on the disk so waits for luck: with Python's own 5 ms, slices of 1 ms of a listing or
-of a snapshot made single writes wait for 100 ms.
+The GIL: a thread that returns from disk I/O demands the GIL only after a whole switch interval in
+which it was never released. A busy event loop releases it once per iteration to poll its sockets,
+but takes it back before the thread wakes up, which restarts the thread's wait. While iterations are
+shorter than the interval, the thread therefore gets the GIL only by luck. With Python's default of
+5 ms, a listing or snapshot that ran in 1 ms slices delayed individual writes by 100 ms.
 
-What the system does for a write (see `store.flusher`) it does on the processor that asked for it.
-It has to wait there until the loop's turn is over, some milliseconds by default: with turns of 0.1
-ms a busy loop writes a twentieth more.  That is not worth a life: services are often run under a
-filter that ends them for such a call (`SystemCallFilter=~@resources`), and none can be asked what
-it does.  So the call is made only where there is none.
-Source: sched_setattr(2); the length of a turn since Linux 6.12; seccomp(2), proc_pid_status(5).
+The scheduler: the kernel does the work for a flush (see `store.flusher`) on the CPU that requested
+it, where it waits until the event loop's time slice ends, by default after several milliseconds.
+With 0.1 ms slices a busy member handles 5 % more writes. However, services often run under a
+seccomp filter that kills them for this system call (`SystemCallFilter=~@resources`), and a filter's
+rules cannot be queried. The call is therefore made only if there is no filter.
+
+Source: sched_setattr(2), which sets the time slice since Linux 6.12; seccomp(2);
+proc_pid_status(5).
 """
 
 import ctypes
@@ -23,13 +24,13 @@ import struct
 import sys
 from pathlib import Path
 
-#: A half of the slices in which long work is done on the loop without a rest.
+#: The GIL switch interval: half of the 1 ms slices into which long tasks on the loop are split.
 INTERVAL_S = 0.000_5
-#: How long the process may go on while others wait for its processor; the shortest that there is.
+#: The scheduler time slice to request, which is the shortest that Linux allows.
 TIME_SLICE_NS = 100_000
 
-#: The numbers of sched_setattr and sched_getattr, by machine.  The C library need not have them,
-#: and musl's `sched_getscheduler` does nothing.
+#: The system call numbers of sched_setattr and sched_getattr, by architecture. The C library may
+#: have no wrappers for them, and musl's `sched_getscheduler` is a stub.
 _CALLS = {"x86_64": (314, 315), "aarch64": (274, 275)}
 # struct sched_attr: size, policy, flags, nice, priority, runtime, deadline, period.
 _ATTRIBUTES = struct.Struct("=IIQiIQQQ")
@@ -39,24 +40,24 @@ _UNFILTERED = b"\nSeccomp:\t0\n"
 
 
 def tune_scheduling() -> None:
-    """Have threads, and the system, get their turn within a slice of the loop's."""
+    """Shorten the GIL switch interval and, where it is safe, the scheduler time slice."""
     sys.setswitchinterval(INTERVAL_S)
-    if sys.platform == "linux" and _is_unfiltered():
-        _take_short_turns()
+    if sys.platform == "linux" and _has_no_seccomp_filter():
+        _request_short_time_slice()
 
 
-def _is_unfiltered() -> bool:
-    """Tell whether the process may make any system call without being ended for it."""
+def _has_no_seccomp_filter() -> bool:
+    """Return whether the process runs without a seccomp filter."""
     try:
         return _UNFILTERED in _STATUS.read_bytes()
     except OSError:
         return False
 
 
-def _take_short_turns() -> None:
-    """Ask for it; where that can't be, turns are as long as ever."""
+def _request_short_time_slice() -> None:
+    """Request a short time slice. If that is unsupported, the default stays in effect."""
     calls = _CALLS.get(platform.machine())
-    if calls is None or sys.maxsize < 1 << 32:  # a process of 32 bits has other numbers
+    if calls is None or sys.maxsize < 1 << 32:  # 32-bit processes use other call numbers
         return
     set_attributes, get_attributes = calls
     call = ctypes.CDLL(None).syscall

@@ -1,6 +1,7 @@
-"""The HTTP servers of one member: for clients, for other members, and for who watches over it.
+"""The HTTP servers of one member: for clients, for peers and for metrics.
 
-Which routes are served where, with which TLS and under which names, is a matter of settings.
+The settings determine each server's routes, TLS configuration and accepted host names.
+
 Source: spec/v2/cluster.md section 6, spec/v2/config.md sections 5 to 7.
 """
 
@@ -37,7 +38,7 @@ from etcdpy.v3.gateway.gateway import Gateway
 
 @dataclass(frozen=True, slots=True)
 class Listeners:
-    """Where a member listens; the servers own these from their start on."""
+    """A member's listening sockets. The servers take ownership of them when they start."""
 
     clients: Sequence[Listener]
     peers: Sequence[Listener]
@@ -45,7 +46,7 @@ class Listeners:
 
 
 class Servers:
-    """All servers of a member; `start`, `clients.set_ready`, `stop_clients`, `peers.stop`."""
+    """A member's servers. Call `start`, `clients.set_ready`, `stop_clients`, then `peers.stop`."""
 
     def __init__(
         self,
@@ -58,7 +59,7 @@ class Servers:
         services: dict[bytes, Method],
         spare_time: SpareTime,
     ) -> None:
-        """`services` are the methods of gRPC that clients may call, by path."""
+        """`services` maps the path of each gRPC method to its implementation."""
         self._tls = tls
         limits = Limits.of(config)
         grpc, port = complete_services(services, _grpc_limits_of(config))
@@ -91,7 +92,7 @@ class Servers:
         self.by_name = {"client": self.clients, "metrics": self._metrics, "peer": self.peers}
 
     async def start(self, listeners: Listeners) -> None:
-        """Answer peers and metrics; clients are accepted and hear nothing before `set_ready`."""
+        """Serve peers and metrics. Clients can connect, but get no response before `set_ready`."""
         await self.peers.start(listeners.peers, self._tls.peers)
         self.peers.set_ready()
         await self._metrics.start(listeners.metrics, self._tls.clients)
@@ -99,13 +100,13 @@ class Servers:
         await self.clients.start(listeners.clients, self._tls.clients)
 
     async def stop_clients(self, drain_s: float) -> None:
-        """Cut clients; requests that came with TLS may take `drain_s` more."""
+        """Stop the client and metrics servers. Requests over TLS get `drain_s` to finish."""
         await self.clients.stop(drain_s)
         await self._metrics.stop()
 
 
 def complete_services(services: dict[bytes, Method], limits: GrpcLimits) -> tuple[Grpc, LocalPort]:
-    """Return these with health, locks and elections, and where this process calls the same."""
+    """Add the health, lock and election services; also return a port for in-process calls."""
     methods = health_methods() | services
     port = LocalPort(methods, limits, asyncio.get_running_loop())
     methods |= lock_methods(port) | election_methods(port)
@@ -119,7 +120,7 @@ def _client_routes(config: Config) -> Routes:
 
 
 def _grpc_limits_of(config: Config) -> GrpcLimits:
-    """Return the bounds of a connection that speaks gRPC."""
+    """Return the limits of a gRPC connection."""
     return GrpcLimits(
         message_bytes_max=config.message_bytes_max,
         streams_max=min(config.max_concurrent_streams or STREAMS_MAX, STREAMS_MAX),

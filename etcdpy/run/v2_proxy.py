@@ -1,9 +1,9 @@
-"""One proxy of the v2 API as one process: what it is built of, its event loop, its signals and its
-end.
+"""The v2 proxy process: builds its components, runs the event loop and handles signals.
 
-It reads the settings and gives the proxy's parts their values, as `member_process` does for a
-member.  The order of the start is etcd's: TLS, the stored cluster, one look at who the members are,
-and only then the listeners.
+It passes the settings to the proxy's components, as `member_process` does for a member. Start-up
+follows etcd's order: TLS, the stored cluster file, a first fetch of the member list, and then the
+listeners.
+
 Source: spec/v2/cluster.md section 9.
 """
 
@@ -51,31 +51,32 @@ from etcdpy.tls.contexts import ClientTls
 log = logging.getLogger("etcdpy.etcdmain")
 
 _MS_PER_S = 1000
-#: Of so many descriptors one is for a member.
+#: One in this many file descriptors is reserved for connections to members.
 UPSTREAM_SHARE = 2
 UPSTREAM_SHARE_COALESCED = 32
 
 
 def run(config: Config) -> int:
-    """Run a proxy until a signal ends it; return the exit code.
+    """Run a proxy until it receives a signal, and return the exit code.
 
-    Whoever wanted to be a member and found the cluster under `--discovery` full comes here too.
-    Raises: ConfigError where it can't start.
+    This is also the fallback for a member that finds its `--discovery` cluster full.
+
+    Raises: ConfigError if it cannot start.
     """
     connections_max = client_descriptors()
     tune_gc()
     log.log(NOTICE, "proxy: this proxy supports v2 API only!")
     tls = build_proxy_tls(config)
     stored = StoredCluster(Path(config.data_dir) / PROXY_NAME)
-    received = run_on_loop(_live(config, tls, stored, connections_max))
+    received = run_on_loop(_serve_until_signal(config, tls, stored, connections_max))
     return exit_by_signal(received)
 
 
 async def _find_peer_urls(config: Config, stored: StoredCluster) -> Sequence[str]:
-    """Return where the members are to be asked first.  Raises: ConfigError."""
+    """Return the peer URLs from which to fetch the first member list. Raises: ConfigError."""
     known, path = stored.read(), stored.path
     if known is not None:
-        for setting, words in (
+        for setting, source in (
             (config.discovery, "discovery token"),
             (config.discovery_srv, "DNS SRV discovery"),
         ):
@@ -83,7 +84,7 @@ async def _find_peer_urls(config: Config, stored: StoredCluster) -> Sequence[str
                 log.warning(
                     "%s ignored since the proxy has already been initialized."
                     ' Valid cluster file found at "%s"',
-                    words,
+                    source,
                     path,
                 )
         log.info('proxy: using peer urls [%s] from cluster file "%s"', " ".join(known), path)
@@ -95,7 +96,7 @@ async def _find_peer_urls(config: Config, stored: StoredCluster) -> Sequence[str
 
 
 async def _find_founders(config: Config) -> Mapping[str, Sequence[str]]:
-    """Return the members' peer URLs by name, wherever the settings say that they stand.
+    """Return the initial members' peer URLs by name, from discovery or `--initial-cluster`.
 
     Raises: ConfigError.
     """
@@ -107,18 +108,20 @@ async def _find_founders(config: Config) -> Mapping[str, Sequence[str]]:
     return config.initial_cluster_urls()
 
 
-async def _live(
+async def _serve_until_signal(
     config: Config, tls: ProxyTls, stored: StoredCluster, connections_max: int
 ) -> signal.Signals:
-    """Serve until a signal comes; return it.
+    """Serve until a signal arrives, and return the signal.
 
-    Raises: ConfigError where the members can't be known or a listener can't be had.
+    Raises: ConfigError if the members cannot be determined or a listener cannot be opened.
     """
     peer_urls = await _find_peer_urls(config, stored)
-    # A client that waits needs a connection to a member too, unless many share one.
+    # Each waiting client also needs a connection to a member, unless watches are coalesced.
     share = UPSTREAM_SHARE_COALESCED if config.proxy_coalesce else UPSTREAM_SHARE
     members = _make_members(config, tls.to_clients, connections_max // share)
-    refresher = Refresher(peer_urls, lambda urls: _ask(urls, tls.to_peers), stored, members)
+    refresher = Refresher(
+        peer_urls, lambda urls: _fetch_description(urls, tls.to_peers), stored, members
+    )
     try:
         await refresher.refresh()
         with ExitStack() as stack:
@@ -132,14 +135,14 @@ async def _live(
                 log.info('v2 proxy started listening on client requests on "%s"', url)
             notify_systemd()
             refreshing = asyncio.ensure_future(refresher.run())
-            asked = catch_signals()
-            await asyncio.wait((asked, refreshing), return_when=asyncio.FIRST_COMPLETED)
+            stop_signal = catch_signals()
+            await asyncio.wait((stop_signal, refreshing), return_when=asyncio.FIRST_COMPLETED)
             if refreshing.done():
-                refreshing.result()  # it never ends by itself: our bug, to be seen
+                refreshing.result()  # it only ends because of a bug, so raise its exception
             refreshing.cancel()
-            log_signal(asked.result())
+            log_signal(stop_signal.result())
             await server.stop()
-            return asked.result()
+            return stop_signal.result()
     finally:
         members.upstream.close()
 
@@ -158,7 +161,7 @@ def _make_members(config: Config, tls: ClientTls, connections_max: int) -> Membe
 
 
 def make_server(config: Config, members: Members, connections_max: int) -> ProxyServer:
-    """Return the server of a proxy with these settings; its caller starts and stops it."""
+    """Create the proxy's server. The caller starts and stops it."""
     routing = Routing(
         AccessPolicy(config.cors),
         is_readonly=config.proxy == READONLY,
@@ -171,8 +174,8 @@ def make_server(config: Config, members: Members, connections_max: int) -> Proxy
     return server
 
 
-async def _ask(urls: Sequence[str], tls: ClientTls) -> Description:
-    """Return what the first of these peer URLs tells.  Raises: UnknownClusterError."""
+async def _fetch_description(urls: Sequence[str], tls: ClientTls) -> Description:
+    """Return the cluster's URLs from the first peer that responds. Raises: UnknownClusterError."""
     try:
         running = await describe_cluster(urls, tls)
     except ConfigError as error:

@@ -1,8 +1,10 @@
-"""Settings: what an operator can write, and how it becomes one checked `config.Config`.
+"""Configuration: turns flags, environment variables or a YAML file into a validated `Config`.
 
-`flags` lists the settings, `kinds` says what one is and how its text is read; `config` puts the
-lists together and holds the rules between settings; `sources` reads the command line and the
-environment, `yaml_file` a file, with `yaml_encoding` and `yaml_nodes` below it.  `--help`,
-`config.example.yml` and the table in docs/configuration.md come from these lists or are tested
-against them.  Only the top of the house reads a `Config`: the parts get the values that they need.
+`flags` defines the settings, using the types and parsers in `kinds`. `config` combines them and
+checks the rules that involve several settings. `sources` reads the command line and the
+environment, and `yaml_file` reads a file with the help of `yaml_encoding` and `yaml_nodes`.
+
+`--help` is generated from the definitions, and tests compare `config.example.yml` and
+docs/configuration.md with them. Only the top layers read a `Config`; lower components are passed
+the values that they need.
 """

@@ -1,8 +1,9 @@
-"""Config: all settings together, and the rules that hold between them.
+"""`Config`: all settings of a member, and the validation rules that involve several of them.
 
-Its bases are the classes in `flags`.  Config only describes: building one opens, resolves and
-creates nothing.  Types are those of each setting's kind, by which flags, variables and the file are
-read.
+Its base classes are defined in `flags`. Building a `Config` has no side effects: it opens, resolves
+and creates nothing. Each setting's `Kind` determines its type and how it is parsed from a flag, a
+variable or the file.
+
 Source: spec/v2/config.md sections 2 and 4.
 """
 
@@ -36,7 +37,7 @@ from etcdpy.settings.flags.tokens import TokenSettings
 from etcdpy.settings.flags.unsafe import UnsafeSettings
 from etcdpy.settings.kinds import settings_of
 
-#: Settings that stand in place of the default of `initial_cluster`.
+#: Setting any of these makes the default of `initial_cluster` empty.
 DISCOVERY_SETTINGS = ("discovery", "discovery_srv", "discovery_srv_name", "discovery_token")
 
 
@@ -58,21 +59,21 @@ class Config(
     UnsafeSettings,
     DeprecatedSettings,
 ):
-    """How one member is to run: complete, checked and immutable.
+    """The complete, validated and immutable configuration of one member.
 
-    Building one raises ConfigError where settings contradict each other; URL lists are tuples in
-    etcd's spelling, ascending.
+    The constructor raises ConfigError if settings contradict each other. URL lists are sorted
+    tuples, normalised as in etcd.
     """
 
     def __init__(self, **values: Any) -> None:
-        """`values` are those that were given, by field name."""
+        """`values` holds the explicitly given settings, by field name."""
         vars(self).update(_Values(**self._derive(values)))
         self._check()
 
     @staticmethod
     def _derive(values: dict[str, Any]) -> dict[str, Any]:
-        """Return `values` and the settings that follow from them."""
-        # Bytes of a command line that are no UTF-8: shown as Go shows them.
+        """Return `values` together with the defaults that are derived from them."""
+        # Replace command-line bytes that are not valid UTF-8, as Go does when it displays them.
         name = values.get("name", DEFAULT_NAME)
         name = name.encode("utf-8", "surrogateescape").decode("utf-8", "replace")
         derived = values | {"name": name}
@@ -95,7 +96,7 @@ class Config(
         return derived
 
     def _check(self) -> None:
-        """Refuse settings that contradict each other, in etcd's order and words."""
+        """Reject contradictory settings, with etcd's messages and in etcd's order."""
         self.check_logging()
         for url in self.listen_peer_urls + self.client_urls + self.listen_metrics_urls:
             if not can_bind(url):
@@ -105,7 +106,7 @@ class Config(
         self._check_start()
         self.check_times()
         if self.discovery_service and not self.enable_v2:
-            raise ConfigError("--discovery-service needs the v2 API: --enable-v2=false is set")
+            raise ConfigError("--discovery-service needs the v2 API, but --enable-v2=false is set")
         if not self.advertise_client_urls and self.proxy == OFF:
             raise ConfigError(
                 "--advertise-client-urls is required when --listen-client-urls is set explicitly"
@@ -115,7 +116,7 @@ class Config(
         self.check_tls_versions()
         self.check_history()
         self.check_hash_check_time()
-        _ = self.token_options  # which refuses what there is not
+        _ = self.token_options  # raises if --auth-token is invalid
 
     def _check_start(self) -> None:
         if self.initial_cluster_state not in ("new", "existing"):
@@ -137,48 +138,49 @@ class Config(
 
     @property
     def client_urls(self) -> tuple[str, ...]:
-        """Where clients are served."""
+        """All URLs on which the member listens for clients."""
         return self.listen_client_urls + self.listen_client_http_urls
 
     @property
     def peer_source_address(self) -> str:
-        """The IP address from which peers are dialled; empty if the system chooses it."""
+        """The source IP address of connections to peers; empty if the system chooses it."""
         if not self.is_enabled("SetMemberLocalAddr"):
             return ""
         urls = (url for url in self.initial_advertise_peer_urls if not url.startswith("unix"))
         return next(filter(is_source_address, (host_port(url).host for url in urls)), "")
 
     def initial_cluster_urls(self) -> dict[str, tuple[str, ...]]:
-        """Return the founding members' peer URLs by name.
+        """Return the peer URLs of the initial members, by name.
 
-        Not checked when the Config is built, since a member with a log never needs them.  Nobody
-        where others name them: `--discovery` and `--discovery-srv`.
+        The constructor does not validate them, because a member that has a WAL never needs them.
+        The result is empty with `--discovery` and `--discovery-srv`.
+
         Raises: ConfigError.
         """
         try:
             return parse_initial_cluster(self.initial_cluster)
-        except UrlError as refusal:
-            raise ConfigError(f"error setting up initial cluster: {refusal}") from None
+        except UrlError as error:
+            raise ConfigError(f"error setting up initial cluster: {error}") from None
 
 
-#: Every setting; help and documentation show them in this order, which is that of the bases.
+#: All settings in the order of the base classes, which is also the order of the help and the docs.
 FIELDS = tuple(row for part in Config.__bases__ for row in settings_of(part))
 _TYPES: dict[str, Any] = {row.name: (type(row.default), row.default) for row in FIELDS}
-#: Fills in the defaults, and refuses a name that no setting has or a value of another type.
+#: Fills in the defaults, and rejects unknown names and values of the wrong type.
 _Values = create_model("Values", __config__=ConfigDict(strict=True, extra="forbid"), **_TYPES)
 
 
 def host_port(url: str) -> HostPort:
-    """Return where a URL points.  Raises: UrlError for the path of a socket."""
+    """Return the host and port of a URL. Raises: UrlError if it is a Unix socket path."""
     return split_host_port(parse_url(url).host)
 
 
 def _check_hosts(flag: str, urls: tuple[str, ...]) -> None:
-    """Refuse to tell others a URL without a host."""
+    """Reject advertised URLs that have no host."""
     for url in urls:
         try:
             reason = "" if host_port(url).host else f"unexpected empty host ({url})"
-        except UrlError as refusal:  # the path of a socket
-            reason = str(refusal)
+        except UrlError as error:  # a Unix socket path
+            reason = str(error)
         if reason:
             raise ConfigError(f'--{flag} "{",".join(urls)}" must be "host:port" ({reason})')

@@ -1,8 +1,9 @@
-"""How one setting is described and read: from a flag or the environment (text) or from YAML.
+"""Building blocks for defining a setting and parsing its value.
 
-A leaf below `flags`, which lists the settings: here is what they have in common.  A kind knows
-how its text is parsed and which type the YAML value must have; a setting adds name, unit, bound
-and help.  The refusals are those of Go's `flag` and `encoding/json`, as scripts know them.
+A `Kind` parses the text of a flag or variable, and names the type that a YAML value must have. A
+`Setting` adds the name, unit, allowed range and help. The settings themselves are defined in
+`flags`. Error messages match Go's `flag` and `encoding/json` packages, which scripts may rely on.
+
 Source: spec/v2/config.md sections 1 and 3.
 """
 
@@ -17,7 +18,7 @@ from etcdpy.base.urls import parse_listen_url, parse_urls
 T_co = TypeVar("T_co", covariant=True)
 
 
-# The sections of help and documentation.
+# Section titles in the help and the documentation.
 MEMBER = "Member"
 CLUSTERING = "Clustering"
 PROXY = "Proxy"
@@ -31,19 +32,20 @@ DEPRECATED = "Deprecated"
 
 @dataclass(frozen=True)
 class Kind(Generic[T_co]):
-    """A type of setting.  `parse` raises ValueError with the reason that a refusal quotes."""
+    """The type of a setting. `parse` raises ValueError with a reason for the error message."""
 
-    name: str  # as the documentation says it
-    yaml_type: str  # as etcd's decoder says it
+    name: str  # the type's name in the documentation
+    yaml_type: str  # the type's name in etcd's decoding errors
     parse: Callable[[str], T_co]
 
 
 class Setting(Generic[T_co]):
-    """What one setting is called and what it means, and in a `Config` its value.
+    """A descriptor that defines one setting and, on a `Config`, returns its value.
 
-    It is a field of a class whose `section` it is shown in.  The flag has the field's name, without
-    the unit if that is `_ms` or `_s`, where no other one is given.  Without a `kind` it takes any
-    text, boolean or unsigned number, whichever its default is.
+    The `section` attribute of the owning class says where the help lists it. The flag is named
+    after the field, without a `_ms` or `_s` suffix, unless `flag` is given. If `kind` is omitted,
+    it is text, boolean or unsigned number according to the type of the default. `bound` describes
+    the allowed and special values for the help.
     """
 
     def __init__(
@@ -57,7 +59,7 @@ class Setting(Generic[T_co]):
         bound: str = "",
         yaml: str = "",
     ) -> None:
-        """`yaml` is its key in the file, `map.key` in a map; the flag's name if empty."""
+        """`yaml` is the key in the file (`map.key` if nested); it defaults to the flag's name."""
         self.default = default
         self.kind: Kind[T_co] = kind or _PLAIN_KINDS[type(default)]
         self.help = help
@@ -80,38 +82,38 @@ class Setting(Generic[T_co]):
         return value
 
     def __set__(self, config: object, value: object) -> NoReturn:
-        raise AttributeError(f"{self.name} is settled")
+        raise AttributeError(f"{self.name} is read-only")
 
 
 def settings_of(part: type) -> list[Setting[object]]:
-    """Return the settings that are fields of this class itself."""
+    """Return the settings that a class defines itself, excluding inherited ones."""
     return [row for row in vars(part).values() if isinstance(row, Setting)]
 
 
 def flag_to_env(flag: str) -> str:
-    """Return the name of the environment variable that stands for `flag`."""
+    """Return the name of the environment variable that corresponds to `flag`."""
     return "ETCD_" + flag.upper().replace("-", "_")
 
 
-def briefly(parse: Callable[[str], T_co]) -> Callable[[str], T_co]:
-    """Return a parser that refuses what one of `strconv` does, in the words of Go's `flag`."""
+def with_brief_errors(parse: Callable[[str], T_co]) -> Callable[[str], T_co]:
+    """Wrap a `strconv` parser so that it fails with the short messages of Go's `flag` package."""
 
     def read(text: str) -> T_co:
         try:
             return parse(text)
-        except StrconvError as refusal:
-            raise ValueError(refusal.brief) from None
+        except StrconvError as error:
+            raise ValueError(error.brief) from None
 
     return read
 
 
 def parse_uint32(text: str) -> int:
-    """Read an unsigned number of 32 bits.  Raises: StrconvError."""
+    """Parse an unsigned 32-bit integer. Raises: StrconvError."""
     return parse_uint(text, value_max=UINT32_MAX)
 
 
 def parse_duration(text: str) -> str:
-    """Return a duration as Go writes it, `1h30m`, as it is.  Raises: ValueError."""
+    """Validate a Go duration such as `1h30m` and return it unchanged. Raises: ValueError."""
     try:
         parse_duration_ns(text)
     except ValueError:
@@ -120,22 +122,24 @@ def parse_duration(text: str) -> str:
 
 
 def parse_url_list(text: str) -> tuple[str, ...]:
-    """Read a comma-separated list of URLs.  Raises: ValueError."""
+    """Parse a comma-separated list of URLs. Raises: ValueError."""
     return tuple(sorted(str(parse_listen_url(url)) for url in text.split(",")))
 
 
 def parse_members(text: str) -> str:
-    """Return `name=url,...` without blanks between two members, which would belong to a name."""
+    """Strip the spaces around each member in `name=url,...`, so that they are not part of a
+    name.
+    """
     return ",".join(part.strip() for part in text.split(","))
 
 
 def parse_origins(text: str) -> tuple[str, ...]:
-    """Read `*` or a comma-separated list of URLs.  Raises: ValueError."""
+    """Parse `*` or a comma-separated list of URLs. Raises: ValueError."""
     return ("*",) if text == "*" else parse_urls(text.split(","))
 
 
 def choice(*allowed: str) -> Kind[str]:
-    """Return the kind that takes the given words only."""
+    """Return a kind that accepts only the given values."""
 
     def parse(text: str) -> str:
         if text not in allowed:
@@ -147,18 +151,18 @@ def choice(*allowed: str) -> Kind[str]:
 
 
 TEXT = Kind("text", "string", str)
-SIGNED64 = Kind("number", "int64", briefly(parse_int))
-SIGNED = Kind("number", "int", briefly(parse_int))
-BOOLEAN = Kind("boolean", "bool", briefly(parse_bool))
+SIGNED64 = Kind("number", "int64", with_brief_errors(parse_int))
+SIGNED = Kind("number", "int", with_brief_errors(parse_int))
+BOOLEAN = Kind("boolean", "bool", with_brief_errors(parse_bool))
 MEMBERS = Kind("text", "string", parse_members)
-NUMBER = Kind("number", "uint", briefly(parse_uint))
+NUMBER = Kind("number", "uint", with_brief_errors(parse_uint))
 UINT32 = Kind("number", "uint32", parse_uint32)
-NUMBER64 = Kind("number", "uint64", briefly(parse_uint))
+NUMBER64 = Kind("number", "uint64", with_brief_errors(parse_uint))
 DURATION = Kind("duration", "time.Duration", parse_duration)
 URLS = Kind("URL list", "string", parse_url_list)
 TEXTS = Kind("list", "[]string", lambda text: tuple(text.split(",")))
 HOSTS = Kind("list of hosts", "string", lambda text: tuple(sorted(set(text.split(",")))))
 ORIGINS = Kind("URL list or `*`", "string", parse_origins)
-#: Lists that are one text with commas, in a file as well.
+#: List kinds that etcd writes as one comma-separated string, even in a YAML file.
 LISTS_IN_TEXT = (URLS, HOSTS, ORIGINS)
 _PLAIN_KINDS: dict[type, Kind[Any]] = {str: TEXT, bool: BOOLEAN, int: NUMBER}

@@ -1,7 +1,8 @@
 """The names that etcd 3.6 gave to its `--experimental-…` flags: plain flags and feature gates.
 
-Both spellings are accepted.  `resolve` turns the new ones into the old ones, under which the
-settings are defined.
+Both spellings are accepted. The settings are defined under the old names, and `resolve` converts
+the new names to them.
+
 Source: docs/configuration.md.
 """
 
@@ -16,7 +17,7 @@ from etcdpy.settings.kinds import Setting
 PREFIX = "experimental-"
 GATES_FLAG = "feature-gates"
 
-#: The old flag of each is `PREFIX` and its name.
+#: New flag names. The old name of each is `PREFIX` followed by the new one.
 RENAMED = (
     "bootstrap-defrag-threshold-megabytes",
     "compact-hash-check-time",
@@ -42,11 +43,11 @@ _KEYS = {
 }
 
 _OLD = {row.flag: row for row in FIELDS} | WITHOUT_EFFECT
-#: By flag.  They only describe how a value is read: `Config` has no field for them.
+#: The new names by flag. They only describe how a value is parsed; `Config` has no fields for them.
 NEW_NAMES: dict[str, Setting[object]] = {
     flag: Setting(
         None,
-        f"The same as --{PREFIX}{flag}.",
+        f"Same as --{PREFIX}{flag}.",
         _OLD[PREFIX + flag].kind,
         flag=flag,
         yaml=_KEYS.get(flag, flag),
@@ -56,9 +57,9 @@ NEW_NAMES: dict[str, Setting[object]] = {
 
 
 def resolve(values: Mapping[str, object]) -> dict[str, object]:
-    """Return values by flag with the old names only, and warn of new ones that have no effect.
+    """Return `values` with new flag names replaced by old ones, and warn about any without effect.
 
-    Raises: ConfigError, in etcd's words, if a setting is given under both names.
+    Raises: ConfigError, with etcd's message, if a setting is given under both names.
     """
     resolved = {flag: value for flag, value in values.items() if flag not in NEW_NAMES}
     for flag in (flag for flag in RENAMED if flag in values):
@@ -77,7 +78,7 @@ def resolve(values: Mapping[str, object]) -> dict[str, object]:
 
 
 def _apply_gates(gates: Mapping[str, bool], values: dict[str, object]) -> None:
-    """Set the flags that `gates` stand for.  Raises: ConfigError."""
+    """Set the flags that correspond to `gates` in `values`. Raises: ConfigError."""
     without_flag = []
     for name, (stage, flag) in GATES.items():
         everything = ALL_OF_STAGE[stage]

@@ -1,76 +1,77 @@
-"""The bytes of a configuration file as text, whatever program has saved it.
+"""Decodes the bytes of a configuration file, whichever program saved it.
 
-Editors, web pages and Windows put into a file what nobody sees: marks, other encodings, blanks that
-are none for YAML.  What can only mean one thing is read so; where a character could be several, the
-line is named and nothing is guessed.
+Editors, web pages and Windows tools add invisible differences: byte order marks, other encodings,
+and Unicode spaces that YAML does not treat as whitespace. Unambiguous cases are corrected. An
+ambiguous character is never guessed; the error names its line instead.
 """
 
 import codecs
 import re
 from dataclasses import dataclass
 
-#: How etcd's refusals begin: of what is no YAML, and of a value of another type.
-NO_YAML = "error converting YAML to JSON: yaml: "
+#: Prefixes of etcd's errors for invalid YAML and for a value of the wrong type.
+INVALID_YAML = "error converting YAML to JSON: yaml: "
 WRONG_TYPE = "error unmarshaling JSON: while decoding JSON: json: cannot unmarshal "
 
 _UTF16_MARKS = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
-#: What a byte becomes that is no UTF-8.
-_FOREIGN = re.compile("[\udc80-\udcff]")
-#: The beginning of a line in which a comment has begun; a `#` in quotes begins none.
+#: The surrogate escapes that invalid UTF-8 bytes are decoded to.
+_INVALID_BYTE = re.compile("[\udc80-\udcff]")
+#: Matches a line up to the start of a comment. A `#` after a quote does not count.
 _IN_COMMENT = re.compile(r"""(?:[^'"]*\s)?#""")
-#: What is in quotes, or a blank that is none for YAML: no-break, of some width, or of none.
-_QUOTED_OR_BLANK = re.compile(
+#: Matches a quoted string, or a Unicode space that YAML does not treat as whitespace: no-break,
+#: fixed-width or zero-width.
+_QUOTED_OR_SPACE = re.compile(
     r"""'[^'\n]*'|"[^"\n]*"|[\u00a0\u2000-\u200a\u202f\u205f\u3000]|[\u200b\u2060\ufeff]"""
 )
-_WIDTHLESS = "\u200b\u2060\ufeff"
+_ZERO_WIDTH = "\u200b\u2060\ufeff"
 
 
 @dataclass
 class ConfigFileError(Exception):
-    """Why a file can't be read: where, in words for who wrote it, and in etcd's."""
+    """A configuration file cannot be parsed: the line, our explanation and etcd's message."""
 
-    line: int  # from 1; 0 stands for the whole file
+    line: int  # 1-based; 0 means the whole file
     cause: str
-    etcds: str
+    etcd_message: str
 
 
 def decode(data: bytes) -> str:
-    """Return the text of a file.  Raises: FileProblem."""
+    """Return the text of a file. Raises: ConfigFileError."""
     if data.startswith(_UTF16_MARKS):
         try:
-            return _use_plain_blanks(data.decode("utf-16"))
+            return _normalise_spaces(data.decode("utf-16"))
         except UnicodeDecodeError:
-            cause = "it begins as UTF-16 and does not go on so"
-            raise ConfigFileError(0, cause, NO_YAML + "incomplete UTF-16 character") from None
+            cause = "the file has a UTF-16 byte order mark but is not valid UTF-16"
+            raise ConfigFileError(0, cause, INVALID_YAML + "incomplete UTF-16 character") from None
     if b"\0" in data:
         line = data.count(b"\n", 0, data.index(b"\0")) + 1
-        cause = "it has zero bytes, as UTF-16 without a mark has them: save the file as UTF-8"
-        raise ConfigFileError(line, cause, NO_YAML + "control characters are not allowed")
+        cause = "found a NUL byte, as in UTF-16 without a byte order mark: save the file as UTF-8"
+        raise ConfigFileError(line, cause, INVALID_YAML + "control characters are not allowed")
     text = data.removeprefix(codecs.BOM_UTF8).decode("utf-8", "surrogateescape")
-    return _use_plain_blanks(_without_foreign(text))
+    return _normalise_spaces(_replace_invalid_bytes(text))
 
 
-def _without_foreign(text: str) -> str:
-    """Return a text in which only comments had bytes that are no UTF-8.  Raises: FileProblem."""
-    for found in _FOREIGN.finditer(text):
+def _replace_invalid_bytes(text: str) -> str:
+    """Replace invalid UTF-8 bytes in comments. Raises: ConfigFileError if any are elsewhere."""
+    for found in _INVALID_BYTE.finditer(text):
         begin = text.rfind("\n", 0, found.start()) + 1
         if not _IN_COMMENT.match(text, begin, found.start()):
             line = text.count("\n", 0, begin) + 1
             cause = (
-                f"the byte 0x{ord(found.group()) - 0xDC00:02x} is not UTF-8, but of another"
-                " encoding, such as Windows-1252: save the file as UTF-8"
+                f"the byte 0x{ord(found.group()) - 0xDC00:02x} is not valid UTF-8 and may be"
+                " in another encoding, such as Windows-1252: save the file as UTF-8"
             )
-            raise ConfigFileError(line, cause, NO_YAML + "invalid leading UTF-8 octet")
-    return _FOREIGN.sub("\ufffd", text)
+            raise ConfigFileError(line, cause, INVALID_YAML + "invalid leading UTF-8 octet")
+    return _INVALID_BYTE.sub("\ufffd", text)
 
 
-def _use_plain_blanks(text: str) -> str:
-    """Return the text with blanks that YAML knows, but for what is in quotes."""
+def _normalise_spaces(text: str) -> str:
+    """Outside quotes, replace Unicode spaces with ASCII spaces and remove zero-width ones."""
 
     def replace(found: re.Match[str]) -> str:
         part = found.group()
         if part[0] in "'\"":
             return part
-        return "" if part in _WIDTHLESS else " "
+        return "" if part in _ZERO_WIDTH else " "
 
-    return _QUOTED_OR_BLANK.sub(replace, text)
+    return _QUOTED_OR_SPACE.sub(replace, text)

@@ -1,8 +1,9 @@
-"""From a YAML file to settings: its keys and types, and where in it something is wrong.
+"""Reads settings from a YAML file, and reports errors with their line numbers.
 
-People write these files by hand and by templates, which put numbers in quotes and lists where etcd
-has one text: whatever can only mean one thing is taken.  Where nothing does, etcd's own words stand
-behind ours, since they are what one finds on the web.
+These files are written by hand or from templates, which often quote numbers or use a list where
+etcd expects a string. Any unambiguous value is accepted. An error gives our explanation first and
+then etcd's message, because that is what users search the web for.
+
 Source: spec/v2/config.md section 3.
 """
 
@@ -28,37 +29,37 @@ from etcdpy.settings.flags.ignored import (
 from etcdpy.settings.kinds import BOOLEAN, DURATION, LISTS_IN_TEXT, TEXT, TEXTS, Kind, Setting
 from etcdpy.settings.renamed import GATES_FLAG, NEW_NAMES
 from etcdpy.settings.sources import UnloggedConfigError, settings_by_name
-from etcdpy.settings.yaml_encoding import NO_YAML, WRONG_TYPE, ConfigFileError, decode
+from etcdpy.settings.yaml_encoding import INVALID_YAML, WRONG_TYPE, ConfigFileError, decode
 from etcdpy.settings.yaml_nodes import FLOAT, json_type, line_of, parse, tag_of
 
-#: Maps in the file: what stands in them are settings of their own.
+#: Keys whose value is a nested map of settings.
 MAPS = frozenset(row.key[:at] for row in FIELDS for at, char in enumerate(row.key) if char == ".")
-#: The Go types that etcd names when such a map is something else.
+#: The Go types that etcd's error names when such a key does not hold a map.
 _STRUCTS = {
     "discovery-config": "v3discovery.DiscoveryConfig",
     "socket-options": "transport.SocketOpts",
 }
-#: Settings of a few words, and how etcd refuses others.
+#: Settings with a fixed set of values, and etcd's error message for any other value.
 CHOICES = {
     "discovery-fallback": "unexpected error setting up discovery-fallback flag: invalid value",
     "initial-cluster-state": "unexpected clusterState {}",
     "proxy": "unexpected error setting up proxyFlag: invalid value",
     "v2-deprecation": "invalid value {}",
 }
-#: Whose refusal in a file names another setting; etcd has it so, and scripts may match it.
+#: For these settings etcd's error names the wrong flag. We copy that, as scripts may match it.
 MISNAMED_URL_LIST = {"advertise-client-urls": "advertise-peer-urls"}
-#: Other keys of etcd 3.5 for settings that are here called as their flags.
+#: Alternative keys from etcd 3.5, mapped to the flag names that serve as keys here.
 _ALIASES = {
     "client-transport-security.allowed-cn": "client-cert-allowed-cn",
     "client-transport-security.allowed-hostname": "client-cert-allowed-hostname",
     "peer-transport-security.allowed-cn": "peer-cert-allowed-cn",
     "peer-transport-security.allowed-hostname": "peer-cert-allowed-hostname",
 }
-#: Texts with commas that may be written as lists.
+#: Comma-separated string settings that may also be written as YAML lists.
 _LISTS = ("initial-cluster", GATES_FLAG, *_ALIASES.values())
 _BY_KEY = {row.key: row for row in (*FIELDS, *NEW_NAMES.values())}
-#: A text between quotes that were copied from a page that sets them prettily.
-_PRETTY_QUOTED = re.compile(
+#: A string in typographic quotes, as copied from a web page.
+_TYPOGRAPHIC_QUOTES = re.compile(
     "[\u201c-\u201f\u2018-\u201b](.*)[\u201c-\u201f\u2018-\u201b\"']", re.DOTALL
 )
 _YES = {"yes": "true", "on": "true", "no": "false", "off": "false"}
@@ -67,9 +68,9 @@ log = logging.getLogger("etcdpy.etcdmain")
 
 
 def values_of_file(path: str) -> dict[str, object]:
-    """Return settings by field name from a YAML file.
+    """Return the settings in a YAML file, by field name.
 
-    Raises: ConfigError where it can't be read; BareRefusalError.
+    Raises: ConfigError if the file cannot be read or parsed; UnloggedConfigError.
     """
     try:
         data = Path(path).read_bytes()
@@ -79,24 +80,24 @@ def values_of_file(path: str) -> dict[str, object]:
         root = parse(decode(data))
         return {} if root is None else _values_of(root, path)
     except ConfigFileError as problem:
-        raise ConfigError(_words_of(problem, path)) from None
+        raise ConfigError(_format_error(problem, path)) from None
 
 
-def _words_of(problem: ConfigFileError, path: str) -> str:
+def _format_error(problem: ConfigFileError, path: str) -> str:
     place = f"{path}, line {problem.line}" if problem.line else path
-    return f"{place}: {problem.cause} ({problem.etcds})"
+    return f"{place}: {problem.cause} ({problem.etcd_message})"
 
 
 def _values_of(root: yaml.MappingNode, path: str) -> dict[str, object]:
     """Raises: FileProblem; ConfigError; BareRefusalError."""
     given: dict[str, tuple[str, yaml.Node]] = {}
     for key, node in _entries(root):
-        name = key.lower()  # Go's decoder does not mind the case of a key
+        name = key.lower()  # Go's decoder matches keys case-insensitively
         name = _ALIASES.get(name, name)
         if name in given:
-            _, former = given[name]
-            words = 'the configuration file sets "%s" twice: line %d counts, line %d does not'
-            log.warning(words, key, line_of(node), line_of(former))
+            _, earlier = given[name]
+            message = 'the configuration file sets "%s" twice: using line %d, ignoring line %d'
+            log.warning(message, key, line_of(node), line_of(earlier))
         given[name] = key, node
     by_flag: dict[str, object] = {}
     for name, (key, node) in sorted(given.items()):
@@ -109,18 +110,18 @@ def _values_of(root: yaml.MappingNode, path: str) -> dict[str, object]:
         elif row is None:
             hint = _explain_unknown(name)
             log.warning('the configuration file sets "%s", which is ignored%s', key, hint)
-        elif not _is_left_out(row, node):
+        elif not _selects_default(row, node):
             by_flag[row.flag] = _read(row, node, path)
     values = settings_by_name(by_flag)
     if values.get("initial_cluster") == DEFAULT_INITIAL_CLUSTER and (
         values.get("discovery") or values.get("discovery_srv") or values.get("discovery_token")
     ):
-        del values["initial_cluster"]  # etcd cannot tell whether it was written
+        del values["initial_cluster"]  # etcd cannot distinguish this value from the default
     return values
 
 
 def _entries(root: yaml.MappingNode, prefix: str = "") -> Iterator[tuple[str, yaml.Node]]:
-    """Yield each key as it is written, `map.key` in a map, with its value.  Raises: FileProblem."""
+    """Yield each key as written (`map.key` if nested) with its value. Raises: ConfigFileError."""
     for key, node in root.value:
         name = prefix + _read_key(key)
         if name.lower() not in MAPS or tag_of(node) == "null":
@@ -128,28 +129,28 @@ def _entries(root: yaml.MappingNode, prefix: str = "") -> Iterator[tuple[str, ya
         elif isinstance(node, yaml.MappingNode):
             yield from _entries(node, f"{name}.")
         else:
-            cause = f"{name} has settings of its own: they stand below it, indented"
+            cause = f"{name} must be a map: indent its settings below it"
             struct = _STRUCTS.get(name.partition(".")[0], "embed.securityConfig")
-            etcds = _cannot_unmarshal(json_type(node), f"configYAML.{name}", struct)
-            raise ConfigFileError(line_of(node), cause, etcds)
+            etcd_message = _cannot_unmarshal(json_type(node), f"configYAML.{name}", struct)
+            raise ConfigFileError(line_of(node), cause, etcd_message)
 
 
 def _read_key(node: yaml.Node) -> str:
     """Raises: FileProblem."""
     if not isinstance(node, yaml.ScalarNode):
-        cause = "a key is no text, as where a template's {{ }} was not filled in"
-        raise ConfigFileError(line_of(node), cause, NO_YAML + "invalid map key")
+        cause = "a key is not a string: check for an unexpanded {{ }} template placeholder"
+        raise ConfigFileError(line_of(node), cause, INVALID_YAML + "invalid map key")
     return _plain(node)
 
 
-def _is_left_out(row: Setting[object], node: yaml.Node) -> bool:
-    """Tell whether an empty text stands for the default."""
+def _selects_default(row: Setting[object], node: yaml.Node) -> bool:
+    """Return whether the value is an empty string that selects the setting's default."""
     is_empty = isinstance(node, yaml.ScalarNode) and not node.value
     return is_empty and (row.kind in LISTS_IN_TEXT or row.flag in CHOICES)
 
 
 def _explain_unknown(name: str) -> str:
-    """Return what was probably meant by a key that there is not."""
+    """Return a hint for an unknown key, such as the key that was probably meant; may be empty."""
     old = explain_old(name)
     if old:
         return f"; {old}"
@@ -158,37 +159,37 @@ def _explain_unknown(name: str) -> str:
         key = row.key
         if name == row.flag or (last == key.rpartition(".")[2] and last != name):
             outer, _, inner = key.rpartition(".")
-            return f': "{inner}" stands below {outer}' if outer else f': "{key}" stands in no map'
+            return f': put "{inner}" under {outer}' if outer else f': "{key}" is a top-level key'
         if name == key.rpartition(".")[2]:
-            return f": it stands below {key.rpartition('.')[0]}"
+            return f": it belongs under {key.rpartition('.')[0]}"
     close = difflib.get_close_matches(last, [*_BY_KEY, *WITHOUT_EFFECT], 1, 0.8)
-    return f': is it "{close[0]}"?' if close else ""
+    return f': did you mean "{close[0]}"?' if close else ""
 
 
 # Values
 
 
 def _read(setting: Setting[object], node: yaml.Node, path: str) -> object:
-    """Return the value of a setting.
+    """Return the parsed value of a setting.
 
-    Raises: FileProblem where its type is another; BareRefusalError where a text can't be read.
+    Raises: ConfigFileError if it has the wrong type; UnloggedConfigError if a string is invalid.
     """
     try:
         return _read_kind(setting, node)
-    except UrlError as refusal:
+    except UrlError as error:
         name = MISNAMED_URL_LIST.get(setting.flag, setting.flag)
-        cause, etcds = str(refusal), f"unexpected error setting up {name}: {refusal}"
+        cause, etcd_message = str(error), f"unexpected error setting up {name}: {error}"
     except ValueError as error:
         if setting.flag == GATES_FLAG and not isinstance(node, yaml.MappingNode):
             raise ConfigFileError(line_of(node), f"{GATES_FLAG} is invalid", str(error)) from None
         if setting.flag not in CHOICES or not isinstance(node, yaml.ScalarNode):
-            raise _refuse_type(setting, node) from None
+            raise _type_error(setting, node) from None
         shown = go_quote(node.value)
-        cause = f"it is {setting.kind.name}, not {shown}"
-        etcds = CHOICES[setting.flag].format(shown)
-    problem = ConfigFileError(line_of(node), f"{setting.flag}: {cause}", etcds)
-    if etcds.startswith("unexpected error"):
-        raise UnloggedConfigError(_words_of(problem, path))
+        cause = f"must be {setting.kind.name}, not {shown}"
+        etcd_message = CHOICES[setting.flag].format(shown)
+    problem = ConfigFileError(line_of(node), f"{setting.flag}: {cause}", etcd_message)
+    if etcd_message.startswith("unexpected error"):
+        raise UnloggedConfigError(_format_error(problem, path))
     raise problem
 
 
@@ -205,43 +206,43 @@ def _read_kind(setting: Setting[object], node: yaml.Node) -> object:
     text = _plain(node)
     if kind is TEXTS and not text:
         return ()
-    return kind.parse(_as_in_a_flag(kind, text))
+    return kind.parse(_to_flag_syntax(kind, text))
 
 
-def _as_in_a_flag(kind: Kind[object], text: str) -> str:
-    """Return a value that only a file may write so as a flag has it.  Raises: ValueError."""
+def _to_flag_syntax(kind: Kind[object], text: str) -> str:
+    """Convert YAML-only spellings of a value to the syntax of a flag. Raises: ValueError."""
     if kind is BOOLEAN:
         return _YES.get(text.lower(), text)
-    if kind is DURATION:  # etcd's file has nanoseconds
+    if kind is DURATION:  # in etcd's file a bare number means nanoseconds
         text = text.strip()
         return f"{text}ns" if text.lstrip("-").isdigit() else text
     if kind.name == "number":
         text = text.strip()
         if not re.fullmatch(FLOAT, text) or text.strip("+-").isdigit():
             return text.removeprefix("+")
-        if not float(text).is_integer():  # nor is it, if it is too large
+        if not float(text).is_integer():  # also true of a value that overflows to infinity
             raise ValueError("a fraction")
         return str(int(float(text)))
-    # An `off` that is in no quotes is a boolean for YAML, and written in any case.
+    # YAML reads an unquoted `off` as a boolean, so users write it in upper or lower case.
     return text.lower() if text.lower() in _YES and kind not in (TEXT, TEXTS) else text
 
 
 def _plain(node: yaml.Node) -> str:
-    """Return a text as it was written, without quotes that YAML does not know as such.
+    """Return a scalar as it was written, with any typographic quotes around it removed.
 
-    Raises: ValueError where there is none.
+    Raises: ValueError if the node is not a scalar.
     """
     if not isinstance(node, yaml.ScalarNode):
-        raise ValueError("no text")
+        raise ValueError("not a scalar")
     if tag_of(node) == "null":
         return ""
     text = str(node.value)
-    pretty = _PRETTY_QUOTED.fullmatch(text) if not node.style else None
+    pretty = _TYPOGRAPHIC_QUOTES.fullmatch(text) if not node.style else None
     return pretty[1] if pretty else text
 
 
-def _refuse_type(setting: Setting[object], node: yaml.Node) -> ConfigFileError:
-    """Return the refusal of a value that is none of its setting's."""
+def _type_error(setting: Setting[object], node: yaml.Node) -> ConfigFileError:
+    """Return the error for a value whose type does not match its setting."""
     found = json_type(node)
     if found == "number" and setting.kind.yaml_type not in ("bool", "string", "[]string"):
         found = f"number {node.value}"
@@ -249,7 +250,7 @@ def _refuse_type(setting: Setting[object], node: yaml.Node) -> ConfigFileError:
     shown = _SHAPES.get(type(node)) or go_quote(node.value)
     return ConfigFileError(
         line_of(node),
-        f"{setting.key} has to be {_WANTED.get(setting.kind.yaml_type, 'a text')}, not {shown}",
+        f"{setting.key} must be {_WANTED.get(setting.kind.yaml_type, 'a string')}, not {shown}",
         _cannot_unmarshal(found, f"{struct}.{setting.key}", setting.kind.yaml_type),
     )
 
@@ -262,7 +263,7 @@ _SHAPES: dict[type, str] = {yaml.SequenceNode: "a list", yaml.MappingNode: "a ma
 _WANTED = {
     "[]string": "a list",
     "bool": "true or false",
-    "time.Duration": "a time such as 5s",
+    "time.Duration": "a duration such as 5s",
     **dict.fromkeys(("int", "int64"), "a whole number"),
     **dict.fromkeys(("uint", "uint32", "uint64"), "a whole number, 0 or more"),
 }

@@ -1,7 +1,8 @@
-"""YAML as etcd reads it, with the line of each value; what is no YAML is said in plain words.
+"""Parses YAML as etcd does, keeps line numbers, and explains syntax errors in plain words.
 
-The document is taken as nodes, not as objects: a node has its line, and the text as it was written,
-so that `name: 010` is a name and not an 8.
+The document is loaded as nodes instead of Python objects. A node keeps its line number and its
+original text, so `name: 010` yields the name "010" and not the number 8.
+
 Source: spec/v2/config.md section 3.
 """
 
@@ -11,36 +12,36 @@ from typing import Any
 
 import yaml
 
-from etcdpy.settings.yaml_encoding import NO_YAML, WRONG_TYPE, ConfigFileError
+from etcdpy.settings.yaml_encoding import INVALID_YAML, WRONG_TYPE, ConfigFileError
 
 log = logging.getLogger("etcdpy.etcdmain")
 
 FLOAT = r"[-+]?(?:\.[0-9]+|[0-9]+(?:\.[0-9]*)?)(?:[eE][-+]?[0-9]+)?"
-#: A colon that is followed by its value at once, which makes it a part of one long word.
-_NO_BLANK = re.compile(r"^[ -]*[A-Za-z][\w-]*:[^\s/]", re.MULTILINE)
-#: What libyaml says, and what has happened then.
+#: A key whose colon is not followed by a space, so that YAML reads key and value as one word.
+_MISSING_SPACE = re.compile(r"^[ -]*[A-Za-z][\w-]*:[^\s/]", re.MULTILINE)
+#: Fragments of libyaml's error messages, and the likely cause of each.
 _CAUSES = {
-    "mapping values are not allowed": "there is a second `: `, or the line is indented further than"
-    " the one before",
-    "did not find expected key": "the line is indented otherwise than those before, or a quote is"
+    "mapping values are not allowed": "the line has a second `: `, or is indented more than"
+    " the previous line",
+    "did not find expected key": "the indentation differs from the previous lines, or a quote is"
     " not closed",
-    "could not find expected ':'": "there is no `key: value`, with a blank after the colon",
-    "found unexpected end of stream": "a quote is opened here and not closed; “ and ” close none",
-    "did not find expected node content": "a bracket here has no counterpart",
-    "did not find expected ',' or": "a bracket here has no counterpart",
+    "could not find expected ':'": "expected `key: value`, with a space after the colon",
+    "found unexpected end of stream": "a quote opened here is not closed (“ and ” do not count)",
+    "did not find expected node content": "a bracket on this line is unmatched",
+    "did not find expected ',' or": "a bracket on this line is unmatched",
     "expected alphabetic or numeric character": "a value that begins with * or & needs quotes",
     "found undefined alias": "a value that begins with * needs quotes",
     "expected <document start>": "the line is indented less than the first one",
-    "found unknown escape character": "a backslash in double quotes: use single ones",
-    "control characters are not allowed": "there is a control character",
+    "found unknown escape character": "invalid escape in double quotes: use single quotes",
+    "control characters are not allowed": "the line contains a control character",
 }
-#: These are found at the end of what begins at the line that is to be named.
+#: libyaml detects these errors at the end of a construct; we report the line where it starts.
 _OPEN = ("unexpected end of stream", "expected node content", "expected ',' or", "expected ':'")
 _TAGS = ("null", "bool", "int", "float", "str", "seq", "map")
 _JSON_TYPES = {"bool": "bool", "int": "number", "float": "number", "seq": "array", "map": "object"}
 
-#: YAML's scalars as Go's decoder resolves them: no dates, no base 60, `1e3` is a number.  Built
-#: on libyaml where PyYAML has it: etcd's refusals are libyaml's.
+#: Resolves scalars as Go's decoder does: no dates, no base 60, and `1e3` is a number. Uses libyaml
+#: if PyYAML has it, because etcd's error messages come from libyaml.
 _Loader: Any = type(
     "_Loader",
     (getattr(yaml, "CSafeLoader", yaml.SafeLoader),),
@@ -57,31 +58,33 @@ for _tag, _pattern in (
 
 
 def line_of(node: yaml.Node) -> int:
-    """Return the line in which a node begins, from 1."""
+    """Return the 1-based line on which a node starts."""
     return int(node.start_mark.line) + 1
 
 
 def tag_of(node: yaml.Node) -> str:
-    """Return what a node is for Go's decoder: `null`, `bool`, `int`, `float`, `str`, `seq`, `map`.
+    """Return a node's type as Go sees it: `null`, `bool`, `int`, `float`, `str`, `seq` or `map`.
 
-    Raises: FileProblem for what only a program could make of it.
+    Raises: ConfigFileError for any other tag, such as an application-specific one.
     """
     tag = str(node.tag).removeprefix("tag:yaml.org,2002:")
     if tag not in _TAGS:
         problem = f"could not determine a constructor for the tag '{node.tag}'"
-        raise ConfigFileError(line_of(node), f"{tag} stands for nothing here", NO_YAML + problem)
+        raise ConfigFileError(
+            line_of(node), f"the tag {tag} is not supported", INVALID_YAML + problem
+        )
     return tag
 
 
 def json_type(node: yaml.Node) -> str:
-    """Return what JSON calls the type of a node."""
+    """Return the JSON name of a node's type."""
     return _JSON_TYPES.get(tag_of(node), "string")
 
 
 def parse(text: str) -> yaml.MappingNode | None:
-    """Return the first document, merged with what it refers to; None if it is empty.
+    """Return the first YAML document with its merge keys resolved, or None if it is empty.
 
-    Raises: FileProblem, with the line that libyaml names.
+    Raises: ConfigFileError, with the line that libyaml reports.
     """
     loader = _Loader(text)
     try:
@@ -89,26 +92,26 @@ def parse(text: str) -> yaml.MappingNode | None:
         for node in _maps(root):
             loader.flatten_mapping(node)
         if loader.check_node():
-            log.warning("the configuration file has a second document, after `---`: it is ignored")
+            log.warning("ignoring the second YAML document (after `---`) in the configuration file")
     except yaml.MarkedYAMLError as error:
         raise _explain(error, text) from None
     except yaml.reader.ReaderError as error:
         line = text.encode()[: int(error.position)].count(b"\n") + 1
         reason = str(error.reason)
-        raise ConfigFileError(line, _CAUSES.get(reason, reason), NO_YAML + reason) from None
+        raise ConfigFileError(line, _CAUSES.get(reason, reason), INVALID_YAML + reason) from None
     finally:
         loader.dispose()
     if root is None or tag_of(root) == "null":
         return None
     if not isinstance(root, yaml.MappingNode):
         cause = _CAUSES["could not find expected ':'"]
-        etcds = f"{WRONG_TYPE}{json_type(root)} into Go value of type embed.configYAML"
-        raise ConfigFileError(line_of(root), cause, etcds)
+        etcd_message = f"{WRONG_TYPE}{json_type(root)} into Go value of type embed.configYAML"
+        raise ConfigFileError(line_of(root), cause, etcd_message)
     return root
 
 
 def _maps(root: yaml.Node | None) -> list[yaml.MappingNode]:
-    """Return the document's map, and the maps in it: no setting is deeper."""
+    """Return the top-level map and the maps directly inside it."""
     if not isinstance(root, yaml.MappingNode):
         return []
     return [root, *(inner for _, inner in root.value if isinstance(inner, yaml.MappingNode))]
@@ -120,25 +123,25 @@ def _explain(error: yaml.MarkedYAMLError, text: str) -> ConfigFileError:
     is_open = any(part in problem for part in _OPEN)
     mark = marks[-1 if is_open else 0]
     lines = text.split("\n")[: mark.line + 1]
-    while len(lines) > 1 and not lines[-1].strip():  # found at the end of all: nobody looks there
+    while len(lines) > 1 and not lines[-1].strip():  # report the last line that is not blank
         lines.pop()
     here, line = lines[-1], len(lines)
     cause = next(
-        (words for part, words in _CAUSES.items() if part in problem), "it is no YAML here"
+        (message for part, message in _CAUSES.items() if part in problem), "invalid YAML syntax"
     )
     if "cannot start any token" in problem:
         if "\t" in here[: len(here) - len(here.lstrip())]:
-            cause = "the line is indented with a tab: use blanks"
+            cause = "the line is indented with a tab: use spaces"
         else:
             cause = f"a value that begins with {here[mark.column : mark.column + 1]} needs quotes"
-    elif glued := _NO_BLANK.search("\n".join(lines)):
+    elif glued := _MISSING_SPACE.search("\n".join(lines)):
         line = text.count("\n", 0, glued.end()) + 1
-        cause = "there is no blank after the colon"
-    return ConfigFileError(line, cause, f"{NO_YAML}{_etcds_line(error)}{problem}")
+        cause = "a space is missing after the colon"
+    return ConfigFileError(line, cause, f"{INVALID_YAML}{_etcd_line_prefix(error)}{problem}")
 
 
-def _etcds_line(error: yaml.MarkedYAMLError) -> str:
-    """Return where it went wrong, counted as etcd counts: the scanner's lines from 1."""
+def _etcd_line_prefix(error: yaml.MarkedYAMLError) -> str:
+    """Return the `line N: ` prefix of etcd's message, which is 1-based only for scanner errors."""
     marks = (error.problem_mark, error.context_mark)
     line = next((mark.line for mark in marks if mark is not None and mark.line), 0)
     if line and isinstance(error, yaml.scanner.ScannerError):

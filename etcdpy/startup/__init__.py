@@ -1,8 +1,10 @@
-"""Start-up: from settings and what is on disk to a member that can run.
+"""Start-up: prepares a member from its settings and data directory, before Raft starts.
 
-`member_or_proxy` tells which a process is, `securing` makes their TLS, and `exposure` says which
-files others can reach; `bootstrap` decides whether this member founds a cluster, joins one or
-restarts, with the help of `discovery` and `domain` (who the founders are), `joining` (what the
-others say), `resolving` (whether two lists of URLs lead to the same places) and `recovering`
-(`--force-new-cluster`).  All of it is done before the first entry is proposed.
+`member_or_proxy` determines the role of the process, `tls_setup` builds its TLS configuration, and
+`file_permissions` warns about files that other users can access.
+
+`bootstrap` decides whether the member creates a cluster, joins one or restarts. It finds the
+initial members through `discovery`, `v3_discovery` or `dns_discovery`, queries running members
+through `joining`, and compares peer URLs with `url_comparison`. On a restart, `loading` reads the
+data and `disaster_recovery` implements `--force-new-cluster`. `from_backup` restores a backup.
 """

@@ -1,9 +1,10 @@
-"""From the settings and what is on disk to one start-up decision: found, join, or restart.
+"""Decides whether a member creates a new cluster, joins a running one or restarts.
 
-A directory with a log restarts and ignores every `initial-*` setting, as etcd does; one without
-founds the cluster that `--initial-cluster` names, or joins it.  The ids of founders are derived,
-never drawn, so that members that were given the same settings agree on them before they have
-spoken; a joiner's is the one that the running cluster has given it.
+As in etcd, a member with a WAL restarts and ignores all `initial-*` settings. A member without one
+creates or joins the cluster in `--initial-cluster`. The founders (the initial members of a new
+cluster) derive their IDs from the settings, so they agree on them without communicating. A joining
+member uses the ID that the running cluster assigned to it.
+
 Source: spec/v2/cluster.md sections 1 and 2, spec/v2/members.md section 1.
 """
 
@@ -51,7 +52,7 @@ from etcdpy.tree.tree import Tree
 
 log = logging.getLogger("etcdpy.etcdserver")
 
-#: What makes the states of this release's machines from a snapshot.
+#: The classes that rebuild each state machine from a snapshot.
 RESTORERS: Restorers = {
     tree_machine.NUMBER: tree_machine.ClusterRestorer,
     keys_machine.NUMBER: KeysRestorer,
@@ -59,26 +60,26 @@ RESTORERS: Restorers = {
 
 
 def restorers_of(data_dir: DataDir) -> Restorers:
-    """Return RESTORERS for a member: its keys may have a history that memory has no room for."""
+    """Return `RESTORERS`, set up to spill v3 history that exceeds memory to the data directory."""
     restore_keys = partial(KeysRestorer, partial(new_shelf, data_dir))
     return {**RESTORERS, keys_machine.NUMBER: restore_keys}
 
 
 @dataclass(frozen=True, slots=True)
 class NewCluster:
-    """The cluster to found: the same value on each of its members but for `local_id`."""
+    """The cluster to create. All of its members compute the same value, except for `local_id`."""
 
     local_id: int
-    founders: tuple[Member, ...]  # ascending by id, with names
+    founders: tuple[Member, ...]  # sorted by ID, with names
 
     @property
     def cluster_id(self) -> int:
-        """What the founders' ids make it."""
+        """The cluster ID, derived from the founders' IDs."""
         return derive_cluster_id(founder.id for founder in self.founders)
 
 
 def derive_members(initial_cluster: Mapping[str, Sequence[str]], token: str) -> tuple[Member, ...]:
-    """Return the members of `--initial-cluster` with the ids that founders have, ascending."""
+    """Return the members of `--initial-cluster` with their derived IDs, sorted by ID."""
     members = (
         Member(derive_member_id(urls, token), tuple(sorted(urls)), name)
         for name, urls in initial_cluster.items()
@@ -94,7 +95,7 @@ async def plan_new_cluster(
 ) -> NewCluster:
     """Return the cluster that the settings describe.
 
-    Raises: ConfigError, with etcd's texts, where they contradict each other.
+    Raises: ConfigError, with etcd's message, if the settings are inconsistent.
     """
     _check_own_name(name, initial_cluster)
     await _check_own_urls(name, initial_cluster[name], advertised_peer_urls)
@@ -111,7 +112,7 @@ def _check_own_name(name: str, initial_cluster: Mapping[str, Sequence[str]]) -> 
 
 
 async def _check_own_urls(name: str, listed: Sequence[str], advertised: Sequence[str]) -> None:
-    """Refuse a member whose two settings name different peer URLs."""
+    """Check that `--initial-cluster` lists the peer URLs that this member advertises."""
     own, announced = sorted(listed), sorted(advertised)
     difference = await find_difference(announced, own, resolve_deadline())
     if not difference:
@@ -143,36 +144,36 @@ def _check_distinct_urls(
         raise ConfigError(f"{kind} cluster {','.join(pairs)} has duplicate url")
 
 
-# The decision
+# Creating, joining or restarting
 
 
 @dataclass(frozen=True, slots=True)
 class StartUp:
-    """What a member starts with: who it is, its log, and the states at the newest snapshot."""
+    """A member's initial state: its identity, its storage, and the newest snapshot's contents."""
 
     member_id: int
     cluster_id: int
     data_dir: DataDir
     storage: Storage
     tree: Tree
-    states: Mapping[int, Any]  # of the other machines, by number, as far as they had commands
+    states: Mapping[int, Any]  # of the other state machines that have data, by number
     level: int
-    is_new: bool  # it has no log yet, or only its founders
-    is_forced: bool = False  # `--force-new-cluster` has made it a cluster of one
+    is_new: bool  # the log is empty or holds only the entries that add the founders
+    is_forced: bool = False  # `--force-new-cluster` has made this a one-member cluster
     findings: tuple[Finding, ...] = ()
-    # The other members, as a joiner has heard of them before its own log tells it.
+    # The other members as a peer reported them, for use until a joiner's own log lists them.
     remotes: tuple[Member, ...] = ()
     has_v2_quota: bool = True  # as in `Identity`
 
 
 async def start_up(config: Config, data_dir: DataDir, tls: ClientTls | None = None) -> StartUp:
-    """Found or join the cluster that `config` describes, or go on with what `data_dir` holds.
+    """Create or join the cluster that `config` describes, or restart from `data_dir`.
 
-    `tls` is that with which peers are asked.
-    Disk work blocks the loop: nothing else runs on it yet.  Nothing is written to the disk before
-    all settings, and all that other members say, are found to be right.
-    Raises: ConfigError for settings that can't found a cluster or join one; FatalError for a disk
-        that can't be used or that holds what this version can't read.
+    `tls` is used for requests to peers. Disk I/O blocks the event loop, on which nothing else runs
+    yet. Nothing is written until all settings and all responses from peers have been validated.
+
+    Raises: ConfigError if the settings do not allow creating or joining a cluster; FatalError if
+        the disk is unusable or holds data that this release cannot read.
     """
     limits = Limits(wals_max=config.max_wals, snapshots_max=config.max_snapshots)
     if not data_dir.is_fresh:
@@ -182,25 +183,25 @@ async def start_up(config: Config, data_dir: DataDir, tls: ClientTls | None = No
     plan = await plan_founding(config)
     if config.discovery_token:
         # Before the check below: the registry also accepts a member that has lost its data.
-        plan = await _meet(config, plan)
-    others = _peer_urls_but_of(config.name, plan.founders)
+        plan = await _discover(config, plan)
+    others = _other_peer_urls(config.name, plan.founders)
     if await is_bootstrapped(plan.local_id, others, tls):
         raise ConfigError(f"member {plan.local_id:x} has already been bootstrapped")
     if config.discovery:
-        plan = await _meet(config, plan)
+        plan = await _discover(config, plan)
     start = _create(Identity(plan.local_id, plan.cluster_id), data_dir, limits)
     write_founders(start.storage, plan)
     return start
 
 
 def _create(
-    who: "Identity", data_dir: DataDir, limits: Limits, remotes: tuple[Member, ...] = ()
+    identity: "Identity", data_dir: DataDir, limits: Limits, remotes: tuple[Member, ...] = ()
 ) -> StartUp:
-    """Create the store of a member that knows nothing yet, and return what it starts with."""
-    storage = Storage.create(data_dir, who.encode(), limits)
+    """Create empty storage for a new member and return its initial state."""
+    storage = Storage.create(data_dir, identity.encode(), limits)
     return StartUp(
-        who.member_id,
-        who.cluster_id,
+        identity.member_id,
+        identity.cluster_id,
         data_dir,
         storage,
         Tree(),
@@ -208,12 +209,12 @@ def _create(
         V2,
         is_new=True,
         remotes=remotes,
-        has_v2_quota=who.has_v2_quota,
+        has_v2_quota=identity.has_v2_quota,
     )
 
 
 async def plan_founding(config: Config) -> NewCluster:
-    """Return the cluster to found; with `--discovery` that of this member, before it meets others.
+    """Return the cluster to create. With a discovery service, it holds only this member so far.
 
     Raises: ConfigError.
     """
@@ -226,7 +227,8 @@ async def plan_founding(config: Config) -> NewCluster:
 
 
 async def _initial_cluster(config: Config) -> Mapping[str, Sequence[str]]:
-    """Return the peer URLs of the founders by name, as far as they are known without meeting them.
+    """Return the founders' peer URLs by name, as far as known before contacting a discovery
+    service.
 
     Raises: ConfigError.
     """
@@ -243,31 +245,33 @@ def _token(config: Config) -> str:
     return config.discovery or config.discovery_token or config.initial_cluster_token
 
 
-async def _meet(config: Config, alone: NewCluster) -> NewCluster:
+async def _discover(config: Config, alone: NewCluster) -> NewCluster:
     """Register with the discovery service and return the whole cluster.  Raises: ConfigError."""
     pairs = sorted(f"{m.name}={url}" for m in alone.founders for url in m.peer_urls)
     own = ",".join(pairs)
     if config.discovery_token:
-        met = await join_v3_cluster(config, alone.local_id, own)
+        discovered = await join_v3_cluster(config, alone.local_id, own)
     else:
-        met = await join_cluster(config.discovery, config.discovery_proxy, alone.local_id, own)
-    return _plan_of_met(config, alone, met)
+        discovered = await join_cluster(
+            config.discovery, config.discovery_proxy, alone.local_id, own
+        )
+    return _plan_of_discovered(config, alone, discovered)
 
 
-def _plan_of_met(config: Config, alone: NewCluster, met: str) -> NewCluster:
-    """Raises: ConfigError if two of those that met have one URL."""
-    initial_cluster = parse_initial_cluster(met)
+def _plan_of_discovered(config: Config, alone: NewCluster, discovered: str) -> NewCluster:
+    """Return the cluster that discovery found. Raises: ConfigError if two members share a URL."""
+    initial_cluster = parse_initial_cluster(discovered)
     _check_distinct_urls(initial_cluster, "discovery")
     return NewCluster(alone.local_id, derive_members(initial_cluster, _token(config)))
 
 
-def _peer_urls_but_of(name: str, listed: Iterable[Member]) -> list[str]:
-    """Return where the other members of `--initial-cluster` can be asked, ascending."""
+def _other_peer_urls(name: str, listed: Iterable[Member]) -> list[str]:
+    """Return the sorted peer URLs of all listed members except `name`."""
     return sorted(url for member in listed if member.name != name for url in member.peer_urls)
 
 
 def write_founders(storage: Storage, plan: NewCluster) -> None:
-    """Make the first entries durable: the founders, added in term 1."""
+    """Durably write the first log entries, which add the founders in term 1."""
     changes = [change_to_add(founder) for founder in plan.founders]
     entries = bootstrap_entries(changes)
     hard_state = bootstrap_hard_state(entries)
@@ -278,26 +282,26 @@ def write_founders(storage: Storage, plan: NewCluster) -> None:
 async def _join(
     config: Config, data_dir: DataDir, limits: Limits, tls: ClientTls | None
 ) -> StartUp:
-    """Begin with an empty log, which the leader of the running cluster will fill."""
+    """Join a running cluster with an empty log, which the leader will fill."""
     initial_cluster = await _initial_cluster(config)
     _check_own_name(config.name, initial_cluster)
     _check_distinct_urls(initial_cluster)
     if config.discovery or config.discovery_token:
         raise ConfigError("discovery URL should not be set when joining existing initial cluster")
     listed = derive_members(initial_cluster, config.initial_cluster_token)
-    running = await find_running_cluster(_peer_urls_but_of(config.name, listed), tls)
+    running = await find_running_cluster(_other_peer_urls(config.name, listed), tls)
     member_id = await find_local_id(running, config.name, listed)
     await check_compatible(running, member_id, tls)
     remotes = tuple(member for member in running.members if member.id != member_id)
     if any(member.name for member in running.members if member.id == member_id):
-        # It has voted and acknowledged entries, of which it knows nothing any more: majorities
-        # that counted on it would be none.
+        # This member has run before and has lost the votes and entries that it acknowledged.
+        # Rejoining under the same ID would break the quorums that counted them.
         raise ConfigError(
             f"member {member_id:x} has already been bootstrapped;"
             " if its data is lost, remove it from the cluster and add it again"
         )
-    who = Identity(member_id, running.id, is_joiner=True, has_v2_quota=running.has_v2_quota)
-    return _create(who, data_dir, limits, remotes)
+    identity = Identity(member_id, running.id, is_joiner=True, has_v2_quota=running.has_v2_quota)
+    return _create(identity, data_dir, limits, remotes)
 
 
 async def _restart(config: Config, data_dir: DataDir, limits: Limits) -> StartUp:
@@ -313,7 +317,8 @@ async def _restart(config: Config, data_dir: DataDir, limits: Limits) -> StartUp
     identity = Identity.decode(recovered.metadata, data_dir)
     _, meta = storage.initial_state()
     if storage.last_index() == 0 and not identity.is_joiner:
-        # Killed between the creation of the log and its first entries: nobody was answered yet.
+        # The process was killed after creating the WAL but before writing its first entries. It has
+        # responded to no request yet, so the bootstrap can be repeated.
         write_founders(storage, await _plan_again(config, identity, data_dir))
     tree = states.pop(tree_machine.NUMBER) if meta.index else Tree()
     if config.force_new_cluster:
@@ -334,49 +339,52 @@ async def _restart(config: Config, data_dir: DataDir, limits: Limits) -> StartUp
 
 
 async def _plan_again(config: Config, found: "Identity", data_dir: DataDir) -> NewCluster:
-    """Return the plan that an interrupted founding had.
+    """Return the cluster that an interrupted bootstrap was creating.
 
-    Raises: ConfigError if the settings have another one now.
+    Raises: ConfigError if the settings now describe a different cluster.
     """
     plan = await plan_founding(config)
-    if config.discovery:  # where it has registered already
-        met = await find_cluster(config.discovery, config.discovery_proxy)
-        plan = _plan_of_met(config, plan, met)
+    if config.discovery:  # the member has already registered there
+        discovered = await find_cluster(config.discovery, config.discovery_proxy)
+        plan = _plan_of_discovered(config, plan, discovered)
     elif config.discovery_token and plan.local_id == found.member_id:
-        plan = await _meet(config, plan)
+        plan = await _discover(config, plan)
     if (plan.local_id, plan.cluster_id) != (found.member_id, found.cluster_id):
         raise ConfigError(
             f"{data_dir.path} was created for member {found.member_id:x} of cluster"
-            f" {found.cluster_id:x}, the settings now name member {plan.local_id:x} of cluster"
-            f" {plan.cluster_id:x}; start with the settings of then, or remove the directory"
+            f" {found.cluster_id:x}, but the settings describe member {plan.local_id:x} of cluster"
+            f" {plan.cluster_id:x}; restore the original settings, or remove the directory"
         )
     return plan
 
 
 class Identity(NamedTuple):
-    """Whose log it is: what stands in the head of each of its segments."""
+    """The member and cluster that own a WAL. It is stored in the header of every segment."""
 
     member_id: int
     cluster_id: int
-    # Its log begins empty: an empty one is no founding that was cut short.
+    # A joiner's log starts empty, so an empty log does not indicate an interrupted bootstrap.
     is_joiner: bool = False
     # Whether `--quota-backend-bytes` also limits v2's data by default.  True for a cluster that is
     # created or restored now, inherited by joiners; releases without this field ignore it.
     has_v2_quota: bool = True
 
     def encode(self) -> bytes:
-        """Return it as it stands there."""
+        """Return the encoded form for a segment header."""
         packed: bytes = msgpack.packb(tuple(self))
         return packed
 
     @classmethod
     def decode(cls, metadata: bytes, data_dir: DataDir) -> "Identity":
-        """Raises: FatalError; fields after the second are missing in the logs of older releases."""
+        """Decode a segment header's metadata. Older releases wrote only the first two fields.
+
+        Raises: FatalError.
+        """
         try:
             member_id, cluster_id, *others = msgpack.unpackb(metadata)
             is_joiner, has_v2_quota = [*map(bool, others), False, False][:2]
             return cls(int(member_id), int(cluster_id), is_joiner, has_v2_quota)
         except (ValueError, TypeError) as error:
             raise FatalError(
-                f"{data_dir.wal_path} does not say whose log it is: {error}"
+                f"{data_dir.wal_path} has an invalid member identity: {error}"
             ) from error

@@ -1,11 +1,12 @@
-"""`--force-new-cluster`: one member of a cluster that lost its majority goes on alone.
+"""`--force-new-cluster`: turns a member of a cluster that lost quorum into a one-member cluster.
 
-Nothing else writes to a log what no majority has agreed on.  All that the log holds is kept, also
-what is not known to be committed: the commit index reaches the disk with the entries after it, so
-the last acknowledged write of an idle member always lies beyond it, and dropping such a tail, as
-etcd does (whose commit index is written for its own sake), would drop acknowledged writes.  Only a
-removal of this member that is not known to be committed is taken out, since removed ids are never
+This is the only code that commits entries without a quorum. It keeps the whole log, including
+entries that are not known to be committed. Our commit index reaches the disk only with later
+entries, so an idle member's last acknowledged write always lies beyond it. etcd persists its commit
+index separately and drops that tail, but doing so here would lose acknowledged writes. The only
+entry that is dropped is an uncommitted removal of this member, because a removed ID can never be
 used again.
+
 Source: spec/v2/cluster.md section 7.
 """
 
@@ -30,17 +31,19 @@ from etcdpy.tree.tree import Tree
 
 log = logging.getLogger("etcdpy.etcdserver")
 
-#: Where a member is reached whose log does not say so; etcd's.  The operator corrects it.
+#: etcd's placeholder for a member whose log has no peer URL for it. The operator must update it.
 UNKNOWN_PEER_URL = "http://localhost:2380"
 
 _ALL_BYTES = 1 << 62
 
 
 def force_new_cluster(storage: Storage, tree: Tree, member_id: int) -> None:
-    """Commit all that the log holds, and after it the removal of all other members.
+    """Commit the whole log, followed by the removal of all other members.
 
-    `tree` is the newest snapshot's.  Blocking; durable on return, and nothing to do the next time.
-    Raises: ConfigError if this member was removed for good; FatalError if the disk refused.
+    `tree` is the tree of the newest snapshot. The call blocks until the result is durable, and
+    repeating it changes nothing.
+
+    Raises: ConfigError if this member's removal is committed; FatalError if the disk fails.
     """
     hard_state, meta = storage.initial_state()
     committed = _entries(storage, storage.first_index(), hard_state.commit + 1)
@@ -48,10 +51,10 @@ def force_new_cluster(storage: Storage, tree: Tree, member_id: int) -> None:
     tail = list(_entries(storage, hard_state.commit + 1, storage.last_index() + 1))
     if member_id in removed_ids(tree) or any(_is_removal_of(member_id, e) for e in known):
         raise ConfigError(
-            f"member {member_id:x} was removed from its cluster, and its id is never used again:"
+            f"member {member_id:x} was removed from its cluster, and its ID cannot be reused:"
             " start from another member's data directory"
         )
-    # A tail is replaced only by entries of a later term.
+    # Entries can only be overwritten by entries of a later term.
     term = hard_state.term + 1
     added = _without_removal_of(member_id, tail, term)
     kept = [*known, *tail[: len(tail) - len(added)], *added]
@@ -70,7 +73,7 @@ def force_new_cluster(storage: Storage, tree: Tree, member_id: int) -> None:
 
 
 def _entries(storage: Storage, low: int, high: int) -> Iterator[Entry]:
-    """Yield all of [low, high): what is on disk alone comes a part at a time."""
+    """Yield the entries in [low, high). Entries that are only on disk are read in batches."""
     while low < high:
         part = storage.entries(low, high, _ALL_BYTES)
         yield from part
@@ -78,9 +81,10 @@ def _entries(storage: Storage, low: int, high: int) -> Iterator[Entry]:
 
 
 def _without_removal_of(member_id: int, tail: list[Entry], term: int) -> list[Entry]:
-    """Return what is to replace the end of `tail`, from the removal of this member on.
+    """Return replacements for the entries of `tail` from this member's removal onwards.
 
-    Nothing if there is none.  The removal becomes an empty entry, the others stay what they are.
+    The removal becomes an empty entry, and the later entries keep their data. The result is empty
+    if `tail` has no such removal.
     """
     for at, entry in enumerate(tail):
         if _is_removal_of(member_id, entry):
@@ -97,7 +101,7 @@ def _is_removal_of(member_id: int, entry: Entry) -> bool:
 
 
 def _members_after(conf: ConfState, entries: Iterable[Entry]) -> ConfState:
-    """Return who takes part after `entries`, if every change in them has its effect."""
+    """Return the membership after `entries`, assuming that every change in them takes effect."""
     for entry in entries:
         if entry.kind == EntryKind.CONF_CHANGE:
             conf = changed(conf, decode_conf_change(entry.data))
@@ -105,10 +109,12 @@ def _members_after(conf: ConfState, entries: Iterable[Entry]) -> ConfState:
 
 
 def _changes_to_one(conf: ConfState, member_id: int) -> list[ConfChange]:
-    """Return the changes that leave `member_id` alone.  It comes first: there is always a voter."""
+    """Return the changes that leave only `member_id`. It is added first, so a voter always
+    exists.
+    """
     changes: list[ConfChange] = []
     if member_id not in conf.voters:
-        # A learner is promoted by this, and keeps its own URLs.
+        # This promotes a learner, which keeps its own peer URLs.
         changes.append(change_to_add(Member(member_id, (UNKNOWN_PEER_URL,))))
     others = sorted({*conf.voters, *conf.learners} - {member_id})
     return changes + [change_to_remove(other) for other in others]

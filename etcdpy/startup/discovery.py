@@ -1,10 +1,11 @@
-"""`--discovery`: founders that do not know each other meet under a URL of some v2 server.
+"""`--discovery`: the members of a new cluster find each other through a v2 server.
 
-The URL's path is a directory there, with the wanted number of members in `_config/size`.  Each
-founder writes its name and peer URLs under its id, which follows from them and the URL, and waits
-until there are enough; the first so many, by the order in which they came, are the cluster.  Who
-comes later finds it full.  A server that is not reached is asked again, for ever, at intervals
-that double up to a bound.  Everything that is said is etcd's, word for word.
+The path of the discovery URL is a directory on that server, with the cluster's size in
+`_config/size`. Each member writes its name and peer URLs under its ID, which is derived from its
+peer URLs and the discovery URL, and waits until enough members have registered. The first `size`
+registrations form the cluster, and later members find it full. An unreachable server is retried
+without limit, with exponential backoff. All log messages match etcd's exactly.
+
 Source: spec/v2/cluster.md section 4.1.
 """
 
@@ -38,14 +39,14 @@ from etcdpy.startup.registry import (
 log = logging.getLogger("etcdpy.discovery")
 main_log = logging.getLogger("etcdpy.etcdmain")
 
-#: The waits before another try are 2, 4, ... seconds, up to 2 to this power.
+#: Retries wait 2, 4, 8, ... seconds, up to 2 to this power.
 BACKOFF_POWER_MAX = 8
 
 _CONFIG = "_config"
 
 
 class Failure(Enum):
-    """Why nothing came of it; what is worth doing then differs."""
+    """The reason why discovery failed, which determines the advice or fallback."""
 
     FULL = "discovery: cluster is full"
     DUPLICATE_ID = "discovery: found duplicate id"
@@ -57,15 +58,15 @@ class Failure(Enum):
 
 
 class DiscoveryError(ConfigError):
-    """The cluster could not be found under the URL, or not joined there."""
+    """The cluster at the discovery URL could not be found or joined."""
 
-    def __init__(self, failure: Failure, words: str = "") -> None:
-        super().__init__(f"failed to join discovery cluster ({words or failure.value})")
+    def __init__(self, failure: Failure, message: str = "") -> None:
+        super().__init__(f"failed to join discovery cluster ({message or failure.value})")
         self.failure = failure
 
 
 def explain(error: DiscoveryError, *, url: str, name: str, data_dir: str) -> None:
-    """Say why a member with these settings has not started, and what can be done."""
+    """Log why discovery failed and what the operator can do about it."""
     match error.failure:
         case Failure.DUPLICATE_ID:
             main_log.error(
@@ -97,51 +98,52 @@ def explain(error: DiscoveryError, *, url: str, name: str, data_dir: str) -> Non
 
 
 async def join_cluster(url: str, proxy: str, member_id: int, own: str) -> str:
-    """Register a founder under `url` and return the initial cluster, when all have come.
+    """Register a member at `url` and return the initial cluster once it is complete.
 
-    `own` is the founder as `name=peer-url,...`; `proxy` an HTTP proxy, or nothing.
+    `own` is this member as `name=peer-url,...`, and `proxy` is an HTTP proxy or empty.
+
     Raises: DiscoveryError.
     """
-    async with _open_meeting(url, proxy, member_id) as meeting:
-        await meeting.check_room()
-        await meeting.register(own)
-        return _initial_cluster(await meeting.wait_for_all(await meeting.check_room()))
+    async with _open_session(url, proxy, member_id) as session:
+        await session.check_not_full()
+        await session.register(own)
+        return _initial_cluster(await session.wait_for_all(await session.check_not_full()))
 
 
 async def find_cluster(url: str, proxy: str) -> str:
-    """Return the initial cluster that has met under `url`, or will have, without joining it.
+    """Wait until the cluster at `url` is complete and return it, without registering.
 
     Raises: DiscoveryError.
     """
-    async with _open_meeting(url, proxy, 0) as meeting:
-        attendance = await meeting.look()
-        if not attendance.is_full:
-            attendance = await meeting.wait_for_all(attendance)
-        return _initial_cluster(attendance)
+    async with _open_session(url, proxy, 0) as session:
+        roster = await session.read_roster()
+        if not roster.is_full:
+            roster = await session.wait_for_all(roster)
+        return _initial_cluster(roster)
 
 
 @asynccontextmanager
-async def _open_meeting(url: str, proxy: str, member_id: int) -> AsyncIterator["_Meeting"]:
-    """Raises: DiscoveryError, also for what the registry refuses meanwhile."""
+async def _open_session(url: str, proxy: str, member_id: int) -> AsyncIterator["_Session"]:
+    """Yield a discovery session. Raises: DiscoveryError, also for registry errors in the block."""
     base, token = _split(url)
     async with open_registry(base, _proxy_url(proxy)) as registry:
         try:
-            yield _Meeting(registry, base, token, f"{member_id:x}")
+            yield _Session(registry, base, token, f"{member_id:x}")
         except RegistryError as error:
             raise DiscoveryError(Failure.OTHER, str(error)) from error
 
 
-class _Attendance(NamedTuple):
-    """Who has registered so far, in the order in which they came, at most `size`."""
+class _Roster(NamedTuple):
+    """The members that have registered so far, in order of registration; at most `size`."""
 
     nodes: list[Node]
     size: int
-    server_index: int  # when it was asked
-    is_full: bool  # without whom asks
+    server_index: int  # the server's index at the time of the read
+    is_full: bool  # the cluster is complete without this member
 
 
-class _Meeting:
-    """The steps of the protocol, and a count of vain tries."""
+class _Session:
+    """Runs the steps of the discovery protocol, and counts failed attempts for the backoff."""
 
     def __init__(self, registry: Registry, base: "yarl.URL", token: str, own_key: str) -> None:
         self._registry = registry
@@ -150,21 +152,21 @@ class _Meeting:
         self._own_key = own_key
         self._retries_count = 0
 
-    async def check_room(self) -> _Attendance:
-        attendance = await self.look()
-        if attendance.is_full:
+    async def check_not_full(self) -> _Roster:
+        roster = await self.read_roster()
+        if roster.is_full:
             raise DiscoveryError(Failure.FULL)
-        return attendance
+        return roster
 
-    async def look(self) -> _Attendance:
-        """Return who is there; asks until the server answers."""
+    async def read_roster(self) -> _Roster:
+        """Return the current registrations, retrying until the server responds."""
         while True:
             try:
-                return await self._look_once()
+                return await self._read_roster_once()
             except UnavailableError as error:
                 await self._back_off("cluster status check", error)
 
-    async def _look_once(self) -> _Attendance:
+    async def _read_roster_once(self) -> _Roster:
         try:
             value = (await self._registry.get(self._path(_CONFIG, "size"))).value
         except InvalidResponseError as error:
@@ -173,14 +175,14 @@ class _Meeting:
             size = parse_uint(value, 10)
         except ValueError:
             size = 0
-        if not size:  # of nobody there can be no cluster: etcd takes that, and crashes
+        if not size:  # etcd accepts a size of 0 and then crashes
             raise DiscoveryError(Failure.BAD_SIZE)
         directory = await self._registry.get(self._token)
         registered = [node for node in directory.children if node.name != _CONFIG]
         registered.sort(key=lambda node: node.created_index)
         first = registered[:size]
         is_full = len(first) == size and all(n.name != self._own_key for n in first)
-        return _Attendance(first, size, directory.index, is_full=is_full)
+        return _Roster(first, size, directory.index, is_full=is_full)
 
     async def register(self, own: str) -> None:
         path = self._path(self._own_key)
@@ -190,7 +192,7 @@ class _Meeting:
             if error.code == KEY_EXISTS:
                 raise DiscoveryError(Failure.DUPLICATE_ID) from error
             raise
-        # Until it is seen, the server that was asked might not count it.
+        # Wait for the creation event, because the server's local reads may not include it yet.
         try:
             await self._registry.wait(path, created.created_index, is_recursive=False)
         except UnavailableError as error:
@@ -198,56 +200,56 @@ class _Meeting:
                 f"client: etcd cluster is unavailable or misconfigured; error #0: {error}\n"
             ) from error
 
-    async def wait_for_all(self, attendance: _Attendance) -> _Attendance:
-        """Return the attendance when nobody is missing."""
+    async def wait_for_all(self, roster: _Roster) -> _Roster:
+        """Wait until all members have registered, and return the complete roster."""
         while True:
-            self._say_who_is_there(attendance)
+            self._log_roster(roster)
             try:
-                await self._wait_for_missing(attendance)
-                return attendance
+                await self._wait_for_missing(roster)
+                return roster
             except UnavailableError as error:
                 await self._back_off("waiting for other nodes", error)
             except RegistryApiError as error:
-                # So much else has been written there that the server has forgotten: look again.
+                # The watch index has dropped out of the server's event history, so read again.
                 if error.code != EVENT_INDEX_CLEARED:
                     raise
-            attendance = await self.check_room()
+            roster = await self.check_not_full()
 
-    async def _wait_for_missing(self, attendance: _Attendance) -> None:
-        """Add to the attendance who comes until it is whole.  Raises: RegistryError."""
-        index = attendance.server_index + 1
-        while (missing := attendance.size - len(attendance.nodes)) > 0:
-            found = len(attendance.nodes)
-            self._say(
+    async def _wait_for_missing(self, roster: _Roster) -> None:
+        """Add new registrations to `roster` until it is complete. Raises: RegistryError."""
+        index = roster.server_index + 1
+        while (missing := roster.size - len(roster.nodes)) > 0:
+            found = len(roster.nodes)
+            self._log(
                 f"found {found} peer(s), waiting for {missing} more",
                 "found peers from discovery server; waiting for more",
                 {"found_peers": found, "needed_peers": missing},
             )
             node = await self._registry.wait(self._token, index, is_recursive=True)
             index = node.modified_index + 1
-            self._say_peer(node)
-            attendance.nodes.append(node)
-        found = len(attendance.nodes)
-        self._say(
+            self._log_peer(node)
+            roster.nodes.append(node)
+        found = len(roster.nodes)
+        self._log(
             f"found {found} needed peer(s)",
             "found all needed peers from discovery server",
             {"found_peers": found},
         )
 
-    def _say_who_is_there(self, attendance: _Attendance) -> None:
-        for node in attendance.nodes:
+    def _log_roster(self, roster: _Roster) -> None:
+        for node in roster.nodes:
             if node.name == self._own_key:
                 text = f"found self {node.name} in the cluster"
-                self._say(text, "found self from discovery server", {"self": node.name})
+                self._log(text, "found self from discovery server", {"self": node.name})
             else:
-                self._say_peer(node)
+                self._log_peer(node)
 
-    def _say_peer(self, node: Node) -> None:
+    def _log_peer(self, node: Node) -> None:
         text = f"found peer {node.name} in the cluster"
-        self._say(text, "found peer from discovery server", {"peer": node.name})
+        self._log(text, "found peer from discovery server", {"peer": node.name})
 
-    def _say(self, text: str, event: str, values: Mapping[str, object]) -> None:
-        """Say `text`; the JSON form of the log has `event` with `values`."""
+    def _log(self, text: str, event: str, values: Mapping[str, object]) -> None:
+        """Log `text`. The JSON log format uses `event` and `values` instead."""
         extra = logs.fields(event, **{"discovery_url": self._url, **values})
         log.log(NOTICE, "%s", text, extra=extra)
 
@@ -273,20 +275,20 @@ class _Meeting:
         return posixpath.join("/", self._token, *parts)
 
 
-def _initial_cluster(attendance: _Attendance) -> str:
-    """Raises: DiscoveryError for what no cluster can be founded of."""
-    text = ",".join(node.value for node in attendance.nodes)
+def _initial_cluster(roster: _Roster) -> str:
+    """Return `name=url,...` for a roster. Raises: DiscoveryError if it is not a valid cluster."""
+    text = ",".join(node.value for node in roster.nodes)
     try:
         members = parse_initial_cluster(text)
     except UrlError as error:
         raise DiscoveryError(Failure.INVALID_URL) from error
-    if len(members) != attendance.size:
+    if len(members) != roster.size:
         raise DiscoveryError(Failure.DUPLICATE_NAME)
     return text
 
 
 def _split(url: str) -> tuple["yarl.URL", str]:
-    """Return the server and the path of a discovery URL.  Raises: DiscoveryError."""
+    """Return the server and the path of a discovery URL. Raises: DiscoveryError."""
     try:
         parsed, path = split_url(url)
         if parsed.scheme not in ("http", "https") or not parsed.host:
@@ -297,7 +299,7 @@ def _split(url: str) -> tuple["yarl.URL", str]:
 
 
 def _proxy_url(text: str) -> "yarl.URL | None":
-    """Return the URL of a proxy, of which the scheme may be missing.  Raises: DiscoveryError."""
+    """Parse a proxy address, whose scheme is optional; None if empty. Raises: DiscoveryError."""
     if not text:
         return None
     has_scheme = text.startswith(("http:", "https:"))

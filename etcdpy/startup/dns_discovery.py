@@ -1,9 +1,9 @@
-"""`--discovery-srv`: founders as the SRV records of a domain name them.
+"""`--discovery-srv`: finds the initial members in the SRV records of a DNS domain.
 
-Records know hosts and no members: a record that leads to one of this member's own peer URLs gets
-its name, the others are numbered.  Records of both kinds count, those of `etcd-server-ssl` for
-https and those of `etcd-server` for http; etcd 3.4 asks for both and drops the latter, which its
-documentation has not.
+SRV records contain hosts but no member names. A record that resolves to one of this member's peer
+URLs gets its name, and the others are numbered. Both `etcd-server-ssl` (https) and `etcd-server`
+(http) records are used. etcd 3.4 queries both but, contrary to its documentation, drops the latter.
+
 Source: spec/v2/cluster.md section 4.2.
 """
 
@@ -27,9 +27,11 @@ _SERVICE = "etcd-server"
 async def find_founders(
     domain: str, service_name: str, name: str, peer_urls: Sequence[str], *, is_member: bool = True
 ) -> dict[str, tuple[str, ...]]:
-    """Return the founders' peer URLs by name.
+    """Return the initial members' peer URLs by name.
 
-    `name` and `peer_urls` are this member's; a proxy, which is none, need not be among them.
+    `name` and `peer_urls` describe this process, which must be listed in the records if
+    `is_member`.
+
     Raises: ConfigError.
     """
     try:
@@ -53,15 +55,15 @@ async def find_founders(
 async def _find_entries(
     domain: str, service_name: str, name: str, peer_urls: Sequence[str]
 ) -> list[str]:
-    """Return `name=url` for each record that leads somewhere.
+    """Return `name=url` for each record whose target resolves.
 
-    Raises: NameLookupError where none does, or our own hosts have no address.
+    Raises: NameLookupError if there is no such record, or if our own hosts do not resolve.
     """
     own_urls = {await _address_of(*split_host_port(parse_url(url).host)): url for url in peer_urls}
     numbers = count()
     entries: list[str] = []
-    absent: dict[str, str] = {}  # by service: why it has no records
-    wrong: dict[str, str] = {}  # by service: what is wrong with one of its records, the last
+    absent: dict[str, str] = {}  # by service: the error of the SRV lookup
+    wrong: dict[str, str] = {}  # by service: the error of its last invalid record
     for scheme in ("https", "http"):
         service = srv.service_of(_SERVICE, service_name, is_tls=scheme == "https")
         try:
@@ -81,7 +83,7 @@ async def _find_entries(
                 entries.append(f"{name if own else next(numbers)}={url}")
             except NameLookupError as error:
                 wrong[service] = str(error)
-    # A domain that has http records only, with something wrong in them, says that.
+    # Prefer an invalid record's error: a domain may rightly have no records for one scheme.
     if not entries and (faults := wrong or absent):
         service, reason = next(iter(faults.items()))
         raise NameLookupError(f"error querying DNS SRV records for _{service} {reason}")
@@ -89,6 +91,6 @@ async def _find_entries(
 
 
 async def _address_of(host: str, port: int | str) -> str:
-    """Return the first address of a host, with the port.  Raises: NameLookupError."""
+    """Return the first address of a host, with the port. Raises: NameLookupError."""
     addresses = await srv.find_addresses(host)
     return f"{addresses[0]} {port}"

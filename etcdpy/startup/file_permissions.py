@@ -1,8 +1,8 @@
-"""Files that others on this machine can reach: what is said of them at the start.
+"""Start-up warnings about files that other users of the machine can access.
 
-None of it stops a start, as none does in etcd: it is for the operator to decide who may log in.
-The data directory is judged as etcd judges it and in its words; private keys that everybody can
-read etcd takes in silence.
+As in etcd, these never prevent a start, since the operator decides who can log in to the machine.
+The data directory check and its message match etcd's. The private key check is our own.
+
 Source: spec/v2/config.md section 5, spec/v2/tls.md section 2.
 """
 
@@ -20,7 +20,7 @@ _RECOMMENDED = stat.filemode(stat.S_IFREG | _PRIVATE)
 
 
 def warn_if_directory_is_shared(path: str) -> None:
-    """Say that a directory with data, if it exists, is not its owner's alone."""
+    """Warn if a data directory exists and its mode is not 0700."""
     mode = _mode_of(path)
     if mode is not None and stat.S_ISDIR(mode) and stat.S_IMODE(mode) & 0o777 != _PRIVATE:
         log.warning(
@@ -33,18 +33,18 @@ def warn_if_directory_is_shared(path: str) -> None:
 
 
 def warn_if_key_is_public(path: str) -> None:
-    """Say that everybody on this machine can read or replace a private key."""
+    """Warn if a private key file is world-readable or world-writable."""
     mode = _mode_of(path)
     if mode is not None and mode & _OTHERS:
         log.warning(
-            'check file permission: key file %s is open to everybody: its permission is "%s"',
+            'check file permission: key file %s is accessible to all users (mode "%s")',
             go_quote(path),
             stat.filemode(mode),
         )
 
 
 def _mode_of(path: str) -> int | None:
-    """Return what kind of file and whose it is, None where it cannot be seen."""
+    """Return a file's type and permission bits, or None if `stat` fails."""
     try:
         return os.stat(path).st_mode
     except (OSError, ValueError):

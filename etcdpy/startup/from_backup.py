@@ -1,8 +1,9 @@
-"""A new member's data directory, made of a backup by etcd's tools: of etcd's keys, or of ours.
+"""Creates a new member's data directory from a backup of etcd or etcdpy.
 
-The cluster is a new one, with the members of `--initial-cluster`: each is restored from the same
-file.  Keys keep their revisions, and leases, users and roles are there too.  Nothing else runs yet,
-so all of it blocks.
+The result is a new cluster with the members of `--initial-cluster`, each of which must be restored
+from the same file. Keys keep their revisions, and leases, users and roles are restored too. The I/O
+is blocking, because nothing else runs yet.
+
 Source: spec/v3/snapshot-file.md sections 3 and 5.
 """
 
@@ -48,10 +49,10 @@ log = logging.getLogger("etcdpy.snapshot")
 
 _REVISION: Final = struct.Struct(">qxq")
 _DIGEST_BYTES: Final = 32
-#: A file of whole pages has none.
+#: A file whose size is a multiple of this has no trailing hash.
 _PAGE_UNIT: Final = 512
 _TERM: Final = 1
-#: What reading a file raises that is no backup.
+#: The exceptions that reading an invalid backup can raise.
 INVALID_BACKUP_ERRORS: Final = (
     OSError,
     LookupError,
@@ -61,26 +62,26 @@ INVALID_BACKUP_ERRORS: Final = (
     DecodeError,
 )
 
-#: A revision, and each of its changes with its place.
+#: A revision and its changes, each with its sub-revision.
 _Changes = tuple[int, list[tuple[int, bytes]]]
 
 
 async def restore(
     config: Config, data_dir: DataDir, backup: Path, *, is_checked: bool, bump: int = 0
 ) -> int:
-    """Make the directory of a member that begins with what a backup has; return its revision.
+    """Create a data directory with the contents of a backup, and return its revision.
 
-    With a `bump` that is so much later, and everything up to it is compacted.  If this fails or is
-    interrupted, no member starts on the directory, and the restore can be repeated.
+    `bump` is added to the revision, and all earlier history is then compacted. If the restore fails
+    or is interrupted, no member starts on the directory, and the restore can be repeated.
 
-    Raises: ConfigError for a file that is no backup, or settings that found no cluster; FatalError
-        if the disk refused.
+    Raises: ConfigError if the file is not a valid backup or the settings do not describe a cluster;
+        FatalError if the disk fails.
     """
     if not data_dir.is_fresh:
         raise ConfigError(f'data-dir "{data_dir.path}" not empty or could not be read')
     plan = await plan_founding(config)
     _log_step("restoring snapshot", config, backup)
-    data_dir.begin_restore()  # first: reading the backup takes longest, and can fail
+    data_dir.begin_restore()  # do this first: reading the backup is slow and can fail
     index = len(plan.founders)
     keys = KVStateMachine()
     try:
@@ -117,7 +118,7 @@ def _log_step(event: str, config: Config, backup: Path) -> None:
 
 
 def _check_digest(backup: Path) -> None:
-    """Raise ValueError, in etcd's words, unless the file ends with the digest of what it holds."""
+    """Verify the SHA-256 hash at the end of the file. Raises: ValueError with etcd's message."""
     size = backup.stat().st_size
     if size % _PAGE_UNIT != _DIGEST_BYTES:
         raise ValueError("snapshot missing hash but --skip-hash-check=false")
@@ -126,7 +127,7 @@ def _check_digest(backup: Path) -> None:
         while left:
             data = file.read(min(left, 1 << 20))
             if not data:
-                raise ValueError("the file has become shorter")
+                raise ValueError("the file was truncated while it was being read")
             digest.update(data)
             left -= len(data)
         found = file.read()
@@ -139,12 +140,13 @@ def _decimal(digest: bytes) -> str:
 
 
 def rows_of(file: BoltFile, index: int, bump: int = 0) -> Iterator[Row]:
-    """Yield the rows of a store of keys; `index` is that of the entry by which all of it came.
+    """Yield the snapshot rows of the v3 store. `index` is the log index to attribute the data to.
 
-    What is older than the compaction is told as it was then, and from there on each change.
+    History before the compacted revision is collapsed into the keys that were live at that
+    revision. Every later change is yielded individually.
     """
     compacted = _last_in(file) + bump if bump else _compacted_in(file)
-    older: dict[bytes, tuple[int, bytes]] = {}  # what lives, by key
+    older: dict[bytes, tuple[int, bytes]] = {}  # the keys that are live at the compacted revision
     leases = [_lease_of(value, index) for _, value in file.items(b"lease")]
     changes = _changes_in(file)
     if orphans := _find_orphans(file, {lease[0] for lease in leases}):
@@ -173,7 +175,7 @@ def rows_of(file: BoltFile, index: int, bump: int = 0) -> Iterator[Row]:
 
 
 def _compacted_in(file: BoltFile) -> int:
-    """Return the compacted revision; a compaction that was begun counts."""
+    """Return the compacted revision, including a compaction that was scheduled but not finished."""
     meta = dict(file.items(b"meta"))
     names = (b"finishedCompactRev", b"scheduledCompactRev")
     return max(
@@ -182,10 +184,10 @@ def _compacted_in(file: BoltFile) -> int:
 
 
 def _last_in(file: BoltFile) -> int:
-    """Return the revision that a bump counts from: as in etcd, 0 if nothing was ever written.
+    """Return the revision to which a bump is added; as in etcd, 0 if nothing was ever written.
 
-    It is never below the compacted one, which etcd 3.4 and earlier releases can save without an
-    entry: counting from the last entry would then use revisions twice.
+    It is never below the compacted revision, which etcd 3.4 and earlier releases can save without
+    an entry. Counting from the last entry would then reuse revisions.
     """
     last = 0
     for key, _ in file.items(b"key"):
@@ -195,7 +197,7 @@ def _last_in(file: BoltFile) -> int:
 
 
 def bumped_in(file: BoltFile) -> int:
-    """Return the revision of the empty entry that the last bump has left, 0 if there is none."""
+    """Return the revision of the empty entry left by the last bump, or 0 if there is none."""
     bumped, compacted = 0, _compacted_in(file)
     for key, value in file.items(b"key"):
         revision = _REVISION.unpack_from(key)[0]
@@ -207,7 +209,7 @@ def bumped_in(file: BoltFile) -> int:
 
 
 def _changes_in(file: BoltFile) -> Iterator[_Changes]:
-    """Yield each revision with its changes, in order; etcd's tools can raise it without any."""
+    """Yield each revision with its changes, in order. A revision made by a bump has no changes."""
     entries = file.items(b"key")
     for revision, group in groupby(entries, lambda item: int(_REVISION.unpack_from(item[0])[0])):
         found: list[tuple[int, bytes]] = []
@@ -254,7 +256,7 @@ def _detach(changes: Iterator[_Changes], orphans: dict[bytes, int]) -> Iterator[
 
 
 def _fold(older: dict[bytes, tuple[int, bytes]], changes: list[tuple[int, bytes]]) -> None:
-    """Do changes from before the compaction."""
+    """Apply changes from before the compacted revision to `older`."""
     for place, version in changes:
         if is_tombstone(version):
             older.pop(key_of(version), None)
@@ -263,19 +265,19 @@ def _fold(older: dict[bytes, tuple[int, bytes]], changes: list[tuple[int, bytes]
 
 
 def _lease_of(data: bytes, index: int) -> tuple[int, int, int, int]:
-    """Return a lease as a row has it: id, time to live, who granted it, what is left of it."""
+    """Return a lease's row: ID, TTL, the log index of its grant, and its remaining TTL."""
     id_, ttl_s, remaining_s = _numbers_in(data, 3)
     return id_, ttl_s, index, remaining_s
 
 
 def _alarm_of(data: bytes) -> tuple[int, int]:
-    """Return the kind of an alarm, and whose it is."""
+    """Return an alarm's type and member ID."""
     member, kind = _numbers_in(data, 2)
     return kind, member % 2**64
 
 
 def _numbers_in(data: bytes, count: int) -> list[int]:
-    """Return the first fields of a message that has numbers alone."""
+    """Return the first `count` fields of a protobuf message that has only integer fields."""
     reader, numbers = Reader(data, "Lease"), [0] * count
     while reader.next():
         numbers[reader.field - 1] = reader.number("number")
@@ -283,7 +285,7 @@ def _numbers_in(data: bytes, count: int) -> list[int]:
 
 
 def _users_of(file: BoltFile, index: int) -> Users:
-    """Return users and roles; logins from before do not count."""
+    """Return the users and roles. Tokens issued before the restore become invalid."""
     users, auth = Users(), dict(file.items(b"auth"))
     users.is_enabled = auth.get(b"authEnabled", b"\0") != b"\0"
     users.revision = int.from_bytes(auth.get(b"authRevision", b"\1"), "big")

@@ -1,6 +1,7 @@
-"""The file for old versions of keys that memory has no room for.  Threads fetch what is read of it.
+"""The spill file for old key versions that do not fit in memory.
 
-Here and not with the API, since a history may be too large already while a snapshot is read.
+It belongs to start-up and not to the v3 API, because the history can already exceed memory while a
+snapshot is being loaded.
 """
 
 import asyncio
@@ -11,12 +12,12 @@ from etcdpy.mvcc.archive import NotAtHandError
 from etcdpy.store.datadir import DataDir
 from etcdpy.store.scratch import ScratchFile
 
-#: What is read at once where something has to be fetched: old versions are read one after another.
+#: How much to read ahead on a cache miss, since old versions are usually read sequentially.
 FETCH_BYTES: Final = 256 * 1024
 
 
 class FileShelf:
-    """An archive's place in a file.  What is not in memory is fetched by a thread."""
+    """File storage for an archive. Data that is not in the page cache is read by a thread."""
 
     def __init__(self, file: ScratchFile) -> None:
         self._file = file
@@ -24,7 +25,7 @@ class FileShelf:
         self._fetched: set[int] = set()
 
     def append(self, data: bytes) -> None:
-        """Raises: OSError, and may then be called again."""
+        """Append `data`. Raises: OSError, after which the call can be retried."""
         self._file.append(data)
 
     def read(self, offset: int, size: int) -> bytes:
@@ -32,7 +33,7 @@ class FileShelf:
         if data is not None:
             self._fetched.discard(offset)
             return data
-        if offset in self._fetched:  # and out of memory again already
+        if offset in self._fetched:  # fetched, but already evicted from the page cache
             self._fetched.discard(offset)
             return self._file.read(offset, size)
         if offset not in self._fetching:
@@ -43,7 +44,7 @@ class FileShelf:
         raise NotAtHandError
 
     def _end(self, offset: int, fetching: "asyncio.Future[None]") -> None:
-        """Have it read again; if the disk refused, that says so."""
+        """Mark a fetch as finished. If it failed, the repeated read raises the error."""
         self._fetching.discard(offset)
         self._fetched.add(offset)
         if not fetching.cancelled():
@@ -51,5 +52,5 @@ class FileShelf:
 
 
 def new_shelf(data_dir: DataDir) -> FileShelf:
-    """Return an empty one.  Raises: OSError."""
+    """Create an empty spill file. Raises: OSError."""
     return FileShelf(ScratchFile(data_dir.files, data_dir.path))

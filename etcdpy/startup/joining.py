@@ -1,8 +1,8 @@
-"""What a member that has no data yet asks the others: who they are, and whether it is one of them.
+"""Requests with which a member without data learns a running cluster's members and its own ID.
 
-Here a start believes somebody else: every answer is bounded and checked, and nothing has been
-written to the disk before all of it was right.  It asks with a client of its own, since there is no
-transport before a member knows its id.
+Every response is size-limited and validated before anything is written to disk. The requests use
+their own HTTP client, because the peer transport cannot start until the member knows its ID.
+
 Source: spec/v2/cluster.md section 2, spec/v2/members.md section 6.
 """
 
@@ -28,10 +28,10 @@ from etcdpy.tree.members import Member
 
 log = logging.getLogger("etcdpy.etcdserver")
 
-#: How long one URL may take to answer a member that joins, and one that founds; etcd's numbers.
+#: Timeouts per URL when joining a cluster and when creating one, as in etcd.
 JOIN_TIMEOUT_S = 10.0
-FOUND_TIMEOUT_S = 1.0
-#: Clusters have up to nine members by practice; these only bound what is believed of a stranger.
+BOOTSTRAP_TIMEOUT_S = 1.0
+#: Limits on responses from untrusted servers. In practice a cluster has at most nine members.
 MEMBERS_COUNT_MAX = 256
 RESPONSE_BYTES_MAX = 1 << 20
 
@@ -41,49 +41,50 @@ class RunningCluster:
     """A cluster as one of its members describes it."""
 
     id: int
-    members: tuple[Member, ...]  # ascending by id
-    is_etcdpy: bool = True  # False: who described it is no etcdpy, so a real etcd
-    url: str = field(default="", compare=False)  # where it was described
+    members: tuple[Member, ...]  # sorted by ID
+    is_etcdpy: bool = True  # False if the response came from etcd itself
+    url: str = field(default="", compare=False)  # the peer URL that responded
     has_v2_quota: bool = field(default=False, compare=False)  # as in `bootstrap.Identity`
 
     def __str__(self) -> str:
-        """Return the cluster as etcd's refusals show it."""
+        """Format the cluster as in etcd's error messages."""
         members = " ".join(f"&{show_member(member)}" for member in self.members)
         return f"{{ClusterID:{self.id:x} Members:[{members}] RemovedMemberIDs:[]}}"
 
 
 class _UnusableError(Exception):
-    """What a URL answers is no description of a cluster; the text is etcd's, for the log."""
+    """A peer URL did not return a valid member list. The message is etcd's, for the log."""
 
 
 async def find_running_cluster(urls: Sequence[str], tls: ClientTls | None = None) -> RunningCluster:
-    """Return the cluster to join, as the first of these peer URLs that can tell describes it.
+    """Return the cluster to join, as described by the first peer URL with a valid response.
 
-    Raises: ConfigError if none can, or if it is a cluster of the real etcd.
+    Raises: ConfigError if there is no valid response, or if the cluster runs etcd instead of
+        etcdpy.
     """
     prefix = "cannot fetch cluster info from peer urls: "
     try:
         found = await describe_cluster(urls, tls)
-    except ConfigError as refusal:
-        raise ConfigError(f"{prefix}{refusal}") from None
+    except ConfigError as error:
+        raise ConfigError(f"{prefix}{error}") from None
     if not found.is_etcdpy:
         raise ConfigError(
-            f"{prefix}{found.url} is a member of a cluster of the real etcd, which etcdpy cannot"
-            " join"
+            f"{prefix}{found.url} is a member of a cluster of the real etcd, which etcdpy"
+            " cannot join"
         )
     return found
 
 
 async def describe_cluster(urls: Sequence[str], tls: ClientTls | None = None) -> RunningCluster:
-    """Return the cluster that the first of these peer URLs describes that can, of either kind.
+    """Return the etcd or etcdpy cluster described by the first peer URL with a valid response.
 
-    Raises: ConfigError if none can.
+    Raises: ConfigError if there is no valid response.
     """
     reason = "could not retrieve cluster information from the given URLs"
     async with PeerClient(tls) as client:
         for url in urls:
             try:
-                found = await _ask_cluster(client, url, JOIN_TIMEOUT_S)
+                found = await _fetch_cluster(client, url, JOIN_TIMEOUT_S)
             except _UnusableError as error:
                 log.warning("%s", error)
                 continue
@@ -96,26 +97,27 @@ async def describe_cluster(urls: Sequence[str], tls: ClientTls | None = None) ->
 async def is_bootstrapped(
     member_id: int, urls: Sequence[str], tls: ClientTls | None = None
 ) -> bool:
-    """Tell whether a cluster that runs at one of these peer URLs knows this member as started."""
+    """Return whether a cluster at one of these peer URLs has seen this member start before."""
     async with PeerClient(tls) as client:
-        answers = await asyncio.gather(
-            *(_ask_cluster(client, url, FOUND_TIMEOUT_S) for url in urls),
+        results = await asyncio.gather(
+            *(_fetch_cluster(client, url, BOOTSTRAP_TIMEOUT_S) for url in urls),
             return_exceptions=True,
         )
-    for answer in answers:
-        if isinstance(answer, RunningCluster):
-            if any(member.id == member_id and member.client_urls for member in answer.members):
+    for result in results:
+        if isinstance(result, RunningCluster):
+            if any(member.id == member_id and member.client_urls for member in result.members):
                 return True
-        elif not isinstance(answer, _UnusableError):
-            raise answer
+        elif not isinstance(result, _UnusableError):
+            raise result
     return False
 
 
 async def find_local_id(running: RunningCluster, name: str, listed: Sequence[Member]) -> int:
-    """Return the id that the running cluster has given to the member `name` of `listed`.
+    """Return the ID that the running cluster has assigned to the member `name` in `listed`.
 
-    Names of others are of no account: members are recognised by their peer URLs.
-    Raises: ConfigError if `listed` is not that cluster.
+    Members are matched by their peer URLs, so the names of the other members do not matter.
+
+    Raises: ConfigError if `listed` does not match the running cluster.
     """
     prefix = f"error validating peerURLs {running}: "
     if len(running.members) != len(listed):
@@ -142,21 +144,23 @@ async def find_local_id(running: RunningCluster, name: str, listed: Sequence[Mem
 async def check_compatible(
     running: RunningCluster, local_id: int, tls: ClientTls | None = None
 ) -> None:
-    """Refuse a cluster whose agreed version this release can't take part in.
+    """Check that this release supports the running cluster's version.
 
-    One of its members must say that it can, and none that it can't; who is down is not asked.
+    At least one member must report a compatible version, and none an incompatible one. Unreachable
+    members are ignored.
+
     Raises: ConfigError.
     """
     others = [member for member in running.members if member.id != local_id]
     async with PeerClient(tls) as client:
-        versions = await asyncio.gather(*(_ask_version(client, other) for other in others))
-    verdicts = [_judge(*pair) for pair in zip(others, versions, strict=True)]
+        versions = await asyncio.gather(*(_fetch_version(client, other) for other in others))
+    verdicts = [_is_compatible(*pair) for pair in zip(others, versions, strict=True)]
     if False in verdicts or True not in verdicts:
         raise ConfigError("incompatible with current running cluster")
 
 
-def _judge(member: Member, version: str | None) -> bool | None:
-    """Tell whether this release can be in a cluster of that version, None if nobody knows."""
+def _is_compatible(member: Member, version: str | None) -> bool | None:
+    """Return whether this release supports a cluster version, or None if the version is unknown."""
     if version is None:
         return None
     found, lowest, highest = map(parse_release, (version, MIN_CLUSTER_VERSION, CLUSTER_VERSION))
@@ -177,19 +181,21 @@ def _judge(member: Member, version: str | None) -> bool | None:
     return False
 
 
-# Asking
+# Requests to peers
 
 
 async def _get(client: PeerClient, url: str, timeout_s: float) -> tuple[Any, Mapping[str, str]]:
-    """Return JSON and headers of a 200.  Raises: OSError, aiohttp.ClientError; ValueError."""
+    """GET `url` and return its JSON and headers. Raises: OSError, aiohttp.ClientError,
+    ValueError.
+    """
     async with asyncio.timeout(timeout_s), await client.request("GET", url) as response:
         if response.status != 200:
-            raise ValueError(f"it answers {response.status}")
+            raise ValueError(f"unexpected HTTP status {response.status}")
         return json.loads(await read_body(response, RESPONSE_BYTES_MAX)), response.headers
 
 
-async def _ask_cluster(client: PeerClient, url: str, timeout_s: float) -> RunningCluster:
-    """Return the cluster that the peer at `url` is in; its members may be none.
+async def _fetch_cluster(client: PeerClient, url: str, timeout_s: float) -> RunningCluster:
+    """Return the cluster of the peer at `url`. Its member list may be empty.
 
     Raises: _UnusableError.
     """
@@ -198,7 +204,7 @@ async def _ask_cluster(client: PeerClient, url: str, timeout_s: float) -> Runnin
         members = _members_of(content)
     except (OSError, aiohttp.ClientError) as error:
         raise _UnusableError(
-            f"could not get cluster response from {url}: {_words(error, timeout_s)}"
+            f"could not get cluster response from {url}: {_describe_error(error, timeout_s)}"
         ) from error
     except (ValueError, TypeError, KeyError, RecursionError) as error:
         raise _UnusableError(f"could not unmarshal cluster response: {error}") from error
@@ -209,21 +215,21 @@ async def _ask_cluster(client: PeerClient, url: str, timeout_s: float) -> Runnin
 
 
 def _members_of(content: Any) -> tuple[Member, ...]:
-    """Raises: ValueError, TypeError or KeyError for what is no list of members."""
+    """Parse a JSON member list. Raises: ValueError, TypeError or KeyError if it is invalid."""
     if not isinstance(content, list) or len(content) > MEMBERS_COUNT_MAX:
         raise ValueError("not a list of members")
     members = [_member_of(fields) for fields in content]
     if len({member.id for member in members}) != len(members):
-        raise ValueError("two members have one id")
+        raise ValueError("two members have the same ID")
     return tuple(sorted(members, key=lambda member: member.id))
 
 
 def _member_of(fields: Any) -> Member:
     member_id, name = fields["id"], fields.get("name", "")
     if type(member_id) is not int or not 0 < member_id <= UINT64_MAX:
-        raise ValueError("a member without an id")
+        raise ValueError("a member has no valid ID")
     if not isinstance(name, str):
-        raise ValueError("a name that is no text")
+        raise ValueError("a member name is not a string")
     peer_urls = _urls_of(fields["peerURLs"])
     if not peer_urls:
         raise ValueError(f"member {member_id:x} has no peer URLs")
@@ -240,19 +246,19 @@ def _urls_of(texts: Any) -> tuple[str, ...]:
     if not isinstance(texts, list) or len(texts) > PEER_URLS_COUNT_MAX:
         raise ValueError("not a list of URLs")
     if not all(isinstance(text, str) for text in texts):
-        raise ValueError("a URL that is no text")
+        raise ValueError("a URL is not a string")
     return parse_urls(texts)
 
 
-async def _ask_version(client: PeerClient, member: Member) -> str | None:
-    """Return the cluster version that a member knows, None if it does not answer."""
+async def _fetch_version(client: PeerClient, member: Member) -> str | None:
+    """Return the cluster version that a member reports, or None if it does not respond."""
     reason = ""
     for url in member.peer_urls:
         try:
             content, _ = await _get(client, f"{url}/version", JOIN_TIMEOUT_S)
             return str(content["etcdcluster"])[:64]
         except (OSError, aiohttp.ClientError) as error:
-            reason = _words(error, JOIN_TIMEOUT_S)
+            reason = _describe_error(error, JOIN_TIMEOUT_S)
             log.warning("failed to reach the peerURL(%s) of member %x (%s)", url, member.id, reason)
         except (ValueError, TypeError, KeyError, RecursionError) as error:
             reason = str(error)
@@ -266,9 +272,9 @@ async def _ask_version(client: PeerClient, member: Member) -> str | None:
     return None
 
 
-def _words(error: Exception, timeout_s: float) -> str:
-    """Return what is worth saying of a failed request, in one line."""
+def _describe_error(error: Exception, timeout_s: float) -> str:
+    """Return a one-line description of a failed request."""
     if isinstance(error, TimeoutError):
-        return f"no answer within {timeout_s:g} s"
+        return f"no response within {timeout_s:g} s"
     cause = getattr(error, "os_error", error)
     return str(getattr(cause, "strerror", None) or error) or type(error).__name__

@@ -1,7 +1,7 @@
 """Loads the log and the state machines of a member that restarts.
 
-A member never serves with part of its data.  It uses the newest snapshot whose content is complete,
-else an older one or the whole log, else a repaired one.  If there is none, it does not start.
+A member never serves incomplete data. It uses the newest complete snapshot, or else an older
+snapshot or the whole log, or else a repaired snapshot. If none of these works, it does not start.
 """
 
 from functools import partial
@@ -29,7 +29,7 @@ _REMEDY = (
 
 
 class Loaded(NamedTuple):
-    """The storage, and the states at its snapshot by machine."""
+    """The recovered storage, and each state machine's state at the snapshot."""
 
     recovered: Recovered
     states: dict[int, Any]
@@ -40,7 +40,7 @@ def load(data_dir: DataDir, limits: Limits, restorers: Restorers) -> Loaded:
     try:
         return _load(data_dir, limits, restorers)
     except NoSnapshotError as error:
-        # Not the exception itself: its traceback holds the states that were half built.
+        # Keep only the message, because the traceback holds the half-built states in memory.
         problem = str(error)
     repair = repair_snapshot(data_dir, restorers)
     if repair.is_done:
@@ -77,10 +77,10 @@ def _accept(
 
 
 def _was_restored(data_dir: DataDir, choice: RecoveryPoint) -> bool:
-    """Return whether a log that starts at entry 1 was made by a restore of an earlier release.
+    """Return whether a log that starts at entry 1 was created by an earlier release's restore.
 
-    Such a member starts at a raised feature level.  Every other log has the entry that raised it,
-    before its first v3 command.
+    Such a member starts at a raised feature level. In any other log, the entry that raised the
+    level comes before the first v3 command.
     """
     if data_dir.format_version == V2:
         return False
@@ -89,8 +89,8 @@ def _was_restored(data_dir: DataDir, choice: RecoveryPoint) -> bool:
             machine = entry.data[HEAD_BYTES - 1]
             if machine in (LEVEL, KEYS):
                 return machine == KEYS
-    # A snapshot that is being received raises the format too, before it replaces the log.  A
-    # member that was stopped just then has either joined with an empty log or kept that file.
+    # Receiving a snapshot also raises the format, before the snapshot replaces the log. A member
+    # that was stopped at that moment either has an empty log or still has the received file.
     return choice.log.end.index > 0 and not _has_received_file(data_dir)
 
 

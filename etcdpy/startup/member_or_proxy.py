@@ -1,8 +1,10 @@
-"""Whether a process is a member or a proxy: what its directory was used for, then its settings.
+"""Decides whether a process runs as a member or as a v2 proxy.
 
-It is decided before anything is opened, and once for all: a directory that holds the files of one
-of the two is never made the other.  Folders say nothing: they may be mount points, or the log's.
-Source: spec/v2/cluster.md section 9; the real etcd on the directories of both.
+The data directory's previous role takes precedence over the settings, so a directory never changes
+its role. The decision is made before anything is opened. Only files count as evidence, because a
+subdirectory may be just a mount point or the WAL directory.
+
+Source: spec/v2/cluster.md section 9; etcd's behaviour with both kinds of directory.
 """
 
 import logging
@@ -17,14 +19,14 @@ from etcdpy.store.files import OsFiles
 
 log = logging.getLogger("etcdpy.etcdmain")
 
-#: The part of a data directory that is a proxy's.
+#: The subdirectory of the data directory that a proxy uses.
 PROXY_NAME = "proxy"
 
 
 def should_run_as_proxy(config: Config) -> bool:
-    """Tell whether to start a proxy, and no member.
+    """Return whether to start a v2 proxy instead of a member.
 
-    Raises: ConfigError for a directory that can't be read; FatalError for one that is both.
+    Raises: ConfigError if the data directory cannot be read; FatalError if it has both roles.
     """
     files, path = OsFiles(), config.data_dir
     try:

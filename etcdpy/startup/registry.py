@@ -1,8 +1,8 @@
-"""The client with which a member registers itself: keys of any v2 server, asked as etcd asks.
+"""The v2 client for the discovery registry, which sends the same requests as etcd's client.
 
-How a question failed decides whether it is worth another try: a server that is not reached or
-answers 5xx is `UnavailableError`, all else that is no answer is final.  Texts are those of etcd's
-client, which its log shows.
+An unreachable server or a 5xx response raises `UnavailableError`, which is worth retrying. All
+other errors are final. The messages match those of etcd's client, which appear in etcd's log.
+
 Source: spec/v2/cluster.md section 4.1.
 """
 
@@ -23,11 +23,11 @@ from etcdpy.base.srv import NameLookupError
 from etcdpy.peers.client import TooLongError, open_session, read_body
 from etcdpy.tls.verification import describe_handshake_error
 
-#: How long a question may take that is not a wait, and how long connecting; etcd's numbers.
+#: Timeouts for a request other than a watch, and for connecting, as in etcd.
 REQUEST_TIMEOUT_S = 5.0
 CONNECT_S = 30.0
 REDIRECTS_MAX = 10
-#: A registry of a cluster has a line for each of its members: this bounds a stranger.
+#: Limits the response of an untrusted server. A real registry has one short key per member.
 RESPONSE_BYTES_MAX = 4 << 20
 
 _PHRASES = {status.value: status.phrase for status in HTTPStatus}
@@ -38,15 +38,15 @@ _T = TypeVar("_T", str, int)
 
 
 class RegistryError(Exception):
-    """A question has no answer that could be used."""
+    """A request to the registry failed."""
 
 
 class UnavailableError(RegistryError):
-    """The server could not be reached or cannot answer now: worth another try."""
+    """The server is unreachable or temporarily unable to respond. The request can be retried."""
 
 
 class InvalidResponseError(RegistryError):
-    """What answers is no v2 server."""
+    """The response did not come from a v2 server."""
 
     def __init__(self) -> None:
         super().__init__(
@@ -56,7 +56,7 @@ class InvalidResponseError(RegistryError):
 
 
 class RegistryApiError(RegistryError):
-    """An error of the API."""
+    """The registry returned a v2 API error."""
 
     def __init__(self, code: int, message: str, cause: str, index: int) -> None:
         super().__init__(f"{code}: {message} ({cause}) [{index}]")
@@ -65,7 +65,7 @@ class RegistryApiError(RegistryError):
 
 @dataclass(frozen=True, slots=True)
 class Node:
-    """One node of an answer, and the index of the server when it was given."""
+    """A node in a v2 response. `index` is the server's index at the time of the response."""
 
     key: str
     value: str
@@ -76,38 +76,40 @@ class Node:
 
     @property
     def name(self) -> str:
-        """The last part of the key."""
+        """The last segment of the key."""
         return self.key.rstrip("/").rpartition("/")[2]
 
 
 @dataclass
 class Registry:
-    """The keys of one server, whose paths are those of the URL."""
+    """A client for the keys of one v2 server. Keys are addressed by their full URL path."""
 
     session: "aiohttp.ClientSession"
-    base: "yarl.URL"  # the server
-    proxy: "yarl.URL | None"  # through which it is asked
+    base: "yarl.URL"  # the server's URL
+    proxy: "yarl.URL | None"  # the HTTP proxy, if any
 
     async def get(self, path: str) -> Node:
-        """Return a node.  Raises: RegistryError."""
-        return await self._ask(path, "quorum=false&recursive=false&sorted=false")
+        """Return the node at `path`. Raises: RegistryError."""
+        return await self._request(path, "quorum=false&recursive=false&sorted=false")
 
     async def create(self, path: str, value: str) -> Node:
-        """Create a key, which must not be there.  Raises: RegistryError; it is not tried again."""
-        return await self._ask(path, "prevExist=false", value)
+        """Create a key that must not exist yet. Raises: RegistryError; the request is not
+        retried.
+        """
+        return await self._request(path, "prevExist=false", value)
 
     async def wait(self, path: str, index: int, *, is_recursive: bool) -> Node:
-        """Return what happens at a path from `index` on; there is no bound in time.
+        """Wait, without a timeout, for the first change at `path` from `index` on; return its node.
 
         Raises: RegistryError.
         """
         query = f"recursive={str(is_recursive).lower()}&wait=true&waitIndex={index}"
         while True:
             node = await self._send(path, query, None)
-            if node is not None:  # else the server has ended the wait
+            if node is not None:  # None means that the server closed the watch
                 return node
 
-    async def _ask(self, path: str, query: str, value: str | None = None) -> Node:
+    async def _request(self, path: str, query: str, value: str | None = None) -> Node:
         try:
             async with asyncio.timeout(REQUEST_TIMEOUT_S):
                 node = await self._send(path, query, value)
@@ -118,7 +120,9 @@ class Registry:
         return node
 
     async def _send(self, path: str, query: str, value: str | None) -> Node | None:
-        """Get, or put a `value`, following redirects.  Raises: RegistryError."""
+        """Send a GET, or a PUT if there is a `value`, following redirects. Raises:
+        RegistryError.
+        """
         target = self.base.with_path(path).update_query(query)
         member = f"client: etcd member {str(self.base).removesuffix('/')}"
         for _ in range(REDIRECTS_MAX + 1):
@@ -147,24 +151,24 @@ class Registry:
         except aiohttp.ServerDisconnectedError as error:
             raise UnavailableError("EOF") from error
         except (aiohttp.ClientError, OSError, ValueError) as error:
-            raise UnavailableError(await _words(error, self.proxy or target)) from error
+            raise UnavailableError(await _describe_error(error, self.proxy or target)) from error
 
 
 @asynccontextmanager
 async def open_registry(base: "yarl.URL", proxy: "yarl.URL | None") -> AsyncIterator[Registry]:
-    """Yield the client of a server."""
+    """Yield a client for the server at `base`."""
     async with open_session(CONNECT_S) as session:
         yield Registry(session, base, proxy)
 
 
 def _read(response: "aiohttp.ClientResponse", body: bytes) -> Node | None:
-    """Return the node of an answer, None if it is empty.  Raises: RegistryError."""
+    """Return the node in a response, or None if the body is empty. Raises: RegistryError."""
     if response.status in _SUCCESSES and not body:
         return None
     try:
         content = json.loads(body)
         if response.status not in _SUCCESSES:
-            raise _refusal_of(content)
+            raise _api_error_of(content)
         index = int(response.headers.get("X-Etcd-Index") or 0)
         return _node_of(content["node"], index)
     except (ValueError, TypeError, KeyError, RecursionError) as error:
@@ -183,7 +187,7 @@ def _redirected(location: str) -> "yarl.URL":
     return target
 
 
-def _refusal_of(content: Any) -> RegistryApiError:
+def _api_error_of(content: Any) -> RegistryApiError:
     return RegistryApiError(
         _field(content, "errorCode", 0),
         _field(content, "message", ""),
@@ -204,28 +208,29 @@ def _node_of(fields: Any, index: int = 0) -> Node:
 
 
 def _field(fields: Any, name: str, absent: _T) -> _T:
-    """Return a text or a number of an object, as `absent` is one.  Raises: TypeError."""
+    """Return a JSON field that has the type of its default `absent`. Raises: TypeError."""
     value = fields.get(name, absent) if isinstance(fields, dict) else None
     if type(value) is not type(absent) or (isinstance(value, int) and value < 0):
         raise TypeError(name)
     return value
 
 
-async def _words(error: Exception, target: "yarl.URL") -> str:
-    """Return why a server was not reached, in Go's words where there are some."""
+async def _describe_error(error: Exception, target: "yarl.URL") -> str:
+    """Describe a connection error, using Go's message if there is an equivalent."""
     is_of_proxy = isinstance(error, aiohttp.ClientProxyConnectionError)
     prefix = "proxyconnect tcp: " if is_of_proxy else ""
     if isinstance(error, aiohttp.ServerTimeoutError):
         return f"{prefix}dial tcp {target.host}:{target.port}: i/o timeout"
-    if isinstance(error, aiohttp.ClientSSLError):  # its errno is OpenSSL's, not the system's
+    # its errno comes from OpenSSL, not from the system
+    if isinstance(error, aiohttp.ClientSSLError):
         return describe_handshake_error(error.os_error)
     if isinstance(error, aiohttp.ClientConnectorError):
         cause = error.os_error
         if isinstance(cause, socket.gaierror):
             try:
                 await srv.find_addresses(target.host or "")
-            except NameLookupError as refusal:
-                return f"{prefix}dial tcp: {refusal}"
+            except NameLookupError as lookup_error:
+                return f"{prefix}dial tcp: {lookup_error}"
         elif cause.errno:
             return prefix + describe_dial(join_host_port(error.host, str(error.port)), cause)
     if isinstance(error, ConnectionError | aiohttp.ClientPayloadError):

@@ -1,7 +1,8 @@
-"""From settings to the TLS of one member: its files, its own certificates, and what is said of it.
+"""Builds the TLS configuration of a member or v2 proxy from its settings, and logs it.
 
-Clients' and peers' sides follow one set of rules, which are etcd's: TLS is spoken where a URL says
-so, a certificate alone turns nothing into TLS, and a pair that can't be used stops the start.
+The client side and the peer side follow etcd's rules. The URL's scheme decides whether TLS is used,
+so a certificate alone does not enable it. An unusable certificate or key prevents the start.
+
 Source: spec/v2/tls.md sections 2 and 5, spec/v2/config.md section 5.
 """
 
@@ -25,7 +26,7 @@ log = logging.getLogger("etcdpy.embed")
 
 @dataclass(frozen=True, slots=True)
 class MemberTls:
-    """The TLS of a member: of its listeners, where they need it, and of what it dials."""
+    """A member's TLS configuration for its listeners and its outgoing peer connections."""
 
     clients: ServerTls | None = None
     peers: ServerTls | None = None
@@ -36,7 +37,7 @@ NO_TLS = MemberTls()
 
 
 def build_peer_tls(config: Config) -> tuple[ServerTls | None, ClientTls]:
-    """Return the TLS of the peers' listeners, and that with which peers are dialled.
+    """Return the TLS configurations for the peer listeners and for outgoing peer connections.
 
     Raises: ConfigError.
     """
@@ -47,20 +48,20 @@ def build_peer_tls(config: Config) -> tuple[ServerTls | None, ClientTls]:
         crl_file=config.peer_crl_file,
         allowed_cn=config.peer_cert_allowed_cn,
         allowed_hostname=config.peer_cert_allowed_hostname,
-        # As in etcd: who found the others by a domain trusts them for that domain.
+        # As in etcd, DNS discovery without a CA file verifies peers against the domain name.
         server_name="" if config.peer_trusted_ca_file else config.discovery_srv,
         has_source_check=not config.experimental_peer_skip_client_san_verification,
     )
     urls = config.listen_peer_urls
     if config.peer_auto_tls:
-        settings = _sign_ourselves(config, _fixtures(config, "peer"), settings, "peer")
+        settings = _with_self_signed_cert(config, _fixtures(config, "peer"), settings, "peer")
     if not settings.is_empty:
         log.info("peerTLS: %s", settings)
         warn_if_key_is_public(settings.key_file)
-    _warn_of_plain(urls, settings, "peer", "peer-")
+    _warn_of_plaintext(urls, settings, "peer", "peer-")
     _check_certificate_for(urls, settings)
     own = settings, config.peer_client_cert_file, config.peer_client_key_file
-    dialing = ClientTls(_shown_by_dialler(*own))
+    dialing = ClientTls(_with_client_cert(*own))
     dialing.source_address = config.peer_source_address
     if settings.is_empty:
         return None, dialing
@@ -69,7 +70,7 @@ def build_peer_tls(config: Config) -> tuple[ServerTls | None, ClientTls]:
 
 
 def build_client_tls(config: Config) -> ServerTls | None:
-    """Return the TLS of the clients' listeners, None if no URL asks for it.
+    """Return the TLS configuration for the client listeners, or None if no URL uses TLS.
 
     Raises: ConfigError.
     """
@@ -78,8 +79,8 @@ def build_client_tls(config: Config) -> ServerTls | None:
         log.warning('"--client-cert-file" has no effect on a member: only a proxy presents it')
     urls = config.client_urls
     if config.auto_tls:
-        settings = _sign_ourselves(config, _fixtures(config, "client"), settings, "client")
-    _warn_of_plain(urls, settings, "client", "")
+        settings = _with_self_signed_cert(config, _fixtures(config, "client"), settings, "client")
+    _warn_of_plaintext(urls, settings, "client", "")
     for url in urls:
         if _is_tls(url) and settings.is_empty:
             raise ConfigError(
@@ -97,32 +98,34 @@ def build_client_tls(config: Config) -> ServerTls | None:
 
 @dataclass(frozen=True, slots=True)
 class ProxyTls:
-    """The TLS of a proxy: of its listeners, where they need it, and of what it dials."""
+    """A v2 proxy's TLS configuration for its listeners and its connections to members."""
 
     listening: ServerTls | None
-    to_clients: ClientTls  # to where members listen for clients
+    to_clients: ClientTls  # for the members' client URLs
     to_peers: ClientTls
 
 
 def build_proxy_tls(config: Config) -> ProxyTls:
-    """Return the TLS of a proxy's listeners, and that with which it dials members.
+    """Return a v2 proxy's TLS configuration.
 
-    The files for clients count on both sides; those for peers in their place where there are none.
+    The client certificate files are used both for listening and for connecting to the members'
+    client URLs. If they are not set, those connections use the peer files.
+
     Raises: ConfigError.
     """
     _check_ciphers(config.cipher_suites)
     peers = replace(_files_for_peers(config), is_self_signed=config.peer_auto_tls)
     clients = _files_for_clients(config)
     own = config.client_cert_file, config.client_key_file
-    dialing = peers if clients.is_empty else _shown_by_dialler(clients, *own)
+    dialing = peers if clients.is_empty else _with_client_cert(clients, *own)
     to_clients = ClientTls(replace(dialing, is_self_signed=config.auto_tls))
     own = config.peer_client_cert_file, config.peer_client_key_file
-    to_peers = ClientTls(_shown_by_dialler(peers, *own))
+    to_peers = ClientTls(_with_client_cert(peers, *own))
     urls = config.client_urls
     is_needed = any(map(_is_tls, urls))
     if config.auto_tls and is_needed:
         directory = Path(config.data_dir) / PROXY_NAME / "clientCerts"
-        clients = _sign_ourselves(config, directory, clients, "client")
+        clients = _with_self_signed_cert(config, directory, clients, "client")
     _check_certificate_for(urls, clients)
     for settings, made in ((dialing, to_clients), (peers, to_peers)):
         if not settings.is_empty:
@@ -132,7 +135,7 @@ def build_proxy_tls(config: Config) -> ProxyTls:
 
 
 def _files_for_clients(config: Config) -> TlsSettings:
-    """Return what a member and a proxy were told of their clients."""
+    """Return the client TLS settings that members and proxies share."""
     return TlsSettings(
         cert_file=config.cert_file,
         key_file=config.key_file,
@@ -148,7 +151,7 @@ def _files_for_clients(config: Config) -> TlsSettings:
 
 
 def _files_for_peers(config: Config) -> TlsSettings:
-    """Return what both were told of the members' certificates."""
+    """Return the peer TLS settings that members and proxies share."""
     return TlsSettings(
         cert_file=config.peer_cert_file,
         key_file=config.peer_key_file,
@@ -159,10 +162,12 @@ def _files_for_peers(config: Config) -> TlsSettings:
     )
 
 
-def _shown_by_dialler(settings: TlsSettings, cert_file: str, key_file: str) -> TlsSettings:
-    """Return settings with the certificate that is to be shown to who is dialled.
+def _with_client_cert(settings: TlsSettings, cert_file: str, key_file: str) -> TlsSettings:
+    """Return `settings` with the client certificate for outgoing connections, if one is given.
 
-    As in etcd it counts only beside one for listeners.  Raises: ConfigError for half a pair.
+    As in etcd, it is ignored unless a server certificate is also configured.
+
+    Raises: ConfigError if only one of the certificate and the key is given.
     """
     if settings.is_empty or settings.is_self_signed or not (cert_file or key_file):
         return settings
@@ -179,7 +184,7 @@ def _is_tls(url: str) -> bool:
 
 
 def _check_certificate_for(urls: Sequence[str], settings: TlsSettings) -> None:
-    """Refuse a URL that asks for TLS where there is no certificate."""
+    """Reject a TLS URL if no certificate is configured."""
     for url in urls:
         if _is_tls(url) and settings.is_empty:
             raise ConfigError(
@@ -195,25 +200,25 @@ def _check_ciphers(names: Sequence[str]) -> None:
 
 
 def _fixtures(config: Config, side: str) -> Path:
-    """Return where a member keeps the certificates that it has made."""
+    """Return the directory in which a member stores its self-signed certificates."""
     return Path(config.data_dir) / "fixtures" / side
 
 
-def _sign_ourselves(
+def _with_self_signed_cert(
     config: Config, directory: Path, settings: TlsSettings, side: str
 ) -> TlsSettings:
-    """Return settings with a certificate that this member has made.  Raises: ConfigError."""
+    """Return settings with a self-signed certificate, unless one is given. Raises: ConfigError."""
     if not settings.is_empty:
         log.warning("ignoring %s auto TLS since certs given", side)
         return settings
-    # Only who asks for it waits for the large package that it needs.
+    # Imported late, because `cryptography` is slow to load.
     from etcdpy.tls.self_signed import make_self_signed  # noqa: PLC0415
 
     urls = config.listen_peer_urls if side == "peer" else config.client_urls
     years = config.self_signed_cert_validity
     addresses = [parse_listen_url(url).host for url in urls]
     made = make_self_signed(directory, addresses, years)
-    # As in etcd, nothing of what was told about verification counts then.
+    # As in etcd, all verification settings are ignored with a self-signed certificate.
     return TlsSettings(
         cipher_suites=settings.cipher_suites,
         min_version=settings.min_version,
@@ -224,8 +229,8 @@ def _sign_ourselves(
     )
 
 
-def _warn_of_plain(urls: Sequence[str], settings: TlsSettings, side: str, prefix: str) -> None:
-    """Say that a URL is served without TLS though there are files for it."""
+def _warn_of_plaintext(urls: Sequence[str], settings: TlsSettings, side: str, prefix: str) -> None:
+    """Warn about each URL that is served without TLS although TLS settings are given."""
     schemes = ("http",) if side == "peer" else ("http", "unix")
     flag = f"--{prefix}client-cert-auth"
     files = "peer key/cert" if side == "peer" else "key/cert"

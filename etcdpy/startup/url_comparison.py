@@ -1,8 +1,9 @@
-"""Whether two lists of URLs lead to the same places, if need be after asking a name server.
+"""Compares two lists of URLs, resolving their host names if necessary.
 
-Two checks of a start need it (the settings against each other, and against the running cluster),
-and it is slow where names do not resolve: so it is only asked where the texts differ.  `localhost`
-is never resolved: it is another place on every machine.
+Start-up uses this to check the settings against each other and against the running cluster. Names
+are resolved only if the URLs differ as text, because a failing lookup is slow. `localhost` is never
+resolved, because it means something different on every machine.
+
 Source: spec/v2/cluster.md section 2.
 """
 
@@ -18,24 +19,24 @@ from etcdpy.base.urls import parse_url
 
 log = logging.getLogger("etcdpy.pkg.netutil")
 
-#: For how long one check may ask for names, and how long it waits before it asks again; etcd's.
+#: The total time for the DNS lookups of one check, and the delay between retries, as in etcd.
 RESOLVE_DEADLINE_S = 30.0
 RETRY_S = 1.0
 
 
 class UnresolvedError(Exception):
-    """A host has no address, or none came in time; the text is etcd's."""
+    """A host name could not be resolved in time. The message is etcd's."""
 
 
 def resolve_deadline() -> float:
-    """Return when a check that begins now gives up, in the running loop's time."""
+    """Return the deadline for a check that starts now, in event loop time."""
     return asyncio.get_running_loop().time() + RESOLVE_DEADLINE_S
 
 
 async def find_difference(one: Sequence[str], other: Sequence[str], deadline_s: float) -> str:
-    """Return how two lists of URLs differ, in etcd's words; nothing if they are equal.
+    """Return etcd's description of how two URL lists differ, or an empty string if they match.
 
-    `deadline_s` is the loop time at which names are given up.
+    DNS lookups are abandoned at `deadline_s`, which is in event loop time.
     """
     if len(one) != len(other):
         return f"len({go_strings(one)}) != len({go_strings(other)})"
@@ -52,14 +53,14 @@ async def find_difference(one: Sequence[str], other: Sequence[str], deadline_s: 
 
 
 async def _resolve(text: str, deadline_s: float) -> str:
-    """Return a URL with an address in place of its host's name.  Raises: UnresolvedError."""
+    """Return a URL with its host name replaced by an IP address. Raises: UnresolvedError."""
     url = parse_url(text)
     if url.scheme.startswith("unix"):
         return text
     host, port = split_host_port(url.host)
     if host == "localhost" or is_ip(host):
         return text
-    address = await _ask_until(deadline_s, text, host, url.host)
+    address = await _look_up_until(deadline_s, text, host, url.host)
     shown = join_host_port(address, port or 0)
     bare = shown.rpartition(":")[0]
     fields = logs.fields("resolved URL Host", url=text, host=url.host, resolved_addr=bare)
@@ -67,8 +68,8 @@ async def _resolve(text: str, deadline_s: float) -> str:
     return str(url._replace(host=shown))
 
 
-async def _ask_until(deadline_s: float, text: str, host: str, where: str) -> str:
-    """Return an address of `host`, asked for until there is one.
+async def _look_up_until(deadline_s: float, text: str, host: str, where: str) -> str:
+    """Return an address of `host`, retrying the lookup until it succeeds.
 
     Raises: UnresolvedError at the deadline.
     """

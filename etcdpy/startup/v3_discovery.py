@@ -30,7 +30,7 @@ _ROOT: Final = b"/_etcd/registry"
 
 
 class _Roster(NamedTuple):
-    """The state of one token in the registry."""
+    """The state of one discovery token in the registry."""
 
     size: int
     members: dict[bytes, str]  # `name=url,...` by key, in order of registration, at most `size`

@@ -37,9 +37,9 @@ class RequestFailedError(Exception):
 
 
 class V3Registry:
-    """The registry that the `--discovery-…` flags describe.
+    """A client for the registry that the `--discovery-…` flags describe.
 
-    Call `connect` before the requests and `disconnect` after them.  Each `connect` prefers the next
+    Call `connect` before the requests and `disconnect` after them. Each `connect` prefers the next
     endpoint and authenticates again, so that neither a hung endpoint nor an old token is kept.
     """
 
@@ -67,7 +67,7 @@ class V3Registry:
         tls = None if self._tls is None else self._tls.context
         self._client = Client([*self._endpoints], tls, connect_s=self._dial_s, pings=self._pings)
         self._endpoints.rotate(-1)
-        self._metadata = [REQUIRE_LEADER]  # a member without a quorum would stay silent
+        self._metadata = [REQUIRE_LEADER]  # otherwise a member without a quorum would never respond
         name, password = map(os.fsencode, self._credentials)
         if not name:
             return
@@ -125,12 +125,12 @@ class V3Registry:
     async def _call(self, method: str, request: bytes, kind: type[M]) -> M:
         """Raises: RequestFailedError."""
         assert self._client is not None
-        answer = await self._client.call(
+        response = await self._client.call(
             f"/etcdserverpb.{method}", request, fields=self._metadata, timeout_s=self._request_s
         )
-        if not answer.status.is_ok:
-            raise RequestFailedError(method, answer.status)
-        return _parse(method, answer.message, kind)
+        if not response.status.is_ok:
+            raise RequestFailedError(method, response.status)
+        return _parse(method, response.message, kind)
 
 
 def _parse(step: str, message: bytes, kind: type[M]) -> M:
@@ -159,7 +159,7 @@ def _pings_of(config: Config) -> Pings | None:
 
 
 def _tls_of(config: Config) -> ClientTls | None:
-    """Return the TLS for the registry, None if no flag asks for it.  Raises: ConfigError."""
+    """Return the TLS configuration for the registry, or None without TLS. Raises: ConfigError."""
     settings = TlsSettings(
         cert_file=config.discovery_cert,
         key_file=config.discovery_key,

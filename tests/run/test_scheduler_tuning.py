@@ -20,9 +20,9 @@ NICE = 3
 # Prints the interval, and what the system knows of the process.
 SHOW = """
 import ctypes, os, struct, sys
-from etcdpy.run.scheduler_tuning import switch_soon
+from etcdpy.run.scheduler_tuning import tune_scheduling
 os.nice({nice})
-switch_soon()
+tune_scheduling()
 print(sys.getswitchinterval())
 attributes = ctypes.create_string_buffer(48)
 ctypes.CDLL(None).syscall({number}, 0, attributes, 48, 0)
@@ -73,7 +73,7 @@ def test_what_a_filter_may_punish_is_not_tried(
     if status is not None:
         (tmp_path / "status").write_bytes(status)
     monkeypatch.setattr(scheduler_tuning, "_STATUS", tmp_path / "status")
-    monkeypatch.setattr(scheduler_tuning, "_take_short_turns", pytest.fail)
+    monkeypatch.setattr(scheduler_tuning, "_request_short_time_slice", pytest.fail)
     before_s = sys.getswitchinterval()
     try:
         tune_scheduling()

@@ -117,7 +117,7 @@ def test_snapshot_count_of_zero_is_the_default() -> None:
         ({"discovery_srv": "a.test", "initial_cluster": "m=http://a:1"}, TWO_WAYS),
         (
             {"discovery_service": True, "enable_v2": False},
-            "--discovery-service needs the v2 API: --enable-v2=false is set",
+            "--discovery-service needs the v2 API, but --enable-v2=false is set",
         ),
     ],
 )

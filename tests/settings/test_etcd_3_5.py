@@ -161,10 +161,10 @@ def test_a_flag_of_etcd_2_is_refused_with_what_took_its_place(
         read(f"-{flag}", "x")
     first, second = str(refused.value).splitlines()
     assert first == f"flag provided but not defined: -{flag}"
-    assert second == f"-{flag}: it is of etcd 2 and older: {advice}"
+    assert second == f"-{flag}: etcd 3 removed this flag: {advice}"
     env = f"ETCD_{flag.upper().replace('-', '_')}"
     sources.read_environment(sources.CommandLine(), {env: "x"})
-    assert caplog.messages[-1].endswith(f"{env}=x; it is of etcd 2 and older: {advice}")
+    assert caplog.messages[-1].endswith(f"{env}=x; etcd 3 removed this flag: {advice}")
 
 
 @pytest.mark.parametrize(

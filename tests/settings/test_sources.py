@@ -171,7 +171,7 @@ def test_what_has_no_effect_is_checked_and_said_once(caplog: pytest.LogCaptureFi
     assert read("--backend-batch-limit=1", "--backend-batch-limit=2", "--enable-pprof") == {}
     assert caplog.messages == [
         '"--backend-batch-limit" has no effect: there is no database file',
-        '"--enable-pprof" has no effect: it profiles programs that are written in Go',
+        '"--enable-pprof" has no effect: pprof only profiles Go programs',
     ]
 
 

@@ -123,88 +123,88 @@ def test_what_is_in_quotes_stays_as_it_is(tmp_path: Path) -> None:
         (
             "name: a\nsnapshot-count: many\n",
             2,
-            'snapshot-count has to be a whole number, 0 or more, not "many"',
+            'snapshot-count must be a whole number, 0 or more, not "many"',
             JSON + "string into Go struct field configYAML.snapshot-count of type uint64",
         ),
         (
             "max-wals: -1\n",
             1,
-            'max-wals has to be a whole number, 0 or more, not "-1"',
+            'max-wals must be a whole number, 0 or more, not "-1"',
             JSON + "number -1 into Go struct field configYAML.max-wals of type uint",
         ),
         (
             "max-wals: 1e999\n",
             1,
-            'max-wals has to be a whole number, 0 or more, not "1e999"',
+            'max-wals must be a whole number, 0 or more, not "1e999"',
             JSON + "number 1e999 into Go struct field configYAML.max-wals of type uint",
         ),
         (
             "enable-v2: maybe\n",
             1,
-            'enable-v2 has to be true or false, not "maybe"',
+            'enable-v2 must be true or false, not "maybe"',
             JSON + "string into Go struct field configYAML.enable-v2 of type bool",
         ),
         (
             "name: [a]\n",
             1,
-            "name has to be a text, not a list",
+            "name must be a string, not a list",
             JSON + "array into Go struct field configYAML.name of type string",
         ),
         (
             "client-transport-security: {client-cert-auth: x}\n",
             1,
-            'client-transport-security.client-cert-auth has to be true or false, not "x"',
+            'client-transport-security.client-cert-auth must be true or false, not "x"',
             JSON + "string into Go struct field"
             " securityConfig.client-transport-security.client-cert-auth of type bool",
         ),
         (
             "client-transport-security: true\n",
             1,
-            "client-transport-security has settings of its own: they stand below it, indented",
+            "client-transport-security must be a map: indent its settings below it",
             JSON + "bool into Go struct field configYAML.client-transport-security"
             " of type embed.securityConfig",
         ),
         (
             "initial-cluster-state: bogus\n",
             1,
-            'initial-cluster-state: it is `new` or `existing`, not "bogus"',
+            'initial-cluster-state: must be `new` or `existing`, not "bogus"',
             'unexpected clusterState "bogus"',
         ),
         (
             "- a\n",
             1,
-            "there is no `key: value`, with a blank after the colon",
+            "expected `key: value`, with a space after the colon",
             JSON + "array into Go value of type embed.configYAML",
         ),
         (
             "x: 1\nname: für\n".encode("cp1252"),
             2,
-            "the byte 0xfc is not UTF-8, but of another encoding, such as Windows-1252:"
+            "the byte 0xfc is not valid UTF-8 and may be in another encoding, such as Windows-1252:"
             " save the file as UTF-8",
             YAML + "invalid leading UTF-8 octet",
         ),
         (
             "name: a\n".encode("utf-16-le"),
             1,
-            "it has zero bytes, as UTF-16 without a mark has them: save the file as UTF-8",
+            "found a NUL byte, as in UTF-16 without a byte order mark: save the file as UTF-8",
             YAML + "control characters are not allowed",
         ),
         (
             "name: a\n\ndata-dir: \x07\n",
             3,
-            "there is a control character",
+            "the line contains a control character",
             YAML + "control characters are not allowed",
         ),
         (
             "client-transport-security:\n\tcert-file: c\n",
             2,
-            "the line is indented with a tab: use blanks",
+            "the line is indented with a tab: use spaces",
             YAML + "line 2: found character that cannot start any token",
         ),
         (
             "name: a\n  data-dir: b\n",
             2,
-            "there is a second `: `, or the line is indented further than the one before",
+            "the line has a second `: `, or is indented more than the previous line",
             YAML + "line 2: mapping values are not allowed in this context",
         ),
         (
@@ -216,19 +216,19 @@ def test_what_is_in_quotes_stays_as_it_is(tmp_path: Path) -> None:
         (
             "name: a\ndata-dir:b\nmax-wals: 7\n",
             2,
-            "there is no blank after the colon",
+            "a space is missing after the colon",
             YAML + "line 3: could not find expected ':'",
         ),
         (
             "name: a\ndata-dir: 'b\nmax-wals: 7\n",
             2,
-            "a quote is opened here and not closed; “ and ” close none",
+            "a quote opened here is not closed (“ and ” do not count)",
             YAML + "line 4: found unexpected end of stream",
         ),
         (
             "cipher-suites: [\n",
             1,
-            "a bracket here has no counterpart",
+            "a bracket on this line is unmatched",
             YAML + "line 1: did not find expected node content",
         ),
         (
@@ -253,15 +253,15 @@ def test_a_refusal_names_file_line_and_cause_with_etcds_words_behind(
 
 @pytest.mark.parametrize("text", ["{{ settings }}", "socket-options: {{ options }}", "[a]: b"])
 def test_a_key_that_is_no_text_is_refused(tmp_path: Path, text: str) -> None:
-    assert refusal(tmp_path, text).startswith("etcd.yml, line 1: a key is no text")
+    assert refusal(tmp_path, text).startswith("etcd.yml, line 1: a key is not a string")
 
 
 def test_a_list_is_one_whatever_its_tag_says(tmp_path: Path) -> None:
-    assert "name has to be a text, not a list" in refusal(tmp_path, "name: !!str [a]")
+    assert "name must be a string, not a list" in refusal(tmp_path, "name: !!str [a]")
 
 
 def test_half_a_file_of_utf_16_is_refused(tmp_path: Path) -> None:
-    cause = "it begins as UTF-16 and does not go on so"
+    cause = "the file has a UTF-16 byte order mark but is not valid UTF-16"
     words = f"etcd.yml: {cause} ({YAML}incomplete UTF-16 character)"
     assert refusal(tmp_path, b"\xff\xfe\n") == words
 
@@ -293,12 +293,12 @@ def test_a_missing_file_is_named(tmp_path: Path) -> None:
         ),
         (
             "discovery-fallback: bogus",
-            'discovery-fallback: it is `proxy` or `exit`, not "bogus"',
+            'discovery-fallback: must be `proxy` or `exit`, not "bogus"',
             "discovery-fallback flag: invalid value",
         ),
         (
             "proxy: 'yes'",
-            'proxy: it is `off`, `readonly` or `on`, not "yes"',
+            'proxy: must be `off`, `readonly` or `on`, not "yes"',
             "proxyFlag: invalid value",
         ),
     ],
@@ -346,15 +346,18 @@ def test_lists_in_a_file_are_one_text(tmp_path: Path) -> None:
             "backend-batch-limit: 1",
             "has no effect: there is no database file",
         ),
-        ("name: a\nname: b", '"name" twice: line 2 counts, line 1 does not'),
-        ("name: b\n---\nname: a", "a second document, after `---`: it is ignored"),
+        ("name: a\nname: b", '"name" twice: using line 2, ignoring line 1'),
+        (
+            "name: b\n---\nname: a",
+            "ignoring the second YAML document (after `---`) in the configuration file",
+        ),
         ("bogus: x", '"bogus", which is ignored'),
         ("5: x", '"5", which is ignored'),
-        ("data_dir: x", '"data_dir", which is ignored: is it "data-dir"?'),
-        ("addr: x", "ignored; it is of etcd 2 and older: use --advertise-client-urls"),
-        ("cert-file: x", ': "cert-file" stands below client-transport-security'),
-        ("peer-cert-file: x", ': "cert-file" stands below peer-transport-security'),
-        ("client-transport-security: {name: x}", ': "name" stands in no map'),
+        ("data_dir: x", '"data_dir", which is ignored: did you mean "data-dir"?'),
+        ("addr: x", "ignored; etcd 3 removed this flag: use --advertise-client-urls"),
+        ("cert-file: x", ': put "cert-file" under client-transport-security'),
+        ("peer-cert-file: x", ': put "cert-file" under peer-transport-security'),
+        ("client-transport-security: {name: x}", ': "name" is a top-level key'),
         ("client-transport-security: {x: 1}", '"client-transport-security.x", which is ignored'),
     ],
 )

@@ -167,7 +167,7 @@ def test_a_member_is_bootstrapped_once_a_cluster_has_its_client_urls() -> None:
 def test_founders_that_are_silent_hold_each_other_up_for_one_timeout(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(joining, "FOUND_TIMEOUT_S", 0.2)
+    monkeypatch.setattr(joining, "BOOTSTRAP_TIMEOUT_S", 0.2)
 
     async def test() -> None:
         async with FakePeer(is_silent=True) as one, FakePeer(is_silent=True) as other:

@@ -1,1 +1,1 @@
-"""Every metric as one row: its name, its help, and how it is read."""
+"""Prometheus metrics. Each is defined by its name, its help and a function that reads it."""

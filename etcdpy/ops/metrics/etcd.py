@@ -1,6 +1,7 @@
-"""The metrics that etcd shows too, for what means the same here.
+"""The server, network, disk and v2 metrics that etcd also exports.
 
-Names, types, labels, bounds and helps are etcd's, so that its dashboards and alerts go on working.
+Names, types, labels, buckets and help texts match etcd's, so that its dashboards and alerts work.
+
 Source: spec/v2/observability.md section 4, and the `/metrics` of the real etcd.
 """
 
@@ -22,11 +23,11 @@ def _cluster_version(member: Parts) -> Values:
 
 
 def _reads(member: Parts) -> Values:
-    """Return what was counted; the tree does not count recursive reads apart."""
+    """Return the v2 reads by action. The tree's own total includes the recursive reads."""
     stats = member.tree.stats
     reads = stats.gets_success + stats.gets_fail
     recursive = min(member.traffic.recursive_reads_count, reads)
-    return _begun({"get": reads - recursive, "getRecursive": recursive})
+    return _nonzero({"get": reads - recursive, "getRecursive": recursive})
 
 
 def _writes(member: Parts) -> Values:
@@ -39,20 +40,20 @@ def _writes(member: Parts) -> Values:
         "set": stats.sets_success + stats.sets_fail,
         "update": stats.update_success + stats.update_fail,
     }
-    return _begun(writes)
+    return _nonzero(writes)
 
 
-def _begun(counts: dict[str, int]) -> Values:
-    """Return those that have begun to count: others have no line yet."""
+def _nonzero(counts: dict[str, int]) -> Values:
+    """Return the counts that are not zero. As in etcd, a series appears with its first event."""
     return {label: count for label, count in counts.items() if count}
 
 
 def _with_own_id(read: Callable[[Peer], int]) -> Callable[[Parts], Values]:
-    """Return what reads a figure of each peer, by this member's id and the peer's."""
+    """Return a function that applies `read` to each peer, labelled with local and remote ID."""
     return lambda m: {(m.id, f"{p.member_id:x}"): read(p) for p in m.transport.peers}
 
 
-#: What the system tells of a process, whatever it is.
+#: Process metrics from the operating system, shared by members and proxies.
 PROCESS: tuple[Metric[object], ...] = (
     counter(
         "process_cpu_seconds_total",
@@ -97,7 +98,7 @@ PROCESS: tuple[Metric[object], ...] = (
     gauge("os_fd_limit", "The file descriptor limit.", lambda _: process_stats.descriptors_max()),
 )
 
-#: What etcd shows too, and means the same by.
+#: Metrics that have the same name and meaning in etcd.
 ETCD: tuple[Metric[Parts], ...] = (
     gauge(
         "etcd_server_id",
@@ -190,7 +191,7 @@ ETCD: tuple[Metric[Parts], ...] = (
     counter(
         "etcd_http_received_total",
         "Counter of requests received into the system (successfully parsed and authd).",
-        lambda m: _begun(m.traffic.received),
+        lambda m: _nonzero(m.traffic.received),
         "method",
     ),
     counter(

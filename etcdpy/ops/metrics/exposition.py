@@ -1,11 +1,12 @@
-"""Metrics as rows: name, help, and how to read the value; and the text that Prometheus reads.
+"""Metric definitions, and their rendering in the Prometheus text format.
 
-Whoever counts keeps plain integers, or a `Histogram`; they are read when somebody scrapes.
+Components keep plain integers or a `Histogram`, which are read on each scrape.
 
-Why not prometheus_client: its writer gives every counter the suffix `_total`, and etcd has some
-without it (`etcd_server_health_success`); one increment of its counters costs 20 times that of an
-integer, and one observation of a histogram 10 times that of ours.  Its parser judges this writer in
-the tests.
+We do not use prometheus_client. It adds the suffix `_total` to every counter, but some of etcd's
+counters lack it (`etcd_server_health_success`). Its counter increment also costs 20 times as much
+as an integer's, and its histogram observation 10 times as much as ours. The tests use its parser to
+validate our output.
+
 Source: spec/v2/observability.md section 4; the text format 0.0.4 of Prometheus.
 """
 
@@ -22,25 +23,25 @@ CONTENT_TYPE = b"Content-Type: text/plain; version=0.0.4; charset=utf-8; escapin
 _HELP_ESCAPES = str.maketrans({"\\": r"\\", "\n": r"\n"})
 _LABEL_ESCAPES = str.maketrans({"\\": r"\\", "\n": r"\n", '"': r"\""})
 
-#: What the values are read of.
+#: The type of the object from which a metric reads its values.
 S_contra = TypeVar("S_contra", contravariant=True)
 
 
 class Distribution(NamedTuple):
-    """What fell into each bucket, and the sum, in the metric's unit."""
+    """A histogram's count for each bucket, and its sum in the metric's unit."""
 
     counts: Sequence[int]
     total: float
 
 
 Value = float | Histogram | Distribution
-#: By the value of the label, or those of all labels.
+#: Values keyed by the label's value, or by a tuple if there are several labels.
 Values = Mapping[str, Value] | Mapping[tuple[str, str], Value] | Mapping[tuple[str, ...], Value]
 Read = Callable[[S_contra], Value | Values | None]
 
 
 class Kind(StrEnum):
-    """The type that the text names."""
+    """The Prometheus metric type."""
 
     COUNTER = "counter"
     GAUGE = "gauge"
@@ -49,29 +50,29 @@ class Kind(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Metric(Generic[S_contra]):
-    """One metric; `read` gives None where there is no value, which is then not shown."""
+    """The definition of one metric. If `read` returns None, the metric is omitted."""
 
     name: str
     kind: Kind
     help: str
     read: Read[S_contra]
-    labels: tuple[str, ...] = ()  # in the order of the text
-    buckets: Buckets | None = None  # of a histogram
-    is_extensive: bool = False  # shown with `--metrics extensive` only
-    unit: int = NS_PER_S  # what a `Histogram` has counted where 1 is shown
+    labels: tuple[str, ...] = ()  # in output order
+    buckets: Buckets | None = None  # histograms only
+    is_extensive: bool = False  # exported only with `--metrics extensive`
+    unit: int = NS_PER_S  # divides a `Histogram`'s raw values to give the exported unit
 
 
 def counter(
     name: str, help: str, read: Read[S_contra], *labels: str, is_extensive: bool = False
 ) -> Metric[S_contra]:
-    """Return the row of what only grows."""
+    """Define a counter."""
     return Metric(name, Kind.COUNTER, help, read, labels, is_extensive=is_extensive)
 
 
 def gauge(
     name: str, help: str, read: Read[S_contra], *labels: str, is_extensive: bool = False
 ) -> Metric[S_contra]:
-    """Return the row of what is as it is now."""
+    """Define a gauge."""
     return Metric(name, Kind.GAUGE, help, read, labels, is_extensive=is_extensive)
 
 
@@ -83,15 +84,16 @@ def histogram(
     *labels: str,
     unit: int = NS_PER_S,
 ) -> Metric[S_contra]:
-    """Return the row of what falls into `buckets`; by default nanoseconds, shown in seconds."""
+    """Define a histogram. By default it observes nanoseconds and is exported in seconds."""
     return Metric(name, Kind.HISTOGRAM, help, read, labels, buckets, unit=unit)
 
 
 def limit_reached(read: Callable[[S_contra], Values]) -> Metric[S_contra]:
-    """Return the one row that members and proxies have alike, by `Limit`."""
+    """Define `etcdpy_limit_reached_total`, which members and proxies export for each `Limit`."""
     return counter(
         "etcdpy_limit_reached_total",
-        "Times that somebody was refused, cut off or kept waiting because of it.",
+        "Number of times a client was rejected, disconnected or delayed by a limit, by the"
+        " limit's flag.",
         read,
         "flag",
     )
@@ -100,7 +102,7 @@ def limit_reached(read: Callable[[S_contra], Values]) -> Metric[S_contra]:
 def render(
     metrics: Iterable[Metric[S_contra]], source: S_contra, *, is_extensive: bool = False
 ) -> bytes:
-    """Return the text of one scrape, sorted by name; a metric without a value is not in it."""
+    """Return the text of one scrape, sorted by name. Metrics without a value are omitted."""
     parts: list[str] = []
     for metric in sorted(metrics, key=lambda metric: metric.name):
         if metric.is_extensive and not is_extensive:
@@ -141,7 +143,7 @@ def _lines_of_buckets(
 
 
 def render_number(value: float) -> str:
-    """Return a number as the text has it: whole ones without a point."""
+    """Format a sample value. Whole numbers have no decimal point."""
     if isinstance(value, int):
         return str(value)
     if value.is_integer() and abs(value) < 2**53:
@@ -150,7 +152,7 @@ def render_number(value: float) -> str:
 
 
 def _render_bound(value: float) -> str:
-    """Return a bound as Go writes it, which is a label and so a name: a million is `1e+06`."""
+    """Format a bucket bound exactly as Go does, since it is a label value: a million is `1e+06`."""
     text = render_number(value)
     if value < 1_000_000:
         return text

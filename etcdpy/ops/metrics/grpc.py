@@ -1,4 +1,4 @@
-"""The metrics of a port that serves gRPC: a member's and a proxy's are the same.
+"""gRPC server metrics, shared by members and the gRPC proxy.
 
 Source: the `/metrics` of etcd 3.5.16.
 """
@@ -15,7 +15,7 @@ from etcdpy.ops.metrics.exposition import Metric, Values, counter, histogram
 
 S = TypeVar("S")
 
-#: Methods that send or take more than one message, by how gRPC calls that.
+#: The `grpc_type` label of each streaming method. All other methods are unary.
 _STREAMS: Final = {
     "Watch": "bidi_stream",
     "LeaseKeepAlive": "bidi_stream",
@@ -27,7 +27,7 @@ _METHOD: Final = ("grpc_method", "grpc_service", "grpc_type")
 
 
 def grpc_metrics(find: Callable[[S], GrpcServer | None]) -> tuple[Metric[S], ...]:
-    """Return the rows of a source in which `find` finds the server, if there is one."""
+    """Define the gRPC metrics. `find` returns the source's gRPC server, or None."""
 
     def of_each(read: Callable[[CallMetrics], int | Histogram]) -> Callable[[S], Values]:
         return lambda source: {
@@ -35,7 +35,7 @@ def grpc_metrics(find: Callable[[S], GrpcServer | None]) -> tuple[Metric[S], ...
         }
 
     def handled(source: S) -> Values:
-        """Return calls by how they have ended; a failure has a line once it has happened."""
+        """Return the completed calls by status code. Error codes appear once they have occurred."""
         return {
             (name_of(code), *labels): count
             for labels, figures in methods_of(find(source))
@@ -91,7 +91,7 @@ def grpc_metrics(find: Callable[[S], GrpcServer | None]) -> tuple[Metric[S], ...
 
 
 def methods_of(server: GrpcServer | None) -> Iterator[tuple[tuple[str, ...], CallMetrics]]:
-    """Yield method, service and type of what clients can call, with what was counted."""
+    """Yield the labels (method, service, type) and the counters of each gRPC method."""
     if server is None:
         return
     for path, figures in server.metrics.items():

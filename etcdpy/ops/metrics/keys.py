@@ -1,7 +1,8 @@
-"""The metrics of v3's watches, leases, compactions and maintenance, by etcd's names.
+"""Metrics for v3 watches, leases, compaction and maintenance, under etcd's names.
 
-What etcd measures of its database file is shown of what takes its place here; `docs/differences.md`
-says of each metric what that is, and which ones there are not.
+etcdpy has no database file, so etcd's metrics for that file measure the closest equivalent.
+`docs/differences.md` describes each of them, and lists the metrics that are missing.
+
 Source: the `/metrics` of etcd 3.5.16.
 """
 

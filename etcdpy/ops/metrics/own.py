@@ -1,7 +1,7 @@
-"""The metrics that only etcdpy shows.
+"""The metrics that only etcdpy exports.
 
-What they count and what it means to an operator stands in `docs/monitoring.md`.  Those that are
-`is_extensive` are for who works on etcdpy itself.
+`docs/monitoring.md` explains them to operators. Those with `is_extensive` are meant for etcdpy's
+developers.
 """
 
 import gc
@@ -25,7 +25,7 @@ from etcdpy.ops.metrics.exposition import (
 from etcdpy.ops.metrics.parts import Parts, by_peer
 from etcdpy.ops.pauses import PAUSE_BUCKETS
 
-#: The bounds of how many proposals share a frame: 1 to 1,024, which is the most.
+#: Histogram buckets for the number of proposals in a frame: 1 to the maximum of 1,024.
 BATCH_BUCKETS = Buckets(1, 11)
 
 
@@ -71,253 +71,267 @@ def _clock_differences(member: Parts) -> Values:
     return {f"{member_id:x}": difference / NS_PER_S for member_id, difference in found}
 
 
-#: What only etcdpy shows.
+#: The `etcdpy_…` metrics of a member.
 OWN: tuple[Metric[Parts], ...] = (
-    gauge("etcdpy_raft_term", "The current term.", lambda m: m.raft.term),
+    gauge("etcdpy_raft_term", "Current Raft term.", lambda m: m.raft.term),
     gauge(
         "etcdpy_raft_log_first_index",
-        "First log entry that is not compacted.",
+        "Index of the first Raft log entry that has not been compacted.",
         lambda m: m.storage.first_index(),
     ),
     gauge(
         "etcdpy_raft_log_last_index",
-        "Last log entry on this member's disk.",
+        "Index of the last Raft log entry on this member's disk.",
         lambda m: m.storage.last_index(),
     ),
     gauge(
         "etcdpy_raft_log_last_term",
-        "Term of that entry.",
+        "Term of the last Raft log entry on this member's disk.",
         lambda m: m.storage.term(m.storage.last_index()),
     ),
     gauge(
         "etcdpy_raft_snapshot_index",
-        "Last log entry in the newest snapshot.",
+        "Index of the last Raft log entry included in the newest snapshot.",
         lambda m: m.storage.snapshot_meta().index,
     ),
     counter(
         "etcdpy_raft_elections_started_total",
-        "Campaigns of this member.",
+        "Number of elections started by this member.",
         lambda m: m.raft.counters.elections_started,
     ),
     counter(
         "etcdpy_raft_proposals_dropped_total",
-        "Proposals that were dropped, for want of a leader or of room in its log.",
+        "Number of proposals dropped because there was no leader or the leader's log was full.",
         lambda m: m.raft.counters.proposals_dropped,
     ),
     counter(
         "etcdpy_raft_forwards_refused_total",
-        "Forwarded proposals that were for the leader of another term, or came twice.",
+        "Number of forwarded proposals rejected as duplicates or as meant for the leader of"
+        " another term.",
         lambda m: m.raft.counters.forwards_refused,
     ),
     counter(
         "etcdpy_raft_changes_refused_total",
-        "Changes of the configuration that were proposed while another one was going on.",
+        "Number of membership changes rejected because they would leave no voting member.",
         lambda m: m.raft.counters.changes_refused,
     ),
     counter(
         "etcdpy_raft_reads_dropped_total",
-        "Quorum reads dropped for want of room.",
+        "Number of linearizable (quorum) reads dropped because too many were pending.",
         lambda m: m.raft.counters.reads_dropped,
     ),
     counter(
         "etcdpy_raft_messages_misdirected_total",
-        "Messages that were for someone else.",
+        "Number of received Raft messages that were addressed to another member.",
         lambda m: m.raft.counters.messages_misdirected,
     ),
     counter(
         "etcdpy_raft_strangers_refused_total",
-        "Claims to lead of who is not known as a member, which members contradict.",
+        "Number of leader messages rejected because they came from an unknown peer and"
+        " contradicted the known members.",
         lambda m: m.raft.counters.unknown_leaders_rejected,
     ),
     gauge(
         "etcdpy_raft_proposals_held",
-        "Proposals that wait for a leader.",
+        "Number of proposals queued until a leader is elected.",
         lambda m: m.raft.held_count,
     ),
     gauge(
         "etcdpy_raft_proposals_held_bytes",
-        "Bytes of proposals that wait for one.",
+        "Total size in bytes of the proposals queued until a leader is elected.",
         lambda m: m.raft.held_bytes,
     ),
     gauge(
         "etcdpy_raft_follower_lag_entries",
-        "Log entries that a member lacks, as its leader knows it.",
+        "Number of log entries by which a follower lags behind. Reported by the leader only.",
         _lags,
         "To",
     ),
     histogram(
         "etcdpy_raft_batch_proposals",
-        "Proposals that were taken together, to share a frame and an fsync.",
+        "Number of proposals per batch. A batch shares one peer message frame and one fsync.",
         lambda m: Distribution(m.driver.batch_sizes, m.driver.batched_count),
         BATCH_BUCKETS,
     ),
     gauge(
         "etcdpy_queue_length",
-        "What waits, by what it is: proposals, messages, reads, quorum_reads, requests, passwords.",
+        "Length of each internal queue: proposals, messages, reads, quorum_reads, requests,"
+        " passwords.",
         _queues,
         "part",
     ),
     gauge(
         "etcdpy_peer_queue_messages",
-        "Messages that wait for a member.",
+        "Number of Raft messages queued for sending to a peer.",
         by_peer(lambda p: p.queued_count),
         "To",
     ),
     gauge(
         "etcdpy_http_connections",
-        "Open connections, by the listeners that they came to.",
+        "Number of open connections, by listener: client, metrics or peer.",
         lambda m: {k: s.connection_count for k, s in sorted(m.servers.items())},
         "listener",
     ),
     gauge(
-        "etcdpy_watch_paths", "Different paths that are watched.", lambda m: m.tree.hub.path_count
+        "etcdpy_watch_paths",
+        "Number of distinct paths watched in the v2 store.",
+        lambda m: m.tree.hub.path_count,
     ),
     gauge(
         "etcdpy_expiring_keys",
-        "Keys and directories with a time to live.",
+        "Number of v2 keys and directories that have a TTL.",
         lambda m: len(m.tree.expiry),
     ),
     gauge(
-        "etcdpy_store_index", "The store's index, as X-Etcd-Index shows it.", lambda m: m.tree.index
+        "etcdpy_store_index",
+        "Current index of the v2 store, as in the X-Etcd-Index header.",
+        lambda m: m.tree.index,
     ),
-    gauge("etcdpy_store_keys", "Keys and directories of clients.", lambda m: m.tree.usage.keys),
     gauge(
-        "etcdpy_store_bytes", "Bytes of their names and values.", lambda m: m.tree.usage.size_bytes
+        "etcdpy_store_keys",
+        "Number of keys and directories that clients have created in the v2 store.",
+        lambda m: m.tree.usage.keys,
+    ),
+    gauge(
+        "etcdpy_store_bytes",
+        "Total size in bytes of the key names and values in the v2 store.",
+        lambda m: m.tree.usage.size_bytes,
     ),
     gauge(
         "etcdpy_limit",
-        "A bound on what clients may take, in the unit of its flag; those that bound nothing"
-        " are not there.",
+        "Configured value of each client limit, in the unit of its flag. Disabled limits are"
+        " omitted.",
         lambda m: {limit.value: m.limits[limit] for limit in Limit if limit in m.limits},
         "flag",
     ),
     limit_reached(_reached),
     gauge(
         "etcdpy_quota_exceeded",
-        "1 while clients can only read and delete, because of --quota-keys or --quota-bytes.",
+        "1 while --quota-keys or --quota-bytes is exceeded and v2 clients can only read and"
+        " delete.",
         lambda m: int(bool(m.quota.exceeded)),
     ),
     gauge(
         "etcdpy_auth_remembered",
-        "Credentials that are known to be right.",
+        "Number of verified v2 credentials in the authentication cache.",
         lambda m: len(m.authority.credential_cache),
     ),
     counter(
         "etcdpy_auth_lookups_total",
-        "Credentials that were given, by whether they were known: hit, miss.",
+        "Number of lookups in the v2 authentication cache, by result: hit or miss.",
         _lookups,
         "result",
     ),
     counter(
         "etcdpy_peer_sent_messages_total",
-        "Messages sent to a member.",
+        "Number of Raft messages sent to a peer.",
         by_peer(lambda p: p.counters.sent_messages),
         "To",
         is_extensive=True,
     ),
     counter(
         "etcdpy_peer_sent_frames_total",
-        "Batches that they were sent in.",
+        "Number of frames (batches of Raft messages) sent to a peer.",
         by_peer(lambda p: p.counters.sent_frames),
         "To",
         is_extensive=True,
     ),
     counter(
         "etcdpy_peer_received_messages_total",
-        "Messages received from a member.",
+        "Number of Raft messages received from a peer.",
         by_peer(lambda p: p.counters.received_messages),
         "From",
         is_extensive=True,
     ),
     counter(
         "etcdpy_peer_received_frames_total",
-        "Batches that they were received in.",
+        "Number of frames (batches of Raft messages) received from a peer.",
         by_peer(lambda p: p.counters.received_frames),
         "From",
         is_extensive=True,
     ),
     counter(
         "etcdpy_peer_streams_opened_total",
-        "Streams that this member opened to another one.",
+        "Number of streams that this member opened to a peer.",
         by_peer(lambda p: p.counters.streams_opened),
         "To",
     ),
     counter(
         "etcdpy_peer_streams_accepted_total",
-        "Streams that this member accepted from another one.",
+        "Number of streams that this member accepted from a peer.",
         by_peer(lambda p: p.counters.streams_accepted),
         "From",
     ),
     counter(
         "etcdpy_peer_dials_failed_total",
-        "Failed attempts to open a stream.",
+        "Number of failed attempts to open a stream to a peer, by peer.",
         by_peer(lambda p: p.counters.dials_failed),
         "To",
     ),
     gauge(
         "etcdpy_clock_difference_seconds",
-        "How much the clock of a member is ahead of this one's.",
+        "Seconds by which a peer's clock is ahead of this member's clock.",
         _clock_differences,
         "To",
     ),
     counter(
         "etcdpy_peer_refusals_total",
-        "Requests and streams of members, and of strangers, that were refused, by cause.",
+        "Number of requests and streams rejected on the peer port, by cause.",
         lambda m: dict(sorted(m.transport.counters.rejected.items())),
         "cause",
     ),
     counter(
         "etcdpy_peer_dial_failures_total",
-        "Failed attempts to open a stream to any member, by cause.",
+        "Number of failed attempts to open a stream to a peer, by cause.",
         lambda m: dict(sorted(m.transport.counters.failed.items())),
         "cause",
     ),
     gauge(
         "etcdpy_build_info",
-        "1 for 'version' of etcdpy and 'python', what it runs on.",
+        "Always 1. The labels give the etcdpy version and the Python version.",
         lambda _: {(__version__, platform.python_version()): 1},
         "version",
         "python",
     ),
     histogram(
         "etcdpy_loop_lag_seconds",
-        "How late the event loop was, looked at once in each heartbeat interval.",
+        "Event loop delay in seconds, sampled once per heartbeat interval.",
         lambda m: m.loop.lags,
         PAUSE_BUCKETS,
     ),
     counter(
         "etcdpy_loop_stalls_total",
-        "Times that the event loop stood still for more than two heartbeat intervals.",
+        "Number of times the event loop was blocked for more than two heartbeat intervals.",
         lambda m: m.loop.stalls_count,
     ),
     histogram(
         "etcdpy_gc_pause_seconds",
-        "How long the cyclic collector kept the process.",
+        "Duration in seconds of Python garbage collection pauses.",
         lambda m: m.collector.pauses,
         PAUSE_BUCKETS,
     ),
     counter(
         "etcdpy_gc_collections_total",
-        "Runs of the cyclic collector.",
+        "Number of Python garbage collections, by generation.",
         lambda _: {str(g): n["collections"] for g, n in enumerate(gc.get_stats())},
         "generation",
         is_extensive=True,
     ),
     gauge(
         "etcdpy_gc_frozen_objects",
-        "Objects that the cyclic collector does not look at.",
+        "Number of frozen objects, which Python's garbage collector skips.",
         lambda _: gc.get_freeze_count(),
         is_extensive=True,
     ),
     counter(
         "etcdpy_log_lines_total",
-        "Lines written to the log.",
+        "Number of log lines written, by level.",
         lambda _: dict(sorted(logs.line_counts().items())),
         "level",
     ),
     counter(
         "etcdpy_log_lines_dropped_total",
-        "Lines of the log that are lost, because nobody read them or their disk was full.",
+        "Number of log lines dropped because the log output was blocked or its disk was full.",
         lambda _: logs.dropped_count(),
     ),
 )

@@ -1,4 +1,4 @@
-"""Which parts of a member the metrics are read of."""
+"""The components of a member from which the metrics are read."""
 
 from collections import Counter
 from collections.abc import Callable, Mapping
@@ -31,22 +31,22 @@ from etcdpy.v3.quota import DbSize
 
 @dataclass(slots=True)
 class Probes:
-    """How health checks went."""
+    """The results of health checks."""
 
     healthy_count: int = 0
     unhealthy_count: int = 0
-    last: dict[tuple[str, str], int] = field(default_factory=dict)  # 1 where a check was passed
+    last: dict[tuple[str, str], int] = field(default_factory=dict)  # 1 if the last check passed
     checks: Counter[tuple[str, ...]] = field(default_factory=Counter)
 
-    def note(self, page: str, name: str, *, is_well: bool) -> None:
-        """Count a check of `/livez` or `/readyz`."""
-        self.last[name, page] = int(is_well)
-        self.checks[name, "success" if is_well else "error", page] += 1
+    def note(self, page: str, name: str, *, has_passed: bool) -> None:
+        """Record the result of one `/livez` or `/readyz` check."""
+        self.last[name, page] = int(has_passed)
+        self.checks[name, "success" if has_passed else "error", page] += 1
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Parts:
-    """What of a member is shown.  Those with a default are of no other use."""
+    """The sources of a member's metrics. Fields with a default exist only for monitoring."""
 
     member_id: int
     reported: ReportedVersion
@@ -65,11 +65,12 @@ class Parts:
     clocks: ClockDriftMonitor
     quota: Quota
     authority: Authority
-    limits: Mapping[str, int]  # by flag
+    limits: Mapping[str, int]  # by flag name
     features: frozenset[str] = frozenset()  # the feature gates that are in effect
-    # The client port's, and the one behind the JSON gateway, locks and elections.
+    # The gRPC server of the client port, and the internal one that the JSON gateway, locks and
+    # elections call.
     grpc_servers: list[GrpcServer] = field(default_factory=list)
-    servers: dict[str, Server] = field(default_factory=dict)  # by who comes there
+    servers: dict[str, Server] = field(default_factory=dict)  # by listener: client, metrics, peer
     traffic: Traffic = field(default_factory=Traffic)
     probes: Probes = field(default_factory=Probes)
     loop: LoopMonitor = field(default_factory=LoopMonitor)
@@ -77,15 +78,15 @@ class Parts:
 
     @property
     def id(self) -> str:
-        """The member's id as it is shown."""
+        """The member's ID in hexadecimal."""
         return f"{self.member_id:x}"
 
     @property
     def raft(self) -> Status:
-        """Where the member stands."""
+        """The member's Raft status."""
         return self.driver.status
 
 
 def by_peer(read: Callable[[Peer], int | Histogram]) -> Callable[[Parts], Values]:
-    """Return what reads a figure of each peer, by the peer's id."""
+    """Return a function that applies `read` to each peer, labelled with the peer's ID."""
     return lambda member: {f"{p.member_id:x}": read(p) for p in member.transport.peers}

@@ -16,7 +16,7 @@ from etcdpy.ops.metrics.grpc import methods_of
 from etcdpy.ops.metrics.parts import Parts
 from etcdpy.settings.flags.gates import GATES
 
-#: The label `type` of the methods that read or write the replicated state, outside `Auth`.
+#: The `type` label of each method that reads or writes replicated state, except those of `Auth`.
 _TYPES: Final = {
     "Alarm": "Alarm",
     "Compact": "Compaction",

@@ -1,4 +1,4 @@
-"""The metrics of the v3 API, and of etcd 3.5 alone, for what means the same here.
+"""Metrics for the v3 store and API, and those that etcd 3.5 added, under etcd's names.
 
 Source: the `/metrics` of etcd 3.5.16.
 """
@@ -12,20 +12,20 @@ from etcdpy.ops.metrics.parts import Parts
 
 
 def _find_server(member: Parts) -> GrpcServer | None:
-    """Return what serves clients' calls."""
+    """Return the gRPC server of the client port, or None before it has started."""
     server = member.servers.get("client")
     return None if server is None else server.grpc
 
 
 def _streams(member: Parts) -> int:
-    """Return how many calls of Watch are open."""
+    """Return the number of open Watch streams."""
     for labels, figures in methods_of(_find_server(member)):
         if labels[1] == "etcdserverpb.Watch":
             return figures.started - figures.finished - sum(figures.failed.values())
     return 0
 
 
-#: In etcd 3.4 these begin with `etcd_debugging_`, and are still asked for by those names too.
+#: In etcd 3.4 these names begin with `etcd_debugging_`. Dashboards still use both forms.
 _RENAMED: tuple[Metric[Parts], ...] = (
     gauge(
         "etcd_mvcc_db_total_size_in_bytes",

@@ -1,6 +1,6 @@
-"""The flags of a member, a file for each subject; `ignored` has those of etcd without effect.
+"""The flags of a member, one module per topic. `ignored` lists etcd flags that have no effect.
 
-To add one, add a `Setting` to a class here, and a row each to `config.example.yml` and
-docs/configuration.md.  A field's name carries its unit; the flag's name is etcd's, but for the
-limits.  Those of `gateway` and `grpc-proxy` follow other rules, and are in `run`.
+To add a flag, add a `Setting` to a class here, and an entry to both `config.example.yml` and
+docs/configuration.md. A field's name includes its unit. Flag names match etcd's, except for our own
+limits. The flags of `gateway` and `grpc-proxy` have a different syntax and are defined in `run`.
 """

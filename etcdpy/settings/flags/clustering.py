@@ -1,4 +1,4 @@
-"""Settings of the cluster that a member founds or joins, and how it changes.
+"""Settings for bootstrapping or joining a cluster, and for membership changes.
 
 Source: spec/v2/config.md section 2.
 """
@@ -10,56 +10,68 @@ DEFAULT_INITIAL_CLUSTER = f"{DEFAULT_NAME}={DEFAULT_PEER_URL}"
 
 
 class ClusteringSettings:
-    """How this member and the others find each other."""
+    """Cluster bootstrap, advertised URLs and elections."""
 
     section = CLUSTERING
 
     initial_advertise_peer_urls = Setting(
         (DEFAULT_PEER_URL,),
-        "Where the other members reach this one.",
+        "Peer URLs of this member to advertise to the rest of the cluster.",
         URLS,
-        bound="host is not empty",
+        bound="the host must not be empty",
     )
     initial_cluster = Setting(
         DEFAULT_INITIAL_CLUSTER,
-        "The founding members, `name=peer-url,...`; ignored once there is a log."
-        " Follows --name and --initial-advertise-peer-urls where only a name is given.",
+        "Initial members of the cluster, as `name=peer-url,...`. Ignored once the member has"
+        " data. If omitted, it is derived from --name and --initial-advertise-peer-urls.",
         MEMBERS,
     )
     initial_cluster_state = Setting(
         "new",
-        "Whether to found a cluster (`new`) or to join one (`existing`).",
+        "Whether to bootstrap a new cluster (`new`) or join a running one (`existing`).",
         choice("new", "existing"),
     )
     initial_cluster_token = Setting(
-        "etcd-cluster", "Goes into the ids of a new cluster, so that two clusters never mix."
+        "etcd-cluster",
+        "Token from which a new cluster derives its IDs. A unique token keeps clusters from"
+        " mixing.",
     )
     advertise_client_urls = Setting(
         (DEFAULT_CLIENT_URL,),
-        "Where clients reach this member, as the members list tells them.",
+        "Client URLs of this member to advertise in the member list.",
         URLS,
-        bound="host is not empty",
+        bound="the host must not be empty",
     )
     discovery = Setting(
-        "", "A URL of some v2 server under which the founders meet; in place of --initial-cluster."
+        "",
+        "URL of a v2 discovery service at which the initial members register; replaces"
+        " --initial-cluster.",
     )
     discovery_fallback = Setting(
         "proxy",
-        "What to do when the cluster under --discovery is full: become its `proxy`, or `exit`.",
+        "Action if the cluster at --discovery is already full: run as a v2 `proxy`, or `exit`.",
         choice("proxy", "exit"),
     )
-    discovery_proxy = Setting("", "The HTTP proxy through which --discovery is reached.")
+    discovery_proxy = Setting("", "HTTP proxy for requests to the --discovery URL.")
     discovery_srv = Setting(
-        "", "A domain whose SRV records name the founders; in place of --initial-cluster."
+        "", "DNS domain whose SRV records list the initial members; replaces --initial-cluster."
     )
     discovery_srv_name = Setting(
-        "", "A suffix of the names of these records: `_etcd-server-ssl-NAME._tcp`."
+        "", "Suffix of the SRV service name for DNS discovery, as in `_etcd-server-ssl-NAME._tcp`."
     )
     discovery_service = Setting(
-        False, "Serve `/new?size=N`, which makes a URL for --discovery, to other clusters."
+        False,
+        "Act as a discovery service for other clusters: `/new?size=N` creates a URL for"
+        " --discovery.",
     )
-    strict_reconfig_check = Setting(True, "Refuse changes of members that would lose the quorum.")
+    strict_reconfig_check = Setting(
+        True, "Reject membership changes that would cause a loss of quorum."
+    )
     initial_election_tick_advance = Setting(
-        True, "Hold the first election after a start as soon as a majority is connected."
+        True,
+        "Hold the first election after start-up as soon as a majority of members is connected.",
     )
-    pre_vote = Setting(True, "Hold a pre-vote before each election; always on, `false` warns.")
+    pre_vote = Setting(
+        True,
+        "Hold a Raft pre-vote before each election. Always enabled; `false` only logs a warning.",
+    )

@@ -1,4 +1,4 @@
-"""Settings of when members compare their keys with each other.
+"""Settings for corruption checks, in which members compare hashes of their v3 keys.
 
 Source: spec/v3/cluster-maintenance.md section 3.
 """
@@ -9,35 +9,43 @@ from etcdpy.settings.kinds import DURATION, MEMBER, Setting
 
 
 class CorruptionCheckSettings:
-    """When members look whether they hold the same."""
+    """The initial and the periodic corruption check."""
 
     section = MEMBER
 
     experimental_initial_corrupt_check = Setting(
-        False, "Compare v3's keys with the other members' before clients are served."
+        False,
+        "Check for data corruption before serving clients, by comparing v3 keys with the other"
+        " members.",
     )
     experimental_corrupt_check_time = Setting(
         "0s",
-        "How often the leader does that, and raises the alarm CORRUPT where they differ.",
+        "Interval between corruption checks, in which the leader compares its v3 keys with the"
+        " other members and raises the CORRUPT alarm if they differ.",
         DURATION,
         bound="0s means never",
     )
     experimental_compact_hash_check_enabled = Setting(
-        False, "The same, every --experimental-compact-hash-check-time."
+        False,
+        "Make the leader run a corruption check every --experimental-compact-hash-check-time.",
     )
     experimental_compact_hash_check_time = Setting(
-        "1m", "How often that is.", DURATION, bound="more than 0s"
+        "1m",
+        "Interval between the corruption checks that --experimental-compact-hash-check-enabled"
+        " turns on.",
+        DURATION,
+        bound="more than 0s",
     )
 
     def check_hash_check_time(self) -> None:
-        """Refuse to do it without a pause.  Raises: ConfigError in etcd's words."""
+        """Reject a check interval that is not positive. Raises: ConfigError with etcd's message."""
         text = self.experimental_compact_hash_check_time
         if parse_duration_s(text) <= 0:
             raise ConfigError(f"--experimental-compact-hash-check-time must be >0 (set to {text})")
 
     @property
     def corruption_check_s(self) -> float:
-        """How often the leader compares its keys with the others', 0 for never."""
+        """The interval between the leader's corruption checks, or 0 if they are disabled."""
         texts = [self.experimental_corrupt_check_time]
         if self.experimental_compact_hash_check_enabled:
             texts.append(self.experimental_compact_hash_check_time)

@@ -15,7 +15,7 @@ SECRET_FLAGS = ("discovery-password", "discovery-user")
 
 
 def redact(flag: str, value: str) -> str:
-    """Return the value of any flag as it may be shown in the log or to clients."""
+    """Return a flag's value for display in the log or to clients, masked if it is a secret."""
     return "********" if flag in SECRET_FLAGS else value
 
 
@@ -66,25 +66,30 @@ class DiscoverySettings:
         "2s",
         "Idle time after which a discovery endpoint is pinged.",
         DURATION,
-        bound="raised to 10s as in gRPC, 0s means never",
+        bound="at least 10s as in gRPC; 0s means never",
         yaml=f"{_CLIENT}.keepalive-time",
     )
     discovery_keepalive_timeout = Setting(
         "6s",
-        "How long to wait for the response to a ping before leaving a discovery endpoint.",
+        "Time to wait for the response to a ping before disconnecting from a discovery endpoint.",
         DURATION,
         bound="0s means 20s",
         yaml=f"{_CLIENT}.keepalive-timeout",
     )
     discovery_cert = Setting(
-        "", "Client certificate for the discovery registry, PEM.", yaml=f"{_CLIENT}.secure.cert"
+        "",
+        "Path of the client certificate (PEM) for the discovery registry.",
+        yaml=f"{_CLIENT}.secure.cert",
     )
     discovery_key = Setting(
-        "", "Key of --discovery-cert, PEM, without a password.", yaml=f"{_CLIENT}.secure.key"
+        "",
+        "Path of the unencrypted private key (PEM) for --discovery-cert.",
+        yaml=f"{_CLIENT}.secure.key",
     )
     discovery_cacert = Setting(
         "",
-        "CA certificates that verify the discovery registry, PEM; the system's if empty.",
+        "Path of the CA bundle (PEM) that verifies the discovery registry; the system CAs if"
+        " empty.",
         yaml=f"{_CLIENT}.secure.cacert",
     )
     discovery_insecure_transport = Setting(
@@ -100,7 +105,7 @@ class DiscoverySettings:
     )
     discovery_user = Setting(
         "",
-        "User at the discovery registry, `name` or `name:password`.",
+        "User for the discovery registry, as `name` or `name:password`.",
         yaml=f"{_CLIENT}.auth.username",
     )
     discovery_password = Setting(
@@ -108,7 +113,7 @@ class DiscoverySettings:
     )
 
     def check_discovery(self) -> None:
-        """Reject an incomplete pair of flags.  Raises: ConfigError."""
+        """Reject a flag that is set without its required counterpart. Raises: ConfigError."""
         if bool(self.discovery_token) != any(self.discovery_endpoints):
             raise ConfigError("both --discovery-token and --discovery-endpoints must be set")
         if self.discovery_token and self.discovery_password and not self.discovery_user:

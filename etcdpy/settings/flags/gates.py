@@ -11,7 +11,7 @@ from etcdpy.base.strconv import parse_bool
 from etcdpy.settings.kinds import MEMBER, Kind, Setting
 
 ALPHA, BETA = "ALPHA", "BETA"
-#: The gates that set all others of a stage, unless those are named.
+#: The gates that set every gate of one stage that is not listed explicitly.
 ALL_OF_STAGE = {ALPHA: "AllAlpha", BETA: "AllBeta"}
 
 
@@ -36,7 +36,7 @@ GATES = {
 
 
 def parse_gates(text: str) -> dict[str, bool]:
-    """Read `Name=true,Name=false`.  Raises: ValueError in etcd's words."""
+    """Parse `Name=true,Name=false`. Raises: ValueError with etcd's message."""
     gates = {}
     for pair in filter(None, map(str.strip, text.split(","))):
         name, equals, value = (part.strip() for part in pair.partition("="))
@@ -72,7 +72,9 @@ class GateSettings:
     )
 
     def is_enabled(self, gate: str) -> bool:
-        """Return whether a feature is in effect; one that has no meaning here never is."""
+        """Return whether a feature gate is enabled. A gate that has no effect in etcdpy never
+        is.
+        """
         if flag := GATES[gate].flag:
             return bool(vars(self).get(flag.replace("-", "_")))
         return f"{gate}=true" in self.feature_gates

@@ -1,4 +1,4 @@
-"""Settings of gRPC on the clients' port: sizes, calls at once, and signs of life.
+"""Settings for gRPC on the client port: size limits, concurrent streams and keepalive.
 
 Source: spec/v2/config.md section 2, spec/v3/rpc.md section 4.
 """
@@ -8,58 +8,62 @@ from etcdpy.base.errors import ConfigError
 from etcdpy.base.strconv import UINT32_MAX
 from etcdpy.settings.kinds import DURATION, MEMBER, UINT32, Setting
 
-#: What a message may have beyond the largest write.
+#: How much larger than `--max-request-bytes` a gRPC message may be.
 MESSAGE_OVERHEAD_BYTES = 512 * 1024
-#: How often what is left of a lease is kept; etcd's number.
+#: Interval between checkpoints of a lease's remaining TTL, as in etcd.
 LEASE_CHECKPOINT_S = 300.0
 
 
 class GrpcSettings:
-    """What clients of the v3 API may take."""
+    """Limits and timers of the v3 API."""
 
     section = MEMBER
 
     max_request_bytes = Setting(
         1536 * 1024,
-        "Size of a write of the v3 API; any other request may have 512 KiB more.",
+        "Maximum size of a v3 write request. Other v3 requests may be 512 KiB larger.",
         unit="bytes",
     )
     max_txn_ops = Setting(
-        128, "Operations of a transaction of the v3 API, and comparisons.", unit="operations"
+        128,
+        "Maximum number of operations, and of comparisons, in a v3 transaction.",
+        unit="operations",
     )
     max_concurrent_streams = Setting(
         UINT32_MAX,
-        "Calls of gRPC that one connection may have open, watches too.",
+        "Maximum number of concurrent gRPC streams on one connection, including watch streams.",
         UINT32,
-        unit="calls",
-        bound="100000 at most, whatever is given",
+        unit="streams",
+        bound="capped at 100000",
     )
     grpc_keepalive_min_time = Setting(
         "5s",
-        "How often a client of gRPC may ask whether it is still connected.",
+        "Minimum time that a gRPC client must wait between keepalive pings.",
         DURATION,
         bound="0s means 5m",
     )
     grpc_keepalive_interval = Setting(
         "2h",
-        "After how long a silent client of gRPC is asked whether it is there.",
+        "Idle time after which the server sends a keepalive ping to a gRPC client.",
         DURATION,
-        bound="1s at least, 0s means 2h",
+        bound="at least 1s; 0s means 2h",
     )
     grpc_keepalive_timeout = Setting(
         "20s",
-        "How long it may take for its answer before its connection is closed.",
+        "Time to wait for the response to a keepalive ping before closing a gRPC connection.",
         DURATION,
         bound="0s means 20s",
     )
 
-    enable_grpc_gateway = Setting(True, "Serve the v3 API as JSON too, below `/v3/`.")
+    enable_grpc_gateway = Setting(
+        True, "Enable the gRPC gateway, which serves the v3 API as JSON under `/v3/`."
+    )
 
     experimental_watch_progress_notify_interval = Setting(
         "10m",
-        "How often a watch of the v3 API that has heard nothing, and asked for it, is told so.",
+        "Interval between progress notifications for idle v3 watches that have requested them.",
         DURATION,
-        bound="100ms at least, 0s means 10m",
+        bound="at least 100ms; 0s means 10m",
     )
 
     experimental_warning_apply_duration = Setting(
@@ -75,14 +79,18 @@ class GrpcSettings:
     )
 
     experimental_enable_lease_checkpoint = Setting(
-        False, "Keep what is left of leases of more than five minutes, so that a new leader knows."
+        False,
+        "Checkpoint the remaining TTL of leases longer than five minutes, so that a leader"
+        " change does not reset it.",
     )
     experimental_enable_lease_checkpoint_persist = Setting(
-        False, "Accepted for etcd's sake, with the flag before it; that is always kept on disk too."
+        False,
+        "Accepted for compatibility with etcd: lease checkpoints are always written to disk."
+        " Requires --experimental-enable-lease-checkpoint.",
     )
 
     def check_leases(self) -> None:
-        """Refuse to keep on disk what is not kept.  Raises: ConfigError in etcd's words."""
+        """Reject persisting lease checkpoints if they are disabled. Raises: ConfigError."""
         flag = "experimental-enable-lease-checkpoint"
         persists = self.experimental_enable_lease_checkpoint_persist
         if persists and not self.experimental_enable_lease_checkpoint:
@@ -90,12 +98,12 @@ class GrpcSettings:
 
     @property
     def lease_checkpoint_s(self) -> float:
-        """How often what is left of a long lease is kept, 0 for never."""
+        """The interval between lease checkpoints, or 0 if they are disabled."""
         return LEASE_CHECKPOINT_S if self.experimental_enable_lease_checkpoint else 0.0
 
     @property
     def slow_ns(self) -> int:
-        """What takes longer is worth a line of the log."""
+        """The duration above which applying log entries is logged as slow."""
         return max(0, parse_duration_ns(self.experimental_warning_apply_duration))
 
     @property
@@ -106,30 +114,30 @@ class GrpcSettings:
 
     @property
     def message_bytes_max(self) -> int:
-        """The size of a message of a client, whatever it asks for."""
+        """The maximum size of any gRPC message from a client."""
         return self.max_request_bytes + MESSAGE_OVERHEAD_BYTES
 
     @property
     def watch_progress_s(self) -> float:
-        """After how much silence a watch is told of progress."""
+        """The idle time after which a watch is sent a progress notification."""
         return max(0.1, _seconds(self.experimental_watch_progress_notify_interval) or 600.0)
 
     @property
     def ping_min_s(self) -> float:
-        """The least time between two pings of a client."""
+        """The minimum time that a client must wait between two pings."""
         return _seconds(self.grpc_keepalive_min_time) or 300.0
 
     @property
     def client_idle_s(self) -> float:
-        """After how much silence a client is asked for a sign of life."""
+        """The idle time after which the server pings a client."""
         return max(1.0, _seconds(self.grpc_keepalive_interval) or 7200.0)
 
     @property
     def ping_timeout_s(self) -> float:
-        """How long the client may take to give one."""
+        """The time that a client has to respond to a ping."""
         return _seconds(self.grpc_keepalive_timeout) or 20.0
 
 
 def _seconds(duration: str) -> float:
-    """Return a duration in seconds, nought for one that is negative."""
+    """Return a duration in seconds, or 0 if it is negative."""
     return max(0.0, parse_duration_s(duration))

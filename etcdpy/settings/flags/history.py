@@ -1,6 +1,7 @@
-"""Settings of automatic compaction: how much history v3's keys keep where nobody compacts.
+"""Settings for v3 history: automatic compaction and the storage quota.
 
-The retention is a text with three meanings, as in etcd: hours, a duration or a number of revisions.
+As in etcd, the retention is a string that holds hours, a duration or a number of revisions.
+
 Source: spec/v2/config.md section 2, spec/v3/kv.md section 7.
 """
 
@@ -20,28 +21,29 @@ _QUOTA_BYTES = 2 * 1024**3
 
 
 class HistorySettings:
-    """What is compacted by itself."""
+    """Compaction and the quota of the v3 store."""
 
     section = MEMBER
 
     auto_compaction_mode = Setting(
         PERIODIC,
-        "What --auto-compaction-retention counts: time, or revisions.",
+        "Whether --auto-compaction-retention is a time (`periodic`) or a number of revisions.",
         bound="`periodic` or `revision`",
     )
     auto_compaction_retention = Setting(
         "0",
-        "History of v3's keys that stays where nobody compacts.",
-        unit="hours, or a duration, or revisions",
-        bound="0 keeps all",
+        "Amount of v3 history that automatic compaction keeps: a number of hours or a duration"
+        " in `periodic` mode, a number of revisions in `revision` mode.",
+        bound="0 disables automatic compaction",
     )
 
     experimental_compaction_batch_limit = Setting(
         0,
-        "Revisions that a compaction removes before it lets other requests run.",
+        "Number of revisions that a compaction removes in one batch, before other requests can"
+        " run.",
         SIGNED,
         unit="revisions",
-        bound="0 means 500; 50000 at most",
+        bound="0 means 500; at most 50000",
     )
     experimental_compaction_sleep_interval = Setting(
         "0s", "Pause between two batches of a compaction.", DURATION, bound="0s means 4ms"
@@ -49,19 +51,22 @@ class HistorySettings:
 
     quota_backend_bytes = Setting(
         0,
-        "Size of v3's keys with their history from which on they can only be read and deleted.",
+        "Storage quota for v3 keys and their history. Once it is reached, clients can only read"
+        " and delete.",
         SIGNED64,
         unit="bytes",
-        bound=f"0 means {_QUOTA_BYTES}; negative: no quota",
+        bound=f"0 means {_QUOTA_BYTES}; a negative value disables the quota",
     )
 
     @property
     def keys_quota_bytes(self) -> int:
-        """How large v3's keys may be, 0 for any size."""
+        """The storage quota of the v3 store, or 0 if there is none."""
         return max(0, self.quota_backend_bytes or _QUOTA_BYTES)
 
     def check_history(self) -> None:
-        """Refuse what is no retention.  Raises: ConfigError in etcd's words."""
+        """Reject an invalid compaction mode or retention. Raises: ConfigError with etcd's
+        message.
+        """
         mode = self.auto_compaction_mode
         if mode not in ("", PERIODIC, REVISION):
             raise ConfigError(f"unknown auto-compaction-mode {go_quote(mode)}")
@@ -73,17 +78,17 @@ class HistorySettings:
 
     @property
     def retained_ns(self) -> int:
-        """For how long history stays, 0 for ever."""
+        """The retention period of periodic compaction, or 0 if that is disabled."""
         return self._retention if self.auto_compaction_mode == PERIODIC else 0
 
     @property
     def retained_revisions(self) -> int:
-        """How many revisions stay, 0 for all."""
+        """The number of revisions that revision compaction keeps, or 0 if that is disabled."""
         return self._retention if self.auto_compaction_mode == REVISION else 0
 
     @property
     def _retention(self) -> int:
-        """The number that was given, in nanoseconds or revisions.  Raises: StartRefusedError."""
+        """The retention in nanoseconds or revisions. Raises: ConfigError if it is malformed."""
         text, mode = self.auto_compaction_retention or "0", self.auto_compaction_mode
         if re.fullmatch(r"\+?[0-9]+|-0+", text) and int(text) <= INT64_MAX:
             return int(text) * {PERIODIC: _NS_PER_HOUR, REVISION: 1}.get(mode, 0)

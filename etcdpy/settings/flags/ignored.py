@@ -1,8 +1,9 @@
-"""Flags of etcd that are taken and do nothing here, and those of etcd 2 with their successors.
+"""etcd flags that are accepted but have no effect, and the replacements for etcd 2's flags.
 
-A unit file of etcd's starts a member: each flag without effect is checked and warned of once, so
-that an operator hears what does nothing, instead of finding out which flag to delete.  Those of
-etcd 2 and older stay refused, as by etcd, but with what took their place.
+An existing etcd unit file must be able to start a member. A flag without effect is therefore
+validated and logs one warning, instead of stopping the start. Flags from etcd 2 and older are
+rejected, as etcd 3 rejects them, but the error names their replacement.
+
 Source: spec/v2/config.md section 2.
 """
 
@@ -17,7 +18,7 @@ log = logging.getLogger("etcdpy.etcdmain")
 
 
 def parse_v2_phase(text: str) -> str:
-    """Read how far the v2 API is on its way out.  Raises: ValueError in etcd's words."""
+    """Validate a `--v2-deprecation` phase. Raises: ValueError with etcd's message."""
     if text not in (
         "not-yet",
         "write-only",
@@ -29,9 +30,9 @@ def parse_v2_phase(text: str) -> str:
     return text
 
 
-V2_PHASE = Kind("one of its phases", "string", parse_v2_phase)
+V2_PHASE = Kind("deprecation phase", "string", parse_v2_phase)
 
-#: Of a million.
+#: The tracing sampling rate is given per million.
 _TRACES_MAX = 1_000_000
 _NO_FILE = "there is no database file"
 _NO_TRACES = "requests are not traced"
@@ -40,27 +41,30 @@ _FLAGS: dict[str, tuple[Kind[object], str]] = {
     "backend-batch-interval": (DURATION, _NO_FILE),
     "backend-batch-limit": (SIGNED, _NO_FILE),
     "backend-bbolt-freelist-type": (TEXT, _NO_FILE),
-    "enable-pprof": (BOOLEAN, "it profiles programs that are written in Go"),
+    "enable-pprof": (BOOLEAN, "pprof only profiles Go programs"),
     "experimental-backend-bbolt-freelist-type": (TEXT, _NO_FILE),
     "experimental-bootstrap-defrag-threshold-megabytes": (NUMBER, _NO_FILE),
     "experimental-distributed-tracing-address": (TEXT, _NO_TRACES),
     "experimental-distributed-tracing-instance-id": (TEXT, _NO_TRACES),
     "experimental-distributed-tracing-sampling-rate": (SIGNED, _NO_TRACES),
     "experimental-distributed-tracing-service-name": (TEXT, _NO_TRACES),
-    "experimental-downgrade-check-time": (DURATION, "a cluster is never downgraded"),
+    "experimental-downgrade-check-time": (DURATION, "cluster downgrades are not supported"),
     "experimental-enable-distributed-tracing": (BOOLEAN, _NO_TRACES),
-    "experimental-enable-v2v3": (TEXT, "v2's keys are in a tree of their own"),
+    "experimental-enable-v2v3": (TEXT, "v2 keys are stored separately from v3 keys"),
     "experimental-memory-mlock": (
         BOOLEAN,
-        f"{_NO_FILE}; MemorySwapMax=0 in the unit keeps a process in memory",
+        f"{_NO_FILE}; to prevent swapping, set MemorySwapMax=0 in the systemd unit",
     ),
-    "experimental-stop-grpc-service-on-defrag": (BOOLEAN, "defragmentation blocks no request"),
+    "experimental-stop-grpc-service-on-defrag": (
+        BOOLEAN,
+        "defragmentation does not block requests",
+    ),
     "experimental-txn-mode-write-with-shared-buffer": (BOOLEAN, _NO_FILE),
     "log-output": (TEXT, "use --log-outputs"),
-    "v2-deprecation": (V2_PHASE, "the v2 API stays; --enable-v2=false turns it off"),
+    "v2-deprecation": (V2_PHASE, "the v2 API remains supported; disable it with --enable-v2=false"),
 }
 
-#: By flag: its kind refuses nonsense as etcd does, its help says why it does nothing.
+#: The flags without effect. `kind` validates the value as etcd does, and `help` gives the reason.
 WITHOUT_EFFECT = {
     flag: Setting(None, reason, kind, flag=flag, yaml=flag)
     for flag, (kind, reason) in _FLAGS.items()
@@ -68,9 +72,9 @@ WITHOUT_EFFECT = {
 
 
 def check_unused(values: Mapping[str, object]) -> None:
-    """Refuse what etcd refuses of `values`, by flag, of those that were given.
+    """Validate the flags without effect as etcd does. `values` holds the given flags by name.
 
-    Raises: ConfigError in its words, though nothing else of these values is ever used.
+    Raises: ConfigError with etcd's message, even though the values are never used.
     """
     if values.get("experimental-enable-distributed-tracing"):
         rate = values.get("experimental-distributed-tracing-sampling-rate", 0)
@@ -84,11 +88,11 @@ def check_unused(values: Mapping[str, object]) -> None:
 
 
 def warn_no_effect(name: str, flag: str) -> None:
-    """Say why a flag does nothing; `name` is as it was written."""
+    """Log why a flag has no effect. `name` is the spelling that the user gave."""
     log.warning('"%s" has no effect: %s', name, WITHOUT_EFFECT[flag].help)
 
 
-#: Flags of etcd 2 and 0.4 that etcd 3 does not know, and what took their place, if anything did.
+#: Flags of etcd 2 and 0.4 that etcd 3 removed, with their replacements (empty if there is none).
 SUCCESSORS: dict[str, str] = {
     "addr": "--advertise-client-urls",
     "bind-addr": "--listen-client-urls",
@@ -108,8 +112,10 @@ SUCCESSORS: dict[str, str] = {
 
 
 def explain_old(flag: str) -> str:
-    """Return what took the place of a flag that only etcd 2 and older know; nothing for others."""
+    """Return a hint naming the replacement of a flag from etcd 2 or older; empty for other
+    flags.
+    """
     if flag not in SUCCESSORS:
         return ""
     successor = SUCCESSORS[flag]
-    return f"it is of etcd 2 and older: {f'use {successor}' if successor else 'leave it out'}"
+    return f"etcd 3 removed this flag: {f'use {successor}' if successor else 'leave it out'}"

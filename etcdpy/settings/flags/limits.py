@@ -1,103 +1,110 @@
-"""Settings of what clients may take of a member, which are etcdpy's own.
+"""etcdpy's own settings that limit the resources which clients can use.
 
-Without any of these flags a client finds what it finds at etcd.  Those that are 0 by default bound
-nothing then.
+With the defaults, a client sees the same behaviour as with etcd. A default of 0 means no limit.
 """
 
 from etcdpy.base.errors import ConfigError
 from etcdpy.settings.kinds import LIMITS, NUMBER64, SIGNED64, Setting, settings_of
 
-#: As much as Go's server reads of a head: 1 MiB and 4 KiB.
+#: Go's HTTP server limits the request line and headers to 1 MiB plus 4 KiB.
 HEAD_BYTES_MAX = 1024 * 1024 + 4096
-#: As much as Go's server reads of a form.
+#: Go's HTTP server limits a form to this size.
 BODY_BYTES_MAX = 10 * 1024 * 1024
-#: Bodies of JSON are read on the loop, the worst of these in a tenth of a second; etcd has no
-#: bound.  A user or a role may have a thousand patterns, a member hundreds of URLs.
+#: JSON bodies are parsed on the event loop, which takes at most 0.1 s at these sizes. They leave
+#: room for a thousand patterns per user or role, and hundreds of URLs per member. etcd has no
+#: limit.
 AUTH_BODY_BYTES_MAX = 64 * 1024
 ADMIN_BODY_BYTES_MAX = 16 * 1024
-#: How long a client may take for a head, and stand still within a body or before an answer.
+#: Default timeouts for receiving a request's headers or body, and for sending a response.
 REQUEST_TIMEOUT_MS = 60_000
 SEND_TIMEOUT_MS = 600_000
-#: Proposals that a member keeps account of at once.
+#: Maximum number of pending proposals that a member tracks.
 PROPOSALS_MAX = 100_000
-#: A longer time-out is none.
+#: The longest timeout that can be set; use 0 to disable a timeout instead.
 TIMEOUT_MS_MAX = 24 * 3600 * 1000
 
 
 class LimitSettings:
-    """What bounds memory, descriptors and disk against clients that take too much."""
+    """Limits that protect memory, file descriptors and disk space from excessive client use."""
 
     section = LIMITS
 
     connections_max = Setting(
         0,
-        "Connections of clients at once; who comes then waits until another one ends.",
+        "Maximum number of client connections. At the limit, new connections wait until one"
+        " closes.",
         unit="connections",
-        bound="0 means as many as there are file descriptors, less 150",
+        bound="0 means the file descriptor limit minus 150",
     )
     peer_connections_max = Setting(
         0,
-        "The same for the peers' port, and for that of --listen-metrics-urls; leave room"
-        " for ten of each other member.",
+        "Maximum number of connections to the peer URLs and, separately, to"
+        " --listen-metrics-urls. Allow ten for each other member.",
         unit="connections",
-        bound="0 means no bound",
+        bound="0 means no limit",
     )
     head_bytes_max = Setting(
         HEAD_BYTES_MAX,
-        "Size of a request's head, with its target; a larger one is refused with 431.",
+        "Maximum size of an HTTP request line and headers. A larger request is rejected with 431.",
         unit="bytes",
         bound=f"1024 to {HEAD_BYTES_MAX}",
     )
     body_bytes_max = Setting(
         BODY_BYTES_MAX,
-        "Size of a request's body, with its value in escaped form; a larger one is refused.",
+        "Maximum size of an HTTP request body, measured with its value URL-encoded. A larger"
+        " request is rejected.",
         unit="bytes",
         bound=f"1 to {BODY_BYTES_MAX}",
     )
     head_timeout_ms = Setting(
         REQUEST_TIMEOUT_MS,
-        "How long a client may take for a head from its first byte on.",
-        bound="0 means for ever",
+        "Timeout for receiving the HTTP request line and headers, counted from the first byte.",
+        bound="0 means no timeout",
     )
     body_timeout_ms = Setting(
         REQUEST_TIMEOUT_MS,
-        "How long nothing may come of a body that has begun.",
-        bound="0 means for ever",
+        "Maximum pause while receiving an HTTP request body.",
+        bound="0 means no timeout",
     )
     send_timeout_ms = Setting(
         SEND_TIMEOUT_MS,
-        "How long a client may take nothing of an answer or a watch that waits for it.",
-        bound="0 means for ever",
+        "Time after which a client is disconnected if it reads none of a pending response or"
+        " watch event.",
+        bound="0 means no timeout",
     )
     watchers_max = Setting(
         0,
-        "Watches at once; one more is refused. A connection never has more than one.",
+        "Maximum number of concurrent v2 watches; further ones are rejected. A connection has at"
+        " most one.",
         unit="watches",
-        bound="0 means no bound",
+        bound="0 means no limit",
     )
     proposals_max = Setting(
         PROPOSALS_MAX,
-        "Writes that wait for their result at once; one more is refused.",
+        "Maximum number of writes that wait for their result; further writes are rejected.",
         unit="writes",
         bound=f"1 to {PROPOSALS_MAX}",
     )
     quota_keys = Setting(
         0,
-        "Keys and directories of clients from which on they can only read and delete.",
+        "Quota for the number of v2 keys and directories. Once it is reached, clients can only"
+        " read and delete.",
         NUMBER64,
         unit="keys",
         bound="0 means no quota",
     )
     quota_bytes = Setting(
         -1,
-        "Total size of v2's key names and values at which clients can only read and delete.",
+        "Quota for the total size of v2 key names and values. Once it is reached, clients can"
+        " only read and delete.",
         SIGNED64,
         unit="bytes",
-        bound="0 means no quota; negative: --quota-backend-bytes, or none in older clusters",
+        bound="0 means no quota; a negative value means --quota-backend-bytes, or no quota in a"
+        " cluster created by an older release",
     )
 
     def check_limits(self) -> None:
-        """Refuse numbers that bound nothing or everything.  Raises: ConfigError."""
+        """Reject limits that are outside their allowed range. Raises: ConfigError."""
         for flag, value, low, high in (
             ("head-bytes-max", self.head_bytes_max, 1024, HEAD_BYTES_MAX),
             ("body-bytes-max", self.body_bytes_max, 1, BODY_BYTES_MAX),
@@ -110,9 +117,9 @@ class LimitSettings:
                 raise ConfigError(f"--{flag} must be from {low} to {high} (set to {value})")
 
     def limits(self, v2_bytes_max: int = 0) -> dict[str, int]:
-        """Return the limits in force, by flag, in the flag's unit.
+        """Return the enabled limits by flag name, each in its flag's unit.
 
-        `v2_bytes_max` stands for `--quota-bytes` if that is not set.
+        `v2_bytes_max` is reported for `--quota-bytes` if that flag is not set.
         """
         bounds = {row.flag: getattr(self, row.name) for row in settings_of(LimitSettings)}
         if self.quota_bytes < 0:

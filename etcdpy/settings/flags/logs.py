@@ -1,4 +1,4 @@
-"""Settings of what a member says, and where to.
+"""Settings for logging.
 
 Source: spec/v2/config.md section 2.
 """
@@ -9,19 +9,19 @@ from etcdpy.settings.flags.rotation import DEFAULT_ROTATION
 from etcdpy.settings.kinds import DEPRECATED, LOGGING, TEXTS, Setting
 
 LOGGERS = ("capnslog", "zap")
-#: Where lines of text may go; what else there is takes JSON only.
+#: The outputs that `capnslog` supports. All other outputs need `zap`.
 STREAMS = ("default", "stderr", "stdout")
 
 
 class LoggingSettings:
-    """What is said, and in which form."""
+    """Log format, level and outputs, and the level of detail of the metrics."""
 
     section = LOGGING
 
     logger = Setting(
         "capnslog",
-        "The form of log lines: `capnslog` (plain text) or `zap` (JSON);"
-        " `zap` where --log-outputs has what needs it.",
+        "Logger to use: `capnslog` (plain text) or `zap` (JSON). Defaults to `zap` if"
+        " --log-outputs has a file, the journal or several outputs.",
         bound="capnslog, zap",
     )
     log_format = Setting(
@@ -31,33 +31,37 @@ class LoggingSettings:
         bound="json, console",
     )
     log_level = Setting(
-        "info", "The least serious lines that are written.", bound=", ".join(logs.LEVELS)
+        "info", "Minimum severity of the messages to log.", bound=", ".join(logs.LEVELS)
     )
     log_outputs = Setting(
         ("default",),
-        "Where log lines go: `default` (stderr, or the journal under systemd), `stderr`,"
-        " `stdout`; with `zap` also a file's path or `systemd/journal`, and several.",
+        "Log destination: `default` (stderr, or the journal under systemd), `stderr` or"
+        " `stdout`. The `zap` logger also accepts a file path, `systemd/journal` and a list of"
+        " destinations.",
         TEXTS,
     )
     enable_log_rotation = Setting(
-        False, "Put the log file aside when it is large, and begin a new one."
+        False, "Rotate the log file in --log-outputs when it reaches its maximum size."
     )
     log_rotation_config_json = Setting(
         DEFAULT_ROTATION,
-        "When that is (MB), how many days and how many files are kept (0 for all), whether"
-        " their names have local time, and whether they are compressed.",
+        "Log rotation settings as JSON: `maxsize` of a file in MB, `maxage` in days and"
+        " `maxbackups` of the rotated files (0 keeps all), `localtime` in their names, and"
+        " whether to `compress` them.",
     )
     log_package_levels = Setting(
-        "", "Levels of single parts, `etcdserver=DEBUG,*=WARNING`; with `capnslog` only."
+        "",
+        "Log levels of individual packages, such as `etcdserver=DEBUG,*=WARNING`; `capnslog` only.",
     )
     metrics = Setting(
         "basic",
-        "How much `/metrics` shows: `extensive` has more for those who work on etcdpy.",
+        "Level of detail of `/metrics`. `extensive` adds gRPC latency histograms and metrics for"
+        " etcdpy developers.",
         bound="basic, extensive",
     )
 
     def check_logging(self) -> None:
-        """Refuse a form or a level that there is not.  Raises: ConfigError in etcd's words."""
+        """Reject an unknown logger, format or level. Raises: ConfigError with etcd's message."""
         if self.logger not in LOGGERS:
             raise ConfigError(f'unknown logger option "{self.logger}"')
         if self.log_format not in ("", "json", logs.CONSOLE):
@@ -69,8 +73,8 @@ class LoggingSettings:
 
 
 class DeprecatedSettings:
-    """What has another form by now."""
+    """Flags that have been superseded by others."""
 
     section = DEPRECATED
 
-    debug = Setting(False, "The same as --log-level=debug.")
+    debug = Setting(False, "Same as --log-level=debug.")

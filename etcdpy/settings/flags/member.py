@@ -1,4 +1,4 @@
-"""Settings of one member: its name, its disk, and where it listens.
+"""Basic settings of a member: its name, its storage and its listen URLs.
 
 Source: spec/v2/config.md section 2.
 """
@@ -13,68 +13,74 @@ DEFAULT_CATCH_UP_COUNT = 5_000
 
 
 class MemberSettings:
-    """What one member is and where it is."""
+    """A member's name, directories, snapshots and listeners."""
 
     section = MEMBER
 
-    name = Setting(DEFAULT_NAME, "What people call this member; unique in its cluster.")
-    data_dir = Setting("", "Where the data is kept; `NAME.etcd` if empty.")
-    wal_dir = Setting("", "Where the log is kept; inside the data dir if empty.")
+    name = Setting(DEFAULT_NAME, "Human-readable name of this member, unique in its cluster.")
+    data_dir = Setting("", "Path of the data directory; `NAME.etcd` if empty.")
+    wal_dir = Setting(
+        "",
+        "Path of a dedicated write-ahead log (WAL) directory; inside the data directory if empty.",
+    )
     snapshot_count = Setting(
         DEFAULT_SNAPSHOT_COUNT,
-        "Entries that are applied between two snapshots.",
+        "Number of applied log entries after which the member writes a snapshot.",
         NUMBER64,
         unit="entries",
         bound=f"0 means {DEFAULT_SNAPSHOT_COUNT}",
     )
     listen_peer_urls = Setting(
         (DEFAULT_PEER_URL,),
-        "Where this member listens for other members.",
+        "URLs to listen on for traffic from other members.",
         URLS,
-        bound="host is an IP address or localhost",
+        bound="the host must be an IP address or localhost",
     )
     listen_client_urls = Setting(
         (DEFAULT_CLIENT_URL,),
-        "Where this member listens for clients; needs --advertise-client-urls.",
+        "URLs to listen on for client traffic. Requires --advertise-client-urls.",
         URLS,
-        bound="host is an IP address or localhost",
+        bound="the host must be an IP address or localhost",
     )
     listen_client_http_urls = Setting(
         (),
-        "Where this member listens for clients as well;"
-        " HTTP and gRPC are spoken at all their URLs.",
+        "Additional URLs to listen on for client traffic. Every client URL serves both HTTP and"
+        " gRPC.",
         URLS,
-        bound="host is an IP address or localhost",
+        bound="the host must be an IP address or localhost",
     )
-    max_snapshots = Setting(5, "Snapshot files that are kept.", unit="files", bound="0 keeps all")
+    max_snapshots = Setting(
+        5, "Maximum number of snapshot files to keep.", unit="files", bound="0 keeps all"
+    )
     max_wals = Setting(
         5,
-        "Log files that are kept; those still needed for a restart always are.",
+        "Maximum number of WAL files to keep. Files that a restart needs are never removed.",
         unit="files",
         bound="0 keeps all",
     )
     socket_reuse_port = Setting(
         False,
-        "Listen with SO_REUSEPORT: another process that does so too may have the same port.",
+        "Set SO_REUSEPORT on listeners, so that several processes can bind the same port.",
         yaml="socket-options.reuse-port",
     )
     socket_reuse_address = Setting(
         False,
-        "Accepted for etcd's sake; every listener has SO_REUSEADDR.",
+        "Accepted for compatibility with etcd. Every listener always has SO_REUSEADDR set.",
         yaml="socket-options.reuse-address",
     )
     catch_up_count = Setting(
         DEFAULT_CATCH_UP_COUNT,
-        "Entries that stay in memory behind a snapshot, for members that lag a little.",
+        "Number of log entries kept in memory after a snapshot, so that slow followers can catch"
+        " up.",
         NUMBER64,
         flag="experimental-snapshot-catchup-entries",
         unit="entries",
         bound=f"0 means {DEFAULT_CATCH_UP_COUNT}",
         yaml="experimental-snapshot-catch-up-entries",
     )
-    enable_v2 = Setting(True, "Serve the v2 API; without it `/v2` is not found.")
+    enable_v2 = Setting(True, "Serve the v2 API. If false, requests for `/v2` return 404.")
     max_learners = Setting(
         1,
-        "How many learners the cluster may have when this member is asked to add one.",
+        "Maximum number of learners in the cluster, checked when this member is asked to add one.",
         unit="members",
     )

@@ -1,4 +1,4 @@
-"""Settings of where a member's metrics and health are served, and which version it reports.
+"""Settings for the metrics and health endpoints, and for the version that a member reports.
 
 Source: spec/v2/config.md section 2.
 """
@@ -11,15 +11,15 @@ _VERSION = Kind("text", "string", lambda text: ReportedVersion(text).text)
 
 
 class MonitoringSettings:
-    """Where a member may be looked at."""
+    """The metrics listeners and the reported version."""
 
     section = MONITORING
 
     listen_metrics_urls = Setting(
         (),
-        "Where `/metrics` and the health pages are served as well, beside the clients' URLs.",
+        "Additional URLs to listen on that serve only `/metrics` and the health endpoints.",
         URLS,
-        bound="host is an IP address or localhost",
+        bound="the host must be an IP address or localhost",
     )
     reported_version = Setting(
         ETCD_VERSION,

@@ -1,4 +1,4 @@
-"""Settings of a proxy, which stands in the place of a member and has no data.
+"""Settings for the v2 proxy mode, in which the process forwards requests and stores no keys.
 
 Source: spec/v2/config.md section 2, spec/v2/cluster.md section 9.
 """
@@ -9,36 +9,38 @@ OFF, READONLY, ON = "off", "readonly", "on"
 
 
 class ProxySettings:
-    """How requests are handed to members, and what is not waited for."""
+    """The mode and timeouts of the v2 proxy."""
 
     section = PROXY
 
     proxy = Setting(
         OFF,
-        "Hand requests to the members of --initial-cluster instead of being one of them;"
-        " `readonly` hands on GET only. Once a data directory is used, it is what decides."
-        " In a YAML file, in quotes.",
+        "Run as a v2 proxy for the members of --initial-cluster instead of as a member."
+        " `readonly` forwards only GET requests. A data directory that was used before keeps its"
+        " role regardless of this flag. Quote the value in YAML.",
         choice(OFF, READONLY, ON),
     )
     proxy_failure_wait_ms = Setting(
-        5000, "How long a member is left alone that could not be reached."
+        5000, "Time for which the v2 proxy avoids a member after failing to reach it."
     )
     proxy_refresh_interval_ms = Setting(
         30000,
-        "How often the members are asked who they are and where clients reach them.",
-        bound="100 at least",
+        "Interval at which the v2 proxy refreshes the member list and the client URLs.",
+        bound="at least 100",
     )
     proxy_dial_timeout_ms = Setting(
-        1000, "How long a connection to a member may take.", bound="0 for any time"
+        1000, "Timeout for the v2 proxy to connect to a member.", bound="0 means no timeout"
     )
     proxy_write_timeout_ms = Setting(
-        5000, "How long a member may leave a request unread.", bound="0 for any time"
+        5000, "Timeout for the v2 proxy to send a request to a member.", bound="0 means no timeout"
     )
     proxy_read_timeout_ms = Setting(
-        0, "How long a member may be silent; ends watches too.", bound="0 for any time"
+        0,
+        "Timeout for the v2 proxy to receive data from a member. It also ends idle watches.",
+        bound="0 means no timeout",
     )
     proxy_coalesce = Setting(
         False,
-        "Hold watches of the same key by the same user as one watch at a member, and tell all"
-        " of them what it is told.",
+        "Make the v2 proxy combine watches of the same key by the same user into one watch on a"
+        " member.",
     )

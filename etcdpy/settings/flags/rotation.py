@@ -1,6 +1,6 @@
-"""How a log file is put aside and begun anew: `--log-rotation-config-json`.
+"""Parses `--log-rotation-config-json`, the JSON document that configures log rotation.
 
-This one flag is a JSON document.  Its refusals are etcd's.
+The error messages match etcd's.
 """
 
 import json
@@ -17,23 +17,23 @@ _S_PER_DAY = 24 * 3600
 
 @dataclass(frozen=True, slots=True)
 class Rotation:
-    """When a file is put aside, and what becomes of those that were; 0 bounds nothing."""
+    """When to rotate the log file, and how to keep the rotated files. 0 means no limit."""
 
     size_bytes_max: int = 100 * _MB
     age_s_max: int = 0
     kept_max: int = 0
-    is_local_time: bool = False  # in their names
+    is_local_time: bool = False  # for the timestamp in a rotated file's name
     is_compressed: bool = False
 
 
 def parse_rotation(text: str) -> Rotation:
-    """Read the document.  Raises: ConfigError."""
+    """Parse the JSON document. Raises: ConfigError."""
     try:
         given = json.loads(text)
     except ValueError as reason:
         raise ConfigError(f"improperly formatted log rotation config: {reason}") from None
     if not isinstance(given, dict):
-        raise ConfigError("invalid log rotation config: it has to be a JSON object")
+        raise ConfigError("invalid log rotation config: expected a JSON object")
     numbers = [_read(given, name, int) for name in ("maxsize", "maxage", "maxbackups")]
     megabytes, days, kept_max = (max(0, number) for number in numbers)
     return Rotation(
@@ -46,7 +46,7 @@ def parse_rotation(text: str) -> Rotation:
 
 
 def _read(given: dict[str, object], name: str, kind: type[int]) -> int:
-    """Return a number or boolean, 0 if it is not there.  Raises: ConfigError."""
+    """Return an integer or boolean field, or 0 if it is missing. Raises: ConfigError."""
     value = given.get(name, kind())
     if type(value) is not kind:
         found = {bool: "bool", str: "string", list: "array", dict: "object"}.get(

@@ -1,7 +1,8 @@
-"""Settings of TLS and of who may ask.
+"""Settings for TLS, CORS and the host whitelist.
 
-In etcd's YAML file those of `client-transport-security` and `peer-transport-security` are maps;
-the others have no place there in etcd, and have one here.
+As in etcd's YAML file, some are nested in `client-transport-security` and
+`peer-transport-security`. The others, which etcd's file does not support, are top-level keys.
+
 Source: spec/v2/config.md section 2, spec/v2/tls.md section 1.
 """
 
@@ -13,122 +14,149 @@ _PEER = "peer-transport-security"
 
 
 class SecuritySettings:
-    """What is encrypted, by which files, and who is let in."""
+    """Certificates, TLS versions, and the rules for accepting clients and peers."""
 
     section = SECURITY
 
     cert_file = Setting(
         "",
-        "Certificate for clients, PEM; the authorities in between may follow it.",
+        "Path of the TLS certificate (PEM) for the client URLs, optionally followed by"
+        " intermediate CAs.",
         yaml=f"{_CLIENT}.cert-file",
     )
     key_file = Setting(
-        "", "Key of --cert-file, PEM, without a password.", yaml=f"{_CLIENT}.key-file"
+        "", "Path of the unencrypted private key (PEM) for --cert-file.", yaml=f"{_CLIENT}.key-file"
     )
     client_cert_file = Setting(
         "",
-        "Certificate that a proxy shows to members, in place of --cert-file.",
+        "Path of the client certificate that a v2 proxy presents to members instead of"
+        " --cert-file.",
         yaml=f"{_CLIENT}.client-cert-file",
     )
     client_key_file = Setting(
-        "", "Key of --client-cert-file, PEM, without a password.", yaml=f"{_CLIENT}.client-key-file"
+        "",
+        "Path of the unencrypted private key (PEM) for --client-cert-file.",
+        yaml=f"{_CLIENT}.client-key-file",
     )
     client_cert_auth = Setting(
         False,
-        "Clients need a certificate, whose common name can be a user of auth.",
+        "Require a client certificate (mTLS). Its common name can serve as the user name for"
+        " authentication.",
         yaml=f"{_CLIENT}.client-cert-auth",
     )
     trusted_ca_file = Setting(
         "",
-        "Authorities that verify clients' certificates, PEM; clients then need one.",
+        "Path of the CA bundle (PEM) that verifies client certificates. Setting it makes a"
+        " client certificate mandatory.",
         yaml=f"{_CLIENT}.trusted-ca-file",
     )
     auto_tls = Setting(
-        False, "Make a certificate for clients, below the data dir.", yaml=f"{_CLIENT}.auto-tls"
+        False,
+        "Generate a self-signed certificate for the client URLs and store it in the data"
+        " directory.",
+        yaml=f"{_CLIENT}.auto-tls",
     )
-    client_crl_file = Setting("", "Certificates of clients that do not count any more, PEM or DER.")
+    client_crl_file = Setting(
+        "", "Path of the certificate revocation list (PEM or DER) for client certificates."
+    )
     client_cert_allowed_cn = Setting(
-        "", "A client's certificate must have one of these common names, `a,b`."
+        "", "Comma-separated common names, one of which a client certificate must have."
     )
     client_cert_allowed_hostname = Setting(
-        "", "A client's certificate must be one for one of these hosts or addresses, `a,b`."
+        "",
+        "Comma-separated host names or IP addresses, for one of which a client certificate must"
+        " be valid.",
     )
     peer_cert_file = Setting(
         "",
-        "Certificate for other members, to be served and to be shown to them, PEM.",
+        "Path of the TLS certificate (PEM) for the peer URLs. Also used as the client"
+        " certificate for outgoing peer connections.",
         yaml=f"{_PEER}.cert-file",
     )
     peer_key_file = Setting(
-        "", "Key of --peer-cert-file, PEM, without a password.", yaml=f"{_PEER}.key-file"
+        "",
+        "Path of the unencrypted private key (PEM) for --peer-cert-file.",
+        yaml=f"{_PEER}.key-file",
     )
     peer_client_cert_file = Setting(
         "",
-        "Certificate to be shown to other members, in place of --peer-cert-file.",
+        "Path of the client certificate for outgoing peer connections, used instead of"
+        " --peer-cert-file.",
         yaml=f"{_PEER}.client-cert-file",
     )
     peer_client_key_file = Setting(
         "",
-        "Key of --peer-client-cert-file, PEM, without a password.",
+        "Path of the unencrypted private key (PEM) for --peer-client-cert-file.",
         yaml=f"{_PEER}.client-key-file",
     )
     peer_client_cert_auth = Setting(
-        False, "Other members need a certificate.", yaml=f"{_PEER}.client-cert-auth"
+        False,
+        "Require a client certificate (mTLS) on incoming peer connections.",
+        yaml=f"{_PEER}.client-cert-auth",
     )
     peer_trusted_ca_file = Setting(
         "",
-        "Authorities that verify other members, both who dials and who is dialled, PEM.",
+        "Path of the CA bundle (PEM) that verifies peers, on incoming and outgoing connections.",
         yaml=f"{_PEER}.trusted-ca-file",
     )
     peer_auto_tls = Setting(
         False,
-        "Make a certificate for other members, who are then encrypted but not verified.",
+        "Generate a self-signed certificate for the peer URLs. Peer traffic is then encrypted,"
+        " but peers are not authenticated.",
         yaml=f"{_PEER}.auto-tls",
     )
     self_signed_cert_validity = Setting(
         1,
-        "How long a certificate counts that --auto-tls or --peer-auto-tls makes.",
+        "Validity period of the certificates that --auto-tls and --peer-auto-tls generate.",
         unit="years",
         bound="> 0",
     )
-    peer_crl_file = Setting("", "Certificates of members that do not count any more, PEM or DER.")
+    peer_crl_file = Setting(
+        "", "Path of the certificate revocation list (PEM or DER) for peer certificates."
+    )
     peer_cert_allowed_cn = Setting(
-        "", "Another member's certificate must have one of these common names, `a,b`."
+        "", "Comma-separated common names, one of which a peer certificate must have."
     )
     peer_cert_allowed_hostname = Setting(
-        "", "Another member's certificate must be one for one of these hosts or addresses, `a,b`."
+        "",
+        "Comma-separated host names or IP addresses, for one of which a peer certificate must be"
+        " valid.",
     )
     experimental_peer_skip_client_san_verification = Setting(
-        False, "Do not compare the names in a member's certificate with its address."
+        False,
+        "Do not check that the subject alternative names (SANs) of a connecting peer's"
+        " certificate match its address.",
     )
     cipher_suites = Setting(
         (),
-        "Suites up to TLS 1.2, in Go's names, for both sides; all that are safe if empty.",
+        "Allowed TLS 1.2 cipher suites for clients and peers, by their Go names; all secure"
+        " suites if empty.",
         TEXTS,
     )
     tls_min_version = Setting(
         "TLS1.2",
-        "The least version of TLS that is spoken, with clients and members.",
+        "Minimum TLS version for client and peer connections.",
         bound="TLS1.2, TLS1.3",
     )
     tls_max_version = Setting(
         "",
-        "The newest version of TLS that is spoken; the newest that there is if empty.",
+        "Maximum TLS version for client and peer connections; the newest supported if empty.",
         bound="TLS1.2, TLS1.3",
     )
     cors = Setting(
         ("*",),
-        "Origins whose pages may read answers; `*` is any.",
+        "Origins allowed by cross-origin resource sharing (CORS); `*` allows all.",
         ORIGINS,
-        bound="each needs a port",
+        bound="each origin needs a port",
     )
     host_whitelist = Setting(
         ("*",),
-        "Names that a request without TLS may ask for in its Host header; `*` is any.",
+        "Host names accepted in the Host header of requests without TLS; `*` accepts all.",
         HOSTS,
     )
 
     def check_tls_versions(self) -> None:
-        """Refuse versions that there are not.  Raises: ConfigError in etcd's words."""
+        """Reject unknown or inconsistent TLS versions. Raises: ConfigError with etcd's message."""
         lowest, highest = self.tls_min_version, self.tls_max_version
         check_tls_version(lowest)
         check_tls_version(highest)

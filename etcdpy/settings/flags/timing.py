@@ -1,7 +1,8 @@
-"""Settings of how long members wait for each other: heartbeats, elections, silent connections.
+"""Settings for Raft timing: heartbeats, elections and idle peer connections.
 
-A follower waits for the election time-out and up to as long again, by chance (`consensus.state`);
-for less where its leader's connection has ended (`clustering.early_election`).
+A follower waits for a random time between one and two election timeouts (`consensus.state`). It
+waits less if its connection to the leader has closed (`clustering.early_election`).
+
 Source: spec/v2/config.md section 2.
 """
 
@@ -9,40 +10,45 @@ from etcdpy.base.durations import parse_duration_s
 from etcdpy.base.errors import ConfigError
 from etcdpy.settings.kinds import DURATION, MEMBER, Setting
 
-#: What a request may take beside two elections before it is answered with an error.
+#: A request times out after this time plus two election timeouts.
 REQUEST_TIMEOUT_BASE_MS = 5_000
-#: Less would cut members off that only have much to do.
+#: A shorter timeout would disconnect peers that are merely busy.
 RAFT_TIMEOUT_S_MIN = 5.0
-#: A longer election would leave a cluster without a leader for minutes.
+#: A longer election timeout could leave a cluster without a leader for minutes.
 ELECTION_TIMEOUT_MS_MAX = 50_000
-#: Fewer heartbeats than this in one election time-out, and one lost packet starts an election.
+#: With fewer heartbeats per election timeout, one lost packet could start an election.
 HEARTBEATS_PER_ELECTION_MIN = 5
 
 
 class TimingSettings:
-    """How long a member waits."""
+    """The heartbeat interval, the election timeout and the peer timeouts."""
 
     section = MEMBER
 
-    heartbeat_interval_ms = Setting(
-        100, "How often the leader tells the others that it is there.", bound="> 0"
-    )
+    heartbeat_interval_ms = Setting(100, "Interval between the leader's heartbeats.", bound="> 0")
     election_timeout_ms = Setting(
         1000,
-        "How long a member waits for a leader before it stands for election.",
-        bound=f"{HEARTBEATS_PER_ELECTION_MIN} heartbeats to {ELECTION_TIMEOUT_MS_MAX}",
+        "Time without contact from a leader after which a member starts an election.",
+        bound=f"from {HEARTBEATS_PER_ELECTION_MIN} heartbeat intervals"
+        f" to {ELECTION_TIMEOUT_MS_MAX}",
     )
     raft_read_timeout = Setting(
         "5s",
-        "How long another member may be silent before it is dialled anew;"
-        " the longer one of this and --raft-write-timeout counts.",
+        "Time without data from a peer after which the connection is reopened. The longer of"
+        " this and --raft-write-timeout applies.",
         DURATION,
-        bound="5s at least",
+        bound="at least 5s",
     )
-    raft_write_timeout = Setting("5s", "See --raft-read-timeout.", DURATION, bound="5s at least")
+    raft_write_timeout = Setting(
+        "5s",
+        "Time without data from a peer after which the connection is reopened. The longer of"
+        " this and --raft-read-timeout applies.",
+        DURATION,
+        bound="at least 5s",
+    )
 
     def check_times(self) -> None:
-        """Refuse times with which no leader could last.  Raises: ConfigError."""
+        """Reject timings with which no leader could stay in office. Raises: ConfigError."""
         heartbeat_ms, election_ms = self.heartbeat_interval_ms, self.election_timeout_ms
         if heartbeat_ms <= 0:
             raise ConfigError(f"--heartbeat-interval must be >0 (set to {heartbeat_ms}ms)")
@@ -61,7 +67,7 @@ class TimingSettings:
 
     @property
     def election_ticks(self) -> int:
-        """The election time-out in heartbeats."""
+        """The election timeout, in heartbeat intervals."""
         return self.election_timeout_ms // self.heartbeat_interval_ms
 
     @property
@@ -71,6 +77,6 @@ class TimingSettings:
 
     @property
     def peer_silence_s(self) -> float:
-        """How long another member may be silent before its connection is given up."""
+        """The time without data from a peer after which its connection is closed."""
         given = (self.raft_read_timeout, self.raft_write_timeout)
         return max(RAFT_TIMEOUT_S_MIN, *map(parse_duration_s, given))

@@ -1,6 +1,7 @@
-"""Settings of who is asking: v3's tokens, and how its passwords are hashed.
+"""Settings for v3 authentication: tokens and password hashing.
 
-`--auth-token` is a kind with options, `jwt,sign-method=RS256,priv-key=FILE`.
+`--auth-token` is a token type followed by options, as in `jwt,sign-method=RS256,priv-key=FILE`.
+
 Source: spec/v3/auth.md section 3.
 """
 
@@ -26,7 +27,7 @@ _INVALID = "auth: invalid auth options"
 
 
 class TokenOptions(NamedTuple):
-    """What `--auth-token` says; the files are those of keys, empty where none is given."""
+    """The parsed value of `--auth-token`. The keys are file paths, empty if not given."""
 
     kind: str
     sign_method: str = ""
@@ -36,29 +37,30 @@ class TokenOptions(NamedTuple):
 
 
 class TokenSettings:
-    """How clients of the v3 API show who they are."""
+    """The type and lifetime of v3 tokens, and the bcrypt cost."""
 
     section = SECURITY
 
     auth_token = Setting(
         SIMPLE,
-        "Tokens of v3's users: `simple`, or `jwt` with sign-method, priv-key, pub-key and ttl.",
-        bound="`jwt,sign-method=RS256,priv-key=FILE`; empty: nobody can log in",
+        "Type of v3 authentication token: `simple`, or `jwt` with the options sign-method,"
+        " priv-key, pub-key and ttl, as in `jwt,sign-method=RS256,priv-key=FILE`.",
+        bound="if empty, no user can log in",
     )
     auth_token_ttl_s = Setting(
         TOKEN_TTL_S,
-        "How long a simple token counts after it was used.",
+        "Time after its last use at which a `simple` authentication token expires.",
         bound=f"0 means {TOKEN_TTL_S}",
     )
     bcrypt_cost = Setting(
         _COST,
-        "How slowly new passwords of v3's users are hashed; one more doubles the time.",
-        bound=f"{_COST_MIN} to {_COST_MAX}, else {_COST}",
+        "Bcrypt cost for hashing new v3 passwords. Each increment doubles the hashing time.",
+        bound=f"{_COST_MIN} to {_COST_MAX}; any other value means {_COST}",
     )
 
     @property
     def token_options(self) -> TokenOptions:
-        """What kind of tokens there is.  Raises: StartRefusedError in etcd's words."""
+        """The parsed `--auth-token`. Raises: ConfigError with etcd's message."""
         kind, *pairs = self.auth_token.split(",")
         options: dict[str, str] = {}
         for pair in pairs:
@@ -74,10 +76,10 @@ class TokenSettings:
 
     @property
     def password_cost(self) -> int:
-        """The cost of new hashes; one that bcrypt does not have is warned of."""
+        """The bcrypt cost for new hashes. An invalid cost logs a warning and uses the default."""
         if _COST_MIN <= self.bcrypt_cost <= _COST_MAX:
             return self.bcrypt_cost
-        log.warning("--bcrypt-cost=%d is not possible: it is %d", self.bcrypt_cost, _COST)
+        log.warning("--bcrypt-cost=%d is out of range; using %d", self.bcrypt_cost, _COST)
         return _COST
 
 

@@ -1,4 +1,4 @@
-"""Settings that can cost acknowledged writes.
+"""Settings that can cause the loss of acknowledged writes.
 
 Source: spec/v2/config.md section 2.
 """
@@ -7,15 +7,15 @@ from etcdpy.settings.kinds import UNSAFE, Setting
 
 
 class UnsafeSettings:
-    """What gives up a promise."""
+    """Flags that give up a durability or consistency guarantee."""
 
     section = UNSAFE
 
     force_new_cluster = Setting(
         False,
-        "Go on alone with the data of a cluster that has lost its majority;"
-        " for one start, ignored where there is no log.",
+        "Turn this member into a one-member cluster with its existing data, to recover from a"
+        " loss of quorum. Use it for one start only. Ignored if the member has no data.",
     )
     unsafe_no_fsync = Setting(
-        False, "Answer writes before they are safe on disk: a power cut loses data."
+        False, "Acknowledge writes without fsync. A power failure then loses data."
     )

@@ -1,7 +1,7 @@
-"""What a command of the kept log would do at a revision, as far as that can still be known.
+"""Computes the effect that a command in the retained log would have at a given revision.
 
-The snapshot has users, alarms and leases only as they were after the last command.  Where they
-changed in between, a command may or may not have been rejected.
+The snapshot holds users, alarms and leases only as they were after the last command. If they
+changed in between, it may be unknown whether a command was rejected.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -25,23 +25,23 @@ _ALL_KEYS = 1 << 62
 
 
 class Write(NamedTuple):
-    """A command that can have changed keys."""
+    """A command that may have changed keys."""
 
     request: Request
-    operations: list[Request]  # of all branches
-    is_permitted: bool  # certainly, by users and alarms
-    has_lease: Mapping[int, bool | None]  # whether each lease that it names existed; None: unknown
+    operations: list[Request]  # from all branches of a transaction
+    is_permitted: bool  # permissions and alarms certainly allowed it
+    has_lease: Mapping[int, bool | None]  # whether each of its leases existed; None if unknown
 
 
 class Effect(NamedTuple):
-    """The changes that a command makes; if not `is_certain` it may have been rejected instead."""
+    """The changes that a command makes. Unless `is_certain`, it may have been rejected instead."""
 
     changes: list[bytes]
     is_certain: bool
 
 
 def writes_of(store: Store, commands: Sequence[Command]) -> list[Write]:
-    """Return the commands that can have changed keys; `store` is the state after the last one."""
+    """Return the commands that may have changed keys. `store` is the state after the last one."""
     requests = [command.request for command in commands]
     toggled = {(each.kind, each.member) for each in requests if isinstance(each, AlarmRequest)}
     surely_on, maybe_on = Alarms(), Alarms()
@@ -74,7 +74,7 @@ def writes_of(store: Store, commands: Sequence[Command]) -> list[Write]:
 
 
 def effect_of(write: Write, store: Store) -> Effect:
-    """Return what a write does to the keys of `store`, which stays as it is."""
+    """Return the effect that a write would have on `store`, without modifying it."""
     operations = [write.request]
     if isinstance(write.request, TxnRequest):
         operations = list(_chosen(_decide(store, write.request)))
@@ -84,9 +84,9 @@ def effect_of(write: Write, store: Store) -> Effect:
     for operation in operations:
         if isinstance(operation, PutRequest):
             key = operation.key
-            former = changed[key] if key in changed else store.live.find(key)
+            previous = changed[key] if key in changed else store.live.find(key)
             has_lease = write.has_lease.get(operation.lease, True)
-            version = _put_version(operation, former, revision)
+            version = _put_version(operation, previous, revision)
             if version is None or has_lease is False:
                 return Effect([], True)
             is_certain = is_certain and bool(has_lease)
@@ -102,7 +102,7 @@ def effect_of(write: Write, store: Store) -> Effect:
 
 
 def _users_known_from(store: Store, requests: Sequence[Request]) -> int:
-    """Return the first position from which on `store` says what users were allowed to do."""
+    """Return the position of the first request to which the permissions in `store` applied."""
     relevant = set(Action) - {Action.LOG_IN} if store.users.is_enabled else {Action.DISABLE}
     changes = (
         position
@@ -168,12 +168,12 @@ def _chosen(decision: Decision) -> Iterator[Request]:
             yield operation
 
 
-def _put_version(put: PutRequest, former: bytes | None, revision: int) -> bytes | None:
-    """Return the version that a put makes, None if it needs a key that does not exist."""
-    if former is not None:
-        value = value_of(former) if put.ignore_value else put.value
-        lease = lease_of(former) if put.ignore_lease else put.lease
-        return next_version(former, value, revision, lease)
+def _put_version(put: PutRequest, previous: bytes | None, revision: int) -> bytes | None:
+    """Return the version that a put creates, or None if it needs a key that does not exist."""
+    if previous is not None:
+        value = value_of(previous) if put.ignore_value else put.value
+        lease = lease_of(previous) if put.ignore_lease else put.lease
+        return next_version(previous, value, revision, lease)
     if put.ignore_value or put.ignore_lease:
         return None
     return new_version(
@@ -184,7 +184,9 @@ def _put_version(put: PutRequest, former: bytes | None, revision: int) -> bytes 
 def _deleted_by(
     operation: Request, store: Store, changed: Mapping[bytes, bytes | None]
 ) -> list[bytes]:
-    """Return the keys that an operation deletes; `changed` is what its transaction did before."""
+    """Return the keys that an operation deletes. `changed` has its transaction's earlier
+    changes.
+    """
     if isinstance(operation, LeaseRevoke):
         everything = store.live.page(b"", None, _ALL_KEYS)
         return [key_of(each) for each in everything if lease_of(each) == operation.id]

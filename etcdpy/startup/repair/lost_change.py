@@ -1,8 +1,9 @@
-"""Reconstructs the change that a snapshot lacks from the commands that the log still has.
+"""Reconstructs the change that is missing from a snapshot, using the commands in the log.
 
-The log does not say which revision a command made, or whether it was rejected.  So each large
-change that a command could have made is a hypothesis.  It holds if the commands, in their order,
-then explain every revision around the gap.  The change is returned only if exactly one holds.
+The log does not record which revision a command created, or whether it was rejected. Each large
+change that a command could have made is therefore a hypothesis. A hypothesis holds if the commands,
+in order, then explain every revision around the gap. The change is returned only if exactly one
+hypothesis holds.
 """
 
 from collections.abc import Iterator, Sequence
@@ -49,8 +50,8 @@ def _hypotheses(timeline: Timeline, writes: Sequence[Write], rest: list[bytes]) 
             if changes and changes[1:] == rest:
                 yield changes[0]
         return
-    # The history starts at the gap, so the version that was replaced is gone.  Only the key's next
-    # change says when the key was created and how often it was written.
+    # The history starts at the gap, so the replaced version is gone. Only the key's next change
+    # reveals its create revision and version number.
     following: dict[bytes, KeyValue] = {}
     for revision in range(gap + 1, timeline.newest + 1):
         for change in timeline.changes[revision]:
@@ -70,10 +71,10 @@ def _hypotheses(timeline: Timeline, writes: Sequence[Write], rest: list[bytes]) 
 
 
 def _explains_revisions(timeline: Timeline, writes: Sequence[Write]) -> bool:
-    """Return whether the writes can have made the timeline's revisions, going back from its end."""
+    """Return whether the writes could have produced the timeline's revisions, working backwards."""
     gap, goal = timeline.gap, min(timeline.changes) - 1
     parsed = {number: list(map(read_version, each)) for number, each in timeline.changes.items()}
-    revisions = {timeline.newest}  # at which the store can have been after the current write
+    revisions = {timeline.newest}  # the possible revisions after the current write
     has_reached_goal = False
     for write in reversed(writes):
         before: set[int] = set()
@@ -92,14 +93,14 @@ def _explains_revisions(timeline: Timeline, writes: Sequence[Write]) -> bool:
             revisions.remove(goal)
         if not revisions:
             return has_reached_goal
-    # The kept log starts here.  Too few earlier revisions were matched to rule out a coincidence,
-    # so the gap's command must not be able to lie before it.
+    # The retained log starts here. Too few earlier revisions were matched to rule out a
+    # coincidence, so accept only if the gap's command must be within the retained log.
     return max(revisions) < gap
 
 
 def _makes(timeline: Timeline, write: Write, revision: int) -> bool:
     if revision - 1 < timeline.oldest:
-        return True  # the keys before it are unknown, so having the operations must do
+        return True  # the earlier keys are unknown, so matching operations must suffice
     timeline.move_to(revision - 1)
     return effect_of(write, timeline.store).changes == timeline.changes[revision]
 
@@ -113,7 +114,7 @@ def _can_change_nothing(timeline: Timeline, write: Write, revision: int) -> bool
 
 
 def _has_operations_for(write: Write, changes: Sequence[KeyValue]) -> bool:
-    """Return whether a write has an operation for each change; a quick test that needs no keys."""
+    """Return whether a write has an operation for each change. This quick test needs no keys."""
     return all(any(_can_make(each, change) for each in write.operations) for change in changes)
 
 

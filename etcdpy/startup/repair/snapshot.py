@@ -1,7 +1,8 @@
-"""Finds a snapshot with a dropped row, and writes it again with that row.
+"""Finds a snapshot with a dropped row, and rewrites it with that row.
 
-Runs only when no intact snapshot joins the log.  The row is taken from another snapshot or from the
-kept log, and the repaired file replaces the damaged one once a state was built from it.
+This runs only if no intact snapshot connects to the log. The row is recovered from another snapshot
+or from the retained log. The repaired file replaces the damaged one only after it has been loaded
+successfully.
 """
 
 import logging
@@ -33,15 +34,15 @@ from etcdpy.store.snapshots import SnapshotInfo, Snapshots
 
 log = logging.getLogger("etcdpy.etcdserver")
 
-#: A dropped row had 256 KiB or more, of which a few bytes were not its one version.
+#: A dropped row held a single version and was at least 256 KiB, including a few bytes of framing.
 _VERSION_BYTES_MIN = 256 * 1024 - 16
 
 
 class Repair(NamedTuple):
-    """The result of an attempt to repair."""
+    """The result of a repair attempt."""
 
     is_done: bool
-    lost: str = ""  # what the newest snapshot lacks and was found nowhere
+    lost: str = ""  # describes the data that could not be recovered
 
 
 def repair_snapshot(data_dir: DataDir, restorers: Restorers) -> Repair:
@@ -83,7 +84,7 @@ def repair_snapshot(data_dir: DataDir, restorers: Restorers) -> Repair:
 
 
 def _find_dropped_row(reader: SnapshotReader) -> int | None:
-    """Return the position of the block that should have held it.  Raises: Damage."""
+    """Return the position of the block that should have held the dropped row. Raises: Damage."""
     finder = DroppedRowFinder()
     for block in reader.blocks():
         finder.note(block.machine, block.row_count)
@@ -98,7 +99,7 @@ def _v3_rows(reader: SnapshotReader) -> Iterator[tuple[int, Row]]:
 
 
 def _read_timeline(reader: SnapshotReader, position: int) -> Timeline | None:
-    """Return what surrounds the dropped change; None if the dropped row held users instead."""
+    """Return the history around the dropped change, or None if the dropped row held users."""
     rows = _v3_rows(reader)
     timeline = Timeline(next(row[2] for _, row in rows if row[0] == kinds.START))
     records: list[Row] = []
@@ -134,7 +135,7 @@ def _v3_commands(entries: Iterable[Entry]) -> list[Command]:
 def _find_in_snapshots(
     snapshots: Snapshots, candidates: Sequence[SnapshotInfo], timeline: Timeline
 ) -> bytes | None:
-    """Return the version of the gap's revision that another snapshot has and this one lacks."""
+    """Return the missing version at the gap's revision, if another snapshot has it."""
     rest = set(timeline.changes.get(timeline.gap, ()))
     for found in candidates:
         with (
@@ -155,7 +156,7 @@ def _rewrite(
     version: bytes,
     restorers: Restorers,
 ) -> bool:
-    """Replace the file by one that has the version too; return whether that one is complete."""
+    """Rewrite the snapshot with `version` added, and return whether the result is complete."""
 
     def verify(repaired: SnapshotReader) -> None:
         restore(repaired.rows(), restorers)

@@ -1,18 +1,18 @@
-"""The live keys of a damaged snapshot, movable across the revisions around its gap."""
+"""The live keys of a damaged snapshot, which can be moved to any revision around its gap."""
 
 from collections.abc import Iterable
 
 from etcdpy.mvcc.store import FIRST_REVISION, Store
 from etcdpy.mvcc.version import is_tombstone, key_of, mod_revision
 
-#: How many revisions before the gap are kept, to find the gap's place in the log by them.
+#: How many revisions before the gap are kept. They are used to locate the gap in the log.
 PREVIOUS_REVISIONS_MAX = 10
 
 
 class Timeline:
-    """`store` has the live keys at one revision and no history.
+    """The history around a gap. `store` holds the live keys at one revision, without history.
 
-    `gap` is the revision whose first change is lost.  `changes` has the changes of each revision
+    `gap` is the revision whose first change is lost. `changes` has the changes of each revision
     after `oldest`, up to `newest`.
     """
 
@@ -27,7 +27,7 @@ class Timeline:
 
     @property
     def oldest(self) -> int:
-        """The oldest revision at which `store` can have all keys."""
+        """The oldest revision for which all keys are known."""
         return max(self._complete_from, self.gap - 1 - PREVIOUS_REVISIONS_MAX)
 
     @property
@@ -52,7 +52,7 @@ class Timeline:
                 self._replaced.pop(revision - 1 - PREVIOUS_REVISIONS_MAX, None)
 
     def move_to(self, revision: int) -> None:
-        """Make `store` hold the keys of that revision."""
+        """Make `store` hold the keys as of `revision`."""
         store = self.store
         while store.revision < revision:
             store.revision += 1
@@ -62,8 +62,8 @@ class Timeline:
                 replaced.append((key, store.live.find(key)))
                 self._set(key, None if is_tombstone(version) else version)
         while store.revision > revision:
-            for key, former in reversed(self._replaced.pop(store.revision)):
-                self._set(key, former)
+            for key, previous in reversed(self._replaced.pop(store.revision)):
+                self._set(key, previous)
             store.revision -= 1
         store.next_revision = store.revision
 

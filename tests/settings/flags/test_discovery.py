@@ -69,7 +69,7 @@ def test_conflicting_flags_are_rejected(flags, reason):
 
 
 def test_a_nested_section_that_is_no_map_is_rejected_with_its_line(tmp_path):
-    with pytest.raises(ConfigError, match=r"line 2: discovery-config\.client has settings"):
+    with pytest.raises(ConfigError, match=r"line 2: discovery-config\.client must be a map"):
         from_file(tmp_path, "discovery-config:\n  client: x")
 
 
