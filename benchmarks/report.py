@@ -1,11 +1,10 @@
-"""The pages on performance, made from kept runs: `python -m benchmarks.report FILE [PLAIN]`.
+"""Write benchmark results into the performance pages: `python -m benchmarks.report FILE [PLAIN]`.
 
-FILE is a run of the compiled build, PLAIN one of plain Python; without it the last one stays.  With
-`--v3 FILE` only the figures of the v3 API are written anew, and with `--tls FILE PLAIN`
-only those of mutual TLS, from runs of that part alone.
+FILE is a run of the compiled build and PLAIN a run in plain Python. `--v3 FILE` and `--plain FILE`
+update only the v3 or plain Python results, and `--tls FILE PLAIN` only those for mutual TLS.
 
-Their text is written by hand; what stands there between the comments `figures: NAME` and `end` is
-written here, and the charts beside it, and the run itself.  A test holds that all of it fits.
+The text between the comments `figures: NAME` and `end` is generated, as are the charts. The runs
+are stored beside them, and a test checks that the pages match the runs.
 """
 
 import re
@@ -15,10 +14,9 @@ from pathlib import Path
 from statistics import median
 
 from benchmarks.charts import Chart, draw
-from benchmarks.goals import GOALS, Figures, Goal
 from benchmarks.kept import Run
 from benchmarks.samples import Row, number
-from benchmarks.v3 import goals as v3_goals
+from benchmarks.summary import V2, V3, cpu_costs, summary
 from tests.harness.process import ROOT
 
 FOLDER = ROOT / "docs" / "performance"
@@ -134,21 +132,13 @@ def _machine(run: Run) -> str:
         f"Linux {machine['kernel']}, Python {machine['python']}, {machine['etcd'] or 'no etcd'}, "
         f"etcdpy {machine['build']}; commit {machine['commit']}, {run.started}, {run.took_s} s.\n\n"
         f"    {run.command}\n\n"
-        f"{run.plan['rounds']} rounds by turns, {run.plan['seconds']} s for each run of a load.\n"
+        f"{run.plan['rounds']} alternating rounds of {run.plan['seconds']} s per workload.\n"
     )
 
 
-def _goals(run: Run, goals: Sequence[Goal] = GOALS) -> str:
-    figures = Figures(run.rows)
-    lines = ["| # | what | goal | measured |", "|---|---|---|---|"]
-    for goal in goals:
-        lines.append(f"| {goal.number} | {goal.what} | {goal.bound} | {goal.show(figures)} |")
-    return "\n".join([*lines, ""])
-
-
 def _build(run: Run) -> str:
-    """Return what the other build reaches: the run that it is of, and its requests."""
-    return f"{_machine(run)}\n{table_of(_rows(run, 'requests') + _rows(run, 'members'))}"
+    """Return the summary of the run in plain Python, for both APIs, and its machine."""
+    return f"{summary(run.rows, {**V3, **V2})}\n{_machine(run)}"
 
 
 def _charts(run: Run) -> str:
@@ -159,8 +149,8 @@ def _charts(run: Run) -> str:
 #: The blocks of the run of the v3 API.
 V3_BLOCKS: dict[str, Callable[[Run], str]] = {
     "v3_machine": _machine,
-    "v3_goals": lambda run: _goals(run, v3_goals.GOALS),
-    "v3_costs": lambda run: v3_goals.costs(Figures(run.rows)),
+    "v3_summary": lambda run: summary(run.rows, V3),
+    "v3_costs": lambda run: cpu_costs(run.rows),
     "v3": lambda run: table_of(_rows(run, "calls")),
     "v3_keys": lambda run: table_of(_rows(run, "versions") + _rows(run, "history")),
     "v3_listings": lambda run: table_of(_rows(run, "listings")),
@@ -168,7 +158,7 @@ V3_BLOCKS: dict[str, Callable[[Run], str]] = {
 NOT_MEASURED = "Not measured.\n"
 BLOCKS: dict[str, Callable[[Run], str]] = {
     "machine": _machine,
-    "goals": _goals,
+    "summary": lambda run: summary(run.rows, V2),
     "charts": _charts,
 }
 
@@ -218,14 +208,14 @@ def refill(page: str) -> str:
 def main(arguments: list[str]) -> int:
     is_tls = arguments[:1] == ["--tls"]
     if len(arguments) not in ((3,) if is_tls else (1, 2)):
-        usage = "python -m benchmarks.report FILE [PLAIN] | --v3 FILE | --tls FILE PLAIN"
+        usage = "python -m benchmarks.report FILE [PLAIN] | --v3|--plain FILE | --tls FILE PLAIN"
         print(f"usage: {usage}", file=sys.stderr)
         return 2
     if is_tls:
         for path, kept in zip(arguments[1:], KEPT_TLS, strict=True):
             Run.read(Path(path)).keep(kept)
-    elif arguments[0] == "--v3":
-        Run.read(Path(arguments[1])).keep(KEPT_V3)
+    elif arguments[0] in ("--v3", "--plain"):
+        Run.read(Path(arguments[1])).keep(KEPT_V3 if arguments[0] == "--v3" else KEPT_PLAIN)
     else:
         _keep(*map(Path, arguments))
     for page in PAGES:

@@ -5,9 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from benchmarks import report
+from benchmarks import report, summary
 from benchmarks.charts import Chart, draw, nice, short
-from benchmarks.goals import GOALS, Figures
 from benchmarks.kept import Run
 from benchmarks.samples import Row
 
@@ -80,7 +79,7 @@ def test_what_plain_python_reaches_stands_in_a_block_of_its_own(run: Run) -> Non
     plain = Run(run.started, 60, run.command, {**MACHINE, "build": "plain Python"}, PLAN, run.rows)
     filled = report.fill(page, run, plain)
     assert "etcdpy plain Python; commit abc" in filled
-    assert "| GET, 64 conn | req/s | 30,000 | 20,000 | 1.50 |" in filled
+    assert "| GET, 64 clients | req/s | 30,000 | 20,000 | 1.50 |" in filled
     assert "recursive" not in filled
 
 
@@ -100,21 +99,15 @@ def test_what_v3_reaches_stands_in_blocks_of_its_own(run: Run) -> None:
 
 
 def test_what_a_call_costs_says_what_a_core_does_and_when_etcd_overtakes(run: Run) -> None:
-    page = "<!-- figures: v3_costs -->\n<!-- end --><!-- figures: v3_goals -->\n<!-- end -->"
+    page = "<!-- figures: v3_costs -->\n<!-- end --><!-- figures: v3_summary -->\n<!-- end -->"
     filled = report.fill(page, run, v3=run)
     assert "| Put, 64 conn | 20 | 70 | 50,000 | 4 |" in filled
-    assert "restart 1.20" in filled
+    assert "| Restart with a million keys | s to ready | 5 | 6 | 0.83 |" in filled
 
 
-def test_goals_say_how_far_we_are_ahead(run: Run) -> None:
-    figures = Figures(run.rows)
-    shown = {f"{goal.number} {goal.what}": goal.show(figures) for goal in GOALS}
-    assert (
-        shown["1 GET, one member, 64 and 256 connections"] == "64: 1.50, 256: 1.60, p99 1.50, and –"
-    )
-    assert shown["7 waiting watchers: memory of each, time to tell all"] == "memory 9.00, time –"
-    assert shown["8 growth of latency with keys"] == "GET +10 %, PUT –"
-    assert shown[" auth on, by auth off"] == "GET 0.8, PUT – (etcd's own: GET 0.01, PUT –)"
+def test_every_summary_row_is_in_the_published_runs() -> None:
+    for selection, path in ((summary.V2, report.KEPT), (summary.V3, report.KEPT_V3)):
+        assert selection.keys() <= {(row.case, row.unit) for row in Run.read(path).rows}
 
 
 def test_a_chart_needs_two_points(run: Run) -> None:
