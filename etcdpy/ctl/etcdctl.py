@@ -51,7 +51,7 @@ def run(words: Sequence[str]) -> int:
 
         v2_hints.suggest_flag(unknown, known)
         if command.name == "put":
-            print("etcdctl: a value that begins with - stands behind --", file=sys.stderr)
+            print("etcdctl: a value that starts with a dash must come after --", file=sys.stderr)
         print(f"Error: {error}\n", file=sys.stderr, flush=True)
         _show_help(command)
         print()

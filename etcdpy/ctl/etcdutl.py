@@ -14,6 +14,7 @@ from etcdpy.base.durations import NS_PER_S
 from etcdpy.base.flag_syntax import FlagError
 from etcdpy.base.gotext import go_quote
 from etcdpy.ctl.commands.dispatch import load_handler
+from etcdpy.ctl.commands.shell.examples import ETCDUTL_EXAMPLES, indent
 from etcdpy.ctl.commands.shell.version import API_VERSION, VERSION
 from etcdpy.ctl.commands.storage.file_lock import lock_timeout_s
 from etcdpy.ctl.errors import ArgumentsError, CtlError
@@ -26,47 +27,52 @@ from etcdpy.ctl.parsing.flags import Flag, parse_flags, strip_flags
 from etcdpy.ctl.runner import run_main
 
 _OF_CTL: Final = {command.name: command for command in CTL_COMMANDS}
-_FORMAT: Final = Flag("write-out", "simple", "format: fields, json, simple or table", "w")
-_DATA_DIR: Final = Flag("data-dir", "", "the data directory, which no member uses")
-_WAL_DIR: Final = Flag("wal-dir", "", "the directory of its log, if that is elsewhere")
+_FORMAT: Final = Flag("write-out", "simple", "output format: fields, json, simple or table", "w")
+_DATA_DIR: Final = Flag("data-dir", "", "data directory of a stopped member")
+_WAL_DIR: Final = Flag("wal-dir", "", "WAL directory, if outside the data directory")
 _TIMEOUT: Final = Flag(
-    "timeout", 10 * NS_PER_S, "how long to wait for a file lock; 0 is no limit", is_duration=True
+    "timeout", 10 * NS_PER_S, "time to wait for a file lock; 0 means no limit", is_duration=True
 )
 
 COMMANDS: Final = (
-    Command("backup", "", "Copy a data directory", "etcdutl.backup", (
-        Flag("backup-dir", "", "where the copy is made"),
-        Flag("backup-wal-dir", "", "where the copy of the log is made, if elsewhere"),
+    Command("backup", "", "Copy the data directory of a stopped member", "etcdutl.backup", (
+        Flag("backup-dir", "", "destination directory of the backup"),
+        Flag("backup-wal-dir", "", "destination of the WAL, if outside the backup directory"),
         _DATA_DIR,
         _WAL_DIR,
-        Flag("with-v3", True, "copy v3 data too; it cannot be left out"),
+        Flag("with-v3", True, "has no effect: the backup always includes the v3 data"),
     )),
     Command("check", "", "Check properties of a data directory"),
     Command("check v2store", "", "Fail if the v2 store holds keys, users or roles",
             "storage.v2_store_check.check", (_DATA_DIR, _WAL_DIR)),
     *(
-        one._replace(handler="etcdutl.complete" if one.handler else "")
-        for one in CTL_COMMANDS
-        if one.name == "completion" or one.handler == "shell.completion.write"
+        command._replace(handler="etcdutl.complete" if command.handler else "")
+        for command in CTL_COMMANDS
+        if command.name == "completion" or command.handler == "shell.completion.write"
     ),
-    Command("defrag", "", "Tell what there is to defragment", "etcdutl.defragment", (_DATA_DIR,)),
+    Command("defrag", "", "Do nothing: an etcdpy data directory needs no defragmentation",
+            "etcdutl.defragment", (_DATA_DIR,)),
     Command("hashkv", "<filename>", "Print the hash of the key-value history in a snapshot",
             "storage.snapshot_hash.hashkv", (
-        Flag("rev", 0, "the last revision to hash; 0 is the latest"),
+        Flag("rev", 0, "last revision to hash; 0 means the latest"),
     )),
-    Command("migrate", "", "Explain why the data of etcdpy needs no migration", "etcdutl.migrate", (
+    Command("migrate", "", "Explain why etcdpy data needs no migration", "etcdutl.migrate", (
         _DATA_DIR,
         Flag("force", False, "has no effect: there is no storage version to override"),
         Flag("target-version", "", "the etcd version to migrate to, as X.Y"),
     )),
-    Command("snapshot", "", "Copies of all data"),
+    Command("snapshot", "", "Inspect and restore snapshot files"),
     _OF_CTL["snapshot restore"]._replace(handler="storage.snapshot.restore_data_dir"),
-    Command("snapshot save", "<filename>", "Is done by etcdctl", "etcdutl.reject_save"),
+    Command("snapshot save", "<filename>", "Not available here: use `etcdctl snapshot save`",
+            "etcdutl.reject_save"),
     _OF_CTL["snapshot status"]._replace(handler="storage.snapshot.show_status"),
-    Command("version", "", "Show the version of this command", "etcdutl.show_version"),
+    Command("version", "", "Print the version of etcdutl", "etcdutl.show_version"),
 )  # fmt: skip
 ROOT: Final = Command(
-    "", "", "Work on files of etcd without a server", shared_flags=(HELP, _FORMAT, _TIMEOUT)
+    "",
+    "",
+    "Offline tools for snapshot files and data directories",
+    shared_flags=(HELP, _FORMAT, _TIMEOUT),
 )
 _NAME: Final = "etcdutl"
 _SAVED_ELSEWHERE: Final = "Use `etcdctl snapshot save` to download snapshot"
@@ -114,7 +120,7 @@ def run(words: Sequence[str]) -> int:
     except FlagError as error:
         raise _usage_error(command, str(error)) from None
     if options.is_on("help") or not command.handler:
-        print(_usage(command))
+        print(f"{command.summary}\n\n{_usage(command)}")
         return 0
     if missing := [name for name in _REQUIRED.get(command.name, ()) if name not in options.given]:
         raise _usage_error(command, f"required flag(s) {', '.join(map(go_quote, missing))} not set")
@@ -150,10 +156,12 @@ def _usage(command: Command) -> str:
     inner = _subcommands_of(command) if not command.handler else []
     words = [command.arguments, "[flags]"] if command.handler else ["[command]"]
     lines = ["Usage:", " ".join(["  " + name, *filter(None, words)]), ""]
+    if command.name in ETCDUTL_EXAMPLES:
+        lines += ["Examples:", *indent(ETCDUTL_EXAMPLES[command.name], "  "), ""]
     if inner:
-        width = max(len(one.last_word) for one in inner)
+        width = max(len(subcommand.last_word) for subcommand in inner)
         lines.append("Available Commands:")
-        lines += [f"  {one.last_word:{width}}  {one.summary}" for one in inner]
+        lines += [f"  {subcommand.last_word:{width}}  {subcommand.summary}" for subcommand in inner]
         lines.append("")
     flags = sorted(_flags_of(command))
     names = [f"{f'-{f.shorthand}, ' if f.shorthand else '    '}--{f.name}{_kind(f)}" for f in flags]

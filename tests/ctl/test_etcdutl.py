@@ -93,7 +93,7 @@ def test_hashkv_names_what_is_wrong_with_its_input(database: Path, tmp_path: Pat
     assert etcdutl("hashkv")[0] == etcdutl("hashkv", database, "--rev=-1")[0] == 128
     assert "no such file or directory" in etcdutl("hashkv", tmp_path / "none")[2]
     database.write_bytes(b"text")
-    assert etcdutl("hashkv", database) == (1, "", f"Error: {database}: no database of etcd's\n")
+    assert etcdutl("hashkv", database) == (1, "", f"Error: {database}: not an etcd database\n")
 
 
 def test_the_storage_version_is_in_json_and_fields_but_adds_no_column(database: Path) -> None:

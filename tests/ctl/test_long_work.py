@@ -74,7 +74,7 @@ def test_a_watch_goes_on_where_it_stopped(member: Member, tmp_path: Path) -> Non
     ctl(member, "del", "w/1")
     assert run_until(member, state, revision_of(member), *words) == b"DELETE\nw/1\n\n"
     code, _, err = run(["watch", "q", f"--state={state}"], {}, b"", "/")
-    assert (code, b"this is the state for w/" in err) == (1, True)
+    assert (code, b"belongs to the keys w/" in err) == (1, True)
 
 
 def test_a_mirror_deletes_what_was_deleted_while_it_was_down(
@@ -94,7 +94,7 @@ def test_a_snapshot_goes_to_a_pipe_and_to_no_terminal(member: Member, tmp_path: 
     (tmp_path / "db").write_bytes(ctl(member, "snapshot", "save", "-"))
     assert ctl(member, "snapshot", "status", str(tmp_path / "db")).count(b", ") == 3
     words, variables = ("snapshot", "save", "-"), {"ETCDCTL_ENDPOINTS": member.client_url}
-    assert "nothing for a terminal" in run_on_terminal(words, variables)[1]
+    assert "cannot write a snapshot to a terminal" in run_on_terminal(words, variables)[1]
 
 
 @pytest.mark.parametrize(

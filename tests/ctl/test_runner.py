@@ -22,4 +22,4 @@ def test_a_closed_stream_is_an_empty_one(closed: str) -> None:
 
 def test_text_is_utf_8_in_every_locale() -> None:
     done = run(f"{ETCDCTL} --context é count", PYTHONIOENCODING="latin-1", XDG_CONFIG_HOME="/none")
-    assert b"Error: no context \xc3\xa9: " in done.stderr
+    assert b"Error: cannot load context \xc3\xa9: " in done.stderr

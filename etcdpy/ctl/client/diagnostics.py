@@ -23,25 +23,25 @@ _TIMEOUT_S: Final = 1.0
 
 #: Explanations of certificate errors, by OpenSSL verification code.
 _CERTIFICATE_ERRORS: Final = {
-    10: "its certificate has expired",
-    9: "its certificate is not valid yet: is the clock right?",
-    62: "its certificate is for another name: use one that is in it",
-    64: "its certificate is for another address: use one that is in it",
+    10: "the server's certificate has expired",
+    9: "the server's certificate is not valid yet: check the clocks",
+    62: "the server's certificate does not cover this host name: use a name that it lists",
+    64: "the server's certificate does not cover this IP address: use an address that it lists",
 }
 _UNKNOWN_AUTHORITY: Final = (
-    "certificate signed by an unknown authority: pass its file with --cacert"
+    "certificate signed by an unknown authority: pass the CA file with --cacert"
 )
 
 #: Advice for server errors, by a substring of the error text.
 _ADVICE: Final = {
-    "user name is empty": "users have to log in here: pass --user NAME",
-    "permission denied": "`etcdctl user get NAME --detail` shows root what a user may do",
+    "user name is empty": "authentication is enabled: pass --user NAME",
+    "permission denied": "to see the permissions, run `etcdctl user get NAME --detail` as root",
     "database space exceeded": (
-        "the server's quota is reached: free space with `compaction REVISION` and `defrag`,"
+        "the storage quota is exceeded: free space with `compaction REVISION` and `defrag`,"
         " then `alarm disarm`"
     ),
-    "request is too large": "a server takes 1.5 MiB at once, or its --max-request-bytes",
-    "etcdserver: no leader": "are most of the members running? See `endpoint status --cluster`",
+    "request is too large": "the server's --max-request-bytes limits a request (default 1.5 MiB)",
+    "etcdserver: no leader": "a leader needs a quorum: check `endpoint status --cluster`",
     "unknown service etcdserverpb": "this server has no v3 API: try ETCDCTL_API=2",
 }
 
@@ -83,7 +83,7 @@ def _diagnose(text: str, tls: "ssl.SSLContext | None", *, has_tls: bool) -> _Rea
     try:
         return _probe(Endpoint.parse(text, has_tls=has_tls), tls)
     except ValueError:
-        return _Reason("no address of a server: write HOST:PORT or https://HOST:PORT")
+        return _Reason("invalid endpoint: use HOST:PORT or https://HOST:PORT")
 
 
 def _probe(endpoint: Endpoint, tls: "ssl.SSLContext | None") -> _Reason:
@@ -107,20 +107,20 @@ def _probe(endpoint: Endpoint, tls: "ssl.SSLContext | None") -> _Reason:
 
 
 _SLOW: Final = _Reason(
-    "the server is there, but has not answered in time; it may still do what it was asked."
-    " --command-timeout waits longer",
+    "the server is reachable but did not respond in time; it may still apply the request."
+    " Raise --command-timeout to wait longer",
     is_permanent=False,
 )
 _SILENT: Final = _Reason(
-    "the port is open, but the server has not answered in time: is it starting, or does it hang?"
-    " --command-timeout waits longer",
+    "the port is open, but the server did not respond in time; it may be starting or hung."
+    " Raise --command-timeout to wait longer",
     is_permanent=False,
 )
-_NEEDS_TLS: Final = _Reason("the server speaks TLS: use https://")
-_HAS_NO_TLS: Final = _Reason("the server speaks no TLS: use http://")
-_NOT_ETCD: Final = _Reason("what answers there is no etcd with the v3 API")
+_NEEDS_TLS: Final = _Reason("the server requires TLS: use https://")
+_HAS_NO_TLS: Final = _Reason("the server does not use TLS: use http://")
+_NOT_ETCD: Final = _Reason("the server does not provide etcd's v3 API")
 _CLOSED: Final = _Reason(
-    "the connection is closed at once: does the server behind a proxy or a container's port run?",
+    "the connection was closed immediately: is the server behind the proxy or port mapping up?",
     is_permanent=False,
 )
 
@@ -176,15 +176,15 @@ def _has_tls(endpoint: Endpoint) -> bool:
 def _unreachable(endpoint: Endpoint, error: OSError) -> _Reason:
     """Explain why connecting failed."""
     if isinstance(error, ConnectionRefusedError):
-        text = "connection refused: is the server running, and is this its port?"
+        text = "connection refused: check that the server is running and listens on this port"
         return _Reason(text, is_permanent=False)
     if isinstance(error, TimeoutError):
         return _Reason(
-            "no answer: is the address right, and no firewall between?", is_permanent=False
+            "connection timed out: check the address and any firewall", is_permanent=False
         )
     if isinstance(error, socket.gaierror):
         # The name of a container exists only once the container has started.
-        text = f"no address is known for {printable(endpoint.host)}: is the name right?"
+        text = f"cannot resolve {printable(endpoint.host)}: check the host name"
         return _Reason(text, is_permanent=False)
     return _Reason(reason_of(error), is_permanent=isinstance(error, PermissionError))
 
@@ -196,5 +196,5 @@ def _diagnose_handshake(error: OSError) -> _Reason:
     if isinstance(error, ssl.SSLCertVerificationError):
         return _Reason(_CERTIFICATE_ERRORS.get(error.verify_code, _UNKNOWN_AUTHORITY))
     if "CERTIFICATE" in (getattr(error, "reason", None) or ""):
-        return _Reason("the server wants a certificate that it knows: pass --cert and --key")
+        return _Reason("the server requires a trusted client certificate: pass --cert and --key")
     return _Reason(reason_of(error))

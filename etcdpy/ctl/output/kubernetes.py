@@ -33,7 +33,7 @@ def lines(kvs: Iterable[KeyValue]) -> Iterator[bytes]:
         try:
             yield from [line.encode("utf-8", "surrogateescape") for line in _object(kv.value)]
         except (MalformedError, ValueError, RecursionError):
-            yield b"# no object of Kubernetes: %d bytes" % len(kv.value)
+            yield b"# not a Kubernetes object: %d bytes" % len(kv.value)
 
 
 def _object(value: bytes) -> Iterator[str]:
@@ -51,7 +51,7 @@ def _object(value: bytes) -> Iterator[str]:
     else:
         found = json.loads(value)
         if not isinstance(found, dict):
-            raise ValueError("no object")
+            raise ValueError("not a JSON object")
         yield from to_yaml(found)
 
 

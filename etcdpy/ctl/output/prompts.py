@@ -30,7 +30,7 @@ def can_confirm() -> bool:
 
 def confirm(warning: str) -> bool:
     """Show a warning on stderr and return whether the user wants to continue."""
-    print(f"{warning} Go on? [y/N] ", end="", file=sys.stderr, flush=True)
+    print(f"{warning} Continue? [y/N] ", end="", file=sys.stderr, flush=True)
     return sys.stdin.readline().strip().lower() in ("y", "yes")
 
 

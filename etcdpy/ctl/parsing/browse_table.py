@@ -7,29 +7,31 @@ from etcdpy.ctl.parsing.flags import Flag
 
 #: Extension flags of `get`.
 GET_FLAGS: Final = (
-    Flag("must-exist", False, "exit with 6 if there is no such key"),
-    Flag("raw", False, "the value's bytes alone, without a line end"),
-    Flag("tree", False, "draw keys as a tree, by their slashes"),
+    Flag("must-exist", False, "exit with code 6 if no key is found"),
+    Flag("raw", False, "print only the bytes of the values, without a trailing newline"),
+    Flag("tree", False, "draw the keys as a tree, splitting them at slashes"),
 )
 
-_REV: Final = Flag("rev", 0, "as it was at this revision")
+READ_REVISION: Final = Flag("rev", 0, "read the keys at this revision; 0 means the latest")
 
 BROWSING: Final = (
-    Command("ls", "[directory] [options]", "Show the keys and directories in a directory",
+    Command("ls", "[directory] [options]", "List keys like a directory, splitting them at slashes",
             "browse.listing.ls", (
-        Flag("recursive", False, "all keys below it", "r"),
-        _REV,
+        Flag("recursive", False, "list all keys below the directory, at any depth", "r"),
+        READ_REVISION,
     )),
-    Command("count", "[prefix] [options]", "Show how many keys begin so", "browse.disk_usage.count", (_REV,)),
-    Command("du", "[prefix] [options]", "Show the size and number of keys of each directory",
+    Command("count", "[prefix] [options]", "Count the keys with a prefix",
+            "browse.disk_usage.count", (READ_REVISION,)),
+    Command("du", "[prefix] [options]", "Show the total size and key count of each directory",
             "browse.disk_usage.disk_usage", (
-        Flag("depth", 1, "so many levels of directories"),
-        Flag("human", False, "sizes as 8.2 kB; on a terminal they are"),
-        _REV,
+        Flag("depth", 1, "number of directory levels to show"),
+        Flag("human", False, "print sizes with units, such as 8.2 kB; the default on a terminal"),
+        READ_REVISION,
     )),
-    Command("history", "<key> [options]", "Show all revisions of a key that are still there",
+    Command("history", "<key> [options]", "List the revisions of a key since the last compaction",
             "browse.history.history"),
-    Command("diff", "<key> [options]", "Show how a value has changed", "browse.diff.diff", (
-        Flag("rev", "", "A..B: from one revision to another; without it, what changed last"),
+    Command("diff", "<key> [options]", "Show how a key's value changed between two revisions",
+            "browse.diff.diff", (
+        Flag("rev", "", "revisions to compare, as A..B; the default is the key's latest change"),
     )),
 )  # fmt: skip

@@ -32,18 +32,24 @@ def apply(name: str, options: Options, overridden: set[str]) -> None:
     try:
         contexts = read_tree(path.read_bytes())
     except OSError as error:
-        raise ArgumentsError(f"no context {printable(name)}: {shown}: {reason_of(error)}") from None
+        raise ArgumentsError(
+            f"cannot load context {printable(name)}: {shown}: {reason_of(error)}"
+        ) from None
     except DocumentError as error:
         raise ArgumentsError(f"{shown}: {error}") from None
     settings = contexts.get(name) if isinstance(contexts, dict) else None
     if not isinstance(settings, dict):
         known = ", ".join(map(printable, contexts)) if isinstance(contexts, dict) else ""
-        raise ArgumentsError(f"{shown} has no context {printable(name)}, but {known or 'none'}")
+        raise ArgumentsError(
+            f"{shown} has no context {printable(name)}; available: {known or 'none'}"
+        )
     flags = {flag.name: flag for flag in GLOBAL_FLAGS if flag not in (CONTEXT, HELP)}
     for setting, text in settings.items():
         where = f"{shown}: {printable(name)}"
         if setting not in flags or not isinstance(text, str):
-            raise ArgumentsError(f"{where}: {printable(setting)} is no global flag with a value")
+            raise ArgumentsError(
+                f"{where}: {printable(setting)} must be a global flag with a single value"
+            )
         if setting in overridden:
             continue
         value = str(path.parent / Path(text).expanduser()) if setting in _FILES else text

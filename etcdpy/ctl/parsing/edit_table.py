@@ -2,40 +2,40 @@
 
 from typing import Final
 
+from etcdpy.ctl.parsing.browse_table import READ_REVISION
 from etcdpy.ctl.parsing.command import Command
 from etcdpy.ctl.parsing.flags import Flag
 
-_DRY: Final = Flag("dry-run", False, "only show what would be changed")
+_DRY: Final = Flag("dry-run", False, "list the changes without making them")
 
 #: Extension flags of `put`.
-PUT_FLAGS: Final = (Flag("ttl", 0, "end the key after so many seconds"),)
+PUT_FLAGS: Final = (Flag("ttl", 0, "attach a new lease with this TTL in seconds"),)
 #: Extension flags of `del`.
 DELETE_FLAGS: Final = (
-    Flag("backup", "", "first save the keys to this new file, as export does"),
+    Flag("backup", "", "export the keys to this new file before deleting them"),
     _DRY,
-    Flag("yes", False, "do not ask, however many they are"),
+    Flag("yes", False, "delete more than 100 keys without asking for confirmation"),
 )
 #: Extension flags of `watch` and `make-mirror`.
 STATE_FLAGS: Final = (
-    Flag("state", "", "file to remember how far it has come, and to go on from there"),
+    Flag("state", "", "file that stores the last processed revision, to resume after a restart"),
 )
 
 EDITING: Final[tuple[Command, ...]] = (
-    Command("export", "[options] <prefix>", "Write keys as YAML, or as JSON with -w json",
-            "edit.import_export.export", (
-        Flag("rev", 0, "as they were at this revision"),
-    )),
-    Command("import", "[options] <file>", "Make keys what a file of export says",
+    Command("export", "[options] <prefix>",
+            "Export the keys with a prefix as YAML, or as JSON with -w json",
+            "edit.import_export.export", (READ_REVISION,)),
+    Command("import", "[options] <file>", "Import keys from a YAML or JSON file in export's format",
             "edit.import_export.import_file", (
-        Flag("dest-prefix", "", "in the place of the file's prefix"),
+        Flag("dest-prefix", "", "prefix that replaces the file's prefix in the imported keys"),
         _DRY,
-        Flag("prune", False, "delete what begins with the file's prefix and is not in it"),
-        Flag("yes", False, "allow --prune with a YAML file that has no end marker of export"),
+        Flag("prune", False, "delete keys that have the file's prefix but are not in the file"),
+        Flag("yes", False, "allow --prune with a YAML file that lacks export's end marker"),
     )),
-    Command("edit", "<key>", "Change a value in $VISUAL or $EDITOR", "edit.editor.edit"),
-    Command("restore", "[options] <prefix>", "Bring keys back to what they were",
+    Command("edit", "<key>", "Edit a key's value in $VISUAL or $EDITOR", "edit.editor.edit"),
+    Command("restore", "[options] <prefix>", "Revert the keys with a prefix to an earlier revision",
             "edit.import_export.restore", (
         _DRY,
-        Flag("rev", 0, "the revision whose state is wanted"),
+        Flag("rev", 0, "revision to revert to (required)"),
     )),
 )  # fmt: skip

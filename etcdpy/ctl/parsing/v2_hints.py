@@ -121,5 +121,5 @@ def _transaction(name: str, conditions: list[str], *, has_ttl: bool) -> _Hint:
 
 
 def _print(word: str, hint: _Hint) -> None:
-    text = f"{word} belongs to the v2 API (ETCDCTL_API=2); here it is {hint.text}"
+    text = f"{word} belongs to the v2 API (ETCDCTL_API=2); in v3: {hint.text}"
     print(f"etcdctl: {text}" + (f":\n    {hint.example}" if hint.example else ""), file=sys.stderr)

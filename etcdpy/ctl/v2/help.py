@@ -2,11 +2,13 @@
 
 from collections.abc import Iterable, Sequence
 
+from etcdpy.ctl.commands.shell.examples import indent
 from etcdpy.ctl.commands.shell.version import VERSION
 from etcdpy.ctl.errors import CtlError
 from etcdpy.ctl.parsing.command import Command
 from etcdpy.ctl.parsing.flags import Flag
 from etcdpy.ctl.v2.command_table import ROOT, find_subcommand, subcommands_of
+from etcdpy.ctl.v2.examples import DESCRIPTIONS, EXAMPLES
 from etcdpy.ctl.v2.invocation import Invocation
 
 NO_TOPIC_CODE = 3
@@ -50,6 +52,9 @@ def _lines(command: Command) -> list[str]:
             *_columns([(subcommand.last_word, subcommand.summary) for subcommand in inner]),
             "",
         ]
+    for title, texts in (("DESCRIPTION:", DESCRIPTIONS), ("EXAMPLES:", EXAMPLES)):
+        if command.name in texts:
+            lines += [title, *indent(texts[command.name], "   "), ""]
     if command.flags:
         title = "GLOBAL OPTIONS:" if command is ROOT else "OPTIONS:"
         lines += [title, *_flag_lines(command.flags)]

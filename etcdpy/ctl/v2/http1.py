@@ -186,7 +186,7 @@ def _number(text: bytes, base: int) -> int:
     try:
         return int(text, base)
     except ValueError:
-        raise HttpError("invalid length in the answer") from None
+        raise HttpError("invalid length in the response") from None
 
 
 def _remaining_s(deadline_s: float | None) -> float | None:

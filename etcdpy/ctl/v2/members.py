@@ -70,8 +70,8 @@ def list_members(call: Invocation) -> None:
         peer_urls, client_urls = ",".join(member["peerURLs"]), ",".join(member["clientURLs"])
         if member["name"]:
             print(
-                f"{member['id']}: name={member['name']} peerURLs={peer_urls} clientURLs={client_urls}"
-                f" isLeader={str(member['id'] == leader).lower()}"
+                f"{member['id']}: name={member['name']} peerURLs={peer_urls}"
+                f" clientURLs={client_urls} isLeader={str(member['id'] == leader).lower()}"
             )
         else:
             print(f"{member['id']}[unstarted]: peerURLs={peer_urls}")

@@ -116,7 +116,7 @@ def test_who_leaves_at_once_ends_nothing_silently() -> None:
                 capture_output=True,
                 check=False,
             )
-            assert (done.returncode, b"closed at once" in done.stderr) == (NO_CONNECTION, True)
+            assert (done.returncode, b"closed immediately" in done.stderr) == (NO_CONNECTION, True)
         server.shutdown(socket.SHUT_RDWR)
         leaving.join()
 

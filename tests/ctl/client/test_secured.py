@@ -44,7 +44,7 @@ def test_a_server_is_believed_by_its_certificate(member: SecureMember, files: Fi
     assert get(member, *own) == (
         2,
         f"etcdctl: {member.client_url}: certificate signed by an unknown authority:"
-        " pass its file with --cacert\n"
+        " pass the CA file with --cacert\n"
         "Error: context deadline exceeded\n",
     )
 
@@ -54,7 +54,7 @@ def test_what_is_missing_is_said(member: SecureMember, files: Files) -> None:
     assert (code, "pass --cert and --key" in text) == (2, True)
     words = ["get", "k", f"--endpoints=127.0.0.1:{member.client_port}"]
     code, _, err = run(words, {}, b"", "/")
-    assert (code, b"speaks TLS: use https://" in err) == (2, True)
+    assert (code, b"requires TLS: use https://" in err) == (2, True)
     gc.collect()
 
 

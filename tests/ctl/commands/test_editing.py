@@ -74,7 +74,7 @@ def test_a_prefix_comes_back_from_a_file(ctl: Ctl, tmp_path: Path) -> None:
 def test_files_that_say_too_little_are_refused(ctl: Ctl) -> None:
     refusal = ctl("import", "-", "--prune", code=128, stdin=b"keys:\n  /a: b\n")
     assert "--prune needs a file with a prefix" in refusal
-    assert "no YAML" in ctl("import", "-", code=1, stdin=b"keys:\n  /a: [")
+    assert "invalid YAML" in ctl("import", "-", code=1, stdin=b"keys:\n  /a: [")
     assert "no-file: no such file" in ctl("import", "no-file", code=1)
 
 
@@ -187,7 +187,7 @@ def test_an_edited_text_is_kept_if_somebody_was_quicker(ctl: Ctl) -> None:
     refusal = ctl(
         "edit", "/e", EDITOR=f"sh -c 'echo mine >$0; {other}'", PYTHONPATH=os.getcwd(), code=1
     )
-    assert "/e was changed meanwhile" in refusal
+    assert "/e was modified concurrently" in refusal
     path = Path(refusal.partition("kept in ")[2].partition("\n")[0])
     assert path.read_text() == "mine\n"
     path.unlink()
@@ -233,15 +233,27 @@ def test_where_the_older_api_has_a_key_is_said_on_a_terminal(ctl: Ctl, member: M
     with member.connect() as connection:
         connection.request("PUT", "/v2/keys/old", "value=1")
     code, shown = run_on_terminal(["get", "/old"], {"ETCDCTL_ENDPOINTS": member.client_url})
-    assert (code, "the v2 API of this server has /old" in shown) == (0, True)
+    assert (code, "/old exists only in the v2 store" in shown) == (0, True)
     assert ctl("get", "/old") == ""
+
+
+def test_ls_hints_at_a_v2_directory_only_on_a_terminal(ctl: Ctl, member: Member) -> None:
+    with member.connect() as connection:
+        connection.request("PUT", "/v2/keys/legacy/a", "value=1")
+    variables = {"ETCDCTL_ENDPOINTS": member.client_url}
+    code, shown = run_on_terminal(["ls", "/legacy"], variables)
+    assert (code, "/legacy exists only in the v2 store" in shown) == (0, True)
+    assert run_on_terminal(["ls", "/nowhere"], variables) == (0, "")
+    assert ctl("ls", "/legacy") == ""
+    ctl("put", "/legacy/b", "2")
+    assert run_on_terminal(["ls", "/legacy"], variables) == (0, "/legacy/b\n")
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-16-le", "utf-16-be"])
 @pytest.mark.parametrize("condition", ["", 'version("a") = "0"\r\n'])
 def test_a_transaction_is_read_as_people_save_it(condition: str, encoding: str, ctl: Ctl) -> None:
     text = f"\ufeff{condition}\r\nput a ü\r\nget a\r\n\r\n\r\n"
-    assert "an empty line ends each" in ctl("txn", stdin=text[:-2].encode(encoding), code=3)
+    assert "end each of the three parts" in ctl("txn", stdin=text[:-2].encode(encoding), code=3)
     assert ctl("txn", stdin=text.encode(encoding)) == "SUCCESS\n\nOK\n\na\nü\n"
 
 

@@ -57,7 +57,7 @@ def test_a_file_that_is_written_anew_meanwhile_never_seems_to_have_ended(tmp_pat
     path.write_bytes(WRITTEN)
     found = ExportFile(path)
     path.write_bytes(b"")
-    with pytest.raises(CtlError, match="changed while it was read"):
+    with pytest.raises(CtlError, match="changed while it was being read"):
         list(found)
 
 

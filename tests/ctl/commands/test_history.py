@@ -71,6 +71,6 @@ def test_values_are_compared(ctl: Etcdctl) -> None:
     assert ctl("diff", "text", f"--rev={first}..{first}") == ""
     assert ctl("diff", "text", f"--rev={first - 1}..{first}").startswith("--- /dev/null\n+++ text")
     ctl("put", "text", "\udcff")
-    assert ctl("diff", "text") == "The values are no text, and differ: 3 bytes and 1 bytes\n"
+    assert ctl("diff", "text") == "Binary values differ: 3 bytes and 1 bytes\n"
     ctl("diff", "none", code=6)
     ctl("diff", "text", "--rev=a..b", code=128)

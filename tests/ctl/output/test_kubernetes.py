@@ -102,7 +102,7 @@ def test_json_is_the_same_in_yaml(value: dict[str, Any]) -> None:
     ],
 )
 def test_what_is_no_object_is_said_to_be_none(value: bytes) -> None:
-    assert text_of(value).endswith(f"# no object of Kubernetes: {len(value)} bytes\n")
+    assert text_of(value).endswith(f"# not a Kubernetes object: {len(value)} bytes\n")
 
 
 def test_what_is_encrypted_is_said_to_be() -> None:

@@ -30,8 +30,8 @@ wrong: {prefix: "1"}
         ),
         ("--context prod", {"CONTEXT": "other"}, 1, "[one.invalid:1,two.invalid:1]"),
         ("--context prod --endpoints x", {}, 2, "ETCDCTL_ENDPOINTS=[x]"),
-        ("--context none", {}, 128, "has no context none, but prod, other, wrong"),
-        ("--context wrong", {}, 128, "prefix is no global flag"),
+        ("--context none", {}, 128, "has no context none; available: prod, other, wrong"),
+        ("--context wrong", {}, 128, "prefix must be a global flag"),
     ],
 )
 def test_the_stronger_setting_counts(
@@ -46,10 +46,10 @@ def test_the_stronger_setting_counts(
 
 
 def test_words_of_the_older_api_are_known() -> None:
-    assert b"here it is put" in run(["set", "a", "b"], {}, b"", "/")[2]
+    assert b"in v3: put" in run(["set", "a", "b"], {}, b"", "/")[2]
     flags = [f"--endpoints=127.0.0.1:{free_port()}", "--recursive"]
-    assert b"here it is --prefix" in run(["get", "a", *flags], {}, b"", "/")[2]
+    assert b"in v3: --prefix" in run(["get", "a", *flags], {}, b"", "/")[2]
 
 
 def test_a_value_that_looks_like_a_flag_is_explained() -> None:
-    assert b"begins with - stands behind --" in run(["put", "a", "-x"], {}, b"", "/")[2]
+    assert b"starts with a dash must come after --" in run(["put", "a", "-x"], {}, b"", "/")[2]

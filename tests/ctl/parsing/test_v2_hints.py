@@ -114,7 +114,7 @@ def test_no_command_is_suggested_where_v3_has_no_equivalent(typed: str) -> None:
 
 def test_the_hint_for_recursive_spares_the_siblings_of_a_directory(ctl: Etcdctl) -> None:
     fill(ctl)
-    flag = hint_for("del --recursive /app")[0].partition("here it is ")[2].partition(";")[0]
+    flag = hint_for("del --recursive /app")[0].partition("in v3: ")[2].partition(";")[0]
     follow(ctl, f"etcdctl del {flag}", DIRECTORY="/app")
     assert list(v3_state(ctl)) == ["/application", "/key"]
 

@@ -65,7 +65,7 @@ def _lines(name: bytes, before: KeyValue, after: KeyValue) -> Iterator[bytes]:
     except UnicodeDecodeError:
         if before.value != after.value:
             sizes = " and ".join([f"{len(kv.value)} bytes" for kv in both])
-            yield f"The values are no text, and differ: {sizes}".encode()
+            yield f"Binary values differ: {sizes}".encode()
         return
     for line in unified_diff(old, new, from_name, to_name, from_revision, to_revision):
         yield line.removesuffix("\n").encode()

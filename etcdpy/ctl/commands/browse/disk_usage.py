@@ -57,7 +57,7 @@ def disk_usage(call: Invocation) -> None:
 def _request(call: Invocation) -> RangeRequest:
     """Build a request for all keys with the prefix argument. Raises: ArgumentsError."""
     name = call.command.name
-    words = call.require_arguments(0, 1, f"{name} command takes one prefix at most")
+    words = call.require_arguments(0, 1, f"{name} command takes at most one prefix")
     prefix = os.fsencode("".join(words))
     request = RangeRequest(prefix or b"\0", prefix_end(prefix))
     request.revision = max(0, call.options.number("rev"))

@@ -1,6 +1,7 @@
 """`ls`: lists one level of keys. The cost depends on the entries listed, not on the keys below."""
 
 import os
+import sys
 import time
 from collections.abc import Callable, Iterator
 from itertools import count
@@ -29,15 +30,24 @@ _Lister = Callable[[Client, bytes, int], Iterator[_Entry]]
 
 def ls(call: Invocation) -> None:
     """List the keys and subdirectories in a directory."""
-    words = call.require_arguments(0, 1, "ls command takes one directory at most")
+    words = call.require_arguments(0, 1, "ls command takes at most one directory")
     name, output = os.fsencode(words[0]) if words else b"", call.output
     revision = max(0, call.options.number("rev"))
     lister = keys_below if call.options.is_on("recursive") else children
-    found = _entries_at(call.client, name, revision, lister)
-    show_rows(output, (
-        Row(text_for(output, entry), {"directory" if is_directory else "key": entry})
-        for entry, is_directory in found
-    ))  # fmt: skip
+    is_empty = True
+
+    def rows() -> Iterator[Row]:
+        nonlocal is_empty
+        for entry, is_directory in entries:
+            is_empty = False
+            yield Row(text_for(output, entry), {"directory" if is_directory else "key": entry})
+
+    entries = _entries_at(call.client, name, revision, lister)
+    show_rows(output, rows())
+    if is_empty and words and sys.stdout.isatty() and sys.stderr.isatty():
+        from etcdpy.ctl.commands.kv import v2_lookup
+
+        v2_lookup.hint_if_in_v2(call, words[0])
 
 
 def _entries_at(client: Client, name: bytes, revision: int, lister: _Lister) -> Iterator[_Entry]:

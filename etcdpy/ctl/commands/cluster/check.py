@@ -160,8 +160,8 @@ def _memory_of(call: Invocation) -> int:
         lines = connection.getresponse().read().splitlines()
         connection.close()
     except (OSError, HTTPException) as error:
-        raise CtlError(f"{call.endpoints[0]} shows no metrics: {error}") from None
+        raise CtlError(f"cannot read the metrics of {call.endpoints[0]}: {error}") from None
     for line in lines:
         if line.startswith(_MEMORY):
             return int(float(line.removeprefix(_MEMORY)))
-    raise CtlError(f"{call.endpoints[0]} does not say how much memory it has")
+    raise CtlError(f"{call.endpoints[0]} does not report its memory use in /metrics")

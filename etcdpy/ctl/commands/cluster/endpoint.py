@@ -86,7 +86,8 @@ def health(call: Invocation) -> None:
                 text = f"{result.endpoint} is unhealthy: failed to commit proposal: {result.error}"
                 print(text, file=sys.stderr)
             else:
-                text = f"{result.endpoint} is healthy: successfully committed proposal: took = {result.took}"
+                text = f"{result.endpoint} is healthy: successfully committed proposal"
+                text += f": took = {result.took}"
                 print(text, flush=True)
     else:
         output.show(

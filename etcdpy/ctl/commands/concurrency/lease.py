@@ -54,7 +54,7 @@ def new_lease(call: Invocation) -> int:
     if ttl_s <= 0:
         raise ArgumentsError("--ttl needs a number of seconds above 0")
     if call.options.given.keys() & {"lease", "ignore-lease"}:
-        raise ArgumentsError("`--ttl` makes a lease: it can't stand beside another one's flags")
+        raise ArgumentsError("`--ttl` cannot be combined with `--lease` or `--ignore-lease`")
     return call.client.call("Lease/LeaseGrant", LeaseGrantRequest(TTL=ttl_s), LeaseGrantResponse).ID
 
 

@@ -88,7 +88,7 @@ def write_changes(client: Client, changes: Iterable[Change], counts: ChangeCount
         except CtlError:
             progress.end()
             if counts.total:
-                print(f"{counts.total} changes before were made", file=sys.stderr)
+                print(f"{counts.total} changes were applied before the error", file=sys.stderr)
             raise
         for change in batch:
             counts.count(change)
@@ -127,7 +127,7 @@ def _write_batch(client: Client, batch: list[Change]) -> None:
         kvs = result.response_range.kvs if result.response_range else ()
         if (kvs[0].mod_revision if kvs else 0) != change.expected_revision:
             raise ConflictError(change.key)
-    raise AssertionError("all keys are as they were seen")
+    raise AssertionError("the transaction failed although no key has changed")
 
 
 def _request_of(change: Change) -> PutRequest | DeleteRangeRequest:
@@ -142,4 +142,4 @@ class ConflictError(CtlError):
     """Another client modified a key after this command had read it."""
 
     def __init__(self, key: bytes) -> None:
-        super().__init__(f"{printable(key)} was changed meanwhile: it is left as it is")
+        super().__init__(f"{printable(key)} was modified concurrently and has not been overwritten")

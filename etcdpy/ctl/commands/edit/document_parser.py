@@ -48,20 +48,22 @@ def load(data: bytes) -> Document:
         raise DocumentError(f"the export is truncated: its last line, `{END_MARKER}`, is missing")
     tree = _parse(text)
     if not isinstance(tree, dict) or not tree.keys() & {"keys", "base64_keys"}:
-        raise DocumentError("there is no `keys:` with keys and their values below it")
+        raise DocumentError("the `keys:` section is missing")
     for name in tree:
         if name not in _MEMBERS:
             known = ", ".join(_MEMBERS)
-            raise DocumentError(f"{printable(name)} is none of {known}; keys stand below `keys:`")
+            raise DocumentError(
+                f"unknown field {printable(name)} (expected {known}); put keys under `keys:`"
+            )
     pairs = dict[bytes, bytes]()
     for name in ("keys", "base64_keys"):
         members = tree.get(name, {})
         if not isinstance(members, dict):
-            raise DocumentError(f"`{name}` has no keys with values")
+            raise DocumentError(f"`{name}` must be a mapping of keys to values")
         for key, value in members.items():
             found = _bytes_of(key, key) if name == "keys" else _from_base64(key, key)
             if not found or found in pairs:
-                problem = "stands there twice" if found else "is no key"
+                problem = "is a duplicate key" if found else "is an empty key"
                 raise DocumentError(f"{printable(key)} {problem}")
             pairs[found] = _bytes_of(value, key)
     prefix = tree.get("prefix")
@@ -94,7 +96,7 @@ def _decode(data: bytes) -> str:
         return data.decode(encoding)
     except UnicodeDecodeError as error:
         line = data.count(b"\n", 0, error.start) + 1
-        problem = f"line {line} is no {encoding.upper()}: save the file as UTF-8"
+        problem = f"line {line} is not valid {encoding.upper()}: save the file as UTF-8"
         raise DocumentError(problem) from None
 
 
@@ -115,9 +117,9 @@ def _from_json(text: str) -> Tree:
             strict=False,
         )
     except json.JSONDecodeError as error:
-        raise DocumentError(f"line {error.lineno}: no JSON: {error.msg}") from None
+        raise DocumentError(f"line {error.lineno}: invalid JSON: {error.msg}") from None
     except RecursionError:
-        raise DocumentError("too many levels") from None
+        raise DocumentError("the document is nested too deeply") from None
     return found
 
 
@@ -126,7 +128,7 @@ def _members_of(pairs: list[tuple[str, object]]) -> dict[str, object]:
     found = dict[str, object]()
     for name, value in pairs:
         if name in found:
-            raise DocumentError(f"{printable(name)} stands there twice")
+            raise DocumentError(f"{printable(name)} is a duplicate key")
         if value is None or isinstance(value, list):
             _reject_value(name, "null" if value is None else "a list")
         found[name] = str(value).lower() if isinstance(value, bool) else value
@@ -142,9 +144,9 @@ def _from_yaml(text: str) -> Tree:
         mark = getattr(error, "problem_mark", None)
         where = f"line {mark.line + 1}: " if mark else ""
         problem = getattr(error, "problem", None) or getattr(error, "reason", "") or "unreadable"
-        raise DocumentError(f"{where}no YAML: {problem}") from None
+        raise DocumentError(f"{where}invalid YAML: {problem}") from None
     except RecursionError:
-        raise DocumentError("too many levels") from None
+        raise DocumentError("the document is nested too deeply") from None
     return "" if node is None else _tree_of(node, "the document", 0)
 
 
@@ -161,21 +163,21 @@ def _tree_of(node: object, name: str, level: int) -> Tree:
             _reject_value(name, value or "nothing")
         return str(value)
     if not isinstance(node, yaml.MappingNode) or level > 2:
-        _reject_value(name, "a list" if level <= 2 else "several levels")
+        _reject_value(name, "a list" if level <= 2 else "a nested structure")
     found = dict[str, Tree]()
     for key_node, value_node in value:
         key = _tree_of(key_node, name, 3)
         if not isinstance(key, str):
-            raise DocumentError(f"line {line}: keys that are no text belong below `base64_keys:`")
+            raise DocumentError(f"line {line}: binary keys belong under `base64_keys:`")
         if key in found:
             at = key_node.start_mark.line + 1
-            raise DocumentError(f"line {at}: {printable(key)} stands there twice")
+            raise DocumentError(f"line {at}: {printable(key)} is a duplicate key")
         found[key] = _tree_of(value_node, key, level + 1)
     return found
 
 
 def _reject_value(name: str, what: str) -> NoReturn:
-    raise DocumentError(f"{printable(name)} has {what} for a value: write a text between quotes")
+    raise DocumentError(f"{printable(name)} has {what} as its value: use a quoted string")
 
 
 def _bytes_of(value: Tree, name: str) -> bytes:
@@ -185,13 +187,13 @@ def _bytes_of(value: Tree, name: str) -> bytes:
     if isinstance(value, dict):
         data = value.get(_BASE64)
         if len(value) != 1 or not isinstance(data, str):
-            _reject_value(name, "several levels")
+            _reject_value(name, "a nested structure")
         return _from_base64(data, name)
     try:
         # Combine surrogate pairs, which JSON uses above U+FFFF and the YAML parser leaves apart.
         return value.encode("utf-16", "surrogatepass").decode("utf-16").encode()
     except UnicodeDecodeError:
-        raise DocumentError(f"{printable(name)} has half a character") from None
+        raise DocumentError(f"{printable(name)} contains an unpaired UTF-16 surrogate") from None
 
 
 def _from_base64(text: str, name: str) -> bytes:
@@ -199,4 +201,4 @@ def _from_base64(text: str, name: str) -> bytes:
     try:
         return b64decode("".join(text.split()), validate=True)
     except ValueError:
-        raise DocumentError(f"{printable(name)} is no base64") from None
+        raise DocumentError(f"{printable(name)} is not valid base64") from None

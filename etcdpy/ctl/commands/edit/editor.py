@@ -42,7 +42,7 @@ def edit(call: Invocation) -> None:
         if is_done or path.read_bytes() == old:
             shutil.rmtree(directory, ignore_errors=True)
         else:
-            print(f"Your text is kept in {printable(str(path))}", file=sys.stderr)
+            print(f"Your edited value is kept in {printable(str(path))}", file=sys.stderr)
 
 
 def _edit(client: Client, change: Change, path: Path) -> bool:
@@ -70,4 +70,6 @@ def _run_editor(path: Path) -> None:
         reason = reason_of(error) if isinstance(error, OSError) else str(error).lower()
         raise CtlError(f"{printable(editor)}: {reason}; set EDITOR to an editor") from None
     if done.returncode:
-        raise CtlError(f"{printable(editor)} ended with {done.returncode}: nothing was written")
+        raise CtlError(
+            f"{printable(editor)} exited with code {done.returncode}: nothing was written"
+        )

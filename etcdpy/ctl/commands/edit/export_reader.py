@@ -58,7 +58,7 @@ class ExportFile:
         with path.open("rb") as file:
             head = _HEAD.match(b"".join(file.readline() for _ in range(_HEAD_LINES)))
             if not head:
-                raise ValueError("no head of an export")
+                raise ValueError("the export header is missing")
             self._text_offset = head.end()
             self.prefix = None if head[2] is None else _value(head[2].decode())
             #: False for the YAML of earlier releases, which could be truncated unnoticed.
@@ -70,9 +70,9 @@ class ExportFile:
             ):
                 data = line.encode() + b"\n"
                 if file.read(len(data)) != data:
-                    raise ValueError("another way of writing")
+                    raise ValueError("the layout differs from that of an export")
             if file.read(1):
-                raise ValueError("more than an export")
+                raise ValueError("data follows the end of the export")
 
     def __iter__(self) -> Iterator[Pair]:
         """Raises: CtlError before the iteration ends if the file has changed since it was
@@ -87,7 +87,7 @@ class ExportFile:
         except ValueError:
             count = -1
         if count != self._count:
-            raise CtlError(f"{printable(str(self._path))} was changed while it was read")
+            raise CtlError(f"{printable(str(self._path))} changed while it was being read")
 
     def _all(self) -> Iterator[KeyValue]:
         """Yield all pairs in file order, and record the offset of the binary section."""
@@ -106,7 +106,7 @@ class ExportFile:
             for entry in self._entries(file):
                 pair = _pair(entry, is_text=is_text)
                 if pair.key <= last:
-                    raise ValueError("no order")
+                    raise ValueError("the keys are not sorted")
                 last = pair.key
                 yield pair
 

@@ -40,7 +40,7 @@ class _Contents(NamedTuple):
 def export(call: Invocation) -> None:
     """Print all keys with a prefix as YAML or JSON."""
     (prefix,) = map(
-        os.fsencode, call.require_arguments(1, 1, "export needs a prefix; '' is all keys")
+        os.fsencode, call.require_arguments(1, 1, "export needs a prefix; use '' for all keys")
     )
     output = call.output
     if output.format_name not in ("simple", "json"):
@@ -51,13 +51,13 @@ def export(call: Invocation) -> None:
 
 def import_file(call: Invocation) -> None:
     """Write the keys and values in a file to the cluster."""
-    (name,) = call.require_arguments(1, 1, "import needs a file; - is stdin")
+    (name,) = call.require_arguments(1, 1, "import needs a file; use - for stdin")
     prefix, wanted, is_complete = _read(name)
     if "dest-prefix" in call.options.given:
         dest_prefix = os.fsencode(call.options.text("dest-prefix"))
         if prefix is None or not all(key.startswith(prefix) for key, _ in wanted):
             raise ArgumentsError(
-                "--dest-prefix needs a file with a prefix that all keys begin with"
+                "--dest-prefix needs a file whose `prefix` field matches all of its keys"
             )
         wanted = ReprefixedPairs(wanted, len(prefix), dest_prefix)
         prefix = dest_prefix
@@ -65,7 +65,7 @@ def import_file(call: Invocation) -> None:
     changes = _changes_to(client, wanted, counts)
     if call.options.is_on("prune"):
         if prefix is None:
-            raise ArgumentsError("--prune needs a file with a prefix: it says which keys are meant")
+            raise ArgumentsError("--prune needs a file with a prefix, which limits what is deleted")
         if not (is_complete or is_dry_run or call.options.is_on("yes")):
             _confirm_prune(name, _removals(client, prefix, wanted))
         changes = chain(changes, _removals(client, prefix, wanted))
@@ -149,11 +149,11 @@ def _removals(client: Client, prefix: bytes, wanted: Iterable[Pair]) -> Iterator
 def restore(call: Invocation) -> None:
     """Revert all keys with a prefix to their state at an earlier revision."""
     (prefix,) = map(
-        os.fsencode, call.require_arguments(1, 1, "restore needs a prefix; '' is all keys")
+        os.fsencode, call.require_arguments(1, 1, "restore needs a prefix; use '' for all keys")
     )
     revision = call.options.number("rev")
     if revision <= 0:
-        raise ArgumentsError("restore needs --rev, the revision whose state is wanted")
+        raise ArgumentsError("restore needs --rev, the revision to revert to")
     client, counts = call.client, ChangeCounts()
     then = KeyRange.of_prefix(client, prefix, revision)
     now = KeyRange.of_prefix(client, prefix)

@@ -51,7 +51,7 @@ def get(call: Invocation) -> None:
         if name != "tree" and options.is_on(name) and options.is_on("tree"):
             raise ArgumentsError(f"`--tree` and `--{name}` cannot be set at the same time")
     if options.is_on("tree") and not _is_by_key(request):
-        raise ArgumentsError("tree is only for keys in their order")
+        raise ArgumentsError("`--tree` needs the keys in ascending key order")
     has_keys = False
     show = _display(call, request)
     for response in _responses(call, request):

@@ -40,7 +40,7 @@ def delete(call: Invocation, request: DeleteRangeRequest) -> DeleteRangeResponse
         raise CtlError("nothing was deleted")
     name = options.text("backup")
     if name == "-":  # `-` usually means stdout, but `del` prints its count there
-        raise ArgumentsError("--backup needs a file; one that is called - is ./-")
+        raise ArgumentsError("--backup needs a file, not stdout; use ./- for a file named -")
     if not name:
         return client.call("KV/DeleteRange", request.encode(), DeleteRangeResponse)
     is_prefix = options.is_on("prefix")

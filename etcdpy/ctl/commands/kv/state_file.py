@@ -30,15 +30,15 @@ class StateFile:
         except OSError as error:
             raise self._error(reason_of(error)) from None
         except (KeyError, TypeError, ValueError):
-            raise self._error("this is no state of a watch or a mirror") from None
+            raise self._error("not a state file of `watch` or `make-mirror`") from None
         if saved_keys != self._keys:
-            raise self._error(f"this is the state for {printable(str(saved_keys))}")
+            raise self._error(f"this state file belongs to the keys {printable(str(saved_keys))}")
 
     def check(self, cluster_id: int) -> None:
         """Check that the saved revision belongs to this cluster. Raises: CtlError."""
         cluster = f"{cluster_id:x}"
         if self._cluster not in ("", cluster):
-            raise self._error(f"this is the state for the cluster {printable(self._cluster)}")
+            raise self._error(f"this state file belongs to cluster {printable(self._cluster)}")
         self._cluster = cluster
 
     def save(self, revision: int) -> None:
@@ -51,7 +51,9 @@ class StateFile:
 
     def explain_compaction(self) -> None:
         """Print how to recover when the changes after the saved revision have been compacted."""
-        text = f"{printable(str(self._path))} is too old: remove it to begin anew"
+        text = (
+            f"{printable(str(self._path))} refers to a compacted revision: delete it to start over"
+        )
         print(f"etcdctl: {text}", file=sys.stderr)
 
     def _error(self, problem: str) -> CtlError:

@@ -45,7 +45,7 @@ _RESULTS: Final = {
     "<": requests.LESS,
 }
 _PUT: Final = "put"
-_UNFINISHED: Final = "etcdctl: an empty line ends each of the three parts, the last one too"
+_UNFINISHED: Final = "etcdctl: end each of the three parts with a blank line, including the last"
 
 
 def txn(call: Invocation) -> None:
@@ -76,7 +76,9 @@ def _read_lines() -> Iterator[bytes]:
         try:
             text = (first + sys.stdin.buffer.read()).decode("utf-16")
         except UnicodeDecodeError:
-            raise CtlError("stdin begins as UTF-16, and is none", BAD_INPUT) from None
+            raise CtlError(
+                "stdin has a UTF-16 byte-order mark but is not valid UTF-16", BAD_INPUT
+            ) from None
         yield from text.encode().splitlines(keepends=True)
     else:
         yield first.removeprefix(BOM_UTF8)

@@ -16,7 +16,7 @@ _FOUND: Final = 200
 
 
 def hint_if_in_v2(call: Invocation, key: str) -> None:
-    """Print a hint if the first endpoint has this key in its v2 store."""
+    """Print a hint if the first endpoint has this key or directory in its v2 store."""
     path = key.strip("/")
     if not path:  # the v2 root always exists
         return
@@ -33,5 +33,5 @@ def hint_if_in_v2(call: Invocation, key: str) -> None:
             return
     except (HttpError, OSError, ValueError):
         return  # the hint is optional
-    text = f"the v2 API of this server has {printable(f'/{path}')}: see ETCDCTL_API=2"
+    text = f"{printable(f'/{path}')} exists only in the v2 store: set ETCDCTL_API=2 to read it"
     print(f"etcdctl: {text}", file=sys.stderr)

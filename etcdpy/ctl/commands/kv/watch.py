@@ -78,7 +78,7 @@ def watch(call: Invocation) -> None:
     """Print events as they arrive."""
     is_interactive, name = call.options.is_on("interactive"), call.options.text("state")
     if is_interactive and name:
-        raise ArgumentsError("`--state` is for one watch, and not for `--interactive`")
+        raise ArgumentsError("`--state` cannot be combined with `--interactive`")
     watches = [] if is_interactive else [Watch(call.words, call.options, os.environ)]
     state = None
     if name:

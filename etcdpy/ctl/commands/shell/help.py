@@ -4,6 +4,7 @@ import sys
 from collections.abc import Iterable, Sequence
 
 from etcdpy.base.gotext import go_quote
+from etcdpy.ctl.commands.shell.examples import DESCRIPTIONS, EXAMPLES, indent
 from etcdpy.ctl.commands.shell.version import API_VERSION, VERSION
 from etcdpy.ctl.invocation import Invocation
 from etcdpy.ctl.parsing.command import Command
@@ -67,15 +68,18 @@ def _lines(command: Command) -> list[str]:
             if subcommand.handler
         ]
         lines += ["COMMANDS:", *_columns(rows), ""]
+    for title, texts in (("DESCRIPTION:", DESCRIPTIONS), ("EXAMPLES:", EXAMPLES)):
+        if command.name in texts:
+            lines += [title, *indent(texts[command.name], "\t"), ""]
     lines += ["OPTIONS:", *_flag_lines(_own_flags(command))]
     if command is not ROOT:
         shared = (*group_of(command).shared_flags, *GLOBAL_FLAGS)
         distinct = {flag.name: flag for flag in shared if flag is not HELP}
         lines += ["", "GLOBAL OPTIONS:", *_flag_lines(distinct.values())]
     if command is ROOT:
-        lines += ["", "CLUSTERS BY NAME:", f"\tetcdctl --{CONTEXT.name} NAME …: a {CONTEXT.help}"]
+        lines += ["", "CONTEXTS:", f"\tetcdctl --{CONTEXT.name} NAME …: {CONTEXT.help}"]
     elif more := EXTENSION_FLAGS.get(command.name):
-        lines += ["", "MORE OPTIONS, WHICH ETCD'S OWN ETCDCTL DOES NOT HAVE:", *_flag_lines(more)]
+        lines += ["", "ETCDPY EXTENSIONS (not in etcd's etcdctl):", *_flag_lines(more)]
     return lines
 
 

@@ -1,7 +1,9 @@
 """`etcdctl version`: the etcd release whose commands and output this program follows."""
 
+import sys
 from typing import Final
 
+from etcdpy import __version__
 from etcdpy.ctl.invocation import Invocation
 
 VERSION: Final = "3.5.16"
@@ -9,5 +11,6 @@ API_VERSION: Final = "3.5"
 
 
 def version(call: Invocation) -> None:
-    """Print the client's version without contacting a server."""
-    print(f"etcdctl version: {VERSION}\nAPI version: {API_VERSION}")
+    """Print etcd's version lines for scripts, and identify etcdpy on stderr."""
+    print(f"etcdctl version: {VERSION}\nAPI version: {API_VERSION}", flush=True)
+    print(f"etcdctl: this is the etcdctl of etcdpy {__version__}", file=sys.stderr)

@@ -85,7 +85,7 @@ def defragment(data_dir: str, timeout_s: float | None = 0.0) -> None:
     # The command has no --wal-dir, so a directory whose log is elsewhere cannot be opened.
     has_log = Path(data_dir, WAL_NAME).is_dir()
     with stopped(data_dir, "", timeout_s) if has_log else nullcontext():
-        print(f"Nothing to defragment in {data_dir}: what was compacted is not written again")
+        print(f"Nothing to defragment in {data_dir}: etcdpy reclaims compacted space by itself")
 
 
 def migrate(data_dir: str, target_version: str, *, is_forced: bool) -> None:
@@ -124,7 +124,7 @@ def _require_etcdpy(path: str) -> None:
     """Raise CtlError unless `path` is a data directory of etcdpy."""
     if Path(path, FORMAT_NAME).is_file():
         return
-    text = f"{path} is no data directory of etcdpy"
+    text = f"{path} is not an etcdpy data directory"
     if Path(path).is_dir() and find_member_file(OsFiles(), path):
         text += ": it belongs to etcd, so use the etcdutl that comes with etcd"
     raise CtlError(text)

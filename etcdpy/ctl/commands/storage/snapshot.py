@@ -82,7 +82,9 @@ def _save_to_stdout(call: Invocation) -> None:
     """Raises: CtlError."""
     client = call.client
     if sys.stdout.isatty():
-        raise ArgumentsError("a snapshot is nothing for a terminal: send it to a file or a program")
+        raise ArgumentsError(
+            "cannot write a snapshot to a terminal: redirect it to a file or a pipe"
+        )
     try:
         _copy(call, sys.stdout.fileno())
     except (CallError, OSError) as error:

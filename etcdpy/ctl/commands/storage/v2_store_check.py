@@ -85,6 +85,6 @@ def _apply(tree: Tree, entry: Entry) -> None:
         try:
             command = decode(entry.data[HEAD_BYTES:])
         except ValueError as error:
-            raise FatalError(f"entry {entry.index} can't be read: {error}") from error
+            raise FatalError(f"entry {entry.index} cannot be decoded: {error}") from error
         with suppress(EtcdError):  # the client was sent this error, and nothing changed
             APPLY[command.kind](tree, command)
