@@ -126,7 +126,7 @@ _CLOSED: Final = _Reason(
 
 
 def _dial(endpoint: Endpoint) -> socket.socket:
-    """Raises: OSError."""
+    """Open a TCP or Unix socket connection. Raises: OSError."""
     if not endpoint.path:
         return socket.create_connection((endpoint.host, endpoint.port), _TIMEOUT_S)
     sock = socket.socket(socket.AF_UNIX)

@@ -17,13 +17,13 @@ class Signals:
         self.received: list[int] = []
         self.wakeup = Cancellation()
         # The kernel may deliver a signal to any thread, but only the main thread runs handlers.
-        self._former_fd = signal.set_wakeup_fd(self.wakeup.wakeup_fd, warn_on_full_buffer=False)
+        self._previous_fd = signal.set_wakeup_fd(self.wakeup.wakeup_fd, warn_on_full_buffer=False)
         for number in numbers:
             signal.signal(number, self._on_signal)
 
     def close(self) -> None:
         """Stop waking the main thread."""
-        signal.set_wakeup_fd(self._former_fd)
+        signal.set_wakeup_fd(self._previous_fd)
 
     def _on_signal(self, number: int, _: object) -> None:
         self.received.append(number)

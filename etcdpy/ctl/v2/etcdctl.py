@@ -41,7 +41,7 @@ def run(words: Sequence[str]) -> int:
 
 
 def _run(words: Sequence[str]) -> int:
-    """Raises: CtlError, RequestError."""
+    """Parse the command line and call the handler. Raises: CtlError, RequestError."""
     try:
         settings, rest = parse(words, ROOT.flags)
     except FlagError as error:

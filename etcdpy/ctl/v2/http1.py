@@ -66,7 +66,7 @@ def send_request(server: Server, request: bytes, deadlines: Deadlines) -> Respon
 
 
 def _connect(server: Server, deadline_s: float | None) -> socket.socket:
-    """Raises: HttpError."""
+    """Connect to the first of the host's addresses that works. Raises: HttpError."""
     first: HttpError | None = None
     try:
         # Passing bytes avoids importing the IDNA codec for an ASCII name.
@@ -167,7 +167,7 @@ def _read_head(reader: _Reader) -> tuple[int, dict[str, str]]:
 
 
 def _read_body(reader: _Reader, status: int, headers: dict[str, str]) -> bytes:
-    """Raises: HttpError, OSError."""
+    """Read a body with any of HTTP's three framings. Raises: HttpError, OSError."""
     if status == _NO_CONTENT:
         return b""
     if headers.get("transfer-encoding", "").lower() == "chunked":
@@ -182,7 +182,7 @@ def _read_body(reader: _Reader, status: int, headers: dict[str, str]) -> bytes:
 
 
 def _number(text: bytes, base: int) -> int:
-    """Raises: HttpError."""
+    """Parse a body or chunk length. Raises: HttpError."""
     try:
         return int(text, base)
     except ValueError:

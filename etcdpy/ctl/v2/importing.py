@@ -90,7 +90,7 @@ def _read(data: bytes) -> Node:
 
 
 def _find(root: Node, path: str) -> Node:
-    """Raises: CtlError."""
+    """Return the node at a path. Raises: CtlError."""
     node = root
     for name in filter(None, path.split("/")):
         children: dict[str, Node] = node["Children"] or {}

@@ -57,7 +57,7 @@ class Invocation:
         return Client(endpoints, tls, user, request_s, is_verbose=is_verbose)
 
     def _sync(self, client: Client, is_verbose: bool) -> None:
-        """Raises: CtlError, RequestError."""
+        """Replace the client's endpoints with those of all members. Raises: CtlError, RequestError."""
         given = ",".join(client.endpoints)
         if is_verbose:
             print(f"start to sync cluster using endpoints({given})", file=sys.stderr)
@@ -77,7 +77,7 @@ class Invocation:
         return self.settings.text(name) or os.environ.get(variable, "")
 
     def _endpoints(self) -> list[str]:
-        """Raises: CtlError."""
+        """Return the endpoints from discovery, flags or variables. Raises: CtlError."""
         names = ("endpoints", "endpoint", "peers")
         given = next(filter(None, map(self._text, names)), _DEFAULT).split(",")
         if domain := self._text("discovery-srv"):
@@ -94,7 +94,7 @@ class Invocation:
         return discovery.find(domain, name, allows_insecure=allows_insecure)
 
     def _tls(self) -> "ssl.SSLContext | None":
-        """Raises: CtlError."""
+        """Return the TLS context, or None if no TLS files are given. Raises: CtlError."""
         cert, key, authorities = map(self._text, ("cert-file", "key-file", "ca-file"))
         if not (cert or key or authorities):
             return None

@@ -52,7 +52,7 @@ def request_api(
 
 
 def _members_of(client: Client) -> list[Member]:
-    """Raises: CtlError."""
+    """Fetch the member list. Raises: CtlError."""
     members: list[Member] = request_api(client, "GET", "members")["members"]
     return members
 
@@ -125,7 +125,7 @@ def update(call: Invocation) -> None:
 
 
 def _urls(text: str) -> tuple[str, ...]:
-    """Raises: CtlError."""
+    """Parse comma-separated URLs. Raises: CtlError."""
     try:
         return parse_urls(text.split(","))
     except UrlError as error:

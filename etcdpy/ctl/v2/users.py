@@ -34,7 +34,7 @@ def _single_argument(call: Invocation, what: str) -> str:
 
 
 def _require_no_arguments(call: Invocation) -> None:
-    """Raises: CtlError."""
+    """Check that there are no arguments. Raises: CtlError."""
     if call.arguments:
         raise CtlError("No arguments accepted")
 

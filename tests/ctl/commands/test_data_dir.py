@@ -34,5 +34,5 @@ def test_a_copy_of_a_copy_starts_as_the_member_did(
 
 
 def test_a_directory_is_looked_at_before_it_is_said_to_have_nothing(tmp_path: Path) -> None:
-    with pytest.raises(CtlError, match="no data directory of etcdpy"):
+    with pytest.raises(CtlError, match="not an etcdpy data directory"):
         data_dir.defragment(str(tmp_path / "none"))

@@ -141,7 +141,7 @@ def _member_of(call: Invocation) -> int:
 
 
 def _peer_urls(call: Invocation) -> list[str]:
-    """Raises: ArgumentsError."""
+    """Return the URLs in `--peer-urls`, which is required. Raises: ArgumentsError."""
     text = call.options.text("peer-urls")
     if not text:
         raise ArgumentsError("member peer urls not provided")

@@ -142,7 +142,7 @@ def _call_without_default_timeout(
 
 
 def _id_of(text: str) -> int:
-    """Raises: ArgumentsError."""
+    """Parse a hexadecimal lease ID. Raises: ArgumentsError."""
     try:
         return parse_int(text, 16)
     except ValueError as error:

@@ -110,7 +110,7 @@ def _batches(changes: Iterable[Change]) -> Iterator[list[Change]]:
 
 
 def _write_batch(client: Client, batch: list[Change]) -> None:
-    """Raises: CtlError."""
+    """Write one batch in a conditional transaction. Raises: CtlError."""
     request = TxnRequest()
     for change in batch:
         compare = Compare(change.key)

@@ -101,7 +101,7 @@ def _decode(data: bytes) -> str:
 
 
 def _from_json(text: str) -> Tree:
-    """Raises: DocumentError."""
+    """Parse JSON, allowing comments and trailing commas. Raises: DocumentError."""
 
     def blank_out(found: re.Match[str]) -> str:
         return found[1] or " " * len(found[0])  # spaces keep the positions in errors correct
@@ -136,7 +136,7 @@ def _members_of(pairs: list[tuple[str, object]]) -> dict[str, object]:
 
 
 def _from_yaml(text: str) -> Tree:
-    """Raises: DocumentError."""
+    """Parse YAML, keeping all scalars as strings. Raises: DocumentError."""
     loader = getattr(yaml, "CBaseLoader", None) or yaml.BaseLoader
     try:
         node = yaml.compose(text, Loader=loader)
@@ -197,7 +197,7 @@ def _bytes_of(value: Tree, name: str) -> bytes:
 
 
 def _from_base64(text: str, name: str) -> bytes:
-    """Raises: DocumentError."""
+    """Decode base64, ignoring whitespace. Raises: DocumentError."""
     try:
         return b64decode("".join(text.split()), validate=True)
     except ValueError:

@@ -61,7 +61,7 @@ def _edit(client: Client, change: Change, path: Path) -> bool:
 
 
 def _run_editor(path: Path) -> None:
-    """Raises: CtlError."""
+    """Open the file in the user's editor and wait for it to exit. Raises: CtlError."""
     editor = os.environ.get("VISUAL") or os.environ.get("EDITOR") or "vi"
     signal.signal(signal.SIGINT, lambda *_: None)  # Ctrl-C is meant for the editor
     try:

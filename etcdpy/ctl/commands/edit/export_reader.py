@@ -130,7 +130,7 @@ class ExportFile:
 
 
 def _pair(entry: str, *, is_text: bool) -> Pair:
-    """Raises: ValueError."""
+    """Parse the source text of one pair. Raises: ValueError."""
     key, end = _read_string(entry, entry.index('"'))
     value = _value(entry, entry.index(": ", end) + 2)
     return Pair(key.encode() if is_text else b64decode(key), value)

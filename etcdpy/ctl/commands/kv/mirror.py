@@ -87,7 +87,7 @@ class _Mirror:
         self._report_s = time.monotonic() + _REPORT_S
 
     def run(self) -> None:
-        """Raises: CtlError."""
+        """Copy the keys unless resuming, then follow their changes. Raises: CtlError."""
         revision = self._state.revision if self._state else 0
         if not revision:
             revision = self._copy()
@@ -121,7 +121,7 @@ class _Mirror:
             self._report()
 
     def _apply(self, response: WatchResponse) -> None:
-        """Raises: CtlError."""
+        """Replicate the events of one watch response. Raises: CtlError."""
         if response.canceled:
             if self._state is not None and response.compact_revision:
                 self._state.explain_compaction()

@@ -79,7 +79,7 @@ def _sync_directory(path: Path) -> None:
 
 
 def _save_to_stdout(call: Invocation) -> None:
-    """Raises: CtlError."""
+    """Stream a snapshot to stdout. Raises: CtlError."""
     client = call.client
     if sys.stdout.isatty():
         raise ArgumentsError(
