@@ -111,7 +111,8 @@ def _class(message: Descriptor, request: _Request) -> Iterator[str]:
     if has_range:
         yield "        self.select(key, range_end)"
     for name in own:
-        yield f"        self.{name} = {name if name in request.arguments else scalars[name].default}"
+        value = name if name in request.arguments else scalars[name].default
+        yield f"        self.{name} = {value}"
     parts = [
         f"{scalars[field.name].write}({tag_literal(field)}, self.{field.name})"
         for field in message.fields
