@@ -1,13 +1,16 @@
-"""mvcc: v3's keys, a replicated state machine, pure and deterministic.
+"""The multi-version key-value store of the v3 API: a pure, deterministic state machine.
 
-The main object is `machine.Keys`, a row of the table that replication goes by.  Its `store` holds
-the keys at every revision from the compacted one on.  The order of calls:
+The main object is `machine.KVStateMachine`, one of the state machines that share the Raft log. Its
+`store` holds the keys at every revision since the last compaction. Apply a command like this:
 
-    result = keys.apply(command, place)   # or RefusedError: both are results of the command
-    while result is UNFINISHED:           # more than a slice: others have their turn
+    result = keys.apply(command, place)   # a V3Error is also a result of the command
+    while result is UNFINISHED:           # a large command: let other work run in between
         result = keys.apply(command, place)
 
-Reads are `ranges.read_range` and `txn.read_txn`, in slices too.  Nothing here reads a clock, does
-I/O, draws a random number or calls back into its caller.  Two machines that applied the same
-entries have equal digests.
+Long operations run in *slices*, steps of about a millisecond (see `slices`). That includes the
+reads, `ranges.read_range` and `txn.read_txn`. A *version* is one state of one key, stored as an
+encoded KeyValue (see `version`).
+
+This package must not read a clock, do I/O, draw random numbers or call back into its caller. Two
+machines that have applied the same entries have equal digests.
 """

@@ -1,8 +1,8 @@
-"""Alarms: what a cluster refuses because something is wrong with one of its members.
+"""Alarms, which make the cluster reject writes while a member is full or corrupt.
 
-An alarm is a kind and a member; as long as there is one of a kind, all members refuse what it
-forbids.  What frees space is always done.
-Source: the v3 API's page on maintenance, "Alarms".
+An alarm is a pair of a kind and a member ID. While any alarm of a kind is active, every member
+rejects the requests that this kind forbids. NOSPACE never blocks a request that frees space.
+Source: spec/v3/cluster-maintenance.md, "Alarms".
 """
 
 from typing import Final
@@ -15,7 +15,7 @@ from etcdpy.pb.requests import CompactionRequest, DeleteRangeRequest, PutRequest
 from etcdpy.pb.txn import TxnRequest
 from etcdpy.pb.wire import Reader, number_field
 
-# Kinds; the numbers are the API's and a disk format.
+# Alarm kinds. The numbers come from the API and are stored on disk.
 NO_ALARM: Final = 0
 NOSPACE: Final = 1
 CORRUPT: Final = 2
@@ -25,13 +25,13 @@ ALARM_NAMES: Final = {NOSPACE: "NOSPACE", CORRUPT: "CORRUPT"}
 
 
 def format_alarm(alarm: tuple[int, int]) -> str:
-    """Return an alarm in the API's words, which end in a space."""
+    """Format an alarm as etcd does, including the trailing space."""
     kind, member = alarm
     return f"memberID:{member} alarm:{ALARM_NAMES.get(kind, kind)} "
 
 
 class AlarmRequest(Request):
-    """Have an alarm be on, or off."""
+    """A request to activate or deactivate an alarm."""
 
     __slots__ = ("is_on", "kind", "member")
 
@@ -42,7 +42,7 @@ class AlarmRequest(Request):
         self.is_on = is_on
 
     def encode(self) -> bytes:
-        """Return the message's bytes."""
+        """Return the serialized request."""
         return b"".join(
             (
                 number_field(tags.ALARM_COMMAND_IS_ON, self.is_on),
@@ -53,7 +53,7 @@ class AlarmRequest(Request):
 
 
 def read_alarm(data: bytes) -> AlarmRequest:
-    """Return an AlarmRequest.  Raises: MalformedError."""
+    """Decode an AlarmRequest. Raises: MalformedError."""
     request, reader = AlarmRequest(), Reader(data, "AlarmRequest")
     while reader.next():
         field = reader.field
@@ -70,7 +70,7 @@ def read_alarm(data: bytes) -> AlarmRequest:
 
 
 class Alarms:
-    """Which alarms are on: pairs of a kind and a member."""
+    """The set of active alarms, as (kind, member ID) pairs."""
 
     __slots__ = ("active",)
 
@@ -78,7 +78,7 @@ class Alarms:
         self.active: set[tuple[int, int]] = set()
 
     def change(self, request: AlarmRequest) -> bool:
-        """Turn an alarm on or off; tell whether there is one to be told of."""
+        """Activate or deactivate an alarm; return whether the response should list it."""
         alarm = request.kind, request.member
         if request.is_on:
             if request.kind != NO_ALARM:
@@ -89,11 +89,11 @@ class Alarms:
         return was_active
 
     def find(self, kind: int = NO_ALARM) -> list[tuple[int, int]]:
-        """Return the alarms of a kind, or all of them, in order."""
+        """Return the active alarms of one kind, sorted; `NO_ALARM` selects all kinds."""
         return sorted(alarm for alarm in self.active if kind in (NO_ALARM, alarm[0]))
 
     def check(self, request: Request) -> None:
-        """Refuse what the alarms forbid.  Raises: RefusedError."""
+        """Raise V3Error if an active alarm forbids the request."""
         if self.find(CORRUPT) and isinstance(request, _CHANGES):
             raise V3Error(CORRUPT_CLUSTER)
         if self.find(NOSPACE) and needs_space(request):
@@ -111,7 +111,7 @@ _CHANGES: Final = (
 
 
 def needs_space(request: Request | None) -> bool:
-    """Tell whether a request can make the store larger, whichever way its transactions go."""
+    """Return whether a request can grow the store, in any branch of its transactions."""
     if isinstance(request, TxnRequest):
         return any(map(needs_space, (*request.success, *request.failure)))
     return isinstance(request, PutRequest | LeaseGrant)

@@ -1,7 +1,7 @@
-"""ChangeLog: what each revision has changed, in the order in which it was done.
+"""The change log: the versions that each revision wrote, in order.
 
-Watchers are told from it, snapshots end with it, and compaction walks over it instead of over all
-keys.  It lies in blocks, so that its beginning goes without a copy of the rest.
+Watchers catch up from it, snapshots end with it, and compaction scans it instead of all keys. It is
+stored in blocks so that old revisions can be dropped without copying the rest.
 """
 
 from collections.abc import Sequence
@@ -13,9 +13,9 @@ _MASK: Final = BLOCK_REVISIONS - 1
 
 
 class ChangeLog:
-    """Versions by revision, from `first` to `last`, without gaps; empty when last < first.
+    """The changes of revisions `first` to `last`, with no gaps. Empty if `last < first`.
 
-    Most revisions change one key, and have no list of their own.
+    Most revisions change one key. These are stored as a bare version instead of a list.
     """
 
     __slots__ = ("_blocks", "first", "last")
@@ -26,7 +26,9 @@ class ChangeLog:
         self._blocks: dict[int, list[bytes | list[bytes] | None]] = {}
 
     def append(self, changes: list[bytes]) -> None:
-        """Take the changes of the next revision: one at least, and the caller's no more."""
+        """Append the next revision. `changes` must not be empty, and the log takes ownership of
+        it.
+        """
         revision = self.last + 1
         number = revision >> _BITS
         block = self._blocks.get(number)
@@ -36,14 +38,14 @@ class ChangeLog:
         self.last = revision
 
     def at(self, revision: int) -> Sequence[bytes]:
-        """Return what a revision from `first` to `last` has changed."""
+        """Return the changes of a revision between `first` and `last`."""
         assert self.first <= revision <= self.last
         changes = self._blocks[revision >> _BITS][revision & _MASK]
         assert changes is not None
         return (changes,) if isinstance(changes, bytes) else changes
 
     def drop_first(self) -> list[bytes]:
-        """Forget the first revision; return its list of changes, empty if it had none."""
+        """Drop the first revision; return its changes, or an empty list if it had only one."""
         assert self.first <= self.last
         number, place = self.first >> _BITS, self.first & _MASK
         changes = self._blocks[number][place]

@@ -1,8 +1,8 @@
-"""What can be refused of a request without knowing the store: before it is proposed, and again
-before a peer's entry is logged.
+"""Request validation that does not depend on the contents of the store.
 
-Source: the v3 API's KV page, "Put", "Txn, order of work" and "Duplicates".  The order of the checks
-is the API's.
+It runs before a request is proposed, and again before an entry from a peer is logged. The order of
+the checks is part of the API.
+Source: spec/v3/kv.md, "Put", "Order of work" and "Duplicates".
 """
 
 from bisect import bisect_left
@@ -26,9 +26,9 @@ from etcdpy.pb.txn import TxnRequest
 
 
 def check_request(request: Request | None, operations_max: int) -> None:
-    """Refuse what no store would do.  Raises: RefusedError.
+    """Raise V3Error if the request is invalid.
 
-    `operations_max` is how many operations a transaction may have.
+    `operations_max` limits the number of operations in a transaction.
     """
     if isinstance(request, PutRequest):
         if not request.key:
@@ -49,7 +49,7 @@ def check_request(request: Request | None, operations_max: int) -> None:
 
 
 def _check_operations(request: TxnRequest, operations_max: int) -> None:
-    """Refuse too many operations, and each that would be refused alone."""
+    """Check the number of operations in a transaction, then validate each operation."""
     longest = max(len(request.compare), len(request.success), len(request.failure))
     if longest > operations_max:
         raise V3Error(TOO_MANY_OPERATIONS)
@@ -66,15 +66,15 @@ def _check_operations(request: TxnRequest, operations_max: int) -> None:
 
 
 def _check_duplicates(branch: list[Request | None]) -> None:
-    """Refuse a branch that touches a key twice, which a single plain operation can't."""
+    """Reject a branch that writes a key twice. A single simple operation needs no check."""
     if len(branch) > 1 or (branch and isinstance(branch[0], TxnRequest)):
         _touched(branch)
 
 
 class Touched:
-    """The keys that a branch puts, and the intervals that it deletes, merged and in order.
+    """The keys that a transaction branch puts, and the ranges that it deletes (merged, sorted).
 
-    A deletion without an end is not in it: the API has never seen that one.
+    Deletions with no upper bound are not recorded, because etcd's check misses them too.
     """
 
     __slots__ = ("_highs", "_lows", "puts")
@@ -85,7 +85,7 @@ class Touched:
         self._highs: list[bytes] = []
 
     def delete(self, low: bytes, high: bytes) -> None:
-        """Note an interval, which may be empty."""
+        """Record a deleted range, which may be empty."""
         if high <= low:
             return
         begin = bisect_left(self._highs, low)
@@ -97,27 +97,27 @@ class Touched:
         self._highs[begin:end] = [high]
 
     def delete_all(self, other: "Touched") -> None:
-        """Note all that another branch deletes."""
+        """Record all ranges that another branch deletes."""
         for low, high in zip(other._lows, other._highs, strict=True):
             self.delete(low, high)
 
     def put(self, key: bytes) -> None:
-        """Note a key.  Raises: RefusedError when it was touched."""
+        """Record a put. Raises: V3Error if the key was already put or deleted."""
         if key in self.puts or self.is_deleted(key):
             raise V3Error(DUPLICATE_KEY)
         self.puts.add(key)
 
     def is_deleted(self, key: bytes) -> bool:
-        """Tell whether an interval has the key."""
+        """Return whether a deleted range contains the key."""
         place = bisect_left(self._highs, key + b"\0")
         return place < len(self._lows) and self._lows[place] <= key
 
 
 def _touched(branch: Sequence[Request | None]) -> Touched:
-    """Return what a branch touches, whichever way its inner transactions go.
+    """Return the keys and ranges that a branch writes, including all nested branches.
 
-    Raises: RefusedError when a key is touched twice and one of these is a put; but a put and a
-    later deletion in two inner transactions is let through.
+    Raises: V3Error if a key is written twice and one of the writes is a put. A put in one nested
+        transaction followed by a deletion in another is allowed.
     """
     touched = Touched()
     for operation in branch:

@@ -1,11 +1,12 @@
-"""Commands: what stands in the log for this state machine.
+"""The encoding of this state machine's commands in the Raft log.
 
     kind  auth_revision  size user  message
 
-`kind` is a byte, the numbers are varints, and `message` is the client's own: nothing is encoded
-twice.  `user` is empty and `auth_revision` 0 where there is no authentication.  The log holds what
-was decided, never what has still to be: no random number is drawn and no clock is read to apply it.
-Kinds are a disk format: a new meaning takes a new number.
+`kind` is one byte and the numbers are varints. `message` is the request as the client serialized
+it, so nothing is encoded twice. Without authentication, `user` is empty and `auth_revision` is 0. A
+command must be fully determined: applying it draws no random number and reads no clock.
+
+Kinds are stored on disk, so a new meaning needs a new number.
 """
 
 from collections.abc import Callable, Mapping
@@ -44,12 +45,12 @@ _READERS: Final[Mapping[int, Callable[[bytes], Request]]] = {
     USERS: read_user_request,
     ALARM: read_alarm,
 }
-#: Where there is no authentication.
+#: The encoded `auth_revision` and `user` of a command without authentication.
 _ANONYMOUS: Final = b"\0\0"
 
 
 class Command:
-    """A request to change the store, and who asks."""
+    """A request that changes the store, with the user who sent it."""
 
     __slots__ = ("auth_revision", "kind", "message", "request", "user")
 
@@ -61,7 +62,7 @@ class Command:
         user: bytes = b"",
         auth_revision: int = 0,
     ) -> None:
-        """`message` is what `request` was read from, None when it was made here."""
+        """`message` is the serialized `request`, or None if the server created the request."""
         self.kind = kind
         self.request = request
         if message is None or not request.is_canonical:
@@ -71,7 +72,7 @@ class Command:
         self.auth_revision = auth_revision
 
     def encode(self) -> bytes:
-        """Return what stands in the log."""
+        """Return the command as it is stored in the log."""
         head = varint(self.kind)
         if not self.user and not self.auth_revision:
             return b"".join((head, _ANONYMOUS, self.message))
@@ -80,7 +81,7 @@ class Command:
 
 
 def decode(data: bytes) -> Command:
-    """Return the command that `encode` has written.  Raises: ValueError."""
+    """Decode the output of `Command.encode`. Raises: ValueError."""
     if not data or data[0] not in _READERS:
         raise ValueError(f"a command of kind {data[:1].hex() or 'none'} is not known")
     kind = data[0]

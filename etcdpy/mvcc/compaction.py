@@ -1,8 +1,8 @@
-"""Compaction: what is no longer to be read goes, a slice at a time.
+"""Compaction: removes old versions in the background, one slice at a time.
 
-That a revision is compacted holds at once, for everybody; how far the old versions have really
-gone is each member's own, and nobody can see it.  So neither a command nor a read waits for it.
-The way leads over the changes of the revisions that go, not over all keys.
+The compacted revision takes effect immediately on every member. Each member then frees the old
+versions at its own pace, which clients cannot observe, so neither commands nor reads wait for it.
+The sweep scans the changes of the compacted revisions instead of all keys.
 """
 
 from typing import Final
@@ -12,12 +12,15 @@ from etcdpy.mvcc.store import Store
 from etcdpy.mvcc.version import key_of
 from etcdpy.pb.errors import COMPACTED, FUTURE_REVISION, V3Error
 
-#: So many versions are freed in the time that it takes to look at one change.
+#: Freeing this many versions takes about as long as processing one change.
 _FREED_PER_CHANGE: Final = 20
 
 
 def compact(store: Store, revision: int) -> None:
-    """Refuse reads below `revision` from now on.  Raises: RefusedError."""
+    """Reject future reads below `revision`.
+
+    Raises: V3Error if the revision is already compacted or in the future.
+    """
     if revision <= store.compacted:
         raise V3Error(COMPACTED)
     if revision > store.revision:
@@ -26,21 +29,21 @@ def compact(store: Store, revision: int) -> None:
 
 
 class Sweeper:
-    """Removes the versions that nobody can read any more from one store."""
+    """Removes the versions of a store that compaction has made unreadable."""
 
     __slots__ = ("_garbage", "_goal", "_place", "_store")
 
     def __init__(self, store: Store) -> None:
         self._store = store
-        self._goal = 0  # the first revision that will be left, 0 while nothing is under way
-        self._place = 0  # within the first revision's changes: there may be a million of them
+        self._goal = 0  # the first revision to keep, or 0 if no sweep is in progress
+        self._place = 0  # position in the oldest revision, which can have a million changes
         self._garbage: list[
             bytes
-        ] = []  # changes of the revision before it: to be freed in parts too
+        ] = []  # changes of the last dropped revision, also freed in slices
 
     @property
     def is_done(self) -> bool:
-        """Whether nothing is left that could go now."""
+        """Whether there is nothing left to remove for now."""
         if self._goal:
             return False
         store = self._store
@@ -50,11 +53,13 @@ class Sweeper:
 
     @property
     def is_in_progress(self) -> bool:
-        """Whether of some keys, but not of all, the versions below a certain revision are gone."""
+        """Whether a sweep has begun, so that only some keys have lost their old versions."""
         return self._goal > 0
 
     def sweep(self, changes_max: int) -> int:
-        """Look at so many changes at most, drop what they have replaced, and return how many."""
+        """Drop the versions replaced by up to `changes_max` changes; return the number
+        processed.
+        """
         store, log, asked = self._store, self._store.history.changes, changes_max
         while changes_max > 0 and not self.is_done:
             self._goal = self._goal or store.floor
@@ -79,13 +84,13 @@ class Sweeper:
         return asked - changes_max
 
     def _free(self, changes_max: int) -> int:
-        """Free what is gone, in the time of so many changes at most; return of how many."""
+        """Free dropped changes within a budget of `changes_max`; return the budget used."""
         before = len(self._garbage)
         del self._garbage[-changes_max * _FREED_PER_CHANGE :]
         return (before - len(self._garbage)) // _FREED_PER_CHANGE + 1
 
     def _empty(self, archive: Archive, keys_max: int) -> int:
-        """Forget keys of an archive that nobody can read any more; return how many."""
+        """Drop up to `keys_max` keys of a fully compacted archive; return how many."""
         keys = archive.take_keys(keys_max)
         for key in keys:
             self._store.drop_tombstone(key, archive.end)

@@ -1,7 +1,8 @@
-"""Conditions of transactions: which branch is taken.
+"""Evaluates the comparisons of a transaction to choose its branch.
 
-All of them, those of inner transactions too, see the store as it was before.
-Source: the v3 API's KV page, "Comparisons".
+All comparisons, including those of nested transactions, see the store as it was before the
+transaction.
+Source: spec/v3/kv.md, "Comparisons".
 """
 
 from collections.abc import Sequence
@@ -26,7 +27,9 @@ from etcdpy.pb.txn import Compare, TxnRequest
 
 
 class Decision:
-    """Which branch of a transaction is taken, and the same of the transactions in it, in order."""
+    """The chosen branch of a transaction. `inner` has the decisions of its nested ones, in
+    order.
+    """
 
     __slots__ = ("inner", "operations", "succeeded")
 
@@ -37,7 +40,7 @@ class Decision:
 
 
 def decide(store: Store, request: TxnRequest, revision: int, slice_: Slice) -> Work[Decision]:
-    """Compare, at `revision`."""
+    """Evaluate the comparisons at `revision` and return the chosen branches."""
     succeeded = True
     for compare in request.compare:
         if not (yield from _holds(store, compare, revision, slice_)):
@@ -51,7 +54,7 @@ def decide(store: Store, request: TxnRequest, revision: int, slice_: Slice) -> W
 
 
 def _holds(store: Store, compare: Compare, revision: int, slice_: Slice) -> Work[bool]:
-    """Tell whether a condition holds for all keys of its interval, of which there may be none."""
+    """Return whether a comparison holds for every key in its range, which may be empty."""
     interval = compare.interval
     if interval.is_single:
         version = yield from version_of(store, interval.low, revision)
@@ -77,14 +80,14 @@ def _holds(store: Store, compare: Compare, revision: int, slice_: Slice) -> Work
 
 
 def _is_met_by_none(compare: Compare) -> bool:
-    """Tell whether a condition holds where there is no key: its numbers are 0, it has no value."""
+    """Evaluate a comparison for a missing key: numbers are 0, and value comparisons fail."""
     return compare.target != TARGET_VALUE and _is_in_order(
         compare.result, (compare.number < 0) - (compare.number > 0)
     )
 
 
 def _is_met(compare: Compare, version: bytes) -> bool:
-    """Tell whether a condition holds for a key; a target that is not known counts as 0."""
+    """Evaluate a comparison for one key. An unknown target counts as 0."""
     target, number = compare.target, 0
     if target == TARGET_VALUE:
         value, operand = value_of(version), compare.operand
@@ -101,9 +104,9 @@ def _is_met(compare: Compare, version: bytes) -> bool:
 
 
 def _is_in_order(result: int, order: int) -> bool:
-    """Tell whether what compares as `order`, below, at or above nought, is what was expected.
+    """Return whether `order` (negative, zero or positive) satisfies the operator `result`.
 
-    A relation that is not known always holds.
+    An unknown operator is always satisfied.
     """
     if result == EQUAL:
         return order == 0

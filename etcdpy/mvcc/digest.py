@@ -1,7 +1,7 @@
-"""The digest: one hash that says whether two members hold the same keys and history.
+"""A hash of the store that shows whether two members hold the same state.
 
-It covers what lives and what was done of late: older history may lie on a disk.  How far the
-sweeping of old versions has come is each member's own, and nobody can see it.
+It covers the live keys and the recent changes, because older history may be on disk. It does not
+depend on how far a member has got with removing compacted versions.
 """
 
 import hashlib
@@ -14,8 +14,7 @@ _PAGE_KEYS = 1_000
 
 
 def digest_of(store: Store) -> bytes:
-    """Return the hash of what lived a little while ago, of what was done since, of leases,
-    users and alarms."""
+    """Hash the keys at a recent revision, all later changes, and the leases, users and alarms."""
     state = hashlib.blake2b(digest_size=DIGEST_BYTES)
     first = max(store.compacted, store.revision + 1 - RECENT_REVISIONS, FIRST_REVISION + 1)
     # A restore can compact at a revision that has no changes.

@@ -1,7 +1,7 @@
-"""The history as etcd stores it: an entry for each version, by revision and place in it.
+"""The history in etcd's storage layout: one entry per version, by revision and sub-revision.
 
-HashKV is a checksum of that, and a backup is all of it.  Both are told in pieces, each of about a
-slice's work, with None or nothing where there is nothing to tell for so long.
+HashKV is a checksum of these entries, and a backup contains them all. Both are generated in pieces
+of about one slice of work. A slice that produces no output yields an empty piece.
 Source: spec/v3/cluster-maintenance.md, "Hash, HashKV"; spec/v3/snapshot-file.md section 3.
 """
 
@@ -19,16 +19,18 @@ from etcdpy.pb.wire import sized
 Pieces = Generator[bytes | None, None, None]
 Pairs = Generator[list[tuple[bytes, bytes]] | None, None, None]
 
-_KEY: Final = struct.Struct(">qcq")  # revision, place in it
+_KEY: Final = struct.Struct(">qcq")  # revision, "_", sub-revision
 TOMBSTONE: Final = b"t"
 
 
 def hashed_entries(store: Store, revision: int, slice_: Slice, bumped: int = 0) -> Pieces:
-    """Yield what HashKV covers at `revision`; all changes are to be pinned until the end.
+    """Yield the bytes that HashKV covers at `revision`. The caller must pin all changes.
 
-    Of what is not newer than the compaction, that is what lives at `revision`; where nothing does,
-    what lived at the compaction: so does the original.  `bumped` is the revision of the empty entry
-    of a restore's bump, 0 for none; to etcd that entry is a key that lives permanently.
+    Versions at or below the compacted revision are included only if they are live at `revision`. If
+    no key is live then, those that were live at the compacted revision are used, as in etcd.
+
+    `bumped` is the revision of the empty entry written by a restore with `--bump-revision`, or 0.
+    etcd treats that entry as a key that is never deleted.
     """
     kept = _Kept(store.compacted, store.first, revision, at=revision)
     older = yield from _older(store, kept.first, kept.at, slice_)
@@ -42,11 +44,11 @@ def hashed_entries(store: Store, revision: int, slice_: Slice, bumped: int = 0) 
 def stored_entries(
     store: Store, revision: int, compacted: int, slice_: Slice, bumped: int = 0
 ) -> Pairs:
-    """Yield the keys and values of all entries that there were at `revision`, in order.
+    """Yield the keys and values of the entries that existed at `revision`, in order.
 
-    `compacted` was the compacted revision then: what lived there is kept, and what was deleted
-    there, for those who watch from it on.  All changes are to be pinned until the end.
-    `bumped` is the revision of the empty entry of a restore's bump, 0 for none.
+    `compacted` is the compacted revision at that time. The versions that were live at `compacted`
+    are included, and so are its tombstones, for watchers that start there. `bumped` is as in
+    `hashed_entries`. The caller must pin all changes.
     """
     kept = _Kept(compacted, store.first, revision, at=compacted, has_deletions=True)
     older = None
@@ -57,7 +59,9 @@ def stored_entries(
 
 
 def _with_bump(older: list[tuple[int, int, bytes]], bumped: int) -> list[tuple[int, int, bytes]]:
-    """Add the entry of a bump to `older`, as a version of the empty key, which no client has."""
+    """Add the entry of a revision bump to `older`, under the empty key, which clients cannot
+    use.
+    """
     if bumped:
         version = new_version(b"", b"", created=bumped, modified=bumped, number=1, lease=0)
         older.append((bumped, 0, version))
@@ -65,10 +69,11 @@ def _with_bump(older: list[tuple[int, int, bytes]], bumped: int) -> list[tuple[i
 
 
 class _Kept(NamedTuple):
-    """Which versions there are: all from behind `compacted` to `last`, and some of the others.
+    """Selects versions: all in `(compacted, last]`, and the older ones that are live `at` a
+    revision.
 
-    Those are what lives `at` a revision and, if it `has_deletions`, what was deleted when it was
-    compacted.  Before `first` only what lives is known.
+    With `has_deletions`, the tombstones of revision `compacted` are selected too. Before revision
+    `first`, the store knows only the live versions.
     """
 
     compacted: int
@@ -81,7 +86,7 @@ class _Kept(NamedTuple):
 def _find(
     store: Store, kept: _Kept, older: list[tuple[int, int, bytes]], slice_: Slice
 ) -> Generator[list[tuple[int, bytes]] | None, None, None]:
-    """Yield versions with their places, `older` ones first, which are taken out of that list."""
+    """Yield lists of (sub-revision, version), starting with `older`, which is emptied."""
     rows = yield from sort(older, slice_, _by_revision)
     part: list[tuple[int, bytes]] = []
     older.clear()
@@ -108,9 +113,9 @@ def _find(
 def _older(
     store: Store, first: int, revision: int, slice_: Slice
 ) -> Work[list[tuple[int, int, bytes]] | None]:
-    """Return the versions from before `first` that live at a revision, None if no key does.
+    """Return the versions written before `first` that are live at `revision`.
 
-    Each has with it when it was made, and its place there.
+    Each row is (mod revision, sub-revision, version). Return None if no key at all is live.
     """
     found, is_any = [], False
     low: bytes | None = b""
@@ -132,7 +137,7 @@ def _by_revision(row: tuple[int, int, bytes]) -> tuple[int, int]:
 
 
 def _entry(version: bytes, place: int) -> tuple[bytes, bytes]:
-    """Return key and value of a version's entry."""
+    """Return the key and value of a version's entry in etcd's database."""
     key = _KEY.pack(mod_revision(version), b"_", place)
     if is_tombstone(version):
         return key + TOMBSTONE, sized(tags.KEY_VALUE_KEY, key_of(version))

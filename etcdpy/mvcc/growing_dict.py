@@ -1,19 +1,19 @@
-"""Table: a dict of a million keys that grows a little at a time.
+"""A sharded dict that grows without long pauses.
 
-A dict that is full moves to one twice as large, and everybody waits meanwhile: a tenth of a second
-for a million keys.  In parts it does the same a millisecond at a time.
+Resizing a dict of a million keys blocks the event loop for a tenth of a second. Resizing one shard
+takes about a millisecond.
 """
 
 from typing import Final, Generic, TypeVar
 
 Value = TypeVar("Value")
 
-#: A prime: keys of one part are then spread over all of its places.
+#: The number of shards. It is prime so that the keys of a shard use all of its hash slots.
 PART_COUNT: Final = 251
 
 
 class Table(Generic[Value]):
-    """Values by key, each key in the dict that is its `part`."""
+    """A mapping from keys to values, sharded into dicts that `part` returns."""
 
     __slots__ = ("_parts",)
 
@@ -21,11 +21,11 @@ class Table(Generic[Value]):
         self._parts: list[dict[bytes, Value]] = [{} for _ in range(PART_COUNT)]
 
     def part(self, key: bytes) -> dict[bytes, Value]:
-        """Return the dict that has `key` if any has, and that it is to be put into."""
+        """Return the shard in which to look up or store `key`."""
         return self._parts[hash(key) % PART_COUNT]
 
     def take_keys(self, count: int) -> list[bytes]:
-        """Forget some keys, and return them: none once all are forgotten."""
+        """Remove and return up to `count` keys. The list is empty once the table is empty."""
         keys: list[bytes] = []
         for part in self._parts:
             while part and len(keys) < count:

@@ -1,7 +1,7 @@
-"""History: the versions that are not a key's newest, and what each revision has changed.
+"""The history: superseded versions of each key, and the changes of each revision.
 
-Apart from the store because it is what may become larger than memory: nothing that applies a
-command reads it.  Reads of the past, watchers that are behind and snapshots do.
+It is separate from the store because it can outgrow memory. Applying a command never reads it; only
+reads of past revisions, unsynced watchers and snapshots do.
 """
 
 from bisect import bisect_right
@@ -11,31 +11,31 @@ from etcdpy.mvcc.changes import ChangeLog
 from etcdpy.mvcc.growing_dict import Table
 from etcdpy.mvcc.version import is_tombstone, mod_revision
 
-#: What a version takes in memory beside its bytes: the object, and what refers to it.
+#: Memory overhead of one version: the bytes object and the references to it.
 VERSION_BYTES: Final = 60
 
 
 class History:
-    """Former versions by key, and the changes by revision.
+    """Previous versions by key, and changes by revision.
 
-    A key has an entry here as long as it has more than its newest version: the one that it had
-    before, or a list of them, ascending.
+    A key has an entry only while it has versions other than its newest. The entry is either a
+    single version or a list in ascending order of revision.
     """
 
     __slots__ = ("_previous", "changes", "dropped_bytes", "size_bytes")
 
     def __init__(self, first: int) -> None:
-        """`first` is the first revision whose changes will be here."""
+        """`first` is the first revision whose changes will be recorded."""
         self.changes = ChangeLog(first)
-        self.size_bytes = 0  # of the versions by key, with what each takes in memory
-        self.dropped_bytes = 0  # of all versions that are gone
+        self.size_bytes = 0  # size of the previous versions, including overhead
+        self.dropped_bytes = 0  # total size of all versions dropped so far
         self._previous: Table[bytes | list[bytes]] = Table()
 
     def __contains__(self, key: bytes) -> bool:
         return key in self._previous.part(key)
 
     def add(self, key: bytes, version: bytes) -> None:
-        """Take a version of `key` that is later than all of its others here."""
+        """Add a version of `key`, which must be newer than its other versions in the history."""
         self.size_bytes += len(version) + VERSION_BYTES
         previous = self._previous.part(key)
         versions = previous.get(key)
@@ -47,7 +47,7 @@ class History:
             versions.append(version)
 
     def find(self, key: bytes, revision: int) -> bytes | None:
-        """Return the last version here that was made up to `revision`, None if there is none."""
+        """Return the newest version of `key` written at or before `revision`, or None."""
         versions = self._previous.part(key).get(key)
         if versions is None:
             return None
@@ -57,9 +57,9 @@ class History:
         return versions[place - 1] if place else None
 
     def forget(self, key: bytes, newest: bytes, revision: int) -> None:
-        """Drop the versions of `key`, which has some here, that no read from `revision` on finds.
+        """Drop the versions of `key` that no read at or after `revision` can return.
 
-        `newest` is the one that follows them.
+        The key must be in the history. `newest` is its current version or tombstone.
         """
         previous = self._previous.part(key)
         versions = previous[key]
@@ -68,7 +68,8 @@ class History:
         count = len(versions)
         if mod_revision(newest) > revision:
             count = _count_up_to(versions, revision)
-            # A read at `revision` needs the last of these, unless it is the deletion before that.
+            # A read at `revision` needs the last of these versions, unless it is an earlier
+            # tombstone.
             if count and not _is_over(versions[count - 1], revision):
                 count -= 1
         if count:
@@ -83,9 +84,10 @@ class History:
 
 
 def _count_up_to(versions: list[bytes], revision: int) -> int:
-    """Return how many were made up to `revision`.
+    """Return the number of versions written at or before `revision`.
 
-    Who sweeps asks again for each change of a key, when at most one of those is left.
+    The sweeper calls this for every change of a key. After the first call at most one such version
+    is left, so that case avoids the binary search.
     """
     if len(versions) > 1 and mod_revision(versions[1]) <= revision:
         return bisect_right(versions, revision, key=mod_revision)
@@ -93,5 +95,5 @@ def _count_up_to(versions: list[bytes], revision: int) -> int:
 
 
 def _is_over(version: bytes, revision: int) -> bool:
-    """Tell whether there was nothing of a key before `revision`, after this version."""
+    """Return whether the version is a tombstone older than `revision`."""
     return is_tombstone(version) and mod_revision(version) < revision

@@ -1,8 +1,8 @@
-"""KeyIndex: one version of each of a million keys, in order of the keys.
+"""A sorted index with one version per key, sized for millions of keys.
 
-It holds no key beside the version that says it, which a search looks into: a table of keys would
-take as much again as half of a small value.  A page is a copy of some places: whoever walks in
-slices need not care what comes and goes between two of them.
+Keys are not stored separately: a search reads them from the encoded versions. A table of keys would
+add about half the size of a small value for every key. Pages are copies, so a caller that iterates
+in slices is not affected by changes between two slices.
 """
 
 from bisect import bisect_left
@@ -10,14 +10,15 @@ from typing import Final
 
 from etcdpy.mvcc.version import key_of
 
-#: A list that has grown beyond this is cut in two: to insert into one costs its length.
+#: A part that grows beyond this length is split in two, because insertion takes linear time.
 _PART_KEYS: Final = 128
 
 
 class KeyIndex:
-    """Versions in ascending order of the bytes of their keys, one for each.
+    """One version per key, sorted by the bytes of the key.
 
-    They lie in lists that follow each other, none of them empty; `_lasts` has each one's last key.
+    The versions are stored in consecutive non-empty lists, `_parts`. `_lasts` holds the last key of
+    each part.
     """
 
     __slots__ = ("_at", "_count", "_lasts", "_parts", "_place")
@@ -26,15 +27,15 @@ class KeyIndex:
         self._count = 0
         self._parts: list[list[bytes]] = []
         self._lasts: list[bytes] = []
-        self._place = self._at = 0  # where `find` looked last: which part, and where in it
+        self._place = self._at = 0  # the part and the offset at which the last `find` stopped
 
     def __len__(self) -> int:
         return self._count
 
     def find(self, key: bytes) -> bytes | None:
-        """Return the version of a key, None if there is none."""
+        """Return the version of a key, or None."""
         lasts = self._lasts
-        if not lasts or key > lasts[-1]:  # as each is while they come in order
+        if not lasts or key > lasts[-1]:  # the usual case when keys are inserted in order
             self._place = len(lasts)
             return None
         self._place = place = bisect_left(lasts, key)
@@ -44,18 +45,18 @@ class KeyIndex:
         return version if key_of(version) == key else None
 
     def put(self, key: bytes, version: bytes) -> None:
-        """Take the version of `key`, in the place of another one if there is one."""
+        """Insert or replace the version of `key`."""
         if self.find(key) is None:
             self.add_found(key, version)
         else:
             self.replace_found(version)
 
     def replace_found(self, version: bytes) -> None:
-        """Take the next version of the key that `find` has just found."""
+        """Replace the version that the preceding `find` returned."""
         self._parts[self._place][self._at] = version
 
     def add_found(self, key: bytes, version: bytes) -> None:
-        """Take the version of a key that `find` has just not found."""
+        """Insert a version for the key for which the preceding `find` returned None."""
         place = self._place
         if place == len(self._lasts):
             self._append(key, version)
@@ -69,7 +70,7 @@ class KeyIndex:
             self._lasts.insert(place, key_of(part[half - 1]))
 
     def _append(self, key: bytes, version: bytes) -> None:
-        """Take a version behind all others: so keys that come in order fill their lists."""
+        """Append a version after all others. Keys inserted in order fill each part completely."""
         if self._parts and len(self._parts[-1]) < _PART_KEYS:
             self._parts[-1].append(version)
             self._lasts[-1] = key
@@ -79,7 +80,7 @@ class KeyIndex:
         self._count += 1
 
     def add_all(self, versions: list[bytes]) -> None:
-        """Add versions in order, of keys that are not there; at once, if none lie between them."""
+        """Add sorted versions of new keys, in bulk if no existing key falls between them."""
         if not versions:
             return
         first, last = key_of(versions[0]), key_of(versions[-1])
@@ -99,7 +100,7 @@ class KeyIndex:
             self.put(key_of(version), version)
 
     def remove(self, key: bytes) -> None:
-        """Take out the version of a key that is there."""
+        """Remove the version of a key, which must exist."""
         place = bisect_left(self._lasts, key)
         part = self._parts[place]
         at = _place_in(part, key)
@@ -107,7 +108,7 @@ class KeyIndex:
         self._cut(place, at, at + 1)
 
     def _cut(self, place: int, begin: int, end: int) -> None:
-        """Take versions out of a part."""
+        """Remove the versions `[begin, end)` from the part at index `place`."""
         part = self._parts[place]
         self._count -= end - begin
         if end - begin == len(part):
@@ -118,7 +119,7 @@ class KeyIndex:
         del part[begin:end]
 
     def page(self, low: bytes, high: bytes | None, limit: int) -> list[bytes]:
-        """Return the first versions from `low` on and below `high`, `limit` at most."""
+        """Return the first `limit` versions with keys in `[low, high)`."""
         found: list[bytes] = []
         place = bisect_left(self._lasts, low)
         while place < len(self._parts) and len(found) < limit:
@@ -133,7 +134,7 @@ class KeyIndex:
         return found
 
     def take(self, low: bytes, high: bytes | None, limit: int) -> list[bytes]:
-        """Take out what `page` returns, and return it."""
+        """Remove and return the first `limit` versions with keys in `[low, high)`."""
         found = self.page(low, high, limit)
         count = len(found)
         while count:
@@ -146,7 +147,7 @@ class KeyIndex:
         return found
 
     def count(self, low: bytes, high: bytes | None) -> int:
-        """Return how many keys there are from `low` on and below `high`."""
+        """Return the number of keys in `[low, high)`."""
         if high is not None and high <= low:
             return 0
         first = bisect_left(self._lasts, low)
@@ -160,9 +161,10 @@ class KeyIndex:
 
 
 def _place_in(part: list[bytes], key: bytes) -> int:
-    """Return how many versions there are of keys below one.
+    """Return the number of versions in `part` whose keys are less than `key`.
 
-    As `bisect_left` with a function would, which calls compiled code in a roundabout way.
+    This is `bisect_left` with a key function, written out because calls from `bisect` to compiled
+    code are slow.
     """
     low, high = 0, len(part)
     while low < high:

@@ -1,4 +1,4 @@
-"""Keys: v3's keys as a state machine, one row in the table of those that share the log."""
+"""The state machine of the v3 key-value store, one of those that share the Raft log."""
 
 from collections.abc import Callable
 from typing import Final
@@ -31,14 +31,14 @@ from etcdpy.pb.errors import V3Error
 from etcdpy.pb.requests import CompactionRequest, DeleteRangeRequest, PutRequest
 from etcdpy.pb.txn import TxnRequest
 
-#: Stands in logs and snapshots.
+#: Identifies this state machine in log entries and snapshots.
 NUMBER: Final = 2
-#: How many operations a transaction in the log may have: what clients may send is a setting.
+#: Limit on the operations of a logged transaction. The limit for clients is a separate setting.
 _OPERATIONS_MAX: Final = 1 << 31
 
 
 def _manage(store: Store, request: Request, place: EntryPosition) -> Result | None:
-    """Do what makes no revision; return None for all else.  Raises: RefusedError."""
+    """Apply a request that creates no revision; return None for other requests. Raises: V3Error."""
     if isinstance(request, CompactionRequest):
         compact(store, request.revision)
         return Result(store.revision)
@@ -54,12 +54,15 @@ def _manage(store: Store, request: Request, place: EntryPosition) -> Result | No
 
 
 class KVStateMachine:
-    """v3's keys.  `store` is another one after `replace`; readers go on with what they have."""
+    """Applies v3 commands to `store`.
+
+    `replace` installs a new `store`. Reads in progress continue on the old one.
+    """
 
     def __init__(
         self, wake_watchers: Callable[[], None] | None = None, slice_keys: int = SLICE_KEYS
     ) -> None:
-        """`wake_watchers` is called when `hub` has something to do or to tell."""
+        """`wake_watchers` is called when `hub` has events to deliver or unsynced watchers."""
         self.number = NUMBER
         self.name = "keys"
         self.since = V3
@@ -67,29 +70,29 @@ class KVStateMachine:
         self.sweeper = Sweeper(self.store)
         self.hub = WatchHub(slice_keys)
         self.wake_watchers = wake_watchers
-        #: Told which leases were granted or have ended.
+        #: Called with the leases that were granted or revoked.
         self.on_lease_changes: Callable[[list[Lease]], None] | None = None
-        #: Told which logins were applied.
+        #: Called with the logins that were applied.
         self.on_logins: Callable[[list[Login]], None] | None = None
         self.metrics = Metrics()
-        self.range_count = 0  # ranges and transactions, for who watches over a member
+        self.range_count = 0  # requests served, for metrics
         self.txn_count = 0
         self._slice = Slice(slice_keys)
-        self._work: Work[Result] | None = None  # of a command that is not finished
-        self._checking: Work[None] | None = None  # its permissions, before it is begun
+        self._work: Work[Result] | None = None  # the unfinished command
+        self._checking: Work[None] | None = None  # the unfinished permission check before a command
 
     def decode(self, data: bytes, /) -> Command:
         return commands.decode(data)
 
     def check(self, command: Command, /) -> None:
-        """Raise ValueError for what no member proposes."""
+        """Raise ValueError for a command that no correct member would propose."""
         try:
             check_request(command.request, _OPERATIONS_MAX)
         except V3Error as error:
             raise ValueError(str(error)) from error
 
     def apply(self, command: Command, place: EntryPosition, /) -> Result | Progress:
-        """Do it and return its result, or UNFINISHED.  Raises: RefusedError."""
+        """Apply a command and return its result, or UNFINISHED after one slice. Raises: V3Error."""
         request, store = command.request, self.store
         if store.users.is_enabled and self._work is None and not self._authorize(command):
             return UNFINISHED
@@ -111,7 +114,7 @@ class KVStateMachine:
         return result
 
     def _authorize(self, command: Command) -> bool:
-        """Do a slice of the permission check; return whether it is done.  Raises: RefusedError."""
+        """Run one slice of the permission check; return whether it is done. Raises: V3Error."""
         checking, self._checking = self._checking, None
         if checking is None:
             checking = authorize(self.store, command, self._slice)
@@ -122,7 +125,7 @@ class KVStateMachine:
         return True
 
     def _commit(self) -> None:
-        """Make what a command has written the present, after all that could fail."""
+        """Commit the command's writes. Call this only after every step that can fail."""
         store = self.store
         if store.writes:
             self.hub.on_changes(store, store.writes)
@@ -130,7 +133,7 @@ class KVStateMachine:
         store.commit()
 
     def _step(self, request: Request, place: EntryPosition) -> Result | None:
-        """Do a slice of a command that may need several; return its result once there is one."""
+        """Run one slice of a long command; return its result, or None if it is not finished."""
         if self._work is None:
             self._work = self._begin(request, place)
         try:
@@ -154,7 +157,7 @@ class KVStateMachine:
         return transact(self.store, request, self._slice)
 
     def notify_watchers(self) -> None:
-        """Have the news of what was applied last passed on, and those led on who are behind."""
+        """Notify the watch dispatcher, the lessor and the token store of the applied commands."""
         if (self.hub.has_batches or self.hub.has_unsynced) and self.wake_watchers is not None:
             self.wake_watchers()
         leases = self.store.leases
@@ -169,7 +172,7 @@ class KVStateMachine:
                 self.on_logins(logins)
 
     def end_sweep(self) -> Work[None]:
-        """Do the rest of a sweep that is under way: who goes over all changes begins after it."""
+        """Finish the sweep in progress, if any. Run this before scanning all changes."""
         while self.sweeper.is_in_progress:
             self.sweeper.sweep(SLICE_KEYS)
             yield
@@ -181,7 +184,7 @@ class KVStateMachine:
         return Restorer()
 
     def replace(self, state: Store, /) -> None:
-        """Go on from `state`, which a restorer has made; whoever watches goes on in it too."""
+        """Switch to a store restored from a snapshot, and move all watchers over to it."""
         self.hub.replace(self.store, state)
         self.store.is_replaced = True
         self.store = state

@@ -1,6 +1,7 @@
-"""Figures: what is counted of watches, leases, compactions and maintenance, for operators.
+"""Counters and histograms for watches, leases, compaction and maintenance.
 
-They are each member's own and go on when its keys are replaced.  Whoever has a clock measures.
+They are local to a member and survive when a snapshot replaces its store. This package has no
+clock, so the callers measure the durations.
 """
 
 from typing import Final
@@ -8,8 +9,8 @@ from typing import Final
 from etcdpy.base.durations import NS_PER_MS
 from etcdpy.base.histograms import Buckets, Histogram
 
-#: The bounds of etcd's metrics, in seconds: checksums, backups, defragmentations; then in
-#: milliseconds: a compaction's slices and the whole of it; and leases' seconds.
+#: Histogram buckets, as in etcd. They are in seconds unless the name ends in `_MS`. A pause is one
+#: slice of a compaction.
 HASH_BUCKETS: Final = Buckets(0.01, 15)
 BACKUP_BUCKETS: Final = Buckets(0.01, 17)
 DEFRAGMENTATION_BUCKETS: Final = Buckets(0.1, 13)
@@ -22,7 +23,7 @@ WATCH_SEND_BUCKETS: Final = Buckets(0.001, 14)
 
 
 class Metrics:
-    """Plain counts; durations are in nanoseconds, those of leases in seconds."""
+    """The v3 metrics of one member. Durations are in nanoseconds, lease TTLs in seconds."""
 
     __slots__ = (
         "backups",
@@ -52,24 +53,24 @@ class Metrics:
     )
 
     def __init__(self) -> None:
-        self.watches_count = 0  # that there are now
-        self.blocked_count = 0  # of these, those whose client does not take what it was sent
-        self.waiting_count = 0  # watches that are to be told, each as often as there is news for it
+        self.watches_count = 0  # open watches
+        self.blocked_count = 0  # open watches that are blocked by backpressure
+        self.waiting_count = 0  # pending deliveries, one per watcher and event batch
         self.events_count = 0
         self.granted_count = 0
         self.renewed_count = 0
         self.revoked_count = 0
         self.expired_count = 0
         self.ttls = Histogram(1, TTL_BUCKETS.count)
-        self.compacted_count = 0  # changes that were looked at
-        self.compacted_s = 0.0  # when the last compaction ended, Unix seconds
+        self.compacted_count = 0  # changes processed by compaction
+        self.compacted_s = 0.0  # Unix time at which the last compaction finished
         self.pauses = Histogram(NS_PER_MS, PAUSE_BUCKETS_MS.count)
         self.compactions = Histogram(100 * NS_PER_MS, COMPACTION_BUCKETS_MS.count)
         self.hashes = Histogram.of_durations(HASH_BUCKETS)
         self.history_hashes = Histogram.of_durations(HASH_BUCKETS)
         self.backups = Histogram.of_durations(BACKUP_BUCKETS)
         self.defragmentations = Histogram.of_durations(DEFRAGMENTATION_BUCKETS)
-        self.defragmenting_count = 0  # that wait now
+        self.defragmenting_count = 0  # defragmentations in progress
         self.ranges = Histogram.of_durations(RANGE_BUCKETS)
         self.failed_ranges = Histogram.of_durations(RANGE_BUCKETS)
         self.watch_sends = Histogram.of_durations(WATCH_SEND_BUCKETS)
@@ -78,7 +79,9 @@ class Metrics:
         self.watch_progress = Histogram.of_durations(WATCH_SEND_BUCKETS)
 
     def observe_sends(self, took_ns: int, watcher_count: int, event_count: int) -> None:
-        """Count the same events sent to several watchers, each with the mean of the time."""
+        """Record that the same events were sent to several watchers, using the mean time for
+        each.
+        """
         if watcher_count and event_count:
             each_ns = took_ns // watcher_count
             self.watch_sends.observe_many(each_ns, watcher_count)

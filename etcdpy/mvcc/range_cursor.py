@@ -43,7 +43,7 @@ class RangeCursor:
     )
 
     def __init__(self, store: Store, request: RangeRequest) -> None:
-        """Raises: RefusedError if the requested revision is compacted or in the future."""
+        """Raises: V3Error if the requested revision is compacted or in the future."""
         self.header_revision = store.revision
         self._revision = request.revision if request.revision > 0 else store.revision
         check_revision(store, self._revision, store.revision)
@@ -56,8 +56,8 @@ class RangeCursor:
             count, self._is_counted = known or 0, known is not None
         self.count = count
         self._low: bytes | None = None if interval.is_empty else interval.low  # None: at the end
-        self._found: list[bytes] = []  # read, and not returned yet
-        self._taken_count = 0  # of all versions that were ever added to `_found`
+        self._found: list[bytes] = []  # read but not yet returned
+        self._taken_count = 0  # number of versions added to `_found` so far
         self._page_keys = FIRST_PAGE_KEYS
 
     @property
@@ -71,10 +71,10 @@ class RangeCursor:
         return not self._request.count_only and self._taken_count < self.count
 
     def next_part(self, store: Store) -> list[bytes]:
-        """Do a slice of work and return the next part, or an empty list if none is complete yet.
+        """Run one slice and return the next part, or an empty list if none is complete yet.
 
-        `store` is the current one: a received snapshot may have replaced the first.
-        Raises: RefusedError if a compaction has passed the revision.
+        `store` must be the current store, because a snapshot may have replaced the original one.
+        Raises: V3Error if a compaction has passed the revision.
         """
         if self._low is not None and sum(map(len, self._found)) < PART_BYTES:
             check_revision(store, self._revision, store.revision)

@@ -1,6 +1,6 @@
-"""Range: which versions a request selects, in which order, and how many there are.
+"""Executes a Range request: selects, filters, sorts and counts keys.
 
-Source: the v3 API's KV page, "Range": the order of its steps is the one here.
+Source: spec/v3/kv.md, "Range". The steps here follow the same order.
 """
 
 from collections.abc import Callable
@@ -32,7 +32,7 @@ from etcdpy.pb.requests import (
 
 
 def check_revision(store: Store, revision: int, now: int) -> None:
-    """Raise RefusedError when nothing can be read at `revision`; `now` is the present one."""
+    """Raise V3Error if `revision` is compacted or later than the current revision `now`."""
     if revision > now:
         raise V3Error(FUTURE_REVISION)
     if revision < store.compacted:
@@ -42,7 +42,7 @@ def check_revision(store: Store, revision: int, now: int) -> None:
 def read_range(
     store: Store, request: RangeRequest, revision: int, now: int, slice_: Slice
 ) -> Work[RangeResult]:
-    """Select at `revision`, which is kept until the end; the answer's header tells `now`."""
+    """Read a range at `revision`, which the caller keeps pinned. `now` goes into the header."""
     interval = request.interval
     if interval.is_single:
         version = yield from version_of(store, interval.low, revision)
@@ -69,12 +69,12 @@ def read_range(
 
 
 class Selection:
-    """What is kept of the versions that a range walks over, in the order of keys."""
+    """Collects the versions that a range returns, as they are scanned in key order."""
 
     __slots__ = ("_count", "_filter", "_is_counted", "_limit", "_request", "_versions", "is_sorted")
 
     def __init__(self, request: RangeRequest, count: int | None) -> None:
-        """`count` is None when nobody knows yet how many there will be."""
+        """`count` is the number of keys in the range, or None if the scan has to count them."""
         self._request = request
         self._is_counted = count is not None
         self._count = count or 0
@@ -85,20 +85,20 @@ class Selection:
             self.is_sorted = order == SORT_DESCEND
         else:
             self.is_sorted = order in (SORT_NONE, SORT_ASCEND, SORT_DESCEND)
-        # One more than asked for tells that there are more.  Without an order, only those first
-        # ones are sorted: the original does so too.
+        # Collect one more than the limit to detect that there are more. With sort order NONE, etcd
+        # applies the limit before it sorts by the target, and so does this code.
         is_cut_first = not self.is_sorted or (order == SORT_NONE and self._filter is None)
         self._limit = request.limit + 1 if request.limit > 0 and is_cut_first else 0
 
     @property
     def is_complete(self) -> bool:
-        """Whether no further version would change the result."""
+        """Whether scanning further versions cannot change the result."""
         if not self._is_counted:
             return False
         return self._request.count_only or 0 < self._limit <= len(self._versions)
 
     def take(self, versions: list[bytes]) -> None:
-        """Take the next versions."""
+        """Add the next page of versions."""
         if not self._is_counted:
             self._count += len(versions)
         if self._request.count_only:
@@ -109,7 +109,7 @@ class Selection:
         self._versions += versions[: max(0, room)]
 
     def sort(self, slice_: Slice) -> Work[None]:
-        """Order them; those that are equal stay in the order of keys."""
+        """Sort the versions by the request's target. Ties stay in key order."""
         key = _SORT_KEYS.get(self._request.sort_target, key_of)
         is_down = self._request.sort_order == SORT_DESCEND
         if self._request.sort_target == BY_VALUE:
@@ -118,7 +118,7 @@ class Selection:
             self._versions = yield from sort(self._versions, slice_, key, down=is_down)
 
     def drop_values(self, slice_: Slice) -> Work[None]:
-        """Keep of the versions to show what is told when only keys are asked for."""
+        """Strip the values from the versions to be returned, for `keys_only`."""
         versions, limit = self._versions, self._request.limit
         for place in range(min(limit, len(versions)) if limit > 0 else len(versions)):
             versions[place] = without_value(versions[place])
@@ -126,7 +126,7 @@ class Selection:
                 yield
 
     def result(self, revision: int) -> RangeResult:
-        """Return what came out, for a header with `revision`."""
+        """Return the result, with `revision` for the response header."""
         versions, limit = self._versions, self._request.limit
         more = 0 < limit < len(versions)
         if more:
@@ -134,7 +134,7 @@ class Selection:
         return RangeResult(revision, versions, self._count, more)
 
 
-#: By what to sort; every other target is the key.
+#: Sort key functions by sort target. Any other target sorts by key.
 _SORT_KEYS: Final[dict[int, Callable[[bytes], Any]]] = {
     BY_VERSION: version_number,
     BY_CREATE: create_revision,
@@ -144,7 +144,7 @@ _SORT_KEYS: Final[dict[int, Callable[[bytes], Any]]] = {
 
 
 def _filter_of(request: RangeRequest) -> Callable[[bytes], bool] | None:
-    """Return what tells whether a version is wanted, None when all are."""
+    """Return a predicate for the request's revision filters, or None if it has none."""
     bounds = (
         request.min_mod_revision,
         request.max_mod_revision,

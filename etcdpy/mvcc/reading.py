@@ -1,6 +1,6 @@
-"""Reading: a range, or a transaction that only reads, beside what goes on in the store.
+"""Runs a range or a read-only transaction in slices, concurrently with writes.
 
-It sees one revision from its beginning to its end, however long that takes, and holds up nobody.
+A read sees a single revision however long it takes, and never blocks other requests.
 """
 
 from etcdpy.mvcc.ranges import check_revision, read_range
@@ -14,16 +14,16 @@ from etcdpy.pb.txn import TxnRequest
 
 
 class Reading:
-    """One request that is being answered: `step` until it is True, then `result` is there.
+    """A read in progress. Call `step` until it returns True, then use `result`.
 
-    Who gives it up before that has to `close` it: until then nothing that it may still look at is
-    removed.
+    A caller that abandons the read must call `close`. Until then, compaction keeps every version
+    that the read may need.
     """
 
     __slots__ = ("_is_pinned", "_revision", "_store", "_work", "result")
 
     def __init__(self, store: Store, request: Request, slice_keys: int = SLICE_KEYS) -> None:
-        """`request` is checked.  Raises: RefusedError when nothing can be read at its revision."""
+        """`request` must be validated. Raises: V3Error if its revision is not readable."""
         now, slice_ = store.revision, Slice(slice_keys)
         self.result = Result(now)
         self._store = store
@@ -35,11 +35,11 @@ class Reading:
             self._work = read_range(store, request, self._revision, now, slice_)
         else:
             assert isinstance(request, TxnRequest)
-            self._revision = store.compacted  # each of its ranges may have a revision of its own
+            self._revision = store.compacted  # each range in it may read a different revision
             self._work = read_txn(store, request, now, slice_)
 
     def step(self) -> bool:
-        """Do a slice of it, and tell whether that was the last.  Raises: RefusedError."""
+        """Run one slice and return whether the read is complete. Raises: V3Error."""
         try:
             next(self._work)
         except StopIteration as done:
@@ -55,7 +55,7 @@ class Reading:
         return False
 
     def close(self) -> None:
-        """End it; harmless when it has ended."""
+        """Unpin the revision. It is safe to call this more than once."""
         if self._is_pinned:
             self._store.unpin(self._revision)
             self._is_pinned = False

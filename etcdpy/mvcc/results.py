@@ -1,11 +1,11 @@
-"""What comes of a request, as values: the services write their answers from it.
+"""The results of requests, which the services encode as responses.
 
-Versions are as `version` has them.
+Versions are encoded KeyValue messages; see `version.py`.
 """
 
 
 class Result:
-    """`revision` is what the answer's header tells."""
+    """Base class of all results. `revision` goes into the response header."""
 
     __slots__ = ("revision",)
 
@@ -14,7 +14,7 @@ class Result:
 
 
 class RangeResult(Result):
-    """The versions to show, `count` of all selected ones, and whether `limit` has cut some."""
+    """The returned versions, the `count` of keys in the range, and whether `limit` omitted some."""
 
     __slots__ = ("count", "more", "versions")
 
@@ -26,7 +26,7 @@ class RangeResult(Result):
 
 
 class PutResult(Result):
-    """`prev_kv` is the version before, if there was one and it was asked for."""
+    """The result of a put. `prev_kv` is set if it was requested and the key existed."""
 
     __slots__ = ("prev_kv",)
 
@@ -36,7 +36,7 @@ class PutResult(Result):
 
 
 class DeleteResult(Result):
-    """How many keys went, and their versions if these were asked for."""
+    """The number of deleted keys, and their last versions if `prev_kv` was requested."""
 
     __slots__ = ("deleted", "prev_kvs")
 
@@ -47,7 +47,7 @@ class DeleteResult(Result):
 
 
 class TxnResult(Result):
-    """Which branch was taken, and the results of its operations."""
+    """Whether the comparisons succeeded, and the results of the chosen branch."""
 
     __slots__ = ("responses", "succeeded")
 
@@ -58,7 +58,7 @@ class TxnResult(Result):
 
 
 class AlarmResult(Result):
-    """Whether the answer tells of the alarm that it was about."""
+    """The result of an alarm change. `is_reported` says whether the response lists the alarm."""
 
     __slots__ = ("is_reported",)
 

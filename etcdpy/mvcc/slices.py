@@ -1,7 +1,7 @@
-"""Slices: when work that has no end in sight lets others have their turn.
+"""Splits long operations into slices, so that they do not block the event loop.
 
-Counted in keys and not in time, since nothing here reads a clock.  Work that copies, compares or
-hashes values counts their bytes too: a long value weighs as much as many keys.
+A slice is measured in keys instead of time, because this package reads no clock. Work that copies,
+compares or hashes values also counts their bytes, so a large value weighs as much as many keys.
 """
 
 from collections.abc import Callable, Collection, Generator, Iterator
@@ -11,19 +11,19 @@ from typing import Any, Final, TypeVar
 
 T = TypeVar("T")
 
-#: Keys that are looked at, or changed, in about a millisecond.
+#: The number of keys that can be read or changed in about a millisecond.
 SLICE_KEYS: Final = 500
-#: Bytes that are copied or hashed in about the time that one key takes.
+#: Copying or hashing this many bytes takes about as long as processing one key.
 BYTES_PER_KEY: Final = 1024
-#: A merge begins with one item of each run, all at once: together they may have this many bytes.
+#: A merge starts by reading the first item of every run at once. This limits their total size.
 _MERGED_BYTES_MAX: Final = 8 * 1024 * 1024
 
-#: Work that yields at the end of each slice, and returns what has come out.
+#: A generator that yields after each slice and returns the result.
 Work = Generator[None, None, T]
 
 
 class Slice:
-    """Counts what is done: `spend` tells when it is time to yield.  `keys` fill a slice."""
+    """A work budget of `keys` keys per slice. `spend` says when to yield."""
 
     __slots__ = ("_left", "keys")
 
@@ -32,7 +32,7 @@ class Slice:
         self._left = keys
 
     def spend(self, keys: int) -> bool:
-        """Count so many keys; True once they fill a slice, and a new one begins."""
+        """Count work; return True and start a new slice if the budget is used up."""
         self._left -= keys
         if self._left > 0:
             return False
@@ -41,12 +41,12 @@ class Slice:
 
 
 def weight_of(data: bytes) -> int:
-    """Return as how many keys it counts to copy, compare or hash a version."""
+    """Return the cost, in keys, of copying, comparing or hashing a version."""
     return 1 + len(data) // BYTES_PER_KEY
 
 
 def count_fitting(versions: list[bytes], slice_: Slice) -> int:
-    """Return after how many of these versions a slice is full of bytes; its `keys` if never."""
+    """Return how many of the versions fill one slice by size, or `slice_.keys` if all fit."""
     left_bytes = slice_.keys * BYTES_PER_KEY
     if sum(map(len, versions)) > left_bytes:
         for count, version in enumerate(versions, 1):
@@ -59,7 +59,7 @@ def count_fitting(versions: list[bytes], slice_: Slice) -> int:
 def sort(
     items: Collection[T], slice_: Slice, key: Callable[[T], Any], *, down: bool = False
 ) -> Work[list[T]]:
-    """Return the items in order, those that are equal as they came."""
+    """Return the items sorted stably, in slices. `down` sorts in descending order."""
     rest, runs = iter(items), []
     while run := list(islice(rest, slice_.keys)):
         run.sort(key=key, reverse=down)
@@ -80,7 +80,7 @@ def sort(
 def sort_by_content(
     versions: list[bytes], slice_: Slice, key: Callable[[bytes], Any], *, down: bool
 ) -> Work[list[bytes]]:
-    """Do `sort` with a `key` that copies much of a version, which may be a megabyte."""
+    """Sort like `sort`, for a `key` function that copies up to a megabyte per version."""
     runs: list[list[bytes]] = []
     begin, longest = 0, 1
     while run := versions[begin : begin + slice_.keys]:
@@ -106,7 +106,7 @@ def sort_by_content(
 
 
 def drain(run: list[T]) -> Iterator[T]:
-    """Yield what a run holds and let go of it: to free a million at once takes too long."""
+    """Yield and remove the items of `run`, because freeing a million at once takes too long."""
     run.reverse()
     while run:
         yield run.pop()

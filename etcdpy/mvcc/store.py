@@ -1,10 +1,11 @@
-"""Store: keys and their versions at every revision from the compacted one on.
+"""The store: keys and their versions at every revision since the last compaction.
 
-What is told of a revision never changes: not while the next one is being made, however long that
-takes, nor afterwards.  So a write is a series of `put` and `delete`, each seen only by who reads
-at `next_revision`, and `settle`, which makes them the present for everybody.  Rules for changing
-it: at each step of a write all that can be read at `revision` is as before, so that an error or a
-pause between any two of them is seen by nobody.
+A committed revision never changes, even during a write that takes many slices. A write is a series
+of `put` and `delete` calls, which are visible only to reads at `next_revision`, followed by
+`commit`, which makes them visible to all readers.
+
+When you change this module, keep reads at `revision` correct after every single step of a write. An
+error or a pause between two steps must not be observable.
 """
 
 from collections.abc import Iterable, Sequence
@@ -28,28 +29,30 @@ from etcdpy.mvcc.version import (
     tombstones_of,
 )
 
-#: Of a store that nobody has written to.
+#: The revision of an empty store.
 FIRST_REVISION: Final = 1
-#: As `compacted`: it never was.
+#: The value of `Store.compacted` before the first compaction.
 NEVER: Final = -1
-#: The changes of so many of the last revisions are always in memory, if they are kept at all: those
-#: who watch are near them, and the digest covers them.
+#: The changes of this many recent revisions always stay in memory, unless they are compacted. Most
+#: watchers read them, and the digest covers them.
 RECENT_REVISIONS: Final = 100
 
 
 class Page(NamedTuple):
-    """Some versions in the order of their keys; `next_key` None means that these were the last."""
+    """Versions in key order. `next_key` starts the next page, or is None on the last page."""
 
     versions: list[bytes]
     next_key: bytes | None
 
 
 class Store:
-    """The keys, `revision` (of the last write) and `compacted` (reads below it are refused).
+    """The keys, with their history, leases, users and alarms.
 
-    `next_revision` is what a write is making while there is one, and else like `revision`.
-    `writes` are that write's versions, in order.
-    `history`, `live`, `tombstones` and `subs` are for this package's own modules.
+    `revision` is the last committed revision, and reads below `compacted` are rejected. During a
+    write, `next_revision` is the revision being written and `writes` holds its versions in order.
+    Otherwise `next_revision` equals `revision`.
+
+    `history`, `live`, `tombstones` and `subs` are internal to this package.
     """
 
     __slots__ = (
@@ -75,46 +78,47 @@ class Store:
     )
 
     def __init__(self, revision: int = FIRST_REVISION) -> None:
-        """Nothing lives at `revision`, and nothing is known of what was before it."""
+        """Create an empty store at `revision`, with no earlier history."""
         self.revision = revision
         self.next_revision = revision
-        self.put_count = 0  # keys that were set and removed, for who watches over a member
+        self.put_count = 0  # keys put and deleted, for metrics
         self.delete_count = 0
         self.compacted = NEVER
-        self.is_replaced = False  # by a received one: it does not change any more
+        # set once a snapshot has replaced this store, which then stays unchanged
+        self.is_replaced = False
         self.leases = Leases()
         self.users = Users()
         self.alarms = Alarms()
-        self.written_bytes = 0  # by all versions that there ever were
-        self._begun_bytes = 0  # by `writes`: there may be too many to add up at once
+        self.written_bytes = 0  # total size of all versions ever written
+        self._begun_bytes = 0  # running size of `writes`, which may be too long to sum at once
         self.history = History(revision + 1)
-        self.archives: list[Archive] = []  # the older part of the history: ascending, no gaps
+        self.archives: list[Archive] = []  # older history: ascending, with no gaps
         self.live = KeyIndex()
-        self.tombstones = KeyIndex()  # deletions of the keys that do not live but did
-        #: Places of living versions in their revisions, where these are gone from the history and
-        #: the place is not the first.
+        self.tombstones = KeyIndex()  # for keys that are currently deleted
+        #: Sub-revisions of live versions whose revision has left the history. Zero is not stored.
         self.subs: Table[int] = Table()
         self.writes: list[bytes] = []
         self._ended_lease = 0
-        self._pins: dict[int, int] = {}  # how many readers go on at a revision
+        self._pins: dict[int, int] = {}  # revision -> number of readers
 
     # Reading
 
     @property
     def first(self) -> int:
-        """The first revision whose changes are known."""
+        """The first revision whose changes are available."""
         return self.archives[0].first if self.archives else self.history.changes.first
 
     @property
     def size_bytes(self) -> int:
-        """What all versions take that can be read; how much was swept is each member's own."""
+        """The size of all retained versions. It depends on how far this member has swept."""
         in_file = sum(archive.size_bytes for archive in self.archives)
         return self.written_bytes - self.history.dropped_bytes + in_file
 
     def find(self, key: bytes, revision: int) -> bytes | None:
-        """Return the version of `key` at a revision from `compacted` to `next_revision`.
+        """Return the version of `key` at a revision between `compacted` and `next_revision`.
 
-        Raises: NotAtHandError, but never at the present or the next revision.
+        Raises: NotAtHandError if the version is not in memory. That never happens at the current or
+            the next revision.
         """
         version = self.live.find(key)
         if revision == self.next_revision:
@@ -128,7 +132,7 @@ class Store:
         return self._find_previous(key, revision)
 
     def _find_previous(self, key: bytes, revision: int) -> bytes | None:
-        """Do `find` for a key whose newest version is later."""
+        """Look up a key in the history, given that its newest version is after `revision`."""
         version = self.history.find(key, revision)
         if version is None:
             for archive in self.archives:
@@ -138,29 +142,32 @@ class Store:
         return None if is_tombstone(version) else version
 
     def changes_at(self, revision: int) -> Sequence[bytes]:
-        """Return what a revision from `first` on has changed.  Raises: NotAtHandError."""
+        """Return the changes of a revision at or after `first`. Raises: NotAtHandError."""
         for archive in self.archives:
             if revision < archive.end:
                 return archive.at(revision)
         return self.history.changes.at(revision)
 
     def each_change(self, revision: int) -> Iterable[bytes]:
-        """Return the same to be taken one by one: it may be a million.  Raises: NotAtHandError."""
+        """Like `changes_at`, but lazily, for revisions with many changes. Raises:
+        NotAtHandError.
+        """
         for archive in self.archives:
             if revision < archive.end:
                 return archive.each_at(revision)
         return self.history.changes.at(revision)
 
     def page(self, low: bytes, high: bytes | None, revision: int, keys_max: int) -> Page:
-        """Return the versions from `low` on and below `high`, looking at `keys_max` keys.
+        """Return the versions in `[low, high)` at `revision`, scanning at most `keys_max` keys.
 
-        Raises: NotAtHandError as `find`; then all that the page needs is being fetched.
+        Raises: NotAtHandError like `find`, after starting to fetch every version that the page
+            needs.
         """
         page = self.live.page(low, high, keys_max)
         if revision == self.next_revision:
             return _page(page, page, keys_max)
         tombstones = self.tombstones.page(low, high, keys_max)
-        if self.next_revision != self.revision:  # amid a write a key may be on both sides
+        if self.next_revision != self.revision:  # during a write, a key can be in both indexes
             tombstones = [
                 version for version in tombstones if self.live.find(key_of(version)) is None
             ]
@@ -174,7 +181,7 @@ class Store:
                 continue
             try:
                 version = self._find_previous(key_of(newest), revision)
-            except NotAtHandError:  # not kept: with its traceback it would be a reference cycle
+            except NotAtHandError:  # storing the error would create a reference cycle
                 is_missing = True
             else:
                 if version is not None:
@@ -184,13 +191,13 @@ class Store:
         return _page(found, page, keys_max)
 
     def find_count(self, low: bytes, high: bytes | None, revision: int) -> int | None:
-        """Return how many keys live in an interval, None when that takes a walk over them."""
+        """Return the number of keys in `[low, high)`, or None if counting needs a scan."""
         if revision != self.next_revision:
             return None
         return self.live.count(low, high)
 
     def place_of(self, key: bytes) -> int:
-        """Return the place in its revision that a version from before `first` had."""
+        """Return the sub-revision of the key's version that was written before `first`."""
         for archive in self.archives:
             place = archive.place_of_base(key)
             if place is not None:
@@ -198,20 +205,20 @@ class Store:
         return self.subs.part(key).get(key, 0)
 
     def pin(self, revision: int) -> None:
-        """Keep what can be read at `revision` until `unpin`, whatever is compacted."""
+        """Keep `revision` readable until `unpin`, even if it is compacted."""
         self._pins[revision] = self._pins.get(revision, 0) + 1
 
     def pin_changes(self) -> int:
-        """Keep what each revision from `first` on has changed; return what is to be unpinned.
+        """Keep the changes of all revisions from `first` on; return the revision to unpin.
 
-        No sweep may be under way.
+        No sweep may be in progress.
         """
         revision = self.first - 1
         self.pin(revision)
         return revision
 
     def unpin(self, revision: int) -> None:
-        """End one `pin`."""
+        """Undo one call of `pin`."""
         count = self._pins[revision] - 1
         if count:
             self._pins[revision] = count
@@ -220,18 +227,19 @@ class Store:
 
     @property
     def readers_count(self) -> int:
-        """How many keep a revision readable."""
+        """The number of pins."""
         return sum(self._pins.values())
 
     @property
     def floor(self) -> int:
-        """The first revision that has to stay readable."""
+        """The oldest revision that must stay readable."""
         return min(self.compacted, *self._pins) if self._pins else self.compacted
 
     def forget(self, key: bytes, change: bytes, place: int, floor: int) -> None:
-        """Drop the versions of `key` that no read from `floor` on finds.
+        """Drop the versions of `key` that no read at or after `floor` can return.
 
-        `change` is one of them or the first that is left, and was its revision's change `place`.
+        `change` is one of those versions or the oldest one to keep, and `place` is its
+        sub-revision.
         """
         if key in self.history:
             newest = self.live.find(key) or self.tombstones.find(key)
@@ -245,7 +253,7 @@ class Store:
             self.subs.part(key).pop(key, None)
 
     def drop_tombstone(self, key: bytes, floor: int) -> None:
-        """Forget that a key does not live, if nobody who reads from `floor` on can tell."""
+        """Drop a key's tombstone if no read at or after `floor` needs it."""
         tombstone = self.tombstones.find(key)
         if (
             tombstone is not None
@@ -258,7 +266,7 @@ class Store:
     # Writing
 
     def put(self, key: bytes, value: bytes, lease: int) -> bytes | None:
-        """Set a key in the next revision; return its version before."""
+        """Set a key in the next revision; return its previous version, or None."""
         previous = self.live.find(key)
         revision = self.next_revision = self.revision + 1
         if previous is None:
@@ -277,7 +285,7 @@ class Store:
         return previous
 
     def replace(self, key: bytes, previous: bytes | None, version: bytes) -> None:
-        """Put a living version in the place of `previous`, which `live.find` has just found."""
+        """Store a live version. `previous` must be the result of the preceding `live.find`."""
         if previous is not None:
             self.history.add(key, previous)
             self.live.replace_found(version)
@@ -290,7 +298,7 @@ class Store:
             self.tombstones.remove(key)
 
     def delete(self, key: bytes) -> None:
-        """Remove a living key in the next revision."""
+        """Delete a live key in the next revision."""
         previous = self.live.find(key)
         assert previous is not None
         revision = self.next_revision = self.revision + 1
@@ -303,7 +311,7 @@ class Store:
         self.live.remove(key)
 
     def delete_page(self, low: bytes, high: bytes | None, keys_max: int) -> Page:
-        """Remove what a page has in the next revision, and return that page."""
+        """Delete up to `keys_max` keys of a range in the next revision; return their versions."""
         page = self.live.page(low, high, keys_max)
         if page:
             revision = self.next_revision = self.revision + 1
@@ -321,23 +329,23 @@ class Store:
         return _page(page, page, keys_max)
 
     def _write(self, versions: list[bytes]) -> None:
-        """Note what the next revision has changed."""
+        """Record versions as writes of the next revision."""
         self.writes += versions
         self._begun_bytes += sum(map(len, versions)) + VERSION_BYTES * len(versions)
 
     def _detach(self, key: bytes, previous: bytes) -> None:
-        """Have the key leave the lease that it had."""
+        """Detach the key from the lease of its previous version."""
         if self.leases:
             lease = lease_of(previous)
             if lease:
                 self.leases.detach(lease, key)
 
     def end_lease(self, id_: int) -> None:
-        """Have a lease go when the present is settled; its keys are gone already."""
+        """Remove a lease at the next `commit`. Its keys must already be deleted."""
         self._ended_lease = id_
 
     def commit(self) -> None:
-        """Make what was written the present.  Nothing here can fail."""
+        """Make the pending writes the current revision. This cannot fail."""
         if self._ended_lease:
             self.leases.remove(self._ended_lease)
             self._ended_lease = 0
@@ -350,5 +358,5 @@ class Store:
 
 
 def _page(versions: list[bytes], looked_at: list[bytes], keys_max: int) -> Page:
-    """Return what was found among the newest versions of so many keys, at most."""
+    """Build a page. There may be a next page if the scan reached `keys_max` keys."""
     return Page(versions, key_of(looked_at[-1]) + b"\0" if len(looked_at) == keys_max else None)

@@ -1,8 +1,8 @@
-"""Transactions, and what they are made of: puts, deletions and ranges that follow each other.
+"""Executes puts, deletions and transactions.
 
-All that can be refused is refused before anything is done: first the puts in order, then the
-ranges.  Then nothing is left that can fail.
-Source: the v3 API's KV page, "Put", "DeleteRange" and "Txn".
+A transaction is fully checked before anything is written: first its puts in order, then its ranges.
+After that it cannot fail.
+Source: spec/v3/kv.md, "Put", "DeleteRange" and "Txn".
 """
 
 from etcdpy.mvcc.conditions import Decision, decide
@@ -18,13 +18,13 @@ from etcdpy.pb.txn import TxnRequest
 
 
 def put(store: Store, request: PutRequest) -> PutResult:
-    """Set a key in the next revision; it was checked that this can be done."""
+    """Set a key in the next revision. The request must have passed `check_put`."""
     previous = _write(store, request)
     return PutResult(store.next_revision, previous if request.prev_kv else None)
 
 
 def _write(store: Store, request: PutRequest) -> bytes | None:
-    """Do a put, and return the version that it replaces."""
+    """Execute a put and return the version that it replaces."""
     value, lease = request.value, request.lease
     if request.ignore_value or request.ignore_lease:
         version = store.find(request.key, store.next_revision)
@@ -36,7 +36,7 @@ def _write(store: Store, request: PutRequest) -> bytes | None:
 
 
 def check_put(store: Store, request: PutRequest) -> None:
-    """Refuse a put that can't be done now; a lease is asked for first.  Raises: RefusedError."""
+    """Raise V3Error if a put needs a lease or a key that does not exist, checked in that order."""
     _check_lease(store, request)
     if (request.ignore_value or request.ignore_lease) and (
         store.find(request.key, store.revision) is None
@@ -45,9 +45,10 @@ def check_put(store: Store, request: PutRequest) -> None:
 
 
 def delete_range(store: Store, request: DeleteRangeRequest, slice_: Slice) -> Work[DeleteResult]:
-    """Remove the keys of an interval in the next revision.
+    """Delete the keys of a range in the next revision.
 
-    Their bytes count: after each slice they are copied for the watchers that want `prev_kv`.
+    Value sizes count towards the slice, because the values are copied after each slice for the
+    watchers that want `prev_kv`.
     """
     interval = request.interval
     if interval.is_single:
@@ -75,7 +76,7 @@ def delete_range(store: Store, request: DeleteRangeRequest, slice_: Slice) -> Wo
 
 
 def transact(store: Store, request: TxnRequest, slice_: Slice) -> Work[TxnResult]:
-    """Do a transaction in the next revision.  Raises: RefusedError before anything is done."""
+    """Execute a transaction in the next revision. Raises: V3Error, before any write."""
     decision = yield from decide(store, request, store.revision, slice_)
     operations = _operations(decision)
     _check_puts(store, operations)
@@ -84,9 +85,9 @@ def transact(store: Store, request: TxnRequest, slice_: Slice) -> Work[TxnResult
 
 
 def read_txn(store: Store, request: TxnRequest, revision: int, slice_: Slice) -> Work[TxnResult]:
-    """Do a transaction that only reads, at `revision`, the present.  Raises: RefusedError.
+    """Execute a read-only transaction at the current `revision`. Raises: V3Error.
 
-    What was readable at the beginning is to be kept until the end.
+    The caller must keep every readable revision pinned until the end.
     """
     decision = yield from decide(store, request, revision, slice_)
     _check_ranges(store, _operations(decision), revision)
@@ -94,7 +95,7 @@ def read_txn(store: Store, request: TxnRequest, revision: int, slice_: Slice) ->
 
 
 def _perform(store: Store, decision: Decision, revision: int, slice_: Slice) -> Work[TxnResult]:
-    """Do what was decided.  `revision` is the present, 0 while a write makes the next one."""
+    """Execute the chosen branch. `revision` is the revision to read, or 0 during a write."""
     responses: list[Result] = []
     inner = iter(decision.inner)
     for operation in decision.operations:
@@ -119,7 +120,7 @@ def _perform(store: Store, decision: Decision, revision: int, slice_: Slice) -> 
 
 
 def _operations(decision: Decision) -> list[Request]:
-    """Return all that will be done, in order, without the transactions around it."""
+    """Return the operations of the chosen branches in order, with nested transactions flattened."""
     found: list[Request] = []
     inner = iter(decision.inner)
     for operation in decision.operations:
@@ -147,7 +148,10 @@ def _check_lease(store: Store, request: PutRequest) -> None:
 
 
 def _exists(store: Store, key: bytes, before: list[Request]) -> bool:
-    """Tell whether a key exists once `before` is done, which never puts it: none is put twice."""
+    """Return whether a key exists after the operations `before`.
+
+    Only deletions matter, because a transaction cannot put the same key twice.
+    """
     for operation in before:
         if isinstance(operation, DeleteRangeRequest) and key in operation.interval:
             return False

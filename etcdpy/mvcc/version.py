@@ -1,14 +1,15 @@
-"""A version: one state of a key, kept as the bytes that clients are sent.
+"""Versions: the state of a key at one revision, stored in the form that clients receive.
 
-It is a KeyValue as field 2 of a message, tag and length included: so it stands in the answers to
-Range and Put and in an event, and a range is a join.  A deletion is a version too, with the key and
-the revision alone, which is how watchers are told of one.  Nothing changes a version once written.
+A version is an immutable KeyValue message, encoded as field 2 with its tag and length.
+RangeResponse, PutResponse and Event all use that field, so a range response is a concatenation of
+versions. A tombstone is a version with only the key and the revision, which is also what watchers
+receive for a deletion. The two layouts are, with tags in hex and optional fields in parentheses:
 
     12 size  0a size key  10 create_revision  18 mod_revision  20 version
              (2a size value)  (30 lease)
     12 size  0a size key  18 mod_revision
 
-Every function here is hot; each walks over the few bytes that it needs.
+Every function here is on a hot path and reads only the bytes that it needs.
 """
 
 from collections.abc import Iterator
@@ -29,7 +30,7 @@ from etcdpy.pb.wire import varint
 
 
 class KeyValue(NamedTuple):
-    """What a version says; a deletion has only key and mod_revision."""
+    """A decoded version. A tombstone has only `key` and `mod_revision`."""
 
     key: bytes
     create_revision: int
@@ -42,7 +43,7 @@ class KeyValue(NamedTuple):
 def new_version(
     key: bytes, value: bytes, *, created: int, modified: int, number: int, lease: int
 ) -> bytes:
-    """Return a version of which all is known, as where a key is created."""
+    """Encode a version from all of its fields."""
     head = b"".join(
         (
             KEY_VALUE_KEY,
@@ -57,7 +58,7 @@ def new_version(
 
 
 def next_version(previous: bytes, value: bytes, revision: int, lease: int) -> bytes:
-    """Return the version that follows another one of its key: what stays is taken as it is."""
+    """Encode the version that follows `previous`, reusing its key and create revision."""
     modified = _after_number(previous, _after_key(previous) + 1) + 1
     number = _number(previous, _after_number(previous, modified) + 1) + 1
     head = previous[_after_number(previous, 1) : modified]
@@ -65,7 +66,7 @@ def next_version(previous: bytes, value: bytes, revision: int, lease: int) -> by
 
 
 def _version(head: bytes, modified: bytes, number: bytes, value: bytes, lease: int) -> bytes:
-    """Return a version; `head` is its beginning, up to what tells the revision that made it."""
+    """Assemble a version. `head` holds the fields up to and including the `mod_revision` tag."""
     begin = KEY_VALUE_VALUE + varint(len(value)) if value else b""
     end = KEY_VALUE_LEASE + varint(lease) if lease else b""
     size = len(head) + len(modified) + 1 + len(number) + len(begin) + len(value) + len(end)
@@ -85,7 +86,7 @@ def _version(head: bytes, modified: bytes, number: bytes, value: bytes, lease: i
 
 
 def new_tombstone(key: bytes, revision: int) -> bytes:
-    """Return the version that a deletion makes."""
+    """Encode the tombstone of a key deleted at `revision`."""
     body = b"".join(
         (KEY_VALUE_KEY, varint(len(key)), key, KEY_VALUE_MOD_REVISION, varint(revision))
     )
@@ -93,7 +94,7 @@ def new_tombstone(key: bytes, revision: int) -> bytes:
 
 
 def tombstones_of(versions: list[bytes], revision: int) -> list[bytes]:
-    """Return the deletions of all these in one revision: a million of them are one command."""
+    """Encode tombstones for many versions in bulk. One command can delete a million keys."""
     tail, found = KEY_VALUE_MOD_REVISION + varint(revision), []
     for version in versions:
         begin = _after_number(version, 1)
@@ -103,12 +104,12 @@ def tombstones_of(versions: list[bytes], revision: int) -> list[bytes]:
 
 
 def is_tombstone(version: bytes) -> bool:
-    """Tell whether the key was gone then."""
+    """Return whether the version marks a deletion."""
     return version[_after_key(version)] != KEY_VALUE_CREATE_REVISION_BYTE
 
 
 def mod_revision(version: bytes) -> int:
-    """Return the revision that made it."""
+    """Return the revision at which the version was written."""
     at = _after_key(version)
     if version[at] == KEY_VALUE_CREATE_REVISION_BYTE:
         at = _after_number(version, at + 1)
@@ -116,18 +117,18 @@ def mod_revision(version: bytes) -> int:
 
 
 def create_revision(version: bytes) -> int:
-    """Return the revision that created the key of a living version."""
+    """Return the revision that created the key. The version must not be a tombstone."""
     return _number(version, _after_key(version) + 1)
 
 
 def version_number(version: bytes) -> int:
-    """Return how often the key of a living version has been put since it was created."""
+    """Return the number of puts since the key was created. The version must not be a tombstone."""
     modified = _after_number(version, _after_key(version) + 1)
     return _number(version, _after_number(version, modified + 1) + 1)
 
 
 def lease_of(version: bytes) -> int:
-    """Return the lease that the key had then, 0 for none."""
+    """Return the version's lease ID, or 0 if it has none."""
     at = _after_key(version)
     if version[at] != KEY_VALUE_CREATE_REVISION_BYTE:
         return 0
@@ -135,14 +136,14 @@ def lease_of(version: bytes) -> int:
 
 
 def value_of(version: bytes) -> bytes:
-    """Return the value of a living version."""
+    """Return the value. The version must not be a tombstone."""
     begin = _after_revisions(version, _after_key(version))
     end = _after_value(version, begin)
     return version[_after_number(version, begin + 1) : end] if end > begin else b""
 
 
 def read_version(version: bytes) -> KeyValue:
-    """Return all that it says."""
+    """Decode all fields of a version."""
     created = _after_key(version)
     key = version[_key_begin(version) : created]
     if version[created] != KEY_VALUE_CREATE_REVISION_BYTE:
@@ -162,7 +163,7 @@ def read_version(version: bytes) -> KeyValue:
 
 
 def read_marks(version: bytes) -> tuple[bytes, int, int, int]:
-    """Return key, mod_revision, version and lease: all that a restart asks of a million of them."""
+    """Return (key, mod_revision, version, lease), the fields needed to load a snapshot."""
     created = _after_key(version)
     key = version[_key_begin(version) : created]
     if version[created] != KEY_VALUE_CREATE_REVISION_BYTE:
@@ -175,7 +176,7 @@ def read_marks(version: bytes) -> tuple[bytes, int, int, int]:
 
 
 def key_of(version: bytes) -> bytes:
-    """Return its key."""
+    """Return the version's key."""
     if version[1] < 0x80:
         at = 4
     elif version[2] < 0x80:
@@ -189,7 +190,7 @@ def key_of(version: bytes) -> bytes:
 
 
 def without_value(version: bytes) -> bytes:
-    """Return it as it is told when only keys are asked for."""
+    """Return the version without its value, for `keys_only`."""
     begin = _after_revisions(version, _after_key(version))
     end = _after_value(version, begin)
     if end == begin:
@@ -201,12 +202,12 @@ def without_value(version: bytes) -> bytes:
 
 
 def without_head(version: bytes) -> bytes:
-    """Return the KeyValue alone, without tag and length."""
+    """Return the bare KeyValue message, without tag and length."""
     return version[_after_number(version, 1) :]
 
 
 def each_version(data: bytes) -> Iterator[bytes]:
-    """Yield the versions that `data` is made of, one after the other."""
+    """Yield each version from a concatenation of versions."""
     at = 0
     while at < len(data):
         end = _after_number(data, at + 1) + _number(data, at + 1)
@@ -215,33 +216,33 @@ def each_version(data: bytes) -> Iterator[bytes]:
 
 
 def _key_begin(version: bytes) -> int:
-    """Return where the key's bytes begin."""
+    """Return the offset of the key."""
     return _after_number(version, _after_number(version, 1) + 1)
 
 
 def _after_key(version: bytes) -> int:
-    """Return where the fields after the key begin."""
+    """Return the offset of the first field after the key."""
     at = 3 if version[1] < 0x80 else _after_number(version, 2) + 1
     size = version[at]
     return at + 1 + size if size < 0x80 else _after_number(version, at) + _number(version, at)
 
 
 def _after_revisions(version: bytes, at: int) -> int:
-    """Return where the three numbers that begin at `at` end."""
+    """Return the offset after the three numeric fields that start at `at`."""
     for _ in range(3):
         at = _after_number(version, at + 1)
     return at
 
 
 def _after_value(version: bytes, at: int) -> int:
-    """Return where the value that may begin at `at` ends."""
+    """Return the offset after the optional value field at `at`."""
     if at == len(version) or version[at] != KEY_VALUE_VALUE_BYTE:
         return at
     return _after_number(version, at + 1) + _number(version, at + 1)
 
 
 def _lease_at(version: bytes, at: int) -> int:
-    """Return the lease that may begin at `at`, 0 for none."""
+    """Return the optional lease field at `at`, or 0 if it is absent."""
     lease = _number(version, at + 1) if at < len(version) else 0
     return lease - (1 << 64) if lease >> 63 else lease
 

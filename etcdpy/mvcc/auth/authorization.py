@@ -1,7 +1,7 @@
-"""What a request needs, and whether whoever asks may do it: the one walk for reads and writes.
+"""Checks a user's permissions for a request, for both reads and writes.
 
-It goes over all branches and depths of a transaction, also those that are not taken.
-Source: the v3 API's page on users, "Who may call what" and "Rights on keys".
+The check covers every branch of a transaction at every depth, including branches that do not run.
+Source: spec/v3/auth.md, "Who may call what" and "Rights on keys".
 """
 
 from collections.abc import Iterator
@@ -23,18 +23,18 @@ from etcdpy.pb.txn import TxnRequest
 
 
 class Access(NamedTuple):
-    """Keys that a request reads, or writes."""
+    """A key range that a request reads or writes."""
 
     interval: KeyInterval
     is_write: bool
 
 
 def authorize(store: Store, command: Command, slice_: Slice) -> Work[None] | None:
-    """Refuse a command of somebody who may not have it done, where there is authentication.
+    """Check the permissions for a command. Call this only if authentication is enabled.
 
-    A lease may have any number of keys, and whoever uses it must be allowed to write them all.
-    Then the rest of the check is returned, to be finished before the store is changed.
-    Raises: RefusedError, as does the returned work.
+    Using a lease requires write permission on all of its keys, of which there can be many. In that
+    case the rest of the check is returned as work, which must finish before the store is changed.
+    Raises: V3Error if permission is denied. The returned work can raise it too.
     """
     request = command.request
     if isinstance(request, UserRequest):
@@ -49,9 +49,9 @@ def authorize(store: Store, command: Command, slice_: Slice) -> Work[None] | Non
 
 
 def authorize_request(store: Store, request: Request, user: bytes, auth_revision: int) -> None:
-    """Refuse what somebody may not do with keys, without yielding.  Raises: RefusedError.
+    """Check a user's key permissions for a request, without yielding. Raises: V3Error.
 
-    Who asks for nothing that needs a right need not be anybody.
+    A request that accesses no keys is allowed even for an anonymous caller.
     """
     leases = _check_intervals(store, request, user, auth_revision)
     if leases:
@@ -65,9 +65,9 @@ def _check_intervals(
 ) -> list[Lease]:
     """Check the keys that a request names; return the leases whose keys remain to be checked.
 
-    Raises: RefusedError.
+    Raises: V3Error if permission is denied.
     """
-    leases: dict[int, Lease] = {}  # each once, however many puts name it
+    leases: dict[int, Lease] = {}  # by ID, so that a lease used by many puts is checked once
     for access in _accesses_of(store, request):
         permissions = store.users.permissions_of(user, auth_revision)
         if permissions.is_root:
@@ -83,7 +83,7 @@ def _check_intervals(
 
 
 def _check_leases(leases: list[Lease], writable: Spans, slice_: Slice) -> Work[None]:
-    """Check that all keys of some leases may be written.  Raises: RefusedError."""
+    """Raise V3Error unless all keys of the leases are writable."""
     for lease in leases:
         keys = iter(lease.keys or ())
         while part := list(islice(keys, slice_.keys)):
@@ -95,7 +95,7 @@ def _check_leases(leases: list[Lease], writable: Spans, slice_: Slice) -> Work[N
 
 
 def _accesses_of(store: Store, request: Request | None) -> Iterator[Access | Lease]:
-    """Yield what a request needs; all keys of a lease count as written."""
+    """Yield the ranges and leases that a request accesses. A lease's keys count as written."""
     if isinstance(request, RangeRequest):
         yield Access(request.interval, False)
     elif isinstance(request, PutRequest):
@@ -114,12 +114,13 @@ def _accesses_of(store: Store, request: Request | None) -> Iterator[Access | Lea
             yield Access(compare.interval, False)
         for operation in (*request.success, *request.failure):
             yield from _accesses_of(store, operation)
-    elif isinstance(request, LeaseRevoke) and not request.term:  # else the leader has judged it
+    # a term means that the leader is expiring the lease
+    elif isinstance(request, LeaseRevoke) and not request.term:
         yield from _lease_with_keys(store, request.id)
 
 
 def _lease_with_keys(store: Store, id_: int) -> Iterator[Lease]:
-    """Yield a lease if it exists and has keys."""
+    """Yield the lease if it exists and has keys."""
     lease = store.leases.find(id_)
     if lease is not None and lease.keys:
         yield lease

@@ -1,6 +1,7 @@
-"""Commands about users, roles and rights; each is refused before it changes anything.
+"""Applies the commands that change users, roles and permissions.
 
-Source: the v3 API's page on users, "Administration".
+Each command is fully checked before it changes anything.
+Source: spec/v3/auth.md, "Administration".
 """
 
 from bisect import insort
@@ -34,7 +35,7 @@ from etcdpy.pb.errors import (
 
 
 class LoginResult(Result):
-    """A login; `index` is that of its entry."""
+    """The result of a login. `index` is the index of its log entry."""
 
     __slots__ = ("index",)
 
@@ -44,7 +45,7 @@ class LoginResult(Result):
 
 
 def administer(store: Store, request: UserRequest, place: EntryPosition) -> Result:
-    """Do what a request says.  Raises: RefusedError."""
+    """Apply a user or role command. Raises: V3Error."""
     users = store.users
     if request.action == Action.LOG_IN:
         _log_in(users, request, place)
@@ -74,14 +75,14 @@ def _role(users: Users, name: bytes) -> list[Permission]:
 
 
 def _log_in(users: Users, request: UserRequest, place: EntryPosition) -> None:
-    """Note a login, if the password that was checked is still the user's."""
+    """Record a login, unless the password has changed since it was checked."""
     _require(users.is_enabled, AUTH_DISABLED)
     user = users.by_name.get(request.user)
     _require(user is not None and user.since == request.since, AUTH_FAILED)
     users.logins.append(Login(request.secret, request.user, place.index, place.term))
 
 
-# Each of these tells whether it has changed anything that counts as a change.
+# Each function below returns whether the auth revision must be incremented.
 
 
 def _enable(users: Users, _request: UserRequest, _index: int) -> bool:

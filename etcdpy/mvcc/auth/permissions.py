@@ -1,8 +1,7 @@
-"""Rights: which keys may be read and written, as roles grant them, and together as a user has them.
+"""Key permissions, as granted to roles and as combined for a user.
 
-What a request needs and what is granted are intervals of the same kind, so that neither can be
-taken for other keys than the other.
-Source: the v3 API's page on users, "Rights on keys".
+Requests and permissions both use `KeyInterval`, so a key range means the same keys in both.
+Source: spec/v3/auth.md, "Rights on keys".
 """
 
 from bisect import bisect_right
@@ -11,14 +10,15 @@ from typing import Final
 
 from etcdpy.pb.interval import KeyInterval
 
-# What is allowed; the numbers are the API's and a disk format.  Any other allows nothing.
+# Permission types. The numbers come from the API and are stored on disk. Any other number grants
+# nothing.
 READ: Final = 0
 WRITE: Final = 1
 READ_WRITE: Final = 2
 
 
 class Permission:
-    """What a role may do with some keys."""
+    """A role's permission on a key range. `grant` is READ, WRITE or READ_WRITE."""
 
     __slots__ = ("grant", "interval", "key", "range_end")
 
@@ -30,7 +30,7 @@ class Permission:
 
 
 class Spans:
-    """Keys that several intervals cover together: `lows` and `highs` ascend and do not touch."""
+    """The union of several key ranges, stored as sorted ranges that neither overlap nor touch."""
 
     __slots__ = ("_highs", "_lows")
 
@@ -41,7 +41,7 @@ class Spans:
             self._add(interval)
 
     def _add(self, interval: KeyInterval) -> None:
-        """Add an interval that begins at or behind the last one's beginning."""
+        """Add a range that does not start before the previously added one."""
         if self._highs:
             last = self._highs[-1]
             if last is None or interval.low <= last:
@@ -52,7 +52,7 @@ class Spans:
         self._highs.append(interval.high)
 
     def cover(self, interval: KeyInterval) -> bool:
-        """Tell whether all keys of an interval are covered; an empty one has none."""
+        """Return whether the whole range is covered. An empty range always is."""
         if interval.is_empty:
             return True
         place = bisect_right(self._lows, interval.low) - 1
@@ -62,15 +62,15 @@ class Spans:
         return high is None or (interval.high is not None and interval.high <= high)
 
     def cover_keys(self, keys: Collection[bytes]) -> bool:
-        """Tell whether each of some keys is covered."""
-        # Usually one span has them all, which is found ten times as fast.
+        """Return whether every one of the keys is covered."""
+        # Usually a single span covers all the keys, and checking that is ten times faster.
         if not keys or self.cover(KeyInterval(min(keys), max(keys) + b"\0")):
             return True
         return all(self.cover(KeyInterval(key)) for key in keys)
 
 
 class UserPermissions:
-    """All that a user may do: `is_root` is everything."""
+    """The combined permissions of a user's roles. `is_root` allows everything."""
 
     __slots__ = ("is_root", "readable", "writable")
 
@@ -85,5 +85,5 @@ class UserPermissions:
         )
 
     def can_read(self, keys: Collection[bytes]) -> bool:
-        """Tell whether each of some keys may be read."""
+        """Return whether the user may read every one of the keys."""
         return self.is_root or self.readable.cover_keys(keys)

@@ -1,7 +1,7 @@
-"""What the log says of users and roles, written by the member that a client has asked.
+"""User and role requests as they are stored in the Raft log.
 
-It has what was decided: of a password bcrypt's text, and of a login the digest of its token, so
-that neither can be read there.
+The member that received the client's request proposes them. They contain bcrypt hashes instead of
+passwords and digests instead of tokens, so the log reveals no credentials.
 """
 
 from enum import IntEnum
@@ -12,7 +12,7 @@ from etcdpy.pb.wire import MalformedError, Reader, bytes_field, number_field
 
 
 class Action(IntEnum):
-    """What is done; the numbers are a disk format."""
+    """The operation of a `UserRequest`. The numbers are stored on disk."""
 
     ENABLE = 1
     DISABLE = 2
@@ -29,10 +29,10 @@ class Action(IntEnum):
 
 
 class UserRequest(Request):
-    """An action, and as much of the rest as it needs.
+    """An auth operation and its arguments. Each action uses only some of the fields.
 
-    `secret` is a hashed password, or the digest of a token; `since` that of the user whose password
-    was checked; `grant` is one of `rights`, if one was given.
+    `secret` is a password hash or a token digest. For a login, `since` is the value of `User.since`
+    when the password was checked. `grant` is a permission type, and is valid if `has_grant` is set.
     """
 
     __slots__ = (
@@ -64,7 +64,7 @@ class UserRequest(Request):
         self.range_end = b""
 
     def encode(self) -> bytes:
-        """Return the message's bytes."""
+        """Return the serialized request."""
         return b"".join(
             (
                 number_field(tags.AUTH_COMMAND_ACTION, self.action),
@@ -82,7 +82,7 @@ class UserRequest(Request):
 
 
 def read_user_request(data: bytes) -> UserRequest:
-    """Return a UserRequest.  Raises: MalformedError."""
+    """Decode a UserRequest. Raises: MalformedError."""
     request, reader, action = UserRequest(Action.ENABLE), Reader(data, "UserRequest"), 0
     while reader.next():
         field = reader.field
@@ -109,7 +109,7 @@ def read_user_request(data: bytes) -> UserRequest:
 
 
 def _read_permission(request: UserRequest, reader: Reader) -> None:
-    """Take a field that is about keys."""
+    """Read one of the fields that describe a permission."""
     field = reader.field
     if field == field_numbers.AUTH_COMMAND_HAS_GRANT:
         request.has_grant = reader.flag("HasGrant")

@@ -1,8 +1,8 @@
-"""Users and roles as state: who there is, what each may do, and since when a login counts.
+"""The replicated state of users and roles.
 
-Only what a log determines is here: which tokens were used of late is each member's own to know.
-What is worked out from users and roles is dropped at each change, and is no part of a snapshot.
-Source: the v3 API's page on users, "Administration".
+Token expiry is not replicated: each member tracks which tokens were used recently. The cache of
+each user's combined permissions is cleared on every change and is not part of a snapshot.
+Source: spec/v3/auth.md, "Administration".
 """
 
 from collections.abc import Iterable, Sequence
@@ -18,19 +18,20 @@ from etcdpy.pb.errors import (
     V3Error,
 )
 
-#: The user without whom there is no authentication, and the role that may do everything.
+#: The name of the user that authentication requires, and of the role that allows everything.
 ROOT: Final = b"root"
 
-# What a record of a snapshot is about; a disk format.
+# Kinds of snapshot records. The numbers are stored on disk.
 _SWITCH: Final = 0
 _ROLE: Final = 1
 _USER: Final = 2
 
 
 class User:
-    """A user; `since` is the index of the entry that set its password: older logins do not count.
+    """A v3 user.
 
-    `hashed` is bcrypt's text, empty where nobody can log in; `roles` ascend.
+    `hashed` is the bcrypt hash, or empty if the user cannot log in with a password. `since` is the
+    index of the entry that set the password; earlier logins are invalid. `roles` is sorted.
     """
 
     __slots__ = ("has_no_password", "hashed", "name", "roles", "since")
@@ -44,7 +45,7 @@ class User:
 
 
 class Login(NamedTuple):
-    """A login that was applied: what its token's digest is, and the entry's index and term."""
+    """An applied login: the digest of its token, the user, and the entry's index and term."""
 
     digest: bytes
     user: bytes
@@ -53,10 +54,11 @@ class Login(NamedTuple):
 
 
 class Users:
-    """Users and roles by name, and whether they are asked for.
+    """Users and roles by name, and whether authentication is enabled.
 
-    `revision` counts the changes.  `since` is the index of the entry that turned authentication off
-    last: no login from before counts.  `logins` are those that nobody was told of yet.
+    `revision` is the auth revision, which counts changes. `since` is the index of the entry that
+    last disabled authentication; earlier logins are invalid. `logins` holds the logins that have
+    not yet been passed to the token store.
     """
 
     __slots__ = ("_permissions", "by_name", "is_enabled", "logins", "revision", "roles", "since")
@@ -66,28 +68,28 @@ class Users:
         self.revision = 1
         self.since = 0
         self.by_name: dict[bytes, User] = {}
-        self.roles: dict[bytes, list[Permission]] = {}  # each by key
+        self.roles: dict[bytes, list[Permission]] = {}  # each list is sorted by key
         self.logins: list[Login] = []
         self._permissions: dict[bytes, UserPermissions] = {}
 
     def note_change(self) -> None:
-        """Count a change, and work out anew what follows from users and roles."""
+        """Increment the auth revision and clear the cached permissions."""
         self.revision += 1
         self._permissions.clear()
 
     def is_login_valid(self, user: bytes, index: int) -> bool:
-        """Tell whether a login by the entry at `index` still stands for that user."""
+        """Return whether the user's login at log index `index` is still valid."""
         found = self.by_name.get(user)
         return found is not None and index > max(found.since, self.since)
 
-    # Who may do what
+    # Authorization
 
     def permissions_of(self, user: bytes, auth_revision: int) -> UserPermissions:
-        """Return what somebody may do with keys.
+        """Return the combined key permissions of a user.
 
-        `auth_revision` is the one that a signed token names, 0 for who has none.
-        Raises: RefusedError for nobody, for a token from before the last change, and for who is not
-            known.
+        `auth_revision` is the revision in the caller's signed token, or 0 without such a token.
+        Raises: V3Error for an anonymous caller, a token older than the last change, or an unknown
+            user.
         """
         if not user and not auth_revision:
             raise V3Error(USER_EMPTY)
@@ -105,7 +107,7 @@ class Users:
         return granted
 
     def check_root(self, user: bytes) -> None:
-        """Let only those pass who may do everything.  Raises: RefusedError."""
+        """Raise V3Error if authentication is enabled and the user does not have the root role."""
         if not self.is_enabled:
             return
         if not user:
@@ -119,7 +121,7 @@ class Users:
     # Snapshots
 
     def records(self) -> list[Row]:
-        """Return all as records; nothing where nobody was ever there."""
+        """Return the state as snapshot records, or an empty list if it has never changed."""
         if self.revision == 1:
             return []
         counts = len(self.roles), len(self.by_name)
@@ -136,7 +138,7 @@ class Users:
 
 
 def users_of(records: Iterable[Sequence[Any]]) -> Users:
-    """Return the state that `Users.records` has told.  Raises: ValueError, TypeError."""
+    """Restore the state from the output of `Users.records`. Raises: ValueError, TypeError."""
     found, counts = Users(), [0, 0]
     for kind, *record in records:
         if kind == _SWITCH:

@@ -1,4 +1,4 @@
-"""Commands about leases: grants, revocations and checkpoints."""
+"""Applies the lease commands: grant, revoke and checkpoint."""
 
 from etcdpy.base.machine import EntryPosition
 from etcdpy.mvcc.lease.requests import FencedLeaseRequest, LeaseCheckpoint, LeaseGrant, LeaseRevoke
@@ -10,7 +10,7 @@ from etcdpy.pb.errors import LEASE_EXISTS, LEASE_NOT_FOUND, V3Error
 
 
 def grant(store: Store, request: LeaseGrant, place: EntryPosition) -> Result:
-    """Make a lease.  Raises: RefusedError when there is one of this id."""
+    """Create a lease. Raises: V3Error if the ID is in use."""
     if store.leases.find(request.id) is not None:
         raise V3Error(LEASE_EXISTS)
     store.leases.add(Lease(request.id, request.ttl_s, place.index))
@@ -18,11 +18,12 @@ def grant(store: Store, request: LeaseGrant, place: EntryPosition) -> Result:
 
 
 def revoke(store: Store, request: LeaseRevoke, place: EntryPosition, slice_: Slice) -> Work[Result]:
-    """End a lease; its keys go in the next revision, in order.  Raises: RefusedError."""
+    """Remove a lease and delete its keys in one revision, in key order. Raises: V3Error."""
     get_fenced_lease(store, request, place)
     keys = yield from sort(store.leases.keys_of(request.id), slice_, bytes)
     for key in keys:
-        previous = store.live.find(key)  # watchers that want `prev_kv` get a copy of it
+        # watchers that want `prev_kv` get a copy, so its size counts
+        previous = store.live.find(key)
         store.delete(key)
         if slice_.spend(weight_of(previous or b"")):
             yield
@@ -31,13 +32,16 @@ def revoke(store: Store, request: LeaseRevoke, place: EntryPosition, slice_: Sli
 
 
 def checkpoint(store: Store, request: LeaseCheckpoint, place: EntryPosition) -> Result:
-    """Note what is left of a lease.  Raises: RefusedError."""
+    """Record the remaining TTL of a lease. Raises: V3Error."""
     get_fenced_lease(store, request, place).remaining_s = request.remaining_s
     return Result(store.revision)
 
 
 def get_fenced_lease(store: Store, request: FencedLeaseRequest, place: EntryPosition) -> Lease:
-    """Return the lease that was meant.  Raises: RefusedError if the judgement does not count."""
+    """Return the lease that a request names.
+
+    Raises: V3Error if the lease does not exist, or the request's term or grant index is stale.
+    """
     lease = store.leases.find(request.id)
     if lease is None:
         raise V3Error(LEASE_NOT_FOUND)

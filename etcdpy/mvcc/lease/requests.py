@@ -1,6 +1,7 @@
-"""What the log says of leases, written by the leader or by the member that a client has asked.
+"""Lease requests as they are stored in the Raft log.
 
-Source: the v3 API's page on leases, and "Who decides" there.
+They are proposed by the leader, or by the member that received the client's request.
+Source: spec/v3/lease.md section 3.
 """
 
 from typing import Final
@@ -9,12 +10,12 @@ from etcdpy.pb import field_numbers, tags
 from etcdpy.pb.base import Request
 from etcdpy.pb.wire import Reader, number_field
 
-#: Seconds; so that no sum of times can overflow.
+#: The maximum TTL. It keeps sums of times from overflowing.
 TTL_MAX_S: Final = 9_000_000_000
 
 
 class LeaseGrant(Request):
-    """A new lease, whose id and time to live were chosen by who proposes it."""
+    """A request to create a lease. The proposing member has already chosen the ID and the TTL."""
 
     __slots__ = ("id", "ttl_s")
 
@@ -24,16 +25,17 @@ class LeaseGrant(Request):
         self.ttl_s = ttl_s
 
     def encode(self) -> bytes:
-        """Return the message's bytes."""
+        """Return the serialized request."""
         ttl = number_field(tags.LEASE_GRANT_REQUEST_TTL, self.ttl_s)
         return ttl + number_field(tags.LEASE_GRANT_REQUEST_ID, self.id)
 
 
 class FencedLeaseRequest(Request):
-    """A lease that the leader has judged: in which term, and as granted by which entry.
+    """A lease request that is valid only in one term and for one grant of the lease.
 
-    It counts only while both are still so: a deposed leader hands on what it had proposed, and an
-    id may have been granted anew.  Both are 0 where a client has asked.
+    The leader sets `term` and `granted_index` on its own requests. They are needed because a
+    deposed leader forwards its pending proposals, and because a lease ID can be granted again. Both
+    are 0 in a client's request.
     """
 
     __slots__ = ("granted_index", "id", "term")
@@ -45,7 +47,7 @@ class FencedLeaseRequest(Request):
         self.granted_index = granted_index
 
     def encode(self) -> bytes:
-        """Return the message's bytes."""
+        """Return the serialized request."""
         return b"".join(
             (
                 number_field(tags.LEASE_COMMAND_ID, self.id),
@@ -56,13 +58,13 @@ class FencedLeaseRequest(Request):
 
 
 class LeaseRevoke(FencedLeaseRequest):
-    """A lease that ends, with its keys."""
+    """A request to remove a lease and delete its keys."""
 
     __slots__ = ()
 
 
 class LeaseCheckpoint(FencedLeaseRequest):
-    """What is left of a long lease, for the next leader; 0 is all of it."""
+    """Records the remaining TTL of a long lease for the next leader. 0 means the full TTL."""
 
     __slots__ = ("remaining_s",)
 
@@ -76,12 +78,12 @@ class LeaseCheckpoint(FencedLeaseRequest):
         self.remaining_s = remaining_s
 
     def encode(self) -> bytes:
-        """Return the message's bytes."""
+        """Return the serialized request."""
         return super().encode() + number_field(tags.LEASE_COMMAND_REMAINING, self.remaining_s)
 
 
 def read_lease_grant(data: bytes) -> LeaseGrant:
-    """Return a LeaseGrant.  Raises: MalformedError."""
+    """Decode a LeaseGrant. Raises: MalformedError."""
     request, reader = LeaseGrant(), Reader(data, "LeaseGrantRequest")
     while reader.next():
         if reader.field == field_numbers.LEASE_GRANT_REQUEST_TTL:
@@ -95,21 +97,21 @@ def read_lease_grant(data: bytes) -> LeaseGrant:
 
 
 def read_lease_revoke(data: bytes) -> LeaseRevoke:
-    """Return a LeaseRevoke.  Raises: MalformedError."""
+    """Decode a LeaseRevoke. Raises: MalformedError."""
     request = LeaseRevoke()
     _read_fenced(request, data)
     return request
 
 
 def read_lease_checkpoint(data: bytes) -> LeaseCheckpoint:
-    """Return a LeaseCheckpoint.  Raises: MalformedError."""
+    """Decode a LeaseCheckpoint. Raises: MalformedError."""
     request = LeaseCheckpoint()
     request.remaining_s = _read_fenced(request, data)
     return request
 
 
 def _read_fenced(request: FencedLeaseRequest, data: bytes) -> int:
-    """Set the fields that all judgements have, and return the fourth."""
+    """Decode the common fields into `request`, and return the remaining TTL (field 4)."""
     reader, remaining_s = Reader(data, "LeaseRevokeRequest"), 0
     while reader.next():
         field = reader.field

@@ -1,6 +1,6 @@
-"""Leases as state: which there are, and the keys that go with each.
+"""The replicated state of leases: their TTLs and attached keys.
 
-When one ends is the leader's judgement, by its clock; here is only what a log determines.
+Expiry times are not part of it. The leader tracks them with its own clock (`v3/lease/lessor.py`).
 """
 
 from collections.abc import Collection, Iterator
@@ -10,14 +10,14 @@ from etcdpy.pb.interval import KeyInterval
 
 
 class Lease:
-    """A lease as it was granted.
+    """A granted lease.
 
-    `granted_index` is that of the entry that granted it: an id may be granted anew, and who judges
-    a lease names the one that it means.  `remaining_s` is what the leader has said to be left of a
-    long one, 0 when it has said nothing since it was granted or renewed.
+    `granted_index` is the index of the log entry that granted it, which tells apart leases that
+    reuse an ID. `remaining_s` is the remaining TTL at the last checkpoint, or 0 if there has been
+    no checkpoint since the grant or the last renewal.
 
-    `covered_by` is a cache and no part of the replicated state: spans that are known to cover all
-    of `keys`, so that a user's next permission check need not go over them again.
+    `covered_by` is a cache and is not replicated. It holds permitted ranges that are known to cover
+    all of `keys`, so that the user's next permission check can skip the keys.
     """
 
     __slots__ = ("covered_by", "granted_index", "id", "keys", "remaining_s", "ttl_s")
@@ -27,14 +27,15 @@ class Lease:
         self.ttl_s = ttl_s
         self.granted_index = granted_index
         self.remaining_s = remaining_s
-        self.keys: set[bytes] | None = None  # most have none or few: a set takes 200 bytes
+        # None while empty, because an empty set takes 200 bytes
+        self.keys: set[bytes] | None = None
         self.covered_by: Spans | None = None
 
 
 class Leases:
-    """Leases by id; every id but 0 is one like any other.
+    """All leases by ID. Any ID other than 0 is valid.
 
-    `changed` are those that were granted or have ended and of which nobody was told yet.
+    `changed` lists the leases that were granted or revoked since the lessor was last notified.
     """
 
     __slots__ = ("_leases", "changed")
@@ -50,21 +51,21 @@ class Leases:
         return iter(self._leases.values())
 
     def find(self, id_: int) -> Lease | None:
-        """Return a lease, None when there is none of this id."""
+        """Return the lease with this ID, or None."""
         return self._leases.get(id_)
 
     def add(self, lease: Lease) -> None:
-        """Take a lease whose id is free."""
+        """Add a lease whose ID is not in use."""
         self._leases[lease.id] = lease
         self.changed.append(lease)
 
     def remove(self, id_: int) -> None:
-        """Forget a lease."""
+        """Remove a lease."""
         lease = self._leases.pop(id_)
         self.changed.append(lease)
 
     def attach(self, id_: int, key: bytes) -> None:
-        """Have `key` go with a lease that exists."""
+        """Attach `key` to an existing lease."""
         lease = self._leases[id_]
         if lease.keys is None:
             lease.keys = set()
@@ -73,7 +74,7 @@ class Leases:
             lease.covered_by = None
 
     def detach(self, id_: int, key: bytes) -> None:
-        """Have `key` stay when that lease ends."""
+        """Detach `key` from a lease, so that the key outlives it."""
         lease = self._leases.get(id_)
         if lease is not None and lease.keys is not None:
             lease.keys.discard(key)
@@ -81,6 +82,6 @@ class Leases:
                 lease.keys = None
 
     def keys_of(self, id_: int) -> Collection[bytes]:
-        """Return the keys that go with a lease, in no order."""
+        """Return the keys attached to a lease, in arbitrary order."""
         lease = self._leases.get(id_)
         return () if lease is None or lease.keys is None else lease.keys

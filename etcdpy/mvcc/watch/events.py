@@ -1,4 +1,4 @@
-"""News: what watchers have to hear, and how a change becomes news for those whom it concerns."""
+"""Encodes changes as watch events, and collects them in batches."""
 
 from typing import Final
 
@@ -10,16 +10,16 @@ from etcdpy.pb.requests import EVENT_DELETE
 from etcdpy.pb.tags import EVENT_PREV_KV, EVENT_TYPE, WATCH_RESPONSE_EVENTS
 from etcdpy.pb.wire import number_field, read_varint, varint
 
-#: An event's first field where the key was deleted; it is missing for a put.
+#: The `type` field of a DELETE event. A PUT event omits it.
 _DELETED: Final = number_field(EVENT_TYPE, EVENT_DELETE)
 
 
 class EventBatch:
-    """What some watchers have to hear: `events`, each as field 11 of a WatchResponse.
+    """Events for a set of watchers, each encoded as the `events` field of a WatchResponse.
 
-    `revision` is for the header.  The events are all that the revisions `[since, until)` have for
-    these watchers.  Where `compacted` is not 0 there are none, and the watchers have ended: what
-    was to come next is compacted up to there.
+    The batch has all of the watchers' events in the revisions `[since, until)`. `revision` goes
+    into the response header. If `compacted` is not 0, the batch has no events and cancels the
+    watchers, because the history that they need is compacted up to that revision.
     """
 
     __slots__ = ("compacted", "events", "revision", "since", "until", "watchers")
@@ -34,10 +34,12 @@ class EventBatch:
 
 
 def distribute(index: GroupIndex, store: Store, version: bytes) -> list[WatcherGroup]:
-    """Give a change to those whom it concerns, and return them; it is encoded once for all.
+    """Append the event for a change to every matching group, and return those groups.
 
-    `store` has the change in its next revision or in its history.  Raises: NotAtHandError before
-    anybody has it, if it is old and somebody wishes the version before it.
+    The event is encoded once and shared. The change must be in the uncommitted revision of `store`
+    or in its history.
+    Raises: NotAtHandError if a group wants `prev_kv` and that version is not in memory. No group
+        has been changed in that case.
     """
     found = index.find(key_of(version))
     if not found:
@@ -62,7 +64,7 @@ def distribute(index: GroupIndex, store: Store, version: bytes) -> list[WatcherG
 
 
 def new_event(version: bytes, prev_kv: bytes | None, *, is_tombstone: bool) -> bytes:
-    """Return an event as field 11 of a WatchResponse; `prev_kv` is the version before it."""
+    """Encode an event as the `events` field of a WatchResponse."""
     if prev_kv is None and not is_tombstone:
         return WATCH_RESPONSE_EVENTS + varint(len(version)) + version
     parts = [_DELETED, version] if is_tombstone else [version]
@@ -72,13 +74,13 @@ def new_event(version: bytes, prev_kv: bytes | None, *, is_tombstone: bool) -> b
 
 
 def event_revision(event: bytes) -> int:
-    """Return the revision of an event as `new_event` encodes it."""
+    """Return the revision of an event that `new_event` has encoded."""
     at = read_varint(event, 1)[1]
     return mod_revision(event[at + len(_DELETED) if event.startswith(_DELETED, at) else at :])
 
 
 def _find_prev_kv(store: Store, version: bytes) -> bytes | None:
-    """Return the key's version one revision earlier; none of a new key or of what is compacted."""
+    """Return the key's previous version, or None if the key is new or that version is compacted."""
     kv = read_version(version)
     before = kv.mod_revision - 1
     if kv.version == 1 or before < store.compacted:

@@ -1,9 +1,9 @@
-"""AudienceIndex: the audiences that hear of a key, found without a walk over all of them.
+"""An index that finds the watcher groups for a key without scanning all groups.
 
-Those of a single key are looked up.  The others lie in a search tree, in the order of their lower
-ends, in which each node knows the highest upper end below it: so a key costs a way down for each
-interval that has it.  The tree is balanced by the hashes of the intervals, which nobody outside can
-choose; the order of what is found does not depend on its shape.
+Single-key groups are in a dict. Range groups are in an interval tree, ordered by lower bound, in
+which each node stores the highest upper bound of its subtree. A lookup costs one descent per
+matching range. The tree is a treap whose priorities are the hashes of the ranges, which clients
+cannot choose. The order of the results does not depend on the shape of the tree.
 """
 
 from etcdpy.mvcc.watch.groups import Watcher, WatcherGroup
@@ -11,10 +11,10 @@ from etcdpy.pb.interval import KeyInterval
 
 
 class _Node:
-    """The audiences of one interval.
+    """A tree node with the groups that watch one key range.
 
-    `top` is the highest upper end in its subtree, None if one has no end; `weight` is no lower than
-    those below it.
+    `top` is the highest upper bound in the subtree, or None if a range there is unbounded. `weight`
+    is the treap priority, which is at least that of the children.
     """
 
     __slots__ = ("groups", "interval", "left", "right", "top", "weight")
@@ -28,7 +28,7 @@ class _Node:
         self.top = interval.high
 
     def measure(self) -> None:
-        """Find `top` anew after a change below."""
+        """Recompute `top` after a child has changed."""
         top = self.interval.high
         for below in (self.left, self.right):
             if below is not None and top is not None and (below.top is None or below.top > top):
@@ -37,7 +37,7 @@ class _Node:
 
 
 class GroupIndex:
-    """Audiences by the keys that they hear of."""
+    """Watcher groups, indexed by the keys that they watch."""
 
     __slots__ = ("_root", "_singles")
 
@@ -47,25 +47,25 @@ class GroupIndex:
 
     @property
     def is_empty(self) -> bool:
-        """Whether there is nobody."""
+        """Whether the index has no groups."""
         return self._root is None and not self._singles
 
     def find(self, key: bytes) -> list[WatcherGroup]:
-        """Return the audiences that hear of a key."""
+        """Return the groups that watch a key."""
         found = list(self._singles.get(key, ()))
         if self._root is not None:
             _collect(self._root, key, found)
         return found
 
     def find_matching(self, watcher: Watcher) -> WatcherGroup | None:
-        """Return the audience that hears what `watcher` wants to."""
+        """Return the group with the same key range and options as `watcher`, or None."""
         for group in self._at(watcher.interval):
             if group.options == watcher.options:
                 return group
         return None
 
     def groups(self) -> list[WatcherGroup]:
-        """Return all of them."""
+        """Return all groups."""
         found = [group for groups in self._singles.values() for group in groups]
         nodes = [self._root]
         while nodes:
@@ -76,7 +76,7 @@ class GroupIndex:
         return found
 
     def add(self, group: WatcherGroup) -> None:
-        """File an audience."""
+        """Add a group."""
         interval = group.interval
         if interval.is_single:
             self._singles.setdefault(interval.low, []).append(group)
@@ -89,7 +89,7 @@ class GroupIndex:
         groups.append(group)
 
     def remove(self, group: WatcherGroup) -> None:
-        """Take out an audience that is there."""
+        """Remove a group, which must be in the index."""
         interval = group.interval
         groups = self._at(interval)
         groups.remove(group)
@@ -101,7 +101,7 @@ class GroupIndex:
             self._root = _remove(self._root, interval)
 
     def _at(self, interval: KeyInterval) -> list[WatcherGroup]:
-        """Return the audiences of exactly this interval: the list itself if there are any."""
+        """Return the index's own list of groups for exactly this range, or a new empty list."""
         if interval.is_single:
             return self._singles.get(interval.low, [])
         node = self._root
@@ -111,14 +111,14 @@ class GroupIndex:
 
 
 def _is_before(one: KeyInterval, other: KeyInterval) -> bool:
-    """Tell whether an interval comes before another in the tree: by its lower, then upper end."""
+    """Return whether `one` sorts before `other`, by lower and then upper bound."""
     if one.low != other.low:
         return one.low < other.low
     return one.high is not None and (other.high is None or one.high < other.high)
 
 
 def _collect(node: _Node, key: bytes, found: list[WatcherGroup]) -> None:
-    """Add the audiences in a subtree that hear of `key`, in order."""
+    """Append the groups in a subtree that watch `key` to `found`, in order."""
     if node.top is not None and node.top <= key:
         return
     if node.left is not None:
@@ -131,7 +131,7 @@ def _collect(node: _Node, key: bytes, found: list[WatcherGroup]) -> None:
 
 
 def _insert(root: _Node | None, node: _Node) -> _Node:
-    """Return a subtree with a new node."""
+    """Insert a node into a subtree and return the new root."""
     if root is None:
         return node
     if node.weight > root.weight:
@@ -147,7 +147,7 @@ def _insert(root: _Node | None, node: _Node) -> _Node:
 
 
 def _split(root: _Node | None, interval: KeyInterval) -> tuple[_Node | None, _Node | None]:
-    """Return what comes before an interval, and what comes after it."""
+    """Split a subtree into the nodes before `interval` and those after it."""
     if root is None:
         return None, None
     if _is_before(root.interval, interval):
@@ -160,7 +160,7 @@ def _split(root: _Node | None, interval: KeyInterval) -> tuple[_Node | None, _No
 
 
 def _remove(root: _Node | None, interval: KeyInterval) -> _Node | None:
-    """Return a subtree without the node of an interval, which is there."""
+    """Remove the node of `interval`, which must exist, and return the new root."""
     assert root is not None
     if root.interval == interval:
         return _merge(root.left, root.right)
@@ -173,7 +173,7 @@ def _remove(root: _Node | None, interval: KeyInterval) -> _Node | None:
 
 
 def _merge(before: _Node | None, after: _Node | None) -> _Node | None:
-    """Return one subtree of two."""
+    """Merge two subtrees and return the new root."""
     if before is None or after is None:
         return before or after
     if before.weight > after.weight:

@@ -1,23 +1,24 @@
-"""Watchers, and audiences: watchers that hear the same.
+"""Watchers, and groups of watchers that receive the same events.
 
-Changes are matched and encoded for an audience, not for each of its watchers.
+A change is matched and encoded once per group instead of once per watcher.
 """
 
 from typing import Final
 
 from etcdpy.pb.interval import KeyInterval
 
-#: What a watcher wishes, added up.
+#: Watcher options, combined as bit flags.
 NO_PUTS: Final = 1
 NO_DELETES: Final = 2
-WITH_PREV_KV: Final = 4  # the version before comes along
+WITH_PREV_KV: Final = 4  # events include the previous version of the key
 
 
 class Watcher:
-    """Who hears of an interval's changes from revision `since` on; `owner` is its stream's.
+    """A watch on a key range, from revision `since` on.
 
-    It is a position and no queue.  While it `is_synced` it hears of each revision at once, and
-    `since` is only where that began.
+    A watcher stores only its position in the history and has no event queue. While `is_synced` is
+    true, it receives each revision as it is committed and `since` is not advanced. `owner` is
+    opaque here; the watch stream uses it to route events.
     """
 
     __slots__ = ("group", "interval", "is_synced", "options", "owner", "since")
@@ -25,7 +26,7 @@ class Watcher:
     def __init__(
         self, interval: KeyInterval, since: int = 0, options: int = 0, owner: object = None
     ) -> None:
-        """`since` 0 is the next revision."""
+        """A `since` of 0 means the next revision."""
         self.interval = interval
         self.since = since
         self.options = options
@@ -35,10 +36,10 @@ class Watcher:
 
 
 class WatcherGroup:
-    """Watchers of one interval that have the same wishes and are at the same revision.
+    """A group of watchers with the same key range, options and revision.
 
-    `events` are those of the `revisions` revisions from `since` on that have any for them; `next`
-    is the first revision that was not looked through for them.
+    `events` holds the events collected from revision `since` on, and `revisions` counts the
+    revisions that contributed to them. `next` is the first revision that has not been scanned.
     """
 
     __slots__ = (
@@ -55,17 +56,17 @@ class WatcherGroup:
     def __init__(self, interval: KeyInterval, options: int, since: int) -> None:
         self.interval = interval
         self.options = options
-        self.watchers: dict[Watcher, None] = {}  # in the order in which they came
+        self.watchers: dict[Watcher, None] = {}  # an ordered set, oldest first
         self.reset(since)
 
     def add(self, watcher: Watcher) -> None:
-        """Take a watcher who is where this audience is."""
+        """Add a watcher that is at the same revision as the group."""
         self.watchers[watcher] = None
         watcher.group = self
-        watcher.interval = self.interval  # an equal one, and a quarter of a watcher's memory
+        watcher.interval = self.interval  # sharing the object saves a quarter of a watcher's memory
 
     def reset(self, since: int) -> None:
-        """Begin anew at a revision, without events."""
+        """Discard the collected events and start again at revision `since`."""
         self.since = self.next = since
         self.events: list[bytes] = []
         self.revisions = 0

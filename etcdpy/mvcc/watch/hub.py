@@ -1,11 +1,13 @@
-"""WatchHub: who is told of what, at once or by and by.
+"""The registry of all watchers, synced and unsynced.
 
-A watcher that is in step hears of each revision when it is settled.  One that is behind is taken
-through the log of changes until it is in step too; it passes from the one to the other at one
-revision, so that there is neither a gap nor a repetition.  Nobody is called: `take_batches` has what
-there is to tell, and that counts as heard.  Who could not pass it on lets the watcher `leave`, and
-has it `watch` again later, from where the news began.
-Source: the v3 API's page on watches.
+A synced watcher receives each revision as it is committed. An unsynced watcher reads the change log
+until it catches up. It then becomes synced at an exact revision, so no event is skipped or
+repeated.
+
+The hub makes no callbacks. The caller collects events with `take_batches`, and they then count as
+delivered. If the caller cannot send a batch, it removes the watcher with `leave` and later calls
+`watch` again, starting at the batch's first revision.
+Source: spec/v3/watch.md.
 """
 
 from collections.abc import Sequence
@@ -26,32 +28,33 @@ class WatchHub:
     def __init__(self, slice_keys: int = SLICE_KEYS) -> None:
         self._synced = SyncedWatchers()
         self._unsynced = UnsyncedWatchers()
-        self._deferred: dict[Watcher, None] = {}  # who came while a revision was being made
+        # watchers added while a revision was being written
+        self._deferred: dict[Watcher, None] = {}
         self._batches: list[EventBatch] = []
         self._slice = Slice(slice_keys)
 
     @property
     def has_batches(self) -> bool:
-        """Whether there is something to tell."""
+        """Whether any event batches are waiting for `take_batches`."""
         return bool(self._batches)
 
     @property
     def has_unsynced(self) -> bool:
-        """Whether `catch_up` has something to do."""
+        """Whether `catch_up` has work to do."""
         return not self._unsynced.is_idle
 
     @property
     def unsynced_count(self) -> int:
-        """How many watchers are behind."""
+        """The number of unsynced watchers."""
         return self._unsynced.count
 
     def take_batches(self) -> list[EventBatch]:
-        """Return what there is to tell, in order, and forget it."""
+        """Remove and return the pending event batches, in order."""
         batches, self._batches = self._batches, []
         return batches
 
     def watch(self, watcher: Watcher, store: Store) -> None:
-        """Have a watcher hear of everything from its `since` on."""
+        """Add a watcher, which receives all events from its `since` revision on."""
         if watcher.since == 0 or (watcher.since < 0 and store.compacted == NEVER):
             watcher.since = store.revision + 1
         if watcher.since <= store.revision:
@@ -60,7 +63,7 @@ class WatchHub:
             self._join(watcher, store.revision + 1)
 
     def leave(self, watcher: Watcher) -> None:
-        """Have a watcher hear nothing any more; harmless when it has ended already."""
+        """Remove a watcher. It is safe to call this for a watcher that is already removed."""
         if watcher.is_synced:
             self._synced.remove(watcher)
         elif watcher.group is not None:
@@ -69,12 +72,12 @@ class WatchHub:
             self._deferred.pop(watcher, None)
 
     def on_changes(self, store: Store, changes: Sequence[bytes]) -> None:
-        """Take the changes that the revision which `store` is making has so far."""
+        """Match the new items of `changes`, the writes so far of the uncommitted revision."""
         if not self._synced.is_idle:
             self._synced.on_changes(store, changes)
 
     def commit(self, revision: int) -> None:
-        """Make news of a revision that has become the present."""
+        """Create the event batches of a revision that is being committed."""
         if self._synced.is_in_progress:
             self._batches += self._synced.commit(revision)
         if self._deferred:
@@ -83,9 +86,9 @@ class WatchHub:
             self._deferred = {}
 
     def catch_up(self, store: Store) -> None:
-        """Do a slice for those who are behind.
+        """Read one slice of history for the unsynced watchers.
 
-        Raises: whatever reading the history raises; call `abandon_catch_up` then.
+        Raises: any error from reading the history. The caller must then call `abandon_catch_up`.
         """
         for watcher in self._unsynced.step(store, self._slice):
             watcher.since = store.revision + 1
@@ -94,20 +97,20 @@ class WatchHub:
         self._unsynced.batches = []
 
     def abandon_catch_up(self) -> list[Watcher]:
-        """Forget the watchers whose history could not be read, and return them to be failed."""
+        """Remove and return the watchers whose history could not be read; the caller fails them."""
         self._batches += self._unsynced.batches
         self._unsynced.batches = []
         return self._unsynced.abandon_piece()
 
     def replace(self, old_store: Store, store: Store) -> None:
-        """Go on with a received store: no position is lowered or raised."""
+        """Move all watchers to a store restored from a snapshot, keeping their positions."""
         late = list(self._deferred)
         self._deferred = {}
         for watcher in (*self._synced.leave(old_store.revision), *self._unsynced.leave(), *late):
             self.watch(watcher, store)
 
     def _join(self, watcher: Watcher, next_revision: int) -> None:
-        """Have a watcher be in step, if that can be now."""
+        """Make a watcher synced, or defer it if its first revision is already partly matched."""
         watcher.group = None
         if self._synced.is_in_progress and watcher.since == next_revision:
             self._deferred[watcher] = None

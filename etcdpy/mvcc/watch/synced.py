@@ -1,4 +1,4 @@
-"""InStep: the watchers who have heard everything, and hear of each revision when it is settled."""
+"""Synced watchers, which are up to date and receive each revision as it is committed."""
 
 from collections.abc import Sequence
 from itertools import chain
@@ -12,28 +12,28 @@ from etcdpy.mvcc.watch.groups import Watcher, WatcherGroup
 
 
 class SyncedWatchers:
-    """Watchers by what they hear, and those who wait for a later revision than the next."""
+    """The groups of synced watchers, and the watchers that start at a future revision."""
 
     __slots__ = ("_index", "_matched", "_seen_count", "_waiting")
 
     def __init__(self) -> None:
         self._index = GroupIndex()
         self._waiting = SortedDict()  # since -> {watcher: None}
-        self._seen_count = 0  # changes of the revision that is being made
-        self._matched: dict[WatcherGroup, None] = {}  # who has events of it
+        self._seen_count = 0  # changes already matched in the revision being written
+        self._matched: dict[WatcherGroup, None] = {}  # groups that have events in that revision
 
     @property
     def is_in_progress(self) -> bool:
-        """Whether some of a revision's changes are heard and not yet all: nobody can join now."""
+        """Whether a revision is partly matched. A watcher added now would miss some events."""
         return self._seen_count > 0
 
     @property
     def is_idle(self) -> bool:
-        """Whether nobody is here."""
+        """Whether there are no synced watchers."""
         return self._index.is_empty and not self._waiting
 
     def add(self, watcher: Watcher, next_revision: int) -> None:
-        """Take a watcher who is to hear `next_revision` first, or a later one."""
+        """Add a watcher that starts at `next_revision` or later."""
         watcher.is_synced = True
         if watcher.since > next_revision:
             self._waiting.setdefault(watcher.since, {})[watcher] = None
@@ -45,7 +45,7 @@ class SyncedWatchers:
         group.add(watcher)
 
     def remove(self, watcher: Watcher) -> None:
-        """Forget a watcher who is here."""
+        """Remove a watcher, which must be synced."""
         watcher.is_synced = False
         group, watcher.group = watcher.group, None
         if group is None:
@@ -59,7 +59,7 @@ class SyncedWatchers:
             self._index.remove(group)
 
     def on_changes(self, store: Store, changes: Sequence[bytes]) -> None:
-        """Take the changes that the revision which `store` is making has so far."""
+        """Match the new items of `changes`, the writes so far of the uncommitted revision."""
         if not self._seen_count:
             for watcher in self._waiting.pop(store.next_revision, ()):
                 self.add(watcher, store.next_revision)
@@ -69,7 +69,7 @@ class SyncedWatchers:
         self._seen_count = len(changes)
 
     def commit(self, revision: int) -> list[EventBatch]:
-        """Return the news of a revision whose changes were all heard."""
+        """Return the event batches of a revision whose changes have all been matched."""
         matched, self._matched, self._seen_count = self._matched, {}, 0
         batches = []
         for group in matched:
@@ -80,7 +80,7 @@ class SyncedWatchers:
         return batches
 
     def leave(self, revision: int) -> list[Watcher]:
-        """Return all who are here, who have heard `revision` last, and forget them."""
+        """Remove and return all watchers, with `since` set to a revision after `revision`."""
         watchers: list[Watcher] = list(chain.from_iterable(self._waiting.values()))
         for group in self._index.groups():
             watchers += group.watchers

@@ -1,8 +1,9 @@
-"""CatchingUp: the watchers who are behind, on their way through the log of changes.
+"""Unsynced watchers, which are behind the store and catch up from the change log.
 
-The way is made in pieces.  Who is in the same piece shares the reading, and is then at the same
-place: so many who are far behind soon go together.  Every other piece is one near the end: who has
-missed little does not wait for who has missed much.
+The log is read in pieces of `PIECE_REVISIONS` revisions. Watchers within the same piece share one
+read and end up at the same revision, so watchers that are far behind soon advance together. Every
+second piece is taken from near the end of the log, so that a watcher that has missed little does
+not wait for those that have missed a lot.
 """
 
 from collections.abc import Iterator, Sequence
@@ -19,37 +20,38 @@ from etcdpy.mvcc.watch.events import EventBatch, distribute
 from etcdpy.mvcc.watch.group_index import GroupIndex
 from etcdpy.mvcc.watch.groups import Watcher, WatcherGroup
 
-#: So many revisions with events are told at once: the API's number.
+#: Maximum number of revisions with events in one batch, as in etcd.
 REVISIONS_MAX: Final = 1_000
-#: What is told at once ends after the revision with which it has so many bytes.
+#: A batch ends after the revision that brings it to this size.
 SIZE_MAX_BYTES: Final = 16 * 1024 * 1024
-#: So many revisions are a piece.
+#: Number of revisions in one piece of the change log.
 PIECE_REVISIONS: Final = 1_000
 
 
 class UnsyncedWatchers:
-    """Audiences by the next revision that is to be looked through for them.
+    """Groups of unsynced watchers, indexed by the next revision to scan for them.
 
-    Those who are there with the same wishes, and have begun at the same revision, are one audience.
+    Groups that reach the same revision are merged if their key range, options and `since` are
+    equal.
     """
 
     __slots__ = ("_active", "_groups", "_is_near", "_work", "batches")
 
     def __init__(self) -> None:
-        self._groups = SortedDict()  # next -> {wishes: audience}
-        self._active: list[WatcherGroup] = []  # those of the piece that is under way
+        self._groups = SortedDict()  # next revision -> {(interval, options, since): group}
+        self._active: list[WatcherGroup] = []  # the groups in the piece that is being read
         self._work: Work[list[WatcherGroup]] | None = None
-        self._is_near = False  # whether the last piece was one near the end
+        self._is_near = False  # whether the previous piece was near the end of the log
         self.batches: list[EventBatch] = []
 
     @property
     def is_idle(self) -> bool:
-        """Whether nobody is behind."""
+        """Whether there are no unsynced watchers."""
         return not self._groups and self._work is None
 
     @property
     def count(self) -> int:
-        """How many are behind."""
+        """The number of unsynced watchers."""
         return sum(len(group.watchers) for group in self._all())
 
     def _all(self) -> Iterator[WatcherGroup]:
@@ -57,21 +59,22 @@ class UnsyncedWatchers:
         return chain(self._active, *filed)
 
     def add(self, watcher: Watcher) -> None:
-        """Take a watcher whose `since` was settled."""
+        """Add a watcher whose `since` has been resolved to an actual revision."""
         group = WatcherGroup(watcher.interval, watcher.options, watcher.since)
         group.add(watcher)
         self._index_group(group)
 
     def remove(self, watcher: Watcher) -> None:
-        """Forget a watcher who is here."""
+        """Remove a watcher, which must be unsynced."""
         assert watcher.group is not None
         del watcher.group.watchers[watcher]
         watcher.group = None
 
     def step(self, store: Store, slice_: Slice) -> list[Watcher]:
-        """Do a slice; return those who have heard all now.  `batches` has what there is to tell.
+        """Run one slice and return the watchers that have caught up.
 
-        Raises: whatever reading the history raises; call `abandon_piece` then.
+        Their events are appended to `batches`.
+        Raises: any error from reading the history. The caller must then call `abandon_piece`.
         """
         if self._work is None:
             self._end_compacted(store)
@@ -86,7 +89,7 @@ class UnsyncedWatchers:
         return []
 
     def abandon_piece(self) -> list[Watcher]:
-        """Forget the watchers of the piece that could not be read, and return them."""
+        """Remove and return the watchers of the piece that could not be read."""
         watchers = [watcher for group in self._active for watcher in group.watchers]
         for watcher in watchers:
             watcher.group = None
@@ -94,7 +97,7 @@ class UnsyncedWatchers:
         return watchers
 
     def leave(self) -> list[Watcher]:
-        """Return all who are here, each with where it has to go on, and forget them."""
+        """Remove and return all watchers, with `since` set to their first unsent revision."""
         watchers = []
         for group in self._all():
             for watcher in group.watchers:
@@ -104,7 +107,7 @@ class UnsyncedWatchers:
         return watchers
 
     def _index_group(self, group: WatcherGroup) -> None:
-        """Put an audience to its next revision, or its watchers to the same audience there."""
+        """Index a group by its next revision, merging it into an equal group if there is one."""
         same = self._groups.setdefault(group.next, {}).setdefault(
             (group.interval, group.options, group.since), group
         )
@@ -113,7 +116,7 @@ class UnsyncedWatchers:
                 same.add(watcher)
 
     def _end_compacted(self, store: Store) -> None:
-        """Tell those whose next revision is compacted what they have, and that this was all."""
+        """Cancel the groups whose next revision is compacted, after flushing their events."""
         while self._groups and self._groups.peekitem(0)[0] < store.compacted:
             for group in self._groups.popitem(0)[1].values():
                 self._flush(group, store.revision)
@@ -123,20 +126,20 @@ class UnsyncedWatchers:
                     watcher.group = None
 
     def _flush(self, group: WatcherGroup, revision: int) -> None:
-        """Make news of an audience's events."""
+        """Move a group's collected events into a batch."""
         if group.events and group.watchers:
             self.batches.append(EventBatch(group, revision))
         group.reset(group.next)
 
     def _choose_piece(self, revision: int) -> int:
-        """Return the revision that the next piece begins with; `revision` is the present one."""
+        """Return the first revision of the next piece. `revision` is the current revision."""
         near = self._groups.bisect_left(revision + 1 - PIECE_REVISIONS)
         self._is_near = not self._is_near and near < len(self._groups)
         first: int = self._groups.peekitem(near if self._is_near else 0)[0]
         return first
 
     def _read_piece(self, store: Store, slice_: Slice) -> Work[list[WatcherGroup]]:
-        """Take all whose way leads through a piece to its end; return them if it is the present."""
+        """Advance the groups in one piece to its end; return them if they have caught up."""
         first = self._choose_piece(store.revision)
         end = min(first + PIECE_REVISIONS, store.revision + 1)
         for place in list(self._groups.irange(first, end, (True, False))):
@@ -156,15 +159,15 @@ class UnsyncedWatchers:
         return caught_up
 
     def _collect(self, store: Store, slice_: Slice, first: int, end: int) -> Work[None]:
-        """Give the travelling audiences their events of the revisions `[first, end)`."""
+        """Add the events of the revisions `[first, end)` to the active groups."""
         index, joined, oldest = GroupIndex(), 0, store.first
         for revision in range(first, end):
             while joined < len(self._active) and self._active[joined].next == revision:
                 index.add(self._active[joined])
                 joined += 1
             matched: dict[WatcherGroup, None] = {}
-            # Generators only where the disk has to be waited for: they doubled the time of a pass
-            # (`benchmarks/v3/resuming.py`).
+            # Use a generator only when the disk must be read. Using one for every revision doubled
+            # the time of a pass (`benchmarks/v3/resuming.py`).
             changes: Sequence[bytes] | None
             try:
                 changes = store.changes_at(revision) if revision >= oldest else ()
@@ -177,7 +180,7 @@ class UnsyncedWatchers:
                     yield
                 for group in groups:
                     matched[group] = None
-                # An event is a copy of its value, and of the previous one.
+                # An event copies the value and possibly the previous value, so count its size.
                 if slice_.spend(weight_of(groups[0].events[-1]) if groups else 1):
                     yield
             for group in matched:
@@ -188,7 +191,7 @@ class UnsyncedWatchers:
 
 
 def _try_distribute(index: GroupIndex, store: Store, version: bytes) -> list[WatcherGroup] | None:
-    """Do `distribute`; return None if it needs an older version that is still being fetched."""
+    """Call `distribute`; return None if a previous version is still being read from disk."""
     try:
         return distribute(index, store, version)
     except NotAtHandError:

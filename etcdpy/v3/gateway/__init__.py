@@ -1,1 +1,5 @@
-"""The v3 API as JSON over HTTP/1: `paths` are served by `gateway`, in the words of `texts`."""
+"""The JSON gateway, which serves the v3 API over HTTP/1 and WebSocket.
+
+`gateway` handles the requests, `paths` maps URL paths to gRPC methods, and `json_codec` converts
+between JSON and protobuf.
+"""

@@ -11,8 +11,8 @@ from typing import Final, NoReturn
 
 from etcdpy.base.gojson.reader import JsonError, Number, Object, Value, parse_prefix
 
-#: A syntax error after more characters is reported by its position: Go's wording for it would
-#: take a second pass, of several seconds for the largest body.
+#: In a longer text, a syntax error is reported only by its position. Producing Go's message needs a
+#: second pass, which takes several seconds for the largest body.
 _EXPLAINED_CHARS_MAX: Final = 64 * 1024
 
 _SPACE: Final = re.compile(r"[ \t\r\n]*")
@@ -25,7 +25,7 @@ _UNEXPECTED_EOF: Final = "unexpected EOF"
 
 
 def parse_values(body: bytes, *, is_stream: bool) -> list[Value]:
-    """Return the values in a body; unless `is_stream`, all after the first one is ignored.
+    """Return the JSON values in a body. Unless `is_stream` is set, only the first is parsed.
 
     Raises: JsonError, with a message for the client.
     """

@@ -1,4 +1,4 @@
-"""Gateway: answers requests of HTTP/1 and JSON by calls of gRPC, in the name of their clients.
+"""Serves HTTP/1 requests with JSON bodies by making gRPC calls with the client's credentials.
 
 Source: spec/v3/gateway.md.
 """
@@ -29,14 +29,14 @@ from etcdpy.v3.gateway.responses import Responses, TruncatedError
 from etcdpy.v3.gateway.slots import CallSlots
 from etcdpy.v3.gateway.streaming import HttpClient, HttpOutput, relay
 
-#: A message has a third less than its JSON, and a value of it needs no more than a few words.
+#: The body limit as a multiple of the message limit. It allows for base64 and for field names.
 _BODY_BYTES_PER_MESSAGE: Final = 2
 
 _METADATA: Final = "grpc-metadata-"
 _TIMEOUT: Final = "Grpc-Timeout"
 _DURATION: Final = re.compile(r"([+-]?[0-9]{1,18})([HMSmun])")
 _UNITS_S: Final = {"H": 3600.0, "M": 60.0, "S": 1.0, "m": 1e-3, "u": 1e-6, "n": 1e-9}
-#: gRPC's own header has eight digits at most.
+#: The `grpc-timeout` header allows at most eight digits.
 _TIMEOUT_COUNT_MAX: Final = 99_999_999
 
 _NOT_FOUND: Final = Status(Code.NOT_FOUND, "Not Found")
@@ -51,19 +51,19 @@ _WITH_NAME: Final = Response(
 
 
 class Gateway:
-    """Serves the paths of `PREFIXES`."""
+    """The HTTP handler for all paths under `PREFIXES`."""
 
     def __init__(self, port: LocalPort, *, calls_max: int, operations_max: int) -> None:
-        """`calls_max` limits the calls of all clients together, `operations_max` a transaction."""
+        """`calls_max` limits concurrent calls, and `operations_max` the size of a transaction."""
         self._port = port
         self._slots = CallSlots(calls_max)
         self._operations_max = operations_max
         self._body_bytes_max = port.message_bytes_max * _BODY_BYTES_PER_MESSAGE
-        self._turn = asyncio.Lock()  # long responses take their slices in the order of arrival
+        self._turn = asyncio.Lock()  # long responses run their slices in order of arrival
         self._is_websocket_loaded = False
 
     async def serve(self, exchange: Exchange) -> None:
-        """Answer a request."""
+        """Handle one HTTP request."""
         client = self._port.connect()
         try:
             await self._serve(exchange, client)
@@ -134,7 +134,7 @@ class Gateway:
             exchange.respond(Response(200, HEADERS, rest))
 
     async def _read(self, exchange: Exchange, kind: type[Message]) -> bytes | None:
-        """Return the client's message, None when it is too long."""
+        """Read the body and return it as a protobuf message, or None if it is too large."""
         body = await exchange.read_body(self._body_bytes_max)
         if len(body) > self._body_bytes_max:
             return None
@@ -164,7 +164,7 @@ def _deadline_of(exchange: Exchange) -> float | None:
 
 
 def _metadata_of(exchange: Exchange, deadline_s: float | None) -> list[Field]:
-    """Return what a client's headers mean to gRPC."""
+    """Convert the client's HTTP headers to gRPC metadata."""
     fields: list[Field] = []
     headers = exchange.head.fields.headers
     token = exchange.head.fields.authorization

@@ -1,4 +1,4 @@
-"""Messages as JSON, and back: the texts that the gateway reads and writes.
+"""Converts the gateway's requests from JSON, and its responses and errors to JSON.
 
 Source: spec/v3/gateway.md sections 1 to 3.
 """
@@ -21,7 +21,7 @@ from etcdpy.http.wire import JSON_TYPE, Response
 from etcdpy.v3.gateway.documents import parse_values
 from etcdpy.v3.gateway.mapping import MappingError, encode_message
 
-#: Of every answer that is no error.
+#: The headers of a successful response.
 HEADERS: Final = JSON_TYPE + b"Grpc-Metadata-Content-Type: application/grpc\r\n"
 
 STATUS_BY_CODE: Final = {
@@ -45,19 +45,19 @@ STATUS_BY_CODE: Final = {
 
 _PHRASES: Final = {one.value: one.phrase for one in HTTPStatus} | {499: "Client Closed Request"}
 
-#: A longer request is read in a thread, and a longer response is written in slices.  This much
-#: takes a few milliseconds if it consists of the shortest keys.
+#: A longer request is parsed in a thread, and a longer response is converted in slices. This much
+#: takes a few milliseconds in the worst case, which is many short keys.
 SHORT_BYTES: Final = 8 * 1024
 
 
 class BadBodyError(ValueError):
-    """A body is no message; the text is for the client."""
+    """The request body is not a valid message. The error text is sent to the client."""
 
 
 async def read_messages_async(
     kind: type[Message], body: bytes, *, is_stream: bool, operations_max: int = sys.maxsize
 ) -> list[bytes]:
-    """Return the same as `read_messages`; others are served while a long body is read."""
+    """Call `read_messages`, in a thread if the body is long."""
     read = partial(read_messages, kind, body, is_stream=is_stream, operations_max=operations_max)
     return read() if len(body) <= SHORT_BYTES else await asyncio.to_thread(read)
 
@@ -65,9 +65,10 @@ async def read_messages_async(
 def read_messages(
     kind: type[Message], body: bytes, *, is_stream: bool, operations_max: int = sys.maxsize
 ) -> list[bytes]:
-    """Return the messages of a body, as gRPC has them: one, unless the client may send more.
+    """Convert a JSON body to serialized protobuf messages: exactly one, unless `is_stream`.
 
-    `operations_max` is the limit for transactions.  Raises: BadBodyError.
+    `operations_max` limits the size of a transaction.
+    Raises: BadBodyError if the body is invalid.
     """
     descriptor = cast(Descriptor, kind.DESCRIPTOR)
     try:
@@ -79,29 +80,29 @@ def read_messages(
 
 
 def write_fields(message: Message) -> list[tuple[str, bytes]]:
-    """Return the name and the JSON of each field that `write_message` shows, in its order."""
+    """Return the name and JSON value of each field, in the order that `write_message` uses."""
     shown = MessageToDict(message, preserving_proto_field_name=True)
     return [(name, _write(value)) for name, value in shown.items()]
 
 
 def write_message(message: Message) -> bytes:
-    """Return the JSON of an answer."""
+    """Return a unary response as JSON."""
     return _write(MessageToDict(message, preserving_proto_field_name=True))
 
 
 def write_result(message: Message) -> bytes:
-    """Return the line of an answer that has more of them."""
+    """Return one response of a stream as a line of JSON."""
     shown = MessageToDict(message, preserving_proto_field_name=True)
     return _write({"result": shown}) + b"\n"
 
 
 def write_error(status: Status) -> bytes:
-    """Return the JSON of an error, with the fields that clients of either generation read."""
+    """Return an error as JSON, with the fields of both the old and the new grpc-gateway."""
     return _write(_describe(status))
 
 
 def write_stream_error(status: Status) -> bytes:
-    """Return the last line of a failed stream, with the fields of both gateway generations."""
+    """Return the last line of a failed stream, with the fields of both grpc-gateway versions."""
     http_code = STATUS_BY_CODE.get(status.code, 500)
     older: dict[str, str | int] = {
         "grpc_code": status.code,
@@ -112,7 +113,7 @@ def write_stream_error(status: Status) -> bytes:
 
 
 def failure(status: Status, *, is_stream: bool = False) -> Response:
-    """Return the whole answer to a call that has failed before anything was sent."""
+    """Return the HTTP response for a call that failed before anything was sent."""
     body = write_stream_error(status) if is_stream else write_error(status)
     return Response(STATUS_BY_CODE.get(status.code, 500), JSON_TYPE, body)
 

@@ -21,8 +21,8 @@ from etcdpy.pb.rpc_pb2 import TxnRequest
 from etcdpy.pb.txn import NESTING_MAX
 from etcdpy.pb.wire import SIZED, VARINT, sized, tag_of, varint
 
-#: Only transactions nest without end, two messages for each level.  The KV service rejects deeper
-#: ones too, but this module would run out of stack first.
+#: Only transactions can nest without limit, with two messages per level. The KV service also
+#: rejects deeper nesting, but this module would overflow the stack first.
 _DEPTH_MAX: Final = 2 * NESTING_MAX + 2
 #: How much of an invalid value an error message repeats.
 _SHOWN_CHARS_MAX: Final = 64
@@ -39,17 +39,17 @@ class MappingError(ValueError):
 
 
 class _Field(NamedTuple):
-    """What the conversion needs of a field descriptor, whose attributes are slow to read."""
+    """A copy of the needed attributes of a field descriptor, which are slow to read."""
 
     name: str
     number: int
     tag: bytes
     type_name: str
     is_repeated: bool
-    oneof: str  # empty if it is in none
+    oneof: str  # empty if the field is not part of a oneof
     message: Descriptor | None
     enum: Mapping[str, int] | None
-    read: Callable[[Value], int | bytes | None] | None  # for all but messages
+    read: Callable[[Value], int | bytes | None] | None  # None for message fields
 
 
 def encode_message(kind: Descriptor, value: Value, operations_max: int, depth: int = 0) -> bytes:

@@ -1,4 +1,4 @@
-"""The paths of the gateway, and which method each stands for.
+"""Maps the gateway's URL paths to gRPC methods.
 
 Source: spec/v3/gateway.md section 1.
 """
@@ -9,12 +9,12 @@ from google.protobuf.message import Message
 
 from etcdpy.pb import election_pb2, lock_pb2, rpc_pb2
 
-#: What all paths begin with: the second was its name before etcd 3.4.
+#: The path prefixes. `/v3beta` was the prefix before etcd 3.4.
 PREFIXES: Final = (b"/v3", b"/v3beta")
 
 
 class Target(NamedTuple):
-    """A method with its messages; `is_stream` says that any number of answers may come."""
+    """A gRPC method and its message types. `is_stream` is set if the response is a stream."""
 
     path: str
     request: type[Message]
@@ -23,12 +23,12 @@ class Target(NamedTuple):
 
     @property
     def is_client_stream(self) -> bool:
-        """Whether a client may send any number of messages too."""
+        """Whether the client may send a stream of requests."""
         return self.request in (rpc_pb2.WatchRequest, rpc_pb2.LeaseKeepAliveRequest)
 
 
 def _etcd(service: str, method: str, messages: str = "", *, is_stream: bool = False) -> Target:
-    """Return a method whose messages are called as it is, or as `messages` says."""
+    """Return a method whose message types are named after `messages`, or else after the method."""
     request, response = (
         getattr(rpc_pb2, f"{messages or method}{end}") for end in ("Request", "Response")
     )
@@ -111,6 +111,6 @@ TARGETS: Final[dict[str, Target]] = {
 
 
 def find_target(path: bytes) -> Target | None:
-    """Return what a path of a request stands for."""
+    """Return the method for a URL path, or None."""
     _, _, name = path[1:].partition(b"/")
     return TARGETS.get(name.decode("latin-1"))

@@ -1,10 +1,11 @@
-"""Responses of a gRPC call as JSON, converted piece by piece while they arrive.
+"""Converts the responses of a gRPC call to JSON, piece by piece as they arrive.
 
-A range can have hundreds of megabytes.  Protobuf and `json` hold the interpreter for as long as
-they work on one message, also in a thread, so they only ever get a few fields at a time.  Nothing
-is read before the client has taken the previous piece: HTTP/2's window then stops the service.
-The result equals `texts.write_message` of the whole message, provided that the fields come in the
-order of their numbers, which is how all services write them.
+A range response can be hundreds of megabytes. Protobuf and `json` hold the GIL while they process a
+message, even in a thread, so they are given only a few fields at a time. The next piece is not read
+until the client has received the previous one, so HTTP/2 flow control pauses the service.
+
+The output equals `json_codec.write_message` of the whole message, provided that the fields arrive
+in order of their numbers. All services write them in that order.
 Source: spec/v3/gateway.md section 2.
 """
 
@@ -24,9 +25,9 @@ from etcdpy.v3.gateway.json_codec import SHORT_BYTES, write_fields, write_messag
 
 #: How much of a long value is encoded at a time.  Base64 adds no padding to a multiple of three.
 VALUE_PIECE_BYTES: Final = 3 * 64 * 1024
-#: Base64 takes less time for this many bytes than protobuf's JSON takes for one byte of short keys.
+#: Base64 encodes this many bytes faster than protobuf converts one byte of short keys to JSON.
 _VALUE_BYTES_PER_BYTE: Final = VALUE_PIECE_BYTES // SHORT_BYTES
-#: A tag followed by a number or a length is never longer.
+#: The maximum size of a tag followed by a number or a length.
 _FIELD_HEAD_BYTES_MAX: Final = 15
 
 
@@ -35,26 +36,28 @@ class TruncatedError(Exception):
 
 
 class Output(Protocol):
-    """The client's side of a response that is sent in parts."""
+    """The destination of a response that is sent in parts."""
 
     def send_part(self, part: bytes) -> None:
-        """Send a part of a response that is not its last one."""
+        """Send a part of a response, other than the last."""
 
     async def ready(self) -> None:
-        """Wait while the client does not read."""
+        """Wait until the client is ready for more data."""
 
 
 class Responses:
-    """The responses of one call: while `has_next`, call `convert`."""
+    """The responses of one call. Call `convert` each time `has_next` returns True."""
 
     def __init__(self, stream: Stream, output: Output, turn: asyncio.Lock) -> None:
-        """`stream` is a raw one.  Calls that share `turn` share one slice per loop iteration."""
+        """`stream` must be a raw stream. Calls that share `turn` run one slice per loop
+        iteration.
+        """
         self._stream = stream
         self._output = output
         self._turn = turn
         self._input = bytearray()
         self._parts: list[bytes] = []  # JSON that has not been sent
-        self._spent_bytes = 0  # converted since the loop last served others
+        self._spent_bytes = 0  # bytes converted since the last yield to the event loop
 
     async def has_next(self) -> bool:
         """Wait until another response begins; return False when the call has ended instead."""
@@ -65,13 +68,15 @@ class Responses:
         return True
 
     async def convert(self, kind: type[Message], *, is_stream: bool) -> bytes:
-        """Send all parts of the next response but the last, and return that one.
+        """Convert the next response. Send every part except the last, which is returned.
 
-        A short response has only one part.  Raises: TruncatedError.
+        A short response has only one part.
+        Raises: TruncatedError if the call ends in the middle of the response.
         """
         prefix = self._take(PREFIX_BYTES)
         size = int.from_bytes(prefix[1:], "big")
-        is_compressed = prefix[0] != 0  # by request, through metadata; only short messages are
+        # a client can request this in metadata; only short messages are compressed
+        is_compressed = prefix[0] != 0
         if size <= SHORT_BYTES or is_compressed:
             await self._fill(size)
             reader = MessageReader(MESSAGE_BYTES_MAX, is_gzip=True)
@@ -115,7 +120,7 @@ class Responses:
         number, begin, end = find_field(self._input, 0)
         field = kind.DESCRIPTOR.fields_by_number[number]
         if field.type not in (FieldDescriptor.TYPE_MESSAGE, FieldDescriptor.TYPE_BYTES):
-            await self._fill(end)  # a name or a URL, which one request has brought
+            await self._fill(end)  # a name or URL, so the request size limit applies to it
             await self._convert_batch(kind, end, members)
             return end
         del self._input[:begin]
@@ -138,7 +143,7 @@ class Responses:
         self._parts.append(b'"')
 
     async def _spend(self, size: int) -> None:
-        """Count work that is about to be done; wait first if it does not fit into the slice."""
+        """Count the work that comes next, and yield first if it does not fit into the slice."""
         self._spent_bytes += size
         if self._spent_bytes <= SHORT_BYTES:
             return
@@ -169,12 +174,12 @@ class Responses:
 
 
 class _Members:
-    """Writes the names, commas and brackets of one JSON object, whose lists come in portions."""
+    """Writes the names, commas and brackets of a JSON object whose lists arrive in parts."""
 
     def __init__(self, parts: list[bytes]) -> None:
         self._parts = parts
-        self._name = ""  # of the member that was begun last
-        self._closing = b""  # what ends that member
+        self._name = ""  # name of the current member
+        self._closing = b""  # the text that closes the current member
         parts.append(b"{")
 
     def begin(self, name: str, *, is_list: bool) -> None:
@@ -192,7 +197,7 @@ class _Members:
 
 
 def _maybe_parse(kind: type[Message], data: bytes) -> Message | None:
-    """Return None beyond protobuf's limit of 100 levels, which nested transactions can pass."""
+    """Parse a message; return None if it exceeds protobuf's limit of 100 nesting levels."""
     try:
         return kind.FromString(data)
     except DecodeError:

@@ -15,13 +15,15 @@ from etcdpy.http.grpc.client_connection import TIMED_OUT, Status
 
 
 class CallSlots:
-    """Grants slots in the order of arrival.  The connection limit bounds the waiting requests."""
+    """Grants slots in order of arrival. The connection limit caps the number of waiting
+    requests.
+    """
 
     def __init__(self, count: int) -> None:
         self._free = asyncio.Semaphore(count)
 
     async def acquire(self, exchange: Exchange, deadline_s: float | None) -> Status | None:
-        """Take a slot, or return the error if the client leaves or the deadline passes first.
+        """Acquire a slot, or return an error if the client disconnects or the deadline passes.
 
         `deadline_s` is a time on the event loop's clock.
         """
@@ -40,7 +42,7 @@ class CallSlots:
         return None
 
     def release(self) -> None:
-        """Return a slot when its call has ended."""
+        """Release a slot after its call has ended."""
         self._free.release()
 
 

@@ -1,7 +1,7 @@
-"""Calls with any number of messages each way: read as they come, answered as answers come.
+"""Relays streaming calls between a gateway client and a gRPC stream.
 
-The client speaks by the body of a request, which may stay open, and hears lines; or it speaks and
-hears by WebSocket.
+An HTTP client sends its requests in the request body, which may stay open, and receives one line
+per response. A WebSocket client uses messages in both directions.
 Source: spec/v3/gateway.md section 2, "Streams".
 """
 
@@ -26,33 +26,35 @@ from etcdpy.v3.gateway.json_codec import (
 from etcdpy.v3.gateway.paths import Target
 from etcdpy.v3.gateway.responses import Output, Responses, TruncatedError
 
-#: What changes how deep a text is; a character behind a backslash does not.
+#: The characters that affect JSON nesting. Escape sequences are matched so as to skip them.
 _MARKS: Final = re.compile(rb'\\.|["{}\[\]]', re.DOTALL)
 
 
 class Client(Output, Protocol):
-    """Who has asked, and hears the answers."""
+    """The client side of a streaming call, over HTTP or WebSocket."""
 
     async def receive(self) -> bytes | None:
-        """Return one or more whole values in JSON, None when no more come.  Raises: BodyError."""
+        """Return one or more complete JSON values, or None at the end. Raises: BodyError."""
 
     def send(self, line: bytes) -> None:
         """Send a response, or the last part of one."""
 
     def abort(self) -> None:
-        """Close the connection, so that the client does not take half a response for all of it."""
+        """Close the connection, so that the client does not mistake a partial response as
+        complete.
+        """
 
     def refuse(self, status: Status) -> None:
-        """End, since it did not say what can be understood."""
+        """End the response with an error, because the client sent an invalid request."""
 
     def end(self, status: Status) -> None:
-        """End, as the call has ended."""
+        """End the response with the call's final status."""
 
 
 async def relay(client: Client, stream: Stream, target: Target, turn: asyncio.Lock) -> None:
-    """Pass on what a client says and hears, until either side ends.
+    """Forward requests and responses until either side ends the call.
 
-    `stream` and `turn` are as `Responses` needs them.
+    See `Responses` for the requirements on `stream` and `turn`.
     """
     responses = Responses(stream, client, turn)
     forwarding = asyncio.create_task(_forward_requests(client, stream, target))
@@ -72,7 +74,7 @@ async def relay(client: Client, stream: Stream, target: Target, turn: asyncio.Lo
 
 
 async def _forward_requests(client: Client, stream: Stream, target: Target) -> Status | None:
-    """Pass on what is said; return why it can't be understood."""
+    """Forward the client's requests; return an error status if one of them is invalid."""
     try:
         while (text := await client.receive()) is not None:
             for message in await read_messages_async(
@@ -82,29 +84,29 @@ async def _forward_requests(client: Client, stream: Stream, target: Target) -> S
             if not target.is_client_stream:
                 break
         if text is None and target.is_stream and not target.is_client_stream:
-            stream.send(b"")  # no body is the empty message
+            stream.send(b"")  # a missing body stands for an empty request
     except (BadBodyError, BodyError) as error:
         stream.cancel()
         return Status(Code.INVALID_ARGUMENT, str(error))
     except Exception:
-        stream.cancel()  # or `relay`, which raises it again, would wait for ever
+        stream.cancel()  # otherwise `relay`, which re-raises the error, would wait forever
         raise
-    # A watch goes on until its client hangs up, and also when it has asked for nothing.
+    # Only half-close: a watch stream stays open until the client disconnects, even with no watches.
     stream.finish()
     return None
 
 
 class Splitter:
-    """Finds where the values of a text end that comes in parts."""
+    """Splits JSON text that arrives in chunks into complete values."""
 
     def __init__(self) -> None:
         self._text = b""
-        self._at = 0  # so much was looked at
+        self._at = 0  # offset up to which `_text` has been scanned
         self._depth = 0
         self._is_quoted = False
 
     def feed(self, data: bytes) -> bytes:
-        """Return all objects that are whole by now, and were not returned before."""
+        """Add a chunk and return the values that it completes."""
         self._text += data
         whole, scanned_to, size = 0, self._at, len(self._text)
         for mark in _MARKS.finditer(self._text, self._at):
@@ -115,7 +117,7 @@ class Splitter:
                 self._depth += 1 if sign in b"{[" else -1
                 if self._depth <= 0:
                     whole = mark.end()
-        # A backslash at the end is looked at again, with what follows it.
+        # A trailing backslash is scanned again, together with the character that follows it.
         is_cut = scanned_to < size and self._text.endswith(b"\\")
         found, self._text = self._text[:whole], self._text[whole:]
         self._at = size - whole - is_cut
@@ -123,11 +125,11 @@ class Splitter:
 
     @property
     def size(self) -> int:
-        """How much of a value is here that is not whole."""
+        """The size of the buffered incomplete value."""
         return len(self._text)
 
     def rest(self) -> bytes:
-        """Return what is left when nothing more comes."""
+        """Return the buffered text, for use at the end of the input."""
         return self._text
 
 
@@ -135,18 +137,18 @@ class HttpOutput:
     """The body of an HTTP response, sent in parts as fast as the client reads."""
 
     def __init__(self, exchange: Exchange, stream: Stream) -> None:
-        """`stream` is cancelled when the client leaves."""
+        """`stream` is cancelled when the client disconnects."""
         self._exchange = exchange
         self._pace = FlowControl(exchange, on_disconnect=stream.cancel)
 
     def send_part(self, part: bytes) -> None:
-        """Send some of the body at once."""
+        """Send a part of the body immediately."""
         if not self._exchange.is_begun:
             self._exchange.begin(HEADERS)
         self._exchange.send(part)
 
     async def ready(self) -> None:
-        """Wait while the client does not read."""
+        """Wait until the client is ready for more data."""
         await self._pace.drain()
 
     def abort(self) -> None:
@@ -155,7 +157,7 @@ class HttpOutput:
 
 
 class HttpClient(HttpOutput):
-    """A client that speaks by the body of its request, and hears a line for each answer."""
+    """A client that streams requests in the HTTP body and receives one line per response."""
 
     def __init__(self, exchange: Exchange, stream: Stream, text_bytes_max: int) -> None:
         exchange.send_continue()
@@ -165,7 +167,7 @@ class HttpClient(HttpOutput):
         self._text_bytes_max = text_bytes_max
 
     async def receive(self) -> bytes | None:
-        """Return what came whole; what is last may be anything."""
+        """Return the next complete values. At the end of the body, return any leftover text."""
         body, splitter = self._body, self._splitter
         while not body.is_consumed:
             await body.wait_readable()
@@ -180,18 +182,18 @@ class HttpClient(HttpOutput):
         return text if text.strip() else None
 
     def send(self, line: bytes) -> None:
-        """Send an answer at once."""
+        """Send a response immediately."""
         self.send_part(line)
 
     def refuse(self, status: Status) -> None:
-        """Answer what is no message."""
+        """End the response with the error for an invalid request."""
         if self._exchange.is_begun:
             self._exchange.end(write_stream_error(status))
         else:
             self._exchange.respond(failure(status))
 
     def end(self, status: Status) -> None:
-        """End the answer; a failure is its last line."""
+        """End the response. An error status is sent as the last line."""
         exchange = self._exchange
         if exchange.is_begun:
             exchange.end(b"" if status.is_ok else write_stream_error(status))

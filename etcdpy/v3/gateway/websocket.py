@@ -1,6 +1,6 @@
-"""A client of the gateway that speaks and hears by WebSocket, as browsers do: each text a message.
+"""WebSocket transport for the gateway, as used by browsers. Each message is one JSON value.
 
-The library that knows the protocol comes with the extra `websocket`.
+It needs the `websockets` library, which the `websocket` extra installs.
 Source: spec/v3/gateway.md section 2; RFC 6455.
 """
 
@@ -22,18 +22,18 @@ _MISSING: Final = Response(
     501, TEXT_TYPE, b"WebSockets need a library: pip install 'etcdpy-server[websocket]'\n"
 )
 _BAD_ORIGIN: Final = Response(403, TEXT_TYPE, b"Access from this origin is not allowed\n")
-#: So much may wait to be passed on before the client has to wait.
+#: Reading from the socket pauses while more than this many bytes are waiting to be forwarded.
 _WAITING_BYTES_MAX: Final = 1 << 20
 
 
 def is_wanted(exchange: Exchange) -> bool:
-    """Tell whether a request is to become a WebSocket."""
+    """Return whether a request asks for a WebSocket upgrade."""
     head = exchange.head
     return head.method == "GET" and head.fields.headers.get("Upgrade", "").lower() == "websocket"
 
 
 def accept(exchange: Exchange, stream: Stream, text_bytes_max: int) -> "WebSocketClient | None":
-    """Take the connection over; None when the request was refused."""
+    """Complete the handshake and take over the connection; return None if it is rejected."""
     headers, socket = exchange.head.fields.headers, exchange.connection.transport
     if headers.get("Origin") and not exchange.cors:
         exchange.respond(_BAD_ORIGIN)
@@ -44,7 +44,8 @@ def accept(exchange: Exchange, stream: Stream, text_bytes_max: int) -> "WebSocke
         exchange.respond(_MISSING)
         return None
     protocol = server.ServerProtocol(max_size=text_bytes_max)
-    lines = [f"{name}: {value}" for name, value in headers.items()]  # the library reads them anew
+    # the library parses the headers again
+    lines = [f"{name}: {value}" for name, value in headers.items()]
     protocol.receive_data(
         "\r\n".join(["GET / HTTP/1.1", *lines, "", ""]).encode("latin-1", "replace")
     )
@@ -57,7 +58,8 @@ def accept(exchange: Exchange, stream: Stream, text_bytes_max: int) -> "WebSocke
     if response.status_code != 101 or socket is None:
         exchange.respond(Response(response.status_code, TEXT_TYPE, bytes(response.body or b"")))
         if protocol.handshake_exc is not None:
-            traceback.clear_frames(protocol.handshake_exc.__traceback__)  # they refer back to it
+            # the frames refer to the protocol
+            traceback.clear_frames(protocol.handshake_exc.__traceback__)
         _discard(protocol)
         _discard(events[0])
         return None
@@ -66,12 +68,12 @@ def accept(exchange: Exchange, stream: Stream, text_bytes_max: int) -> "WebSocke
 
 
 def _discard(thing: object) -> None:
-    """Empty an object of the library, which is in reference cycles with its parser or errors."""
+    """Clear a `websockets` object, to break its reference cycles with its parser and errors."""
     vars(thing).clear()
 
 
 class WebSocketClient(asyncio.Protocol):
-    """The connection, which HTTP has let go of."""
+    """A WebSocket connection, taken over from the HTTP server."""
 
     def __init__(
         self,
@@ -81,25 +83,26 @@ class WebSocketClient(asyncio.Protocol):
         socket: asyncio.Transport,
         text_bytes_max: int,
     ) -> None:
-        """`protocol` is the library's, with the answer that accepts the client."""
+        """`protocol` is the `websockets` protocol, with the handshake response queued."""
         self._pace = FlowControl(exchange, on_disconnect=stream.cancel)
         self._protocol = protocol
         self._socket = socket
         self._splitter = Splitter()
         self._text_bytes_max = text_bytes_max
-        self._text = b""  # whole values that wait to be passed on
+        self._text = b""  # complete values waiting to be forwarded
         self._has_input = asyncio.Event()
         self._is_over = False
-        self._is_fragmented = False  # a text has begun and its last frame has not been sent
-        # HTTP's side hears on of the socket: it keeps lists, and tells the pace.
+        self._is_fragmented = False  # a message has begun and its last frame has not been sent
+        # The HTTP protocol still receives the socket's events, for connection tracking and flow
+        # control.
         self._http = cast(asyncio.Protocol, socket.get_protocol())
         socket.set_protocol(self)
         self._flush()
 
-    # What the socket calls
+    # Callbacks from the transport
 
     def data_received(self, data: bytes) -> None:
-        """Take frames; the library answers pings and what is against the rules."""
+        """Process incoming frames. The library handles pings and protocol violations."""
         self._protocol.receive_data(data)
         parts = []
         for frame in self._protocol.events_received():
@@ -114,37 +117,37 @@ class WebSocketClient(asyncio.Protocol):
             self._socket.pause_reading()
 
     def eof_received(self) -> bool:
-        """End with a client that ends."""
+        """Close the connection when the client closes its side."""
         self._is_over = True
         self._has_input.set()
         return False
 
     def pause_writing(self) -> None:
-        """Hear that the client does not read."""
+        """Pause the responses because the client has stopped reading."""
         self._http.pause_writing()
 
     def resume_writing(self) -> None:
-        """Hear that it reads again."""
+        """Resume the responses because the client is reading again."""
         self._http.resume_writing()
 
     def connection_lost(self, exc: Exception | None) -> None:
-        """Hear that the client is gone."""
+        """End the call because the client has disconnected."""
         self._is_over = True
         self._has_input.set()
         self._http.connection_lost(exc)
         _discard(self._protocol)
 
-    # What the call's side calls
+    # The `streaming.Client` interface
 
     @property
     def _is_too_long(self) -> bool:
-        """Whether a value has begun that nobody will take."""
+        """Whether the incomplete value already exceeds the size limit."""
         return self._splitter.size > self._text_bytes_max
 
     async def receive(self) -> bytes | None:
-        """Return the values that have come, None when the client says no more.
+        """Return the complete values received so far, or None once the client has finished.
 
-        Raises: BodyError.
+        Raises: BodyError if a value exceeds the size limit.
         """
         while not self._text and not self._is_over:
             if self._is_too_long:
@@ -156,11 +159,11 @@ class WebSocketClient(asyncio.Protocol):
         return text or None
 
     def send(self, line: bytes) -> None:
-        """Send a response as a text, or the last fragment of one."""
+        """Send a response as a text message, or as the last fragment of one."""
         self._send_frame(line.rstrip(b"\n"), is_last=True)
 
     def send_part(self, part: bytes) -> None:
-        """Send a fragment of a text."""
+        """Send a fragment of a text message."""
         self._send_frame(part, is_last=False)
 
     def _send_frame(self, data: bytes, *, is_last: bool) -> None:
@@ -172,19 +175,19 @@ class WebSocketClient(asyncio.Protocol):
             self._flush()
 
     def abort(self) -> None:
-        """Close the connection without ending the text."""
+        """Close the connection without completing the current message."""
         self._socket.abort()
 
     async def ready(self) -> None:
-        """Wait while the client does not read."""
+        """Wait until the client is ready for more data."""
         await self._pace.drain()
 
     def refuse(self, status: Status) -> None:
-        """Say why, and leave."""
+        """Send the error for an invalid request, and close the connection."""
         self.end(status)
 
     def end(self, status: Status) -> None:
-        """Leave; a failure is the last text."""
+        """Close the connection. An error status is sent as the last message."""
         if not status.is_ok:
             self.send(write_stream_error(status))
         if not self._is_over:
@@ -193,7 +196,9 @@ class WebSocketClient(asyncio.Protocol):
         self._socket.close()
 
     def _flush(self) -> None:
-        """Send what the library has for the client; an empty piece is the end."""
+        """Write the library's pending output. An empty chunk means that the connection must
+        close.
+        """
         for data in self._protocol.data_to_send():
             if data:
                 self._socket.write(data)
