@@ -138,6 +138,7 @@ _PATTERNS = (
     "v3/watch/dispatcher",
     "v3/watch/memory",
     "v3/scheduler",
+    "v3/waiters",
     "v3/watch/service",
 )
 

@@ -83,7 +83,7 @@ class Command:
 def decode(data: bytes) -> Command:
     """Decode the output of `Command.encode`. Raises: ValueError."""
     if not data or data[0] not in _READERS:
-        raise ValueError(f"a command of kind {data[:1].hex() or 'none'} is not known")
+        raise ValueError(f"unknown command kind: {data[:1].hex() or 'none'}")
     kind = data[0]
     if data.startswith(_ANONYMOUS, 1):
         auth_revision, begin, end = 0, 3, 3
@@ -92,6 +92,6 @@ def decode(data: bytes) -> Command:
         size, begin = read_varint(data, at)
         end = begin + size
     if end > len(data):
-        raise ValueError("a command is cut off")
+        raise ValueError("the command is truncated")
     message = data[end:]
     return Command(kind, _READERS[kind](message), message, data[begin:end], auth_revision)

@@ -60,7 +60,7 @@ class Sweeper:
         """Drop the versions replaced by up to `changes_max` changes; return the number
         processed.
         """
-        store, log, asked = self._store, self._store.history.changes, changes_max
+        store, log, budget = self._store, self._store.history.changes, changes_max
         while changes_max > 0 and not self.is_done:
             self._goal = self._goal or store.floor
             if store.archives and store.archives[0].end <= self._goal:
@@ -81,7 +81,7 @@ class Sweeper:
             if end == len(changes):
                 self._place = 0
                 self._garbage = log.drop_first()
-        return asked - changes_max
+        return budget - changes_max
 
     def _free(self, changes_max: int) -> int:
         """Free dropped changes within a budget of `changes_max`; return the budget used."""

@@ -50,7 +50,7 @@ def stored_entries(
     are included, and so are its tombstones, for watchers that start there. `bumped` is as in
     `hashed_entries`. The caller must pin all changes.
     """
-    kept = _Kept(compacted, store.first, revision, at=compacted, has_deletions=True)
+    kept = _Kept(compacted, store.first, revision, at=compacted, has_tombstones=True)
     older = None
     if compacted >= 0:
         older = yield from _older(store, kept.first, compacted, slice_)
@@ -72,7 +72,7 @@ class _Kept(NamedTuple):
     """Selects versions: all in `(compacted, last]`, and the older ones that are live `at` a
     revision.
 
-    With `has_deletions`, the tombstones of revision `compacted` are selected too. Before revision
+    With `has_tombstones`, the tombstones of revision `compacted` are selected too. Before revision
     `first`, the store knows only the live versions.
     """
 
@@ -80,7 +80,7 @@ class _Kept(NamedTuple):
     first: int
     last: int
     at: int
-    has_deletions: bool = False
+    has_tombstones: bool = False
 
 
 def _find(
@@ -100,7 +100,7 @@ def _find(
         for place, version in enumerate(changes):
             if (
                 each > kept.compacted
-                or (kept.has_deletions and each == kept.compacted and is_tombstone(version))
+                or (kept.has_tombstones and each == kept.compacted and is_tombstone(version))
                 or version == (yield from version_of(store, key_of(version), kept.at))
             ):
                 part.append((place, version))
@@ -123,9 +123,9 @@ def _older(
         page = yield from page_of(store, low, None, revision, slice_.keys)
         is_any = is_any or bool(page.versions)
         for version in page.versions:
-            made = mod_revision(version)
-            if made < first:
-                found.append((made, store.place_of(key_of(version)), version))
+            modified = mod_revision(version)
+            if modified < first:
+                found.append((modified, store.place_of(key_of(version)), version))
         low = page.next_key
         if slice_.spend(len(page.versions) + 1 if low is None else slice_.keys):
             yield

@@ -105,9 +105,9 @@ class KeyIndex:
         part = self._parts[place]
         at = _place_in(part, key)
         assert key_of(part[at]) == key
-        self._cut(place, at, at + 1)
+        self._remove_span(place, at, at + 1)
 
-    def _cut(self, place: int, begin: int, end: int) -> None:
+    def _remove_span(self, place: int, begin: int, end: int) -> None:
         """Remove the versions `[begin, end)` from the part at index `place`."""
         part = self._parts[place]
         self._count -= end - begin
@@ -143,7 +143,7 @@ class KeyIndex:
             begin = _place_in(part, low)
             end = min(len(part), begin + count)
             count -= end - begin
-            self._cut(place, begin, end)
+            self._remove_span(place, begin, end)
         return found
 
     def count(self, low: bytes, high: bytes | None) -> int:

@@ -1,7 +1,7 @@
 """Reads a range at one revision, part by part, for RangeStream.
 
-A cursor holds only the next key and one page of versions, and does not pin its revision: a client
-that stops reading must not keep a compaction from freeing history.  If a compaction passes the
+A cursor holds only the next key and one page of versions. It does not pin its revision, so a client
+that stops reading cannot keep a compaction from freeing history. If a compaction passes the
 revision, the next read fails instead.
 Source: spec/v3/newer-releases.md, "RangeStream".
 """
@@ -26,7 +26,7 @@ FIRST_PAGE_KEYS: Final = 10
 class RangeCursor:
     """The position in one range, which is read in key order and without revision filters.
 
-    Call `next_part` until `is_done`.  Then `count` and `more` are those of the whole range.
+    Call `next_part` until `is_done`. Then `count` and `more` are those of the whole range.
     `header_revision` is the store's revision at the start.
     """
 

@@ -87,8 +87,8 @@ class Selection:
             self.is_sorted = order in (SORT_NONE, SORT_ASCEND, SORT_DESCEND)
         # Collect one more than the limit to detect that there are more. With sort order NONE, etcd
         # applies the limit before it sorts by the target, and so does this code.
-        is_cut_first = not self.is_sorted or (order == SORT_NONE and self._filter is None)
-        self._limit = request.limit + 1 if request.limit > 0 and is_cut_first else 0
+        is_limited_first = not self.is_sorted or (order == SORT_NONE and self._filter is None)
+        self._limit = request.limit + 1 if request.limit > 0 and is_limited_first else 0
 
     @property
     def is_complete(self) -> bool:

@@ -357,6 +357,6 @@ class Store:
             self.revision = self.next_revision
 
 
-def _page(versions: list[bytes], looked_at: list[bytes], keys_max: int) -> Page:
+def _page(versions: list[bytes], scanned: list[bytes], keys_max: int) -> Page:
     """Build a page. There may be a next page if the scan reached `keys_max` keys."""
-    return Page(versions, key_of(looked_at[-1]) + b"\0" if len(looked_at) == keys_max else None)
+    return Page(versions, key_of(scanned[-1]) + b"\0" if len(scanned) == keys_max else None)

@@ -1,4 +1,4 @@
-"""Lengthy: a method whose answer takes a task, which ends with its caller."""
+"""gRPC methods that handle each call in a task, which is cancelled with the call."""
 
 import asyncio
 from collections.abc import Coroutine
@@ -14,10 +14,10 @@ from etcdpy.v3.errors import decode_error
 
 @dataclass(slots=True)
 class _Running:
-    """The task of a call, and what it waits for while its client does not read."""
+    """The task of a call, and the event that it waits for while the client is not reading."""
 
     task: asyncio.Task[None]
-    taken: asyncio.Event | None = None
+    drained: asyncio.Event | None = None
 
 
 def _running(call: Call) -> _Running:
@@ -26,31 +26,31 @@ def _running(call: Call) -> _Running:
 
 
 async def send(call: Call, message: bytes) -> None:
-    """Send one of several answers in `AsyncMethod.run`; go on when the client has taken it."""
+    """Send a streaming response from `AsyncMethod.run`, and wait if there is backpressure."""
     call.send(message)
     if call.waiting_bytes:
-        taken = _running(call).taken = asyncio.Event()
-        await taken.wait()
+        drained = _running(call).drained = asyncio.Event()
+        await drained.wait()
 
 
 class AsyncMethod(Method):
-    """Has `run` answer each call; what that raises is what the client is told."""
+    """A gRPC method that handles each request in `run`. An exception becomes the error status."""
 
     def run(self, call: Call, message: bytes) -> Coroutine[Any, Any, None]:
-        """Answer a call.  Raises: MalformedError, RpcError."""
+        """Handle a call. Raises: MalformedError, RpcError."""
         raise NotImplementedError
 
     def on_message(self, call: Call, message: bytes) -> None:
-        """Begin."""
+        """Start the task for a call."""
         call.state = _Running(spawn(self._serve(call, message), "gRPC call"))
 
     def resume_writing(self, call: Call) -> None:
-        """Hear that the client has taken all."""
-        if taken := _running(call).taken:
-            taken.set()
+        """Wake the task, because the client has read everything that was sent."""
+        if drained := _running(call).drained:
+            drained.set()
 
     def on_cancel(self, call: Call) -> None:
-        """Hear that nobody waits any more."""
+        """Cancel the task, because the call was cancelled."""
         _running(call).task.cancel()
 
     async def _serve(self, call: Call, message: bytes) -> None:

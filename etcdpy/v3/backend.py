@@ -1,4 +1,4 @@
-"""Backend: what the services need of a member.  The tests give them a small one of their own."""
+"""The interface through which the v3 services use a member. The tests have a small fake."""
 
 from collections.abc import Awaitable, Callable, Sequence
 from typing import NamedTuple, Protocol
@@ -16,143 +16,143 @@ from etcdpy.v3.quota import DbSize
 
 
 class RequestLimits(NamedTuple):
-    """What a client may ask at once; etcd's defaults."""
+    """Limits on client requests. The defaults are etcd's."""
 
-    operations: int = 128  # of a transaction, in each of its lists
+    operations: int = 128  # per list of a transaction
     write_bytes: int = 1536 * 1024
-    message_bytes: int = 2048 * 1024  # any request, and answers that are cut into parts
-    keys_bytes: int = 2 * 1024**3  # of all keys, with their history; 0: any size
+    message_bytes: int = 2048 * 1024  # any request, and each fragment of a watch response
+    keys_bytes: int = 2 * 1024**3  # quota for all keys and their history; 0 means no limit
 
 
 class Times(NamedTuple):
-    """How long the member waits, in seconds; etcd's defaults."""
+    """Timeouts and intervals in seconds. The defaults are etcd's."""
 
     election_s: float = 1.0
-    request_s: float = 7.0  # for an answer that others have to give
-    progress_s: float = 600.0  # until a watch that has heard nothing is told of progress
-    checkpoint_s: float = 0.0  # until what is left of a long lease is kept; 0: never
+    request_s: float = 7.0  # timeout of a request that depends on other members
+    progress_s: float = 600.0  # interval between progress notifications on an idle watch
+    checkpoint_s: float = 0.0  # interval between lease checkpoints; 0 disables them
 
 
 class Retention(NamedTuple):
-    """How much history stays where nobody compacts: all of it, unless one of these says less."""
+    """How much history auto-compaction keeps. If both fields are 0, it is disabled."""
 
     period_ns: int = 0
     revisions: int = 0
 
 
 class PasswordChecks(Protocol):
-    """What takes long with passwords, done aside; see `credentials.secrets`."""
+    """Hashes and checks passwords outside the event loop; see `credentials.secrets`."""
 
     def hash(self, password: str, waiter: PasswordWaiter, /) -> None:
-        """Tell the hash of a new password, as a text."""
+        """Hash a new password, and pass the hash to `waiter` as a string."""
 
     def check(self, hashed: bytes, password: str, waiter: PasswordWaiter, /) -> None:
-        """Tell whether a password is the one that was hashed."""
+        """Check a password against a hash, and pass `waiter` whether it matches."""
 
 
 class Backend(Protocol):
-    """The member, as the services see it."""
+    """The member, as seen by the v3 services."""
 
     @property
     def cluster_id(self) -> int:
-        """The cluster's id."""
+        """The cluster ID."""
 
     @property
     def member_id(self) -> int:
-        """The member's own id."""
+        """This member's ID."""
 
     @property
     def raft(self) -> RaftStatus:
-        """Where it stands: the same object for ever, always current."""
+        """The Raft status. It is always the same object, updated in place."""
 
     @property
     def keys(self) -> KVStateMachine:
-        """The state machine; its `store` is to be taken anew for each call."""
+        """The state machine. Do not cache its `store`, which a snapshot can replace."""
 
     @property
     def limits(self) -> RequestLimits:
-        """What a client may ask."""
+        """The limits on client requests."""
 
     @property
     def times(self) -> Times:
-        """How long the member waits."""
+        """The timeouts and intervals."""
 
     @property
     def retention(self) -> Retention:
-        """How much history stays."""
+        """The auto-compaction settings."""
 
     @property
     def is_capable(self) -> bool:
-        """Whether all members know the v3 API."""
+        """Whether all members support the v3 API."""
 
     @property
     def has_users(self) -> bool:
-        """Whether all members know v3's users."""
+        """Whether all members support v3 authentication."""
 
     @property
     def has_alarms(self) -> bool:
-        """Whether all members know v3's alarms."""
+        """Whether all members support v3 alarms."""
 
     @property
     def tokens(self) -> Tokens:
-        """How clients show that they have logged in."""
+        """The provider that issues and validates auth tokens."""
 
     @property
     def secrets(self) -> PasswordChecks:
-        """What hashes and checks passwords."""
+        """The password hasher."""
 
     @property
     def is_learner(self) -> bool:
-        """Whether the member only copies the log."""
+        """Whether this member is a learner, which replicates the log but does not vote."""
 
     @property
     def is_serving(self) -> bool:
         """Whether the member has finished starting and accepts client requests."""
 
     def propose(self, command: Command, waiter: Outcome) -> None:
-        """Replicate and apply a command, and tell `waiter` what came of it.
+        """Replicate and apply a command, and pass the outcome to `waiter`.
 
-        Raises: EtcdError when too much waits already, or the member has stopped.
+        Raises: EtcdError if too many proposals are pending or the member has stopped.
         """
 
     def propose_own(self, command: Command) -> None:
-        """Have a command applied that no client waits for; there is room for it before theirs.
+        """Propose an internal command without waiting. It has priority over client requests.
 
-        Raises: EtcdError, as `propose` does.
+        Raises: EtcdError, like `propose`.
         """
 
     def linearize(self, waiter: Outcome) -> None:
-        """Tell `waiter` when `keys` holds all that was acknowledged anywhere before now.
+        """Notify `waiter` once `keys` includes every write that any member has acknowledged.
 
-        Raises: EtcdError, as `propose` does.
+        Raises: EtcdError, like `propose`.
         """
 
-    def when_swept(self, call_back: Callable[[], None]) -> None:
-        """Call back once what was compacted is gone."""
+    def when_swept(self, callback: Callable[[], None]) -> None:
+        """Call `callback` once the compacted versions have been removed."""
 
     def repeat(self, interval_s: float, action: Callable[[], None]) -> None:
-        """Do something every so many seconds, until the member stops."""
+        """Call `action` every `interval_s` seconds until the member stops."""
 
     def send_note(self, member_id: int, note: bytes) -> bool:
-        """Say something to the services of another member; tell whether it was sent now.
+        """Send a note to the v3 services of another member; return whether it was sent.
 
-        It may be lost.
+        A note is a peer message outside the Raft log. It can be lost.
         """
 
     def hear_notes(self, take: Callable[[int, bytes], None]) -> None:
-        """Have `take` called with what others say; it raises PeerError if that means nothing."""
+        """Register the handler for notes from other members. It raises PeerError if invalid."""
 
     @property
     def size(self) -> DbSize:
-        """How much the keys take on this member."""
+        """The size of the key-value store on this member."""
 
     @property
     def reconfiguration(self) -> Reconfiguration:
-        """Who changes the members."""
+        """The object that changes the cluster's membership."""
 
     @property
     def cluster_version(self) -> str:
-        """The version that all members have agreed on, empty before they have."""
+        """The version that all members have agreed on, or an empty string until they have."""
 
     @property
     def reported(self) -> ReportedVersion:
@@ -163,10 +163,10 @@ class Backend(Protocol):
         """The revision that the last `--bump-revision` produced, 0 if there was none."""
 
     def is_caught_up(self, member_id: int) -> bool:
-        """Tell, as the leader, whether a member has nearly all of the log."""
+        """Return whether a member has nearly all of the log. Only the leader knows this."""
 
     def move_leader(self, member_id: int, /) -> Awaitable[None]:
-        """Have another member lead.  Raises: ReconfigurationError."""
+        """Transfer leadership to another member. Raises: ReconfigurationError."""
 
     def members(self) -> Sequence[Member]:
-        """Return all members, ascending by id."""
+        """Return all members, sorted by ID."""

@@ -1,7 +1,7 @@
-"""Cluster: the service that tells who the members are, and changes it; and who leads them.
+"""The Cluster service, which lists and changes members, and the MoveLeader method.
 
-A member that was added through the v2 API is the same member here.
-Source: spec/v3/cluster-maintenance.md section 1: its headers have no revision.
+The v2 and v3 APIs manage the same members. Response headers of this service have no revision.
+Source: spec/v3/cluster-maintenance.md section 1.
 """
 
 import asyncio
@@ -24,13 +24,14 @@ from etcdpy.v3.errors import rpc_error_of
 from etcdpy.v3.lease.leader_queries import LeaderQueries
 from etcdpy.v3.lease.lessor import TimeLeft
 from etcdpy.v3.messages import parse
+from etcdpy.v3.waiters import wait_for_read_index
 
 _NO_REVISION: Final = 0
 _BAD_URLS: Final = "etcdserver: given member URLs are invalid"
 _NOT_FOUND: Final = Code.NOT_FOUND, "etcdserver: member not found"
 _KNOWN_URL: Final = Code.FAILED_PRECONDITION, "etcdserver: Peer URLs already exists"
 _NOT_READY: Final = "etcdserver: can only promote a learner member which is in sync with leader"
-#: What a client is told of a change that is refused; of every other cause, that it may try again.
+#: The gRPC status for each reason to reject a change. Other reasons are UNAVAILABLE (retryable).
 _FAILURES: Final = {
     MembershipFailure.ID_NOT_FOUND.value: _NOT_FOUND,
     MembershipFailure.ID_REMOVED.value: _NOT_FOUND,
@@ -50,23 +51,23 @@ _FAILURES: Final = {
 }
 
 
-def cluster_methods(context: ServiceContext, times: LeaderQueries) -> dict[bytes, Method]:
-    """Return the service's methods by their paths."""
+def cluster_methods(context: ServiceContext, queries: LeaderQueries) -> dict[bytes, Method]:
+    """Return the service's methods by gRPC path."""
     return {
         b"/etcdserverpb.Cluster/MemberList": MemberList(context),
         b"/etcdserverpb.Cluster/MemberAdd": MemberAdd(context),
         b"/etcdserverpb.Cluster/MemberRemove": MemberRemove(context),
         b"/etcdserverpb.Cluster/MemberUpdate": MemberUpdate(context),
-        b"/etcdserverpb.Cluster/MemberPromote": MemberPromote(context, times),
+        b"/etcdserverpb.Cluster/MemberPromote": MemberPromote(context, queries),
         b"/etcdserverpb.Maintenance/MoveLeader": MoveLeader(context),
     }
 
 
 class MemberList(Unary):
-    """Lists the members, as this one knows them or as the cluster does."""
+    """Lists the members, from local state or after a read index."""
 
     def handle_request(self, call: Call, message: bytes) -> None:
-        """Answer a MemberListRequest."""
+        """Handle a MemberListRequest."""
         request = parse(rpc_pb2.MemberListRequest, message)
         self._context.admit(call)
         if request.linearizable:
@@ -81,25 +82,25 @@ class MemberList(Unary):
 
 
 class _Change(AsyncMethod):
-    """A change of the members."""
+    """Base class of the methods that change the membership."""
 
     def __init__(self, context: ServiceContext) -> None:
         self._context = context
 
     async def run(self, call: Call, message: bytes) -> None:
-        """Answer when it is applied, with the members that there are then."""
+        """Make the change, and respond with the resulting member list."""
         self._context.admit(call)
         try:
             response = await self.change(call, message)
         except EtcdError as error:
             raise rpc_error_of(error) from None
-        except ReconfigurationError as refusal:
-            raise _rpc_error_of(refusal) from None
+        except ReconfigurationError as error:
+            raise _rpc_error_of(error) from None
         response.members.extend(_to_proto(self._context.backend.members()))
         call.reply(_header(self._context) + response.SerializeToString())
 
     async def change(self, call: Call, message: bytes) -> "_Response":
-        """Do what a message asks for, and return the answer without the members.
+        """Make the requested change, and return the response without the member list.
 
         Raises: EtcdError, MalformedError, ReconfigurationError, RpcError.
         """
@@ -107,11 +108,9 @@ class _Change(AsyncMethod):
 
 
 async def _check_root(context: ServiceContext, call: Call) -> None:
-    """Reject a caller without the role root, by the cluster's current state.  Raises: EtcdError."""
+    """Require the root role, checked after a read index. Raises: EtcdError."""
     if context.users.is_enabled:
-        current: asyncio.Future[int] = asyncio.get_running_loop().create_future()
-        context.backend.linearize(current)
-        await current
+        await wait_for_read_index(context.backend)
         context.check_root(call)
 
 
@@ -124,10 +123,10 @@ _Response = (
 
 
 class MemberAdd(_Change):
-    """Adds a member, with a vote or as a learner."""
+    """Adds a voting member or a learner."""
 
     async def change(self, call: Call, message: bytes) -> _Response:
-        """Add one."""
+        """Handle a MemberAddRequest."""
         request = parse(rpc_pb2.MemberAddRequest, message)
         urls = _read_urls(request.peerURLs)
         await _check_root(self._context, call)
@@ -137,10 +136,10 @@ class MemberAdd(_Change):
 
 
 class MemberRemove(_Change):
-    """Removes a member for good."""
+    """Removes a member permanently."""
 
     async def change(self, call: Call, message: bytes) -> _Response:
-        """Remove one."""
+        """Handle a MemberRemoveRequest."""
         request = parse(rpc_pb2.MemberRemoveRequest, message)
         await _check_root(self._context, call)
         await self._context.backend.reconfiguration.remove(request.ID)
@@ -148,10 +147,10 @@ class MemberRemove(_Change):
 
 
 class MemberUpdate(_Change):
-    """Has a member reached at other URLs."""
+    """Changes the peer URLs of a member."""
 
     async def change(self, call: Call, message: bytes) -> _Response:
-        """Update one."""
+        """Handle a MemberUpdateRequest."""
         request = parse(rpc_pb2.MemberUpdateRequest, message)
         urls = _read_urls(request.peerURLs)
         await _check_root(self._context, call)
@@ -160,20 +159,20 @@ class MemberUpdate(_Change):
 
 
 class MemberPromote(_Change):
-    """Gives a learner a vote, once it has nearly all of the log: only the leader knows that."""
+    """Promotes a learner to a voting member, if the leader confirms that it has caught up."""
 
-    def __init__(self, context: ServiceContext, times: LeaderQueries) -> None:
+    def __init__(self, context: ServiceContext, queries: LeaderQueries) -> None:
         super().__init__(context)
-        self._times = times
+        self._queries = queries
 
     async def change(self, call: Call, message: bytes) -> _Response:
-        """Promote one."""
+        """Handle a MemberPromoteRequest."""
         request = parse(rpc_pb2.MemberPromoteRequest, message)
         await _check_root(self._context, call)
         changes = self._context.backend.reconfiguration
         changes.find_learner(request.ID)
         reply: asyncio.Future[TimeLeft] = asyncio.get_running_loop().create_future()
-        self._times.check_learner(request.ID, reply)
+        self._queries.check_learner(request.ID, reply)
         if not (await reply).left_s:
             raise RpcError(Code.FAILED_PRECONDITION, _NOT_READY)
         await changes.promote(request.ID)
@@ -181,13 +180,13 @@ class MemberPromote(_Change):
 
 
 class MoveLeader(AsyncMethod):
-    """Has another member lead; only the leader does that."""
+    """Transfers leadership to another member. Only the leader accepts this call."""
 
     def __init__(self, context: ServiceContext) -> None:
         self._context = context
 
     async def run(self, call: Call, message: bytes) -> None:
-        """Answer when the other one leads."""
+        """Respond once the target member is the leader."""
         request = parse(rpc_pb2.MoveLeaderRequest, message)
         self._context.admit(call)
         try:
@@ -195,17 +194,17 @@ class MoveLeader(AsyncMethod):
             await self._context.backend.move_leader(request.targetID)
         except EtcdError as error:
             raise rpc_error_of(error) from None
-        except ReconfigurationError as refusal:
-            raise _rpc_error_of(refusal) from None
+        except ReconfigurationError as error:
+            raise _rpc_error_of(error) from None
         call.reply(b"")
 
 
-def _rpc_error_of(refusal: ReconfigurationError) -> RpcError:
-    return RpcError(*_FAILURES.get(refusal.cause, (Code.UNAVAILABLE, refusal.cause)))
+def _rpc_error_of(error: ReconfigurationError) -> RpcError:
+    return RpcError(*_FAILURES.get(error.cause, (Code.UNAVAILABLE, error.cause)))
 
 
 def _read_urls(texts: Iterable[str]) -> tuple[str, ...]:
-    """Return peer URLs that can be dialled.  Raises: RpcError."""
+    """Parse peer URLs. Raises: RpcError if one is invalid or there are none."""
     try:
         urls = parse_urls(texts)
     except UrlError:

@@ -1,9 +1,9 @@
-"""Compactor: has history compacted where nobody does, as the member's settings say.
+"""Auto-compaction, by age or by number of revisions.
 
-Every member notes how far the keys were a while ago, and the one that leads compacts: so the next
-leader goes on at once.  The moments are etcd's.  By time, the first compaction comes when what has
-to stay is full, and then one each time that it has passed again, but each hour at least; one that
-fails is tried again after a tenth of that.  By revisions, one comes every five minutes.
+Every member records past revisions but only the leader compacts, so a new leader can continue
+without delay. The schedule is etcd's. In periodic mode, the first compaction runs after one
+retention period, and then once per period but at least hourly. A failed compaction is retried after
+a tenth of that interval. In revision mode, a compaction runs every five minutes.
 Source: spec/v3/kv.md section 7.
 """
 
@@ -19,35 +19,36 @@ from etcdpy.pb.errors import COMPACTED, V3Error
 from etcdpy.pb.requests import CompactionRequest
 from etcdpy.v3.backend import Backend
 from etcdpy.v3.loop import Loop
+from etcdpy.v3.waiters import BackgroundWaiter
 
 log = logging.getLogger("etcdpy.compactor")
 
 _HOUR_NS: Final = 3_600 * NS_PER_S
-#: How often what is too much by revisions goes.
+#: The interval between compactions in revision mode.
 REVISIONS_NS: Final = 300 * NS_PER_S
-#: The shortest time for which history stays: each compaction is an entry of the log.
+#: The minimum retention period. It is limited because each compaction is a log entry.
 PERIOD_MIN_NS: Final = NS_PER_S // 10
-#: How often the revision is noted between two compactions.
+#: How many times the revision is recorded between two compactions.
 PARTS: Final = 10
 
 
 class Rule(Protocol):
-    """What has to stay."""
+    """A retention policy."""
 
     kind: str
-    retention: str  # in words
-    named: dict[str, object]  # the same as fields of a log line
-    interval_ns: int  # between two looks
+    retention: str  # a description for log messages
+    named: dict[str, object]  # the retention as structured log fields
+    interval_ns: int  # time between two calls of `tick`
 
     def tick(self, revision: int) -> int:
-        """Note that the keys are at `revision`; return where to compact now, 0 for nowhere."""
+        """Record the current revision; return the revision to compact at, or 0 for none."""
 
     def compacted(self, revision: int) -> None:
-        """Note that this has been done."""
+        """Record that a compaction has succeeded."""
 
 
 class ByRevisions:
-    """So many revisions stay."""
+    """Keeps a fixed number of revisions."""
 
     def __init__(self, count: int) -> None:
         self.kind = "revision"
@@ -66,16 +67,16 @@ class ByRevisions:
 
 
 class ByTime:
-    """What is not older than so long stays."""
+    """Keeps the revisions written within the retention period."""
 
     def __init__(self, period_ns: int, revision: int) -> None:
-        """`revision` is where the keys are now."""
+        """`revision` is the store's current revision."""
         self.kind = "periodic"
         self.retention = format_duration(period_ns)
         self.named: dict[str, object] = {"compact_period": self.retention}
         self.interval_ns = min(period_ns, _HOUR_NS) // PARTS
-        self._parts = 0  # that have passed since the last compaction
-        self._parts_min = -(-period_ns // self.interval_ns)  # until the next one
+        self._parts = 0  # ticks since the last compaction
+        self._parts_min = -(-period_ns // self.interval_ns)  # ticks between compactions
         self._revisions = deque([revision], self._parts_min + 1)
 
     def tick(self, revision: int) -> int:
@@ -89,35 +90,28 @@ class ByTime:
 
 
 class Compactor:
-    """Compacts by one rule, while its member leads; on one loop.
-
-    It is who waits for what comes of a compaction, one at a time.
-    """
+    """Proposes compactions according to a rule, one at a time, while this member is the leader."""
 
     def __init__(self, backend: Backend, loop: Loop, rule: Rule) -> None:
         self._backend = backend
         self._loop = loop
         self._rule = rule
-        self._revision = 0  # to which it compacts just now
+        self._revision = 0  # target of the compaction in progress, or 0
         self._began_s = 0.0
         backend.repeat(rule.interval_ns / NS_PER_S, self._tick)
 
-    def done(self) -> bool:
-        """Tell that it waits."""
-        return False
-
-    def set_result(self, _result: object, /) -> None:
-        """Hear that it is done."""
+    def _on_compacted(self) -> None:
+        """Log and record a successful compaction."""
         took = format_duration(int((self._loop.time() - self._began_s) * NS_PER_S))
         text = f"Finished auto-compaction at revision {self._revision}"
         log.log(NOTICE, text, extra=self._fields("completed", took=took))
         self._rule.compacted(self._revision)
         self._revision = 0
 
-    def set_exception(self, error: EtcdError, /) -> None:
-        """Hear why it is not; that it was so already is as good."""
+    def _on_error(self, error: EtcdError) -> None:
+        """Log a failed compaction. An already compacted revision counts as success."""
         if isinstance(error, V3Error) and error.kind is COMPACTED:
-            self.set_result(None)
+            self._on_compacted()
             return
         reason = error.cause.decode("utf-8", "replace")
         again = format_duration(self._rule.interval_ns)
@@ -136,20 +130,21 @@ class Compactor:
         self._revision, self._began_s = revision, self._loop.time()
         text = f"Starting auto-compaction at revision {revision} (retention: {rule.retention})"
         log.log(NOTICE, text, extra=self._fields("starting"))
+        waiter = BackgroundWaiter(self._on_compacted, self._on_error)
         try:
-            backend.propose(Command(COMPACT, CompactionRequest(revision)), self)
+            backend.propose(Command(COMPACT, CompactionRequest(revision)), waiter)
         except EtcdError as error:
-            self.set_exception(error)
+            self._on_error(error)
 
     def _fields(self, done: str, **more: object) -> dict[str, object]:
-        """Return what the JSON form of a line has."""
+        """Return the structured fields of a log line."""
         rule = self._rule
         event = f"{done} auto {rule.kind} compaction"
         return fields(event, revision=self._revision, **rule.named, **more)
 
 
 def start_compactor(backend: Backend, loop: Loop) -> None:
-    """Have compacted what is not to stay, if there is such a thing."""
+    """Start auto-compaction if a retention is configured."""
     period_ns, revisions = backend.retention
     if revisions:
         Compactor(backend, loop, ByRevisions(revisions))

@@ -1,13 +1,13 @@
-"""What the services have in common: who is let in, and what waits for a result of the member.
+"""The context and the base classes that the v3 services share.
 
-`ServiceContext` is one for all services of a member.  `Unary` is a method of one message and one answer;
-whatever refuses a call raises, and here it becomes a status.
-Source: spec/v3/rpc.md sections 4 to 6: which check comes before which can be seen by clients.
+A member has one `ServiceContext`. `Unary` is the base class of methods with a single request.
+Handlers reject a call by raising an exception, which is converted to a gRPC status here.
+Source: spec/v3/rpc.md sections 4 to 6. Clients can observe the order of the checks.
 """
 
 from collections.abc import Callable
 from functools import partial
-from typing import Any, Final
+from typing import Final
 
 from etcdpy.base.errors import EtcdError
 from etcdpy.base.grpc_codes import Code
@@ -32,19 +32,27 @@ from etcdpy.pb.errors import (
 from etcdpy.pb.wire import MalformedError
 from etcdpy.v3.auth.token_log import TokenLog
 from etcdpy.v3.backend import Backend
-from etcdpy.v3.errors import NO_LEADER, NOT_CAPABLE, NOT_FOR_LEARNER, decode_error, rpc_error_of
+from etcdpy.v3.errors import (
+    NO_LEADER,
+    NOT_CAPABLE,
+    NOT_FOR_LEARNER,
+    decode_error,
+    fail_call,
+    rpc_error_of,
+)
 from etcdpy.v3.headers import Headers
 from etcdpy.v3.quota import cost_of
 from etcdpy.v3.request_keys import find_keys
 from etcdpy.v3.responses import PIECE_BYTES, Body, encode_result, maybe_encode_short
 from etcdpy.v3.scheduler import Scheduler
+from etcdpy.v3.waiters import CallWaiter, Continuation
 
-#: What etcd's log adds to a client's message, which counts as a part of it.
+#: etcd adds this many bytes to a request in its log, and counts them towards the size limit.
 ENVELOPE_BYTES: Final = 16
 
 
 class ServiceContext:
-    """Lets calls in, hands their commands on, and sends results back."""
+    """Context shared by the v3 services: admits requests, proposes commands and sends responses."""
 
     __slots__ = ("_token_log", "backend", "headers", "keys", "scheduler")
 
@@ -56,7 +64,7 @@ class ServiceContext:
         self._token_log = TokenLog()
 
     def admit(self, call: Call, *, is_for_learners: bool = False) -> None:
-        """Refuse a call that the member can't serve as it stands.  Raises: RpcError."""
+        """Raise RpcError if the member cannot serve the call in its current state."""
         backend = self.backend
         if not backend.is_capable:
             raise RpcError(Code.UNAVAILABLE, NOT_CAPABLE)
@@ -65,27 +73,27 @@ class ServiceContext:
         if call.head.requires_leader and not backend.raft.leader_id:
             raise RpcError(Code.UNAVAILABLE, NO_LEADER)
 
-    # Who asks
+    # Authentication and authorization
 
     def identify(self, call: Call) -> Bearer:
-        """Return who asks, where there is authentication.  Raises: RefusedError for a bad token.
+        """Return the caller, identified by its token or else by its client certificate.
 
-        Without a token it is whom the client's certificate names.
+        Call this only if authentication is enabled.
+        Raises: V3Error if the token is invalid.
         """
         token = call.head.token
         if token is not None:
             bearer = self.backend.tokens.find(token)
             if bearer is None:
-                if not self.is_login_pending(
-                    call
-                ):  # otherwise it is checked again after a read index
+                # The token of a pending login is checked again after a read index.
+                if not self.is_login_pending(call):
                     self._token_log.reject(token)
                 raise V3Error(INVALID_TOKEN)
             return bearer
         names = call.certificate_names
         if not names:
             return ANONYMOUS
-        # One without a name is somebody all the same.
+        # A certificate without a common name is treated as an unknown user, not as anonymous.
         return Bearer(names[0].encode(), 0 if names[0] else self.users.revision)
 
     def describe(self, call: Call) -> dict[str, bytes]:
@@ -101,67 +109,64 @@ class ServiceContext:
 
     @property
     def users(self) -> Users:
-        """The users; to be taken anew for each call."""
+        """The users and roles. Do not cache them, because a snapshot can replace the store."""
         return self.keys.store.users
 
     def is_login_pending(self, call: Call) -> bool:
-        """Tell whether a call's token names a login that this member may have to apply yet."""
+        """Return whether the call's token refers to a log entry that is not yet applied here."""
         return index_of(call.head.token or b"") > self.backend.raft.applied
 
     def authorize(self, call: Call, request: Request) -> None:
-        """Refuse what the caller may not see, where there is authentication.
-
-        Raises: RefusedError.
-        """
+        """Raise V3Error if authentication is enabled and the caller lacks a permission."""
         store = self.keys.store
         if store.users.is_enabled:
             user, auth_revision = self.identify(call)
             authorize_request(store, request, user, auth_revision)
-            if 0 < auth_revision < store.users.revision:  # also where no right is needed
+            if 0 < auth_revision < store.users.revision:  # even if no permission is needed
                 raise V3Error(OLD_AUTH_REVISION)
 
     def check_root(self, call: Call) -> None:
-        """Let only those pass who may do everything.  Raises: RefusedError."""
+        """Raise V3Error if authentication is enabled and the caller lacks the root role."""
         if self.users.is_enabled:
             self.users.check_root(self.identify(call).user)
 
     def check_user(self, call: Call) -> None:
-        """Reject an anonymous call if authentication is enabled.  Raises: RefusedError."""
+        """Raise V3Error if authentication is enabled and the caller is anonymous."""
         if self.users.is_enabled:
             self.get_user(call)
 
     def get_user(self, call: Call) -> Bearer:
-        """Return the caller, who must have a name.  Raises: RefusedError.
+        """Return the caller. Raises: V3Error if the caller has no user name.
 
-        A certificate without a common name is not enough: a gRPC proxy presents one on behalf of
-        all its anonymous clients.
+        A certificate without a common name is not enough, because a gRPC proxy presents one on
+        behalf of all its anonymous clients.
         """
         bearer = self.identify(call)
         if not bearer.user:
             raise V3Error(USER_EMPTY)
         return bearer
 
-    def as_root(self, call: Call, go_on: Callable[[], None]) -> None:
-        """Continue only if the caller has the role root, or authentication is disabled.
+    def as_root(self, call: Call, callback: Callable[[], None]) -> None:
+        """Call `callback` if the caller has the root role or authentication is disabled.
 
-        This is for commands that are not authorized when they are applied.  They can't be: members
-        propose them without a user, and old log entries must keep their result.  The check waits
-        for a read index, so a member that lags does not go by a role that was revoked.
+        This is for commands that cannot be authorized when they are applied, because members
+        propose them without a user and old log entries must keep their result. The check waits for
+        a read index, so that a lagging member does not honour a revoked role.
         Raises: EtcdError, RpcError.
         """
         if self.users.is_enabled:
-            self.after_read_index(call, partial(self._continue_as_root, call, go_on))
+            self.after_read_index(call, partial(self._continue_as_root, call, callback))
         else:
-            go_on()
+            callback()
 
-    def _continue_as_root(self, call: Call, go_on: Callable[[], None]) -> None:
+    def _continue_as_root(self, call: Call, callback: Callable[[], None]) -> None:
         self.check_root(call)
-        go_on()
+        callback()
 
     def check_quota(self, call: Call, request: Request) -> bool:
-        """Tell whether there is space for a write.
+        """Return whether a write fits into the space quota.
 
-        Else an alarm is raised, and the call refused once that is known everywhere.
+        If it does not, propose the NOSPACE alarm and fail the call once the alarm is applied.
         Raises: EtcdError.
         """
         backend, cost = self.backend, cost_of(request)
@@ -170,26 +175,26 @@ class ServiceContext:
             return True
         if (NOSPACE, backend.member_id) in self.keys.store.alarms.active:
             raise V3Error(NO_SPACE)
-        self.authorize(
-            call, request
-        )  # the alarm stops all writes: only a permitted write raises it
+        # The alarm stops all writes, so only an authorized write may raise it.
+        self.authorize(call, request)
         alarm = AlarmRequest(backend.member_id, NOSPACE, is_on=True)
-        backend.propose(Command(ALARM, alarm), _Full(self, call))
+        backend.propose(Command(ALARM, alarm), _QuotaExceeded(self, call))
         return False
 
-    def after_read_index(self, call: Call, go_on: Callable[[], None]) -> None:
-        """Go on once all is applied that was acknowledged until now.  Raises: EtcdError.
+    def after_read_index(self, call: Call, callback: Callable[[], None]) -> None:
+        """Call `callback` once this member has applied every write acknowledged so far.
 
-        What `go_on` raises is what the client is told.
+        An exception from `callback` becomes the call's error status.
+        Raises: EtcdError.
         """
-        self.backend.linearize(_Deferred(self, call, go_on))
+        self.backend.linearize(Continuation(call, lambda _index: callback()))
 
     def propose(self, call: Call, command: Command) -> None:
-        """Have a command applied, and answer with its result.  Raises: EtcdError."""
+        """Propose a command, and respond with its result once applied. Raises: EtcdError."""
         self.propose_for(Proposal(self, call), command)
 
     def propose_for(self, proposal: "Proposal", command: Command) -> None:
-        """Do what `propose` does for another kind of proposal."""
+        """Like `propose`, but with a `Proposal` subclass that builds its own response."""
         if len(command.message) + ENVELOPE_BYTES > self.backend.limits.write_bytes:
             raise V3Error(REQUEST_TOO_LARGE)
         if self.users.is_enabled:
@@ -197,7 +202,7 @@ class ServiceContext:
         self.backend.propose(command, proposal)
 
     def respond(self, call: Call, result: Result) -> None:
-        """Answer a call of KV with its result, at once or slice by slice."""
+        """Send the result of a KV call, immediately if it is short and otherwise in slices."""
         header = self.headers.at(result.revision)
         fields = maybe_encode_short(result)
         if fields is not None:
@@ -207,20 +212,20 @@ class ServiceContext:
 
 
 class Unary(Method):
-    """A method of one message: `answer` does it, or raises what the client is told."""
+    """A gRPC method with a single request. An exception becomes the call's error status."""
 
     def __init__(self, context: ServiceContext) -> None:
         self._context = context
 
     def on_message(self, call: Call, message: bytes) -> None:
-        """Take the message."""
+        """Call `handle_request` and convert its exceptions to gRPC errors."""
         try:
             try:
                 self.handle_request(call, message)
             except V3Error as error:
                 if error.kind is not INVALID_TOKEN or not self._context.is_login_pending(call):
                     raise
-                # Whoever has logged in elsewhere just now waits until that is known here.
+                # The client has just logged in on another member. Retry once that is applied here.
                 self._context.after_read_index(call, partial(self.handle_request, call, message))
         except EtcdError as error:
             raise rpc_error_of(error) from None
@@ -228,7 +233,7 @@ class Unary(Method):
             raise decode_error(error) from None
 
     def handle_request(self, call: Call, message: bytes) -> None:
-        """Answer now or later.  Raises: EtcdError, MalformedError, RpcError."""
+        """Respond now or later. Raises: EtcdError, MalformedError, RpcError."""
         raise NotImplementedError
 
     def describe(self, call: Call) -> dict[str, bytes]:
@@ -236,36 +241,27 @@ class Unary(Method):
         return self._context.describe(call)
 
 
-class Proposal:
-    """A call that waits for what comes of its command."""
+class Proposal(CallWaiter):
+    """Waits until a call's command is applied, then sends the response."""
 
-    __slots__ = ("_had_leader", "call", "context")
+    __slots__ = ("_had_leader", "context")
 
     def __init__(self, context: ServiceContext, call: Call) -> None:
-        self.context = context
+        # Every write passes here, so set the fields of the base class without calling it.
         self.call = call
+        self._is_done = False
+        self.context = context
         self._had_leader = context.backend.raft.leader_id != 0
 
-    def done(self) -> bool:
-        """Tell whether nobody waits any more."""
-        return self.call.is_over
-
-    def set_result(self, result: Any, /) -> None:
-        """Answer.  Whoever calls this applies the log: no error may reach it."""
-        try:
-            self.finish(result)
-        except Exception as error:
-            self.call.fail_with_error(error)
-
     def finish(self, result: Result) -> None:
-        """Answer with the result."""
+        """Send the result as the response."""
         self.context.respond(self.call, result)
 
     def set_exception(self, error: EtcdError, /) -> None:
-        """Tell why there is no result.
+        """End the call with the error.
 
-        What nobody could have taken, for there was no leader, has not been done: clients may try
-        that again.
+        If there was no leader both when the command was proposed and now, the command was not
+        executed and the client may retry. That case is reported as DEADLINE_EXCEEDED.
         """
         failure = rpc_error_of(error)
         if (
@@ -277,67 +273,18 @@ class Proposal:
         self.call.fail_with_error(failure)
 
 
-class _Full(Proposal):
-    """A call that was refused for want of space: it is told when the alarm is on."""
+class _QuotaExceeded(Proposal):
+    """Waits until the NOSPACE alarm is active, then rejects the write that exceeded the quota."""
 
     __slots__ = ()
 
     def finish(self, _result: Result) -> None:
-        """Tell it."""
+        """Reject the write."""
         raise rpc_error_of(V3Error(NO_SPACE))
 
 
-class Waiting:
-    """A call that waits until the member holds all that was acknowledged before it came.
-
-    Hand it to `Backend.linearize`; `go_on` answers then.
-    """
-
-    __slots__ = ("_is_told", "call", "context")
-
-    def __init__(self, context: ServiceContext, call: Call) -> None:
-        self.context = context
-        self.call = call
-        self._is_told = False
-
-    def go_on(self) -> None:
-        """Answer now or later.  Raises: EtcdError, RpcError."""
-        raise NotImplementedError
-
-    def done(self) -> bool:
-        """Tell whether nobody waits any more."""
-        return self._is_told or self.call.is_over
-
-    def set_result(self, _index: int, /) -> None:
-        """Go on.  Whoever calls this drives consensus: no error may reach it."""
-        self._is_told = True
-        try:
-            self.go_on()
-        except EtcdError as error:
-            self.call.fail_with_error(rpc_error_of(error))
-        except Exception as error:
-            self.call.fail_with_error(error)
-
-    def set_exception(self, error: EtcdError, /) -> None:
-        """Tell why nobody knows what is current."""
-        self.call.fail_with_error(rpc_error_of(error))
-
-
-class _Deferred(Waiting):
-    """A call that goes on with a function."""
-
-    __slots__ = ("_go_on",)
-
-    def __init__(self, context: ServiceContext, call: Call, go_on: Callable[[], None]) -> None:
-        super().__init__(context, call)
-        self._go_on = go_on
-
-    def go_on(self) -> None:
-        self._go_on()
-
-
 class ResponseJob:
-    """A call whose answer is being measured; then it is sent as its client takes it."""
+    """A job that encodes a response in slices, then sends it as fast as the client reads."""
 
     __slots__ = ("_call", "_work")
 
@@ -346,7 +293,7 @@ class ResponseJob:
         self._work = work
 
     def step(self) -> bool:
-        """Do a slice, and tell whether there is more."""
+        """Run one slice, and return whether more remain."""
         if self._call.is_over:
             return False
         try:
@@ -354,11 +301,8 @@ class ResponseJob:
         except StopIteration as done:
             self._send(done.value)
             return False
-        except EtcdError as error:
-            self._call.fail_with_error(rpc_error_of(error))
-            return False
         except Exception as error:
-            self._call.fail_with_error(error)
+            fail_call(self._call, error)
             return False
         return True
 

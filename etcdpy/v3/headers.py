@@ -1,4 +1,4 @@
-"""Headers: the ResponseHeader of every answer, written by hand since no call is without one."""
+"""Encodes the ResponseHeader by hand, because every response has one."""
 
 from etcdpy.pb.tags import (
     RANGE_RESPONSE_HEADER,
@@ -12,7 +12,7 @@ from etcdpy.v3.backend import Backend
 
 
 class Headers:
-    """Makes the headers of one member; the last one is kept, for reads ask for the same again."""
+    """Builds the headers of one member. The last is cached, because reads often repeat it."""
 
     __slots__ = ("_ids", "_last", "_raft", "_revision", "_term")
 
@@ -25,7 +25,7 @@ class Headers:
         self._last = b""
 
     def at(self, revision: int) -> bytes:
-        """Return field 1 of an answer, with the store's revision; 0 is not told."""
+        """Return the encoded header field of a response. A `revision` of 0 is omitted."""
         term = self._raft.term
         if revision != self._revision or term != self._term:
             fields = (

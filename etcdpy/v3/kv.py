@@ -1,6 +1,7 @@
-"""KV: the service that reads and changes keys.
+"""The KV service, which reads and writes keys.
 
-Source: spec/v3/kv.md.  What a request may not be is `mvcc.checks`; the order there is the API's.
+`mvcc.checks` validates the requests.
+Source: spec/v3/kv.md.
 """
 
 from functools import partial
@@ -24,7 +25,7 @@ from etcdpy.v3.reads import LinearizableRead, check_sorting, read
 
 
 def kv_methods(context: ServiceContext) -> dict[bytes, Method]:
-    """Return the service's methods by their paths."""
+    """Return the service's methods by gRPC path."""
     return {
         b"/etcdserverpb.KV/Range": Range(context),
         b"/etcdserverpb.KV/RangeStream": RangeStream(context),
@@ -36,10 +37,10 @@ def kv_methods(context: ServiceContext) -> dict[bytes, Method]:
 
 
 class Range(Unary):
-    """Shows keys; a learner does so from its own state only."""
+    """Reads keys. A learner serves only serializable reads."""
 
     def handle_request(self, call: Call, message: bytes) -> None:
-        """Answer a RangeRequest."""
+        """Handle a RangeRequest."""
         request, context = read_range(message), self._context
         context.admit(call, is_for_learners=request.serializable)
         check_request(request, 0)
@@ -55,7 +56,7 @@ class Put(Unary):
     """Sets a key."""
 
     def handle_request(self, call: Call, message: bytes) -> None:
-        """Answer a PutRequest."""
+        """Handle a PutRequest."""
         request, context = read_put(message), self._context
         context.admit(call)
         if context.check_quota(call, request):
@@ -64,10 +65,10 @@ class Put(Unary):
 
 
 class DeleteRange(Unary):
-    """Removes keys."""
+    """Deletes a range of keys."""
 
     def handle_request(self, call: Call, message: bytes) -> None:
-        """Answer a DeleteRangeRequest."""
+        """Handle a DeleteRangeRequest."""
         request, context = read_delete_range(message), self._context
         context.admit(call)
         check_request(request, 0)
@@ -75,12 +76,13 @@ class DeleteRange(Unary):
 
 
 class Txn(Unary):
-    """Does several things at once, if what was said of the keys is so."""
+    """Atomically runs the success or failure requests, depending on comparisons."""
 
     def handle_request(self, call: Call, message: bytes) -> None:
-        """Answer a TxnRequest: what only reads is no command.
+        """Handle a TxnRequest. A read-only transaction does not go through the log.
 
-        One that only compares is how clients ask whether they hold a lock: it is linearizable.
+        A transaction with only comparisons is linearizable, because clients use it to check that
+        they hold a lock.
         """
         request, context = read_txn(message), self._context
         context.admit(call)
@@ -100,7 +102,7 @@ class Txn(Unary):
 
 
 def _find_ranges(request: TxnRequest) -> list[RangeRequest] | None:
-    """Return the operations of a transaction that has only ranges, None for any other."""
+    """Return the operations of a transaction if all of them are ranges, otherwise None."""
     found = []
     for operation in (*request.success, *request.failure):
         if not isinstance(operation, RangeRequest):
@@ -110,10 +112,10 @@ def _find_ranges(request: TxnRequest) -> list[RangeRequest] | None:
 
 
 class Compact(Unary):
-    """Gives up history."""
+    """Discards the history before a revision."""
 
     def handle_request(self, call: Call, message: bytes) -> None:
-        """Answer a CompactionRequest."""
+        """Handle a CompactionRequest."""
         request, context = read_compaction(message), self._context
         context.admit(call)
         kind = PhysicalCompaction if request.physical else Proposal
@@ -125,11 +127,11 @@ class Compact(Unary):
 
 
 class PhysicalCompaction(Proposal):
-    """A compaction whose client waits until the old versions are gone.
+    """A compaction that responds only after the old versions have been removed.
 
-    Unlike a defragmentation it does not wait for a snapshot that still reads them: nor does etcd's.
+    As in etcd, and unlike a defragmentation, it does not wait for a snapshot that still reads them.
     """
 
     def finish(self, result: Result) -> None:
-        """Answer then."""
+        """Respond when the sweep is done."""
         self.context.backend.when_swept(lambda: self.context.respond(self.call, result))

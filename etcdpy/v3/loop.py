@@ -1,24 +1,24 @@
-"""Loop: as much of an event loop as the services need; the tests have one with its own time."""
+"""The part of the event loop that the services use. The tests supply one with virtual time."""
 
 from collections.abc import Callable
 from typing import Protocol
 
 
 class Timer(Protocol):
-    """What is due later."""
+    """A handle for a scheduled callback."""
 
     def cancel(self) -> None:
-        """Forget it."""
+        """Cancel the callback."""
 
 
 class Loop(Protocol):
     """A member's event loop."""
 
-    def call_soon(self, call_back: Callable[[], object], /) -> object:
-        """Call back in the next turn."""
+    def call_soon(self, callback: Callable[[], object], /) -> object:
+        """Call `callback` in the next event loop iteration."""
 
-    def call_later(self, delay_s: float, call_back: Callable[[], object], /) -> Timer:
-        """Call back after so many seconds."""
+    def call_later(self, delay_s: float, callback: Callable[[], object], /) -> Timer:
+        """Call `callback` after `delay_s` seconds."""
 
     def time(self) -> float:
-        """Return the seconds since some moment; nobody sets this clock."""
+        """Return the time of a monotonic clock, in seconds."""

@@ -1,4 +1,4 @@
-"""Messages that are read by protobuf: all but the hot ones."""
+"""Parses requests with the protobuf library. Hot paths use the decoders in `pb` instead."""
 
 from typing import TypeVar
 
@@ -10,7 +10,7 @@ M = TypeVar("M", bound=Message)
 
 
 def parse(kind: type[M], data: bytes) -> M:
-    """Return the message that `data` is.  Raises: MalformedError."""
+    """Parse `data` as a message of type `kind`. Raises: MalformedError."""
     message = kind()
     try:
         message.ParseFromString(data)
@@ -23,7 +23,7 @@ def parse_with_password(kind: type[M], data: bytes) -> tuple[M, str]:
     """Return a request without its password, and the password, with surrogate escapes.
 
     The field is a string, which protobuf rejects unless it is UTF-8, but etcd accepts any bytes.
-    All fields of `kind` must be length-delimited.  Raises: MalformedError.
+    All fields of `kind` must be length-delimited. Raises: MalformedError.
     """
     reader, password, others = Reader(data, kind.DESCRIPTOR.name), b"", []
     while reader.next():

@@ -1,6 +1,6 @@
-"""OwnMember: what the services see of the member that they run in.
+"""Implements `Backend` for the member that the services run in.
 
-It joins parts of a member for v3 alone: who builds them knows no service.
+It adapts the member's components to v3, so the code that builds them need not know the services.
 """
 
 from collections.abc import Awaitable, Callable, Sequence
@@ -25,12 +25,12 @@ from etcdpy.tree.members import Member
 from etcdpy.v3.backend import RequestLimits, Retention, Times
 from etcdpy.v3.sweeping import CompactionRunner
 
-#: How much of the log a learner needs to get a vote.
+#: The fraction of the leader's log that a learner needs before it can be promoted.
 CAUGHT_UP: Final = 0.9
 
 
 class Parts(NamedTuple):
-    """Of a member."""
+    """The components of a member that the v3 services use."""
 
     keys: KVStateMachine
     sweeper: CompactionRunner
@@ -49,7 +49,7 @@ class Parts(NamedTuple):
 
 
 class OwnMember:
-    """A `backend.Backend`."""
+    """The `backend.Backend` of a running member. The methods are documented there."""
 
     def __init__(
         self,
@@ -106,15 +106,15 @@ class OwnMember:
         return self._is_serving()
 
     def propose(self, command: Command, waiter: Outcome) -> None:
-        """Replicate and apply a command.  Raises: EtcdError."""
+        """Replicate and apply a command. Raises: EtcdError."""
         self._proposer.propose(NUMBER, command, command.encode(), waiter)
 
     def propose_own(self, command: Command) -> None:
-        """Have a command applied that no client waits for.  Raises: EtcdError."""
+        """Propose an internal command without waiting for it. Raises: EtcdError."""
         self._proposer.propose_without_result(NUMBER, command.encode())
 
     def hear_notes(self, take: Callable[[int, bytes], None]) -> None:
-        """Have `take` called with what other members' services say."""
+        """Register the handler for notes from other members."""
         self._transport.on_note = take
 
     @property

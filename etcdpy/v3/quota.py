@@ -1,9 +1,9 @@
-"""Quota: how large the keys may be on this member, and what is refused when they are.
+"""The space quota: the size of the store on this member, and the cost of a write.
 
-There is no database file: the size is the most that all versions have taken since the member was
-defragmented, in etcd's pages, so that the way out is etcd's too: compact, defragment, turn the
-alarm off.  A member checks its own quota before it proposes a write (`calls`) and after it has
-applied one (`quota_alarm`); only the alarm is replicated.
+There is no database file. The reported size is the peak size of all versions since the last
+defragmentation, rounded up to etcd's pages. Recovery therefore works as in etcd: compact,
+defragment and disarm the alarm. A member checks its own quota before proposing a write (`context`)
+and after applying one (`quota_alarm`). Only the alarm is replicated.
 Source: spec/v3/cluster-maintenance.md section 2, "Quota".
 """
 
@@ -17,53 +17,53 @@ from etcdpy.pb.base import Request
 from etcdpy.pb.requests import PutRequest
 from etcdpy.pb.txn import TxnRequest
 
-#: What an etcd that holds nothing says of its file.
+#: The database size that an empty etcd reports.
 EMPTY_BYTES: Final = 20_480
 _PAGE_BYTES: Final = 4_096
-#: What a put costs beside its key and value, and what a lease does.
+#: The cost of a put in addition to its key and value, and the cost of a lease.
 PUT_BYTES: Final = 256
 LEASE_BYTES: Final = 64
 
 
 class DbSize:
-    """What the keys of one member take, and have taken."""
+    """The current and the peak size of one member's store."""
 
     def __init__(self, keys: KVStateMachine) -> None:
         self._keys = keys
-        self._most = EMPTY_BYTES
-        self._store: Store | None = None  # at which `may_take` has looked
-        self._free_until = 0  # so much may be written in it without another look
+        self._peak_bytes = EMPTY_BYTES
+        self._store: Store | None = None  # the store that `_free_until` refers to
+        self._free_until = 0  # no check is needed until `written_bytes` reaches this
         #: Called after entries were applied, which may have changed the size.
         self.on_applied: Callable[[], None] | None = None
 
     @property
     def in_use(self) -> int:
-        """What they take now, in whole pages; the first ones are there from the beginning."""
+        """The current size in whole pages, and at least that of an empty database."""
         pages = -(-self._keys.store.size_bytes // _PAGE_BYTES)
         return max(EMPTY_BYTES, pages * _PAGE_BYTES)
 
     def look(self) -> int:
-        """Return the most that they have taken; to be called before something goes, too."""
-        self._most = max(self._most, self.in_use)
-        return self._most
+        """Update and return the peak size. Call this before removing versions, too."""
+        self._peak_bytes = max(self._peak_bytes, self.in_use)
+        return self._peak_bytes
 
     def may_take(self, cost: int, quota: int) -> bool:
-        """Tell whether so many bytes more stay below a quota: asked for each write."""
+        """Return whether `cost` more bytes fit into the quota. Every write calls this."""
         store = self._keys.store
         if store is self._store and store.written_bytes + cost < self._free_until:
             return True
-        most = self.look()
+        peak_bytes = self.look()
         self._store = store
-        self._free_until = store.written_bytes + (quota - most) // 2
-        return most + cost < quota
+        self._free_until = store.written_bytes + (quota - peak_bytes) // 2
+        return peak_bytes + cost < quota
 
     def defragment(self) -> None:
-        """Forget what they have taken before."""
-        self._most = self.in_use
+        """Reset the peak size to the current size."""
+        self._peak_bytes = self.in_use
 
 
 def cost_of(request: Request | None) -> int:
-    """Return what a request may add, whichever way its transactions go; 0 for what adds nothing."""
+    """Return the most bytes that a request can add, over all branches of its transactions."""
     if isinstance(request, PutRequest):
         return PUT_BYTES + len(request.key) + len(request.value)
     if isinstance(request, TxnRequest):

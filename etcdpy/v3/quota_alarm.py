@@ -1,7 +1,7 @@
-"""Raises the NOSPACE alarm when writes that other members accepted fill this member's quota.
+"""Raises the NOSPACE alarm when writes accepted by other members exceed this member's quota.
 
-The write itself is applied like on every member, because quotas differ and applying must not
-depend on them.  Only the alarm, which is a log entry of its own, makes the cluster reject writes.
+The write itself is still applied, because quotas can differ between members and applying must not
+depend on them. Only the alarm, which is a separate log entry, makes the cluster reject writes.
 Source: spec/v3/cluster-maintenance.md section 2, "Quota".
 """
 
@@ -12,17 +12,18 @@ from etcdpy.base.logs import fields
 from etcdpy.mvcc.alarms import NOSPACE, AlarmRequest
 from etcdpy.mvcc.command import ALARM, Command
 from etcdpy.v3.backend import Backend
+from etcdpy.v3.waiters import BackgroundWaiter
 
 log = logging.getLogger("etcdpy.etcdserver")
 
 
 class QuotaAlarm:
-    """Checks the quota after each batch of entries, and waits for the alarm that it proposes."""
+    """Checks the quota after each batch of entries, and proposes one alarm at a time."""
 
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
         self._store = backend.keys.store
-        self._put_count = 0  # of that store, at the last check
+        self._put_count = 0  # of `_store`, at the last check
         self._lease_count = 0
         self._is_replaying = False
         self._is_proposed = False
@@ -48,7 +49,7 @@ class QuotaAlarm:
             self._raise_alarm(quota)
 
     def _forget_replay(self) -> None:
-        """Forget the sizes that the replay of the log has passed through.
+        """Reset the peak size reached while replaying the log.
 
         A defragmentation is not in the log, so a restart would otherwise undo it.
         """
@@ -64,20 +65,17 @@ class QuotaAlarm:
         log.warning("%s (quota: %d bytes)", event, quota, extra=extra)
         self._is_proposed = True
         alarm = AlarmRequest(backend.member_id, NOSPACE, is_on=True)
+        waiter = BackgroundWaiter(self._on_raised, self._on_error)
         try:
-            backend.propose(Command(ALARM, alarm), self)
+            backend.propose(Command(ALARM, alarm), waiter)
         except EtcdError as error:
-            self.set_exception(error)
+            self._on_error(error)
 
-    def done(self) -> bool:
-        """Return False: the result of the proposal is always wanted."""
-        return False
-
-    def set_result(self, _result: object, /) -> None:
-        """Note that the alarm is active."""
+    def _on_raised(self) -> None:
+        """Record that the alarm has been applied."""
         self._is_proposed = False
 
-    def set_exception(self, error: EtcdError, /) -> None:
-        """Note that the proposal failed; the next write tries again."""
+    def _on_error(self, error: EtcdError) -> None:
+        """Log that the proposal failed. The next write tries again."""
         self._is_proposed = False
         log.warning("failed to raise the NOSPACE alarm: %s", error.cause.decode("utf-8", "replace"))

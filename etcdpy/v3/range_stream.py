@@ -8,7 +8,6 @@ from functools import partial
 from itertools import chain
 from typing import Final
 
-from etcdpy.base.errors import EtcdError
 from etcdpy.base.grpc_codes import Code
 from etcdpy.http.grpc.calls import Call
 from etcdpy.http.grpc.methods import RpcError
@@ -18,7 +17,7 @@ from etcdpy.pb import tags
 from etcdpy.pb.requests import BY_KEY, SORT_ASCEND, SORT_NONE, RangeRequest, read_range
 from etcdpy.pb.wire import number_field, varint
 from etcdpy.v3.context import ServiceContext, Unary
-from etcdpy.v3.errors import rpc_error_of
+from etcdpy.v3.errors import fail_call
 from etcdpy.v3.reads import check_sorting
 from etcdpy.v3.responses import PIECE_BYTES, Body, Versions
 
@@ -27,9 +26,9 @@ _NO_FILTERS: Final = "RangeStream does not support revision filters"
 
 
 class RangeStream(Unary):
-    """Streams the keys of a range at one revision.  Learners reject it, as in etcd."""
+    """Streams the keys of a range at one revision. Learners reject it, as in etcd."""
 
-    is_endless = True  # a slow client does not delay a shutdown, and is no slow request
+    is_endless = True  # a slow client neither delays shutdown nor counts as a slow request
 
     def handle_request(self, call: Call, message: bytes) -> None:
         """Handle a RangeRequest."""
@@ -59,7 +58,7 @@ class RangeStream(Unary):
 
 
 def _check_supported(request: RangeRequest) -> None:
-    """Reject what needs the whole range at once.  Raises: RpcError."""
+    """Reject options that need the whole range in memory. Raises: RpcError."""
     # Range also sorts when the order is NONE and the target is not the key.
     if request.sort_target != BY_KEY or request.sort_order not in (SORT_NONE, SORT_ASCEND):
         raise RpcError(Code.UNIMPLEMENTED, _NO_SORTING)
@@ -73,7 +72,7 @@ def _check_supported(request: RangeRequest) -> None:
 
 
 class _Stream:
-    """One response in progress.  While `is_blocked` it waits for its client and gets no slices."""
+    """One response in progress. While `is_blocked` it waits for its client and gets no slices."""
 
     __slots__ = ("_call", "_context", "_cursor", "is_blocked")
 
@@ -84,16 +83,14 @@ class _Stream:
         self.is_blocked = False
 
     def step(self) -> bool:
-        """Do a slice, and return whether another one can follow at once."""
+        """Run one slice, and return whether another can follow immediately."""
         call = self._call
         if call.is_over:
             return False
         try:
             return self._send_next()
-        except EtcdError as error:
-            call.fail_with_error(rpc_error_of(error))
         except Exception as error:
-            call.fail_with_error(error)
+            fail_call(call, error)
         return False
 
     def _send_next(self) -> bool:

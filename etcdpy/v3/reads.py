@@ -1,14 +1,13 @@
-"""Reads: ranges and transactions that only read, answered from the member's own state.
+"""Serves ranges and read-only transactions from this member's store.
 
-One key is looked up and answered in place: that is what nearly every call is.  All else is a
-`mvcc.reading.Reading`, which sees one revision however long it takes.
+Nearly every read is for a single key, which is looked up and returned immediately. Other reads run
+in slices as a `mvcc.reading.Reading`, which sees one revision however long it takes.
 Source: spec/v3/kv.md sections 3 and 6.
 """
 
 from time import perf_counter_ns
 from typing import Final
 
-from etcdpy.base.errors import EtcdError
 from etcdpy.base.histograms import Histogram
 from etcdpy.http.grpc.calls import Call
 from etcdpy.mvcc.reading import Reading
@@ -18,15 +17,16 @@ from etcdpy.pb.errors import INVALID_SORT, V3Error
 from etcdpy.pb.requests import BY_KEY, BY_VALUE, SORT_DESCEND, SORT_NONE, PutRequest, RangeRequest
 from etcdpy.pb.txn import TxnRequest
 from etcdpy.pb.wire import number_field
-from etcdpy.v3.context import ServiceContext, Waiting
-from etcdpy.v3.errors import rpc_error_of
+from etcdpy.v3.context import ServiceContext
+from etcdpy.v3.errors import fail_call
 from etcdpy.v3.responses import PIECE_BYTES
+from etcdpy.v3.waiters import CallWaiter
 
 _COUNT_ONE: Final = number_field(tags.RANGE_RESPONSE_COUNT, 1)
 
 
 def check_sorting(request: Request | None) -> None:
-    """Reject an unknown sort order or target, also inside a transaction.  Raises: RefusedError.
+    """Reject an unknown sort order or target, also inside a transaction. Raises: V3Error.
 
     This is not in `check_request`, which also validates log entries: older members propose
     transactions with such ranges, and these must still be accepted.
@@ -42,7 +42,7 @@ def check_sorting(request: Request | None) -> None:
 
 
 def read(context: ServiceContext, call: Call, request: Request) -> None:
-    """Answer a checked request now, or after more slices.  Raises: RefusedError."""
+    """Serve a validated read, immediately or in slices. Raises: V3Error."""
     keys = context.keys
     if isinstance(request, RangeRequest):
         keys.range_count += 1
@@ -61,27 +61,30 @@ def read(context: ServiceContext, call: Call, request: Request) -> None:
         call.reply(header)
     elif len(version) <= PIECE_BYTES:
         call.reply(header + version + _COUNT_ONE)
-    else:  # not copied
+    else:  # avoid copying a large value
         parts = [header, version, _COUNT_ONE]
         call.reply_parts(sum(map(len, parts)), iter(parts))
 
 
-class LinearizableRead(Waiting):
-    """A `read` that waits for `Backend.linearize`."""
+class LinearizableRead(CallWaiter):
+    """Waits for `Backend.linearize`, then calls `read`."""
 
-    __slots__ = ("_request",)
+    __slots__ = ("_context", "_request")
 
     def __init__(self, context: ServiceContext, call: Call, request: Request) -> None:
-        Waiting.__init__(self, context, call)  # `super()` would make an object for each read
+        # Every read passes here, so set the fields of the base class without calling it.
+        self.call = call
+        self._is_done = False
+        self._context = context
         self._request = request
 
-    def go_on(self) -> None:
-        """Read.  Raises: RefusedError."""
-        read(self.context, self.call, self._request)
+    def finish(self, _index: int, /) -> None:
+        """Serve the read. Raises: V3Error."""
+        read(self._context, self.call, self._request)
 
 
 class _SlicedRead:
-    """A read that takes turns with others."""
+    """A job that runs a read in slices."""
 
     __slots__ = ("_began_ns", "_reading", "_request", "call", "context")
 
@@ -93,17 +96,15 @@ class _SlicedRead:
         self._began_ns = perf_counter_ns()
 
     def step(self) -> bool:
-        """Do a slice, and tell whether there is more."""
+        """Run one slice, and return whether more remain."""
         if self.call.is_over:
             if self._reading is not None:
                 self._reading.close()
             return False
         try:
-            return self._read_on()
-        except EtcdError as error:
-            self.call.fail_with_error(rpc_error_of(error))
+            return self._read_slice()
         except Exception as error:
-            self.call.fail_with_error(error)
+            fail_call(self.call, error)
         self._observe(self.context.keys.metrics.failed_ranges)
         return False
 
@@ -111,8 +112,8 @@ class _SlicedRead:
         if isinstance(self._request, RangeRequest):
             durations.observe(perf_counter_ns() - self._began_ns)
 
-    def _read_on(self) -> bool:
-        """Do a slice, and answer if it was the last; tell whether there is more."""
+    def _read_slice(self) -> bool:
+        """Run one slice and respond if it was the last; return whether more remain."""
         if self._reading is None:
             self._reading = Reading(self.context.keys.store, self._request)
         if not self._reading.step():
@@ -124,7 +125,7 @@ class _SlicedRead:
 
 
 def _is_lookup(request: RangeRequest) -> bool:
-    """Tell whether it asks for one whole key as it is now."""
+    """Return whether the request is for the current value of one key, with no filters."""
     return (
         request.interval.is_single
         and request.revision <= 0

@@ -10,7 +10,7 @@ _KV: Final = b"/etcdserverpb.KV/"
 
 
 def find_keys(path: bytes, message: bytes) -> dict[str, bytes]:
-    """Return `key` and `range_end` of a KV request, if set; for a transaction, its first ones."""
+    """Return `key` and `range_end` of a KV request, if set. A transaction gives its first range."""
     try:
         key, range_end = _find_range(path.removeprefix(_KV), message)
     except MalformedError:
@@ -19,7 +19,7 @@ def find_keys(path: bytes, message: bytes) -> dict[str, bytes]:
 
 
 def _find_range(method: bytes, message: bytes) -> tuple[bytes, bytes]:
-    """Raises: MalformedError."""
+    """Return the key and range end of a request. Raises: MalformedError."""
     if method in (b"Range", b"RangeStream"):
         read = parse(rpc_pb2.RangeRequest, message)
         return read.key, read.range_end

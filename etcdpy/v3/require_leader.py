@@ -1,6 +1,6 @@
-"""Guard: ends the streams of clients that want to hear it when their member has lost the leader.
+"""Ends the streams of clients that require a leader when this member has lost its leader.
 
-Such a client is not served from what a member had when it was cut off: it goes to another one.
+Such a client then switches to another member, instead of relying on a partitioned one.
 Source: spec/v3/rpc.md section 5.
 """
 
@@ -11,24 +11,25 @@ from etcdpy.http.grpc.calls import Call
 from etcdpy.v3.backend import Backend
 from etcdpy.v3.loop import Loop, Timer
 
-#: So many looks in a row, an election time-out apart, have found no leader: it is no election.
+#: Streams end after this many consecutive checks without a leader. The checks are one election
+#: timeout apart, so an ordinary election ends no stream.
 LEADERLESS_CHECKS_MAX: Final = 3
 
 
 class LeaderMonitor:
-    """The streams of one member whose clients require a leader; it looks while there are any."""
+    """Monitors the leader for as long as any stream requires one."""
 
     def __init__(self, backend: Backend, loop: Loop) -> None:
         self._backend = backend
         self._loop = loop
         self._streams: dict[Call, Callable[[], None]] = {}
-        self._leaderless_count = 0  # that have found no leader
+        self._leaderless_count = 0  # consecutive checks that found no leader
         self._timer: Timer | None = None
 
     def add(self, call: Call, end: Callable[[], None]) -> None:
-        """Call `end` when there is no leader, if the call's client wants to hear of that."""
+        """Call `end` when the leader is lost, if the call requires a leader."""
         if call.head.requires_leader:
-            self._leaderless_count = 0  # it was let in, so there is a leader
+            self._leaderless_count = 0  # the call was admitted, so there is a leader
             self._streams[call] = end
             self._check_later()
 

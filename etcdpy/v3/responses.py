@@ -1,8 +1,8 @@
-"""Answers: what the state machine says, as the messages of KV.
+"""Encodes the results of the state machine as KV responses.
 
-A large answer is not put together: it is measured, since a message begins with its size, and then
-drawn piece by piece as its client takes it.  Until then it is a list of versions, which are the
-store's own bytes.
+A large response is never assembled in memory. Its size is computed first, because a gRPC message
+starts with its length, and then it is generated piece by piece as the client reads. Until then it
+is a list of versions, which share their bytes with the store.
 Source: spec/v3/rpc.md section 7, spec/v3/kv.md section 6, "Revisions and headers".
 """
 
@@ -14,9 +14,9 @@ from etcdpy.mvcc.slices import Work
 from etcdpy.pb import tags
 from etcdpy.pb.wire import number_field, sized, varint
 
-#: A piece of a large answer has as much at least; the last one may have less.
+#: The minimum size of each piece of a large response, except the last.
 PIECE_BYTES: Final = 32 * 1024
-#: So many versions are measured in a fraction of a millisecond.
+#: Summing the sizes of this many versions takes a fraction of a millisecond.
 VERSIONS_PER_SLICE: Final = 10_000
 
 _SUCCEEDED: Final = number_field(tags.TXN_RESPONSE_SUCCEEDED, 1)
@@ -25,7 +25,7 @@ _NO_HEADER: Final = sized(tags.TXN_RESPONSE_HEADER, b"")
 
 
 class Versions:
-    """Some versions, in the place of their own tag with `tag` if there is one."""
+    """A list of versions in a response. If `tag` is set, it replaces each version's own tag."""
 
     __slots__ = ("items", "tag")
 
@@ -35,7 +35,7 @@ class Versions:
 
 
 class Body:
-    """A message of `size` bytes, as what it is made of."""
+    """A message of `size` bytes, stored as a list of parts that are not copied."""
 
     __slots__ = ("parts", "size")
 
@@ -44,13 +44,13 @@ class Body:
         self.size = 0
 
     def add(self, data: bytes) -> None:
-        """Add bytes."""
+        """Append bytes."""
         if data:
             self.parts.append(data)
             self.size += len(data)
 
     def add_versions(self, items: list[bytes], tag: bytes = b"") -> Work[None]:
-        """Add versions, which takes as long as to measure them."""
+        """Append versions, summing their sizes in slices."""
         for begin in range(0, len(items), VERSIONS_PER_SLICE):
             if begin:
                 yield
@@ -59,7 +59,7 @@ class Body:
             self.parts.append(Versions(items, tag))
 
     def add_message(self, field_tags: tuple[bytes, bytes], message: "Body") -> None:
-        """Add a message in a message."""
+        """Append a message wrapped in two nested fields, whose tags are (outer, inner)."""
         outer, inner = field_tags
         head = inner + varint(message.size)
         self.add(outer + varint(len(head) + message.size) + head)
@@ -67,7 +67,7 @@ class Body:
         self.size += message.size
 
     def pieces(self) -> Iterator[bytes]:
-        """Yield all of it, in pieces that are neither small nor much larger than a version."""
+        """Yield the message in pieces of `PIECE_BYTES`, plus at most one version."""
         waiting: list[bytes] = []
         size = 0
         for data in _flatten(self.parts):
@@ -91,9 +91,9 @@ def _flatten(parts: list[bytes | Versions]) -> Iterator[bytes]:
 
 
 def maybe_encode_short(result: Result) -> bytes | None:
-    """Return what `encode_result` has behind the header, at once: of a put, and a transaction of one.
+    """Return the response without its header, or None if it needs `encode_result`.
 
-    That is nearly every write.  None for all else.
+    This is the fast path for a put and for a transaction with one put, which are nearly all writes.
     """
     if isinstance(result, PutResult):
         return result.prev_kv or b""
@@ -107,7 +107,7 @@ def maybe_encode_short(result: Result) -> bytes | None:
 
 
 def encode_result(result: Result, header: bytes) -> Work[Body]:
-    """Return the answer that tells `result`; `header` is its field 1."""
+    """Encode a result as a response. `header` is the encoded header field."""
     body = Body()
     body.add(header)
     if isinstance(result, RangeResult):
@@ -130,7 +130,7 @@ def encode_result(result: Result, header: bytes) -> Work[Body]:
 
 
 def _inner_header(response: Result) -> bytes:
-    """Return the header of an answer within that to a transaction."""
+    """Return the header of a response that is nested in a TxnResponse."""
     if isinstance(response, TxnResult):
         return _NO_HEADER
     return sized(
@@ -139,7 +139,7 @@ def _inner_header(response: Result) -> bytes:
 
 
 def _response_tag(response: Result) -> bytes:
-    """Return which kind of a ResponseOp it is."""
+    """Return the tag of the ResponseOp field for this kind of result."""
     if isinstance(response, RangeResult):
         return tags.RESPONSE_OP_RESPONSE_RANGE
     if isinstance(response, PutResult):

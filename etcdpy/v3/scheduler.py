@@ -1,7 +1,7 @@
-"""Turns: work that may take long, in slices, with a millisecond of each turn of the loop.
+"""A cooperative scheduler that gives long jobs one millisecond per event loop iteration.
 
-Whoever asks for a million keys takes seconds, and all who do so at once together take no more of a
-turn than one of them.  What is short is done at once, as long as there is time in the turn.
+A read of a million keys takes seconds. All jobs share one budget, so many such reads delay other
+work no more than a single one does. A short job runs immediately if there is budget left.
 """
 
 from collections import deque
@@ -9,19 +9,19 @@ from collections.abc import Callable
 from time import perf_counter
 from typing import Final, Protocol
 
-#: How long a turn of the loop may be kept from others; a single slice can exceed it.
+#: The time budget per event loop iteration. A single slice can exceed it.
 TURN_S: Final = 0.001
 
 
 class Job(Protocol):
-    """Work that can be interrupted.  It handles its own errors."""
+    """Work that runs in slices. It must handle its own errors."""
 
     def step(self) -> bool:
-        """Do a slice, and tell whether there is more."""
+        """Run one slice, and return whether more remain."""
 
 
 class Scheduler:
-    """The jobs of one member; each has its slice when all before it have had theirs."""
+    """Runs jobs round-robin, one slice at a time."""
 
     __slots__ = ("_clock", "_is_due", "_jobs", "_left_s", "_soon")
 
@@ -30,7 +30,7 @@ class Scheduler:
         soon: Callable[[Callable[[], None]], object],
         clock: Callable[[], float] = perf_counter,
     ) -> None:
-        """`soon` calls back in the loop's next turn."""
+        """`soon` is the event loop's `call_soon`."""
         self._soon = soon
         self._clock = clock
         self._jobs: deque[Job] = deque()
@@ -38,7 +38,7 @@ class Scheduler:
         self._is_due = False
 
     def add(self, job: Job) -> None:
-        """Begin a job now if there is time, and go on with it in later turns."""
+        """Run a job's first slice now if there is budget left, and the rest in later iterations."""
         if self._left_s > 0:
             self._step(job)
         else:
@@ -46,7 +46,7 @@ class Scheduler:
         self._schedule()
 
     def _schedule(self) -> None:
-        """Have the next turn's time when it begins."""
+        """Schedule the next iteration if jobs are queued or the budget needs refilling."""
         if not self._is_due and (self._jobs or self._left_s < TURN_S):
             self._is_due = True
             self._soon(self._run)

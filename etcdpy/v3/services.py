@@ -1,6 +1,6 @@
-"""The table of all services: which method answers which path.
+"""The table of all v3 methods by gRPC path.
 
-What is not in it is answered by gRPC's own words: such a method or service is not known.
+The gRPC server rejects any other path as an unknown method or service.
 """
 
 import secrets
@@ -34,9 +34,9 @@ def methods_of(
     *,
     confirm_leader: Callable[[Reader], None] | None = None,
 ) -> dict[bytes, Method]:
-    """Return the methods of all services, by their paths.
+    """Return the methods of all services by gRPC path.
 
-    `clock` tells how long they have kept the loop from others.  `confirm_leader` enables the fast
+    The schedulers use `clock` to measure how long their jobs run. `confirm_leader` enables the fast
     renewals of `LeaderQueries`.
     """
     context = ServiceContext(backend, Scheduler(loop.call_soon, clock))

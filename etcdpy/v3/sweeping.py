@@ -1,6 +1,6 @@
-"""KeysSweeper: removes what compactions have given up, in slices, while clients are served.
+"""Removes compacted versions in the background, in slices, while clients are served.
 
-The state machine has no clock: how long others have in between is decided here.
+The state machine has no clock, so the pacing is decided here.
 """
 
 import logging
@@ -16,15 +16,15 @@ from etcdpy.v3.quota import DbSize
 
 log = logging.getLogger("etcdpy.mvcc")
 
-#: Changes in one slice: about a millisecond.  An operator may set up to 100 times as many, which
-#: holds the event loop for about one heartbeat interval.
+#: Changes per slice, which take about a millisecond. An operator may set up to 100 times as many,
+#: which blocks the event loop for about one heartbeat interval.
 SLICE_CHANGES: Final = 500
-#: How long the loop is left to others between two slices.
+#: The pause between two slices.
 PAUSE_S: Final = 0.004
 
 
 class CompactionRunner:
-    """Sweeps the keys of one member; on its loop."""
+    """Runs the store's sweeper on the event loop."""
 
     def __init__(
         self,
@@ -33,7 +33,7 @@ class CompactionRunner:
         slice_changes: int = 0,
         pause_s: float = 0.0,
     ) -> None:
-        """`later` calls back after so many seconds.  A pace that is not positive is the default."""
+        """`later` is the loop's `call_later`. A size or pause of 0 or less selects the default."""
         is_set = slice_changes > 0
         self._slice_changes = min(slice_changes, 100 * SLICE_CHANGES) if is_set else SLICE_CHANGES
         self._pause_s = pause_s if pause_s > 0 else PAUSE_S
@@ -42,7 +42,7 @@ class CompactionRunner:
         self.size = DbSize(keys)
         self._timer: Timer | None = None
         self._waiting: list[Callable[[], None]] = []
-        self._began_ns = 0  # with what is being swept, 0 while nothing is
+        self._began_ns = 0  # start of the current sweep, or 0 if there is none
         self._compacted = keys.store.compacted  # the last compaction that was logged
 
     def look(self) -> None:
@@ -51,7 +51,7 @@ class CompactionRunner:
         if revision != self._compacted:
             self._compacted, event = revision, "compact tree index"
             log.info("%s at %d", event, revision, extra=fields(event, revision=revision))
-            if self._timer is None and self._keys.sweeper.is_done:  # it has nothing to remove
+            if self._timer is None and self._keys.sweeper.is_done:  # there is nothing to remove
                 self._log_end(0)
         self._schedule()
         if self.size.on_applied is not None:
@@ -61,16 +61,16 @@ class CompactionRunner:
         if self._timer is None and not self._keys.sweeper.is_done:
             self._timer = self._later(self._pause_s, self._sweep)
 
-    def when_done(self, call_back: Callable[[], None]) -> None:
-        """Call back once nothing is left that could go now."""
+    def when_done(self, callback: Callable[[], None]) -> None:
+        """Call `callback` once there is nothing left to remove for now."""
         if self._keys.sweeper.is_done:
-            call_back()
+            callback()
         else:
-            self._waiting.append(call_back)
+            self._waiting.append(callback)
             self._schedule()
 
     def stop(self) -> None:
-        """Leave the rest to the next start."""
+        """Stop sweeping. The next start of the member does the rest."""
         if self._timer is not None:
             self._timer.cancel()
 
@@ -88,8 +88,8 @@ class CompactionRunner:
             self._log_end(now_ns - self._began_ns)
             self._began_ns = 0
             waiting, self._waiting = self._waiting, []
-            for call_back in waiting:
-                call_back()
+            for callback in waiting:
+                callback()
         self._schedule()
 
     def _log_end(self, took_ns: int) -> None:

@@ -55,9 +55,9 @@ def administer(store: Store, request: UserRequest, place: EntryPosition) -> Resu
     return Result(store.revision)
 
 
-def _require(condition: bool, refusal: ErrorKind) -> None:
+def _require(condition: bool, kind: ErrorKind) -> None:
     if not condition:
-        raise V3Error(refusal)
+        raise V3Error(kind)
 
 
 def _user(users: Users, name: bytes) -> User:

@@ -152,7 +152,10 @@ def users_of(records: Iterable[Sequence[Any]]) -> Users:
             user.roles = list(roles)
             found.by_name[name] = user
         else:
-            raise ValueError(f"a record of users is of kind {kind!r}")
+            raise ValueError(f"unknown kind of auth record: {kind!r}")
     if [len(found.roles), len(found.by_name)] != counts:
-        raise ValueError(f"there are {len(found.roles)} roles and {len(found.by_name)} users")
+        raise ValueError(
+            f"the auth records have {len(found.roles)} roles and {len(found.by_name)} users,"
+            " which does not match their header"
+        )
     return found

@@ -1,6 +1,7 @@
-"""Who may do what touches a whole member: those with the role root, where there is authentication.
+"""The root check for Maintenance methods that affect a whole member.
 
-Source: spec/v3/auth.md section 4: these methods refuse in words and with a code of their own.
+As in etcd, these methods report auth errors with their own messages and status code.
+Source: spec/v3/auth.md section 4.
 """
 
 from collections.abc import Callable, Mapping
@@ -28,21 +29,21 @@ _MESSAGES: Final[Mapping[ErrorKind, str]] = {
 }
 
 
-def as_admin(context: ServiceContext, call: Call, go_on: Callable[[], None]) -> None:
-    """Go on for those who may do everything; others are told so in these methods' own words.
+def as_admin(context: ServiceContext, call: Call, callback: Callable[[], None]) -> None:
+    """Call `callback` if the caller has the root role or authentication is disabled.
 
-    Whoever has logged in elsewhere just now waits until that is known here.
+    If the client has just logged in on another member, wait until the login is applied here.
     Raises: EtcdError, RpcError.
     """
     if context.users.is_enabled and context.is_login_pending(call):
-        context.after_read_index(call, partial(_check_root, context, call, go_on))
+        context.after_read_index(call, partial(_check_root, context, call, callback))
     else:
-        _check_root(context, call, go_on)
+        _check_root(context, call, callback)
 
 
-def _check_root(context: ServiceContext, call: Call, go_on: Callable[[], None]) -> None:
+def _check_root(context: ServiceContext, call: Call, callback: Callable[[], None]) -> None:
     try:
         context.check_root(call)
     except V3Error as error:
         raise RpcError(Code.UNKNOWN, _MESSAGES[error.kind]) from None
-    go_on()
+    callback()

@@ -5,6 +5,7 @@ import asyncio
 from etcdpy.credentials.simple_tokens import index_of
 from etcdpy.mvcc.auth.users import ROOT
 from etcdpy.v3.backend import Backend
+from etcdpy.v3.waiters import wait_for_read_index
 
 
 class RootCheck:
@@ -30,7 +31,7 @@ class RootCheck:
         text = password.decode("utf-8", "surrogateescape")
         hashed = self._find_hash(name)
         matches: asyncio.Future[bool] = asyncio.get_running_loop().create_future()
-        # Unknown users are checked too, so that the response time does not reveal who exists.
+        # Check unknown users too, so that the response time does not reveal which users exist.
         self._backend.secrets.check(hashed, text, matches)
         # Shielded because the check sets its result even if the client has left.
         is_valid = await asyncio.shield(matches)
@@ -43,9 +44,7 @@ class RootCheck:
         """
         backend = self._backend
         if index_of(token) > backend.raft.applied:
-            current: asyncio.Future[int] = asyncio.get_running_loop().create_future()
-            backend.linearize(current)
-            await current
+            await wait_for_read_index(backend)
         bearer = backend.tokens.find(token)
         return bearer is not None and self.is_root(bearer.user)
 

@@ -1,7 +1,7 @@
-"""Auth: the service of users, roles and rights, and of logins.
+"""The Auth service: users, roles, permissions and logins.
 
-Changes go through the log; what is only parsed is read once this member has all that was
-acknowledged.  Passwords are hashed and checked off the loop, and leave this module as hashes alone.
+Changes go through the Raft log, and queries are linearizable reads. Passwords are hashed and
+checked outside the event loop, and only their hashes are stored or replicated.
 Source: spec/v3/auth.md sections 1 to 3.
 """
 
@@ -10,7 +10,6 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any, Final
 
-from etcdpy.base.errors import EtcdError
 from etcdpy.base.grpc_codes import Code
 from etcdpy.credentials.passwords import PASSWORD_BYTES_MAX
 from etcdpy.credentials.signed_tokens import VerifyOnlyError
@@ -31,8 +30,9 @@ from etcdpy.pb.errors import (
     V3Error,
 )
 from etcdpy.v3.context import Proposal, ServiceContext, Unary
-from etcdpy.v3.errors import NOT_CAPABLE, rpc_error_of
+from etcdpy.v3.errors import NOT_CAPABLE
 from etcdpy.v3.messages import parse, parse_with_password
+from etcdpy.v3.waiters import Continuation
 
 _TOO_LONG: Final = "bcrypt: password length exceeds 72 bytes"
 _NO_PASSWORD: Final = "auth: authentication failed, password was given for no password user"
@@ -40,7 +40,7 @@ _VERIFY_ONLY: Final = "auth: token signing attempted with verify-only key"
 
 
 def auth_methods(context: ServiceContext) -> dict[bytes, Method]:
-    """Return the service's methods by their paths."""
+    """Return the service's methods by gRPC path."""
     methods: dict[str, Method] = {
         "Authenticate": Authenticate(context),
         "UserAdd": PasswordChange(context, rpc_pb2.AuthUserAddRequest, _add_user),
@@ -52,13 +52,13 @@ def auth_methods(context: ServiceContext) -> dict[bytes, Method]:
         methods[name] = Change(context, kind, make)
     for name, kind, show in _QUERIES:
         methods[name] = Query(context, kind, show)
-    if context.backend.reported.has_3_7:  # a client may ask whether it has to log in
+    if context.backend.reported.has_3_7:  # any client may check whether it has to log in
         methods["AuthStatus"] = Query(context, rpc_pb2.AuthStatusRequest, _show_status_to_all)
     return {b"/etcdserverpb.Auth/" + name.encode(): each for name, each in methods.items()}
 
 
 def _admit(context: ServiceContext, call: Call) -> None:
-    """Refuse a call that the member or the cluster can't serve yet.  Raises: RpcError."""
+    """Raise RpcError if the member or the cluster cannot serve Auth calls yet."""
     context.admit(call)
     if not context.backend.has_users:
         raise RpcError(Code.UNAVAILABLE, NOT_CAPABLE)
@@ -68,31 +68,31 @@ def _admit(context: ServiceContext, call: Call) -> None:
 
 
 class Change(Unary):
-    """A method that changes users, roles or rights, and says only that it has."""
+    """A method that changes users, roles or permissions. Its response has only a header."""
 
     def __init__(
         self, context: ServiceContext, kind: Any, make: Callable[[Any], UserRequest]
     ) -> None:
-        """`make` returns what a message of this kind asks for."""
+        """`kind` is the protobuf request class, and `make` converts a request to a command."""
         super().__init__(context)
         self._kind = kind
         self._make = make
 
     def handle_request(self, call: Call, message: bytes) -> None:
-        """Answer a message of the method's kind."""
+        """Parse the request and propose the change."""
         request = self._make(parse(self._kind, message))
         _admit(self._context, call)
         self._context.propose(call, Command(USERS, request))
 
 
 class PasswordChange(Change):
-    """A change with a password, which is hashed before it is proposed."""
+    """A change that includes a password, which is hashed before the change is proposed."""
 
     def handle_request(self, call: Call, message: bytes) -> None:
-        """Answer a message of the method's kind."""
+        """Parse the request, hash its password and propose the change."""
         parsed, password = parse_with_password(self._kind, message)
         if password:
-            parsed.ClearField("hashedPassword")  # it only counts where there is no password
+            parsed.ClearField("hashedPassword")  # it is used only if there is no password
         request, context = self._make(parsed), self._context
         _admit(context, call)
         if request.has_no_password or (request.action == Action.SET_PASSWORD and not password):
@@ -103,37 +103,14 @@ class PasswordChange(Change):
         context.after_read_index(call, partial(self._hash, call, request, password))
 
     def _hash(self, call: Call, request: UserRequest, password: str) -> None:
-        """Have it hashed, which takes long: only for who may change it.  Raises: RefusedError."""
+        """Start hashing the password. That is slow, so authorize first. Raises: V3Error."""
         self._context.check_root(call)
-        waiter = _Answered(call, partial(self._propose, call, request))
+        waiter = Continuation(call, partial(self._propose, call, request))
         self._context.backend.secrets.hash(password, waiter)
 
     def _propose(self, call: Call, request: UserRequest, hashed: str) -> None:
         request.secret = hashed.encode()
         self._context.propose(call, Command(USERS, request))
-
-
-class _Answered:
-    """A call that goes on once something about a password is known."""
-
-    __slots__ = ("_call", "_go_on")
-
-    def __init__(self, call: Call, go_on: Callable[[Any], None]) -> None:
-        self._call = call
-        self._go_on = go_on
-
-    def set_result(self, result: Any, /) -> None:
-        """Go on."""
-        try:
-            self._go_on(result)
-        except EtcdError as error:
-            self.set_exception(error)
-        except Exception as error:
-            self._call.fail_with_error(error)
-
-    def set_exception(self, error: EtcdError, /) -> None:
-        """Say why not."""
-        self._call.fail_with_error(rpc_error_of(error))
 
 
 def _add_user(parsed: Any) -> UserRequest:
@@ -143,7 +120,7 @@ def _add_user(parsed: Any) -> UserRequest:
 
 
 def _set_password(parsed: Any) -> UserRequest:
-    """Take a hash where no password comes.  Raises: RpcError for one that is no text in base64."""
+    """Build a password change from `hashedPassword`. Raises: RpcError unless it is base64 text."""
     encoded = "".join(parsed.hashedPassword.splitlines())
     try:
         hashed = b64decode(encoded, validate=True).decode()
@@ -199,22 +176,22 @@ _CHANGES: Final[tuple[tuple[str, Any, Callable[[Any], UserRequest]], ...]] = (
 )
 
 
-# Questions
+# Queries
 
 
 class Query(Unary):
-    """A method that tells something of users and roles, to root and to whom it is about."""
+    """A method that reads users or roles. Users other than root can read only their own."""
 
     def __init__(
         self, context: ServiceContext, kind: Any, show: Callable[[Users, Any, Bearer], Any]
     ) -> None:
-        """`show` returns the answer to a message of this kind.  It raises RefusedError."""
+        """`kind` is the protobuf request class. `show` builds the response or raises V3Error."""
         super().__init__(context)
         self._kind = kind
         self._show = show
 
     def handle_request(self, call: Call, message: bytes) -> None:
-        """Answer a message of the method's kind."""
+        """Parse the request and respond after a read index."""
         parsed, context = parse(self._kind, message), self._context
         _admit(context, call)
         context.after_read_index(call, partial(self._respond, call, parsed))
@@ -285,17 +262,17 @@ _QUERIES: Final[tuple[tuple[str, Any, Callable[[Users, Any, Bearer], Any]], ...]
 
 
 class Authenticate(Unary):
-    """Gives a token for a name and a password; one that comes with the call is not looked at."""
+    """Issues a token for a user name and password. A token sent with the call is ignored."""
 
     def handle_request(self, call: Call, message: bytes) -> None:
-        """Answer an AuthenticateRequest."""
+        """Handle an AuthenticateRequest."""
         request, password = parse_with_password(rpc_pb2.AuthenticateRequest, message)
         _admit(self._context, call)
         name = request.name.encode()
         self._context.after_read_index(call, partial(self._check, call, name, password))
 
     def _check(self, call: Call, name: bytes, password: str) -> None:
-        """Have the password checked.  Raises: RefusedError, RpcError."""
+        """Start checking the password. Raises: V3Error, RpcError."""
         users = self._context.users
         if not users.is_enabled:
             raise V3Error(AUTH_DISABLED)
@@ -303,13 +280,13 @@ class Authenticate(Unary):
         if user is not None and user.has_no_password:
             raise RpcError(Code.UNKNOWN, _NO_PASSWORD)
         hashed, since = (b"", 0) if user is None else (user.hashed, user.since)
-        checked = _Answered(call, partial(self._issue_token, call, name, since))
+        checked = Continuation(call, partial(self._issue_token, call, name, since))
         self._context.backend.secrets.check(hashed, password, checked)
 
     def _issue_token(self, call: Call, name: bytes, since: int, is_valid: bool) -> None:
-        """Give a token, or have the log say so first.  Raises: RefusedError, RpcError."""
+        """Sign a token, or propose the login for a simple token. Raises: V3Error, RpcError."""
         context = self._context
-        user = context.users.by_name.get(name)  # whose password may be another by now
+        user = context.users.by_name.get(name)  # the password may have changed during the check
         if not is_valid or user is None or user.since != since:
             raise V3Error(AUTH_FAILED)
         tokens = context.backend.tokens
@@ -333,7 +310,7 @@ def _send_token(context: ServiceContext, call: Call, revision: int, token: str) 
 
 
 class _LoginProposal(Proposal):
-    """A call that waits for its login to be known everywhere."""
+    """Waits until a login is applied, then sends its simple token."""
 
     __slots__ = ("_letters",)
 
@@ -342,6 +319,6 @@ class _LoginProposal(Proposal):
         self._letters = letters
 
     def finish(self, result: Result) -> None:
-        """Give the token."""
+        """Send the token, which ends with the index of the login's entry."""
         assert isinstance(result, LoginResult)
         _send_token(self.context, self.call, result.revision, f"{self._letters}.{result.index}")

@@ -1,4 +1,4 @@
-"""Election: the service for who wants to lead, or to know who does, without a library of etcd's.
+"""The Election service: leader election for clients without etcd's concurrency library.
 
 Source: spec/v3/lease.md section 5.
 """
@@ -37,7 +37,7 @@ Q = TypeVar("Q", election_pb2.ProclaimRequest, election_pb2.ResignRequest)
 
 
 def election_methods(port: LocalPort) -> dict[bytes, Method]:
-    """Return the service's methods by their paths."""
+    """Return the service's methods by gRPC path."""
     return {
         b"/v3electionpb.Election/Campaign": Recipe(port, _campaign),
         b"/v3electionpb.Election/Proclaim": Recipe(port, _proclaim),
@@ -48,7 +48,7 @@ def election_methods(port: LocalPort) -> dict[bytes, Method]:
 
 
 async def _campaign(caller: Caller, call: Call, message: bytes) -> None:
-    """Answer when the caller leads."""
+    """Enter an election, and respond once the caller is the leader."""
     request = parse(election_pb2.CampaignRequest, message)
     lease = await caller.ensure_lease(request.lease)
     key = key_of(request.name, lease)
@@ -58,28 +58,28 @@ async def _campaign(caller: Caller, call: Call, message: bytes) -> None:
         success=[rpc_pb2.RequestOp(request_put=put)],
         failure=[rpc_pb2.RequestOp(request_range=RangeRequest(key=key))],
     )
-    answer = await caller.txn(attempt)
-    leader = LeaderKey(name=request.name, key=key, rev=answer.header.revision, lease=lease)
+    response = await caller.txn(attempt)
+    leader = LeaderKey(name=request.name, key=key, rev=response.header.revision, lease=lease)
     try:
-        if not answer.succeeded:
-            before = answer.responses[0].response_range.kvs[0]
+        if not response.succeeded:
+            before = response.responses[0].response_range.kvs[0]
             leader.rev = before.create_revision
             if before.value != request.value:
                 await _write(caller, leader, request.value)
         await caller.wait_for_older(request.name, leader.rev)
-        # Its lease may have ended while it waited: the next candidate would lead beside it.
+        # The lease may have expired during the wait, and then the next candidate is the leader.
         current = await caller.read(RangeRequest(key=key))
         if not current.kvs or current.kvs[0].create_revision != leader.rev:
             raise RpcError(Code.UNKNOWN, _EXPIRED)
     except BaseException:
         await caller.clean_up(_delete_candidate(caller, leader))
         raise
-    response = election_pb2.CampaignResponse(header=answer.header, leader=leader)
-    call.reply(response.SerializeToString())
+    elected = election_pb2.CampaignResponse(header=response.header, leader=leader)
+    call.reply(elected.SerializeToString())
 
 
 async def _proclaim(caller: Caller, call: Call, message: bytes) -> None:
-    """Have the leader say something else."""
+    """Change the leader's value."""
     request = _with_leader(parse(election_pb2.ProclaimRequest, message))
     request.leader.lease = await caller.ensure_lease(request.leader.lease)
     header = await _write(caller, request.leader, request.value)
@@ -87,7 +87,7 @@ async def _proclaim(caller: Caller, call: Call, message: bytes) -> None:
 
 
 async def _resign(caller: Caller, call: Call, message: bytes) -> None:
-    """Have a leader lead no more; whoever does not lead has nothing to give up."""
+    """Resign the leadership. The call succeeds even if the caller is not the leader."""
     request = _with_leader(parse(election_pb2.ResignRequest, message))
     header = await _delete_candidate(caller, request.leader)
     call.reply(election_pb2.ResignResponse(header=header).SerializeToString())
@@ -102,7 +102,7 @@ async def _get_leader(caller: Caller, call: Call, message: bytes) -> None:
 
 
 async def _observe(caller: Caller, call: Call, message: bytes) -> None:
-    """Tell of each leader, and of what it says."""
+    """Stream each new leader and each change of its value."""
     name = parse(election_pb2.LeaderRequest, message).name
     while True:
         found = await caller.read(oldest_of(name))
@@ -115,17 +115,18 @@ async def _observe(caller: Caller, call: Call, message: bytes) -> None:
 
 
 async def _wait_for_first(caller: Caller, name: bytes, revision: int) -> tuple[Header, KeyValue]:
-    """Return the first candidate that comes, where there is none."""
+    """Wait for the first candidate of an empty election; return the header and its key-value."""
     async for response in caller.watch(name + BEGIN, name + END, revision):
         for event in response.events:
             if event.type == kv_pb2.Event.PUT:
-                response.header.revision = event.kv.mod_revision  # later ones may have come along
+                # the response may include later revisions
+                response.header.revision = event.kv.mod_revision
                 return response.header, event.kv
-    raise AssertionError("a watch ends with an error")
+    raise AssertionError("a watch always ends by raising an error")
 
 
 async def _follow(caller: Caller, call: Call, key: bytes, revision: int) -> None:
-    """Tell what a leader says until it has gone."""
+    """Stream the values of a leader until its key is deleted."""
     async for response in caller.watch(key, b"", revision):
         for event in response.events:
             if event.type == kv_pb2.Event.DELETE:
@@ -134,16 +135,16 @@ async def _follow(caller: Caller, call: Call, key: bytes, revision: int) -> None
 
 
 async def _write(caller: Caller, leader: LeaderKey, value: bytes) -> Header:
-    """Change what a candidate says, if it is still there."""
+    """Update a candidate's value. Raises: RpcError if its key is gone or was recreated."""
     put = rpc_pb2.PutRequest(key=leader.key, value=value, lease=leader.lease)
     request = rpc_pb2.TxnRequest(
         compare=[if_created_at(leader.key, leader.rev)],
         success=[rpc_pb2.RequestOp(request_put=put)],
     )
-    answer = await caller.txn(request)
-    if not answer.succeeded:
+    response = await caller.txn(request)
+    if not response.succeeded:
         raise RpcError(Code.UNKNOWN, _NOT_LEADER)
-    return answer.header
+    return response.header
 
 
 async def _delete_candidate(caller: Caller, leader: LeaderKey) -> Header:

@@ -1,4 +1,4 @@
-"""Lock: the service for who wants a lock without a library of etcd's.
+"""The Lock service: distributed locks for clients without etcd's concurrency library.
 
 Source: spec/v3/lease.md section 4.
 """
@@ -24,7 +24,7 @@ _EXPIRED: Final = "mutex: session is expired"
 
 
 def lock_methods(port: LocalPort) -> dict[bytes, Method]:
-    """Return the service's methods by their paths."""
+    """Return the service's methods by gRPC path."""
     return {
         b"/v3lockpb.Lock/Lock": Recipe(port, _lock),
         b"/v3lockpb.Lock/Unlock": Recipe(port, _unlock),
@@ -32,7 +32,7 @@ def lock_methods(port: LocalPort) -> dict[bytes, Method]:
 
 
 async def _lock(caller: Caller, call: Call, message: bytes) -> None:
-    """Answer when the caller has the lock.  Whose lease has it already is answered at once."""
+    """Respond once the caller holds the lock, or immediately if its lease already holds it."""
     request = parse(lock_pb2.LockRequest, message)
     lease = await caller.ensure_lease(request.lease)
     key = key_of(request.name, lease)
@@ -42,12 +42,12 @@ async def _lock(caller: Caller, call: Call, message: bytes) -> None:
     attempt = rpc_pb2.TxnRequest(
         compare=[if_created_at(key, 0)], success=[put, oldest], failure=[get, oldest]
     )
-    answer = await caller.txn(attempt)
-    header = answer.header
+    response = await caller.txn(attempt)
+    header = response.header
     own = header.revision
-    if not answer.succeeded:
-        own = answer.responses[0].response_range.kvs[0].create_revision
-    owners = answer.responses[1].response_range.kvs
+    if not response.succeeded:
+        own = response.responses[0].response_range.kvs[0].create_revision
+    owners = response.responses[1].response_range.kvs
     if owners and owners[0].create_revision != own:
         try:
             await caller.wait_for_older(request.name, own)
@@ -62,5 +62,5 @@ async def _lock(caller: Caller, call: Call, message: bytes) -> None:
 
 
 async def _unlock(caller: Caller, call: Call, message: bytes) -> None:
-    answer = await caller.remove(parse(lock_pb2.UnlockRequest, message).key)
-    call.reply(lock_pb2.UnlockResponse(header=answer.header).SerializeToString())
+    response = await caller.remove(parse(lock_pb2.UnlockRequest, message).key)
+    call.reply(lock_pb2.UnlockResponse(header=response.header).SerializeToString())

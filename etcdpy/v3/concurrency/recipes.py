@@ -1,7 +1,8 @@
-"""What locks and elections are made of: calls of KV, Lease and Watch, in the name of their caller.
+"""Building blocks of locks and elections: internal KV, Lease and Watch calls.
 
-Each candidate has a key below the name, made with its lease; the oldest one has the lock, or leads.
-Clients in other languages do the same by themselves, so these keys are an interface.
+These calls use the original client's credentials. Each candidate creates a key under the name of
+the lock or election, attached to its lease. The oldest key holds the lock or is the leader. Client
+libraries implement the same recipe themselves, so the layout of these keys must not change.
 Source: spec/v3/lease.md sections 4 and 5.
 """
 
@@ -24,12 +25,12 @@ from etcdpy.v3.async_methods import AsyncMethod
 from etcdpy.v3.errors import NO_LEADER, NOT_CAPABLE, NOT_FOR_LEARNER
 from etcdpy.v3.messages import parse
 
-#: What is granted to a caller without a lease, and not renewed.
+#: The TTL of the lease granted to a caller that has none. It is not renewed.
 LEASE_S: Final = 60
-#: The keys of a name's candidates lie between the name with the one behind it and with the other.
+#: The keys of the candidates are in the range [name + BEGIN, name + END).
 BEGIN: Final = b"/"
 END: Final = b"0"
-#: How long the key of a caller that has gone is tried to be removed; its lease does it later.
+#: Timeout for deleting the key of a departed caller. After that, its lease expiry removes it.
 _CLEANUP_S: Final = 5.0
 
 A = TypeVar("A", bound=Message)
@@ -39,18 +40,18 @@ RangeRequest = rpc_pb2.RangeRequest
 
 
 class Recipe(AsyncMethod):
-    """A method that makes calls in the name of its caller."""
+    """A method that is implemented by internal calls on behalf of its caller."""
 
     may_block = True
 
     def __init__(
-        self, port: LocalPort, answer: Callable[["Caller", Call, bytes], Awaitable[None]]
+        self, port: LocalPort, handler: Callable[["Caller", Call, bytes], Awaitable[None]]
     ) -> None:
         self._port = port
-        self._handler = answer
+        self._handler = handler
 
     async def run(self, call: Call, message: bytes) -> None:
-        """Answer a call."""
+        """Run the handler with a `Caller` for this call."""
         caller = Caller(self._port.connect(call.certificate_names), call, self.is_endless)
         try:
             await self._handler(caller, call, message)
@@ -59,16 +60,18 @@ class Recipe(AsyncMethod):
 
 
 class EndlessRecipe(Recipe):
-    """One whose answers go on for as long as the caller listens."""
+    """A recipe that streams responses until the caller cancels."""
 
     is_endless = True
 
 
 class Caller:
-    """Makes calls with the rights of whoever has called us."""
+    """Makes internal calls with the original client's credentials."""
 
     def __init__(self, client: LocalClient, call: Call, is_stream: bool) -> None:
-        """A stream that requires a leader does so until it ends, a unary call only at its start."""
+        """For a stream, `requires_leader` applies to every internal call; otherwise to the
+        first.
+        """
         token = call.head.token
         self._client = client
         self._fields: list[Field] = [] if token is None else [(b"token", token)]
@@ -79,35 +82,35 @@ class Caller:
                 self._later_fields = self._fields
 
     def close(self) -> None:
-        """End what is under way."""
+        """Cancel the internal calls in progress."""
         self._client.close()
 
     async def call(self, path: str, request: Message, kind: type[A]) -> A:
-        """Return the answer to a call.  Raises: RpcError, with the code that recipes have."""
+        """Make a unary call and return its response. Raises: RpcError, coded by `_code_of`."""
         fields, self._fields = self._fields, self._later_fields
-        answer = await self._client.call(path, request.SerializeToString(), fields=fields)
-        status = answer.status
+        response = await self._client.call(path, request.SerializeToString(), fields=fields)
+        status = response.status
         if not status.is_ok:
             is_late = status.code == Code.DEADLINE_EXCEEDED
             raise RpcError(status.code if is_late else _code_of(status.text), status.text)
-        return parse(kind, answer.message)
+        return parse(kind, response.message)
 
     async def read(self, request: RangeRequest) -> rpc_pb2.RangeResponse:
-        """Return what a range shows."""
+        """Call Range."""
         return await self.call("/etcdserverpb.KV/Range", request, rpc_pb2.RangeResponse)
 
     async def txn(self, request: rpc_pb2.TxnRequest) -> rpc_pb2.TxnResponse:
-        """Return what came of a transaction."""
+        """Call Txn."""
         return await self.call("/etcdserverpb.KV/Txn", request, rpc_pb2.TxnResponse)
 
     async def remove(self, key: bytes) -> rpc_pb2.DeleteRangeResponse:
-        """Remove a key."""
+        """Delete a key."""
         request = rpc_pb2.DeleteRangeRequest(key=key)
         path = "/etcdserverpb.KV/DeleteRange"
         return await self.call(path, request, rpc_pb2.DeleteRangeResponse)
 
     async def ensure_lease(self, lease: int) -> int:
-        """Return the caller's lease, or a new one for who has none."""
+        """Return `lease`, or the ID of a new lease if it is 0."""
         if lease:
             return lease
         request = rpc_pb2.LeaseGrantRequest(TTL=LEASE_S)
@@ -117,7 +120,7 @@ class Caller:
     async def watch(
         self, key: bytes, end: bytes, revision: int
     ) -> AsyncIterator[rpc_pb2.WatchResponse]:
-        """Yield what happens to keys from a revision on.  Raises: RpcError when that ends."""
+        """Yield the watch responses from `revision` on. Raises: RpcError when the watch ends."""
         stream = self._client.open("/etcdserverpb.Watch/Watch", fields=self._fields)
         create = rpc_pb2.WatchCreateRequest(key=key, range_end=end, start_revision=revision)
         stream.send(rpc_pb2.WatchRequest(create_request=create).SerializeToString())
@@ -133,9 +136,9 @@ class Caller:
         raise RpcError(_code_of(text), text)
 
     async def wait_for_older(self, name: bytes, revision: int) -> None:
-        """Wait until no candidate is left that came before `revision`.
+        """Wait until all candidates created before `revision` are gone.
 
-        Only the youngest of them is watched: so one waiter wakes for each that leaves.
+        Only the newest of them is watched, so each departure wakes a single waiter.
         """
         while True:
             older = await self.read(
@@ -158,7 +161,7 @@ class Caller:
                 return
 
     async def clean_up(self, cleanup: Awaitable[object]) -> None:
-        """Do the last for a caller that has gone or failed; what fails now, its lease will do."""
+        """Clean up after a cancelled or failed call. If this fails, lease expiry does the job."""
         with suppress(RpcError, TimeoutError):
             async with asyncio.timeout(_CLEANUP_S):
                 await cleanup
@@ -170,7 +173,7 @@ def key_of(name: bytes, lease: int) -> bytes:
 
 
 def oldest_of(name: bytes) -> RangeRequest:
-    """Return the question who has the lock, or leads."""
+    """Return the request for the oldest candidate, which holds the lock or is the leader."""
     return RangeRequest(
         key=name + BEGIN,
         range_end=name + END,
@@ -181,7 +184,7 @@ def oldest_of(name: bytes) -> RangeRequest:
 
 
 def if_created_at(key: bytes, revision: int) -> rpc_pb2.Compare:
-    """Return the condition that a key is the one that was created then; 0: that there is none."""
+    """Return a comparison of the key's create revision. Revision 0 means that it must not exist."""
     return rpc_pb2.Compare(
         result=rpc_pb2.Compare.EQUAL,
         target=rpc_pb2.Compare.CREATE,
@@ -191,7 +194,7 @@ def if_created_at(key: bytes, revision: int) -> rpc_pb2.Compare:
 
 
 def _code_of(text: str) -> int:
-    """Return the code for a failed internal call; on UNAVAILABLE a client tries another member."""
+    """Return the status code for a failed internal call. UNAVAILABLE makes clients retry."""
     is_unavailable = text in (NO_LEADER, NOT_CAPABLE, NOT_FOR_LEARNER)
     return Code.UNAVAILABLE if is_unavailable else Code.UNKNOWN
 

@@ -1,6 +1,6 @@
 """Parses a request body into JSON values, accepting exactly the texts that etcd's gateway accepts.
 
-Python's parser does the work, because it is many times faster than `gojson.reader`.  That reader
+Python's parser does the work, because it is many times faster than `gojson.reader`. That reader
 takes over where Python's fails: it has Go's error messages, and Go's limit on nesting.
 Source: spec/v3/gateway.md section 1.
 """
@@ -48,7 +48,7 @@ def _skip_space(text: str, at: int) -> int:
 
 
 def _parse_value(text: str, begin: int) -> tuple[Value, int]:
-    """Return the value at `begin` and where it ends.  Raises: JsonError."""
+    """Return the value at `begin` and where it ends. Raises: JsonError."""
     try:
         return _DECODER.raw_decode(text, begin)
     except json.JSONDecodeError as error:

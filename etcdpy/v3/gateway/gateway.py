@@ -6,8 +6,6 @@ Source: spec/v3/gateway.md.
 import asyncio
 import math
 import re
-from contextlib import suppress
-from importlib import import_module
 from typing import Final
 
 from google.protobuf.message import Message
@@ -83,8 +81,7 @@ class Gateway:
             exchange.respond(_WITH_NAME)
             return
         if has_socket and not self._is_websocket_loaded:
-            with suppress(ImportError):  # `websocket.accept` reports it
-                await asyncio.to_thread(import_module, "websockets.server")  # takes about 70 ms
+            await asyncio.to_thread(websocket.preload)
             self._is_websocket_loaded = True
         is_stream = has_socket or target.is_stream
         try:
@@ -93,9 +90,11 @@ class Gateway:
         except (BadBodyError, BodyError) as error:
             exchange.respond(failure(Status(Code.INVALID_ARGUMENT, str(error))))
             return
-        refusal = _TOO_LARGE if message is None else await self._slots.acquire(exchange, deadline_s)
-        if refusal is not None:
-            exchange.respond(failure(refusal))
+        rejection = (
+            _TOO_LARGE if message is None else await self._slots.acquire(exchange, deadline_s)
+        )
+        if rejection is not None:
+            exchange.respond(failure(rejection))
             return
         try:
             if exchange.is_done:  # the client has just left, and nothing would cancel its call
@@ -144,14 +143,14 @@ class Gateway:
 
 async def _has_users(client: LocalClient) -> bool:
     """Return whether authentication is enabled."""
-    answer = await client.call("/etcdserverpb.Auth/AuthStatus", b"")
-    if answer.status.is_ok:
-        return AuthStatusResponse.FromString(answer.message).enabled
-    return answer.status.code == Code.INVALID_ARGUMENT  # rejected for being anonymous
+    response = await client.call("/etcdserverpb.Auth/AuthStatus", b"")
+    if response.status.is_ok:
+        return AuthStatusResponse.FromString(response.message).enabled
+    return response.status.code == Code.INVALID_ARGUMENT  # rejected for being anonymous
 
 
 def _deadline_of(exchange: Exchange) -> float | None:
-    """Return the deadline on the event loop's clock, if there is one.  Raises: BadBodyError."""
+    """Return the deadline on the event loop's clock, if there is one. Raises: BadBodyError."""
     text = exchange.header(_TIMEOUT)
     if not text:
         return None

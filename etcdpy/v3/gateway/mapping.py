@@ -1,7 +1,7 @@
 """The proto3 JSON mapping: converts a parsed request to protobuf's wire format.
 
 Protobuf's `json_format` is not used because it guesses: it skips characters that are not base64,
-reads "1_0" as 10, and rounds large numbers through a float.  The rules here are those of Go's
+reads "1_0" as 10, and rounds large numbers through a float. The rules here are those of Go's
 protojson with unknown fields discarded, which is what etcd's gateway uses.
 Source: spec/v3/gateway.md section 1.
 """
@@ -35,7 +35,7 @@ _URL_SAFE: Final = bytes.maketrans(b"-_", b"+/")
 
 
 class MappingError(ValueError):
-    """A JSON value does not fit the message type.  The text is for the client."""
+    """A JSON value does not fit the message type. The text is for the client."""
 
 
 class _Field(NamedTuple):
@@ -56,7 +56,7 @@ def encode_message(kind: Descriptor, value: Value, operations_max: int, depth: i
     """Return the message that `value` describes, with its fields in the order of their numbers.
 
     A transaction with more than `operations_max` entries in a list is rejected without converting
-    them.  Raises: MappingError.
+    them. Raises: MappingError.
     """
     if not isinstance(value, Object):
         raise MappingError(f"json: cannot unmarshal {kind_of(value)} into {kind.name}")

@@ -23,7 +23,7 @@ from etcdpy.http.grpc.messages import PREFIX_BYTES, MessageReader
 from etcdpy.pb.wire import find_field
 from etcdpy.v3.gateway.json_codec import SHORT_BYTES, write_fields, write_message, write_result
 
-#: How much of a long value is encoded at a time.  Base64 adds no padding to a multiple of three.
+#: How much of a long value is encoded at a time. Base64 adds no padding to a multiple of three.
 VALUE_PIECE_BYTES: Final = 3 * 64 * 1024
 #: Base64 encodes this many bytes faster than protobuf converts one byte of short keys to JSON.
 _VALUE_BYTES_PER_BYTE: Final = VALUE_PIECE_BYTES // SHORT_BYTES
@@ -155,7 +155,7 @@ class Responses:
             await asyncio.sleep(0)
 
     async def _fill(self, size: int) -> None:
-        """Wait until the input has `size` bytes.  Raises: TruncatedError."""
+        """Wait until the input has `size` bytes. Raises: TruncatedError."""
         while len(self._input) < size:
             data = await self._stream.receive()
             if data is None:

@@ -44,7 +44,7 @@ class Client(Output, Protocol):
         complete.
         """
 
-    def refuse(self, status: Status) -> None:
+    def reject(self, status: Status) -> None:
         """End the response with an error, because the client sent an invalid request."""
 
     def end(self, status: Status) -> None:
@@ -62,11 +62,11 @@ async def relay(client: Client, stream: Stream, target: Target, turn: asyncio.Lo
         while await responses.has_next():
             client.send(await responses.convert(target.response, is_stream=target.is_stream))
             await client.ready()
-        refusal = forwarding.result() if forwarding.done() else None
-        if refusal is None:
+        rejection = forwarding.result() if forwarding.done() else None
+        if rejection is None:
             client.end(stream.status or TIMED_OUT)
         else:
-            client.refuse(refusal)
+            client.reject(rejection)
     except TruncatedError:
         client.abort()
     finally:
@@ -118,9 +118,9 @@ class Splitter:
                 if self._depth <= 0:
                     whole = mark.end()
         # A trailing backslash is scanned again, together with the character that follows it.
-        is_cut = scanned_to < size and self._text.endswith(b"\\")
+        ends_in_escape = scanned_to < size and self._text.endswith(b"\\")
         found, self._text = self._text[:whole], self._text[whole:]
-        self._at = size - whole - is_cut
+        self._at = size - whole - ends_in_escape
         return found
 
     @property
@@ -139,7 +139,7 @@ class HttpOutput:
     def __init__(self, exchange: Exchange, stream: Stream) -> None:
         """`stream` is cancelled when the client disconnects."""
         self._exchange = exchange
-        self._pace = FlowControl(exchange, on_disconnect=stream.cancel)
+        self._flow_control = FlowControl(exchange, on_disconnect=stream.cancel)
 
     def send_part(self, part: bytes) -> None:
         """Send a part of the body immediately."""
@@ -149,7 +149,7 @@ class HttpOutput:
 
     async def ready(self) -> None:
         """Wait until the client is ready for more data."""
-        await self._pace.drain()
+        await self._flow_control.drain()
 
     def abort(self) -> None:
         """Close the connection without ending the body."""
@@ -185,7 +185,7 @@ class HttpClient(HttpOutput):
         """Send a response immediately."""
         self.send_part(line)
 
-    def refuse(self, status: Status) -> None:
+    def reject(self, status: Status) -> None:
         """End the response with the error for an invalid request."""
         if self._exchange.is_begun:
             self._exchange.end(write_stream_error(status))

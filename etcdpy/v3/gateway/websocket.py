@@ -6,7 +6,7 @@ Source: spec/v3/gateway.md section 2; RFC 6455.
 
 import asyncio
 import traceback
-from importlib import import_module
+from contextlib import suppress
 from typing import Any, Final, cast
 
 from etcdpy.http.body_buffer import BodyError
@@ -32,6 +32,12 @@ def is_wanted(exchange: Exchange) -> bool:
     return head.method == "GET" and head.fields.headers.get("Upgrade", "").lower() == "websocket"
 
 
+def preload() -> None:
+    """Import the `websockets` library, if installed. It takes about 70 ms, so use a thread."""
+    with suppress(ImportError):  # `accept` reports it
+        import websockets.server  # noqa: F401, PLC0415
+
+
 def accept(exchange: Exchange, stream: Stream, text_bytes_max: int) -> "WebSocketClient | None":
     """Complete the handshake and take over the connection; return None if it is rejected."""
     headers, socket = exchange.head.fields.headers, exchange.connection.transport
@@ -39,12 +45,12 @@ def accept(exchange: Exchange, stream: Stream, text_bytes_max: int) -> "WebSocke
         exchange.respond(_BAD_ORIGIN)
         return None
     try:
-        server = import_module("websockets.server")
+        from websockets import server  # noqa: PLC0415  # optional, and slow to load
     except ImportError:
         exchange.respond(_MISSING)
         return None
-    protocol = server.ServerProtocol(max_size=text_bytes_max)
-    # the library parses the headers again
+    protocol: Any = server.ServerProtocol(max_size=text_bytes_max)
+    # The library parses the handshake itself, so rebuild it from the headers.
     lines = [f"{name}: {value}" for name, value in headers.items()]
     protocol.receive_data(
         "\r\n".join(["GET / HTTP/1.1", *lines, "", ""]).encode("latin-1", "replace")
@@ -67,9 +73,9 @@ def accept(exchange: Exchange, stream: Stream, text_bytes_max: int) -> "WebSocke
     return WebSocketClient(exchange, stream, protocol, socket, text_bytes_max)
 
 
-def _discard(thing: object) -> None:
+def _discard(instance: object) -> None:
     """Clear a `websockets` object, to break its reference cycles with its parser and errors."""
-    vars(thing).clear()
+    vars(instance).clear()
 
 
 class WebSocketClient(asyncio.Protocol):
@@ -84,7 +90,7 @@ class WebSocketClient(asyncio.Protocol):
         text_bytes_max: int,
     ) -> None:
         """`protocol` is the `websockets` protocol, with the handshake response queued."""
-        self._pace = FlowControl(exchange, on_disconnect=stream.cancel)
+        self._flow_control = FlowControl(exchange, on_disconnect=stream.cancel)
         self._protocol = protocol
         self._socket = socket
         self._splitter = Splitter()
@@ -180,9 +186,9 @@ class WebSocketClient(asyncio.Protocol):
 
     async def ready(self) -> None:
         """Wait until the client is ready for more data."""
-        await self._pace.drain()
+        await self._flow_control.drain()
 
-    def refuse(self, status: Status) -> None:
+    def reject(self, status: Status) -> None:
         """Send the error for an invalid request, and close the connection."""
         self.end(status)
 

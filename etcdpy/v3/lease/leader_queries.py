@@ -1,10 +1,12 @@
-"""LeaseTimes: renews leases and tells what is left of them, by asking the leader.
+"""Queries that only the leader can serve: lease renewals, remaining TTLs and learner progress.
 
-Only the leader knows, and it answers once it has made sure that it still leads and has applied all
-that was committed when the question came.  Whether a learner has caught up only it knows as well:
-that is told as 1 s or none.  Another member's question travels to it in a note, not
-in the log; all of one turn of the loop go together.  One that is lost, or comes to who does not
-lead any more, is asked again until its time is up.
+The leader replies after it has confirmed its leadership and applied every entry that was committed
+when the query arrived. The reply to a learner query reuses the TTL field: 1 means caught up and 0
+means not.
+
+A follower sends its queries to the leader in a note, a peer message outside the Raft log. All
+queries of one event loop iteration share a note. A query that is lost or reaches a former leader is
+retried until its deadline.
 
     note = (kind:u8 number:u64 lease:i64 0:i64 | kind:u8 number:u64 left_s:i64 granted_s:i64)*
 
@@ -25,27 +27,28 @@ from etcdpy.v3.backend import Backend
 from etcdpy.v3.errors import NO_LEADER
 from etcdpy.v3.lease.lessor import Lessor, Reply, TimeLeft
 from etcdpy.v3.loop import Loop, Timer
+from etcdpy.v3.waiters import BackgroundWaiter
 
 _RECORD: Final = struct.Struct(">BQqq")
 
-#: How often it looks which questions have to be asked again.
+#: The interval between checks for queries to retry.
 POLL_S: Final = 0.1
-#: After so long without an answer a question may be lost.
+#: A query without a reply after this long is presumed lost.
 LOST_S: Final = 1.0
 
 
 class Kind(IntEnum):
-    """What a record of a note is; the numbers are a wire format."""
+    """The type of a record in a note. The numbers are part of the wire format."""
 
     RENEW = 1
     TIME_TO_LIVE = 2
     REPLY = 3
     NOT_LEADER = 4
-    CAUGHT_UP = 5  # a release before `V3_USERS` would end the connection
+    CAUGHT_UP = 5  # a release before `V3_USERS` closes the connection on this kind
 
 
 class _Query:
-    """One that is not answered; `sent_at_s` is 0 when it has to be asked again."""
+    """A query without a reply yet. `sent_at_s` is 0 if it has to be sent again."""
 
     __slots__ = ("deadline_s", "kind", "lease_id", "sent_at_s", "term", "waiter")
 
@@ -55,35 +58,11 @@ class _Query:
         self.waiter = waiter
         self.deadline_s = deadline_s
         self.sent_at_s = 0.0
-        self.term = 0  # in which it was asked
-
-
-class _Confirmation:
-    """Waits until it is sure who leads; `go_on` hears whether that could be found out."""
-
-    __slots__ = ("_go_on", "_is_told")
-
-    def __init__(self, go_on: Callable[[bool], None]) -> None:
-        self._go_on = go_on
-        self._is_told = False
-
-    def done(self) -> bool:
-        """Tell whether nobody waits any more."""
-        return self._is_told
-
-    def set_result(self, _index: int, /) -> None:
-        """Go on."""
-        self._is_told = True
-        self._go_on(True)
-
-    def set_exception(self, _error: EtcdError, /) -> None:
-        """Go on without."""
-        self._is_told = True
-        self._go_on(False)
+        self.term = 0  # the term in which it was last sent
 
 
 class LeaderQueries:
-    """The questions of one member, and those that others ask it."""
+    """Sends this member's queries to the leader, and serves queries when it is the leader."""
 
     def __init__(
         self,
@@ -94,17 +73,18 @@ class LeaderQueries:
         boot: int,
         confirm_leader: Callable[[Reader], None] | None = None,
     ) -> None:
-        """Questions are numbered from `boot` on, 63 bits that are drawn at each start.
+        """Queries are numbered from `boot`, a random 63-bit number chosen at each start.
 
-        The leader may still answer what an earlier start has asked, about another lease.
-        With `confirm_leader` (the gate FastLeaseKeepAlive) the renewal of a known lease waits only
-        for that, and not until the committed entries are applied.
+        That keeps a late reply to a query from before a restart from matching a new query.
+
+        With `confirm_leader` (the FastLeaseKeepAlive feature gate), the renewal of a known lease
+        waits only for leadership to be confirmed, not for committed entries to be applied.
         """
         self._confirm_leader = confirm_leader
         self._backend = backend
         self._lessor = lessor
         self._loop = loop
-        self._renewals: list[tuple[int, Outcome]] = []  # of this turn
+        self._renewals: list[tuple[int, Outcome]] = []  # from this loop iteration
         self._handlers = {
             Kind.RENEW: lessor.renew,
             Kind.TIME_TO_LIVE: lessor.time_to_live,
@@ -112,12 +92,12 @@ class LeaderQueries:
         }
         self._queries: dict[int, _Query] = {}  # by number
         self._last_number = boot
-        self._notes: dict[int, list[bytes]] = {}  # of this turn, by member
+        self._notes: dict[int, list[bytes]] = {}  # from this loop iteration, by member ID
         self._timer: Timer | None = None
-        backend.hear_notes(self._take_note)
+        backend.hear_notes(self._on_note)
 
     def renew(self, lease_id: int, waiter: Outcome) -> None:
-        """Begin a lease's time anew; on the leader one confirmation does for all of this turn."""
+        """Renew a lease. On the leader, all renewals of a loop iteration share a confirmation."""
         if not self._renewals:
             if self._backend.raft.leader_id != self._backend.member_id:
                 self._begin(Kind.RENEW, lease_id, waiter)
@@ -136,7 +116,10 @@ class LeaderQueries:
             self._confirm(partial(self._extend_all, renewals, self._loop.time()))
 
     def _is_fast(self, lease_id: int) -> bool:
-        """Return whether a renewal may skip the wait: an unknown lease may be about to exist."""
+        """Return whether a renewal may skip the apply wait.
+
+        An unknown lease may not, because its grant could be committed but not yet applied.
+        """
         if self._confirm_leader is None or not self._backend.raft.has_applied_term_start:
             return False
         return self._backend.keys.store.leases.find(lease_id) is not None
@@ -144,7 +127,7 @@ class LeaderQueries:
     def _extend_all(
         self, renewals: list[tuple[int, Outcome]], arrived_s: float, is_confirmed: bool
     ) -> None:
-        """Answer those that need nothing more; each of the others becomes a question."""
+        """Complete the renewals that need no further wait, and turn the rest into queries."""
         is_leader, now_s = is_confirmed and self._lessor.sync_term(), self._loop.time()
         for lease_id, waiter in renewals:
             left = self._lessor.maybe_extend(lease_id, now_s) if is_leader else None
@@ -154,11 +137,11 @@ class LeaderQueries:
                 waiter.set_result(left)
 
     def time_to_live(self, lease_id: int, waiter: Outcome) -> None:
-        """Tell what is left of a lease."""
+        """Pass the remaining TTL of a lease to `waiter`."""
         self._begin(Kind.TIME_TO_LIVE, lease_id, waiter)
 
     def check_learner(self, member_id: int, waiter: Outcome) -> None:
-        """Tell whether a learner has nearly all of the log."""
+        """Ask the leader whether a learner has caught up. The result's `left_s` is 1 if so."""
         self._begin(Kind.CAUGHT_UP, member_id - (member_id >> 63 << 64), waiter)
 
     def _check_learner(self, member_id: int, reply: Reply) -> None:
@@ -175,7 +158,7 @@ class LeaderQueries:
             self._timer = self._loop.call_later(POLL_S, self._poll)
 
     def _send(self, number: int, query: _Query) -> None:
-        """Ask whoever leads, if somebody does."""
+        """Send a query to the leader, if there is one."""
         raft = self._backend.raft
         if not raft.leader_id:
             return
@@ -186,7 +169,7 @@ class LeaderQueries:
             self._note(raft.leader_id, query.kind, number, query.lease_id, 0)
 
     def _serve(self, kind: Kind, lease_id: int, reply: Reply) -> None:
-        """Answer as the leader."""
+        """Serve a query as the leader."""
         self._confirm(
             lambda is_confirmed: (
                 self._handlers[kind](lease_id, reply) if is_confirmed else reply(None)
@@ -194,17 +177,19 @@ class LeaderQueries:
             is_fast=kind is Kind.RENEW and self._is_fast(lease_id),
         )
 
-    def _confirm(self, go_on: Callable[[bool], None], *, is_fast: bool = False) -> None:
+    def _confirm(self, callback: Callable[[bool], None], *, is_fast: bool = False) -> None:
+        """Confirm leadership with a quorum, and pass `callback` whether that succeeded."""
+        waiter = BackgroundWaiter(partial(callback, True), lambda _error: callback(False))
         try:
             if is_fast and self._confirm_leader is not None:
-                self._confirm_leader(_Confirmation(go_on))
+                self._confirm_leader(waiter)
             else:
-                self._backend.linearize(_Confirmation(go_on))
+                self._backend.linearize(waiter)
         except EtcdError:
-            go_on(False)
+            callback(False)
 
     def _on_reply(self, number: int, left: TimeLeft | None) -> None:
-        """Take an answer; it may be the second one to a question that was asked again."""
+        """Handle a reply, which may be a duplicate. None means that the peer is not the leader."""
         query = self._queries.get(number)
         if query is None:
             return
@@ -216,7 +201,7 @@ class LeaderQueries:
             query.waiter.set_result(left)
 
     def _poll(self) -> None:
-        """Ask again what was lost, and give up what has waited too long."""
+        """Retry lost queries, and fail those that are past their deadline."""
         self._timer = None
         now_s, term = self._loop.time(), self._backend.raft.term
         for number, query in list(self._queries.items()):
@@ -234,7 +219,7 @@ class LeaderQueries:
     # Notes
 
     def _note(self, member_id: int, kind: Kind, number: int, first: int, second: int) -> None:
-        """Say something to another member at the end of this turn."""
+        """Queue a record for another member, to be sent at the end of this loop iteration."""
         if not self._notes:
             self._loop.call_soon(self._send_notes)
         record = _RECORD.pack(kind, number, first, second)
@@ -245,12 +230,14 @@ class LeaderQueries:
         for member_id, records in notes.items():
             self._backend.send_note(member_id, b"".join(records))
 
-    def _take_note(self, member_id: int, note: bytes) -> None:
-        """Take what another member asks or answers.  Raises: PeerError if it is neither."""
+    def _on_note(self, member_id: int, note: bytes) -> None:
+        """Handle the queries and replies in a note. Raises: PeerError if it is malformed."""
         try:
             records = [(Kind(kind), *rest) for kind, *rest in _RECORD.iter_unpack(note)]
         except (ValueError, struct.error) as error:
-            raise PeerError(f"a note of {len(note)} bytes that is none: {error}") from error
+            raise PeerError(
+                f"malformed lease query message of {len(note)} bytes: {error}"
+            ) from error
         for kind, number, first, second in records:
             if kind is Kind.REPLY:
                 self._on_reply(number, TimeLeft(first, second))
@@ -260,7 +247,7 @@ class LeaderQueries:
                 self._serve(kind, first, self._reply_to(member_id, number))
 
     def _reply_to(self, member_id: int, number: int) -> Reply:
-        """Return what tells another member the answer to its question."""
+        """Return a function that sends the reply to another member's query."""
 
         def reply(left: TimeLeft | None) -> None:
             if left is None:

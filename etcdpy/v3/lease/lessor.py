@@ -1,16 +1,18 @@
-"""Lessor: how much time leases have left, which the leader alone counts, and by its own clock.
+"""The lessor, which tracks when leases expire. Only the leader does this, with its own clock.
 
-It has a lease revoked when its time is up.  Once it has proposed that, nothing renews the lease; it
-stays due until the revocation is applied, and that counts only in the term in which it was judged.
-A new leader begins anew with what each lease was granted, and one election time-out, for nobody
-could renew meanwhile.  It starts counting only when it has applied the first entry of its term:
-before that its leases are out of date and no renewal is answered.  A member that is elected while
-it starts up renews leases for the other members but expires none, and restarts the count when it
-accepts clients itself.  Other members count nothing.
+When a lease expires, the lessor proposes to revoke it. From then on the lease cannot be renewed,
+and the proposal is repeated until it is applied. A revocation is valid only in the term in which it
+was proposed.
 
-Where checkpoints are wished, it has what is left of long leases kept in the log now and then, and a
-new leader begins with that.  Before such a lease is renewed, that is taken back: it must not end
-early because the leader changes.
+A new leader gives each lease its full TTL plus one election timeout, because clients could not
+renew during the election. It starts only after applying the first entry of its term; until then its
+leases may be out of date and it serves no renewals. A member that is elected while it is still
+starting renews leases for the other members but expires none, and restarts all TTLs when it begins
+to accept clients.
+
+If checkpoints are enabled, the lessor periodically logs the remaining TTL of long leases, and a new
+leader starts from that value. The checkpoint is cleared before such a lease is renewed, so that a
+leader change cannot make it expire early.
 Source: spec/v3/lease.md sections 1 and 3, spec/v3/lessons.md, "Leases and locks".
 """
 
@@ -28,61 +30,37 @@ from etcdpy.pb.errors import V3Error
 from etcdpy.v3.backend import Backend
 from etcdpy.v3.loop import Loop, Timer
 from etcdpy.v3.scheduler import Scheduler
+from etcdpy.v3.waiters import BackgroundWaiter
 
-#: How often it looks whose time is up; etcd's number.
+#: The interval between checks for expired leases, as in etcd.
 POLL_S: Final = 0.5
-#: Leases that end at once, and when the next ones may: a thousand a second, as with etcd, but so
-#: few together that nobody who writes has to wait for them.
+#: Revocations per burst, and the pause between bursts. The rate is etcd's 1,000 per second, and the
+#: bursts are small enough not to delay client writes.
 PROPOSALS_PER_SLICE: Final = 50
 PAUSE_S: Final = 0.05
-#: Leases that are looked at before others have their turn.
+#: Leases examined before yielding to the event loop.
 LEASES_PER_SLICE: Final = 1_000
-#: After so long a revocation that was not applied is proposed again; etcd's number.
+#: A revocation that has not been applied after this long is proposed again, as in etcd.
 RETRY_S: Final = 3.0
 
 
 class TimeLeft(NamedTuple):
-    """Whole seconds: what is left of a lease, and what it was granted; -1 and 0 of none."""
+    """The remaining and granted TTL of a lease in whole seconds; -1 and 0 if it does not exist."""
 
     left_s: int
     granted_s: int
 
 
 NO_LEASE: Final = TimeLeft(-1, 0)
-#: Hears what is left, None from a member that does not lead.
+#: A callback that receives the remaining TTL, or None if this member is not the leader.
 Reply = Callable[[TimeLeft | None], None]
 
 
-class _Reset:
-    """Who waits until a lease has all of its time again, and then goes on or gives up."""
-
-    __slots__ = ("_give_up", "_go_on")
-
-    def __init__(self, go_on: Callable[[], None], give_up: Callable[[], None]) -> None:
-        self._go_on = go_on
-        self._give_up = give_up
-
-    def done(self) -> bool:
-        """Tell that somebody waits."""
-        return False
-
-    def set_result(self, _result: object, /) -> None:
-        """Go on."""
-        self._go_on()
-
-    def set_exception(self, error: EtcdError, /) -> None:
-        """Go on if the lease has ended meanwhile."""
-        if isinstance(error, V3Error):
-            self._go_on()
-        else:
-            self._give_up()
-
-
 class Lessor:
-    """Counts while its member leads; on one loop.
+    """Tracks lease expiry while this member is the leader.
 
-    `_ends` has the time at which each lease ends, `_queue` one entry for each: when to look at it
-    next.  That may be before its end, since it was renewed or is long.
+    `_ends` holds the expiry time of each lease. `_queue` is a heap with the time at which to check
+    each lease next, which is before its expiry if it was renewed or needs a checkpoint.
     """
 
     def __init__(self, backend: Backend, loop: Loop) -> None:
@@ -90,25 +68,23 @@ class Lessor:
         self._keys = backend.keys
         self._loop = loop
         self._scheduler = Scheduler(loop.call_soon)
-        self._term = 0  # in which it counts, 0 while it does not
-        self._is_serving = False  # whether the member accepted clients when the count began
+        self._term = 0  # the term in which this member tracks leases, or 0
+        self._is_serving = False  # whether the member accepted clients when tracking began
         self._began_s = 0.0
-        self._full = TimeLeft(0, 0)  # the last answer to a renewal: most leases are equally long
-        self._inherited: list[Lease] = []  # from before this term, not counted yet
+        self._full = TimeLeft(0, 0)  # cached renewal reply: most leases have the same TTL
+        self._inherited: list[Lease] = []  # from earlier terms, not yet tracked
         self._ends: dict[Lease, float] = {}
         self._queue: list[tuple[float, int, int, Lease]] = []
-        self._waiting: dict[Lease, list[Reply]] = {}  # to be renewed, while it is being revoked
-        self._checkpointed: dict[
-            Lease, float
-        ] = {}  # since when the log may have what is left of them
+        self._waiting: dict[Lease, list[Reply]] = {}  # renewals of leases that are being revoked
+        self._checkpointed: dict[Lease, float] = {}  # when a checkpoint was last proposed
         self._timer: Timer | None = None
         backend.keys.on_lease_changes = self._note_changes
         backend.repeat(POLL_S, self.poll)
 
     def sync_term(self, new: Collection[Lease] = ()) -> bool:
-        """Return whether this member counts lease time; start or stop if that has changed.
+        """Start or stop tracking if the leadership has changed; return whether it is active.
 
-        `new` are leases that were granted just now.
+        `new` lists leases that were granted just now, which get no extra election timeout.
         """
         backend, raft = self._backend, self._backend.raft
         term = raft.term if raft.has_applied_term_start else 0
@@ -119,7 +95,7 @@ class Lessor:
         return term != 0
 
     def renew(self, id_: int, reply: Reply) -> None:
-        """Begin a lease's time anew, unless it is up: then answer when the lease is gone."""
+        """Renew a lease. If it has already expired, reply once it has been revoked."""
         if not self.sync_term():
             reply(None)
             return
@@ -134,7 +110,7 @@ class Lessor:
             self._reset(lease, reply)
 
     def maybe_extend(self, id_: int, now_s: float) -> TimeLeft | None:
-        """Do `renew` as the leader and return its answer; None where it has to wait for the log."""
+        """Renew a lease on the leader and return its TTL, or None if it must wait for the log."""
         lease = self._keys.store.leases.find(id_)
         if lease is None:
             return NO_LEASE
@@ -147,7 +123,7 @@ class Lessor:
         return self._full
 
     def time_to_live(self, id_: int, reply: Reply) -> None:
-        """Tell what is left of a lease."""
+        """Pass the remaining TTL of a lease to `reply`."""
         if not self.sync_term():
             reply(None)
             return
@@ -159,11 +135,11 @@ class Lessor:
         reply(TimeLeft(max(0, left_s), lease.ttl_s))
 
     def order(self, lease: Lease) -> float:
-        """Return what leases are listed by: here when they end, elsewhere how long they last."""
+        """Return the sort key for listing leases: expiry time on the leader, TTL elsewhere."""
         return self._ends.get(lease, self._began_s + lease.ttl_s)
 
     def poll(self) -> None:
-        """Have those revoked whose time is up, as many as may be at once; the others follow."""
+        """Propose one burst of revocations and checkpoints, and schedule the next if needed."""
         if not self.sync_term() or not self._is_serving:
             return
         now_s, proposed = self._loop.time(), 0
@@ -175,7 +151,7 @@ class Lessor:
             _, index, _, lease = heappop(self._queue)
             end_s = self._ends.get(lease)
             if end_s is None:
-                continue  # it is gone
+                continue  # the lease has been revoked
             if end_s <= now_s:
                 heappush(self._queue, (now_s + RETRY_S, index, lease.id, lease))
                 self._propose(LEASE_REVOKE, LeaseRevoke(lease.id, self._term, index))
@@ -190,7 +166,7 @@ class Lessor:
             self._timer = self._loop.call_later(PAUSE_S, self._poll_again)
 
     def step(self) -> bool:
-        """Count some of the leases that were there before this term; a slice for `Scheduler`."""
+        """Start tracking a slice of the inherited leases; return whether more remain."""
         inherited = self._inherited
         for lease in inherited[-LEASES_PER_SLICE:]:
             if self._keys.store.leases.find(lease.id) is lease:
@@ -211,7 +187,7 @@ class Lessor:
         self._scheduler.add(self)
 
     def _stop(self) -> None:
-        """Forget all: who waits asks the next leader."""
+        """Stop tracking. Pending renewals are rejected, and retried on the next leader."""
         self._term = 0
         waiting = self._waiting
         self._inherited, self._ends, self._queue, self._waiting = [], {}, [], {}
@@ -221,52 +197,58 @@ class Lessor:
                 reply(None)
 
     def _end_of(self, lease: Lease) -> float:
-        """Return when a lease ends; one that is not counted yet is from before this term."""
+        """Return when a lease expires. An untracked lease is inherited, and is tracked from now."""
         end_s = self._ends.get(lease)
         if end_s is None:
             end_s = self._count(lease, self._began_s + self._backend.times.election_s)
         return end_s
 
     def _count(self, lease: Lease, begin_s: float) -> float:
-        """Count a lease's time from a moment on; return when it ends."""
+        """Track a lease whose TTL starts at `begin_s`, and return when it expires."""
         end_s = self._ends[lease] = begin_s + (lease.remaining_s or lease.ttl_s)
         self._schedule(lease, self._loop.time())
         return end_s
 
     def _schedule(self, lease: Lease, now_s: float) -> bool:
-        """Put a lease to where it is to be looked at next; tell whether it is a long one."""
+        """Schedule the next check of a lease; return whether it is long enough for checkpoints."""
         end_s, checkpoint_s = self._ends[lease], self._backend.times.checkpoint_s
         is_long = checkpoint_s > 0 and end_s - now_s > checkpoint_s
         next_s = now_s + checkpoint_s if is_long else end_s
-        # Leases out of a backup all have one index: their ids set them apart.
+        # Leases restored from a backup share one index, so the ID breaks ties.
         heappush(self._queue, (next_s, lease.granted_index, lease.id, lease))
         return is_long
 
     def _propose(self, kind: int, request: FencedLeaseRequest) -> None:
-        with suppress(EtcdError):  # there is no room: it is still due, or so the next time
+        with suppress(EtcdError):  # too many proposals: a later poll tries again
             self._backend.propose_own(Command(kind, request))
 
     def _reset(self, lease: Lease, reply: Reply) -> None:
-        """Have the log forget what was left of a lease, and renew it then.
+        """Clear the checkpoint of a lease through the log, then renew the lease.
 
-        What has been kept meanwhile has to be forgotten too.
+        If another checkpoint is proposed in the meantime, the renewal clears that one too.
         """
         checkpointed_s = self._checkpointed.get(lease)
 
-        def go_on() -> None:
+        def on_reset() -> None:
             if self._checkpointed.get(lease) == checkpointed_s:
                 self._checkpointed.pop(lease, None)
             self.renew(lease.id, reply)
 
+        def on_error(error: EtcdError) -> None:
+            if isinstance(error, V3Error):  # the lease has been revoked meanwhile
+                on_reset()
+            else:
+                reply(None)
+
         request = LeaseCheckpoint(lease.id, self._term, lease.granted_index)
         command = Command(LEASE_CHECKPOINT, request)
         try:
-            self._backend.propose(command, _Reset(go_on, lambda: reply(None)))
+            self._backend.propose(command, BackgroundWaiter(on_reset, on_error))
         except EtcdError:
             reply(None)
 
     def _note_changes(self, changed: list[Lease]) -> None:
-        """Count what was granted, and let go of what has ended."""
+        """Start tracking granted leases, and stop tracking revoked ones."""
         leases, metrics = self._keys.store.leases, self._keys.metrics
         for lease in changed:
             if leases.find(lease.id) is lease:

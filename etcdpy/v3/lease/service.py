@@ -1,4 +1,4 @@
-"""Lease: the service of times to live that several keys can share.
+"""The Lease service. A lease is a time to live (TTL) that several keys can share.
 
 Source: spec/v3/lease.md sections 1 to 3, spec/v3/auth.md section 4.
 """
@@ -41,17 +41,18 @@ from etcdpy.v3.lease.lessor import NO_LEASE, Lessor, TimeLeft
 from etcdpy.v3.messages import parse
 from etcdpy.v3.require_leader import LeaderMonitor
 from etcdpy.v3.responses import Body
+from etcdpy.v3.waiters import CallWaiter
 
-#: A lease lasts for so many election time-outs at least: else no new leader could renew it in time.
+#: The minimum TTL in election timeouts. A shorter lease could expire before a new leader renews it.
 ELECTIONS_MIN: Final = 1.5
-#: So many renewals of one stream may wait for the leader; the next ones are not read yet.
+#: Reading from a stream pauses while this many of its renewals are pending.
 RENEWALS_MAX: Final = 10_000
 
 
 def lease_methods(
     context: ServiceContext, lessor: Lessor, queries: LeaderQueries, leader_monitor: LeaderMonitor
 ) -> dict[bytes, Method]:
-    """Return the service's methods by their paths."""
+    """Return the service's methods by gRPC path."""
     return {
         b"/etcdserverpb.Lease/LeaseGrant": Grant(context),
         b"/etcdserverpb.Lease/LeaseRevoke": Revoke(context),
@@ -62,16 +63,16 @@ def lease_methods(
 
 
 def _ttl_fields(id_: int, left: TimeLeft) -> bytes:
-    """Return the fields that say what a lease has."""
+    """Encode the ID and TTL fields of a lease response."""
     id_field = number_field(LEASE_TIME_TO_LIVE_RESPONSE_ID, id_)
     return id_field + number_field(LEASE_TIME_TO_LIVE_RESPONSE_TTL, left.left_s)
 
 
 def _find_restricted_user(context: ServiceContext, call: Call) -> Bearer | None:
-    """Return the caller if its permissions on keys matter; None for root and without auth.
+    """Return the caller if its key permissions apply; None for root or if auth is disabled.
 
     As in etcd, root may use a signed token from before the last change of users or roles.
-    Raises: RefusedError for an anonymous call or an invalid token.
+    Raises: V3Error for an anonymous call or an invalid token.
     """
     if not context.users.is_enabled:
         return None
@@ -81,10 +82,10 @@ def _find_restricted_user(context: ServiceContext, call: Call) -> Bearer | None:
 
 
 class Grant(Unary):
-    """Makes a lease."""
+    """Creates a lease."""
 
     def handle_request(self, call: Call, message: bytes) -> None:
-        """Answer a LeaseGrantRequest."""
+        """Handle a LeaseGrantRequest."""
         request, context = parse(rpc_pb2.LeaseGrantRequest, message), self._context
         context.admit(call)
         context.check_user(call)
@@ -96,7 +97,7 @@ class Grant(Unary):
             context.propose_for(_Granting(context, call, grant), Command(LEASE_GRANT, grant))
 
     def _draw_id(self) -> int:
-        """Return a positive id that is free, as far as this member knows."""
+        """Return a random positive ID that is not in use on this member."""
         leases = self._context.keys.store.leases
         while True:
             id_ = random.getrandbits(63)
@@ -105,7 +106,7 @@ class Grant(Unary):
 
 
 class _Granting(Proposal):
-    """A call that waits for its lease."""
+    """Waits until a grant is applied, then sends the response."""
 
     __slots__ = ("_grant",)
 
@@ -114,25 +115,25 @@ class _Granting(Proposal):
         self._grant = grant
 
     def finish(self, result: Result) -> None:
-        """Answer."""
+        """Respond with the lease's ID and TTL."""
         grant = self._grant
         fields = _ttl_fields(grant.id, TimeLeft(grant.ttl_s, grant.ttl_s))
         self.call.reply(self.context.headers.at(result.revision) + fields)
 
 
 class Revoke(Unary):
-    """Ends a lease, with its keys."""
+    """Revokes a lease and deletes its keys."""
 
     def handle_request(self, call: Call, message: bytes) -> None:
-        """Answer a LeaseRevokeRequest."""
+        """Handle a LeaseRevokeRequest."""
         request = parse(rpc_pb2.LeaseRevokeRequest, message)
         self._context.admit(call)
-        self._context.check_user(call)  # the permissions on its keys are checked when it is applied
+        self._context.check_user(call)  # key permissions are checked at apply time
         self._context.propose(call, Command(LEASE_REVOKE, LeaseRevoke(request.ID)))
 
 
 class KeepAlive(StreamMethod):
-    """Begins the time of leases anew, one after the other as they come on a stream."""
+    """Renews leases, and responds in the order of the requests on the stream."""
 
     def __init__(
         self, context: ServiceContext, queries: LeaderQueries, leader_monitor: LeaderMonitor
@@ -142,12 +143,12 @@ class KeepAlive(StreamMethod):
         self._leader_monitor = leader_monitor
 
     def open(self, call: Call) -> None:
-        """Accept a stream, before its first request.  Raises: RpcError."""
+        """Accept a stream, before its first request. Raises: RpcError."""
         self._context.admit(call)
         self._leader_monitor.add(call, partial(call.fail, Code.UNAVAILABLE, NO_LEADER))
 
     def on_message(self, call: Call, message: bytes) -> None:
-        """Take a LeaseKeepAliveRequest."""
+        """Handle a LeaseKeepAliveRequest."""
         if call.state is None:
             self._begin(call)
         renewals = _renewals_of(call)
@@ -163,7 +164,7 @@ class KeepAlive(StreamMethod):
             renewals.held.append((id_, renewal))
 
     def _begin(self, call: Call) -> None:
-        """Start with the first request.  If its login is not applied here yet, renewals wait."""
+        """Set up a stream on its first request. Renewals wait while its login is pending."""
         context = self._context
         renewals = _Renewals(call)
         call.state = renewals
@@ -180,7 +181,7 @@ class KeepAlive(StreamMethod):
             self._renew(renewals, id_, renewal)
 
     def _renew(self, renewals: "_Renewals", id_: int, renewal: "_Renewal") -> None:
-        """Renew a lease if the caller may revoke it, which takes write access to all its keys."""
+        """Renew a lease if the caller may revoke it, which needs write access to all its keys."""
         if renewals.rejection is not None:
             return
         try:
@@ -194,7 +195,7 @@ class KeepAlive(StreamMethod):
             self._queries.renew(id_, renewal)
 
     def on_half_close(self, call: Call) -> None:
-        """Answer what waits, and that was all."""
+        """End the call once the pending renewals have been responded to."""
         if call.state is None:
             call.finish()
         else:
@@ -207,10 +208,11 @@ def _renewals_of(call: Call) -> "_Renewals":
 
 
 class _Renewals:
-    """The requests of a stream, by number: a response waits for those before it.
+    """The numbered renewals of one stream, whose responses are sent in request order.
 
-    So does `rejection`, the error that ends the stream.  That is how a client, or a gRPC proxy, can
-    tell which renewal was rejected.  `held` are the leases to renew once the login is applied.
+    `rejection`, the error that ends the stream, is also sent in order, so that a client or a gRPC
+    proxy can identify the rejected renewal. `held` lists the renewals that wait for a pending
+    login.
     """
 
     __slots__ = (
@@ -238,32 +240,32 @@ class _Renewals:
         self._ttl_s, self._ttl = 0, b""
 
     def ttl_field(self, ttl_s: int) -> bytes:
-        """Return the field of a time to live; most answers on a stream have the same."""
+        """Return the encoded TTL field. It is cached, because a stream's TTLs are mostly equal."""
         if ttl_s != self._ttl_s:
             self._ttl_s, self._ttl = ttl_s, number_field(LEASE_KEEP_ALIVE_RESPONSE_TTL, ttl_s)
         return self._ttl
 
     def add(self, head: bytes) -> "_Renewal":
-        """Return who waits for an answer that begins so."""
+        """Return the waiter for the next renewal, whose response starts with `head`."""
         self._request_count += 1
         if self._request_count - self._sent_count >= RENEWALS_MAX:
             self.call.pause_reading()
         return _Renewal(self, self._request_count, head)
 
     def finish(self) -> None:
-        """End the call once all is answered."""
+        """End the call once all responses have been sent."""
         self._is_finished = True
         if self._sent_count == self._request_count:
             self.call.finish()
 
     def reject(self, number: int, rejection: RpcError) -> None:
-        """End the call with an error once the renewals before `number` are answered."""
+        """End the call with an error once the responses before `number` have been sent."""
         self._rejected_number, self.rejection = number, rejection
         if number == self._sent_count + 1:
             self.call.fail_with_error(rejection)
 
     def send(self, number: int, response: bytes) -> None:
-        """Send an answer when it is its turn, and those that have waited for it."""
+        """Send a response after all earlier ones, followed by any later ones that are ready."""
         if number > self._sent_count + 1:
             self._early[number] = response
             return
@@ -279,7 +281,7 @@ class _Renewals:
 
 
 class _Renewal:
-    """One renewal of a stream."""
+    """The waiter for one renewal. It does not extend `CallWaiter`, to keep renewals cheap."""
 
     __slots__ = ("_head", "_renewals", "number")
 
@@ -289,66 +291,55 @@ class _Renewal:
         self._head = head
 
     def done(self) -> bool:
-        """Tell whether nobody waits any more."""
+        """Return whether the call has ended."""
         return self._renewals.call.is_over
 
     def set_result(self, left: TimeLeft, /) -> None:
-        """Answer; a lease that is not there has no time."""
+        """Send the response. The TTL is 0 if the lease does not exist."""
         renewals = self._renewals
         renewals.send(self.number, self._head + renewals.ttl_field(max(0, left.left_s)))
 
     def set_exception(self, error: EtcdError, /) -> None:
-        """End the call: its client asks elsewhere."""
+        """End the call, so that the client retries on another member."""
         self._renewals.call.fail_with_error(rpc_error_of(error))
 
 
 class TimeToLive(Unary):
-    """Tells what is left of a lease, and its keys."""
+    """Returns the remaining TTL of a lease and, if requested, its keys."""
 
     def __init__(self, context: ServiceContext, queries: LeaderQueries) -> None:
         super().__init__(context)
         self._queries = queries
 
     def handle_request(self, call: Call, message: bytes) -> None:
-        """Answer a LeaseTimeToLiveRequest."""
+        """Handle a LeaseTimeToLiveRequest."""
         request = parse(rpc_pb2.LeaseTimeToLiveRequest, message)
         self._context.admit(call)
         self._context.check_user(call)
-        self._queries.time_to_live(request.ID, _Inquiry(self._context, call, request))
+        self._queries.time_to_live(request.ID, _TimeToLiveWaiter(self._context, call, request))
 
 
-class _Inquiry:
-    """A call that waits for the leader's answer."""
+class _TimeToLiveWaiter(CallWaiter):
+    """Waits for the leader to report the remaining TTL, then sends the response."""
 
-    __slots__ = ("_call", "_context", "_request")
+    __slots__ = ("_context", "_request")
 
     def __init__(
         self, context: ServiceContext, call: Call, request: rpc_pb2.LeaseTimeToLiveRequest
     ) -> None:
+        super().__init__(call)
         self._context = context
-        self._call = call
         self._request = request
 
-    def done(self) -> bool:
-        """Tell whether nobody waits any more."""
-        return self._call.is_over
-
-    def set_result(self, left: TimeLeft, /) -> None:
-        """Answer, once this member has all the keys that the lease had then."""
+    def finish(self, left: TimeLeft, /) -> None:
+        """Respond, after a read index if the lease's keys were requested."""
         if not self._request.keys or left == NO_LEASE:
             self._respond(left)
-            return
-        try:
-            self._context.after_read_index(self._call, partial(self._respond, left))
-        except EtcdError as error:
-            self.set_exception(error)
-
-    def set_exception(self, error: EtcdError, /) -> None:
-        """Say that nobody knows."""
-        self._call.fail_with_error(rpc_error_of(error))
+        else:
+            self._context.after_read_index(self.call, partial(self._respond, left))
 
     def _respond(self, left: TimeLeft) -> None:
-        self._context.scheduler.add(ResponseJob(self._call, self._encode(left)))
+        self._context.scheduler.add(ResponseJob(self.call, self._encode(left)))
 
     def _encode(self, left: TimeLeft) -> Work[Body]:
         store, id_ = self._context.keys.store, self._request.ID
@@ -360,7 +351,7 @@ class _Inquiry:
         if self._request.keys:
             keys = list(store.leases.keys_of(id_))
             if store.users.is_enabled:
-                permissions = store.users.permissions_of(*self._context.identify(self._call))
+                permissions = store.users.permissions_of(*self._context.identify(self.call))
         for begin in range(0, len(keys), SLICE_KEYS):
             if begin:
                 yield
@@ -372,14 +363,14 @@ class _Inquiry:
 
 
 class Leases(Unary):
-    """Lists the leases that this member knows; whoever leads begins with the next to end."""
+    """Lists the leases known to this member. The leader sorts them by expiry time."""
 
     def __init__(self, context: ServiceContext, lessor: Lessor) -> None:
         super().__init__(context)
         self._lessor = lessor
 
     def handle_request(self, call: Call, message: bytes) -> None:
-        """Answer a LeaseLeasesRequest."""
+        """Handle a LeaseLeasesRequest."""
         parse(rpc_pb2.LeaseLeasesRequest, message)
         self._context.admit(call)
         bearer = _find_restricted_user(self._context, call)
@@ -403,7 +394,7 @@ class Leases(Unary):
 
 
 def _check_readable(leases: list[Lease], permissions: UserPermissions) -> Work[None]:
-    """Check that every key of every lease may be read.  Raises: RefusedError."""
+    """Raise V3Error unless every key of every lease is readable."""
     count = 0
     for lease in leases:
         keys = list(lease.keys or ())  # a copy: the set may change between slices

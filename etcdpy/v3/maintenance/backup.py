@@ -1,6 +1,6 @@
-"""What of a member stands in etcd's database file, and in which bucket.
+"""Maps a member's state to the buckets of etcd's database file.
 
-`etcdctl snapshot save` gets this: people can leave for a real etcd with the tools that they know.
+`etcdctl snapshot save` receives this file, so users can migrate to etcd with the standard tools.
 Source: spec/v3/snapshot-file.md sections 2 and 3.
 """
 
@@ -24,16 +24,16 @@ _REVISION: Final = struct.Struct(">qcq")
 
 
 def buckets_of(backend: Backend) -> Buckets:
-    """Return what the member holds now.
+    """Return the buckets for the member's current state.
 
-    All changes of its keys are to be pinned for as long as they are read.
+    The caller must keep all changes pinned while it reads them.
     """
     store = backend.keys.store
     revision, compacted = store.revision, store.compacted
     bumped = backend.bumped_revision
     if FIRST_REVISION < revision < store.first:
-        # No change has the current revision, and etcd's tools take it from the last entry.
-        # Restores by earlier releases did not record their bump.
+        # No change has the current revision, and etcd's tools take the revision from the last
+        # entry. Restores by earlier releases did not record their bump.
         bumped = revision
     leases = sorted((one.id % 2**64, one.ttl_s, one.remaining_s) for one in store.leases)
     buckets: dict[bytes, Callable[[], Parts]] = {
@@ -50,7 +50,7 @@ def _once(items: Sequence[Item]) -> Callable[[], Parts]:
 
 
 def _small_buckets(backend: Backend) -> dict[bytes, Iterable[Item]]:
-    """Return what is small enough to be taken in one go."""
+    """Return the buckets that are small enough to build in one step."""
     raft, compacted = backend.raft, backend.keys.store.compacted
     voters = [member.id for member in backend.members() if not member.is_learner]
     learners = [member.id for member in backend.members() if member.is_learner]
@@ -103,7 +103,7 @@ def _auth_buckets(users: Users) -> dict[bytes, list[Item]]:
 
 
 def _lease_parts(leases: Sequence[tuple[int, int, int]]) -> Parts:
-    """Yield leases by their ids as bytes are ordered, so that negative ones come last."""
+    """Yield the leases in slices. They are sorted by unsigned ID, so negative IDs come last."""
     for begin in range(0, len(leases), SLICE_KEYS):
         yield [_lease_item(*lease) for lease in leases[begin : begin + SLICE_KEYS]]
 

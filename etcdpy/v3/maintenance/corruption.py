@@ -1,8 +1,8 @@
-"""Comparison: members compare their keys now and then, and an alarm is raised where they differ.
+"""The periodic corruption check, which raises the CORRUPT alarm if members' data differs.
 
-The checksum of the history up to one revision is the same on all members that have compacted to the
-same one.  So the leader asks the others for theirs, over the peers' port; who does not answer, or
-is of a release that does not know the question, is left out.
+Members that have compacted at the same revision have the same checksum of the history up to any
+given revision. The leader requests that checksum from each peer over the peer port. It skips peers
+that do not respond or are too old to support the request.
 Source: spec/v3/cluster-maintenance.md section 3; etcd 3.5.16's corruption checks.
 """
 
@@ -31,7 +31,7 @@ _RESPONSE_BYTES_MAX: Final = 4096
 
 
 class Checksum(NamedTuple):
-    """Of the history from `compacted` to `revision`."""
+    """The checksum of the history from `compacted` to `revision`."""
 
     revision: int
     compacted: int
@@ -39,9 +39,9 @@ class Checksum(NamedTuple):
 
 
 async def compute_checksum(keys: KVStateMachine, revision: int = 0) -> Checksum:
-    """Return the checksum up to a revision, 0 for the present one.  Raises: RefusedError.
+    """Return the checksum up to a revision (0 for the current one). Raises: V3Error.
 
-    Others are served meanwhile.
+    It yields to the event loop after each slice.
     """
     for _ in keys.end_sweep():
         await asyncio.sleep(0)
@@ -57,7 +57,9 @@ async def compute_checksum(keys: KVStateMachine, revision: int = 0) -> Checksum:
 
 
 class CorruptionChecker:
-    """Compares the keys of one member with those of the others; `start`, then `stop`, once each."""
+    """Compares this member's checksum with those of its peers. Call `start` and `stop` once
+    each.
+    """
 
     def __init__(
         self,
@@ -72,11 +74,11 @@ class CorruptionChecker:
         self._task: asyncio.Task[None] | None = None
 
     def start(self, interval_s: float) -> None:
-        """Compare every so many seconds, while this member leads."""
+        """Run the check every `interval_s` seconds while this member is the leader."""
         self._task = spawn_restarting(lambda: self._run(interval_s), "corruption check")
 
     async def stop(self) -> None:
-        """End it; harmless when it never began."""
+        """Stop checking. It is safe to call this without `start`."""
         if self._task is not None:
             self._task.cancel()
             await asyncio.gather(self._task, return_exceptions=True)
@@ -87,12 +89,13 @@ class CorruptionChecker:
             await asyncio.sleep(interval_s)
             is_leader = backend.raft.leader_id == backend.member_id
             if is_leader and backend.has_alarms and await self.differs():
-                alarm = AlarmRequest(0, CORRUPT, is_on=True)  # who is right nobody knows
-                with suppress(EtcdError):  # it is found again the next time
+                # it is unknown which member is corrupt
+                alarm = AlarmRequest(0, CORRUPT, is_on=True)
+                with suppress(EtcdError):  # the next check tries again
                     backend.propose_own(Command(ALARM, alarm))
 
     async def differs(self) -> bool:
-        """Tell whether another member has other keys, and say so."""
+        """Return whether any peer has a different checksum, and log each mismatch."""
         peers = [peer for peer in self._transport.peers if not peer.is_unknown]
         own = await compute_checksum(self._backend.keys)
         async with PeerClient(self._tls, self._timeout_s) as client:
@@ -105,17 +108,21 @@ class CorruptionChecker:
             if theirs is not None and theirs.compacted == own.compacted and theirs != own
         ]
         for member_id in others:
-            log.error("the keys at revision %d are others on member %x", own.revision, member_id)
+            log.error(
+                "corruption check: the hash at revision %d differs on member %x",
+                own.revision,
+                member_id,
+            )
         return bool(others)
 
     async def _fetch_checksum(
         self, client: PeerClient, peer: Peer, revision: int
     ) -> Checksum | None:
-        """Return a peer's checksum, None when it does not tell."""
+        """Return a peer's checksum, or None if it gives no valid response."""
         url = f"{peer.current_url}{HASH_PATH}?revision={revision}"
         found = await client.find(url, self._timeout_s, _RESPONSE_BYTES_MAX)
         try:
             response = json.loads(found or b"")
             return Checksum(revision, int(response["compact_revision"]), int(response["hash"]))
-        except (ValueError, LookupError, TypeError):  # the last where it is no object
+        except (ValueError, LookupError, TypeError):  # TypeError: the JSON is not an object
             return None

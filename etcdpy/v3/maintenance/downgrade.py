@@ -1,7 +1,7 @@
-"""Downgrade: etcd's way back to its previous minor version, which does not apply to etcdpy.
+"""The Downgrade method. etcd uses it to return to its previous minor version.
 
-etcdpy's data does not depend on etcd's releases, so the request is rejected with an explanation.
-A member that reports 3.5 still validates a target as etcd 3.5 does.
+etcdpy's data does not depend on etcd's releases, so the request is rejected with an explanation. A
+member that reports version 3.5 still validates the target as etcd 3.5 does.
 Source: spec/v3/cluster-maintenance.md, "MoveLeader, Defragment, Downgrade".
 """
 
@@ -29,7 +29,7 @@ class Downgrade(Unary):
     """Rejects a downgrade, after the checks that etcd makes."""
 
     def handle_request(self, call: Call, message: bytes) -> None:
-        """Answer a DowngradeRequest."""
+        """Handle a DowngradeRequest."""
         request = parse(rpc_pb2.DowngradeRequest, message)
         self._context.admit(call)
         self._context.as_root(call, partial(self._begin, call, request))
@@ -45,7 +45,7 @@ class Downgrade(Unary):
         self._context.after_read_index(call, partial(self._validate, call, request))
 
     def _validate(self, call: Call, request: rpc_pb2.DowngradeRequest) -> None:
-        """Tell whether the version would do.  Raises: RpcError."""
+        """Validate the target version, and respond if it is valid. Raises: RpcError."""
         backend, target = self._context.backend, _VERSION(request.version)
         if target is None:
             raise RpcError(Code.INVALID_ARGUMENT, _BAD_FORMAT)

@@ -1,6 +1,6 @@
-"""Checksums of the history, by which members are found to differ, and of all that one holds.
+"""The Hash and HashKV methods: checksums of a member's whole state and of its key history.
 
-Each goes over everything that is kept, in slices, while others are served.
+Both read all retained data, in slices so that other requests are still served.
 Source: spec/v3/cluster-maintenance.md, "Hash, HashKV".
 """
 
@@ -11,7 +11,6 @@ from typing import Final
 
 import google_crc32c
 
-from etcdpy.base.errors import EtcdError
 from etcdpy.base.histograms import Histogram
 from etcdpy.http.grpc.calls import Call
 from etcdpy.mvcc.etcd_layout import hashed_entries
@@ -22,22 +21,22 @@ from etcdpy.pb import rpc_pb2
 from etcdpy.pb.errors import COMPACTED, V3Error
 from etcdpy.v3.auth.admin import as_admin
 from etcdpy.v3.context import ServiceContext, Unary
-from etcdpy.v3.errors import rpc_error_of
+from etcdpy.v3.errors import fail_call
 from etcdpy.v3.maintenance.backup import buckets_of
 from etcdpy.v3.messages import parse
 
-_BUCKET: Final = b"key"  # the name of etcd's table is hashed first
+_BUCKET: Final = b"key"  # the name of etcd's bucket is hashed first
 _PLACES: Final = ((b"meta", b"consistent_index"), (b"meta", b"term"))
-#: Bytes that are hashed in about a millisecond, and the same without google-crc32c's C extension.
+#: Bytes hashed in about a millisecond, with and without the C extension of google-crc32c.
 _STEP_BYTES: Final = 1024 * 1024
 _PYTHON_STEP_BYTES: Final = 8 * 1024
 
 
 class HashKV(Unary):
-    """Tells the checksum of the own history up to a revision."""
+    """Returns the checksum of this member's key history up to a revision."""
 
     def handle_request(self, call: Call, message: bytes) -> None:
-        """Answer a HashKVRequest."""
+        """Handle a HashKVRequest."""
         request, context = parse(rpc_pb2.HashKVRequest, message), self._context
         context.admit(call)
         durations = context.keys.metrics.history_hashes
@@ -46,10 +45,10 @@ class HashKV(Unary):
 
 
 class Hash(Unary):
-    """Tells the checksum of all that a member holds: members may differ in it."""
+    """Returns the checksum of this member's whole state. Healthy members may differ in it."""
 
     def handle_request(self, call: Call, message: bytes) -> None:
-        """Answer a HashRequest."""
+        """Handle a HashRequest."""
         parse(rpc_pb2.HashRequest, message)
         self._context.admit(call)
         durations = self._context.keys.metrics.hashes
@@ -57,12 +56,12 @@ class Hash(Unary):
         as_admin(self._context, call, partial(self._context.scheduler.add, hashing))
 
 
-#: Does a slice of a checksum at a time, and answers in the end.
+#: A generator that computes a checksum in slices and then sends the response.
 _Work = Generator[None, None, None]
 
 
 class _Hashing:
-    """A call whose checksum is being made."""
+    """A job that computes the checksum for a call."""
 
     def __init__(self, call: Call, work: _Work, durations: Histogram) -> None:
         self._call = call
@@ -71,7 +70,7 @@ class _Hashing:
         self._began_ns = perf_counter_ns()
 
     def step(self) -> bool:
-        """Do a slice, and tell whether there is more."""
+        """Run one slice, and return whether more remain."""
         try:
             if not self._call.is_over:
                 next(self._work)
@@ -79,19 +78,17 @@ class _Hashing:
             self._work.close()
         except StopIteration:
             self._durations.observe(perf_counter_ns() - self._began_ns)
-        except EtcdError as error:
-            self._call.fail_with_error(rpc_error_of(error))
         except Exception as error:
-            self._call.fail_with_error(error)
+            fail_call(self._call, error)
         return False
 
 
 def hash_history(store: Store, revision: int, bumped: int = 0) -> Generator[None, None, int]:
-    """Return the checksum of the history up to a revision, begun while no sweep is under way.
+    """Return the checksum of the history up to a revision. No sweep may be in progress.
 
-    With `bumped` it covers the empty entry of a restore's bump, as etcd's HashKV does.  Members
-    compare their checksums without it, because earlier releases leave it out.
-    Raises: RefusedError.
+    With `bumped`, it covers the empty entry of a restore's revision bump, as etcd's HashKV does.
+    The corruption check leaves that entry out, because earlier releases do.
+    Raises: V3Error if the revision is compacted or in the future.
     """
     check_revision(store, revision, store.revision)
     checksum: int = google_crc32c.value(_BUCKET)
@@ -115,10 +112,10 @@ def _extend(checksum: int, data: bytes) -> Generator[None, None, int]:
 
 
 def _hash_keys(context: ServiceContext, call: Call, requested: int) -> _Work:
-    """Hash the history up to a revision, 0 for the present one.  Raises: RefusedError.
+    """Respond to HashKV for a revision (0 for the current one). Raises: V3Error.
 
-    What was there before a compaction can't be hashed at its revision any more.  There etcd 3.4
-    refuses too, and 3.5 remembers.
+    The compacted revision itself is rejected, because its history is gone. etcd 3.4 rejects it too,
+    while 3.5 returns a stored hash.
     """
     yield from context.keys.end_sweep()
     store = context.keys.store
@@ -133,7 +130,7 @@ def _hash_keys(context: ServiceContext, call: Call, requested: int) -> _Work:
 
 
 def _hash_all(context: ServiceContext, call: Call) -> _Work:
-    """Hash what a backup would have, but for the place in the log."""
+    """Respond to Hash: cover the contents of a backup, except for the Raft index and term."""
     yield from context.keys.end_sweep()
     store, checksum = context.keys.store, 0
     revision, pinned = store.revision, store.pin_changes()

@@ -1,4 +1,4 @@
-"""Maintenance: the service by which operators ask how a member is.
+"""The Maintenance service, which operators use to inspect and maintain a member.
 
 Source: spec/v3/cluster-maintenance.md section 2.
 """
@@ -29,12 +29,12 @@ from etcdpy.v3.messages import parse
 
 log = logging.getLogger("etcdpy.v3rpc")
 
-#: How often a defragmentation looks whether the readers of compacted revisions have ended.
+#: How often a defragmentation checks whether the reads of compacted revisions have finished.
 READERS_POLL_S: Final = 0.05
 
 
 def maintenance_methods(context: ServiceContext, loop: Loop) -> dict[bytes, Method]:
-    """Return the service's methods by their paths."""
+    """Return the service's methods by gRPC path."""
     return {
         b"/etcdserverpb.Maintenance/Alarm": Alarm(context),
         b"/etcdserverpb.Maintenance/Defragment": Defragment(context, loop),
@@ -47,13 +47,13 @@ def maintenance_methods(context: ServiceContext, loop: Loop) -> dict[bytes, Meth
 
 
 class Status(Unary):
-    """Reports the state of this member, even if it can reach no other.
+    """Reports the state of this member, even if it cannot reach any other member.
 
-    It needs no credentials, unlike in current etcd: RabbitMQ calls it before it logs in.
+    Unlike in current etcd, it needs no credentials, because RabbitMQ calls it before logging in.
     """
 
     def handle_request(self, call: Call, message: bytes) -> None:
-        """Answer a StatusRequest."""
+        """Handle a StatusRequest."""
         parse(rpc_pb2.StatusRequest, message)
         context = self._context
         context.admit(call, is_for_learners=True)
@@ -80,10 +80,10 @@ class Status(Unary):
 
 
 class Alarm(Unary):
-    """Lists the alarms that are on, or turns one on or off."""
+    """Lists the active alarms, or activates or deactivates one."""
 
     def handle_request(self, call: Call, message: bytes) -> None:
-        """Answer an AlarmRequest."""
+        """Handle an AlarmRequest."""
         request, context = parse(rpc_pb2.AlarmRequest, message), self._context
         context.admit(call)
         if request.action == rpc_pb2.AlarmRequest.GET:
@@ -105,7 +105,7 @@ class Alarm(Unary):
 
 
 def _send_alarms(context: ServiceContext, call: Call, alarms: Iterable[tuple[int, int]]) -> None:
-    """Answer with some alarms."""
+    """Send an AlarmResponse that lists `alarms`."""
     shown = [
         rpc_pb2.AlarmMember(memberID=member, alarm=kind)  # type: ignore[arg-type]
         for kind, member in alarms
@@ -115,7 +115,7 @@ def _send_alarms(context: ServiceContext, call: Call, alarms: Iterable[tuple[int
 
 
 class _AlarmChange(Proposal):
-    """A call that waits for its alarm to be on or off."""
+    """Waits until an alarm change is applied, then sends the response."""
 
     __slots__ = ("_change",)
 
@@ -124,15 +124,16 @@ class _AlarmChange(Proposal):
         self._change = change
 
     def finish(self, result: Result) -> None:
-        """Answer."""
+        """Respond with the alarm that was changed, if any."""
         assert isinstance(result, AlarmResult)
         alarms = [(self._change.kind, self._change.member)] if result.is_reported else []
         _send_alarms(self.context, self.call, alarms)
 
 
 class Defragment(Unary):
-    """Gives back the space of what is compacted: there is no file, so all that it takes is a look.
+    """Releases the quota used by compacted revisions.
 
+    There is no database file to rewrite, so this only resets the reported size.
     Source: spec/v3/cluster-maintenance.md, "MoveLeader, Defragment, Downgrade".
     """
 
@@ -141,7 +142,7 @@ class Defragment(Unary):
         self._loop = loop
 
     def handle_request(self, call: Call, message: bytes) -> None:
-        """Answer a DefragmentRequest, once all that was compacted is gone."""
+        """Handle a DefragmentRequest, and respond once all compacted versions are removed."""
         parse(rpc_pb2.DefragmentRequest, message)
         self._context.admit(call)
         as_admin(self._context, call, partial(self._begin, call))
@@ -152,7 +153,7 @@ class Defragment(Unary):
         self._wait(call, self._context.keys.store.compacted, perf_counter_ns())
 
     def _wait(self, call: Call, compacted: int, began_ns: int) -> None:
-        """Wait for who still reads what is compacted, a snapshot perhaps, then for the sweeper."""
+        """Wait for the readers of compacted revisions, such as snapshots, then for the sweeper."""
         if self._context.keys.store.floor < compacted and not call.is_over:
             self._loop.call_later(READERS_POLL_S, partial(self._wait, call, compacted, began_ns))
         else:

@@ -1,7 +1,7 @@
-"""Snapshot: sends all that a member holds at one moment, as etcd's database file and its digest.
+"""The Snapshot method, which streams a backup as an etcd database file followed by its SHA-256.
 
-The file is made while it is sent, slice by slice and as fast as the client takes it: what it needs
-of the past stays readable meanwhile, and others go on.
+The file is generated in slices as fast as the client reads it. The history that it needs stays
+pinned meanwhile, and other requests are still served.
 Source: spec/v3/cluster-maintenance.md, "Snapshot"; spec/v3/snapshot-file.md.
 """
 
@@ -29,20 +29,20 @@ from etcdpy.v3.messages import parse
 
 log = logging.getLogger("etcdpy.v3rpc")
 
-#: As etcd cuts the file.
+#: The size of the file chunk in each response, as in etcd.
 MESSAGE_BYTES: Final = 32 * 1024
 
 
 class Snapshot(Method):
-    """Answers with a stream of messages."""
+    """Streams a backup of this member's state."""
 
-    is_endless = True  # a member that stops does not wait until a backup is taken
+    is_endless = True  # shutdown does not wait for a backup to finish
 
     def __init__(self, context: ServiceContext) -> None:
         self._context = context
 
     def on_message(self, call: Call, message: bytes) -> None:
-        """Begin."""
+        """Handle a SnapshotRequest."""
         try:
             parse(rpc_pb2.SnapshotRequest, message)
         except MalformedError as error:
@@ -55,30 +55,30 @@ class Snapshot(Method):
             raise rpc_error_of(error) from None
 
     def resume_writing(self, call: Call) -> None:
-        """Go on: the client has taken all."""
+        """Continue, because the client has read everything that was sent."""
         assert isinstance(call.state, _Sending)
         self._context.scheduler.add(call.state)
 
     def on_cancel(self, call: Call) -> None:
-        """Forget it."""
+        """Abandon the snapshot, because the call was cancelled."""
         assert isinstance(call.state, _Sending)
         call.state.close()
 
 
 class _Sending:
-    """One snapshot on its way."""
+    """A job that generates and sends one snapshot."""
 
     def __init__(self, context: ServiceContext, call: Call) -> None:
         self._call = call
         reported = context.backend.reported
-        self._version = reported.line if reported.has_3_6 else ""  # not in the file itself
-        self._store: Store | None = None  # whose changes are pinned
+        self._version = reported.line if reported.has_3_6 else ""  # sent only in the responses
+        self._store: Store | None = None  # the store whose changes are pinned
         self._pinned = 0
         self._began_ns = perf_counter_ns()
         self._work = self._run(context)
 
     def step(self) -> bool:
-        """Do a slice, and tell whether there is more to do before the client has taken it."""
+        """Run one slice, and return whether another can follow without waiting for the client."""
         if self._call.is_over:
             self.close()
             return False
@@ -94,8 +94,8 @@ class _Sending:
         return not self._call.waiting_bytes
 
     def close(self) -> None:
-        """Let the past go."""
-        self._work.close()  # it refers back to this, and holds pages of the backup
+        """Stop generating the file and unpin the history."""
+        self._work.close()  # the generator refers to this object and holds pages of the backup
         if self._store is not None:
             self._store.unpin(self._pinned)
             self._store = None

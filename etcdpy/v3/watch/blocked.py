@@ -1,15 +1,15 @@
-"""The watches of one stream that wait: for their client to read, or for other watches to resume.
+"""The blocked watches of one stream, which wait for a slow client or for other watches.
 
-A watch whose events find the stream blocked stops watching and keeps those events, so that the
-history is not read again for them.  When the client reads on, the kept events are sent in order.
-Then all blocked watches resume together and share one pass over the history.
+A watch whose events find the stream blocked stops watching and holds those events, so that they
+need not be read from the history again. When the client resumes reading, the held events are sent
+in order. Then all blocked watches resume together and share one pass over the history.
 
 Events beyond `HELD_BYTES_MAX` are dropped and read again later, for only as many watches at a time
-as that limit has room for.  So an event is normally collected at most twice.  `watch_memory` limits
-what all streams keep together.
+as fit into that limit. An event is therefore normally collected at most twice. `memory.py` limits
+the total for all streams.
 
-A client that reconnects creates its watches again in a burst, often each after the response to the
-one before.  They are gathered for a moment, so that they too share one pass.
+A client that reconnects recreates its watches in a burst, often one after each response. Such
+watches are gathered for a moment, so that they also share one pass.
 """
 
 from collections import OrderedDict
@@ -21,37 +21,37 @@ from etcdpy.v3.scheduler import Scheduler
 from etcdpy.v3.watch.dispatcher import Delivery
 from etcdpy.v3.watch.memory import UNCOUNTED_BYTES, StreamMemory, WatchMemory, allocation_of
 
-#: A stream is blocked while more than this waits for its client.  It allows a few single events,
-#: because other streams may have their turn on the connection first.
+#: A stream is blocked while more than this many bytes are unsent. The limit allows a few single
+#: events, because other streams on the connection may be served first.
 WAITING_BYTES_MAX: Final = 4 * 1024
-#: A stream keeps no further events once it holds this much: the size of one batch of history.
+#: A stream holds no further events beyond this size, which is that of one batch of history.
 HELD_BYTES_MAX: Final = 16 * 1024 * 1024
 #: Watches that are served, resumed or closed in one slice: about a millisecond.
 SLICE_WATCHES: Final = 200
-#: A watch that starts fewer revisions back than this is cheap to serve alone, and never gathered.
+#: A watch that starts fewer revisions back than this is cheap to serve, and is never gathered.
 NEAR_REVISIONS: Final = 50
-#: The first watch of a burst starts at once unless it is this far back, which takes a while anyway.
+#: The first watch of a burst starts immediately, unless it is this far back and thus slow anyway.
 FAR_REVISIONS: Final = 1_000
-#: Gathered watches start when none has joined them in one interval, or after `GATHER_ROUNDS_MAX`.
+#: Gathered watches start after an interval with no new watch, or after `GATHER_ROUNDS_MAX`.
 GATHER_S: Final = 0.025
 GATHER_ROUNDS_MAX: Final = 20
 
 
 class Blocked(Protocol):
-    """A watch that has stopped watching."""
+    """A watch that has stopped receiving events."""
 
     def deliver(self, delivery: Delivery) -> None:
-        """Send the events that were kept for it."""
+        """Send the events that were held for the watch."""
 
     def resume(self) -> None:
-        """Watch again, from the first revision that was not sent."""
+        """Resume watching from the first revision that was not sent."""
 
     def fail_with_error(self, error: Exception) -> None:
-        """End its stream with an error."""
+        """End the watch's stream with an error."""
 
 
 class BlockedWatches:
-    """A watch is in at most one of the collections here, and each is in order of arrival."""
+    """The blocked watches of a stream. Each is in at most one queue, in order of arrival."""
 
     __slots__ = (
         "_gathered",
@@ -80,17 +80,18 @@ class BlockedWatches:
         self._held: OrderedDict[Blocked, Delivery] = OrderedDict()
         self._holders: dict[Delivery, int] = {}  # shared events count once in `_held_bytes`
         self._held_bytes = 0
-        self._parked: OrderedDict[Blocked, int] = OrderedDict()  # with the bytes that it dropped
-        self.rereading: dict[Blocked, int] = {}  # resumed, and waiting for those bytes
+        # watch -> bytes of its dropped events
+        self._parked: OrderedDict[Blocked, int] = OrderedDict()
+        self.rereading: dict[Blocked, int] = {}  # resumed, and rereading the dropped events
         self._rereading_bytes = 0
         self._is_due = False
         self._gathered: dict[Blocked, int] = {}  # the values are 0, as in `_parked`
         self._timer: Timer | None = None  # runs during a burst
         self._rounds = 0
-        self._seen_count = 0  # of the gathered, when the timer was set
+        self._seen_count = 0  # size of `_gathered` when the timer was set
 
     def gather(self, watch: Blocked, revisions: int) -> bool:
-        """Return whether a new watch that starts so many revisions back is to wait for others."""
+        """Return whether a new watch that starts `revisions` back must wait for other watches."""
         if revisions < NEAR_REVISIONS:
             return False
         is_gathered = self._timer is not None or revisions >= FAR_REVISIONS
@@ -105,13 +106,13 @@ class BlockedWatches:
         self._timer = self._loop.call_later(GATHER_S, self._check_burst)
 
     def _check_burst(self) -> None:
-        is_going_on = len(self._gathered) > self._seen_count
+        is_growing = len(self._gathered) > self._seen_count
         self._rounds += 1
-        if not is_going_on or self._rounds >= GATHER_ROUNDS_MAX:
+        if not is_growing or self._rounds >= GATHER_ROUNDS_MAX:
             self._parked.update(self._gathered)
             self._gathered, self._rounds, self._timer = {}, 0, None
             self.resume()
-        if is_going_on:
+        if is_growing:
             self._wait_for_more()
 
     def close(self) -> None:
@@ -138,14 +139,14 @@ class BlockedWatches:
         return not events or self.memory.hold(allocation_of(events, delivery.size_bytes))
 
     def _drop_held(self) -> None:
-        """Give up the kept events; they are read from the history again."""
+        """Drop the held events. They will be read from the history again."""
         while self._held:
             watch, delivery = self._held.popitem(last=False)
             self._release(delivery)
             self._parked[watch] = delivery.size_bytes
 
     def remove(self, watch: Blocked) -> None:
-        """Forget a watch that has ended."""
+        """Remove a watch that has ended."""
         delivery = self._held.pop(watch, None)
         if delivery is not None:
             self._release(delivery)
@@ -154,7 +155,7 @@ class BlockedWatches:
         self.end_rereading(watch)
 
     def end_rereading(self, watch: Blocked) -> None:
-        """Note that a watch does not wait for dropped events any more."""
+        """Record that a watch is no longer rereading dropped events."""
         if watch in self.rereading:
             self._rereading_bytes -= self.rereading.pop(watch)
             if not self.rereading:
@@ -168,7 +169,7 @@ class BlockedWatches:
             self._scheduler.add(self)
 
     def step(self) -> bool:
-        """Do a slice, and return whether there is more."""
+        """Serve one slice of watches, and return whether more remain."""
         for _ in range(SLICE_WATCHES):
             if not self._has_work:
                 self._is_due = False
@@ -176,7 +177,8 @@ class BlockedWatches:
             watch = next(iter(self._held or self._parked))
             try:
                 self._serve(watch)
-            except Exception as error:  # a boundary: other streams share the scheduler
+            # an error must not affect the other streams on the scheduler
+            except Exception as error:
                 watch.fail_with_error(error)
         return True
 

@@ -1,9 +1,9 @@
-"""Teller: takes news from the keys to whoever watches, and leads on those who are behind.
+"""The dispatcher, which delivers event batches to watches and drives unsynced watchers.
 
-One write can be news to ten thousand clients, and to tell them all takes a tenth of a second.  Few
-are told at once, many in slices; what they hear alike is put together once, and what comes for
-them meanwhile is told in one message.  News that wait are bounded: beyond that a watcher goes back
-to the history, from which it hears many revisions at once.
+One write can concern ten thousand clients, and notifying them all takes a tenth of a second. Small
+groups are therefore notified immediately and large ones in slices. Shared events are encoded once,
+and events queued for a large group are merged into one response. The queue is limited: when it is
+full, watchers fall back to the history, where they receive many revisions per batch.
 """
 
 import logging
@@ -22,18 +22,18 @@ from etcdpy.v3.scheduler import Scheduler
 
 log = logging.getLogger("etcdpy.etcdserver")
 
-#: So many watchers are told between two looks at the clock.
+#: Watchers notified between two checks of the scheduler's time budget.
 WATCHERS_PER_SLICE: Final = 16
-#: So many tellings may wait, one for each watcher and revision: a second's work.
+#: Limit on pending deliveries, counted per watcher and batch. This is about a second of work.
 WAITING_MAX: Final = 100_000
-#: So much of several revisions is told in one message: more would cost more than a write.
+#: Size limit for merging batches into one response. A larger copy costs more than a write.
 JOINED_BYTES_MAX: Final = 4 * 1024
-#: History is read on only while fewer news than these wait.
+#: History is read only while fewer batches than this are queued.
 QUEUED_BATCHES_MAX: Final = 100
 
 
 class Delivery:
-    """News on their way: `notified_count` of the watchers have had their turn."""
+    """A queued event batch. `notified_count` of its watchers have been notified so far."""
 
     __slots__ = ("_body", "batch", "is_history", "notified_count", "size_bytes")
 
@@ -46,20 +46,20 @@ class Delivery:
 
     @property
     def body(self) -> bytes:
-        """All events in one piece, for a small notice."""
+        """The events joined into one string. Use it only for small batches."""
         if not self._body:
             self._body = b"".join(self.batch.events)
         return self._body
 
     def after(self, count: int) -> "Delivery":
-        """Return the rest behind `count` events, which must end a revision."""
+        """Return a delivery of the events after the first `count`, which must end a revision."""
         events = self.batch.events[count:]
         rest = WatcherGroup(KeyInterval(b"\0"), 0, event_revision(events[0]))
         rest.events, rest.next = events, self.batch.until
         return Delivery(EventBatch(rest, self.batch.revision), is_history=self.is_history)
 
     def try_merge(self, later: "Delivery") -> bool:
-        """Tell the next news with these, if the same crowd still waits for both; return whether."""
+        """Append a later batch if the same large group waits for both; return whether it did."""
         batch, size_bytes = self.batch, self.size_bytes + later.size_bytes
         if (
             self.notified_count
@@ -77,25 +77,25 @@ class Delivery:
 
 
 class Listener(Protocol):
-    """The owner of a watcher; `watcher` is another one, or none, once it does not want its news."""
+    """The owner of a watcher. Queued batches are skipped if `watcher` has changed or is None."""
 
     watcher: Watcher | None
 
     def on_events(self, delivery: Delivery) -> None:
-        """Take news."""
+        """Handle a batch of events."""
 
     def fall_behind(self, batch: EventBatch) -> None:
-        """Hear these news, and those after them, from the history."""
+        """Drop this batch, and read it and all later events from the history instead."""
 
     def fail_with_error(self, error: Exception) -> None:
-        """End, since what was to be told can't be."""
+        """End the watch's stream, because its events cannot be delivered."""
 
 
 class Dispatcher:
-    """The way from the keys of one member to its watchers."""
+    """Delivers the events of one member's store to its watches."""
 
     def __init__(self, keys: KVStateMachine, scheduler: Scheduler) -> None:
-        """`scheduler` are for this alone: who asks for a million keys does not delay an event."""
+        """`scheduler` must be for watches only, so that large reads do not delay events."""
         self._keys = keys
         self.scheduler = scheduler
         self._queue: deque[Delivery | Callable[[], None]] = deque()
@@ -104,18 +104,18 @@ class Dispatcher:
         keys.wake_watchers = self.wake
 
     def watch(self, watcher: Watcher) -> None:
-        """Have a watcher hear of everything from its `since` on."""
+        """Add a watcher, which receives all events from its `since` revision on."""
         self._keys.hub.watch(watcher, self._keys.store)
         self.wake()
 
     def leave(self, watcher: Watcher) -> None:
-        """Have it hear nothing any more; its owner does not have it as its `watcher` now."""
+        """Remove a watcher. Its owner must already have cleared its `watcher` attribute."""
         self._keys.hub.leave(watcher)
 
     def after_delivery(self, action: Callable[[], None]) -> None:
-        """Do something once everybody has been told all that has happened until now.
+        """Call `action` once all batches queued so far have been delivered.
 
-        `action` handles its own errors.
+        `action` must handle its own errors.
         """
         if self._queue:
             self._queue.append(action)
@@ -123,14 +123,14 @@ class Dispatcher:
             action()
 
     def wake(self) -> None:
-        """Pass on what there is to tell, now or as soon as there is time."""
+        """Deliver the new batches, now or as soon as the scheduler has time."""
         self._take_batches(is_history=False)
         if not self._is_scheduled and (self._queue or self._keys.hub.has_unsynced):
             self._is_scheduled = True
             self.scheduler.add(self)
 
     def step(self) -> bool:
-        """Do a slice, and tell whether there is more."""
+        """Run one slice, and return whether more remain."""
         hub = self._keys.hub
         self._dispatch_some()
         if hub.has_unsynced and self._may_read_history():
@@ -141,7 +141,8 @@ class Dispatcher:
     def _may_read_history(self) -> bool:
         """Return whether to read more history.
 
-        Not while history is being sent: its watchers may block, and would drop what was read ahead.
+        Reading pauses while history is being sent, because its watchers may block and would then
+        drop the events that were read ahead.
         """
         if not self._queue:
             return True
@@ -155,7 +156,7 @@ class Dispatcher:
         hub = self._keys.hub
         try:
             hub.catch_up(self._keys.store)
-        except Exception as error:  # a boundary: all other watches of the member go on
+        except Exception as error:  # an error must not affect the member's other watches
             log.exception("failed to read the history; ending the watch streams that need it")
             # Clients retry on this code, from the last revision that they have received.
             failure = RpcError(Code.UNAVAILABLE, f"etcdserver: failed to read the history: {error}")
@@ -173,7 +174,7 @@ class Dispatcher:
                 self._metrics.waiting_count += len(batch.watchers)
 
     def _dispatch_some(self) -> None:
-        """Tell the next watchers, and do what was to wait for those before them."""
+        """Notify one slice of watchers, and run the queued actions that become due."""
         queue, left = self._queue, WATCHERS_PER_SLICE
         while queue and left > 0:
             first = queue[0]
@@ -198,10 +199,10 @@ class Dispatcher:
         if listener.watcher is not watcher:
             return
         try:
-            # The last ones are told, so that it comes to an end.
+            # The count falls as the queue drains, so some watchers are always notified.
             if self._metrics.waiting_count >= WAITING_MAX:
                 listener.fall_behind(delivery.batch)
             else:
                 listener.on_events(delivery)
-        except Exception as error:  # an edge: others are to be told as well
+        except Exception as error:  # an error must not affect the other watchers
             listener.fail_with_error(error)

@@ -1,15 +1,15 @@
-"""Limits on the events that wait for slow watch clients, per connection and per process.
+"""Limits the memory of events queued for slow watch clients, per connection and per process.
 
-Events wait in two ways.  *Held* events are only a cache, and can be read from the history again.
-Events that are being *sent* cannot be dropped, because their message has begun.  So as memory
-fills, the steps are:
+Queued events are either *held* or *being sent*. Held events are only a cache, and can be read from
+the history again. Events being sent cannot be dropped, because their message has begun. As memory
+fills up, these measures apply in turn:
 
 1. Batches are sent in small pieces that end at a revision, and stalled streams hold nothing.
 2. Streams wait before they send anything large.
-3. While streams wait, those that have stalled for long are reset.  Their clients resume after the
-   last revision that they have received.
+3. While streams are waiting, those that have been stalled for long are reset. Their clients resume
+after the last revision that they received.
 
-No step loses an event.  Events that several streams share are counted once.
+No measure loses an event. Events that several streams share are counted once.
 """
 
 import logging
@@ -26,25 +26,25 @@ from etcdpy.v3.responses import PIECE_BYTES, Body, Versions
 
 log = logging.getLogger("etcdpy.etcdserver")
 
-#: Held events, of one connection and of all.
+#: Limits on held events, per connection and in total.
 CONNECTION_HELD_BYTES_MAX: Final = 32 * 1024 * 1024
 TOTAL_HELD_BYTES_MAX: Final = 64 * 1024 * 1024
-#: Events that are being sent.  From a quarter of either limit on, batches are sent in pieces.
+#: Limits on events being sent. From a quarter of either limit on, batches are sent in pieces.
 CONNECTION_SENDING_BYTES_MAX: Final = 64 * 1024 * 1024
 TOTAL_SENDING_BYTES_MAX: Final = 192 * 1024 * 1024
 #: A piece is as large as the stream's window, within this range.
 PIECE_BYTES_MIN: Final = 64 * 1024
 PIECE_BYTES_MAX: Final = 1024 * 1024
-#: So much may wait on every stream without being counted, so small events are never delayed.
+#: Every stream may queue this much without being counted, so small events are never delayed.
 UNCOUNTED_BYTES: Final = 8 * 1024
 #: While memory is short, streams are checked at this interval.
 CHECK_S: Final = 1.0
-#: A stream that has made no progress in so many checks is reset if others wait for its memory.
+#: A stream that makes no progress in this many checks is reset if others need its memory.
 STALLED_CHECKS_MAX: Final = 10
 
 
 class Allocation(NamedTuple):
-    """Identifies events in memory; whoever has a `Allocation` keeps its last event alive."""
+    """Identifies a list of events in memory. The holder must keep the last event alive."""
 
     identity: int
     number: int
@@ -52,12 +52,12 @@ class Allocation(NamedTuple):
 
 
 def allocation_of(events: list[bytes], size_bytes: int) -> Allocation:
-    """Return the identity of events that are not copied, which is the same for all streams."""
+    """Return the allocation of a list of shared events, which is equal for all streams."""
     return Allocation(id(events[-1]), len(events), size_bytes)
 
 
 class _Account:
-    """The total size of some batches, each of which counts once."""
+    """The total size of a set of allocations, with each counted once."""
 
     __slots__ = ("counts", "size_bytes")
 
@@ -74,7 +74,7 @@ class _Account:
 
 
 class _Usage:
-    """What one connection uses, or all of them."""
+    """The memory used by one connection, or by all of them."""
 
     __slots__ = ("held", "sending")
 
@@ -84,19 +84,19 @@ class _Usage:
 
 
 class WatchMemory:
-    """The accounts of one member or proxy."""
+    """Accounts for the watch memory of one member or proxy."""
 
     def __init__(self, later: Callable[[float, Callable[[], None]], object]) -> None:
         """`later` is the event loop's `call_later`."""
         self._later = later
         self._is_check_due = False
         self.total = _Usage()
-        self.connections: dict[Sender, _Usage] = {}  # only those that use something
+        self.connections: dict[Sender, _Usage] = {}  # only connections that use memory
         self.users: dict[StreamMemory, None] = {}
         self.waiting: dict[StreamMemory, None] = {}
 
     def count(self, sender: Sender, allocation: Allocation, step: int, *, is_held: bool) -> None:
-        """Add a batch to the accounts (`step` 1), or remove it (-1)."""
+        """Add an allocation to the accounts (`step` is 1) or remove it (`step` is -1)."""
         usage = self.connections.get(sender)
         if usage is None:
             usage = self.connections[sender] = _Usage()
@@ -106,7 +106,7 @@ class WatchMemory:
             del self.connections[sender]
 
     def check_later(self) -> None:
-        """Note that memory is short."""
+        """Schedule a check for stalled streams, because memory is short."""
         if not self._is_check_due:
             self._is_check_due = True
             self._later(CHECK_S, self._check)
@@ -128,7 +128,7 @@ class WatchMemory:
 
 
 class StreamMemory:
-    """One watch stream's share.  Call `release_sent` when its client has read, and `close` at the end."""
+    """One stream's share. Call `release_sent` when the client has read, and `close` at the end."""
 
     __slots__ = (
         "_call", "_held_count", "_memory", "_progress", "_sending", "_sending_bytes",
@@ -140,18 +140,18 @@ class StreamMemory:
         self._call = call
         self._sending: deque[tuple[Allocation, bytes]] = (
             deque()
-        )  # oldest first, with the last event
+        )  # Oldest first, each with its last event to keep that event alive.
         self._sending_bytes = 0
         self._held_count = 0
         self._sent_count = 0
-        self._progress = (0, 0)  # of the stream, at the last check
-        self._sent_before = 0  # of its connection
+        self._progress = (0, 0)  # the stream's progress at the last check
+        self._sent_before = 0  # the connection's `sent_count` at the last check
         self._stalled_checks = 0
-        self.on_room: Callable[[], None] = _do_nothing  # after `must_wait`
-        self.on_stall: Callable[[], None] = _do_nothing  # to drop what is held
+        self.on_room: Callable[[], None] = _do_nothing  # called when `must_wait` no longer holds
+        self.on_stall: Callable[[], None] = _do_nothing  # called to drop the held events
 
     def exceeds(self, share: float) -> bool:
-        """Return whether this share of a limit on events that are being sent is used."""
+        """Return whether the events being sent have reached this fraction of either limit."""
         memory = self._memory
         if memory.total.sending.size_bytes >= share * TOTAL_SENDING_BYTES_MAX:
             return True
@@ -205,10 +205,10 @@ class StreamMemory:
         self._release_down_to(self._call.waiting_bytes)
 
     def release_sent(self) -> None:
-        """Release the events that have left, and resume streams that have waited for that."""
+        """Release the events that have been sent, and resume streams that wait for memory."""
         if self._sending:
             self._release_down_to(self._call.waiting_bytes)
-            if self._memory.waiting and not self.exceeds(0.75):  # not for each single release
+            if self._memory.waiting and not self.exceeds(0.75):  # wake streams in bulk
                 self._memory.wake()
 
     def _release_down_to(self, waiting_bytes: int) -> None:
@@ -245,7 +245,7 @@ class StreamMemory:
         call = self._call
         self._release_down_to(call.waiting_bytes)
         progress = (self._sent_count, call.waiting_bytes)
-        # With an open window on a connection that moves, the stream only waits for its turn.
+        # If its window is open and the connection is sending, the stream is only queued.
         is_queued = call.window > 0 and call.sender.sent_count != self._sent_before
         is_stalled = progress == self._progress and not is_queued
         self._progress, self._sent_before = progress, call.sender.sent_count
@@ -254,11 +254,11 @@ class StreamMemory:
             self.on_stall()
         is_in_the_way = bool(self._sending) and bool(self._memory.waiting) and self.exceeds(1.0)
         if is_in_the_way and self._stalled_checks >= STALLED_CHECKS_MAX:
-            log.warning("resetting a watch stream that is not read, because others need its memory")
+            log.warning("resetting a stalled watch stream because other streams need its memory")
             call.reset(INTERNAL_ERROR)  # clients resume after this code, as after UNAVAILABLE
 
     def close(self) -> None:
-        """Release all that was being sent."""
+        """Release all events that were being sent."""
         self.on_room = self.on_stall = _do_nothing  # they refer back to the stream
         self._memory.waiting.pop(self, None)
         self._release_down_to(0)

@@ -1,4 +1,4 @@
-"""Watch: the service that tells of changes, with any number of watches on one call.
+"""The Watch service, which streams changes. One call can carry any number of watches.
 
 Source: spec/v3/watch.md.
 """
@@ -29,9 +29,9 @@ from etcdpy.v3.watch.dispatcher import Dispatcher
 from etcdpy.v3.watch.memory import WatchMemory
 from etcdpy.v3.watch.subscription import CANCELED, CREATED, Subscription, interval_of
 
-#: The id in answers that are about no watch, or about none that there is.
+#: The watch ID in responses that concern the whole stream or a rejected watch.
 NO_WATCH: Final = -1
-#: Streams tell of progress so much later than they would, at most, that they do not do it at once.
+#: Progress intervals are randomly lengthened by up to this fraction, to spread out the streams.
 PROGRESS_JITTER: Final = 0.1
 
 DUPLICATE: Final = "mvcc: duplicate watch ID provided on the WatchStream"
@@ -41,14 +41,14 @@ EMPTY_RANGE: Final = "mvcc: watcher range is empty"
 def watch_methods(
     context: ServiceContext, dispatcher: Dispatcher, leader_monitor: LeaderMonitor, loop: Loop
 ) -> dict[bytes, Method]:
-    """Return the service's methods by their paths."""
+    """Return the service's methods by gRPC path."""
     return {b"/etcdserverpb.Watch/Watch": Watch(context, dispatcher, leader_monitor, loop)}
 
 
 class Watch(StreamMethod):
-    """Takes the requests of streams, each of which has its own `WatchStream`."""
+    """The Watch method. It creates a `WatchStream` for each call."""
 
-    is_endless = True  # also when the client sends no more
+    is_endless = True  # even after the client has half-closed the stream
 
     def __init__(
         self,
@@ -64,12 +64,12 @@ class Watch(StreamMethod):
         self._loop = loop
 
     def open(self, call: Call) -> None:
-        """Accept a stream, before its first request.  Raises: RpcError."""
+        """Accept a stream, before its first request. Raises: RpcError."""
         self._context.admit(call)
         self._leader_monitor.add(call, partial(call.abort, Code.UNAVAILABLE, NO_LEADER))
 
     def on_message(self, call: Call, message: bytes) -> None:
-        """Take a WatchRequest."""
+        """Handle a WatchRequest."""
         if call.state is None:
             stream = WatchStream(call, self._context, self._dispatcher, self._loop, self.memory)
             call.state = stream
@@ -81,14 +81,14 @@ class Watch(StreamMethod):
             raise stream_decode_error(error) from None
 
     def on_half_close(self, call: Call) -> None:
-        """Go on: events are told until the client cancels the call."""
+        """Do nothing: events are sent until the client cancels the call."""
 
     def resume_writing(self, call: Call) -> None:
-        """Go on with those who had to rest."""
+        """Resume the blocked watches, because the client has caught up."""
         _stream_of(call).resume()
 
     def on_cancel(self, call: Call) -> None:
-        """Forget all watches of a call."""
+        """End all watches of a cancelled call."""
         _stream_of(call).close()
 
 
@@ -98,7 +98,7 @@ def _stream_of(call: Call) -> "WatchStream":
 
 
 class WatchStream:
-    """The watches of one call, by their ids."""
+    """The watches of one call, by watch ID."""
 
     def __init__(
         self,
@@ -116,10 +116,10 @@ class WatchStream:
         self._blocked = BlockedWatches(call, dispatcher.scheduler, loop, memory)
         self._next_id = 0
         self._timer: Timer | None = None
-        self._held: list[rpc_pb2.WatchRequest] | None = None  # until the login is applied here
+        self._held: list[rpc_pb2.WatchRequest] | None = None  # queued while a login is pending
 
     def take(self, request: rpc_pb2.WatchRequest) -> None:
-        """Do what a request asks for; an empty one is none."""
+        """Create or cancel a watch, or report progress. An empty request is ignored."""
         if self._held is not None:
             self._held.append(request)
             return
@@ -133,11 +133,11 @@ class WatchStream:
         self._context.keys.metrics.watch_controls.observe(perf_counter_ns() - began_ns)
 
     def resume(self) -> None:
-        """Have the watches that rest go on."""
+        """Resume the blocked watches."""
         self._blocked.resume()
 
     def wait_for_login(self) -> None:
-        """Do nothing before all is applied that was done until now.  Raises: RpcError."""
+        """Queue requests until a read index shows that the login is applied. Raises: RpcError."""
         self._held = []
         try:
             self._context.after_read_index(self._call, self._handle_held)
@@ -145,16 +145,16 @@ class WatchStream:
             raise rpc_error_of(error) from None
 
     def _handle_held(self) -> None:
-        """Do what had to wait."""
+        """Handle the queued requests."""
         held, self._held = self._held or [], None
         try:
             for request in held:
                 self.take(request)
-        except Exception as error:  # the watches that it has created have to end too
+        except Exception as error:  # abort, so that the watches created so far end too
             self._call.abort_with_error(error)
 
     def close(self) -> None:
-        """End all watches, in slices; the call has ended and sends nothing of them any more."""
+        """End all watches in slices. The call has already ended, so they send nothing more."""
         subscriptions, self._subscriptions = self._subscriptions, {}
         self._blocked.close()
         if subscriptions:
@@ -165,7 +165,7 @@ class WatchStream:
 
     @property
     def _revision(self) -> int:
-        """The store's, for headers."""
+        """The store's current revision, for response headers."""
         return self._context.keys.store.revision
 
     def _create(self, request: rpc_pb2.WatchCreateRequest) -> None:
@@ -185,7 +185,7 @@ class WatchStream:
         if request.watch_id in self._subscriptions and request.watch_id != 0:
             self._reject(DUPLICATE)
             return
-        id_ = request.watch_id or self._take_id()
+        id_ = request.watch_id or self._allocate_id()
         subscription = Subscription(self._blocked, self._context, self._dispatcher, id_, request)
         self._subscriptions[id_] = subscription
         subscription.send(self._revision, CREATED)
@@ -193,22 +193,22 @@ class WatchStream:
         if request.progress_notify and self._timer is None:
             self._schedule_progress()
 
-    def _take_id(self) -> int:
-        """Return the next number that is free; one that was is not given again."""
+    def _allocate_id(self) -> int:
+        """Return the next unused watch ID. Automatically assigned IDs are never reused."""
         while self._next_id in self._subscriptions:
             self._next_id += 1
         self._next_id += 1
         return self._next_id - 1
 
     def _reject(self, reason: str) -> None:
-        """Say why a watch is not made: the others go on."""
+        """Reject a create request with a reason. The other watches continue."""
         self._send_stream_response(
             self._revision,
             CREATED + CANCELED + sized(tags.WATCH_RESPONSE_CANCEL_REASON, reason.encode()),
         )
 
     def _send_stream_response(self, revision: int, fields: bytes = b"") -> None:
-        """Send an answer that is about no watch."""
+        """Send a response that belongs to no particular watch."""
         id_field = number_field(tags.WATCH_RESPONSE_WATCH_ID, NO_WATCH)
         self._call.send(self._context.headers.at(revision) + id_field + fields)
 
@@ -221,7 +221,7 @@ class WatchStream:
     # Progress
 
     def _after_delivery(self, notify: Callable[[int], None]) -> None:
-        """Call `notify` with a revision up to which each current watch has been told all."""
+        """Call `notify` with a revision up to which every synced watch has been sent all events."""
         self._dispatcher.after_delivery(
             partial(self._notify_if_unchanged, notify, self._revision, self._current())
         )
@@ -232,16 +232,16 @@ class WatchStream:
         try:
             if self._current() <= current:
                 notify(revision)
-            else:  # one has caught up meanwhile, and its history waits behind this
+            else:  # a watch has caught up meanwhile, and its events are still queued
                 self._after_delivery(notify)
-        except Exception as error:  # a boundary: the dispatcher serves all other streams too
+        except Exception as error:  # an error must not affect the dispatcher's other streams
             self._call.abort_with_error(error)
 
     def _current(self) -> set[Watcher | None]:
         return {each.watcher for each in self._subscriptions.values() if each.is_current}
 
     def _send_progress(self, revision: int) -> None:
-        """Say that all up to a revision was told, if that is so of each watch."""
+        """Send a progress response for the stream, if it is true for every watch."""
         subscriptions = self._subscriptions.values()
         if subscriptions and all(each.may_report(revision) for each in subscriptions):
             self._send_stream_response(revision)
@@ -253,7 +253,7 @@ class WatchStream:
         self._timer = self._loop.call_later(progress_s, self._on_progress_timer)
 
     def _on_progress_timer(self) -> None:
-        """Tell those of progress who want to hear of it, and have heard nothing else."""
+        """Send progress notifications to the idle watches that requested them."""
         self._schedule_progress()
         self._after_delivery(self._send_periodic_progress)
 
@@ -268,13 +268,15 @@ class WatchStream:
 
 
 class _Closing:
-    """The watches of a stream that has ended: to end 100,000 at once takes half a second."""
+    """A job that ends the watches of a closed stream. Ending 100,000 at once takes half a
+    second.
+    """
 
     def __init__(self, subscriptions: dict[int, Subscription]) -> None:
         self._subscriptions = subscriptions
 
     def step(self) -> bool:
-        """End some of them, and return whether there are more."""
+        """End one slice of watches, and return whether more remain."""
         for _ in range(min(SLICE_WATCHES, len(self._subscriptions))):
             self._subscriptions.popitem()[1].end()
         return bool(self._subscriptions)

@@ -1,8 +1,8 @@
-"""Subscription: one watch of a stream, as a position and no queue.
+"""One watch on a stream. It stores a position in the history instead of an event queue.
 
-While its client takes what it is sent, it is told of each revision.  Once some of that waits, it
-hears nothing, and remembers where it was (see `blocked_watches`); when all was taken it goes on
-from there, out of the history or, if that is gone, with the word that it is.
+While the client keeps up, the watch receives each revision. When responses start to queue, the
+watch is blocked and remembers its position (see `blocked.py`). Once the client has read everything,
+the watch resumes from the history, or is cancelled if that history has been compacted.
 Source: spec/v3/watch.md sections 3 to 7.
 """
 
@@ -19,7 +19,7 @@ from etcdpy.v3.responses import PIECE_BYTES
 from etcdpy.v3.watch.blocked import WAITING_BYTES_MAX, BlockedWatches
 from etcdpy.v3.watch.dispatcher import Delivery, Dispatcher
 
-#: As the revision of a header: none.
+#: Omits the revision from a response header.
 NO_REVISION: Final = 0
 
 CREATED: Final = number_field(tags.WATCH_RESPONSE_CREATED, 1)
@@ -32,9 +32,9 @@ _FILTERS: Final = {
 
 
 class Subscription:
-    """One watch; `watcher` is None while it rests and when it has ended.
+    """One watch. `watcher` is None while the watch is blocked and after it has ended.
 
-    `has_sent_events`: events, since it was last looked whether to tell it of progress.
+    `has_sent_events` says whether events were sent since the last periodic progress check.
     """
 
     __slots__ = (
@@ -71,7 +71,7 @@ class Subscription:
         self.wants_fragments = request.fragment
         self.has_sent_events = False
         self.watcher: Watcher | None = None
-        self._blocked_at = 0  # the revision from which it goes on, 0 when it does not rest
+        self._blocked_at = 0  # the revision to resume from, or 0 if not blocked
         self._blocked = blocked
         self._call = blocked.call
         self._context = context
@@ -82,19 +82,19 @@ class Subscription:
 
     @property
     def is_current(self) -> bool:
-        """Whether it has no history to hear, and no end."""
+        """Whether the watch is synced: not catching up, blocked or ended."""
         return self.watcher is not None and self.watcher.is_synced
 
     def may_report(self, revision: int) -> bool:
         """Return whether a progress notification with this revision is true and safe to send.
 
-        Clients resume after the last revision that they were sent, so one below the start
-        revision would make them receive events that they did not ask for.
+        Clients resume after the last revision that they were sent. A revision below the start
+        revision would make them receive events that they did not request.
         """
         return self.is_current and revision >= self.start_revision
 
     def start(self, since: int) -> None:
-        """Start a new watch at a revision; 0 is the next one."""
+        """Start a new watch at revision `since`; 0 means the next revision."""
         store = self._context.keys.store
         is_in_history = since > 0 and since >= store.compacted
         if is_in_history and self._blocked.gather(self, store.revision - since):
@@ -107,13 +107,13 @@ class Subscription:
         self._metrics.blocked_count += 1
 
     def listen(self, since: int) -> None:
-        """Hear of everything from a revision on."""
+        """Register a watcher for all events from revision `since` on."""
         self.watcher = watcher = Watcher(self.interval, since, self.options, self)
         self._dispatcher.watch(watcher)
-        self.interval = watcher.interval  # the one that its audience shares
+        self.interval = watcher.interval  # share the object with the watcher's group
 
     def end(self) -> None:
-        """Hear nothing any more, for good."""
+        """End the watch permanently."""
         self._count_end()
         self._unblock()
         self._leave()
@@ -130,22 +130,22 @@ class Subscription:
             self._dispatcher.leave(watcher)
 
     def _unblock(self) -> int:
-        """Return the revision at which it rests, 0 if it does not, and end that."""
+        """Clear the blocked state; return the revision to resume from, or 0 if not blocked."""
         since, self._blocked_at = self._blocked_at, 0
         if since:
             self._metrics.blocked_count -= 1
         return since
 
     def resume(self) -> None:
-        """Hear again, if it rests: the client has taken all that it was sent."""
+        """Resume the watch if it is blocked, because the client has caught up."""
         since = self._unblock()
         if since:
             self.listen(since)
 
-    # What the teller calls
+    # The dispatcher's `Listener` interface
 
     def on_events(self, delivery: Delivery) -> None:
-        """Pass on news, or rest."""
+        """Send a batch of events, or block the watch if there is backpressure."""
         if self._call.waiting_bytes > WAITING_BYTES_MAX or (
             delivery.size_bytes > WAITING_BYTES_MAX
             and self._blocked.memory.must_wait(delivery.size_bytes)
@@ -172,12 +172,12 @@ class Subscription:
             self._send_events(delivery)
 
     def fall_behind(self, batch: EventBatch) -> None:
-        """Hear these news, and those after them, from the history."""
+        """Drop this batch, and read it and all later events from the history instead."""
         self._leave()
         self.listen(batch.since)
 
     def fail_with_error(self, error: Exception) -> None:
-        """End the whole stream: its client would miss something."""
+        """End the whole stream, because the client would otherwise miss events."""
         self._call.abort_with_error(error)
 
     # Messages
@@ -213,12 +213,12 @@ class Subscription:
 
 
 def interval_of(request: rpc_pb2.WatchCreateRequest) -> KeyInterval:
-    """Return which keys are watched; an empty key is the first that there can be."""
+    """Return the watched key range. An empty key stands for the smallest possible key."""
     return KeyInterval(request.key or b"\0", request.range_end)
 
 
 def options_of(request: rpc_pb2.WatchCreateRequest) -> int:
-    """Return which events are wanted, and what of them."""
+    """Return the watcher options for a request: its filters and `prev_kv`."""
     options = WITH_PREV_KV if request.prev_kv else 0
     for kind in request.filters:
         options |= _FILTERS.get(kind, 0)
@@ -226,9 +226,10 @@ def options_of(request: rpc_pb2.WatchCreateRequest) -> int:
 
 
 def split_fragments(events: list[bytes], size_max: int) -> Iterator[tuple[list[bytes], bool]]:
-    """Yield events in parts that stay below a size, and whether it is the last one.
+    """Split events into fragments smaller than `size_max`; yield (fragment, is_last).
 
-    A single event may be larger.  The mark of a part counts only where there is more than one.
+    A single event may be larger. The size of the `fragment` flag counts only if the events are
+    split.
     """
     if sum(map(len, events)) < size_max:
         yield events, True

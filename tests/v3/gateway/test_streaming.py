@@ -45,7 +45,7 @@ class Mute:
 
     def __init__(self) -> None:
         self.heard: list[bytes | Status] = []
-        self.send = self.send_part = self.refuse = self.end = self.heard.append
+        self.send = self.send_part = self.reject = self.end = self.heard.append
 
     async def receive(self) -> None:
         return None

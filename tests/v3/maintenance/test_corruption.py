@@ -34,7 +34,7 @@ async def compare(ours: bytes, theirs: bytes | None, compacted: int = -1) -> lis
         asked.put_nowait(revision)
         return None if theirs is None else await compute_checksum(other.keys, revision)
 
-    comparison._ask = ask  # type: ignore[method-assign, assignment]
+    comparison._fetch_checksum = ask  # type: ignore[method-assign, assignment]
     comparison.start(0.001)
     for _ in range(2):  # the first comparison has ended when the second one asks
         await asyncio.wait_for(asked.get(), 30)
@@ -57,4 +57,4 @@ def test_another_value_raises_the_alarm(caplog: pytest.LogCaptureFixture) -> Non
     command, *_ = asyncio.run(compare(b"1", b"2"))
     assert command.kind == ALARM
     assert (command.request.kind, command.request.member, command.request.is_on) == (2, 0, True)
-    assert caplog.messages[0] == "the keys at revision 2 are others on member 2"
+    assert caplog.messages[0] == "corruption check: the hash at revision 2 differs on member 2"

@@ -173,7 +173,7 @@ def test_watches_are_closed_in_slices(streams: int, each: int, is_lost: bool) ->
         if not caller.loop.turn():
             break
     assert left[-1] == (0, 0)
-    assert backend.keys.hub._in_step.is_idle
+    assert backend.keys.hub._synced.is_idle
 
 
 @pytest.mark.parametrize("data", [b"\0\x7f\0\0\0", b"\0\0\0\0\x09cut"], ids=["too large", "cut"])

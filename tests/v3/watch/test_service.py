@@ -140,7 +140,7 @@ def test_a_client_that_does_not_read_has_a_position_and_no_queue() -> None:
     caller.turn()
     (call,) = caller.server._sender.calls.values()
     assert 0 < call.waiting_bytes < 10_000
-    assert backend.keys.hub._in_step.is_idle
+    assert backend.keys.hub._synced.is_idle
     caller.is_reading = True
     stream.take(10_000_000)
     heard: dict[int, list[int]] = {0: [], 1: []}
@@ -292,7 +292,7 @@ def test_a_received_snapshot_is_gone_on_with() -> None:
     received = Store()
     for _ in range(5):
         received.put(b"a", b"", 0)
-        received.settle()
+        received.commit()
     backend.keys.replace(received)
     assert stream.told() == [(0, [3, 4, 5, 6]), (1, [6])]
     later = Store(10)
@@ -308,7 +308,7 @@ def test_what_belongs_to_a_stream_ends_with_it() -> None:
         stream = Watching(caller)
         stream.create(start_revision=start)
         stream.cancel()
-    assert backend.keys.hub._in_step.is_idle
+    assert backend.keys.hub._synced.is_idle
     assert not backend.keys.hub.has_unsynced
 
 
@@ -329,7 +329,7 @@ def test_progress_does_not_overtake_history_that_is_read_while_it_waits(is_asked
     if is_asked:
         own.take(rpc.WatchRequest(progress_request=rpc.WatchProgressRequest()))
     else:
-        own._look()
+        own._on_progress_timer()
     assert stream.told() == [(1, []), (1, [2]), (-1 if is_asked else 0, [])]
 
 
