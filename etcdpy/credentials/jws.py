@@ -34,10 +34,10 @@ class _AnySecret(HMACAlgorithm):
 
 
 class Signer:
-    """Signs and verifies payloads.  `can_sign` is False if there is only a public key."""
+    """Signs and verifies payloads. `can_sign` is False if there is only a public key."""
 
     def __init__(self, algorithm: str, private_key: bytes, public_key: bytes) -> None:
-        """The keys are the contents of their files, or empty.  Raises: ConfigError."""
+        """The keys are the contents of their files, or empty. Raises: ConfigError."""
         method = get_default_algorithms()[algorithm]
         self._private: Any = None
         self._public: Any = None

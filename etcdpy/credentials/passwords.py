@@ -33,7 +33,7 @@ _Result = TypeVar("_Result")
 
 # A dummy hash of the default cost, checked for unknown users so that timing does not reveal which
 # user names exist.
-_NOBODY = "$2a$10$zu3zw5Pi8raKeT2qNuQprezpWZ/TcMpD0a9yvFDaupVB97ejHZl/y"
+_DUMMY_HASH = "$2a$10$zu3zw5Pi8raKeT2qNuQprezpWZ/TcMpD0a9yvFDaupVB97ejHZl/y"
 
 
 def new_digest() -> Callable[[bytes], bytes]:
@@ -75,7 +75,7 @@ class Passwords:
         """
         secret = password[:PASSWORD_BYTES_MAX]
         if not hashed:
-            await self._run(_matches, secret, _NOBODY)
+            await self._run(_matches, secret, _DUMMY_HASH)
             return False
         key = hashed, self._digest(secret)
         task = self._checks.get(key)

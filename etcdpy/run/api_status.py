@@ -14,9 +14,9 @@ log = logging.getLogger("etcdpy.etcdserver")
 
 
 class ApiStatus(Method):
-    """The gRPC method at `API_STATUS_PATH`.  It needs no credentials and reads local state.
+    """The gRPC method at `API_STATUS_PATH`. It needs no credentials and reads local state.
 
-    The request is empty.  The response is a protobuf message of five booleans: serves_v2 = 1,
+    The request is empty. The response is a protobuf message of five booleans: serves_v2 = 1,
     has_v2_auth = 2, has_v3_auth = 3, has_v2_keys = 4, has_v2_users = 5.
     """
 

@@ -31,7 +31,14 @@ _START_FLAGS = """\
 """  # noqa: E501 - etcd's lines
 
 FLAGS = flags_of(_START_FLAGS, Settings)
-COMMAND = Subcommand("gateway", "gateway related command", "start the gateway", _START_FLAGS, FLAGS)
+COMMAND = Subcommand(
+    "gateway",
+    "gateway related command",
+    "start the gateway",
+    _START_FLAGS,
+    FLAGS,
+    example_flags="--endpoints 10.0.0.1:2379,10.0.0.2:2379 --listen-addr 127.0.0.1:23790",
+)
 
 
 def run(arguments: Sequence[str]) -> int:

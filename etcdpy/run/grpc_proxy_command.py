@@ -62,7 +62,12 @@ _START_FLAGS = """\
 
 FLAGS = flags_of(_START_FLAGS, Settings)
 COMMAND = Subcommand(
-    "grpc-proxy", "grpc-proxy related command", "start the grpc proxy", _START_FLAGS, FLAGS
+    "grpc-proxy",
+    "grpc-proxy related command",
+    "start the grpc proxy",
+    _START_FLAGS,
+    FLAGS,
+    example_flags="--endpoints 10.0.0.1:2379,10.0.0.2:2379 --listen-addr 127.0.0.1:23790",
 )
 
 

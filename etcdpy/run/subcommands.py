@@ -1,8 +1,9 @@
-"""Subcommands: how the words behind `etcdpy gateway` and `etcdpy grpc-proxy` are read.
+"""Command-line handling shared by `etcdpy gateway` and `etcdpy grpc-proxy`.
 
-These flags follow other rules than a member's: etcd uses another library for them.  A flag has two
-dashes, words that are no flags are passed over, lists add up, and nothing comes from the
-environment.
+etcd parses these flags with Go's pflag, so the rules differ from a member's: a flag needs two
+dashes, extra positional arguments are ignored, repeated list flags accumulate, and environment
+variables are not read. The help is etcd's, followed by an example.
+
 Source: spec/v2/cluster.md section 10.
 """
 
@@ -20,36 +21,42 @@ from etcdpy.settings.kinds import parse_uint32
 from etcdpy.settings.sources import HelpWanted, UsageError
 
 _HELP = frozenset({"-h", "--help"})
-#: A line of the help: a flag's name, and its type unless it is a switch.
+#: Matches a flag in the help text: its name and, unless it is a boolean, its type.
 _SHOWN_FLAG = re.compile(r"^ +--(\S+) (\w*)", re.MULTILINE)
 
 
 @dataclass(frozen=True, slots=True)
 class Flag:
-    """How the text of a flag is read; `parse` raises ValueError with the reason."""
+    """A flag's settings field and its parser, which raises ValueError with the reason."""
 
     field: str
     parse: Callable[[str], object]
 
 
 def flags_of(shown: str, settings: type[Any]) -> dict[str, Flag]:
-    """Return the flags that a help shows, by name; `settings` has a field named after each."""
+    """Return the flags in the help text `shown`, by name. `settings` has a field for each."""
     named = {one.name.removesuffix("_s").replace("_", "-"): one.name for one in fields(settings)}
     return {name: Flag(named[name], _PARSERS[kind]) for name, kind in _SHOWN_FLAG.findall(shown)}
 
 
 @dataclass(frozen=True, slots=True)
 class Subcommand:
-    """A word that has one command, `start`; `flags` are those of the latter, by name."""
+    """A command whose only subcommand is `start`. `flags` holds the flags of `start`, by name."""
 
     name: str
     about: str
     start_about: str
-    start_flags: str  # as the help shows them
+    start_flags: str  # the flags section of the help
     flags: Mapping[str, Flag]
+    example_flags: str  # the flags of the example in the help
+
+    @property
+    def example(self) -> str:
+        """The paragraph that ends the help. etcd's help does not have it."""
+        return f"\nExample:\n  etcdpy {self.name} start {self.example_flags}\n"
 
     def run(self, arguments: Sequence[str], start: Callable[[dict[str, Any]], int]) -> int:
-        """Read the words behind the name, have `start` run their values; return the exit code."""
+        """Parse the arguments after the command's name, call `start` and return the exit code."""
         words = list(arguments)
         is_start = _take_start(words)
         usage = self._usage(is_start)
@@ -59,10 +66,10 @@ class Subcommand:
                 return start(values)
         except HelpWanted:
             pass
-        except UsageError as refusal:
-            print(f"Error: {refusal}\n{usage}\n{refusal}", end="", file=sys.stderr)
+        except UsageError as error:
+            print(f"Error: {error}\n{usage}\n{error}", end="", file=sys.stderr)
             return 1
-        print(f"{self.start_about if is_start else self.about}\n\n{usage}", end="")
+        print(f"{self.start_about if is_start else self.about}\n\n{usage}{self.example}", end="")
         return 0
 
     def _usage(self, is_start: bool) -> str:
@@ -108,11 +115,11 @@ def parse_flags(words: Sequence[str], flags: Mapping[str, Flag]) -> dict[str, An
     return values
 
 
-# Kinds of values
+# Value parsers
 
 
 def parse_list(text: str) -> tuple[str, ...]:
-    """Read a line of comma-separated values.  Raises: ValueError."""
+    """Parse one line of comma-separated values. Raises: ValueError."""
     try:
         return tuple(next(csv.reader([text])))
     except csv.Error:
@@ -120,14 +127,14 @@ def parse_list(text: str) -> tuple[str, ...]:
 
 
 def parse_seconds(text: str) -> float:
-    """Read a duration.  Raises: ValueError."""
+    """Parse a duration and return it in seconds. Raises: ValueError."""
     seconds = parse_duration_s(text)
-    if seconds < 0:  # etcd takes it, and never waits
+    if seconds < 0:  # etcd accepts this and then never waits
         raise ValueError("must not be negative")
     return seconds
 
 
-#: By the type that the help names.
+#: The parser for each type name in the help text.
 _PARSERS: dict[str, Callable[[str], object]] = {
     "": parse_bool,
     "string": str,

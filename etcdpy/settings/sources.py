@@ -1,11 +1,10 @@
-"""From what the operator wrote to settings: the command line and the environment.
+"""Reads settings from the command line and the environment.
 
-A file selected by `--config-file` (or ETCD_CONFIG_FILE) is used alone, and `yaml_file` reads it;
-otherwise flags and environment are, and a setting given in both is refused.  The command line is
-read by a parser of our own and not by argparse: Go's `flag` takes `-name` and `--name` alike, gives
-a boolean its value only after `=`, takes a word that begins with `-` as a value, and stops at the
-first word that is no flag; argparse can be bent to some of that, not to all, and its refusals read
-otherwise.
+If `--config-file` or ETCD_CONFIG_FILE names a file, only that file is used (see `yaml_file`).
+Otherwise flags and environment variables are combined, and giving a setting in both is an error.
+The command line follows the grammar of Go's `flag` package, which argparse cannot reproduce, so it
+is parsed by `base/flag_syntax.py`.
+
 Source: spec/v2/config.md sections 1 and 3.
 """
 
@@ -35,7 +34,7 @@ from etcdpy.settings.renamed import GATES_FLAG, NEW_NAMES, resolve
 HELP = frozenset({"h", "help"})
 VERSION_FLAG = "version"
 CONFIG_FILE_FLAG = "config-file"
-#: Flags of etcd 0.4 and of its tests: read like booleans, warned of, and without effect.
+#: Flags of etcd 0.4 and of its tests. They are parsed as booleans, and ignored with a warning.
 IGNORED_FLAGS = (
     "cluster-active-size",
     "cluster-remove-delay",
@@ -67,42 +66,42 @@ _KINDS: dict[str, Kind[object]] = {
 
 
 class UsageError(ConfigError):
-    """The command line could not be read: ends as the message, the usage and exit code 2."""
+    """The command line cannot be parsed. The message and usage are printed; the exit code is 2."""
 
     def __init__(self, message: str) -> None:
         super().__init__(message, exit_code=2)
 
 
 class EnvironmentConflictError(ConfigError):
-    """A setting stands on the command line and in the environment: which one is meant?"""
+    """A setting is given both as a flag and as an environment variable."""
 
 
 class UnloggedConfigError(ConfigError):
-    """A file has a value that can't be read; etcd says it without its log's form."""
+    """An invalid value in the configuration file that etcd prints to stderr instead of logging."""
 
 
 class HelpWanted(Exception):
-    """`-h` or `--help` stood on the command line before anything that is wrong."""
+    """`-h` or `--help` appeared on the command line before any invalid flag."""
 
 
 @dataclass(slots=True)
 class CommandLine:
-    """What flags (and then the environment) gave: parsed values by flag name."""
+    """The values parsed from flags, and later from the environment, by flag name."""
 
     values: dict[str, object] = field(default_factory=dict)
-    given: set[str] = field(default_factory=set)  # also those that were given empty
-    extra: list[str] = field(default_factory=list)  # from the first word that is no flag
+    given: set[str] = field(default_factory=set)  # includes flags with an empty value
+    extra: list[str] = field(default_factory=list)  # everything from the first non-flag on
 
     def put(self, flag: str, text: str) -> None:
-        """Parse and keep one value.  Raises: ValueError with the reason."""
+        """Parse and store the value of one flag. Raises: ValueError with the reason."""
         kind = _KINDS[flag]
         if flag in IGNORED_FLAGS:
             pkg_flags_log.warning('flag "-%s" is no longer supported - ignoring.', flag)
-        elif flag == GATES_FLAG:  # a repeated flag adds to the gates before it
+        elif flag == GATES_FLAG:  # repeating this flag adds to the earlier gates
             earlier = self.values.get(flag, ())
             assert isinstance(earlier, tuple)
             self.values[flag] = earlier + GATE_LIST.parse(text)
-        elif not (kind is URLS and text == ""):  # an empty list leaves the default
+        elif not (kind is URLS and text == ""):  # an empty URL list keeps the default
             self.values[flag] = kind.parse(text)
         if flag in WITHOUT_EFFECT and flag not in self.given:
             warn_no_effect(f"--{flag}", flag)
@@ -110,9 +109,9 @@ class CommandLine:
 
 
 def read_command_line(arguments: Sequence[str]) -> CommandLine:
-    """Read the command line.
+    """Parse the command line.
 
-    Raises: UsageError at the first flag that is wrong; HelpWanted.
+    Raises: UsageError at the first invalid flag; HelpWanted.
     """
     line = CommandLine()
     is_boolean = {flag: kind.yaml_type == "bool" for flag, kind in _KINDS.items()}
@@ -129,25 +128,25 @@ def read_command_line(arguments: Sequence[str]) -> CommandLine:
 
 
 def read_environment(line: CommandLine, environ: Mapping[str, str]) -> None:
-    """Add to `line` what the environment sets, and say what was used and what was not.
+    """Add the settings from the environment to `line`, and log the used and unknown variables.
 
-    Raises: EnvironmentConflictError; ConfigError for a value that can't be read.
+    Raises: EnvironmentConflictError; ConfigError for an invalid value.
     """
     on_line = {flag_to_env(flag) for flag in line.given}
-    used, refusal = set(), None
+    used, error = set(), None
     for flag in sorted(_KINDS):
         env = flag_to_env(flag)
         text = read_variable(env, environ)
         if not text or env in on_line:
             continue
         used.add(env)
-        if flag == VERSION_FLAG:  # images and install scripts name a release by it
+        if flag == VERSION_FLAG:  # images and install scripts use it to select a release
             pkg_flags_log.warning("cannot set special environment variable %s=%s", env, text)
             continue
         try:
             line.put(flag, text)
         except ValueError as reason:
-            refusal = ConfigError(f"invalid value {go_quote(text)} for {env}: {reason}")
+            error = ConfigError(f"invalid value {go_quote(text)} for {env}: {reason}")
         else:
             shown = redact(flag, text)
             pkg_flags_log.info("recognized and used environment variable %s=%s", env, shown)
@@ -161,33 +160,33 @@ def read_environment(line: CommandLine, environ: Mapping[str, str]) -> None:
             hint = explain_old(env.removeprefix("ETCD_").lower().replace("_", "-"))
             shown = f"{environ[env]}; {hint}" if hint else environ[env]
             pkg_flags_log.warning("unrecognized environment variable %s=%s", env, shown)
-    if refusal:
-        raise refusal
+    if error:
+        raise error
 
 
 def read_variable(env: str, environ: Mapping[str, str]) -> str:
-    """Return a variable's value, without blanks and quotes that stand around it.
+    """Return a variable's value without any surrounding whitespace and quotes.
 
-    Docker's `--env-file` takes them as a part of the value, and Windows' line ends too.  What is
-    already in use under such a name keeps it.
+    Docker's `--env-file` leaves quotes and Windows line endings in the value. The value is kept
+    unchanged if a file or data directory with that exact name already exists.
     """
     text = environ.get(env, "")
     value = text.strip()
     if len(value) > 1 and value[0] == value[-1] and value[0] in "'\"":
         value = value[1:-1]
-    if env in map(flag_to_env, SECRET_FLAGS):  # a password may begin or end with anything
+    if env in map(flag_to_env, SECRET_FLAGS):  # a password can contain any character
         return text
     if value == text or os.path.exists(text) or os.path.exists(f"{text}.etcd"):
         return text
-    pkg_flags_log.warning("%s=%s is read without what stands around it: %s", env, text, value)
+    pkg_flags_log.warning("removed the quotes or spaces around %s=%s; using %s", env, text, value)
     return value
 
 
 def settings_by_name(by_flag: Mapping[str, object]) -> dict[str, object]:
     """Return the values that have an effect, by field name.
 
-    Raises: ConfigError for what etcd refuses of flags without effect, and for a setting that is
-        given under two names.
+    Raises: ConfigError if a flag without effect has a value that etcd rejects, or if a setting is
+        given under both its old and its new name.
     """
     resolved = resolve(by_flag)
     check_unused(resolved)
@@ -197,21 +196,21 @@ def settings_by_name(by_flag: Mapping[str, object]) -> dict[str, object]:
 
 
 def values_of_command_line(line: CommandLine) -> dict[str, object]:
-    """Return settings by field name from flags and environment.  Raises: ConfigError."""
+    """Return settings by field name from flags and environment. Raises: ConfigError."""
     values = settings_by_name(line.values)
-    # Who may become a proxy advertises nothing then.
+    # A process that may become a proxy does not need to advertise client URLs.
     falls_back = values.get("discovery") and values.get("discovery_fallback") != "exit"
     may_be_proxy = values.get("proxy", OFF) != OFF or falls_back
     is_missing = "listen-client-urls" in line.given and "advertise-client-urls" not in line.given
     if is_missing and not may_be_proxy:
-        values["advertise_client_urls"] = ()  # Config refuses that
+        values["advertise_client_urls"] = ()  # makes `Config` raise etcd's error
     return values
 
 
 def advertise_default_host(
     values: dict[str, Any], find_host: Callable[[], str | None]
 ) -> dict[str, Any]:
-    """Return `values`, with this machine's address where `0.0.0.0` would have been advertised."""
+    """Return `values`, advertising the default host if the listen address is `0.0.0.0`."""
     ports = {}
     for listen, advertise, default in (
         ("listen_peer_urls", "initial_advertise_peer_urls", DEFAULT_PEER_URL),

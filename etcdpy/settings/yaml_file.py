@@ -89,7 +89,7 @@ def _format_error(problem: ConfigFileError, path: str) -> str:
 
 
 def _values_of(root: yaml.MappingNode, path: str) -> dict[str, object]:
-    """Raises: FileProblem; ConfigError; BareRefusalError."""
+    """Return the settings by field name. Raises: ConfigFileError, ConfigError."""
     given: dict[str, tuple[str, yaml.Node]] = {}
     for key, node in _entries(root):
         name = key.lower()  # Go's decoder matches keys case-insensitively
@@ -136,7 +136,7 @@ def _entries(root: yaml.MappingNode, prefix: str = "") -> Iterator[tuple[str, ya
 
 
 def _read_key(node: yaml.Node) -> str:
-    """Raises: FileProblem."""
+    """Raises: ConfigFileError."""
     if not isinstance(node, yaml.ScalarNode):
         cause = "a key is not a string: check for an unexpanded {{ }} template placeholder"
         raise ConfigFileError(line_of(node), cause, INVALID_YAML + "invalid map key")
@@ -194,7 +194,7 @@ def _read(setting: Setting[object], node: yaml.Node, path: str) -> object:
 
 
 def _read_kind(setting: Setting[object], node: yaml.Node) -> object:
-    """Raises: ValueError, UrlError; FileProblem."""
+    """Raises: ValueError, UrlError; ConfigFileError."""
     kind = setting.kind
     if isinstance(node, yaml.SequenceNode):
         texts = tuple(_plain(element) for element in node.value)

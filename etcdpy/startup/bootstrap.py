@@ -246,7 +246,7 @@ def _token(config: Config) -> str:
 
 
 async def _discover(config: Config, alone: NewCluster) -> NewCluster:
-    """Register with the discovery service and return the whole cluster.  Raises: ConfigError."""
+    """Register with the discovery service and return the whole cluster. Raises: ConfigError."""
     pairs = sorted(f"{m.name}={url}" for m in alone.founders for url in m.peer_urls)
     own = ",".join(pairs)
     if config.discovery_token:
@@ -365,7 +365,7 @@ class Identity(NamedTuple):
     cluster_id: int
     # A joiner's log starts empty, so an empty log does not indicate an interrupted bootstrap.
     is_joiner: bool = False
-    # Whether `--quota-backend-bytes` also limits v2's data by default.  True for a cluster that is
+    # Whether `--quota-backend-bytes` also limits v2's data by default. True for a cluster that is
     # created or restored now, inherited by joiners; releases without this field ignore it.
     has_v2_quota: bool = True
 

@@ -1,6 +1,6 @@
 """Start-up warnings about files that other users of the machine can access.
 
-As in etcd, these never prevent a start, since the operator decides who can log in to the machine.
+As in etcd, these never prevent a start: access to the machine is for the operator to control.
 The data directory check and its message match etcd's. The private key check is our own.
 
 Source: spec/v2/config.md section 5, spec/v2/tls.md section 2.

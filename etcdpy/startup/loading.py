@@ -36,7 +36,7 @@ class Loaded(NamedTuple):
 
 
 def load(data_dir: DataDir, limits: Limits, restorers: Restorers) -> Loaded:
-    """Read the data directory.  Raises: FatalError if acknowledged data is damaged or missing."""
+    """Read the data directory. Raises: FatalError if acknowledged data is damaged or missing."""
     try:
         return _load(data_dir, limits, restorers)
     except NoSnapshotError as error:
@@ -62,7 +62,7 @@ def _load(data_dir: DataDir, limits: Limits, restorers: Restorers) -> Loaded:
 def _accept(
     data_dir: DataDir, restorers: Restorers, states: dict[int, Any], choice: RecoveryPoint
 ) -> None:
-    """Fill `states` from the chosen snapshot.  Raises: Damage if it is incomplete."""
+    """Fill `states` from the chosen snapshot. Raises: Damage if it is incomplete."""
     if choice.found is None:
         if _was_restored(data_dir, choice):
             raise CorruptSnapshotError(

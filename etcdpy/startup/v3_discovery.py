@@ -1,8 +1,8 @@
 """`--discovery-token`: the members of a new cluster find each other through a v3 server.
 
-The operator stores the cluster's size in the registry.  Each member stores its name and peer URLs
+The operator stores the cluster's size in the registry. Each member stores its name and peer URLs
 there and waits until that many have registered; the first ones by creation revision are the
-cluster.  Every step starts from a linearizable read and the registration is idempotent, so after
+cluster. Every step starts from a linearizable read and the registration is idempotent, so after
 any failure, or a restart of this process, the whole procedure can simply be repeated.
 Source: spec/v3/flags-and-metrics.md.
 """
@@ -40,7 +40,7 @@ class _Roster(NamedTuple):
 async def join_v3_cluster(config: Config, member_id: int, own: str) -> str:
     """Register this member and return the initial cluster once it is complete.
 
-    `own` is this member as `name=peer-url,...`.  Failed requests are retried without limit.
+    `own` is this member as `name=peer-url,...`. Failed requests are retried without limit.
     Raises: ConfigError.
     """
     registry = V3Registry(config)
@@ -67,7 +67,7 @@ class _Discovery:
         self._logged: set[bytes] = set()  # keys of the registrations that were logged
 
     async def run(self) -> str:
-        """Return the initial cluster.  Raises: ConfigError."""
+        """Return the initial cluster. Raises: ConfigError."""
         while True:
             try:
                 await self._registry.connect()

@@ -91,12 +91,12 @@ class V3Registry:
             await client.close()
 
     async def get(self, key: bytes, *, is_prefix: bool = False) -> rpc_pb2.RangeResponse:
-        """Read a key, or the keys below a prefix that ends in `/`.  Raises: RequestFailedError."""
+        """Read a key, or the keys below a prefix that ends in `/`. Raises: RequestFailedError."""
         request = rpc_pb2.RangeRequest(key=key, range_end=_end_of(key) if is_prefix else b"")
         return await self._call("KV/Range", request.SerializeToString(), rpc_pb2.RangeResponse)
 
     async def put(self, key: bytes, value: bytes) -> None:
-        """Write a key.  Raises: RequestFailedError."""
+        """Write a key. Raises: RequestFailedError."""
         request = rpc_pb2.PutRequest(key=key, value=value)
         await self._call("KV/Put", request.SerializeToString(), rpc_pb2.PutResponse)
 

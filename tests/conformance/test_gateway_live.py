@@ -18,6 +18,7 @@ from typing import Any
 import pytest
 
 from etcdpy import cli
+from etcdpy.run.gateway import COMMAND
 from tests.harness.certificates import SERVER_AUTH, Authority, client_context
 from tests.harness.dns import NameServer
 from tests.harness.meeting import DOMAIN
@@ -100,11 +101,14 @@ def ask(words: list[str]) -> tuple[int, str, str]:
 
 
 def ask_ours(line: str) -> tuple[int, str, str]:
-    """Return what our command says, without a process of its own."""
+    """Return our command's output without the example in its help, which etcd does not have."""
     out, err = io.StringIO(), io.StringIO()
     with contextlib.redirect_stdout(out), contextlib.redirect_stderr(err):
         code = cli.main(["gateway", *line.split()])
-    shown = [text.getvalue().replace("etcdpy", "etcd") for text in (out, err)]
+    shown = [
+        text.getvalue().removesuffix(COMMAND.example).replace("etcdpy", "etcd")
+        for text in (out, err)
+    ]
     return code, shown[0], shown[1]
 
 

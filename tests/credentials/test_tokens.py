@@ -159,7 +159,7 @@ def test_a_token_of_another_algorithm_is_none() -> None:
 def test_keys_that_are_none_are_refused() -> None:
     with pytest.raises(ConfigError, match="not valid for RS256"):
         SignedTokens("RS256", b"x", b"", None)
-    with pytest.raises(ConfigError, match="none for ES256"):
+    with pytest.raises(ConfigError, match="not valid for ES256"):
         SignedTokens("ES256", b"", RSA[1], None)
 
 

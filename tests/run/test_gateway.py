@@ -72,3 +72,12 @@ def test_a_list_of_several_lines_is_refused(
 def test_a_refusal_is_no_traceback(capsys: pytest.CaptureFixture[str]) -> None:
     assert cli.main(["gateway", "start", "--endpoints=127.0.0.1:0"]) == 1
     assert capsys.readouterr().out == 'error parsing endpoint "127.0.0.1:0"'
+
+
+def test_the_example_in_the_help_is_a_valid_command(
+    started: list[Settings], capsys: pytest.CaptureFixture[str]
+) -> None:
+    assert cli.main(["gateway", "start", "--help"]) == 0
+    example = capsys.readouterr().out.partition("\nExample:\n")[2]
+    assert cli.main(example.split()[1:]) == 0
+    assert [settings.endpoints for settings in started] == [("10.0.0.1:2379", "10.0.0.2:2379")]

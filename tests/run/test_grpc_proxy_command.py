@@ -104,3 +104,12 @@ def test_what_cannot_work_is_refused_in_words(
 ) -> None:
     assert cli.main(["grpc-proxy", "start", *words.split()]) == 1
     assert reason in capsys.readouterr().err
+
+
+def test_the_example_in_the_help_is_a_valid_command(
+    started: list[Settings], capsys: pytest.CaptureFixture[str]
+) -> None:
+    assert cli.main(["grpc-proxy", "start", "--help"]) == 0
+    example = capsys.readouterr().out.partition("\nExample:\n")[2]
+    assert cli.main(example.split()[1:]) == 0
+    assert [settings.endpoints for settings in started] == [("10.0.0.1:2379", "10.0.0.2:2379")]

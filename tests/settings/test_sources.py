@@ -181,7 +181,7 @@ def test_what_docker_leaves_around_a_variable_is_no_part_of_it(
 ) -> None:
     assert read(ETCD_MAX_WALS=text, ETCD_NAME='a "b"') == {"max_wals": 7, "name": 'a "b"'}
     (said,) = caplog.messages
-    assert said == f"ETCD_MAX_WALS={text} is read without what stands around it: 7"
+    assert said == f"removed the quotes or spaces around ETCD_MAX_WALS={text}; using 7"
 
 
 def test_a_directory_that_has_quotes_in_its_name_stays_in_use(

@@ -30,23 +30,21 @@ def grpc_metrics(find: Callable[[S], GrpcServer | None]) -> tuple[Metric[S], ...
     """Define the gRPC metrics. `find` returns the source's gRPC server, or None."""
 
     def of_each(read: Callable[[CallMetrics], int | Histogram]) -> Callable[[S], Values]:
-        return lambda source: {
-            labels: read(figures) for labels, figures in methods_of(find(source))
-        }
+        return lambda source: {labels: read(stats) for labels, stats in methods_of(find(source))}
 
     def handled(source: S) -> Values:
         """Return the completed calls by status code. Error codes appear once they have occurred."""
         return {
             (name_of(code), *labels): count
-            for labels, figures in methods_of(find(source))
-            for code, count in {0: figures.finished, **figures.failed}.items()
+            for labels, stats in methods_of(find(source))
+            for code, count in {0: stats.finished, **stats.failed}.items()
         }
 
     durations = histogram(
         "grpc_server_handling_seconds",
         "Histogram of response latency (seconds) of gRPC that had been application-level handled"
         " by the server.",
-        of_each(lambda figures: figures.durations),
+        of_each(lambda stats: stats.durations),
         CALL_BUCKETS,
         *_METHOD,
     )
@@ -54,7 +52,7 @@ def grpc_metrics(find: Callable[[S], GrpcServer | None]) -> tuple[Metric[S], ...
         counter(
             "grpc_server_started_total",
             "Total number of RPCs started on the server.",
-            of_each(lambda figures: figures.started),
+            of_each(lambda stats: stats.started),
             *_METHOD,
         ),
         counter(
@@ -67,13 +65,13 @@ def grpc_metrics(find: Callable[[S], GrpcServer | None]) -> tuple[Metric[S], ...
         counter(
             "grpc_server_msg_received_total",
             "Total number of RPC stream messages received on the server.",
-            of_each(lambda figures: figures.received),
+            of_each(lambda stats: stats.received),
             *_METHOD,
         ),
         counter(
             "grpc_server_msg_sent_total",
             "Total number of gRPC stream messages sent by the server.",
-            of_each(lambda figures: figures.sent),
+            of_each(lambda stats: stats.sent),
             *_METHOD,
         ),
         counter(
@@ -94,6 +92,6 @@ def methods_of(server: GrpcServer | None) -> Iterator[tuple[tuple[str, ...], Cal
     """Yield the labels (method, service, type) and the counters of each gRPC method."""
     if server is None:
         return
-    for path, figures in server.metrics.items():
+    for path, stats in server.metrics.items():
         service, _, name = path.decode()[1:].partition("/")
-        yield (name, service, _STREAMS.get(name, "unary")), figures
+        yield (name, service, _STREAMS.get(name, "unary")), stats

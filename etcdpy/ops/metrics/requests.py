@@ -39,22 +39,22 @@ def _methods(member: Parts) -> Iterator[tuple[tuple[str, ...], CallMetrics]]:
 
 def _client_requests(member: Parts) -> Values:
     counts: Counter[tuple[str, ...]] = Counter()
-    for (_, _, call_type), figures in _methods(member):
+    for (_, _, call_type), stats in _methods(member):
         kind = "unary" if call_type == "unary" else "stream"
-        for version, count in figures.by_version.items():
+        for version, count in stats.by_version.items():
             counts[version.decode(errors="replace"), kind] += count
-        counts["unknown", kind] += figures.started - sum(figures.by_version.values())
+        counts["unknown", kind] += stats.started - sum(stats.by_version.values())
     return +counts
 
 
 def _request_durations(member: Parts) -> Values:
     found: dict[tuple[str, ...], Histogram] = {}
-    for (method, service, _), figures in _methods(member):
+    for (method, service, _), stats in _methods(member):
         is_auth = service.endswith(".Auth")
         kind = f"Auth{method.removeprefix('Auth')}" if is_auth else _TYPES.get(method)
         if kind is None:
             continue
-        for success, pair in (("true", figures.successes), ("false", figures.failures)):
+        for success, pair in (("true", stats.successes), ("false", stats.failures)):
             for name, latencies in zip((kind, f"Readonly{kind}"), pair, strict=True):
                 if any(latencies.counts):
                     empty = Histogram.of_durations(REQUEST_BUCKETS)

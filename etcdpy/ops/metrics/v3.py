@@ -19,9 +19,9 @@ def _find_server(member: Parts) -> GrpcServer | None:
 
 def _streams(member: Parts) -> int:
     """Return the number of open Watch streams."""
-    for labels, figures in methods_of(_find_server(member)):
+    for labels, stats in methods_of(_find_server(member)):
         if labels[1] == "etcdserverpb.Watch":
-            return figures.started - figures.finished - sum(figures.failed.values())
+            return stats.started - stats.finished - sum(stats.failed.values())
     return 0
 
 

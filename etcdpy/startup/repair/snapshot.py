@@ -46,7 +46,7 @@ class Repair(NamedTuple):
 
 
 def repair_snapshot(data_dir: DataDir, restorers: Restorers) -> Repair:
-    """Repair the newest snapshot that can be repaired.  Raises: FatalError if the disk fails."""
+    """Repair the newest snapshot that can be repaired. Raises: FatalError if the disk fails."""
     files = data_dir.files
     snapshots = Snapshots(files, data_dir.snapshots_path, data_dir.store_id)
     candidates = [found for found in snapshots.listing().snapshots if not found.is_received]

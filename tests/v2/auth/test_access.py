@@ -99,7 +99,7 @@ class World:
 def cheap(monkeypatch: pytest.MonkeyPatch) -> None:
     """Hash at the lowest cost, nobody's password too."""
     monkeypatch.setattr(auth_passwords.Passwords.__init__, "__defaults__", (4,))
-    monkeypatch.setattr(auth_passwords, "_NOBODY", NOBODY)
+    monkeypatch.setattr(auth_passwords, "_DUMMY_HASH", NOBODY)
 
 
 class Checks:
