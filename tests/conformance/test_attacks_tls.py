@@ -145,10 +145,10 @@ def test_a_key_that_everybody_can_read_is_named(tmp_path: Path) -> None:
     member = SecureMember(Kind.ETCDPY, tmp_path, *files.flags(), tls=files.context())
     files.server.key.chmod(0o640)
     with member.start():
-        assert "is open to everybody" not in member.log_text()
+        assert "is accessible to all users" not in member.log_text()
     files.server.key.chmod(0o644)
     with member.start():
-        assert f'key file "{files.server.key}" is open to everybody' in member.log_text()
+        assert f'key file "{files.server.key}" is accessible to all users' in member.log_text()
 
 
 def test_a_key_with_a_password_is_refused_and_nobody_is_asked(tmp_path: Path) -> None:
