@@ -174,9 +174,9 @@ def text(status: int, body: bytes, headers: bytes = b"") -> Response:
     return Response(status, headers + TEXT_TYPE + NOSNIFF, body)
 
 
-def message(status: int, words: bytes, headers: bytes = b"") -> Response:
-    """Return the JSON error of v2 routes other than keys; `words` is an encoded JSON string."""
-    return Response(status, JSON_TYPE + headers, b'{"message":%b}' % words)
+def message(status: int, json_text: bytes, headers: bytes = b"") -> Response:
+    """Return the JSON error of v2 routes other than keys; `json_text` is an encoded JSON string."""
+    return Response(status, JSON_TYPE + headers, b'{"message":%b}' % json_text)
 
 
 NOT_FOUND = text(404, b"404 page not found\n")

@@ -122,10 +122,10 @@ def describe_no_authority(path: str, content: bytes) -> str:
 
 def describe_pair_error(reason: str, cert: str, key: str) -> str:
     """Return the error text for OpenSSL's `reason` to reject the files `cert` and `key`."""
-    words, cause = _PAIR_ERRORS.get(
+    text, cause = _PAIR_ERRORS.get(
         reason, (f"tls: failed to parse certificate or key: {reason}", "{cert}, {key}")
     )
-    return f"{words} ({cause.format(cert=cert, key=key)})"
+    return f"{text} ({cause.format(cert=cert, key=key)})"
 
 
 def _labels(content: bytes) -> list[str]:

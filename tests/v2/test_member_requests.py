@@ -29,7 +29,7 @@ def is_body_read(request: Request) -> bool:
     async def look(exchange: Exchange) -> bool:
         with suppress(RequestError):
             await read_change(exchange)
-        return exchange.open_body().is_taken
+        return exchange.open_body().is_consumed
 
     return hand(look, request)
 

@@ -1,6 +1,6 @@
 """gRPC's standard health service, which load balancers and kubelets use for probes.
 
-Its messages have at most one field each, so they are encoded by hand. As in etcd, the only known
+Its messages have at most one field each, so they are encoded directly. As in etcd, the only known
 service is the server as a whole, under the empty name, and it is always SERVING.
 
 Source: grpc.health.v1, spec/v3/rpc.md section 2.

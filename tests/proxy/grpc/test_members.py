@@ -97,7 +97,7 @@ def test_a_write_goes_elsewhere_if_its_member_could_not_be_reached(places: list[
 
 
 def test_nobody_is_waited_for_only_for_a_while(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(module, "PATIENCE_S", 0.1)
+    monkeypatch.setattr(module, "RETRY_WINDOW_S", 0.1)
     with closing(socket.socket()) as nobody:
         nobody.bind(("127.0.0.1", 0))
         (answer,) = ask([f"127.0.0.1:{nobody.getsockname()[1]}"], PUT)
