@@ -1,8 +1,8 @@
-"""Clustering: a member's life among others, once it runs.
+"""Cluster management for a running member.
 
-`members` keeps the other members and the ways to them in step with the rows of the tree;
-`conf_changes` is the form of a change of members in the log, `reconfiguration` the way from an
-operator's wish to its result, `versions` the release that all agree on.  `early_election` and
-`handover` shorten elections, `timeout_causes` has words for requests that were too late, and
-`clocks` has this machine's clock, and watches how far the members' are apart.
+`members` keeps the peer transport in sync with the member list in the v2 tree. `reconfiguration`
+handles membership requests, and `conf_changes` encodes and applies them. `identity` derives member
+and cluster IDs, and `versions` maintains the cluster version. `first_election`, `early_election`
+and `handover` shorten the time without a leader. `timeout_causes` explains request timeouts, and
+`clocks` provides the wall clock and monitors clock drift.
 """

@@ -1,8 +1,9 @@
-"""Clocks: this machine's, and how far those of the other members are from it.
+"""The local wall clock, and monitoring of clock drift between members.
 
-Nothing here depends on them but keys that expire: whoever proposes a write brings the time along,
-and the leader's says what has expired.  So a clock that is wrong makes keys live too long or too
-short, and is said.
+Only key expiry depends on the wall clock: each write carries its proposer's time, and the leader's
+clock decides which keys have expired. A wrong clock makes keys expire too early or too late, so it
+is logged.
+
 Source: spec/v2/cluster.md section 8, spec/v2/members.md section 6.
 """
 
@@ -19,26 +20,27 @@ from etcdpy.tree.tree import EXPIRATION_NS_MIN
 log = logging.getLogger("etcdpy.rafthttp")
 own_log = logging.getLogger("etcdpy.etcdserver")
 
-#: No clock that is right shows an earlier time: the beginning of the year of this release.
+#: The start of this release's year. A clock that shows an earlier time must be wrong.
 RELEASED_NS = calendar.timegm((2026, 1, 1, 0, 0, 0)) * NS_PER_S
 
-#: A larger difference is said; etcd's number.
+#: A larger clock difference is logged, as in etcd.
 DIFFERENCE_MAX_NS = 1_000_000_000
-#: How often; etcd's number too.
+#: The interval between clock drift warnings, as in etcd.
 WARNING_INTERVAL_NS = 30_000_000_000
 
 
 def steady_ns() -> int:
-    """Return a time that nobody sets; where there is one, that goes on while the machine sleeps."""
+    """Return a monotonic time that includes system suspend, where the platform supports it."""
     return time.clock_gettime_ns(getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC))
 
 
 class WallClock:
-    """This machine's clock, as commands carry it.
+    """The local wall clock, which provides the timestamps in commands.
 
-    The tree takes an expiration before 2000 for none, and has to, since logs were applied so.  A
-    machine without a battery begins in 1970: such a clock is read as 30 years ahead until it is
-    set, since what expires goes by differences alone.
+    The v2 tree treats an expiration before the year 2000 as no expiration, and must keep doing so
+    to replay existing logs. A machine without a battery-backed clock starts in 1970, so such a
+    clock is shifted by 30 years until it is set. This works because expiry depends only on time
+    differences.
     """
 
     def __init__(
@@ -48,29 +50,30 @@ class WallClock:
     ) -> None:
         self._wall_ns = wall_ns
         self._steady_ns = steady_ns
-        self._ahead_ns = 0  # of the machine's clock
-        self._ahead_since_ns = 0  # the clock less the steady one, when that was last found right
-        self._checked_ns = wall_ns() - steady_ns()  # the same when `look` was last called
+        self._ahead_ns = 0  # the shift added to the system clock
+        self._ahead_since_ns = 0  # wall clock minus monotonic clock, at the last shifted reading
+        self._checked_ns = wall_ns() - steady_ns()  # the same difference at the last `check`
         self._is_off = False
 
     def now_ns(self) -> int:
-        """Return the time, Unix nanoseconds, never one before 2000."""
+        """Return the time in Unix nanoseconds. It is never before the year 2000."""
         now_ns = self._wall_ns()
         if now_ns >= EXPIRATION_NS_MIN and not self._ahead_ns:
             return now_ns
         since_ns = now_ns - self._steady_ns()
-        # One that only goes on past 2000 stays ahead: else what expires soon would in 30 years.
+        # Drop the shift only when the clock jumps. If it were dropped when the clock merely runs
+        # past 2000, keys that are about to expire would live for another 30 years.
         if not self._ahead_ns or abs(since_ns - self._ahead_since_ns) > DIFFERENCE_MAX_NS:
             self._ahead_ns = EXPIRATION_NS_MIN if now_ns < EXPIRATION_NS_MIN else 0
         self._ahead_since_ns = since_ns
         return now_ns + self._ahead_ns
 
     def check(self) -> None:
-        """Say that the clock has been set since the last look, and, once, that it is off."""
+        """Warn if the clock has jumped since the last check, and warn once if it is implausible."""
         began_ns = self._steady_ns()
         now_ns = self._wall_ns()
         if self._steady_ns() - began_ns > DIFFERENCE_MAX_NS // 2:
-            return  # the process stood still between the two clocks
+            return  # the process was paused between the two readings
         jump_ns = now_ns - began_ns - self._checked_ns
         self._checked_ns += jump_ns
         if abs(jump_ns) > DIFFERENCE_MAX_NS:
@@ -90,15 +93,15 @@ class WallClock:
 
 
 class ClockDriftMonitor:
-    """Says whose clock is far from this one, by the time that the peers' pongs tell."""
+    """Warns about peers whose clocks differ from the local one, based on the times in pongs."""
 
     def __init__(self, transport: PeerTransport) -> None:
         self._transport = transport
-        self._next_ns = 0  # before which nothing is said again
+        self._next_ns = 0  # no further warning before this time
 
     @property
     def differences_ns(self) -> dict[int, int]:
-        """How much each clock is ahead of this one, by ascending member id, where it is known."""
+        """How far each peer's clock is ahead of ours, where known, in order of member ID."""
         return dict(
             sorted(
                 (peer.member_id, peer.clock_ahead_ns)
@@ -108,7 +111,7 @@ class ClockDriftMonitor:
         )
 
     def check(self) -> None:
-        """Say the differences that are too large, unless that was done a short time ago."""
+        """Log the differences that are too large, at most once per WARNING_INTERVAL_NS."""
         if steady_ns() < self._next_ns:
             return
         for member_id, difference_ns in self.differences_ns.items():

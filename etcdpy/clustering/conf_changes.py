@@ -1,8 +1,9 @@
-"""Configuration changes between the log and the tree: their context, and what they do to rows.
+"""Encodes configuration changes and applies them to the member list in the v2 tree.
 
-Raft knows a member as a number; what else a change says travels as its context: the peer URLs and
-a token by which its proposer knows it again.  Whether a change takes effect is decided here, from
-the tree alone, so that every member decides the same.
+Raft knows only a member's ID. The change's context carries the rest: the peer URLs, and a token
+with which the proposer recognizes its own change. Whether a change takes effect depends only on the
+tree, so every member reaches the same result.
+
 Source: spec/v2/members.md sections 1 and 3.2.
 """
 
@@ -28,7 +29,7 @@ def change_to_add(member: Member, token: bytes = b"") -> ConfChange:
 
 
 def change_to_update(member_id: int, peer_urls: Sequence[str], token: bytes = b"") -> ConfChange:
-    """Return the change that gives a member other peer URLs."""
+    """Return the change that updates a member's peer URLs."""
     return ConfChange(ConfChangeKind.UPDATE, member_id, _context(peer_urls, token))
 
 
@@ -48,10 +49,9 @@ def token_of(change: ConfChange) -> bytes:
 
 
 def check_data(data: bytes) -> None:
-    """Check the data of a change that a peer wants in the log.
+    """Validate the data of a configuration change that a peer has sent.
 
-    Raises: PeerError or ValueError for what could not be applied: no change, or a member without
-        addresses that can be dialled.
+    Raises: PeerError or ValueError if the change is malformed or has no valid peer URLs.
     """
     change = decode_conf_change(data)
     peer_urls, token = _fields(change)
@@ -64,7 +64,7 @@ def check_data(data: bytes) -> None:
 
 
 def apply_change(tree: Tree, change: ConfChange, cluster_id: int) -> MembershipFailure | None:
-    """Do `change` to the rows of members; return why it has no effect, None if it has."""
+    """Apply `change` to the member list; return why it was rejected, or None on success."""
     refusal = _apply(tree, change)
     if refusal is not None:
         log.warning("refused a change of member %x: %s", change.member_id, refusal.value)
@@ -78,7 +78,7 @@ def apply_change(tree: Tree, change: ConfChange, cluster_id: int) -> MembershipF
 
 
 def show_member(member: Member) -> str:
-    """Return a member as etcd's log and refusals have it."""
+    """Format a member as etcd does in its log and error messages."""
     return (
         f"{{ID:{member.id:x} RaftAttributes:{{PeerURLs:[{' '.join(member.peer_urls)}]"
         f" IsLearner:{str(member.is_learner).lower()}}}"
@@ -87,7 +87,7 @@ def show_member(member: Member) -> str:
 
 
 def _apply(tree: Tree, change: ConfChange) -> MembershipFailure | None:
-    # No row of a member expires, so that the clock of the change is of no account.
+    # Member rows never expire, so the time does not matter.
     now_ns = 0
     if change.kind == ConfChangeKind.REMOVE:
         return members.remove_member(tree, change.member_id, now_ns)
@@ -110,9 +110,9 @@ def _context(peer_urls: Sequence[str], token: bytes) -> bytes:
 
 
 def _fields(change: ConfChange) -> tuple[Sequence[str], bytes]:
-    """Return the first two fields of the context; a later version may add some, never move one.
+    """Return the context's peer URLs and token. Newer releases may only append further fields.
 
-    Raises: ValueError for what members do not make.
+    Raises: ValueError if the context is malformed.
     """
     try:
         peer_urls, token, *_ = msgpack.unpackb(change.context, use_list=False)

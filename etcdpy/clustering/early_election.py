@@ -1,9 +1,9 @@
-"""An election as soon as the leader's connection breaks, not only when its silence was too long.
+"""Starts an election as soon as the leader's connection breaks, without waiting for the timeout.
 
-It is a shortcut beside Raft, which is as safe without it.  The kernel of a killed leader's machine
-ends its streams at once; waiting for the election time-out would only let clients wait.  What is
-asked is a pre-vote, which members that still hear their leader ignore: a healthy leader whose
-stream merely broke is not disturbed.
+This is an optimization that does not affect Raft's safety. When the leader's process is killed, its
+kernel closes the streams immediately, and waiting for the election timeout would only delay
+clients. The election starts with a pre-vote, which members that still hear from the leader ignore,
+so a healthy leader with one broken stream is not disrupted.
 """
 
 import asyncio
@@ -16,7 +16,7 @@ from etcdpy.consensus.interfaces import RandomSource
 
 log = logging.getLogger("etcdpy.raft")
 
-#: Two that ask at the same time split the votes; each later attempt is spread over twice the time.
+#: Simultaneous campaigns split the vote, so there are several attempts, each with twice the spread.
 ATTEMPTS_MAX = 4
 
 _STEPS = 1024
@@ -24,24 +24,24 @@ _STEPS = 1024
 
 @dataclass
 class EarlyElection:
-    """Campaigns after the loss of the leader's stream, at a random moment.
+    """Campaigns after a random delay when the leader's stream is lost.
 
-    All followers lose it at once, so that they would otherwise ask at the same time.
+    All followers lose the stream together, and without the delay they would split the vote.
     """
 
     driver: Driver
     is_active: Callable[[int], bool]  # whether a peer is connected
-    spread_s: float  # the longest first delay
+    spread_s: float  # the maximum delay of the first attempt
     random: RandomSource
     _timer: asyncio.TimerHandle | None = None
 
     def peer_lost(self, peer_id: int) -> None:
-        """Note that the stream from a peer has ended, and not by this member's doing."""
+        """Schedule a campaign if the peer whose connection was lost is the leader."""
         if peer_id == self.driver.status.leader_id and self._timer is None:
             self._wait(peer_id, 0)
 
     def stop(self) -> None:
-        """Campaign no more."""
+        """Cancel any scheduled campaign."""
         if self._timer is not None:
             self._timer.cancel()
 

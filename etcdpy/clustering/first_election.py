@@ -1,11 +1,10 @@
-"""A first election that does not wait for as long as a leader may be silent: there was none.
+"""Shortens the first election after startup by advancing the election timer.
 
-It is a shortcut beside Raft, which is as safe without it: ticks of the clock pass sooner, nothing
-else.  A member that starts counts a whole election time-out and more from its start before it asks
-for votes.  Once it is connected to enough others for a majority, and no leader has spoken up, there
-is nothing to wait for; only two ticks are left, so that a leader whose heartbeats are on their way
-is heard first.  That is etcd's `--initial-election-tick-advance`, which wants two others connected
-in place of a majority.
+This is an optimization that does not affect Raft's safety, since it only makes ticks pass sooner. A
+starting member normally waits at least a full election timeout before it campaigns. Once it is
+connected to a majority and knows of no leader, that wait is pointless. Two ticks are left, so that
+the heartbeats of an existing leader can arrive first. This implements etcd's
+`--initial-election-tick-advance`, although etcd requires two connected peers instead of a majority.
 """
 
 import asyncio
@@ -18,10 +17,10 @@ from etcdpy.consensus.quorum import majority
 
 log = logging.getLogger("etcdpy.etcdserver")
 
-#: How often it is looked who is connected, and for how long; etcd's numbers.
+#: How often and how many times the connections are checked, as in etcd.
 POLL_INTERVAL_S = 0.05
 POLLS_MAX = 100
-#: Ticks that are left to hear of a leader.
+#: The ticks left for a heartbeat from an existing leader to arrive.
 TICKS_LEFT = 2
 
 
@@ -32,12 +31,12 @@ async def advance_first_election(
     is_active: Callable[[int], bool],
     election_ticks: int,
 ) -> None:
-    """Let the ticks pass when a majority is connected, as `is_active` tells of each peer."""
+    """Advance the election timer once `is_active` shows that a majority is connected."""
     for _ in range(POLLS_MAX):
         await asyncio.sleep(POLL_INTERVAL_S)
         voters = cluster.voter_ids
         if driver.status.leader_id or len(voters) <= 1:
-            return  # who is alone campaigns at once
+            return  # there is a leader, or the sole voter campaigns immediately
         others = [voter for voter in voters if voter != member_id]
         active_count = sum(map(is_active, others))
         if active_count + (member_id in voters) >= majority(len(voters)):

@@ -1,6 +1,7 @@
-"""Leadership from one member to another: when an operator wishes, and when the leader stops.
+"""Leadership transfer, at an operator's request or when the leader shuts down.
 
-It takes a while, which is bounded, and clients are served meanwhile.
+A transfer has a timeout, and clients are still served while it runs.
+
 Source: spec/v2/cluster.md section 8; Raft (thesis), section 3.10.
 """
 
@@ -28,10 +29,10 @@ async def hand_over(
     active_for_s: Callable[[int], float | None],
     timeout_s: float,
 ) -> None:
-    """Have the voter that was connected longest lead instead of this member.
+    """Transfer leadership to the voter that has been connected longest, before shutting down.
 
-    Another takes its turn if that one goes away: all may be stopping at once.  Returns when
-    another leads, when nobody can, or after `timeout_s`.
+    If that voter disconnects, the next one is tried, because all members may be stopping at once.
+    Return when another member leads, when no voter is connected, or after `timeout_s`.
     """
     if driver.status.role is not Role.LEADER:
         log.info("skipped leadership transfer for stopping non-leader member")
@@ -64,7 +65,7 @@ async def hand_over(
 
 
 async def move_leader(driver: Driver, member_id: int, timeout_s: float, to: int) -> None:
-    """Have `to` lead instead of this member.  Raises: ReconfigurationError."""
+    """Transfer leadership from this member to `to`. Raises: ReconfigurationError."""
     status = driver.status
     if status.role is not Role.LEADER:
         raise ReconfigurationError(NOT_LEADER, to)
@@ -84,7 +85,7 @@ async def move_leader(driver: Driver, member_id: int, timeout_s: float, to: int)
 def _find_longest_connected(
     voters: Collection[int], active_for_s: Callable[[int], float | None]
 ) -> int | None:
-    """Return the voter that is connected, and has been for longest; None if none is."""
+    """Return the voter that has been connected longest, or None if none is connected."""
     connected = [(active_s, i) for i in voters if (active_s := active_for_s(i)) is not None]
     return max(connected)[1] if connected else None
 

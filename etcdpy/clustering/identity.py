@@ -1,7 +1,8 @@
-"""Identity: the ids of members and clusters, derived from what their founders were told.
+"""Derives member and cluster IDs from the initial cluster configuration.
 
-All founders must come to the same numbers by themselves, and a member that is added later gets its
-id by the same rule.
+All initial members must compute the same IDs independently. A member that is added later gets its
+ID by the same rule.
+
 Source: spec/v2/members.md section 1.
 """
 
@@ -10,13 +11,13 @@ from collections.abc import Iterable
 
 
 def derive_member_id(peer_urls: Iterable[str], token: str) -> int:
-    """Return the id of a founding member: SHA-1 over its sorted URLs and the cluster's token."""
+    """Return a member's ID, from the SHA-1 of its sorted peer URLs and the cluster token."""
     text = "".join(sorted(peer_urls)) + token
     return _first_eight(text.encode("utf-8", "surrogateescape"))
 
 
 def derive_cluster_id(member_ids: Iterable[int]) -> int:
-    """Return the id of the cluster founded by these members."""
+    """Return the ID of the cluster with these initial members."""
     return _first_eight(b"".join(i.to_bytes(8, "big") for i in sorted(member_ids)))
 
 

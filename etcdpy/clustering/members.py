@@ -1,8 +1,9 @@
-"""Cluster: the other members as this one knows them, and the ways to them kept in step with that.
+"""The cluster's member list, and keeping the peer transport in sync with it.
 
-The truth about members is rows of the tree, and three things must follow each change of them: whom
-the transport dials, what this member says of itself, and whether it is a member at all.  What a
-change asks for is `reconfiguration`'s, what it does to rows `conf_changes`'.
+The source of truth is the member rows in the v2 tree. Each change to them must update the peers
+that the transport dials, the URLs that this member advertises, and whether this member has been
+removed. `reconfiguration` proposes changes, and `conf_changes` applies them to the rows.
+
 Source: spec/v2/members.md section 5.
 """
 
@@ -17,17 +18,17 @@ from etcdpy.tree import members
 from etcdpy.tree.members import Member, MembershipFailure
 from etcdpy.tree.tree import Tree
 
-#: How long a removed member goes on: etcd's second, and elections enough for the others to learn
-#: that the change is committed, without which two that are left could wait for each other.
+#: How long a removed member keeps running: at least one second, as in etcd, and enough election
+#: timeouts for the others to learn of the commit. Otherwise two remaining members could deadlock.
 LINGER_S = 1.0
 LINGER_ELECTIONS = 2
 
 
 class Cluster:
-    """The members, from the side of one of them.
+    """One member's view of the cluster.
 
-    `removed` is done when this member has left for good and has told the others what they may
-    need to know.
+    The future `removed` completes when this member has been removed and the others have had time to
+    learn of it.
     """
 
     def __init__(
@@ -37,7 +38,7 @@ class Cluster:
         election_s: float,
         remotes: Sequence[Member] = (),
     ) -> None:
-        """`remotes` are members that a joining one has heard of before its log has."""
+        """`remotes` are the members that a joining member knows of before its log lists them."""
         self._tree = tree
         self._transport = transport
         self._election_s = election_s
@@ -56,7 +57,7 @@ class Cluster:
 
     @property
     def version(self) -> str | None:
-        """The agreed version, None until there is one."""
+        """The cluster version, or None until it has been decided."""
         return members.cluster_version(self._tree)
 
     @property
@@ -66,7 +67,7 @@ class Cluster:
 
     @property
     def voter_ids(self) -> list[int]:
-        """The ids of all members that vote."""
+        """The IDs of all voting members."""
         return [member.id for member in self.members if not member.is_learner]
 
     def ids(self) -> list[int]:
@@ -74,19 +75,19 @@ class Cluster:
         return [member.id for member in self.members]
 
     def releases(self) -> list[str]:
-        """Return the releases of all members, empty where a peer has not said its yet."""
+        """Return the release of each member, or "" for a peer that has not reported it yet."""
         peers = {peer.member_id: peer.version for peer in self._transport.peers}
         peers[self._member_id] = PEER_VERSION
         return [peers.get(member.id, "") for member in self.members]
 
     def levels(self) -> list[int]:
-        """Return the newest level that each member knows, 0 for one that is not connected now."""
+        """Return the feature level that each member supports, or 0 if it is not connected."""
         peers = {peer.member_id: peer.level for peer in self._transport.peers}
         peers[self._member_id] = self._transport.identity.level
         return [peers.get(member.id, 0) for member in self.members]
 
     def apply(self, change: ConfChange) -> MembershipFailure | None:
-        """Do a committed change; return why it has no effect, None if it has."""
+        """Apply a committed change; return why it was rejected, or None on success."""
         refusal = apply_change(self._tree, change, self._transport.identity.cluster_id)
         if refusal is not None:
             return refusal
@@ -97,10 +98,10 @@ class Cluster:
         return None
 
     def follow(self) -> None:
-        """Have the transport's peers be the members that the tree holds, without this one.
+        """Update the transport's peers to match the member list in the tree.
 
-        A peer that is neither a member nor a removed one stays: a snapshot may be older than what
-        made it a member, and to end with it would tell it that it was removed for good.
+        A peer that is neither a member nor removed is kept. A snapshot may predate the change that
+        added it, and disconnecting it would tell it that it was permanently removed.
         """
         removed = members.removed_ids(self._tree)
         for peer in self._transport.peers:
@@ -110,9 +111,10 @@ class Cluster:
             self._reach(member.id, member.peer_urls)
 
     def leave(self, *, is_reported_by_peer: bool) -> None:
-        """Note that this member was removed; `is_reported_by_peer`: by another one, so that it is known there.
+        """Schedule this member's shutdown after its removal from the cluster.
 
-        It goes on for a while: the others may need its answers.
+        The member keeps running briefly, because the others may need its responses. The delay is
+        shorter if `is_reported_by_peer`, since that peer already knows of the removal.
         """
         if self._leaving is not None:
             return
@@ -122,7 +124,7 @@ class Cluster:
         )
 
     def stop(self) -> None:
-        """Forget that this member is leaving: it ends now."""
+        """Cancel any scheduled shutdown, because the member is stopping now."""
         if self._leaving is not None:
             self._leaving.cancel()
 

@@ -1,8 +1,8 @@
-"""Reconfiguration: adding, moving and removing members, from the request to its result.
+"""Handles requests to add, update, promote and remove members.
 
-Here an operator's wish can cost the quorum: what etcd's strict check asks is asked of this member's
-own connections, before anything is proposed.  What a change does once it is committed is
-`conf_changes`'.
+Such a request can cost the cluster its quorum, so etcd's strict reconfiguration check runs against
+this member's connections before anything is proposed. `conf_changes` applies the committed change.
+
 Source: spec/v2/members.md sections 1, 3.2 and 4.
 """
 
@@ -30,7 +30,7 @@ from etcdpy.tree.tree import Tree
 
 log = logging.getLogger("etcdpy.etcdserver")
 
-#: For how long a member must have been connected to count as healthy; etcd's number.
+#: How long a member must have been connected to count as healthy, as in etcd.
 HEALTHY_AFTER_S = 5.0
 
 _TOKEN_BYTES = 16
@@ -41,18 +41,18 @@ UNHEALTHY = "etcdserver: unhealthy cluster"
 
 @dataclass
 class Reconfiguration:
-    """The changes of members that were asked of this member, and their results."""
+    """Proposes the membership changes that this member receives, and waits for their results."""
 
     tree: Tree
     member_id: int
-    submit: Callable[[ConfChange], None]  # to Raft; raises EtcdError when too much waits
-    # For how long a peer has been connected without a break, None if it is not.
+    submit: Callable[[ConfChange], None]  # proposes to Raft; raises EtcdError if the queue is full
+    # Returns how long a peer has been continuously connected, or None if it is not connected.
     active_for_s: Callable[[int], float | None]
-    explain_timeout: Callable[[float], bytes]  # of a request that began at this loop time
+    explain_timeout: Callable[[float], bytes]  # timeout cause for a request's start in loop time
     timeout_s: float
     is_strict: bool
     learners_max: int = 1
-    # By token: changes that are proposed and not applied.
+    # The changes that were proposed but not yet applied, by token.
     _waiting: dict[bytes, asyncio.Future[MembershipFailure | None]] = field(default_factory=dict)
     _proposed_learners: set[int] = field(default_factory=set)  # they count against the limit
 
@@ -76,12 +76,12 @@ class Reconfiguration:
         return member
 
     async def update(self, member_id: int, peer_urls: Sequence[str]) -> None:
-        """Give a member other peer URLs.  Raises: ReconfigurationError."""
+        """Change a member's peer URLs. Raises: ReconfigurationError."""
         token = secrets.token_bytes(_TOKEN_BYTES)
         await self._propose(change_to_update(member_id, sorted(peer_urls), token))
 
     def find_learner(self, member_id: int) -> Member:
-        """Return a member that has no vote.  Raises: ReconfigurationError for any other."""
+        """Return the learner with this ID. Raises: ReconfigurationError if there is none."""
         for member in members.list_members(self.tree):
             if member.id == member_id and member.is_learner:
                 return member
@@ -90,7 +90,7 @@ class Reconfiguration:
         raise ReconfigurationError(MembershipFailure.ID_NOT_FOUND.value, member_id)
 
     async def promote(self, member_id: int) -> None:
-        """Give a learner a vote: whoever asks for it knows that it has nearly all of the log.
+        """Promote a learner to a voter. The caller must check that the learner has caught up.
 
         Raises: ReconfigurationError.
         """
@@ -100,19 +100,19 @@ class Reconfiguration:
         await self._propose(change_to_add(member, secrets.token_bytes(_TOKEN_BYTES)))
 
     async def remove(self, member_id: int) -> None:
-        """Remove a member for good.  Raises: ReconfigurationError."""
+        """Permanently remove a member. Raises: ReconfigurationError."""
         if self.is_strict:
             self._check_removal(member_id)
         await self._propose(change_to_remove(member_id, secrets.token_bytes(_TOKEN_BYTES)))
 
     def applied(self, change: ConfChange, refusal: MembershipFailure | None) -> None:
-        """Tell whoever waits for `change` what came of it."""
+        """Resolve the request that is waiting for `change`, if there is one."""
         result = self._waiting.pop(token_of(change), None)
         if result is not None and not result.done():
             result.set_result(refusal)
 
     async def _propose(self, change: ConfChange) -> None:
-        if change.member_id == 0:  # nobody's id, which the log does not take
+        if change.member_id == 0:  # not a valid ID, and it cannot be encoded in the log
             raise ReconfigurationError(MembershipFailure.ID_NOT_FOUND.value, 0)
         token = token_of(change)
         result = self._waiting[token] = asyncio.get_running_loop().create_future()
@@ -131,10 +131,10 @@ class Reconfiguration:
             raise ReconfigurationError(refusal.value, change.member_id)
 
     def _check_learner(self, member: Member) -> None:
-        """Reject a learner above the limit; one whose URLs are in use is rejected when applied.
+        """Reject a learner above the limit. Duplicate URLs are rejected later, when applied.
 
-        The limit is checked only here.  Members may have different limits, so a check when the
-        entry is applied would make them disagree about who is a member.
+        The limit is checked only here. Members may have different limits, so a check when the entry
+        is applied would make them disagree about the membership.
         """
         known = members.list_members(self.tree)
         used = {url for one in known for url in one.peer_urls}
@@ -142,13 +142,15 @@ class Reconfiguration:
         if count >= self.learners_max and used.isdisjoint(member.peer_urls):
             raise ReconfigurationError(TOO_MANY_LEARNERS, member.id)
 
-    # The strict check
+    # The strict reconfiguration check
 
     def _check_addition(self, member: Member) -> None:
-        """Refuse a member without whom the others would be a quorum no more if one failed."""
+        """Reject an addition if the started or the healthy voters would not be a quorum after
+        it.
+        """
         voters = [m for m in members.list_members(self.tree) if not m.is_learner]
         started = sum(bool(m.name) for m in voters)
-        # One that is alone may always be joined: that is how lost data is brought back.
+        # A single member may always get a second one, which is how a cluster is rebuilt.
         is_second = started == 1 and len(voters) == 1
         if not member.is_learner and not is_second and started < majority(len(voters) + 1):
             log.warning("not enough started members, rejecting member add %s", show_member(member))
@@ -159,7 +161,7 @@ class Reconfiguration:
             raise ReconfigurationError(UNHEALTHY, member.id)
 
     def _check_promotion(self, member: Member) -> None:
-        """Refuse a vote for whom the others would be a quorum no more if one failed."""
+        """Reject a promotion if the started voters would not be a quorum after it."""
         voters = [m for m in members.list_members(self.tree) if not m.is_learner]
         started = 1 + sum(bool(m.name) for m in voters)
         if started < majority(len(voters) + 1):
@@ -167,7 +169,7 @@ class Reconfiguration:
             raise ReconfigurationError(NOT_ENOUGH_STARTED, member.id)
 
     def _check_removal(self, member_id: int) -> None:
-        """Refuse to remove whom the others need for a quorum; a learner is in none."""
+        """Reject the removal of a voter that the remaining members need for a quorum."""
         known = members.list_members(self.tree)
         if any(m.is_learner for m in known if m.id == member_id):
             return
@@ -178,7 +180,7 @@ class Reconfiguration:
             raise ReconfigurationError(NOT_ENOUGH_STARTED, member_id)
         is_down = self.active_for_s(member_id) is None
         if is_down and member_id != self.member_id:
-            return  # the quorum does not rest on it
+            return  # the member is down, so the current quorum does not depend on it
         if self._count_healthy(voters) - 1 < majority(len(voters) - 1):
             log.warning("reconfigure breaks active quorum, rejecting remove member %x", member_id)
             raise ReconfigurationError(UNHEALTHY, member_id)

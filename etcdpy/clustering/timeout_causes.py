@@ -1,7 +1,8 @@
-"""What to tell a client whose request was not done in time.
+"""Chooses the error message for a request that has timed out.
 
-The cause is judged by who leads, since when, and how long the ways to the others have been open.
-The words are etcd's, and so are the rules.
+The cause depends on the current leader, when it was elected and how long the peers have been
+connected. The messages and the rules are etcd's.
+
 Source: spec/v2/cluster.md section 8.
 """
 
@@ -19,7 +20,7 @@ CONNECTION_LOST = TIMED_OUT + b", possibly due to connection lost"
 
 @dataclass
 class TimeoutCauses:
-    """Finds the cause of a time-out from what this member has seen."""
+    """Determines the likely cause of a timeout from this member's point of view."""
 
     member_id: int
     status: Status
@@ -29,11 +30,11 @@ class TimeoutCauses:
     _elected_s: float = float("-inf")  # loop time at which this member last became leader
 
     def became_leader(self) -> None:
-        """Note that this member leads from now on."""
+        """Record that this member has just become the leader."""
         self._elected_s = asyncio.get_running_loop().time()
 
     def explain(self, began_s: float) -> bytes:
-        """Return the cause for a request that began at that loop time and whose time is up now."""
+        """Return the cause for a request that started at loop time `began_s` and has timed out."""
         if self._elected_s - 2 * self.election_s < began_s < self._elected_s:
             return LEADER_FAILED
         leader_id = self.status.leader_id
@@ -48,6 +49,6 @@ class TimeoutCauses:
         return TIMED_OUT
 
     def _was_connected(self, member_id: int, since_s: float) -> bool:
-        """Tell whether a peer has been connected without a break since before `since_s`."""
+        """Return whether a peer has been continuously connected since before `since_s`."""
         active_s = self.active_for_s(member_id)
         return active_s is not None and asyncio.get_running_loop().time() - active_s < since_s

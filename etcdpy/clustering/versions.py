@@ -1,7 +1,8 @@
-"""The cluster version: the lowest release among all members, agreed through the log.
+"""The cluster version, which is the lowest release of any member, replicated through the log.
 
-So members are upgraded one by one: nothing new is proposed before every member has it.  The leader
-proposes, from what its peers said when they connected; every member says when it changes.
+This allows rolling upgrades, because no new feature is used until every member has it. The leader
+proposes the version from the releases in its peers' handshakes, and every member logs each change.
+
 Source: spec/v2/cluster.md sections 3 and 6.
 """
 
@@ -20,16 +21,16 @@ log = logging.getLogger("etcdpy.etcdserver")
 membership_log = logging.getLogger("etcdpy.etcdserver.membership")
 api_log = logging.getLogger("etcdpy.etcdserver.api")
 
-#: How often the leader looks whether all members are newer; etcd's number.
+#: How often the leader checks whether all members have been upgraded, as in etcd.
 MONITOR_INTERVAL_S = 5.0
-#: How often a cluster without a version is looked at, and how long the leader of one waits for
-#: members that have not said theirs yet.
+#: How often a cluster without a version is checked, and how long its leader waits for members that
+#: have not reported their release.
 DECISION_INTERVAL_S = 0.1
 DECISION_WAIT_S = 1.0
 
 
 def lowest(releases: Sequence[str]) -> str | None:
-    """Return the cluster version of members with these releases, None if one is unknown."""
+    """Return the cluster version for these releases, or None if any of them is unknown."""
     found = [release for release in map(parse_release, releases) if release is not None]
     if not found or len(found) < len(releases):
         return None
@@ -38,11 +39,11 @@ def lowest(releases: Sequence[str]) -> str | None:
 
 @dataclass
 class VersionMonitor:
-    """Watches over the cluster version as long as the member lives."""
+    """A background task that sets, raises and logs the cluster version."""
 
     current: Callable[[], str | None]
     is_leader: Callable[[], bool]
-    releases: Callable[[], Sequence[str]]  # of all members, empty where unknown
+    releases: Callable[[], Sequence[str]]  # each member's release, or "" if unknown
     agree: Callable[[str], Awaitable[object]]  # proposes a version
     on_fatal: Callable[[FatalError], None]
     _task: asyncio.Task[None] | None = None
@@ -51,13 +52,13 @@ class VersionMonitor:
         self._logged = self.current()
 
     def start(self) -> None:
-        """Begin to watch."""
+        """Start the background task."""
         if self._logged is not None:
             self._enable(self._logged)
         self._task = spawn_restarting(self._run, "cluster version monitor")
 
     def stop(self) -> None:
-        """End it."""
+        """Stop the background task."""
         if self._task is not None:
             self._task.cancel()
 
@@ -70,7 +71,7 @@ class VersionMonitor:
             await asyncio.sleep(MONITOR_INTERVAL_S)
 
     async def _decide(self) -> None:
-        """Wait until there is a version; as leader, set it."""
+        """Wait until the cluster has a version, proposing one if this member is the leader."""
         waited_s = 0.0
         while self.current() is None:
             decided = lowest(self.releases()) if self.is_leader() else None
@@ -112,7 +113,9 @@ class VersionMonitor:
         self._enable(version)
 
     def _enable(self, version: str) -> None:
-        """Say what the members can do by now, unless this one is older than all of them."""
+        """Log the enabled capabilities, or fail if this member is older than the cluster
+        version.
+        """
         if _is_newer(version, PEER_VERSION):
             self.on_fatal(
                 FatalError(
@@ -129,7 +132,7 @@ def _from_to(old: str, new: str) -> str:
 
 
 def _is_newer(version: str, other: str) -> bool:
-    """Tell whether one release is later than another, patches aside."""
+    """Return whether `version` is newer than `other`, ignoring the patch number."""
     found, other_found = parse_release(version), parse_release(other)
     assert found is not None
     assert other_found is not None

@@ -1,87 +1,89 @@
-"""consensus: Raft, as a pure state machine with an asyncio driver apart from it.
+"""The Raft consensus algorithm: a pure state machine and a separate asyncio driver.
 
-Its one main object is `core.Raft`.  Around it: `pump.Pump` orders what has to be done with what
-the core hands out, and `driver.Driver` does it.  The package knows nothing of keys, HTTP or JSON:
-an entry is bytes.  It keeps its log through `interfaces.Storage`, gives committed entries to an
-`Applier` and messages to a `Transport`; the member puts them together.
+The main object is `core.Raft`. `pump.Pump` turns its output into an ordered list of actions, and
+`driver.Driver` executes them. The package knows nothing about keys, HTTP or JSON: an entry is
+opaque bytes. It stores the log through `interfaces.Storage`, passes committed entries to an
+`Applier` and sends messages through a `Transport`. The member wires these together.
 
-    driver      asyncio, the timer, the one thread that writes       does
-    pump        batch -> ordered actions                             says in which order
-    core        calls -> Ready; role x message -> handler            says what
-    election    replication    reads    membership    proposals      the duties
-    state       every field, by lifetime, with its invariant
-    log    progress    quorum                                        the arithmetic
-    codec  interfaces  messages                                      values, and what others owe
+    driver      asyncio, the timer, the writer thread                performs I/O
+    pump        batch -> ordered actions                             orders the I/O
+    core        inputs -> Ready; role x message -> handler           decides what to do
+    election    replication    reads    membership    proposals      parts of the protocol
+    state       all fields, grouped by lifetime, with invariants
+    log    progress    quorum                                        index and quorum arithmetic
+    codec  interfaces  messages                                      encoding, interfaces, types
 
-A start
+Startup
 -------
-A new cluster's members each write the same `membership.bootstrap_entries` with
-`bootstrap_hard_state`: N configuration changes at term 1, committed.  They are applied as any
-other entry, a single voter then campaigns at once, and the first leader's empty entry is index
-N + 1 in term 2.  A member that joins starts with nothing and waits for the leader's log.  A
-restart applies again from the snapshot on: the commit index on disk may lag, for it is written
-with the next frame and never alone.
+Every member of a new cluster writes the same `membership.bootstrap_entries` with
+`bootstrap_hard_state`: N committed configuration changes in term 1. They are applied like any other
+entries. A single voter then campaigns immediately, and the first leader's empty entry has index N +
+1 in term 2. A joining member starts with an empty log and waits for the leader's entries. After a
+restart, the entries that follow the snapshot are applied again. The commit index on disk may lag,
+because it is normally written only with the next frame.
 
-The loop
---------
-One round, from all that has arrived to the next:
+The main loop
+-------------
+Each round processes all the input that has arrived since the previous one:
 
     actions = pump.begin(batch)        # step, tick, propose; then one Ready, ordered
     ... do each action in order ...
     actions = pump.persisted()         # only if there was something to persist
     ... do each action in order ...
 
-The head of `pump` has their order, and each action says what is owed for it.  Appends, heartbeats,
-forwarded proposals, questions about reads and timeout-now leave at once: an append may reach a
-follower's disk before the leader's own.  Requests for votes and every response wait for the fsync.
-If that fails nothing more may be done: the member ends.
+The docstring of `pump` gives the order of the actions, and each action documents what the caller
+must do. Appends, heartbeats, forwarded proposals, READ_INDEX and TIMEOUT_NOW are sent immediately,
+so an entry may reach a follower's disk before the leader's. Vote requests and all responses wait
+for the fsync. If the fsync fails, the member must exit without doing anything else.
 
-Membership changes take effect when they are applied, one at a time; `membership` says which
-guards that needs.  An id that was removed never comes back: the application refuses that.
+Membership changes take effect one at a time, when they are applied; `membership` lists the guards
+that this requires. The ID of a removed member is never reused, which the application enforces.
 
-Messages, and what each role does on them
------------------------------------------
-Of any message: one of a later term makes a follower of every role, but for a pre-vote, a granted
-pre-vote, and a vote that a member ignores because it has heard of its leader within an election
-timeout.  One of an earlier term is dropped; append, heartbeat and pre-vote get an answer that
-shows the later term.  One of a member that was removed is answered with `REMOVED`.
+How each role handles each message
+----------------------------------
+A message with a higher term turns any role into a follower, with three exceptions: a pre-vote
+request, a granted pre-vote, and a vote request that the member ignores because it has heard from
+its leader within the election timeout. A message with a lower term is dropped, but an append,
+heartbeat or pre-vote gets a response that carries the current term. A message from a removed member
+gets the response `REMOVED`.
 
-PROPOSE              A leader appends the entries if it leads the term that the message is of and
-                     has not taken this very message before.  Others drop it: a proposal is never
-                     in the log twice by our doing.  (Proposals of this member wait while there
-                     is no leader, then go to it in a PROPOSE each batch.)
-APPEND               Followers take the entries if the one before them fits, move their commit
-                     index, and answer with the last index that agrees; else with a hint where
-                     the logs may agree, a term at a time.  Candidates of that term become
-                     followers.  A leader of that term stops: two leaders in a term are the end
-                     of all promises.  But one that is in no configuration here is not believed
-                     against a member: that is dropped.
-APPEND_RESPONSE      The leader moves `match`, commits what a quorum has if it is of its term,
-                     and sends what there is room for; on a rejection it probes further back.
-                     Others ignore it.
-HEARTBEAT            Followers learn that the leader lives and what is committed, and answer with
-                     the round that it carries.  Candidates and leader: as for APPEND.
-HEARTBEAT_RESPONSE   The leader notes that the member lives, sends what may have been lost, and
-                     counts the answer for the round of reads.  Others ignore it.
-PRE_VOTE             Everybody says whether it would vote: the log must be as new as its own.  No
-                     term or vote changes.
-PRE_VOTE_RESPONSE    A pre-candidate counts it; with a quorum it begins the term and asks for
-                     votes.  A refusal says what is committed, and whoever holds that very entry
-                     commits it.
-VOTE                 Everybody votes once in a term, for a log that is as new as its own.
-VOTE_RESPONSE        A candidate counts it; with a quorum it leads, beginning with an empty
-                     entry.  A refusal says what is committed, as above.
-SNAPSHOT             Its bytes have come before it.  A follower whose log holds the place commits
-                     up to it; one whose log does not gives up the log for it.  The answer is
-                     that of APPEND.
-TIMEOUT_NOW          A follower that may campaign does so at once, with votes for which nobody
-                     asks whether there is a leader.  Others ignore it.
-TRANSFER             A leader hands leadership to the voter named: brings its log up to date,
-                     then sends TIMEOUT_NOW, and holds proposals meanwhile, for an election
-                     timeout at most.  Others ignore it.
-READ_INDEX           A leader answers with its commit index when a round of heartbeats has shown
-                     that it still leads, and not before it has committed an entry of its term.
-                     Others ignore it: who asked asks again.
-READ_INDEX_RESPONSE  Who asked serves the read when it has applied the index.
-REMOVED              The member knows that it was removed, campaigns no more and should stop.
+PROPOSE              The leader appends the entries if the message has its term and is not a
+                     duplicate. Other roles drop it, so Raft never appends a proposal twice. (A
+                     member holds its own proposals while there is no leader, and then forwards
+                     them in one PROPOSE per batch.)
+APPEND               A follower appends the entries if the preceding entry matches, advances its
+                     commit index and responds with the last matching index. Otherwise it responds
+                     with a conflict hint that skips a term at a time. A candidate in the same
+                     term becomes a follower. A leader in the same term exits, because two leaders
+                     in one term break Raft's safety. However, if the sender is not in the local
+                     configuration and contradicts a known leader, the message is dropped.
+APPEND_RESPONSE      The leader advances `match`, commits entries of its own term that a quorum
+                     has, and sends more entries if flow control allows. After a rejection it
+                     probes at a lower index. Other roles ignore it.
+HEARTBEAT            A follower resets its election timer, advances its commit index and echoes
+                     the read round. Candidates and leaders treat it like APPEND.
+HEARTBEAT_RESPONSE   The leader marks the member as active, resends entries that may have been
+                     lost, and counts the response for the read round. Other roles ignore it.
+PRE_VOTE             Every role responds whether it would grant its vote, which requires a log at
+                     least as up to date as its own. The term and the vote do not change.
+PRE_VOTE_RESPONSE    A pre-candidate counts it. With a quorum it starts a new term and requests
+                     votes. A rejection carries the sender's commit index, and a receiver that has
+                     the same entry at that index commits it.
+VOTE                 Every role grants at most one vote per term, to a candidate whose log is at
+                     least as up to date as its own.
+VOTE_RESPONSE        A candidate counts it. With a quorum it becomes leader and appends an empty
+                     entry. A rejection carries the commit index, as above.
+SNAPSHOT             The snapshot data has already arrived. A follower whose log contains the
+                     snapshot's last entry commits up to it; any other replaces its log with the
+                     snapshot. The response is an APPEND_RESPONSE.
+TIMEOUT_NOW          An eligible follower campaigns immediately, and voters consider its request
+                     even though they have a leader. Other roles ignore it.
+TRANSFER             The leader transfers leadership to the named voter: it brings that voter's log
+                     up to date and then sends TIMEOUT_NOW. Meanwhile it holds proposals, for at
+                     most one election timeout. Other roles ignore it.
+READ_INDEX           The leader responds with its commit index once it has committed an entry in
+                     its term and a round of heartbeats has confirmed its leadership. Other roles
+                     ignore it, and the sender retries.
+READ_INDEX_RESPONSE  The member serves the read once it has applied that index.
+REMOVED              The member learns that it was removed. It stops campaigning and should exit.
 """

@@ -1,7 +1,7 @@
-"""Values to bytes and back: what stands in the log and what travels between peers.
+"""Encoding and decoding of log entries and peer messages.
 
-Nothing that comes in is believed.  Every decoder checks types, ranges and sizes, so that the core,
-which asserts, is only ever given what a correct peer could have sent.
+All input is untrusted. Every decoder checks types, ranges and sizes, so that the core, which relies
+on assertions, only receives values that a correct peer could have sent.
 """
 
 from collections.abc import Collection, Sequence
@@ -22,22 +22,23 @@ from etcdpy.consensus.messages import (
     make_entries,
 )
 
-# An id or an index is an unsigned 64-bit number everywhere, as msgpack's widest integer is.
+# IDs and indexes are unsigned 64-bit numbers, which is also msgpack's widest integer.
 NUMBER_MAX = 2**64 - 1
-# Terms and indexes are counted up from what is believed, and must fit when they are packed again:
-# more than anybody reaches, and far enough below the widest integer.
+# Limit for received terms and indexes. They are incremented later and must still fit in 64 bits, so
+# the limit is well below that, yet higher than any real cluster reaches.
 POSITION_MAX = 2**62
-# One entry holds one request, and the largest body that the API takes is a fraction of this.
+# An entry holds one request, and the API's largest request body is a fraction of this.
 ENTRY_BYTES_MAX = 64 << 20
-# Far above what one append may carry (RaftConfig.append_bytes_max plus one entry): a decoder's
-# bound on memory, not a tuning knob.
+# Limits the decoder's memory use and is not meant for tuning. It is far above the size of one
+# append (RaftConfig.append_bytes_max plus one entry).
 MESSAGES_BYTES_MAX = 128 << 20
-# A batch is what one turn of the loop made; more than this is no batch of ours.
+# A batch is the output of one event loop iteration, so a correct peer never sends more.
 MESSAGES_COUNT_MAX = 65_536
-# Clusters have up to nine members by practice; this only bounds what is decoded.
+# Real clusters have up to nine members; this only limits the decoder's input.
 MEMBERS_COUNT_MAX = 1_024
 
-# A packer's grows as needed; most batches are far smaller than what it would begin with.
+# Initial size of the packer's buffer, which grows as needed. Most batches are far smaller than
+# msgpack's default.
 _BUFFER_BYTES = 512
 _MESSAGE_FIELDS = len(Message._fields)
 _ENTRY_KINDS = frozenset(map(int, EntryKind))
@@ -57,9 +58,9 @@ def encode_conf_change(change: ConfChange) -> bytes:
 
 
 def decode_conf_change(data: bytes) -> ConfChange:
-    """Return the change that `data` holds.
+    """Decode the data of a CONF_CHANGE entry.
 
-    Raises: PeerError if it holds none; nothing in our own log may do that.
+    Raises: PeerError if the data is malformed, which must never be true of the local log.
     """
     fields = _unpack(data, ENTRY_BYTES_MAX)
     _require(isinstance(fields, tuple) and len(fields) == 3, "conf change: not three fields")
@@ -71,16 +72,16 @@ def decode_conf_change(data: bytes) -> ConfChange:
 
 
 def encode_messages(messages: Sequence[Message]) -> bytes:
-    """Return one batch of messages as bytes, for one write."""
+    """Encode a batch of messages for a single write."""
     packed: bytes = msgpack.Packer(buf_size=_BUFFER_BYTES).pack(messages)
     assert len(packed) <= MESSAGES_BYTES_MAX
     return packed
 
 
 def decode_messages(data: bytes) -> list[Message]:
-    """Return the messages of one batch, each of a shape that a correct peer can send.
+    """Decode and validate a batch of messages.
 
-    Raises: PeerError if anything in it is not.
+    Raises: PeerError if the batch contains anything that a correct peer would not send.
     """
     batch = _unpack(data, MESSAGES_BYTES_MAX)
     _require(isinstance(batch, tuple), "not a batch of messages")
@@ -93,7 +94,7 @@ def _unpack(data: bytes, bytes_max: int) -> Any:
         raise _malformed(f"{len(data)} bytes, more than {bytes_max}")
     try:
         return msgpack.unpackb(data, raw=False, use_list=False, max_map_len=0, max_ext_len=0)
-    except (ValueError, msgpack.UnpackException) as error:  # text that is not UTF-8 is the first
+    except (ValueError, msgpack.UnpackException) as error:  # invalid UTF-8 raises ValueError
         raise PeerError(f"not msgpack: {error}") from error
 
 
@@ -107,7 +108,7 @@ def _malformed(complaint: str) -> PeerError:
 
 
 def _is_number(value: object) -> bool:
-    # `bool` is an `int` to isinstance, and True would travel on as a member id.
+    # isinstance treats `bool` as `int`, which would let True through as a member ID.
     return type(value) is int and 0 <= value <= NUMBER_MAX
 
 
@@ -140,12 +141,12 @@ def _message(fields: Any) -> Message:
 
 
 def _are_numbers(values: Collection[Any]) -> bool:
-    # msgpack has no wider numbers.
+    # No upper limit is needed, because msgpack cannot encode larger integers.
     return all(type(value) is int and value >= 0 for value in values)
 
 
 def _entries(rows: Any) -> tuple[Entry, ...]:
-    """Check what an entry is made of; what calls nothing for each costs a third."""
+    """Validate and build entries. The checks are inline, which makes them three times faster."""
     _require(type(rows) is tuple, "entries are not a list")
     if not rows:
         return ()
@@ -188,11 +189,11 @@ def _ids(ids: Any) -> tuple[int, ...]:
 
 
 def _check_content(message: Message) -> None:
-    """Check what a kind says of its fields."""
+    """Check the fields of a message against the rules for its kind."""
     kind = message.kind
     _require(message.term > 0 or kind is MessageKind.REMOVED, "without a term")
     _require(max(message.term, message.log_term, message.commit) <= POSITION_MAX, "beyond any log")
-    # A transfer's is the id of a member.
+    # In a TRANSFER message, `index` holds a member ID.
     _require(message.index <= POSITION_MAX or kind is MessageKind.TRANSFER, "beyond any log")
     _require((message.snapshot is not None) == (kind is MessageKind.SNAPSHOT), "snapshot misplaced")
     if message.snapshot is not None:
@@ -207,7 +208,7 @@ def _check_content(message: Message) -> None:
 
 
 def _check_run(message: Message) -> None:
-    """Check that the entries of an append follow on each other, in index and term."""
+    """Check that an append's entries have consecutive indexes and non-decreasing terms."""
     _require(message.log_term <= message.term, "log term after the message's")
     index, term = message.index, message.log_term
     for entry_term, entry_index, _, _ in message.entries:

@@ -1,11 +1,11 @@
-"""Raft: the state machine of one member.  Calls go in, a Ready comes out; nothing else happens.
+"""The Raft state machine of one member. It takes inputs and returns a Ready, with no side effects.
 
-This is the protocol's table of contents: which message is for whom in which role, what a message of
-another term means, and what is handed out.  The duties are in files of their own.  No clock, no
-randomness but the seeded source given, no I/O, no asynchrony: the same calls give the same results.
+This module dispatches each message by role and kind, handles messages from other terms and
+assembles the output. The handlers are in separate modules. The core is deterministic: it has no
+clock, I/O or concurrency, and its only randomness comes from the seeded source that it is given.
 
-One round, as the pump does it: `take`; `ready`; what it hands out to disk; `persisted`;
-`take_committed`; apply it; `applied_to`.
+In each round the pump calls `take` and `ready`, writes the Ready to disk, calls `persisted` and
+`take_committed`, applies the entries, and calls `applied_to`.
 """
 
 from collections.abc import Callable, Collection, Mapping, Sequence
@@ -31,23 +31,25 @@ from etcdpy.consensus.state import RaftConfig, State
 
 
 class Ready(NamedTuple):
-    """What one round hands out, and what the caller owes for it.
+    """The output of one round, which the caller must persist and send.
 
-    A NamedTuple, since one is made for each batch: a frozen dataclass takes three times as long.
+    The pump does so in this order: it sends `messages` immediately; if `must_persist` is set, it
+    writes `hard_state`, `snapshot` and `entries` to disk together; only then does it send
+    `messages_after_persist`. A message's kind determines which list it is in.
 
-    The order is the pump's: `messages` at once; then `hard_state`, `snapshot` and `entries` to
-    disk, in one go, if `must_persist`; only then `messages_after_persist`, sorted by type.
+    This is a NamedTuple because one is created per batch, and a frozen dataclass is three times
+    slower.
     """
 
-    soft_state: SoftState | None  # None: as before
-    hard_state: HardState | None  # None: as on disk; to be written with what is written
-    entries: Sequence[Entry]  # to be appended, in place of what stands there
-    snapshot: SnapshotMeta | None  # to be installed, in place of the whole log
+    soft_state: SoftState | None  # None if unchanged
+    hard_state: HardState | None  # None if unchanged; otherwise include it in the next write
+    entries: Sequence[Entry]  # to append, replacing any entries at the same indexes
+    snapshot: SnapshotMeta | None  # to install, replacing the whole log
     messages: Sequence[Message]
     messages_after_persist: Sequence[Message]
-    requests: Sequence[SnapshotRequest | EntriesRequest]  # a later Batch must tell how each ended
-    # False when at most the commit index moved, and over no change of the configuration: it is
-    # known again after a restart.
+    requests: Sequence[SnapshotRequest | EntriesRequest]  # a later Batch must report each result
+    # False if only the commit index changed and it passed no configuration change. A restarted
+    # member learns the commit index again.
     must_persist: bool
 
 
@@ -55,7 +57,7 @@ Handler = Callable[[State, Message], None]
 
 
 def _ignore(state: State, message: Message) -> None:
-    """Do nothing: the message was for a role that this member no longer has."""
+    """Ignore a message that is meant for a role that this member no longer has."""
 
 
 _BY_ANYBODY: Mapping[MessageKind, Handler] = {
@@ -108,35 +110,35 @@ _FROM_LEADER = frozenset({MessageKind.APPEND, MessageKind.HEARTBEAT, MessageKind
 
 
 def _respond_to_old_term(state: State, message: Message) -> None:
-    """Tell a member of an earlier term of the present one, where it would not learn of it."""
+    """Respond to a message from an older term if the sender needs to learn the current term."""
     if message.kind in (MessageKind.APPEND, MessageKind.HEARTBEAT):
-        # A leader that was cut off while we campaigned: without an answer it would go on, and
-        # with pre-votes and check quorum neither side could get the other's agreement.
+        # The sender is a leader that was partitioned away while we campaigned. Without a response
+        # it would keep leading, and pre-vote and check-quorum would leave both sides stuck.
         state.post(MessageKind.APPEND_RESPONSE, message.sender)
     elif message.kind is MessageKind.PRE_VOTE:
         election.respond_to_vote(state, message, is_granted=False)
 
 
 class Raft:
-    """One member's core.  See the module's docstring for the order of calls."""
+    """The Raft core of one member. The module docstring gives the order of calls."""
 
     def __init__(self, config: RaftConfig, storage: Storage, random_source: RandomSource) -> None:
-        """Start as a follower with what `storage` recovered.
+        """Start as a follower with the state that `storage` recovered.
 
-        Raises: FatalError if what was recovered does not fit together.
+        Raises: FatalError if the recovered state is inconsistent.
         """
         self.state = State(config, storage, random_source)
 
-    # ---- what comes in
+    # ---- input
 
     def take(self, batch: Batch) -> None:
-        """Take all that has arrived; what is over the bounds of RaftConfig is dropped and counted.
+        """Process a batch of input. Input beyond the limits in RaftConfig is dropped and counted.
 
-        Raises: FatalError as `step`.
+        Raises: FatalError if a message shows that a Raft invariant is broken.
         """
         state = self.state
-        # Messages before ticks: after a pause the leader's heartbeats are all here, and must be
-        # heard before the clock says that there were none.
+        # Process messages before ticks. After a pause, the leader's queued heartbeats must reset
+        # the election timer before it can expire.
         for message in batch.messages:
             self.step(message)
         for member_id in batch.unreachable:
@@ -161,9 +163,9 @@ class Raft:
             election.campaign(state)
 
     def step(self, message: Message) -> None:
-        """Take one message of another member.
+        """Process one message from another member.
 
-        Raises: FatalError where it shows that a promise of Raft has been broken.
+        Raises: FatalError if the message shows that a Raft invariant is broken.
         """
         state = self.state
         if message.to != state.id or message.sender == state.id:
@@ -180,7 +182,7 @@ class Raft:
         HANDLERS[state.role][message.kind](state, message)
 
     def _reconcile_term(self, message: Message) -> bool:
-        """Deal with a message of another term; return whether it is to be handled.
+        """Handle a message whose term differs from ours; return whether to dispatch it.
 
         Source: Raft (extended), section 5.1; thesis, sections 4.2.3 and 9.6.
         """
@@ -196,28 +198,28 @@ class Raft:
             if has_leader and message.hint != election.HINT_TRANSFER:
                 return False
             if kind is MessageKind.PRE_VOTE:
-                return True  # about a term that has not begun
+                return True  # a pre-vote carries a term that has not started yet
         if kind is MessageKind.PRE_VOTE_RESPONSE and not message.is_rejected:
-            return True  # granted for the term that we asked about
+            return True  # granted for the future term that we proposed
         state.become_follower(message.term, message.sender if kind in _FROM_LEADER else 0)
         return True
 
     def compact(self, index: int) -> int:
-        """Forget entries up to and including `index`, or fewer where a member is to get the rest.
+        """Discard entries up to and including `index`, and return the last discarded index.
 
-        Return up to where they are forgotten now: see `retention`.
+        Entries that a member needs after receiving a snapshot are kept; see `retention`.
 
-        Raises: FatalError if they are not in a durable snapshot.
+        Raises: FatalError if no durable snapshot covers the entries.
         """
         log = self.state.log
         log.compact(retention.compactable_to(self.state, index))
         return log.first_index - 1
 
-    # ---- what goes out
+    # ---- output
 
     @property
     def has_ready(self) -> bool:
-        """Whether `ready` or `take_committed` would hand out anything."""
+        """Whether `ready` or `take_committed` has anything to return."""
         state = self.state
         return (
             bool(state.messages or state.messages_after_persist or state.requests)
@@ -232,9 +234,9 @@ class Raft:
         )
 
     def ready(self) -> Ready:
-        """Hand out what this round has to store and to send.
+        """Return the state to persist and the messages to send in this round.
 
-        No second call before `persisted` was called for the first if that had `must_persist`.
+        If the result has `must_persist` set, call `persisted` before calling this method again.
         """
         state = self.state
         if election.is_alone(state):
@@ -289,10 +291,10 @@ class Raft:
         state.reported_soft_state = SoftState(state.leader_id, state.role, state.is_removed)
         return state.reported_soft_state
 
-    # ---- what has been done with it
+    # ---- completion
 
     def persisted(self, ready: Ready) -> None:
-        """Note that all of `ready` is on disk: from here on this member's log and vote count."""
+        """Record that `ready` is on disk, so this member's entries and vote count for a quorum."""
         state = self.state
         if ready.snapshot is not None:
             state.log.snapshot_installed(ready.snapshot)
@@ -308,9 +310,10 @@ class Raft:
                 election.own_vote_persisted(state)
 
     def take_committed(self) -> list[Entry]:
-        """Hand out, once and in order, the next slice of committed and durable entries.
+        """Return the next committed, durable entries. Each entry is returned once, in order.
 
-        It ends before a change whose commit is not on disk; the next Ready has that persisted.
+        The result stops before a configuration change whose commit index is not on disk yet. The
+        next Ready persists that commit index.
         """
         state = self.state
         config = state.config
@@ -321,7 +324,7 @@ class Raft:
         return entries
 
     def applied_to(self, index: int, rejected: Collection[int] = ()) -> None:
-        """Note that all up to `index` is applied; changes at `rejected` have no effect."""
+        """Record that entries up to `index` are applied, ignoring the changes at `rejected`."""
         state = self.state
         state.log.applied_to(index)
         changes = state.applying_changes
@@ -331,7 +334,7 @@ class Raft:
                 membership.apply_change(state, decode_conf_change(applied.data))
 
     def take_read_states(self) -> list[ReadState]:
-        """Hand out, once, the reads whose index is known."""
+        """Return and clear the reads whose read index is known."""
         read_states = self.state.read_states
         self.state.read_states = []
         return read_states

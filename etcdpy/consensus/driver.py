@@ -1,11 +1,10 @@
-"""Driver: the asyncio loop that executes the pump's actions, and decides nothing.
+"""The asyncio driver, which executes the pump's actions and makes no protocol decisions.
 
-Of the package only it, `writer` and `recall` know asyncio.  There is no task: a batch runs in one
-callback of the loop, from all that has arrived to the write of it, which the writer has done; what
-arrives while that goes on is the next batch (group commit without a timer).  When the write has
-ended, one callback makes it visible, sends what depended on it, begins the next batch's write if
-there is one, and then applies and releases reads: the disk does not wait for that.  Where the loop
-writes by itself (see `writer`) it is all one callback.
+Only this module, `writer` and `log_reader` use asyncio. There is no task: one event loop callback
+processes a batch and starts its write. Input that arrives during the write forms the next batch
+(group commit without a timer). When the write completes, one callback makes it visible, sends the
+messages that depended on it and starts the next batch's write. It applies entries and releases
+reads last, to keep the disk busy. With inline writes (see `writer`), a single callback does it all.
 """
 
 import asyncio
@@ -44,14 +43,14 @@ from etcdpy.consensus.state import RaftConfig
 from etcdpy.consensus.status import Backlog, Status
 from etcdpy.consensus.writer import Writer, WriteTiming
 
-# What may wait to be stepped; for proposals it is RaftConfig's held_count_max and held_bytes_max.
-# Messages: peers resend what is lost.
+# Limit for queued peer messages; peers resend any that are dropped. Proposals are limited by
+# held_count_max and held_bytes_max in RaftConfig.
 MESSAGES_COUNT_MAX = 65_536
-OWN_PART = 16  # one in so many proposals may be the member's own when clients are refused
+OWN_PART = 16  # 1/16 of the proposal queue is reserved for the member's own proposals
 
 
 class Driver:
-    """One member's consensus on an asyncio loop.  All methods are for the loop's thread."""
+    """Runs Raft for one member. Call all methods from the event loop's thread."""
 
     def __init__(
         self,
@@ -68,14 +67,13 @@ class Driver:
         timing: WriteTiming | None = None,
         spare_time: SpareTime | None = None,
     ) -> None:
-        """Take the parts; nothing runs before `start`.
+        """Create the driver. Nothing runs until `start` is called.
 
-        `on_fatal` is called once; after it nothing is written, answered or sent any more.
-        `installer` may be left out only where no peer can ever send a snapshot.  `timing` says
-        which writes are for the loop itself; without one they are as `WriteTiming` finds them.
-        `spare_time` is for how long the loop was awake without need.
+        `on_fatal` is called at most once, and nothing is written or sent after that. `installer`
+        may be omitted only if no peer can send a snapshot. `timing` decides which writes run inline
+        on the event loop. `spare_time` tracks how long the loop has been busy-waiting.
 
-        Raises: FatalError if what `storage` recovered does not fit together.
+        Raises: FatalError if the state that `storage` recovered is inconsistent.
         """
         self._config = raft_config
         self._storage = storage
@@ -93,26 +91,26 @@ class Driver:
         self._loop: asyncio.AbstractEventLoop | None = None
         self._writer: Writer | None = None
         self._timer: asyncio.TimerHandle | None = None
-        self._is_scheduled = False  # a callback that will run a batch is on its way
-        self._is_over = False  # stopping, stopped or failed: no further batch begins
-        self._is_sending = False  # what was sent last has not left before the loop's next turn
+        self._is_scheduled = False  # a callback to run a batch is scheduled
+        self._is_over = False  # stopping, stopped or failed: no further batch starts
+        self._is_sending = False  # the last messages leave in the next event loop iteration
         self._has_failed = False
-        self._actions: Sequence[Action] = ()  # of the batch going on
-        self._position = 0  # of the action in `_actions` that comes next
-        self._writing: Persist | Install | None = None  # by whoever will tell its end
+        self._actions: Sequence[Action] = ()  # the current batch's actions
+        self._position = 0  # index of the next action in `_actions`
+        self._writing: Persist | Install | None = None  # the write running in the background
         self._inbox = Inbox()
         self._log_reader = LogReader(storage, raft_config.append_bytes_max, self._on_entries_read)
         self._reads = PendingReads()
-        # Counted for who asks: how many batches had so many proposals, by the bit length of their
-        # number less one; and the beats that a leader's peers got too late.
+        # Metrics: a histogram of proposals per batch, indexed by `(count - 1).bit_length()`, and
+        # the number of heartbeats that the leader sent late.
         self.batch_sizes = [0] * (BATCH_PROPOSALS_MAX.bit_length() + 1)
         self.batched_count = 0
         self.late_heartbeats_count = 0
 
-    # ---- life
+    # ---- lifecycle
 
     def start(self) -> None:
-        """Begin to run on the running loop."""
+        """Start on the running event loop."""
         assert self._loop is None
         self._loop = asyncio.get_running_loop()
         self._writer = Writer(self._loop, self._timing, self._spare_time, self._storage.flusher())
@@ -120,7 +118,7 @@ class Driver:
         self._schedule()
 
     async def stop(self) -> None:
-        """Finish what is being written, apply and answer it, then end; leaves nothing behind."""
+        """Finish the current write, apply its entries and respond, then release all resources."""
         if self._loop is None:
             return
         self._is_over = True
@@ -131,12 +129,12 @@ class Driver:
             self._writer = None
         self._reads.fail(self._refusal())
 
-    # ---- what comes in
+    # ---- input
 
     def propose(self, data: bytes, *, is_own: bool = False) -> None:
-        """Have `data` replicated; the applier gets it when it is committed, if it ever is.
+        """Propose `data`. The applier receives it if and when it is committed.
 
-        Raises: EtcdError 121 if too much waits already, 300 if the member has stopped.
+        Raises: EtcdError 121 if the queue is full, 300 if the member has stopped.
         """
         state, config, inbox = self._core.state, self._config, self._inbox
         count = len(inbox.proposals) + len(state.held)
@@ -144,8 +142,8 @@ class Driver:
         if not is_own:
             count += config.held_count_max // OWN_PART
             size_bytes += config.held_bytes_max // OWN_PART
-        # The core has the same bounds, and drops of what is taken here only what finds no room
-        # beside that which others forward in the same turn.
+        # The core has the same limits. It drops a proposal accepted here only if proposals that
+        # peers forward in the same batch use up the space.
         if count >= config.held_count_max or size_bytes > config.held_bytes_max or self._is_over:
             raise self._refusal()
         inbox.proposals.append(data)
@@ -154,9 +152,9 @@ class Driver:
             self._schedule()
 
     def propose_conf_change(self, change: ConfChange) -> None:
-        """Have a configuration change replicated, as `propose` does.
+        """Propose a configuration change. The applier receives it if and when it is committed.
 
-        Raises: EtcdError 121 if too many wait already, 300 if the member has stopped.
+        Raises: EtcdError 121 if the queue is full, 300 if the member has stopped.
         """
         count = len(self._inbox.changes) + len(self._core.state.held_changes)
         if count >= HELD_CHANGES_MAX or self._is_over:
@@ -165,14 +163,15 @@ class Driver:
         self._schedule()
 
     def read_index(self, reader: Reader) -> None:
-        """Tell `reader` an index, once a read here sees all that was acknowledged before now.
+        """Resolve `reader` with the applied index once a local read is linearizable.
 
-        That may never be: the caller bounds the wait.
-        Raises: EtcdError 121 if too much waits already, 300 if the member has stopped.
+        This may never happen, so the caller must enforce a timeout.
+
+        Raises: EtcdError 121 if too many reads are pending, 300 if the member has stopped.
         """
         if self._reads.is_full or self._is_over or self._loop is None:
             raise self._refusal()
-        # No read needs a write under way; but a disk that stands still must not look healthy.
+        # A read need not wait for the current write, but a stalled disk must not look healthy.
         if self.status.is_current and self._inbox.tick_count < self._config.election_ticks:
             reader.set_result(self.status.applied)
         else:
@@ -187,37 +186,37 @@ class Driver:
         self._schedule()
 
     def step(self, message: Message) -> None:
-        """Take a validated message of a peer; one too many is dropped, as a network would."""
+        """Queue a validated peer message, or drop it if the queue is full."""
         if len(self._inbox.messages) < MESSAGES_COUNT_MAX and not self._is_over:
             self._inbox.messages.append(message)
             self._schedule()
 
     def transfer_leadership(self, to: int) -> None:
-        """Have voter `to` lead instead of whoever does."""
+        """Request a leadership transfer to voter `to`."""
         self._inbox.transfer_to = to
         self._schedule()
 
     def campaign(self) -> None:
-        """Ask for votes without waiting for the election timeout; harmless for a leader.
+        """Start an election without waiting for the election timeout; a leader does nothing.
 
-        Members that hear of their leader ignore it: the first question is a pre-vote.
+        The election starts with a pre-vote, which members with a live leader ignore.
         """
         self._inbox.must_campaign = True
         self._schedule()
 
     def advance(self, ticks: int) -> None:
-        """Have the next so many ticks of the clock pass at once."""
+        """Advance the Raft clock by `ticks` immediately."""
         self._inbox.ticks_ahead += ticks
         self._schedule()
 
     def report_unreachable(self, member_id: int) -> None:
-        """Tell that messages to a peer may have been lost."""
+        """Report that messages to a peer may have been lost."""
         if member_id not in self._inbox.unreachable:
             self._inbox.unreachable.append(member_id)
             self._schedule()
 
     def report_snapshot(self, to: int, *, is_ok: bool) -> None:
-        """Tell how `Transport.send_snapshot` ended."""
+        """Report the result of `Transport.send_snapshot`."""
         self._inbox.snapshot_reports.append(SnapshotReport(to, is_ok))
         self._schedule()
 
@@ -226,13 +225,12 @@ class Driver:
         self._schedule()
 
     def compact(self, index: int) -> int:
-        """Forget log entries up to and including `index`, or fewer: see `Raft.compact`."""
+        """Discard log entries up to at most `index`, and return the last discarded index."""
         return self._core.compact(index)
 
     def run_in_writer(self, job: Callable[[], None]) -> "asyncio.Future[None]":
-        """Do `job` in the thread that owns the log's files, between two frames.
+        """Run `job` in the writer thread between two frames, and return a future for its result.
 
-        The future has whatever `job` raises.
         Raises: EtcdError 300 if the member has stopped.
         """
         if self._writer is None or self._is_over:
@@ -240,10 +238,10 @@ class Driver:
         return self._writer.run(job)
 
     def applied_meta(self) -> SnapshotMeta | None:
-        """Return the place of what is applied now: a snapshot of the application is at it.
+        """Return the metadata for a snapshot of the currently applied state.
 
-        None while a snapshot of the leader's is being put in the place of it.  Not to be asked
-        while it `is_entry_in_progress`.
+        Return None while a snapshot from the leader is being installed. Do not call this method
+        while `is_entry_in_progress` is true.
         """
         state = self._core.state
         if state.log.pending_snapshot is not None:
@@ -253,15 +251,15 @@ class Driver:
 
     @property
     def is_entry_in_progress(self) -> bool:
-        """Whether the application has begun with an entry and needs more turns for it.
+        """Whether an entry is partly applied and needs more event loop iterations.
 
-        Its state is at no place in the log then: no snapshot of it can end.
+        The state then matches no log index, so a snapshot cannot be completed.
         """
         return self._pump.is_entry_in_progress
 
     @property
     def backlog(self) -> Backlog:
-        """How much waits here, now."""
+        """The current lengths of the input and read queues."""
         reads = self._reads
         open_count = reads.count - reads.new_count
         return Backlog(
@@ -273,7 +271,7 @@ class Driver:
             return EtcdError(RAFT_INTERNAL, STOPPED)
         return EtcdError(TOO_MANY_REQUESTS, TOO_MANY)
 
-    # ---- the loop
+    # ---- main loop
 
     def _schedule(self) -> None:
         if not self._is_scheduled and not self._is_over and self._loop is not None:
@@ -282,8 +280,8 @@ class Driver:
 
     def _tick(self) -> None:
         assert self._loop is not None
-        # One tick however late this is, and one for all that pass while a batch is written: the
-        # silence of a loop that stood still is not the leader's.
+        # Ticks that are late or fall within one write count as a single tick, so that a stalled
+        # event loop is not mistaken for a silent leader.
         if self._inbox.tick_count and self.status.role is Role.LEADER:
             self.late_heartbeats_count += 1
         self._inbox.tick_count += 1
@@ -291,7 +289,7 @@ class Driver:
         self._schedule()
 
     def _run(self) -> None:
-        """Begin a batch, unless one is being written: then its end begins the next."""
+        """Start a batch, unless a write is running. Its completion then starts the next batch."""
         self._is_scheduled = False
         if self._is_over or self._pump.is_persisting:
             return
@@ -308,7 +306,7 @@ class Driver:
         self._execute()
 
     def _execute(self) -> None:
-        """Do the actions in order, up to one that has to be waited for."""
+        """Execute the actions in order, stopping at the first one that must be waited for."""
         self._is_sending = False
         actions = self._actions
         while self._position < len(actions):
@@ -326,9 +324,9 @@ class Driver:
             self._schedule()
 
     def _persisted(self) -> None:
-        """Do what the end of a batch's write allows, the next batch's write first."""
+        """Run the actions that waited for the write, starting the next batch's write first."""
         pump = self._pump
-        # An entry that is under way goes on in another turn: then nothing is begun in this one.
+        # A partly applied entry continues in a later iteration, so no batch may start in this one.
         must_apply = not self._inbox.proposals or self._is_over or pump.is_entry_in_progress
         actions = pump.persisted(must_apply=must_apply)
         if must_apply:
@@ -356,10 +354,7 @@ class Driver:
             self._on_soft_state(action)
 
     def _write(self, action: Persist | Install) -> bool:
-        """Write, or have it written; return whether to go on with what follows.
-
-        What is still being written then is `_writing`.
-        """
+        """Write inline or start a background write; return whether to run the next action now."""
         assert self._loop is not None
         assert self._writer is not None
         if isinstance(action, Install):
@@ -372,7 +367,7 @@ class Driver:
             self._writing = action
             self._write_beside(action)
             return True
-        if self._is_sending:  # first let it leave: the peers' disks work while this one's does
+        if self._is_sending:  # flush the messages first, so that peers write in parallel
             self._position -= 1
             self._loop.call_soon(self._guard, self._execute)
             return False
@@ -381,7 +376,7 @@ class Driver:
         return True
 
     def _write_beside(self, action: Persist) -> None:
-        """Have it written, and its end told, while the loop goes on."""
+        """Start a background write that calls back on completion."""
         writer, storage = self._writer, self._storage
         assert writer is not None
         if writer.may_flush() and writer.flush(
@@ -399,7 +394,7 @@ class Driver:
         self._go_on()
 
     def _written(self, error: Exception | None) -> None:
-        """Go on after the thread has written, or end here and now if it could not."""
+        """Continue after the writer thread has finished, or fail the member if the write failed."""
         if error is not None:
             self._fail(error)
         else:
@@ -415,15 +410,15 @@ class Driver:
             self._installer.stabilise(*written)
         self._execute()
 
-    # ---- the end
+    # ---- failure
 
     def _guard(self, part: Callable[[], None]) -> None:
-        """Run a part of a batch; whatever it raises ends the member."""
-        if self._has_failed:  # while this was on its way
+        """Run part of a batch, treating any exception as fatal for the member."""
+        if self._has_failed:  # failed after this callback was scheduled
             return
         try:
             part()
-        except Exception as error:  # an edge: half a batch can't be taken back
+        except Exception as error:  # a half-processed batch cannot be rolled back
             self._fail(error)
 
     def _fail(self, error: Exception) -> None:

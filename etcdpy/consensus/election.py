@@ -1,12 +1,14 @@
-"""Election: when to campaign, whom to vote for, when to give up leading, whom to hand it to.
+"""Leader election: campaigning, voting, stepping down and leadership transfer.
 
-Terms and roles change here and nowhere else (but for hearing of a newer term or of a leader, which
-core and replication do with `State.become_follower`).
+Terms and roles change only here, except that `core` and `replication` call `State.become_follower`
+when they learn of a higher term or a leader.
 
-Three things go beyond the paper's Figure 2.  A member asks in a pre-vote whether it could win
-before it begins a term, so that one that comes back from a partition deposes nobody.  A leader
-that has not heard of a quorum for an election timeout steps down.  A member that has heard of
-its leader within an election timeout ignores who wants a vote, unless the leader sent it.
+Three mechanisms go beyond Figure 2 of the paper. Pre-vote: a member checks that it could win before
+it starts a term, so that it does not depose the leader when it returns from a partition. Check
+quorum: a leader steps down if it has not heard from a quorum for an election timeout. Leader
+stickiness: a member that has heard from its leader within an election timeout ignores vote
+requests, unless they are part of a leadership transfer.
+
 Source: Raft (thesis), sections 4.2.3, 6.2, 9.6, 3.10.
 """
 
@@ -15,20 +17,20 @@ from etcdpy.consensus.messages import EntryKind, Message, MessageKind, Role
 from etcdpy.consensus.quorum import VoteResult, majority, vote_result
 from etcdpy.consensus.state import State
 
-# Message.hint of a vote request: the candidate acts for the leader, who wants to be succeeded.
+# Message.hint of a vote request that is part of a leadership transfer.
 HINT_TRANSFER = 1
 
 
 def timeout_ticks(state: State) -> int:
-    """Return how long a member waits for a leader before it campaigns.
+    """Return how many ticks a member waits for a leader before it campaigns.
 
-    That is `--election-timeout` and up to as much again, so that two seldom do it at once.
+    The wait is randomized between one and two times `--election-timeout`, to make split votes rare.
     """
     return state.config.election_ticks + state.jitter_ticks
 
 
 def tick(state: State) -> None:
-    """Let one tick of the clock pass."""
+    """Advance the election and heartbeat timers by one tick."""
     if state.is_leader:
         _tick_leader(state)
         return
@@ -45,7 +47,7 @@ def _tick_leader(state: State) -> None:
     if state.transfer_to:
         state.transfer_elapsed += 1
         if state.transfer_elapsed >= state.config.election_ticks:
-            state.transfer_to = 0  # the other is too slow: take proposals again
+            state.transfer_to = 0  # the transfer timed out: accept proposals again
     if state.election_elapsed >= state.config.election_ticks:
         state.election_elapsed = 0
         _check_quorum(state)
@@ -55,20 +57,20 @@ def _tick_leader(state: State) -> None:
 
 
 def _check_quorum(state: State) -> None:
-    """Step down unless a quorum of voters was heard of since the last check."""
+    """Step down unless a quorum of voters has been active since the last check."""
     active = 0
     for member_id, progress in state.progress.items():
         if member_id in state.voters:
             active += member_id == state.id or progress.is_recent_active
         retention.note_check(progress)
         progress.is_recent_active = False
-    # One that is no voter any more has led on, taking nothing new, to tell the others so.
+    # A leader that is no longer a voter stayed on only to announce the commit of that change.
     if active < majority(len(state.voters)) or not state.is_voter:
         state.become_follower(state.term, 0)
 
 
 def may_campaign(state: State) -> bool:
-    """Whether this member may try to become leader."""
+    """Return whether this member is eligible to campaign."""
     return (
         state.is_voter
         and not state.is_leader
@@ -78,12 +80,12 @@ def may_campaign(state: State) -> bool:
 
 
 def is_alone(state: State) -> bool:
-    """Whether this member should campaign at once, because there is nobody to wait for."""
+    """Return whether this member is the only voter and should campaign immediately."""
     return state.is_sole_voter and state.role is Role.FOLLOWER and may_campaign(state)
 
 
 def campaign(state: State, *, is_transfer: bool = False) -> None:
-    """Ask for votes, first for the promise of them unless the leader wants this campaign."""
+    """Start an election. Pre-vote is skipped for a leadership transfer and for a sole voter."""
     if not may_campaign(state):
         return
     state.counters.elections_started += 1
@@ -98,14 +100,14 @@ def _become_pre_candidate(state: State) -> None:
     state.leader_id = 0
     state.votes.clear()
     _request_votes(state, MessageKind.PRE_VOTE, state.term + 1, hint=0)
-    state.votes[state.id] = True  # a pre-vote promises nothing, so nothing has to be on disk
+    state.votes[state.id] = True  # a pre-vote is not binding, so it need not be persisted
 
 
 def _become_candidate(state: State, *, is_transfer: bool = False) -> None:
     state.reset(state.term + 1)
     state.role = Role.CANDIDATE
     state.vote = state.id
-    # The own vote counts when it is on disk: see `own_vote_persisted`.
+    # The candidate's own vote counts once it is on disk; see `own_vote_persisted`.
     hint = HINT_TRANSFER if is_transfer else 0
     _request_votes(state, MessageKind.VOTE, state.term, hint)
 
@@ -125,7 +127,7 @@ def own_vote_persisted(state: State) -> None:
 
 
 def on_vote_request(state: State, message: Message) -> None:
-    """Grant or refuse a vote or a pre-vote.
+    """Grant or reject a vote or pre-vote request.
 
     Source: Raft (extended), sections 5.2 and 5.4.1.
     """
@@ -143,12 +145,12 @@ def on_vote_request(state: State, message: Message) -> None:
 
 
 def respond_to_vote(state: State, request: Message, *, is_granted: bool) -> None:
-    """Answer for or against, and say what is committed: see `learn_commit`."""
+    """Respond to a vote request, including our commit index for `learn_commit`."""
     is_pre_vote = request.kind is MessageKind.PRE_VOTE
     state.post(
         MessageKind.PRE_VOTE_RESPONSE if is_pre_vote else MessageKind.VOTE_RESPONSE,
         request.sender,
-        # A pre-vote is granted for the term asked about, and refused in our own.
+        # A granted pre-vote carries the requested term, and a rejection carries ours.
         term=request.term if is_granted else state.term,
         log_term=state.log.term(state.log.commit),
         commit=state.log.commit,
@@ -160,7 +162,7 @@ def on_vote_response(state: State, message: Message) -> None:
     """Count another member's vote or pre-vote."""
     is_pre_vote = message.kind is MessageKind.PRE_VOTE_RESPONSE
     if is_pre_vote and not message.is_rejected and message.term != state.term + 1:
-        return  # granted to a campaign of an earlier term
+        return  # granted for an earlier campaign
     state.votes.setdefault(message.sender, not message.is_rejected)
     learn_commit(state, message)
     if state.role in (Role.PRE_CANDIDATE, Role.CANDIDATE):
@@ -168,12 +170,13 @@ def on_vote_response(state: State, message: Message) -> None:
 
 
 def learn_commit(state: State, message: Message) -> None:
-    """Commit what a vote says is committed, if this log holds that very entry.
+    """Adopt the commit index in a vote response if our log has the same entry at that index.
 
-    Without it members can wait for each other for ever.  One that was removed, and so does not
-    campaign, has the longer log and refuses its vote to another, who needs that vote only because
-    it has not heard that the removal is committed.  Or the one with the longest log restarts, has
-    forgotten that it is committed, and needs the votes of members that have long been removed.
+    This prevents two deadlocks. In the first, a removed member has the longer log. It does not
+    campaign, but it rejects a candidate that needs its vote only because the candidate does not
+    know that the removal is committed. In the second, the member with the longest log restarts with
+    a stale commit index, and so needs the votes of members that were removed long ago.
+
     Source: Log Matching, Raft (extended), section 5.3; raft-rs does the same.
     """
     log = state.log
@@ -182,14 +185,14 @@ def learn_commit(state: State, message: Message) -> None:
     log.commit_to(message.commit)
     is_campaigning = state.role in (Role.PRE_CANDIDATE, Role.CANDIDATE)
     if is_campaigning and membership.has_unapplied_change(state):
-        # What was begun by a configuration that is over must not be won by it.
+        # A campaign must not be won under an outdated configuration.
         state.become_follower(state.term, 0)
 
 
 def _count_votes(state: State) -> None:
     result = vote_result(state.voters, state.votes)
     if result is VoteResult.LOST:
-        # Of a lost campaign nothing is learnt but that somebody else should try.
+        # The campaign is lost, so let another member try.
         state.become_follower(state.term, 0)
     elif result is VoteResult.WON and state.role is Role.PRE_CANDIDATE:
         _become_candidate(state)
@@ -198,7 +201,7 @@ def _count_votes(state: State) -> None:
 
 
 def _become_leader(state: State) -> None:
-    """Lead: begin the term with an empty entry, since only own-term entries can be committed."""
+    """Become leader and append an empty entry: a leader commits only entries of its own term."""
     state.reset(state.term)
     state.role = Role.LEADER
     state.leader_id = state.id
@@ -208,7 +211,7 @@ def _become_leader(state: State) -> None:
 
 
 def transfer_leadership(state: State, to: int) -> None:
-    """As leader, hand leadership to voter `to`; as follower, ask the leader to."""
+    """Transfer leadership to voter `to`. A follower forwards the request to the leader."""
     if not state.is_leader:
         if state.leader_id:
             state.post(MessageKind.TRANSFER, state.leader_id, index=to)
@@ -225,10 +228,10 @@ def transfer_leadership(state: State, to: int) -> None:
 
 
 def on_transfer(state: State, message: Message) -> None:
-    """As the leader that it is addressed to, hand leadership over as a member asks."""
+    """Handle another member's request for a leadership transfer, as leader."""
     transfer_leadership(state, message.index)
 
 
 def on_timeout_now(state: State, message: Message) -> None:
-    """Campaign at once: the leader wants to be succeeded."""
+    """Campaign immediately, because the leader is transferring leadership to this member."""
     campaign(state, is_transfer=True)

@@ -1,7 +1,6 @@
-"""Inbox: what has arrived for the next batch.
+"""The queue of input for the next batch.
 
-It is plain data: the driver's methods fill it at any time, and the loop's next batch takes it
-whole.
+The inbox is plain data. The driver's methods add to it at any time, and each batch drains it.
 """
 
 from collections.abc import Sequence
@@ -9,19 +8,19 @@ from typing import NamedTuple
 
 from etcdpy.consensus.messages import ConfChange, Entry, Message
 
-# One frame's proposals: as many as are applied in one slice, so that applying keeps up.
+# Limit for proposals per frame. It equals the number applied at a time, so applying keeps up.
 BATCH_PROPOSALS_MAX = 1_024
 
 
 class SnapshotReport(NamedTuple):
-    """How the sending of a snapshot to `to` ended."""
+    """The result of sending a snapshot to member `to`."""
 
     to: int
     is_ok: bool
 
 
 class EntriesRead(NamedTuple):
-    """What was read for `to` from `low` on, nothing if it could not be read."""
+    """Entries read from disk for member `to`, starting at `low`; empty if the read failed."""
 
     to: int
     low: int
@@ -29,14 +28,14 @@ class EntriesRead(NamedTuple):
 
 
 class Batch(NamedTuple):
-    """All that has arrived since the last batch."""
+    """The input that has arrived since the last batch."""
 
     messages: Sequence[Message] = ()
     tick_count: int = 0
     proposals: Sequence[bytes] = ()
     changes: Sequence[ConfChange] = ()
-    reads: Sequence[int] = ()  # tokens; a ReadState will tell at which index each is current
-    transfer_to: int = 0  # 0: no transfer is asked for
+    reads: Sequence[int] = ()  # tokens; each gets a ReadState with its read index
+    transfer_to: int = 0  # 0 if no leadership transfer is requested
     unreachable: Sequence[int] = ()  # members to which messages may have been lost
     snapshot_reports: Sequence[SnapshotReport] = ()
     must_campaign: bool = False
@@ -44,7 +43,7 @@ class Batch(NamedTuple):
 
 
 class Inbox:
-    """Filled field by field, emptied by `take`.  Its bounds are those of who fills it."""
+    """Input for the next batch. The driver fills the fields and enforces their limits."""
 
     def __init__(self) -> None:
         self.proposals: list[bytes] = []
@@ -52,7 +51,7 @@ class Inbox:
         self._clear()
 
     def _clear(self) -> None:
-        """Forget all but proposals."""
+        """Clear everything except the proposals."""
         self.messages: list[Message] = []
         self.tick_count = 0  # more than one only while a batch is being written
         self.ticks_ahead = 0
@@ -65,7 +64,7 @@ class Inbox:
 
     @property
     def has_input(self) -> bool:
-        """Whether anything has come."""
+        """Whether any input is queued."""
         if self.messages or self.proposals or self.changes or self.snapshot_reports:
             return True
         if self.transfer_to or self.unreachable or self.entries_read:
@@ -73,7 +72,7 @@ class Inbox:
         return self.must_campaign or self.tick_count > 0 or self.ticks_ahead > 0
 
     def take(self, read_tokens: Sequence[int]) -> Batch:
-        """Return all that has come, of proposals as many as one batch may have."""
+        """Remove and return the queued input, with at most BATCH_PROPOSALS_MAX proposals."""
         proposals = self.proposals
         batch = Batch(
             self.messages,

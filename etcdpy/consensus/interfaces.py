@@ -1,7 +1,7 @@
-"""What consensus needs of others: a Storage, an Applier, a Transport, a source of randomness.
+"""The interfaces that consensus depends on: storage, applier, transport and randomness.
 
-Declared by the consumer; `store.storage`, `peers.transport` and the member fulfil them by shape
-and import nothing from here but values.
+They are structural protocols. `store.storage`, `peers.transport` and the member implement them
+without subclassing, and import only value types from this package.
 """
 
 from collections.abc import Callable, Collection, Sequence
@@ -11,54 +11,56 @@ from etcdpy.consensus.messages import Entry, HardState, Message, SnapshotMeta, S
 
 
 class RandomSource(Protocol):
-    """Seeded randomness from outside, `random.Random` by shape."""
+    """A seeded source of randomness, such as `random.Random`."""
 
     def randrange(self, stop: int, /) -> int:
-        """Return a number of [0, stop)."""
+        """Return a random integer in [0, stop)."""
 
 
 class Flusher(Protocol):
-    """Makes files durable beside this process, one at a time, without keeping anybody waiting."""
+    """Syncs files to disk asynchronously, one at a time."""
 
     def fileno(self) -> int:
-        """Return a descriptor that can be read once what was begun has ended."""
+        """Return a file descriptor that becomes readable when the sync has finished."""
 
     def begin(self, handle: int) -> None:
-        """Begin; raises OSError when refused, and then nothing was begun."""
+        """Start syncing a file. Raises: OSError if the sync could not be started."""
 
     def end(self) -> None:
-        """Take the end of what was begun; raises OSError if it is not durable."""
+        """Collect the result of the finished sync. Raises: OSError if the sync failed."""
 
     def wait(self, handle: int) -> None:
-        """Do the same, blocking."""
+        """Sync a file synchronously, blocking until it is durable."""
 
     def close(self) -> None:
-        """Wait for what was begun, and forget it."""
+        """Wait for any running sync, discard its result and release the flusher."""
 
 
 class Storage(Protocol):
-    """The log and the hard state: an in-memory view to read, a durable copy to write.
+    """The log and the hard state, with an in-memory view for reads and a durable copy on disk.
 
-    Invariants: indexes are contiguous; `first_index() == compacted_index + 1`;
-    `last_index() >= compacted_index`.  The view changes only by `stabilise`, `compact` and
-    `applied_to`, all called on the loop; `write`, `begin_write` and `end_write` touch no view, and
-    never run at the same time.
+    Invariants: indexes are contiguous; `first_index() == compacted_index + 1`; `last_index() >=
+    compacted_index`. Only `stabilise`, `compact` and `applied_to` change the view, and they run on
+    the event loop. `write`, `begin_write` and `end_write` do not touch the view and never run
+    concurrently.
 
-    Old entries may be on disk alone.  Their terms are known all the same; who wants them for
-    others has `reader` read them.  All of them are committed, so they never change.
+    Old entries may be only on disk. Their terms stay in memory, and `reader` loads the entries when
+    a peer needs them. They are all committed, so they never change.
     """
 
     def initial_state(self) -> tuple[HardState, SnapshotMeta]:
-        """Return what recovery found: the hard state and the snapshot that the log follows."""
+        """Return the recovered hard state and the metadata of the snapshot that precedes the
+        log.
+        """
 
     def first_index(self) -> int:
         """Return the index of the first entry that can be read."""
 
     def first_in_memory(self) -> int:
-        """Return the index from which on entries are in memory; those before are on disk alone."""
+        """Return the index of the first entry in memory. Earlier entries are only on disk."""
 
     def last_index(self) -> int:
-        """Return the index of the last durable entry, the snapshot's if there is none."""
+        """Return the index of the last durable entry, or of the snapshot if the log is empty."""
 
     def term(self, index: int) -> int:
         """Return the term at `index`, from `first_index() - 1` to `last_index()`.
@@ -67,107 +69,114 @@ class Storage(Protocol):
         """
 
     def entries(self, low: int, high: int, bytes_max: int) -> list[Entry]:
-        """Return entries of [low, high), at least one, then no more than fit `bytes_max`.
+        """Return the entries in [low, high) that fit in `bytes_max`, but at least one.
 
-        Where they are not in memory it reads them, blocking: that is for what a restart applies.
-        Raises: LookupError if `low` is compacted or `high` is past the end; FatalError if they
-            can't be read.
+        Entries that are not in memory are read from disk, which blocks. Only the replay after a
+        restart relies on that.
+
+        Raises: LookupError if `low` is compacted or `high` is past the end; FatalError if the
+            entries cannot be read.
         """
 
     def reader(self, low: int, high: int, bytes_max: int) -> Callable[[], list[Entry]]:
-        """Return what reads, in any thread, entries of [low, high) that are on disk alone.
+        """Return a function that reads entries in [low, high) from disk, in any thread.
 
-        At least one, and no more than fit `bytes_max`.  It raises FatalError if it can't.
+        The function returns the entries that fit in `bytes_max`, but at least one. It raises
+        FatalError if the read fails.
+
         Raises: LookupError if `low` is compacted or in memory.
         """
 
     def snapshot_meta(self) -> SnapshotMeta:
-        """Return the newest durable snapshot's place, the empty one if there is none."""
+        """Return the metadata of the newest durable snapshot, or empty metadata if there is
+        none.
+        """
 
     def write(self, hard_state: HardState | None, entries: Sequence[Entry]) -> None:
-        """Write one frame and fsync it.  Blocking.  Entries may replace a conflicting tail.
+        """Write one frame and fsync it. Blocking. The entries may replace a conflicting tail.
 
-        Raises: FatalError if the disk refused; the member must stop.
+        Raises: FatalError on a disk error; the member must stop.
         """
 
     def flusher(self) -> Flusher | None:
-        """Return a new one for what `begin_write` returns, None where there is only `write`."""
+        """Return a new flusher for use with `begin_write`, or None if only `write` is supported."""
 
     def begin_write(self, hard_state: HardState | None, entries: Sequence[Entry]) -> int | None:
-        """Write the frame, and return the handle that is to be made durable before `end_write`.
+        """Write a frame, and return the file handle to sync before calling `end_write`.
 
-        None, and nothing written, if it takes more than that: then it is for `write`.
-        Raises: FatalError if the disk refused; the member must stop.
+        Return None without writing if the frame needs more than a single write. Use `write` then.
+
+        Raises: FatalError on a disk error; the member must stop.
         """
 
     def end_write(self, error: OSError | None) -> None:
-        """Take note of how making it durable ended.  Raises: FatalError if the disk refused."""
+        """Record the result of the sync after `begin_write`. Raises: FatalError if it failed."""
 
     def stabilise(self, hard_state: HardState | None, entries: Sequence[Entry]) -> None:
-        """Make what has become durable visible to readers."""
+        """Add a hard state and entries that are now durable to the in-memory view."""
 
     def applied_to(self, index: int) -> None:
-        """Take note that entries up to and including `index` need not stay in memory."""
+        """Allow entries up to and including `index` to be evicted from memory."""
 
     def compact(self, index: int) -> None:
-        """Forget entries up to and including `index` from the view."""
+        """Discard entries up to and including `index` from the view."""
 
 
 class SnapshotInstaller(Protocol):
-    """Puts a snapshot that the leader sent, and that lies verified beside, in the log's place.
+    """Replaces the log with a snapshot that was received from the leader and verified.
 
-    Apart from Storage because it concerns the application too: the member fulfils it over its
-    store and its tree.  A member that never has peers needs none.
+    This is separate from Storage because it also replaces the application's state. A member that
+    never has peers does not need an installer.
     """
 
     def write(self, hard_state: HardState, meta: SnapshotMeta) -> None:
-        """Make the received snapshot at `meta` the newest durable one.  Blocking.
+        """Make the received snapshot at `meta` the newest durable snapshot. Blocking.
 
-        After it a restart begins with this snapshot, this hard state and an empty log; a crash
-        inside it leaves that or what was before.  Runs in the thread that owns the files.
+        Afterwards a restart begins with this snapshot, this hard state and an empty log. The change
+        is atomic with respect to crashes. It runs in the writer thread.
 
-        Raises: FatalError if the disk refused; the member must stop.
+        Raises: FatalError on a disk error; the member must stop.
         """
 
     def stabilise(self, hard_state: HardState, meta: SnapshotMeta) -> None:
-        """Make it visible: the storage's view is empty after `meta`, the tree is the snapshot's."""
+        """Reset the storage's view to start after `meta`, and switch to the snapshot's state."""
 
 
 class Applied(NamedTuple):
-    """How far an Applier has come."""
+    """The result of `Applier.apply`."""
 
     index: int  # type: ignore[assignment]  # of the last entry that is done, the one before the first if none is
-    rejected: Collection[int] = ()  # configuration changes without effect, by index
+    rejected: Collection[int] = ()  # indexes of configuration changes that had no effect
 
 
 class Applier(Protocol):
-    """What the driver hands results to, on the loop, in log order, each exactly once."""
+    """Receives each committed entry exactly once, in log order, on the event loop."""
 
     def apply(self, entries: Sequence[Entry]) -> Applied:
-        """Apply committed entries, in order, as far as one turn of the loop has time for.
+        """Apply committed entries in order, as many as fit in one event loop iteration.
 
-        If that ends in the midst of an entry, that one comes again in a later turn, first of all.
-        Every member must refuse the same configuration changes.
+        An entry that is only partly applied is passed again as the first entry of a later call. All
+        members must reject the same configuration changes.
         """
 
 
 class Transport(Protocol):
-    """The way to the other members.  Delivery is not promised, order neither."""
+    """Sends messages to peers, with no guarantee of delivery or order."""
 
     def send(self, messages: Sequence[Message]) -> None:
-        """Take `messages`, each with its `to`, and return at once; what can't be sent is lost."""
+        """Send each message to its `to` member without blocking. Messages may be dropped."""
 
     def send_snapshot(self, request: SnapshotRequest) -> None:
-        """Begin to stream a durable snapshot to `request.to`, and return at once.
+        """Start streaming a durable snapshot to `request.to`, and return immediately.
 
-        It is the one at `request.message.snapshot`, or a newer one with the message changed to
-        its place.  The receiver verifies all bytes and then steps the message.  The driver must
-        be told how it ended, whatever happens: `Driver.report_snapshot`.
+        The snapshot is the one in `request.message.snapshot`, or a newer one with the message
+        updated to match. The receiver verifies all the data and then steps the message. The
+        transport must always report the result through `Driver.report_snapshot`.
         """
 
 
 class RaftStatus(Protocol):
-    """Where a member stands now: what peers and services read of `status.Status`."""
+    """The part of `status.Status` that the peer transport and the API services read."""
 
     @property
     def term(self) -> int:
@@ -175,7 +184,7 @@ class RaftStatus(Protocol):
 
     @property
     def leader_id(self) -> int:
-        """Who leads, 0 when that is not known."""
+        """The leader's member ID, or 0 if the leader is unknown."""
 
     @property
     def last_index(self) -> int:
@@ -187,8 +196,8 @@ class RaftStatus(Protocol):
 
     @property
     def applied(self) -> int:
-        """The last index that is applied."""
+        """The last applied index."""
 
     @property
     def has_applied_term_start(self) -> bool:
-        """Whether this member leads and has applied its term's first entry, and so all before."""
+        """Whether this member is the leader and has applied the first entry of its term."""

@@ -1,9 +1,9 @@
-"""RaftLog: the whole log as the core sees it, the durable part and what is not yet on disk.
+"""The Raft log as the core sees it: the durable entries plus those not yet on disk.
 
-Off-by-one errors live here and nowhere else.  The durable part is read through Storage, whose view
-changes only when a write has returned; what is newer, or replaces a part of it, is the unstable
-tail and hides it.  Of the durable part the oldest entries may be on disk alone: their terms are
-known, they themselves have to be read.
+This module contains all the index arithmetic. Durable entries are read through Storage, whose view
+changes only after a write has completed. Newer entries form the unstable tail, which hides any
+durable entries that it replaces. The oldest durable entries may be only on disk, with just their
+terms in memory.
 
     compacted | first_index ... durable | offset ... last_index
               |      Storage's view     |     unstable tail
@@ -18,11 +18,11 @@ from etcdpy.consensus.messages import Entry, HardState, SnapshotMeta, size_of
 
 
 class RaftLog:
-    """Entries from the last compaction to the newest, with commit and applied.
+    """The entries since the last compaction, with the commit and applied indexes.
 
     Invariants: `unstable` has no gaps and begins at `offset`; `offset - 1` is the last durable
-    index; `applied <= applying <= min(commit, offset - 1)` unless a snapshot is pending;
-    `commit <= last_index`; an entry at or before `commit` is never replaced.
+    index; `applied <= applying <= min(commit, offset - 1)` unless a snapshot is pending; `commit <=
+    last_index`; an entry at or before `commit` is never replaced.
     """
 
     __slots__ = (
@@ -36,12 +36,12 @@ class RaftLog:
     )
 
     def __init__(self, storage: Storage, hard_state: HardState, meta: SnapshotMeta) -> None:
-        """Take the log as recovery left it; what follows the snapshot is applied again.
+        """Start from the recovered log. The entries after the snapshot will be applied again.
 
-        Raises: FatalError if hard state, snapshot and log do not belong together.
+        Raises: FatalError if the hard state, snapshot and log are inconsistent.
         """
         last_index = storage.last_index()
-        # The commit index may be written late, the snapshot that followed it was not.
+        # The commit index on disk may lag behind the snapshot, which covers only committed entries.
         commit = max(hard_state.commit, meta.index)
         if commit > last_index or storage.first_index() > meta.index + 1:
             raise FatalError(
@@ -65,7 +65,7 @@ class RaftLog:
 
     @property
     def first_in_memory(self) -> int:
-        """The first index whose entry is in memory; those before it are on disk alone."""
+        """The index of the first entry in memory. Earlier entries are only on disk."""
         if self.pending_snapshot is not None:
             return self.pending_snapshot.index + 1
         return self.storage.first_in_memory()
@@ -109,7 +109,7 @@ class RaftLog:
             return None
 
     def entries(self, low: int, high: int, bytes_max: int) -> list[Entry]:
-        """Return entries of [low, high), at least one, then no more than fit `bytes_max`.
+        """Return the entries in [low, high) that fit in `bytes_max`, but at least one.
 
         Raises: LookupError if `low` is compacted or `high` is past the end.
         """
@@ -124,17 +124,17 @@ class RaftLog:
         return _fitting(stable + self.unstable[: high - offset], bytes_max)
 
     def is_up_to_date(self, index: int, term: int) -> bool:
-        """Return whether a log that ends with (`index`, `term`) is as new as this one.
+        """Return whether a log ending at (`index`, `term`) is at least as up to date as this one.
 
         Source: Raft (extended), section 5.4.1.
         """
         return (term, index) >= (self.last_term, self.last_index)
 
     def find_conflict_by_term(self, index: int, term: int) -> tuple[int, int]:
-        """Return index and term of the last place up to `index` whose term is not after `term`.
+        """Return the index and term of the last entry up to `index` with a term of at most `term`.
 
-        Neither log can agree with the other behind it, so a whole term is skipped at once.  The
-        term is 0 where the place is compacted.
+        The two logs cannot match after that entry, so a whole term is skipped at once. The returned
+        term is 0 if the entry is compacted.
         """
         index = min(index, self.last_index)
         while True:
@@ -144,7 +144,7 @@ class RaftLog:
             index -= 1
 
     def append(self, entries: Sequence[Entry]) -> None:
-        """Put `entries` after the place before the first, in place of what may stand there.
+        """Append `entries`, replacing any existing entries from their first index onward.
 
         Raises: FatalError if that would replace a committed entry.
         """
@@ -161,11 +161,11 @@ class RaftLog:
         self.unstable.extend(entries)
 
     def maybe_append(self, index: int, term: int, entries: Sequence[Entry]) -> int | None:
-        """Append what is new of `entries` if the entry before them is (`index`, `term`).
+        """Append the new ones among `entries` if the preceding entry is (`index`, `term`).
 
-        Return the index of the last of them, None if the entry before is another one.
+        Return the index of the last of `entries`, or None if the preceding entry does not match.
+
         Source: Raft (extended), Figure 2, AppendEntries, receiver 2 to 4.
-
         Raises: FatalError if that would replace a committed entry.
         """
         if self.find_term(index) != term:
@@ -181,9 +181,9 @@ class RaftLog:
         return index + len(entries)
 
     def commit_to(self, index: int) -> bool:
-        """Move the commit index up to `index`, never back; return whether it moved.
+        """Advance the commit index to `index` if that is higher; return whether it changed.
 
-        Raises: FatalError past the end of the log: entries that we acknowledged are gone.
+        Raises: FatalError if `index` is past the end of the log: acknowledged entries were lost.
         """
         if index <= self.commit:
             return False
@@ -198,20 +198,20 @@ class RaftLog:
         return True
 
     def persisted(self, index: int, term: int) -> None:
-        """Note that the log up to `index` is on disk, if the entry there is still of `term`."""
+        """Mark the log up to `index` as durable, provided that entry still has term `term`."""
         position = index - self.offset
         if not 0 <= position < len(self.unstable) or self.unstable[position].term != term:
-            return  # replaced since it was handed out; what replaced it is not on disk
+            return  # the entry was replaced during the write, and its replacement is not on disk
         del self.unstable[: position + 1]
         self.offset = index + 1
 
     @property
     def has_committed(self) -> bool:
-        """Whether something can be handed out to be applied."""
+        """Whether there are committed, durable entries to apply."""
         return self.applying < min(self.commit, self.offset - 1) and self.pending_snapshot is None
 
     def take_committed(self, count_max: int, bytes_max: int) -> list[Entry]:
-        """Hand out, once, the next committed and durable entries to be applied."""
+        """Return the next committed, durable entries and mark them as being applied."""
         if not self.has_committed:
             return []
         low = self.applying + 1
@@ -221,18 +221,18 @@ class RaftLog:
         return entries
 
     def give_back(self, index: int) -> None:
-        """Undo the handing out of the entry at `index` and of all after it."""
+        """Undo `take_committed` for the entry at `index` and all later entries."""
         assert self.applied < index <= self.applying
         self.applying = index - 1
 
     def applied_to(self, index: int) -> None:
-        """Note that everything up to `index` has been applied."""
+        """Record that all entries up to `index` have been applied."""
         assert self.applied <= index <= self.applying
         self.applied = index
         self.storage.applied_to(index)
 
     def restore(self, meta: SnapshotMeta) -> None:
-        """Replace the whole log by the snapshot at `meta`, which is still to be installed."""
+        """Replace the whole log with the snapshot at `meta`, pending its installation."""
         assert meta.index > self.commit
         self.pending_snapshot = meta
         self.commit = meta.index
@@ -240,16 +240,16 @@ class RaftLog:
         self.unstable = []
 
     def snapshot_installed(self, meta: SnapshotMeta) -> None:
-        """Note that the snapshot at `meta` is on disk and is what has been applied."""
+        """Record that the snapshot at `meta` is on disk and has replaced the applied state."""
         if self.pending_snapshot == meta:
             self.pending_snapshot = None
         self.applying = meta.index
         self.applied = meta.index
 
     def compact(self, index: int) -> None:
-        """Forget entries up to and including `index`.
+        """Discard entries up to and including `index`.
 
-        Raises: FatalError if they are not in a durable snapshot: they would be lost.
+        Raises: FatalError if no durable snapshot covers them, because they would be lost.
         """
         durable = self.storage.snapshot_meta().index
         if index > durable or index > self.applied:
@@ -261,7 +261,7 @@ class RaftLog:
 
 
 def _fitting(entries: list[Entry], bytes_max: int) -> list[Entry]:
-    """Return the first of `entries`, then as many as fit `bytes_max`."""
+    """Return the longest prefix of `entries` that fits in `bytes_max`, but at least one entry."""
     if size_of(entries) <= bytes_max:
         return entries
     size_bytes = 0

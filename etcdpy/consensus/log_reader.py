@@ -1,7 +1,7 @@
-"""Recall: reads in a thread what members far behind need of the log and memory has no more.
+"""Reads log entries from disk in a thread, for lagging members whose entries were evicted.
 
-Apart from `writer`, whose thread owns the files that are written: a disk that is slow to read must
-not keep writes waiting.  There is one read at a time for each member, as large as one append.
+This does not use the writer thread, so that slow reads cannot delay writes. Each member has at most
+one read at a time, limited to the size of one append.
 """
 
 import asyncio
@@ -15,7 +15,7 @@ from etcdpy.consensus.messages import EntriesRequest, Entry
 
 
 class LogReader:
-    """Begins reads on the running loop, and tells `on_read` there what came of each."""
+    """Runs log reads in a thread and passes each result to `on_read` on the event loop."""
 
     def __init__(
         self, storage: Storage, bytes_max: int, on_read: Callable[[EntriesRead], None]
@@ -25,7 +25,7 @@ class LogReader:
         self._on_read = on_read
 
     def begin(self, request: EntriesRequest) -> None:
-        """Begin to read what is asked for."""
+        """Start reading the requested entries."""
         job = self._storage.reader(request.low, request.high, self._bytes_max)
         reading = asyncio.get_running_loop().run_in_executor(None, job)
         reading.add_done_callback(partial(self._end, request))
@@ -34,5 +34,5 @@ class LogReader:
         try:
             entries = reading.result()
         except (FatalError, asyncio.CancelledError):
-            entries = []  # the storage remembers why; a snapshot helps where this does not
+            entries = []  # the storage records the error, and the member takes a snapshot instead
         self._on_read(EntriesRead(request.to, request.low, entries))

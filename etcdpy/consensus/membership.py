@@ -1,21 +1,23 @@
-"""Membership: one change at a time, in effect when applied; learners; the removed are told.
+"""Membership changes, learners and the notification of removed members.
 
-Changes that take effect when applied lose committed entries without these guards:
+Changes are made one at a time and take effect when they are applied. That can lose committed
+entries without these guards:
 
-1. a new leader proposes no change before all that its log held, and the first entry of its own
-   term, is applied, and no second one before the first is applied;
-2. a member with a committed change that it has not applied does not campaign;
-3. the configuration is part of the snapshot, and a member's durable log never holds a change
-   without a durable commit index that covers the change before it: the commit index travels
-   with each append and is written in the frame that holds the entries;
-4. no change takes effect before a commit index that covers it is durable, be it for that alone
-   that something is written: what a member goes by is what it goes by after a restart.
+1. A new leader proposes no change until it has applied its whole log, including the first entry
+   of its term. It proposes no further change until the previous one is applied.
+2. A member does not campaign while it has a committed change that it has not applied.
+3. The configuration is part of the snapshot, and a change reaches a member's disk only with a
+   commit index that covers the previous change. Each append carries the commit index, which is
+   written in the same frame as the entries.
+4. A change takes effect only once a commit index that covers it is durable, even if that needs an
+   extra write. A member therefore uses the same configuration after a restart.
 
-So the configurations that two members go by differ by one voter at most, and every two quorums
-meet.  The fourth is for going on: if all who remain restarted and forgot that a removal is
-committed, they would need a quorum of the old configuration again, while who was removed has left
-with good reason, and the next who fails is one too many.  For safety it changes nothing: a change
-waits somewhat longer to be applied, and until then the second holds.
+As a result, the configurations of any two members differ by at most one voter, and any two quorums
+overlap. Guard 4 is for availability. If all remaining members restarted and forgot that a removal
+was committed, they would need a quorum of the old configuration. The removed member has already
+left, so they would tolerate one failure less. Guard 4 does not affect safety: a change is applied
+slightly later, and guard 2 holds until then.
+
 Source: Raft (thesis), chapter 4; etcd's reasons for changing when applied.
 """
 
@@ -34,16 +36,16 @@ from etcdpy.consensus.messages import (
 )
 from etcdpy.consensus.state import State
 
-# Changes that wait for the one before them.  An operator makes one at a time; more than this
-# at once is a mistake, and each of them times out at its proposer.
+# Limit for changes queued behind the current one. Operators make one change at a time, so exceeding
+# it is a mistake, and the excess proposals time out.
 HELD_CHANGES_MAX = 16
 
 
 def bootstrap_entries(changes: list[ConfChange]) -> list[Entry]:
-    """Return the first entries of a new cluster's log: its members, added in term 1.
+    """Return the first entries of a new cluster's log, which add its members in term 1.
 
-    Every member of the cluster must give the same changes in the same order, and write them
-    with `bootstrap_hard_state` before its first start.
+    Every member must pass the same changes in the same order, and write the entries together with
+    `bootstrap_hard_state` before it first starts.
     """
     return [
         Entry(1, index, EntryKind.CONF_CHANGE, encode_conf_change(change))
@@ -52,17 +54,17 @@ def bootstrap_entries(changes: list[ConfChange]) -> list[Entry]:
 
 
 def bootstrap_hard_state(entries: list[Entry]) -> HardState:
-    """Return the hard state that belongs to `bootstrap_entries`: all of them are committed."""
+    """Return the hard state that marks all the `bootstrap_entries` as committed."""
     return HardState(term=1, vote=0, commit=len(entries))
 
 
 def may_propose(state: State) -> bool:
-    """Whether this leader may append a change now: guard 1."""
+    """Return whether this leader may append a configuration change now (guard 1)."""
     return state.pending_change_index <= state.log.applied
 
 
 def append_change(state: State, data: bytes) -> None:
-    """As leader, append the encoded change, unless it can never take effect."""
+    """Append an encoded change as leader, unless it would leave the cluster without voters."""
     assert may_propose(state)
     if not changed(state.conf, decode_conf_change(data)).voters:
         state.counters.changes_refused += 1
@@ -72,13 +74,13 @@ def append_change(state: State, data: bytes) -> None:
 
 
 def has_unapplied_change(state: State) -> bool:
-    """Whether a committed change, or a snapshot, is not applied yet: guard 2."""
+    """Return whether a committed change or a snapshot is still unapplied (guard 2)."""
     log = state.log
     if log.pending_snapshot is not None:
         return True
     if log.applied + 1 < log.first_in_memory:
-        return True  # after a restart, for all that is known: they are not read twice
-    # Committed entries do not change, so each is looked at once.
+        return True  # after a restart, assume that there is one, to avoid reading the log twice
+    # Committed entries never change, so each is scanned only once.
     low = max(state.changes_scanned_to, log.applied) + 1
     while low <= log.commit:
         entries = log.entries(low, log.commit + 1, state.config.apply_bytes_max)
@@ -91,9 +93,10 @@ def has_unapplied_change(state: State) -> bool:
 
 
 def hold_back(state: State, entries: list[Entry]) -> list[Entry]:
-    """Return those of `entries`, taken to be applied, that may be; remember their changes.
+    """Return the prefix of `entries` that may be applied now, and record its changes.
 
-    From a change on that is not known on disk to be committed the rest is given back: guard 4.
+    The prefix ends before the first change whose commit is not durable yet (guard 4). The remaining
+    entries go back to the log to be taken again.
     """
     if not has_change(entries):
         return entries
@@ -112,7 +115,7 @@ def apply_change(state: State, change: ConfChange) -> None:
     before = state.conf
     after = changed(before, change)
     if after == before or not after.voters:
-        return  # known already; or the last voter, without whom nothing could be decided again
+        return  # a no-op, or the removal of the last voter, which would halt the cluster
     state.voters, state.learners = after
     _follow_progress(state)
     if change.kind == ConfChangeKind.REMOVE:
@@ -126,7 +129,7 @@ def apply_change(state: State, change: ConfChange) -> None:
 
 
 def changed(conf: ConfState, change: ConfChange) -> ConfState:
-    """Return what `change` makes of `conf`."""
+    """Return the configuration that results from applying `change` to `conf`."""
     if change.kind == ConfChangeKind.UPDATE:
         return conf
     voters, learners = set(conf.voters), set(conf.learners)
@@ -140,11 +143,11 @@ def changed(conf: ConfState, change: ConfChange) -> ConfState:
 
 
 def _follow_progress(state: State) -> None:
-    """Begin to track who is new, and forget who is gone."""
+    """Start tracking the progress of new members, and stop tracking removed ones."""
     members = {*state.voters, *state.learners}
     for member_id in members - state.progress.keys():
         progress = state.new_progress(state.log.last_index + 1)
-        # It counts as alive until the next check: it had no time to show that it is.
+        # A new member has had no time to respond, so it counts as active until the next check.
         progress.is_recent_active = True
         state.progress[member_id] = progress
     for member_id in state.progress.keys() - members:
@@ -159,16 +162,16 @@ def _tell_removed(state: State, member_id: int) -> None:
 
 
 def _settle_leader(state: State) -> None:
-    """Draw the consequences of another quorum."""
+    """Update the leader's state after the set of voters has changed."""
     if state.transfer_to not in state.voters:
         state.transfer_to = 0
     if not state.is_voter:
-        state.election_elapsed = 0  # a whole election timeout is left to tell the others
+        state.election_elapsed = 0  # allow a full election timeout to notify the others
     replication.maybe_commit(state)
     reads.maybe_finish_round(state)
     state.is_append_due = True
 
 
 def on_removed(state: State, message: Message) -> None:
-    """Believe a member of the same cluster that this one was removed: ids do not come back."""
+    """Accept a peer's report that this member was removed. IDs are never reused, so it is final."""
     state.is_removed = True

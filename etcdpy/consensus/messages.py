@@ -1,7 +1,7 @@
-"""The values that Raft exchanges: entries, hard and soft state, messages, configuration.
+"""Raft's value types: entries, hard and soft state, messages and configurations.
 
-Names are those of the Raft paper and of etcd-io/raft.  Entries are tuples because a batch of
-thousands is made, packed and unpacked on the hot path.
+The names follow the Raft paper and etcd-io/raft. Entries are tuples because the hot path creates,
+packs and unpacks thousands of them per batch.
 """
 
 from collections.abc import Callable, Iterable, Sequence
@@ -12,14 +12,14 @@ from typing import NamedTuple
 
 
 class EntryKind(IntEnum):
-    """What an entry's data is; the numbers are a disk format."""
+    """The type of an entry's data. The numbers are part of the disk format."""
 
-    NORMAL = 0  # the application's bytes; empty data is a new leader's first entry
+    NORMAL = 0  # application data; empty in a new leader's first entry
     CONF_CHANGE = 1  # an encoded ConfChange
 
 
 class Entry(NamedTuple):
-    """One place of the log.  Packs as the msgpack array [term, index, kind, data]."""
+    """A log entry, packed as the msgpack array [term, index, kind, data]."""
 
     term: int
     index: int  # type: ignore[assignment]  # hides tuple.index, which nobody calls
@@ -29,28 +29,28 @@ class Entry(NamedTuple):
 
 EntryTuple = tuple[int, int, int, bytes]  # term, index, kind, data
 
-# What an entry takes in memory beside its data: a tuple of four, two integers, the bytes' head.
+# Memory overhead of an entry: a 4-tuple, two integers and the header of a bytes object.
 ENTRY_MEMORY_BYTES = 160
 
-# What is done to each entry of a batch is done in loops of C: `Entry(...)` and a comprehension are
-# frames of Python, and take three times as long (`tests.consensus.measure`).
+# These helpers keep per-entry loops in C. `Entry(...)` and comprehensions run Python frames and are
+# three times slower (`tests.consensus.measure`).
 _make_entry: Callable[[EntryTuple], Entry] = partial(tuple.__new__, Entry)
 _kind_of = itemgetter(2)
 _data_of = itemgetter(3)
 
 
 def make_entries(rows: Iterable[EntryTuple]) -> list[Entry]:
-    """Return the entries that have these fields, which are known to be right."""
+    """Build entries from tuples that have already been validated."""
     return list(map(_make_entry, rows))
 
 
 def size_of(entries: Iterable[EntryTuple]) -> int:
-    """Return how many bytes of data the entries hold."""
+    """Return the total size of the entries' data in bytes."""
     return sum(map(len, map(_data_of, entries)))
 
 
 def memory_of(entries: Sequence[EntryTuple]) -> int:
-    """Return about how many bytes of memory the entries take."""
+    """Return the approximate memory use of the entries in bytes."""
     return size_of(entries) + ENTRY_MEMORY_BYTES * len(entries)
 
 
@@ -60,9 +60,9 @@ def has_change(entries: Iterable[Entry]) -> bool:
 
 
 class HardState(NamedTuple):
-    """What must be on disk before any message that depends on it leaves.
+    """The state that must be on disk before any message that depends on it is sent.
 
-    Invariant: `commit` never exceeds the last durable index of the frame it is written with.
+    Invariant: `commit` never exceeds the last durable index of the frame that it is written with.
     """
 
     term: int = 0
@@ -71,16 +71,16 @@ class HardState(NamedTuple):
 
 
 class ConfState(NamedTuple):
-    """Who takes part; ids ascending, no id in both."""
+    """The cluster's voters and learners: two disjoint tuples of IDs in ascending order."""
 
     voters: tuple[int, ...] = ()
     learners: tuple[int, ...] = ()
 
 
 class SnapshotMeta(NamedTuple):
-    """The place in the log that a snapshot stands for, and the configuration there.
+    """The index and term of the last entry in a snapshot, and the configuration at that entry.
 
-    `index` 0 is the empty snapshot, the state before the first entry.
+    `index` 0 denotes the empty snapshot, which is the state before the first entry.
     """
 
     index: int = 0  # type: ignore[assignment]  # as in Entry
@@ -89,16 +89,16 @@ class SnapshotMeta(NamedTuple):
 
 
 class ConfChangeKind(IntEnum):
-    """What a configuration change does; the numbers are a disk format."""
+    """The type of a configuration change. The numbers are part of the disk format."""
 
     ADD_VOTER = 0
     REMOVE = 1
-    UPDATE = 2  # no effect on Raft; the application changes what it knows of the member
+    UPDATE = 2  # no effect on Raft; the application updates the member's attributes
     ADD_LEARNER = 3
 
 
 class ConfChange(NamedTuple):
-    """One change of the configuration; `context` is the application's."""
+    """A configuration change. `context` is opaque application data."""
 
     kind: int
     member_id: int
@@ -106,61 +106,61 @@ class ConfChange(NamedTuple):
 
 
 class Role(IntEnum):
-    """What a member does in the current term.  A learner is a follower that has no vote."""
+    """A member's role in the current term. A learner is a follower that has no vote."""
 
     FOLLOWER = 0
-    PRE_CANDIDATE = 1  # asks whether it could win, without a new term
+    PRE_CANDIDATE = 1  # checks whether it could win before starting a new term
     CANDIDATE = 2
     LEADER = 3
 
 
 class SoftState(NamedTuple):
-    """What is worth telling the application and needs no disk."""
+    """Volatile state that is reported to the application and never persisted."""
 
     leader_id: int = 0  # 0 when none is known
     role: Role = Role.FOLLOWER
-    # This member left the configuration for good.  It should stop, but not before it is no leader
-    # and an election timeout has passed: the others may not know yet, and need its answers.
+    # This member was permanently removed. It should exit, but only after it has stepped down and an
+    # election timeout has passed, because peers that do not know yet still need its responses.
     is_removed: bool = False
 
 
 class ReadState(NamedTuple):
-    """A read that may be served once `index` has been applied here."""
+    """A read that may be served once this member has applied `index`."""
 
-    token: int  # the caller's name for the read
+    token: int  # the caller's identifier for the read
     index: int  # type: ignore[assignment]  # as in Entry
 
 
 class MessageKind(IntEnum):
-    """What peers say to each other; the numbers are a wire format.
+    """The type of a peer message. The numbers are part of the wire format.
 
-    Which fields of Message a kind uses stands with each; the rest are 0.
+    Each comment lists the fields of Message that the kind uses. The other fields are 0.
     """
 
-    PROPOSE = 1  # entries (term and index 0), context: to the leader of `term`
-    APPEND = 2  # index, log_term: the entry before `entries`; commit; hint 1: wants no answer
-    APPEND_RESPONSE = 3  # index: the last that matches; rejected: index refused, hint, log_term
+    PROPOSE = 1  # entries (term and index 0), context; forwarded to the leader of `term`
+    APPEND = 2  # index, log_term: the entry before `entries`; commit; hint 1: no response
+    APPEND_RESPONSE = 3  # index: last match; if is_rejected: the rejected index, hint, log_term
     HEARTBEAT = 4  # commit, context: the read round
     HEARTBEAT_RESPONSE = 5  # context
-    PRE_VOTE = 6  # term: the one it would campaign in; index, log_term: its last entry
-    PRE_VOTE_RESPONSE = 7  # is_rejected; commit, log_term: the term there
-    VOTE = 8  # index, log_term: its last entry; hint 1: the leader asked for it
+    PRE_VOTE = 6  # term: the proposed term; index, log_term: the sender's last entry
+    PRE_VOTE_RESPONSE = 7  # is_rejected; commit; log_term: the term at `commit`
+    VOTE = 8  # index, log_term: the sender's last entry; hint 1: leadership transfer
     VOTE_RESPONSE = 9  # as PRE_VOTE_RESPONSE
-    SNAPSHOT = 10  # snapshot; its bytes came before it, by a way of their own
-    TIMEOUT_NOW = 11  # campaign at once
-    TRANSFER = 12  # index: the member that shall lead
-    READ_INDEX = 13  # context: the asker's name for the read
+    SNAPSHOT = 10  # snapshot; the data arrives first, over a separate connection
+    TIMEOUT_NOW = 11  # no fields; the receiver campaigns immediately
+    TRANSFER = 12  # index: the ID of the new leader
+    READ_INDEX = 13  # context: the sender's identifier for the read
     READ_INDEX_RESPONSE = 14  # index, context
-    REMOVED = 15  # you are no member any more
+    REMOVED = 15  # no fields; the receiver has been removed from the cluster
 
 
-# Message.hint of an append without entries that tells what is committed and wants no answer: it
-# would say what an earlier answer has said.  One that does not fit is refused as ever.
+# Message.hint of an empty append that only carries the commit index. The follower does not
+# acknowledge it, since that would repeat its last response, but still rejects it on a mismatch.
 HINT_COMMIT_ONLY = 1
 
 
 class Message(NamedTuple):
-    """One message between two members; see MessageKind for the use of each field."""
+    """A message between two members. MessageKind documents the fields that each kind uses."""
 
     kind: MessageKind
     to: int
@@ -176,7 +176,7 @@ class Message(NamedTuple):
     snapshot: SnapshotMeta | None = None
 
 
-# By type and never by the sender's role: a batch may begin as candidate and end as leader.
+# This depends on the kind and not on the sender's role, because the role can change within a batch.
 KINDS_AFTER_PERSIST = frozenset(
     {
         MessageKind.VOTE,
@@ -191,7 +191,7 @@ KINDS_AFTER_PERSIST = frozenset(
 
 
 class EntriesRequest(NamedTuple):
-    """A member needs entries that are on disk alone: [low, high), or the first of them."""
+    """A request to read entries [low, high), or a prefix of them, from disk for member `to`."""
 
     to: int
     low: int
@@ -199,7 +199,7 @@ class EntriesRequest(NamedTuple):
 
 
 class SnapshotRequest(NamedTuple):
-    """Somebody needs a snapshot: stream its bytes, then deliver `message`, then report."""
+    """A request to stream a snapshot to member `to`, deliver `message` and report the result."""
 
     to: int
     message: Message

@@ -1,7 +1,7 @@
-"""Waiting: who waits for a read to become current, and in which question to the core.
+"""Tracks linearizable reads and groups them into ReadIndex requests.
 
-Reads that come while a question may not be asked share the next one, and each is let go once, with
-an index or with the reason.
+All reads that arrive before the next request is issued share that request. Each read is resolved
+exactly once, with an index or an error.
 """
 
 from collections.abc import Sequence
@@ -9,61 +9,62 @@ from typing import Protocol
 
 from etcdpy.base.errors import EtcdError
 
-# More than the clients that one member can serve at once; a client that is refused is told so.
+# More than the number of clients that a member can serve at once. Further reads get an error.
 READS_COUNT_MAX = 65_536
-# Questions about reads that are open at a time; reads that come meanwhile share the next one.
+# Limit for outstanding ReadIndex requests. Reads that arrive at the limit share the next request.
 OPEN_READS_MAX = 256
 
 
 class Reader(Protocol):
-    """Who waits for a read to become current; a future is one."""
+    """Receives the result of a linearizable read. An asyncio future satisfies this protocol."""
 
     def done(self) -> bool:
-        """Tell whether nobody waits any more."""
+        """Return whether the read has already been resolved or cancelled."""
 
     def set_result(self, index: int, /) -> None:
-        """Hear at which index the application is, which is late enough.  Raises nothing."""
+        """Resolve the read with the applied index, which is now recent enough. Must not raise."""
 
     def set_exception(self, error: EtcdError, /) -> None:
-        """Hear why nobody will know."""
+        """Fail the read with `error`."""
 
 
 class PendingReads:
-    """The reads of one member that are not served yet.
+    """The linearizable reads that a member has not served yet.
 
-    A question with a negative token only confirms leadership: the pump releases it without waiting
+    A request with a negative token only confirms leadership: the pump releases it without waiting
     for its index to be applied.
-    Invariant: `count` is how many are in `_requested`, `_new` and `_new_confirmations`.
+
+    Invariant: `count` is the number of readers in `_requested`, `_new` and `_new_confirmations`.
     """
 
     __slots__ = ("_last_token", "_new", "_new_confirmations", "_requested", "count")
 
     def __init__(self) -> None:
         self.count = 0
-        self._requested: dict[int, list[Reader]] = {}  # token -> who waits
-        self._new: list[Reader] = []  # in no question yet
+        self._requested: dict[int, list[Reader]] = {}  # token -> its readers
+        self._new: list[Reader] = []  # not part of a request yet
         self._new_confirmations: list[Reader] = []
         self._last_token = 0
 
     @property
     def new_count(self) -> int:
-        """How many are in no question yet."""
+        """The number of readers that are not part of a request yet."""
         return len(self._new) + len(self._new_confirmations)
 
     @property
     def is_full(self) -> bool:
-        """Whether no more may come; those that were given up are forgotten first."""
+        """Whether the limit is reached, after dropping any cancelled readers."""
         if self.count >= READS_COUNT_MAX:
             self._forget_given_up()
         return self.count >= READS_COUNT_MAX
 
     @property
     def can_request(self) -> bool:
-        """Whether `ask` would."""
+        """Whether `take_tokens` would start a new request."""
         return bool(self._new or self._new_confirmations) and len(self._requested) < OPEN_READS_MAX
 
     def add(self, reader: Reader) -> None:
-        """Let one more wait."""
+        """Add a reader to the next request."""
         self._new.append(reader)
         self.count += 1
 
@@ -73,7 +74,7 @@ class PendingReads:
         self.count += 1
 
     def take_tokens(self) -> tuple[int, ...]:
-        """Return the tokens of new questions for the readers that are not part of one yet."""
+        """Group the new readers into requests, and return the tokens of those requests."""
         if not self.can_request:
             return ()
         self._last_token += 1
@@ -87,7 +88,7 @@ class PendingReads:
         return tokens
 
     def release(self, tokens: Sequence[int], index: int) -> None:
-        """Let go who waits for these questions: their reads are current at `index`."""
+        """Resolve the readers of these requests with the applied index `index`."""
         for token in tokens:
             readers = self._requested.pop(token)
             self.count -= len(readers)
@@ -96,7 +97,7 @@ class PendingReads:
                     reader.set_result(index)
 
     def fail(self, error: EtcdError) -> None:
-        """Let all go with `error`."""
+        """Fail all readers with `error`."""
         groups = (*self._requested.values(), self._new, self._new_confirmations)
         waiting = [reader for readers in groups for reader in readers]
         self._requested = {}

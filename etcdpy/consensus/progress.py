@@ -1,14 +1,15 @@
-"""What the leader knows of one member: how far it has come and what is on its way to it.
+"""The leader's view of each member's replication progress and in-flight appends.
 
-    PROBE      one append at a time: it is not known where the member's log ends
-    REPLICATE  appends follow each other without waiting, bounded by Inflights
-    SNAPSHOT   nothing is sent until the member has, or has failed to get, a snapshot
+    PROBE      one append at a time, because the end of the member's log is unknown
+    REPLICATE  appends are pipelined, limited by Inflights
+    SNAPSHOT   nothing is sent until the snapshot transfer succeeds or fails
 
-In the first two nothing is sent either while entries for the member are being read from the disk.
+PROBE and REPLICATE also pause while entries for the member are being read from disk.
 
-PROBE goes to REPLICATE with the first acknowledgement, back with a rejection or when the member
-can't be reached; both go to SNAPSHOT when what the member needs is compacted; SNAPSHOT goes to
-PROBE with the transport's report and to REPLICATE with an acknowledgement that reaches the log.
+PROBE changes to REPLICATE on the first acknowledgement. REPLICATE changes back on a rejection or
+when the member is unreachable. Both change to SNAPSHOT when the entries that the member needs are
+compacted. SNAPSHOT changes to PROBE when the transport reports the result, or to REPLICATE when the
+member acknowledges an index from which the log can continue.
 """
 
 from collections import deque
@@ -18,7 +19,7 @@ from typing import NamedTuple
 
 
 class ProgressState(IntEnum):
-    """How the leader sends to a member."""
+    """How the leader replicates to a member."""
 
     PROBE = 0
     REPLICATE = 1
@@ -31,10 +32,10 @@ class _Flight(NamedTuple):
 
 
 class Inflights:
-    """Appends sent and not yet acknowledged, bounded by count and by bytes.
+    """The appends that were sent but not yet acknowledged, limited by count and by size.
 
-    Invariant: last indexes ascend; `size_bytes` is the sum over all of them.  One append may
-    pass the byte bound, or an entry larger than the bound could never be sent.
+    Invariant: the last indexes ascend, and `size_bytes` is the total size. The last append may
+    exceed the byte limit, because an oversized entry could otherwise never be sent.
     """
 
     __slots__ = ("_bytes_max", "_count_max", "_flights", "size_bytes")
@@ -52,64 +53,64 @@ class Inflights:
 
     @property
     def is_full(self) -> bool:
-        """Whether nothing more may be sent before an acknowledgement."""
+        """Whether the next append must wait for an acknowledgement."""
         return len(self._flights) >= self._count_max or self.size_bytes >= self._bytes_max
 
     def add(self, last_index: int, size_bytes: int) -> None:
-        """Note an append whose last entry is `last_index`."""
+        """Record an append whose last entry is at `last_index`."""
         assert not self.is_full
         assert not self._flights or self._flights[-1].last_index < last_index
         self._flights.append(_Flight(last_index, size_bytes))
         self.size_bytes += size_bytes
 
     def free_to(self, index: int) -> None:
-        """Forget the appends whose last entry is at most `index`."""
+        """Release the appends whose last entry is at or before `index`."""
         flights = self._flights
         while flights and flights[0].last_index <= index:
             self.size_bytes -= flights.popleft().size_bytes
 
     def free_first(self) -> None:
-        """Forget the oldest, so that a member whose answers were lost can be asked again."""
+        """Release the oldest append, so that sending can resume if the responses were lost."""
         if self._flights:
             self.size_bytes -= self._flights.popleft().size_bytes
 
     def clear(self) -> None:
-        """Forget all."""
+        """Release all appends."""
         self._flights.clear()
         self.size_bytes = 0
 
 
 @dataclass(slots=True)
 class Reservation:
-    """What the log keeps for a member that a snapshot brings up to date; `retention` has the rules.
+    """Keeps log entries for a member that is catching up from a snapshot; see `retention`.
 
-    All but `silent_checks` is of the moment when it began.
+    All fields except `silent_checks` are fixed when the reservation is made.
     """
 
-    index: int  # of the snapshot: what follows it is kept
-    last_index: int  # of the log
-    appended_bytes: int  # State's count
-    silent_checks: int = 0  # of the quorum, in a row, between which the member was not heard of
+    index: int  # the snapshot's index; later entries are kept
+    last_index: int  # the log's last index
+    appended_bytes: int  # the value of State.appended_bytes
+    silent_checks: int = 0  # consecutive quorum checks that found the member inactive
 
 
 @dataclass(slots=True)
 class Progress:
-    """One member as its leader sees it.
+    """The leader's view of one member's log.
 
-    Invariants: `match < next`; `match` never goes back within a term: what a member has
-    acknowledged is on its disk.
+    Invariants: `match < next`; `match` never decreases within a term, because acknowledged entries
+    are on the member's disk.
     """
 
     next: int  # the first index that the next append carries
     inflights: Inflights
     match: int = 0  # the highest index known to be on the member's disk, 0 for none
     state: ProgressState = ProgressState.PROBE
-    pending_snapshot: int = 0  # the index of the snapshot on its way, 0 for none
-    reservation: Reservation | None = None  # from a snapshot on until the member has caught up
-    is_recent_active: bool = False  # heard of since the last check of the quorum
-    is_probe_sent: bool = False  # in PROBE: an append is on its way, wait
-    reading: int = 0  # the index from which on entries are being read for it, 0 for none
-    commit_sent: int = 0  # the highest commit index that the member was told
+    pending_snapshot: int = 0  # the index of the snapshot in flight, 0 for none
+    reservation: Reservation | None = None  # set from a snapshot until the member catches up
+    is_recent_active: bool = False  # has responded since the last quorum check
+    is_probe_sent: bool = False  # in PROBE: an append is in flight, so wait
+    reading: int = 0  # the first index being read from disk for this member, 0 for none
+    commit_sent: int = 0  # the highest commit index sent to the member
 
     @property
     def is_paused(self) -> bool:
@@ -123,23 +124,23 @@ class Progress:
         return True
 
     def become_probe(self) -> None:
-        """Send one append at a time from what is known to match, or from the snapshot sent."""
+        """Switch to PROBE, continuing after `match` or after the snapshot that was sent."""
         floor = self.pending_snapshot if self.state is ProgressState.SNAPSHOT else 0
         self._become(ProgressState.PROBE)
         self.next = max(self.match, floor) + 1
 
     def become_replicate(self) -> None:
-        """Send without waiting, from what matches."""
+        """Switch to REPLICATE, continuing after `match`."""
         self._become(ProgressState.REPLICATE)
         self.next = self.match + 1
 
     def become_snapshot(self, index: int) -> None:
-        """Wait for the snapshot at `index` to arrive."""
+        """Switch to SNAPSHOT, waiting for the snapshot at `index` to arrive."""
         self._become(ProgressState.SNAPSHOT)
         self.pending_snapshot = index
 
     def fail_snapshot(self) -> None:
-        """Forget the snapshot on its way: it did not arrive."""
+        """Return to PROBE after a failed snapshot transfer."""
         assert self.state is ProgressState.SNAPSHOT
         self.pending_snapshot = 0
         self.reservation = None
@@ -152,7 +153,7 @@ class Progress:
         self.inflights.clear()
 
     def sent(self, last_index: int, entry_count: int, size_bytes: int) -> None:
-        """Note that an append of entries up to `last_index` has left."""
+        """Record that an append with entries up to `last_index` was sent."""
         if self.state is ProgressState.REPLICATE:
             if entry_count:
                 self.next = last_index + 1
@@ -162,7 +163,7 @@ class Progress:
             self.is_probe_sent = True
 
     def maybe_update(self, index: int) -> bool:
-        """Note that the member holds all up to `index`; return whether that was news."""
+        """Record that the member has all entries up to `index`; return whether `match` advanced."""
         is_news = self.match < index
         if is_news:
             self.match = index
@@ -171,9 +172,10 @@ class Progress:
         return is_news
 
     def maybe_decrease(self, rejected: int, candidate: int) -> bool:
-        """Note that an append after `rejected` did not fit; `candidate` is where logs may meet.
+        """Lower `next` after the member rejected an append that followed index `rejected`.
 
-        Return whether the rejection was a current one: answers can be late and out of order.
+        `candidate` is an index at which the logs may match. Return False if the rejection is stale,
+        since responses can arrive late or out of order.
         """
         if self.state is ProgressState.REPLICATE:
             if rejected <= self.match:

@@ -1,11 +1,12 @@
-"""Proposals: appended by a leader, forwarded by a follower, held while nobody can take them.
+"""Proposals: the leader appends them, followers forward them, and both hold them until they can.
 
-It makes two promises.  A proposal gets into the log at most once by our doing: a forward is
-addressed to the leader of one term, carries a name, and is taken by nobody else and never twice;
-what is lost stays lost, and the proposer gives up by time-out.  And what is held is forgotten when
-its proposer has given up: nobody who was told that a change failed finds it done when, an hour
-later, there is a leader again.  Configuration changes travel the same way; whether one may be
-appended is membership's business.
+There are two guarantees. First, Raft appends a proposal at most once. A forwarded batch is
+addressed to the leader of one term and has a unique ID, so other members and duplicate deliveries
+drop it. Lost proposals are not retried, and the proposer times out. Second, a held proposal is
+dropped once its proposer has timed out, so that a write reported as failed does not take effect an
+hour later when a leader is elected.
+
+Configuration changes take the same path, and `membership` decides when one may be appended.
 """
 
 from collections import OrderedDict, deque
@@ -15,13 +16,13 @@ from etcdpy.consensus import membership, replication
 from etcdpy.consensus.messages import Entry, EntryKind, Message, MessageKind, size_of
 from etcdpy.consensus.state import Held, State
 
-# Forwards remembered for each sender in a term.  One carries a whole batch, so this many are
-# seconds of traffic at least; a second delivery later than that is not guarded against.
+# How many forwarded batches are remembered per sender and term, to detect duplicates. This covers
+# at least several seconds of traffic; a duplicate that arrives later is not detected.
 FORWARDS_TAKEN_MAX = 1_024
 
 
 def propose(state: State, datas: Sequence[bytes]) -> None:
-    """Have each of `datas` appended to the log, here or by the leader."""
+    """Append each of `datas` to the log, or hold it until it can be appended or forwarded."""
     if not state.held and _is_open(state):
         replication.append_own(state, EntryKind.NORMAL, datas)
         return
@@ -30,22 +31,22 @@ def propose(state: State, datas: Sequence[bytes]) -> None:
 
 
 def propose_change(state: State, data: bytes) -> None:
-    """Have the encoded configuration change appended to the log, here or by the leader."""
+    """Hold an encoded configuration change until it can be appended or forwarded."""
     _hold(state, state.held_changes, membership.HELD_CHANGES_MAX, data)
 
 
 def _is_open(state: State) -> bool:
-    """Whether this member may append to the log now."""
+    """Return whether this member may append to the log now."""
     return (
         state.is_leader
         and state.transfer_to == 0
-        and state.is_voter  # one that removed itself leads on only to tell the others
+        and state.is_voter  # a leader that removed itself stays only to announce the commit
         and state.uncommitted_bytes < state.config.uncommitted_bytes_max
     )
 
 
 def tick(state: State) -> None:
-    """Forget what has been held for too long."""
+    """Drop the proposals that have been held for too long."""
     state.ticks += 1
     for queue in (state.held, state.held_changes):
         while queue and queue[0].until_tick <= state.ticks:
@@ -62,7 +63,7 @@ def _hold(state: State, queue: deque[Held], count_max: int, data: bytes) -> None
 
 
 def is_flush_due(state: State) -> bool:
-    """Whether `flush` would move something."""
+    """Return whether `flush` has any proposals to append or forward."""
     if not state.held and not state.held_changes:
         return False
     if state.is_leader:
@@ -71,7 +72,7 @@ def is_flush_due(state: State) -> bool:
 
 
 def flush(state: State) -> None:
-    """Move what is held on, once a batch: into the log, or to the leader."""
+    """Append the held proposals or forward them to the leader. Called once per batch."""
     if not is_flush_due(state):
         return
     if not state.is_leader:
@@ -86,7 +87,7 @@ def flush(state: State) -> None:
 
 
 def _take(state: State, queue: deque[Held], bytes_max: int) -> list[bytes]:
-    """Take the first of `queue`, then as many as fit `bytes_max`."""
+    """Dequeue the proposals that fit in `bytes_max`, but at least one."""
     taken = [queue.popleft().data]
     size_bytes = len(taken[0])
     while queue and size_bytes + len(queue[0].data) <= bytes_max:
@@ -108,7 +109,7 @@ def _forward(state: State, kind: EntryKind, queue: deque[Held]) -> None:
 
 
 def on_propose(state: State, message: Message) -> None:
-    """As the leader that it is addressed to, take another member's proposals, once."""
+    """Handle forwarded proposals as leader, dropping duplicate deliveries."""
     taken = state.forwards_taken.setdefault(message.sender, OrderedDict())
     if message.context in taken:
         state.counters.forwards_refused += 1
@@ -125,13 +126,13 @@ def on_propose(state: State, message: Message) -> None:
 
 
 def reject_forward(state: State, message: Message) -> None:
-    """Drop proposals that are addressed to the leader of this term, which this member is not."""
-    del message  # what it holds is lost: its proposer must not have it twice
+    """Drop forwarded proposals because this member is not the leader."""
+    del message  # forwarding them again could append them twice
     state.counters.forwards_refused += 1
 
 
 def note_applying(state: State, entries: Sequence[Entry]) -> None:
-    """Make room in the uncommitted tail for what is being handed out to be applied."""
+    """Stop counting entries against the uncommitted size limit as they are about to be applied."""
     if state.is_leader:
         term = state.term
         own = entries if entries[0].term == term else [e for e in entries if e.term == term]

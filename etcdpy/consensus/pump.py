@@ -1,23 +1,24 @@
-"""Pump: one batch of inputs to ordered actions.  Pure; the driver and the simulator run it.
+"""Turns a batch of input into ordered actions. Pure; used by both the driver and the simulator.
 
-The order of doing is half of Raft's safety, and here it is data:
+Raft's safety depends on the order of I/O, so this module returns that order as data:
 
     begin      SoftState, SendNow, SnapshotRequest and EntriesRequest, Persist, Apply, ReleaseReads
     persisted  SendAfterPersist, Apply, ReleaseReads
     applied    ReleaseReads
 
-Where nothing has to be persisted, the second line follows the first in one list; where a received
-snapshot is to be installed, ReleaseReads comes before Install, and that before Persist.  Whoever
-runs the actions does them one after the other and in this order, and calls `applied` when an Apply
-has ended, with what that allows following at once.  Install is finished before what follows it; a
-Persist has only to be begun, so that what is on disk already is applied while the disk works, and
-both are finished before `persisted` is called.  A crash is to drop the pump and begin with a new
-one on what the storage recovers.  So no vote is asked for or given, and nothing acknowledged,
-before it is on disk; no read is answered before its index is applied.
+If nothing must be persisted, `begin` also returns the actions of the second line. If a received
+snapshot must be installed, the order is ReleaseReads, Install, Persist.
 
-An entry may take the application more than one turn.  Then `applied` is told of what comes before
-it, and each `begin` hands out that entry again, with those after it and nothing else, until it is
-done; all but applying goes on meanwhile.  A received snapshot takes the place of it.
+The caller runs the actions in order. After an Apply it calls `applied` and immediately runs the
+actions returned. An Install must finish before the next action, but a Persist only has to be
+started, so that durable entries are applied while the disk is busy. Both must finish before
+`persisted` is called. As a result, no vote is requested or granted and no entry is acknowledged
+before it is on disk, and no read is served before its index is applied. To simulate a crash,
+discard the pump and create a new one from the recovered storage.
+
+Applying an entry may take several event loop iterations. The caller then passes the preceding index
+to `applied`, and each `begin` returns the same remaining entries until that entry is done. All
+other work continues meanwhile. A received snapshot supersedes the unfinished entry.
 """
 
 from collections.abc import Collection, Sequence
@@ -38,48 +39,48 @@ from etcdpy.consensus.messages import (
 
 
 class SendNow(NamedTuple):
-    """Send; nothing of it depends on what is about to be persisted."""
+    """Send messages that do not depend on the upcoming write."""
 
     messages: Sequence[Message]
 
 
 class Apply(NamedTuple):
-    """Apply, as far as one turn has time for, then call `Pump.applied`."""
+    """Apply as many entries as fit in one event loop iteration, then call `Pump.applied`."""
 
     entries: Sequence[Entry]  # ascending, not empty
 
 
 class ReleaseReads(NamedTuple):
-    """Serve these reads: all that they must see is applied."""
+    """Serve these reads, because every entry that they must see has been applied."""
 
     tokens: Sequence[int]
 
 
 class Install(NamedTuple):
-    """Put the received snapshot in the place of log and application state, durably."""
+    """Durably replace the log and the application state with the received snapshot."""
 
     hard_state: HardState
     meta: SnapshotMeta
 
 
 class Persist(NamedTuple):
-    """Begin to write one frame and fsync it; then make it visible in the storage's view."""
+    """Start writing and syncing one frame, then add it to the storage's view."""
 
-    hard_state: HardState | None  # None: as on disk
+    hard_state: HardState | None  # None if unchanged
     entries: Sequence[Entry]
 
 
 class SendAfterPersist(NamedTuple):
-    """Send; it promises what is on disk by now."""
+    """Send messages that had to wait until the write was durable."""
 
     messages: Sequence[Message]
 
 
 Action = (
-    SoftState  # tell the application of another leader or role
+    SoftState  # notify the application of a new leader or role
     | SendNow
-    | SnapshotRequest  # begin to stream it; report how it ended
-    | EntriesRequest  # begin to read them; hand in what comes of it, whatever it is
+    | SnapshotRequest  # start streaming the snapshot, and report the result
+    | EntriesRequest  # start reading the entries, and report the result even on failure
     | Apply
     | ReleaseReads
     | Install
@@ -91,36 +92,36 @@ Action = (
 class Pump:
     """Turns batches into actions.
 
-    Invariant: between a `begin` that asked to persist and its `persisted` nothing is stepped, so
-    that what is being written is what the core holds.
+    Invariant: no message is stepped between a `begin` that returns a write and the matching
+    `persisted`, so the data being written always matches the core's state.
     """
 
     def __init__(self, core: Raft) -> None:
         self.core = core
         self._persisting: Ready | None = None
-        self._reads: list[ReadState] = []  # their index is known, and not applied yet
-        # Handed out and not applied; between two batches, the first of them is under way.
+        self._reads: list[ReadState] = []  # reads whose index is known but not yet applied
+        # Entries handed out but not yet applied. Between batches, the first one is in progress.
         self._applying: Sequence[Entry] = ()
 
     @property
     def is_persisting(self) -> bool:
-        """Whether `persisted` is owed."""
+        """Whether the caller still has to call `persisted`."""
         return self._persisting is not None
 
     @property
     def has_work(self) -> bool:
-        """Whether `begin` with an empty batch would give any action."""
+        """Whether `begin` would return any action for an empty batch."""
         return bool(self._applying) or self.core.has_ready
 
     @property
     def is_entry_in_progress(self) -> bool:
-        """Whether the application has begun with an entry and needs more turns for it."""
+        """Whether an entry is partly applied and needs more event loop iterations."""
         return bool(self._applying)
 
     def begin(self, batch: Batch) -> list[Action]:
-        """Step the core with `batch` and return what is to be done.
+        """Feed `batch` to the core and return the resulting actions.
 
-        Raises: FatalError where a promise of Raft has been broken.
+        Raises: FatalError if a Raft invariant is broken.
         """
         assert self._persisting is None
         self.core.take(batch)
@@ -140,10 +141,10 @@ class Pump:
         return actions
 
     def persisted(self, *, must_apply: bool = True) -> list[Action]:
-        """Note that all that `begin` asked for is on disk; return what may be done now.
+        """Record that the writes from `begin` are durable, and return the next actions.
 
-        Unless `must_apply`, what is to be applied is left to the next `begin`, which follows at
-        once: it puts the next Persist before it.  So is an entry that needs another turn.
+        If `must_apply` is false, the caller must call `begin` immediately, which applies the
+        entries after starting the next Persist. A partly applied entry is always left to `begin`.
         """
         ready = self._persisting
         assert ready is not None
@@ -154,10 +155,10 @@ class Pump:
         return actions
 
     def applied(self, index: int, rejected: Collection[int] = ()) -> Sequence[Action]:
-        """Note that an Apply has ended with the entry at `index`; return what may be done now.
+        """Record that an Apply finished the entries up to `index`, and return the next actions.
 
-        That is the last of its entries, or the one before that which needs another turn.  The
-        changes at `rejected` have no effect.
+        `index` is that of the last fully applied entry. The configuration changes at the indexes in
+        `rejected` have no effect.
         """
         applying = self._applying
         done_count = index + 1 - applying[0].index
@@ -170,13 +171,13 @@ class Pump:
         return actions
 
     def _persist(self, ready: Ready, actions: list[Action]) -> None:
-        """Put in what is to be made durable, and what has to be applied around it."""
+        """Add the Persist and Install actions, with Apply in the right position among them."""
         if ready.snapshot is None:
             actions.append(Persist(ready.hard_state, ready.entries))
             self._apply(actions)
             return
         self._apply(actions)
-        # The entries after it are in the next frame, so its own commit is all there is.
+        # Entries after the snapshot go into the next frame, so this one commits only the snapshot.
         assert ready.hard_state is not None
         hard_state = ready.hard_state._replace(commit=ready.snapshot.index)
         actions.append(Install(hard_state, ready.snapshot))
@@ -191,7 +192,7 @@ class Pump:
 
     def _apply(self, actions: list[Action]) -> None:
         if self.core.state.log.pending_snapshot is not None:
-            self._applying = ()  # it has all of them
+            self._applying = ()  # the snapshot includes these entries
         elif not self._applying:
             self._applying = self.core.take_committed()
         if self._applying:
@@ -201,7 +202,7 @@ class Pump:
             self._release_reads(actions)
 
     def _release_reads(self, actions: list[Action]) -> None:
-        """Release the reads whose index is applied, and confirmations (see `PendingReads`)."""
+        """Release reads whose index is applied, and leader confirmations (see `PendingReads`)."""
         applied = self.core.state.log.applied
         ripe = [read.token for read in self._reads if read.index <= applied or read.token < 0]
         if ripe:

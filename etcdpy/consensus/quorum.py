@@ -1,6 +1,6 @@
-"""Votes won or lost, index committed: arithmetic only.
+"""Quorum arithmetic for elections and the commit index.
 
-It knows nothing of terms, messages or roles, and can so be held against a naive second
+This module knows nothing about terms, messages or roles, so tests can compare it with a naive
 implementation.
 """
 
@@ -9,7 +9,7 @@ from enum import IntEnum
 
 
 class VoteResult(IntEnum):
-    """What the votes so far say."""
+    """The outcome of an election, given the votes so far."""
 
     PENDING = 0
     WON = 1
@@ -17,14 +17,14 @@ class VoteResult(IntEnum):
 
 
 def majority(count: int) -> int:
-    """Return how many of `count` voters are a quorum."""
+    """Return the quorum size for `count` voters."""
     return count // 2 + 1
 
 
 def vote_result(voters: Collection[int], votes: Mapping[int, bool]) -> VoteResult:
-    """Return what `votes` (member id to granted) decide; those of non-voters do not count.
+    """Tally `votes`, which maps member IDs to whether they granted the vote.
 
-    With no voters nothing can be won.
+    Votes from non-voters are ignored. An election with no voters cannot be won.
     """
     needed = majority(len(voters))
     granted = sum(1 for voter in voters if votes.get(voter, False))
@@ -37,9 +37,9 @@ def vote_result(voters: Collection[int], votes: Mapping[int, bool]) -> VoteResul
 
 
 def committed_index(matches: Collection[int]) -> int:
-    """Return the largest index that a quorum of voters holds, given each one's match.
+    """Return the highest index that a quorum has, given the match index of each voter.
 
-    Source: Raft (extended), Figure 2, "Rules for Servers", leaders; the term rule is not here.
+    Source: Raft (extended), Figure 2, "Rules for Servers", leaders. The caller checks the term.
     """
     count = len(matches)
     if count == 0:

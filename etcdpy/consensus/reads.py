@@ -1,10 +1,11 @@
-"""Reads: ReadIndex, the proof that what is read here is not older than the read.
+"""Linearizable reads with the ReadIndex protocol, which does not write to the log.
 
-This is a protocol beside the log.  The leader notes its commit index, proves by one round of
-heartbeats that it still led when the read was there, and gives the index to the asker, who serves
-the read when it has applied it.  One round goes on at a time and all reads that come meanwhile
-share the next.  Before the leader has committed an entry of its own term it does not know what is
-committed, and reads wait.
+The leader records its commit index, confirms with a round of heartbeats that it was still the
+leader when the read arrived, and returns the index to the requesting member. That member serves the
+read once it has applied the index. Only one round runs at a time, and all reads that arrive
+meanwhile share the next. A new leader does not know the commit index until it has committed an
+entry in its own term, so reads wait until then.
+
 Source: Raft (thesis), section 6.4.
 """
 
@@ -14,7 +15,7 @@ from etcdpy.consensus.state import ReadRequest, ReadRound, State
 
 
 def request_own(state: State, token: int) -> None:
-    """Ask for an index at which this member's read `token` may be served."""
+    """Request a read index for the local read identified by `token`."""
     if len(state.own_reads) >= state.config.reads_count_max:
         state.counters.reads_dropped += 1
         return
@@ -24,7 +25,7 @@ def request_own(state: State, token: int) -> None:
 
 
 def on_read_index(state: State, message: Message) -> None:
-    """Take another member's read, to be answered with the next round."""
+    """Queue another member's read request for the next round."""
     if len(state.reads_waiting) >= state.config.reads_count_max:
         state.counters.reads_dropped += 1
         return
@@ -32,7 +33,7 @@ def on_read_index(state: State, message: Message) -> None:
 
 
 def is_flush_due(state: State) -> bool:
-    """Whether `flush` would do something."""
+    """Return whether `flush` has any reads to process."""
     if not state.reads_waiting:
         return False
     if state.is_leader:
@@ -41,12 +42,12 @@ def is_flush_due(state: State) -> bool:
 
 
 def is_commit_known(state: State) -> bool:
-    """Whether this leader has committed an entry of its own term."""
+    """Return whether this leader has committed an entry in its own term."""
     return state.log.commit >= state.term_start_index
 
 
 def is_current(state: State) -> bool:
-    """Whether a read here is linearizable as it stands: this member alone decides, and is done."""
+    """Return whether a local read is linearizable now: this is the sole voter and is up to date."""
     return (
         state.is_leader
         and state.is_sole_voter
@@ -56,11 +57,11 @@ def is_current(state: State) -> bool:
 
 
 def _index_alone(state: State) -> int:
-    """Return what a sole voter has to have applied before a read here.
+    """Return the index that a sole voter must have applied before it serves a read.
 
-    With others that is all that is committed: one of them may have applied more than this member,
-    and told a client.  Where there are none, only what this one has applied was ever told: so no
-    read waits for an entry that takes long.
+    With learners this is the commit index, because a learner may have applied more entries and
+    shown them to a client. Without learners, clients can only have seen what this member has
+    applied, so a read need not wait for an entry that is slow to apply.
     """
     if state.learners:
         return state.log.commit
@@ -69,7 +70,7 @@ def _index_alone(state: State) -> int:
 
 
 def flush(state: State) -> bool:
-    """Move the reads that wait on by one step, once a batch; return whether a round began."""
+    """Process the queued reads, once per batch; return whether a heartbeat round started."""
     if not is_flush_due(state):
         return False
     waiting, state.reads_waiting = state.reads_waiting, []
@@ -91,7 +92,7 @@ def _forward(state: State, waiting: list[ReadRequest]) -> None:
 
 
 def acknowledge(state: State, sender: int, context: int) -> None:
-    """Count an answer to the round's heartbeats; with a quorum of them, answer its reads."""
+    """Count a heartbeat response for the read round, and finish the round at a quorum."""
     current = state.read_round
     if current is None or current.context != context:
         return
@@ -100,7 +101,7 @@ def acknowledge(state: State, sender: int, context: int) -> None:
 
 
 def maybe_finish_round(state: State) -> None:
-    """Answer the round's reads if the voters that answered are a quorum."""
+    """Release the round's reads if a quorum of voters has responded."""
     current = state.read_round
     if current is None:
         return
@@ -120,17 +121,17 @@ def _release(state: State, requests: list[ReadRequest], index: int) -> None:
 
 def _answer_own(state: State, context: int, index: int) -> None:
     token = state.own_reads.pop(context, None)
-    if token is not None:  # the second answer to a read that was asked again
+    if token is not None:  # None for the second response to a retried request
         state.read_states.append(ReadState(token, index))
 
 
 def on_read_index_response(state: State, message: Message) -> None:
-    """Take the leader's answer to a read of this member."""
+    """Handle the leader's response to this member's read request."""
     _answer_own(state, message.context, message.index)
 
 
 def tick(state: State) -> None:
-    """Ask again for this member's reads, whose question or answer may have been lost."""
+    """Retry this member's read requests, in case a request or response was lost."""
     if state.is_leader or not state.own_reads:
         return
     state.read_retry_elapsed += 1

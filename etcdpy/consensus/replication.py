@@ -1,8 +1,8 @@
-"""Replication: appends, their answers, conflict hints, the commit rule, heartbeats, snapshots.
+"""Log replication: appends, conflict hints, the commit rule, heartbeats and snapshots.
 
-One idea holds it together: what a member's log is known to hold, from the leader's side (Progress)
-and from the follower's.  Appends are not sent when an entry comes in but once a batch (`flush`), to
-every member that may get one; answers send at once what they have made room for.
+The module has both the leader's side, which tracks each member in a Progress, and the follower's
+side. The leader sends appends once per batch (`flush`), not once per entry. When a response frees
+space in the in-flight window, it sends more entries immediately.
 """
 
 from collections.abc import Sequence
@@ -30,7 +30,7 @@ from etcdpy.consensus.state import State
 
 
 def append_own(state: State, kind: int, datas: Sequence[bytes]) -> None:
-    """Append entries of this leader's term; they count as its own once they are durable."""
+    """Append entries in this leader's term. They count towards its own match once durable."""
     log = state.log
     indexes = count(log.last_index + 1)
     log.append(make_entries(zip(repeat(state.term), indexes, repeat(kind), datas)))
@@ -41,7 +41,7 @@ def append_own(state: State, kind: int, datas: Sequence[bytes]) -> None:
 
 
 def flush(state: State) -> None:
-    """Send once what this batch has added: entries, or a commit index that moved."""
+    """Send this batch's new entries or commit index to all peers."""
     if not state.is_append_due:
         return
     state.is_append_due = False
@@ -55,10 +55,10 @@ def flush(state: State) -> None:
 
 
 def _tell_commit(state: State, to: int, progress: Progress) -> None:
-    """Tell a member what is committed, unless something that will tell it is to follow soon.
+    """Send a member the commit index, unless an upcoming append will carry it.
 
-    While an append is on its way its answer is awaited, with which comes the next chance: under
-    load the commit index travels with the entries after it, and not by itself.
+    Nothing is sent while an append is in flight, because its response triggers another attempt.
+    Under load, the commit index therefore travels with later entries and needs no extra message.
     """
     log = state.log
     is_due = progress.state is ProgressState.REPLICATE and progress.commit_sent < log.commit
@@ -73,7 +73,7 @@ def _tell_commit(state: State, to: int, progress: Progress) -> None:
 def _send_what_fits(
     state: State, to: int, progress: Progress, *, is_empty_worth: bool = False
 ) -> None:
-    """Send appends until the member is up to date or must be waited for."""
+    """Send appends until the member is up to date or flow control pauses it."""
     while not progress.is_paused:
         if progress.next > state.log.last_index and not is_empty_worth:
             return
@@ -83,10 +83,10 @@ def _send_what_fits(
 
 
 def _send_append(state: State, to: int, progress: Progress, entries: Sequence[Entry] = ()) -> bool:
-    """Send one append, of `entries` if they had to be read; return whether it has left.
+    """Send one append and return whether it was sent. `entries` are those read from disk, if any.
 
-    Else ask for a snapshot where its entries are compacted, or to read them where they are not in
-    memory any more.
+    If the next entries are compacted, request a snapshot instead. If they are only on disk, request
+    a read.
     """
     log = state.log
     previous = progress.next - 1
@@ -108,17 +108,17 @@ def _send_append(state: State, to: int, progress: Progress, entries: Sequence[En
 
 
 def on_entries_read(state: State, member_id: int, low: int, entries: Sequence[Entry]) -> None:
-    """Send a member what was read for it from `low` on, nothing if that has failed.
+    """Send a member the entries read from disk starting at `low`; empty means the read failed.
 
-    What the member has got or lost meanwhile decides what it is sent; the entries themselves are
-    committed, so that they are the log's whenever they come.
+    The member's progress may have changed during the read, so it is checked again. The entries
+    themselves are committed and cannot have become stale.
     """
     progress = state.progress.get(member_id)
     if not state.is_leader or progress is None or progress.reading != low:
-        return  # asked for in another term
+        return  # requested in an earlier term
     progress.reading = 0
     if not entries:
-        # The next try waits for a sign of life, and may find that there is a newer snapshot.
+        # Retry after the member's next response. A newer snapshot may exist by then.
         progress.reservation = None
         progress.become_probe()
         progress.is_probe_sent = True
@@ -129,7 +129,7 @@ def on_entries_read(state: State, member_id: int, low: int, entries: Sequence[En
 
 
 def _send_snapshot(state: State, to: int, progress: Progress) -> None:
-    """Ask for the newest snapshot to be sent, unless the member can't be there to take it."""
+    """Request a transfer of the newest snapshot, unless the member is inactive."""
     if not progress.is_recent_active:
         return
     meta = state.log.storage.snapshot_meta()
@@ -142,10 +142,10 @@ def _send_snapshot(state: State, to: int, progress: Progress) -> None:
 
 
 def on_append_response(state: State, message: Message) -> None:
-    """Learn from an answer how far a member is; commit, and send what it may have next."""
+    """Update a member's progress from its response, advance the commit index and send more."""
     progress = state.progress.get(message.sender)
     if progress is None:
-        return  # removed since, and its answer was on its way
+        return  # the member was removed while its response was in flight
     progress.is_recent_active = True
     if message.is_rejected:
         _step_back(state, message, progress)
@@ -161,7 +161,7 @@ def on_append_response(state: State, message: Message) -> None:
 
 
 def _step_back(state: State, message: Message, progress: Progress) -> None:
-    """Probe where the two logs may agree, skipping a term at a time on either side."""
+    """Probe at an index where the logs may match, skipping whole terms on either side."""
     candidate = message.hint
     if message.log_term > 0:
         candidate, _ = state.log.find_conflict_by_term(message.hint, message.log_term)
@@ -172,7 +172,7 @@ def _step_back(state: State, message: Message, progress: Progress) -> None:
 
 
 def _acknowledge(state: State, progress: Progress, index: int) -> bool:
-    """Note that a member's log agrees up to `index`; return whether that changes anything."""
+    """Record that a member's log matches up to `index`; return whether its progress changed."""
     was_paused = progress.is_paused
     is_news = progress.maybe_update(index)
     if progress.state is ProgressState.PROBE:
@@ -190,7 +190,7 @@ def _acknowledge(state: State, progress: Progress, index: int) -> bool:
 
 
 def maybe_commit(state: State) -> None:
-    """Commit what a quorum of voters holds, if it is of this term.
+    """Commit the highest entry that a quorum of voters has, if it is from the current term.
 
     Source: Raft (extended), section 5.4.2.
     """
@@ -203,24 +203,24 @@ def maybe_commit(state: State) -> None:
 
 
 def own_persisted(state: State) -> None:
-    """Count this leader's own log, as far as it is durable, towards the commit."""
+    """Count the leader's own durable entries towards the commit index."""
     own = state.progress.get(state.id)
     if own is not None and own.maybe_update(state.log.durable):
         maybe_commit(state)
 
 
 def send_heartbeats(state: State) -> None:
-    """Tell every member that the leader lives, with the read round that is going on."""
+    """Send every peer a heartbeat that carries the current read round."""
     context = 0 if state.read_round is None else state.read_round.context
     for member_id, progress in state.progress.items():
         if member_id != state.id:
-            # No more than the member is known to hold: it can't check the rest.
+            # Cap the commit index at `match`, because the member's later entries may conflict.
             commit = min(progress.match, state.log.commit)
             state.post(MessageKind.HEARTBEAT, member_id, commit=commit, context=context)
 
 
 def on_heartbeat_response(state: State, message: Message) -> None:
-    """Note that a member lives; send again what may have been lost; count it for the reads."""
+    """Mark a member as active, resend entries that may be lost, and update the read round."""
     progress = state.progress.get(message.sender)
     if progress is None:
         return
@@ -229,20 +229,20 @@ def on_heartbeat_response(state: State, message: Message) -> None:
     if progress.state is ProgressState.REPLICATE and progress.inflights.is_full:
         progress.inflights.free_first()
     if progress.match < state.log.last_index:
-        # Where an append was lost, even an empty one brings the rejection that shows it.
+        # If an append was lost, even an empty append reveals that by being rejected.
         _send_what_fits(state, message.sender, progress, is_empty_worth=True)
     reads.acknowledge(state, message.sender, message.context)
 
 
 def report_unreachable(state: State, member_id: int) -> None:
-    """Take note that what was sent to a member may be lost."""
+    """Fall back to probing a member, because messages to it may have been lost."""
     progress = state.progress.get(member_id)
     if state.is_leader and progress is not None and progress.state is ProgressState.REPLICATE:
         progress.become_probe()
 
 
 def report_snapshot(state: State, member_id: int, *, is_ok: bool) -> None:
-    """Take note of how the sending of a snapshot ended."""
+    """Update a member's progress with the result of a snapshot transfer."""
     progress = state.progress.get(member_id)
     if not state.is_leader or progress is None or progress.state is not ProgressState.SNAPSHOT:
         return
@@ -250,7 +250,7 @@ def report_snapshot(state: State, member_id: int, *, is_ok: bool) -> None:
         progress.become_probe()
     else:
         progress.fail_snapshot()
-    # The next try waits for a sign of life: the answer to the snapshot, or to a heartbeat.
+    # Pause until the member responds to the snapshot or to a heartbeat.
     progress.is_probe_sent = True
 
 
@@ -258,13 +258,12 @@ def report_snapshot(state: State, member_id: int, *, is_ok: bool) -> None:
 
 
 def accept_leader(state: State, leader_id: int) -> bool:
-    """Follow the leader that has just been heard of in the current term; return whether it is one.
+    """Follow a sender that claims to lead the current term; return whether it was accepted.
 
-    Two of them in one term are the end, unless one is in no configuration here.  It may be a
-    member, added by what this log does not hold yet, and is followed for that; but against a
-    member its word counts for nothing.
+    A sender outside the local configuration may have been added by entries that this log lacks, so
+    it is accepted if no other leader is known. It is ignored if it contradicts a known leader.
 
-    Raises: FatalError for two members that lead.
+    Raises: FatalError if two known members lead the same term.
     """
     if state.leader_id not in (0, leader_id) and not _is_believed(state, leader_id):
         state.counters.unknown_leaders_rejected += 1
@@ -276,7 +275,7 @@ def accept_leader(state: State, leader_id: int) -> bool:
 
 
 def _is_believed(state: State, leader_id: int) -> bool:
-    """Whether to follow `leader_id` instead of who leads already, as far as is known here."""
+    """Return whether to follow `leader_id` instead of the leader already known for this term."""
     if not state.is_member(leader_id):
         return False
     if state.is_leader or state.is_member(state.leader_id):
@@ -285,7 +284,7 @@ def _is_believed(state: State, leader_id: int) -> bool:
 
 
 def on_append(state: State, message: Message) -> None:
-    """Take the leader's entries if they fit on this log, or say where the logs may agree.
+    """Append the leader's entries if they match this log, or reject them with a conflict hint.
 
     Source: Raft (extended), section 5.3.
     """
@@ -313,18 +312,18 @@ def on_append(state: State, message: Message) -> None:
 
 
 def on_heartbeat(state: State, message: Message) -> None:
-    """Learn that the leader lives and what is committed."""
+    """Reset the election timer, advance the commit index and respond to the leader."""
     if not accept_leader(state, message.sender):
         return
     if message.commit > state.log.last_index and not state.is_member(message.sender):
         state.counters.unknown_leaders_rejected += 1
-        return  # of a member it would mean that what it was told is lost
+        return  # from a known member this would be fatal: acknowledged entries would be lost
     state.log.commit_to(message.commit)
     state.post(MessageKind.HEARTBEAT_RESPONSE, message.sender, context=message.context)
 
 
 def on_snapshot(state: State, message: Message) -> None:
-    """Put a snapshot in the place of the log, unless the log already holds what it stands for."""
+    """Replace the log with a snapshot, unless the log already has the snapshot's last entry."""
     if not accept_leader(state, message.sender):
         return
     meta = message.snapshot
@@ -338,12 +337,12 @@ def _maybe_restore(state: State, meta: SnapshotMeta) -> None:
     if meta.index <= log.commit:
         return
     if log.find_term(meta.index) == meta.term:
-        # The log goes on past the snapshot: throwing it away could lose what we acknowledged.
+        # The log may extend past the snapshot, and discarding it could lose acknowledged entries.
         log.commit_to(meta.index)
         return
-    # This member may be in no configuration of it: then the log after it adds this member.
+    # This member may be missing from the snapshot's configuration if a later entry adds it.
     log.restore(meta)
-    # Who was a member and is none any more was removed by an entry that is skipped here.
+    # Members missing from the new configuration were removed by entries that the snapshot covers.
     gone = {*state.voters, *state.learners}.difference(*meta.conf, {state.id})
     state.removed |= gone
     state.voters, state.learners = meta.conf

@@ -1,8 +1,8 @@
-"""State: every field of the core, by lifetime, each with its invariant.
+"""All the fields of the Raft core, grouped by lifetime and documented with their invariants.
 
-The duties (election, replication, reads, membership, proposals) share it without knowing each
-other's callers.  It holds no rule of the protocol but two that all of them need: how a message
-leaves, and what is forgotten when the term or the role changes.
+The protocol modules (election, replication, reads, membership, proposals) share one State. It
+implements only two rules that they all need: how a message is queued, and which fields are reset
+when the term or role changes.
 """
 
 from collections import OrderedDict, deque
@@ -29,29 +29,29 @@ from etcdpy.consensus.messages import (
 )
 from etcdpy.consensus.progress import Inflights, Progress, ProgressState
 
-# A read's name is drawn below this, then counted up: far from the 64-bit bound of the wire.
+# Context IDs start at a random number below this and count up, so they stay well within 64 bits.
 _CONTEXT_START_MAX = 2**62
 
 
 @dataclass(frozen=True, slots=True)
 class RaftConfig:
-    """The bounds and the clock of one member's core.  Ticks are the driver's, not seconds."""
+    """The limits and timeouts of the Raft core. Timeouts are in driver ticks, not seconds."""
 
     member_id: int
     election_ticks: int = 10  # a follower campaigns after [election_ticks, 2 * election_ticks)
     heartbeat_ticks: int = 1
-    append_bytes_max: int = 1 << 20  # entries in one append; one entry may be larger
-    inflight_count_max: int = 256  # appends on their way to one member
-    inflight_bytes_max: int = 16 << 20  # 16 full appends: a slow link holds no more memory
-    uncommitted_bytes_max: int = 64 << 20  # the leader appends no more before some are applied
-    kept_bytes_max: int = 512 << 20  # of the log, for a member that gets a snapshot
-    held_count_max: int = 16_384  # proposals that wait for a leader: more than there are clients
+    append_bytes_max: int = 1 << 20  # size of one append; a single entry may exceed it
+    inflight_count_max: int = 256  # appends in flight to one member
+    inflight_bytes_max: int = 16 << 20  # 16 full appends; limits memory use on a slow link
+    uncommitted_bytes_max: int = 64 << 20  # beyond this, the leader holds new proposals
+    kept_bytes_max: int = 512 << 20  # extra log kept for a member that gets a snapshot
+    held_count_max: int = 16_384  # proposals waiting for a leader; above the client limit
     held_bytes_max: int = 256 << 20
-    held_ticks_max: int = 70  # who proposed has been told that it failed: 7 s by default
-    reads_count_max: int = 4_096  # reads that wait for a leader or a round, of all members
-    apply_count_max: int = 1_024  # entries in one slice of applying
+    held_ticks_max: int = 70  # until the proposer times out: 7 s by default
+    reads_count_max: int = 4_096  # reads from all members waiting for a leader or a round
+    apply_count_max: int = 1_024  # entries applied at a time
     apply_bytes_max: int = 4 << 20
-    removed: Collection[int] = ()  # ids that left the cluster for good before this start
+    removed: Collection[int] = ()  # IDs of the members removed before this start
 
     def __post_init__(self) -> None:
         assert self.member_id > 0
@@ -63,14 +63,14 @@ class RaftConfig:
 
 
 class Held(NamedTuple):
-    """A proposal that waits until somebody can take it, or until `until_tick`."""
+    """A proposal that waits to be appended or forwarded, and is dropped at `until_tick`."""
 
     data: bytes
     until_tick: int
 
 
 class ReadRequest(NamedTuple):
-    """A read that somebody wants served: `context` is the asker's name for it."""
+    """A request for a read index. `context` is the sender's identifier for the read."""
 
     sender: int
     context: int
@@ -78,34 +78,34 @@ class ReadRequest(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class ReadRound:
-    """One round of heartbeats that proves, for all of `requests`, that the leader still leads."""
+    """A round of heartbeats that confirms leadership for all of `requests`."""
 
-    context: int  # what the heartbeats carry, unique within the term
+    context: int  # sent in the heartbeats; unique within the term
     index: int  # the commit index when the round began
     requests: list[ReadRequest]
-    acknowledged: set[int]  # members that answered, this one included
+    acknowledged: set[int]  # members that have responded, including the leader
 
 
 @dataclass(slots=True)
 class Counters:
-    """What happened, in plain integers, for whoever asks."""
+    """Event counters for the metrics."""
 
     elections_started: int = 0
     proposals_dropped: int = 0
-    forwards_refused: int = 0  # addressed to the leader of another term, or a second delivery
+    forwards_refused: int = 0  # forwarded batches that were duplicates or reached a non-leader
     changes_refused: int = 0
     reads_dropped: int = 0
     messages_misdirected: int = 0
-    unknown_leaders_rejected: int = 0  # who is in no configuration here, and said what can't be
+    unknown_leaders_rejected: int = 0  # invalid leader messages from unknown peers
 
 
 class State:
-    """All that one member's core knows.  Only the modules of the core change it."""
+    """The complete state of one member's Raft core. Only the core's modules modify it."""
 
     def __init__(self, config: RaftConfig, storage: Storage, random_source: RandomSource) -> None:
-        """Start as a follower with what `storage` recovered.
+        """Start as a follower with the state that `storage` recovered.
 
-        Raises: FatalError if what was recovered does not fit together.
+        Raises: FatalError if the recovered state is inconsistent.
         """
         hard_state, meta = storage.initial_state()
         self.config = config
@@ -123,60 +123,62 @@ class State:
         self.reset_progress()
 
     def _init_member(self, meta: SnapshotMeta) -> None:
-        """Set what outlives terms."""
+        """Initialize the fields that persist across terms."""
         self.id = self.config.member_id
         self.voters: tuple[int, ...] = meta.conf.voters  # ascending; as applied
         self.learners: tuple[int, ...] = meta.conf.learners  # ascending, none also a voter
         self.removed: set[int] = set(self.config.removed)  # ids are never used again
         self.is_removed = self.id in self.removed
-        self.shared_index = 0  # members that are gone may have applied entries up to here
-        # Handed out with committed entries, not yet reported as applied; ascending by index.
+        self.shared_index = 0  # removed members may have applied entries up to this index
+        # Configuration changes handed out but not yet applied, in ascending order of index.
         self.applying_changes: deque[Entry] = deque()
-        # Of the committed entries up to `changes_scanned_to`, the last change's index, 0 if none.
+        # Index of the last configuration change at or before `changes_scanned_to`, 0 if none.
         self.last_change_index = 0
         self.changes_scanned_to = 0
-        # A change waits for a durable commit index of at least this, 0 before the first.
+        # The commit index that must be durable before the next change is applied; initially 0.
         self.commit_due = 0
 
     def _init_term(self, hard_state: HardState) -> None:
-        """Set what belongs to the current term and role."""
+        """Initialize the fields that belong to the current term and role."""
         self.term = hard_state.term
         self.vote = hard_state.vote  # 0 for none in this term
-        self.persisted_hard_state = hard_state  # what is on disk; its commit may lag
+        self.persisted_hard_state = hard_state  # as on disk; its commit index may lag
         self.leader_id = 0  # 0 when none is known
         self.role = Role.FOLLOWER
-        self.reported_soft_state = SoftState()  # what the last Ready told
-        self.votes: dict[int, bool] = {}  # member id -> granted, of the campaign going on
-        self.election_elapsed = 0  # ticks since the leader was heard of, or since the last check
-        self.jitter_ticks = 0  # in [0, election_ticks), drawn anew for each wait
+        self.reported_soft_state = SoftState()  # as of the last Ready
+        self.votes: dict[int, bool] = {}  # member ID -> granted, in the current campaign
+        self.election_elapsed = 0  # ticks since the last leader message or quorum check
+        self.jitter_ticks = 0  # in [0, election_ticks), chosen again for each timeout
         self.draw_jitter()
 
     def _init_leadership(self) -> None:
-        """Set what only a leader uses; all of it is forgotten with the role."""
-        self.progress: dict[int, Progress] = {}  # of every voter and learner, this one included
+        """Initialize the fields that only a leader uses. They are reset when the role changes."""
+        # for every voter and learner, including this member
+        self.progress: dict[int, Progress] = {}
         self.heartbeat_elapsed = 0  # ticks
-        self.transfer_to = 0  # who shall lead instead; 0 when no transfer goes on
-        self.transfer_elapsed = 0  # ticks since it was asked for
+        self.transfer_to = 0  # the target of a leadership transfer, 0 for none
+        self.transfer_elapsed = 0  # ticks since the transfer was requested
         self.pending_change_index = 0  # no change is proposed before this is applied
-        self.term_start_index = 0  # this leader's first entry; nothing before proves a commit
+        self.term_start_index = 0  # index of this leader's first entry; reads wait for its commit
         self.uncommitted_bytes = 0  # data of own-term entries not yet handed out to be applied
-        self.appended_bytes = 0  # all that was appended in this term, compacted or not
+        self.appended_bytes = 0  # total appended in this term, including compacted entries
         self.is_append_due = False  # the log or the commit index grew since the last broadcast
-        # sender -> contexts of its forwarded proposals taken in this term, oldest first.
+        # sender -> contexts of the forwarded batches accepted in this term, oldest first.
         self.forwards_taken: dict[int, OrderedDict[int, None]] = {}
         self.read_round: ReadRound | None = None
         self.read_round_count = 0  # rounds begun in this term
 
     def _init_queues(self) -> None:
-        """Set what waits, and what the next Ready will hand out."""
+        """Initialize the input queues and the output of the next Ready."""
         self.ticks = 0  # since the start
-        # Proposals that nobody can take yet, and encoded changes; both ascend by `until_tick`.
+        # Proposals and encoded changes that cannot be appended yet, in order of `until_tick`.
         self.held: deque[Held] = deque()
         self.held_changes: deque[Held] = deque()
-        self.held_bytes = 0  # of both
-        self.reads_waiting: list[ReadRequest] = []  # for a leader, a round or its first commit
-        # context -> token of this member's own unanswered reads.  Contexts begin at a random
-        # number: an answer to a read of an earlier start must not answer one of this.
+        self.held_bytes = 0  # total size of both queues
+        # waiting for a leader, its first commit or a round
+        self.reads_waiting: list[ReadRequest] = []
+        # context -> token for this member's outstanding reads. Contexts start at a random number,
+        # so that a response meant for a previous run cannot match a read of this one.
         self.own_reads: dict[int, int] = {}
         self.next_context = self.random.randrange(_CONTEXT_START_MAX) + 1
         self.read_retry_elapsed = 0  # ticks since own reads were last sent
@@ -192,12 +194,12 @@ class State:
 
     @property
     def hard_state(self) -> HardState:
-        """What has to be on disk before anything that depends on it leaves."""
+        """The current term, vote and commit index."""
         return HardState(self.term, self.vote, self.log.commit)
 
     @property
     def is_leader(self) -> bool:
-        """Whether this member leads."""
+        """Whether this member is the leader."""
         return self.role is Role.LEADER
 
     @property
@@ -206,30 +208,32 @@ class State:
         return self.id in self.voters
 
     def is_member(self, member_id: int) -> bool:
-        """Whether somebody is in the configuration as applied, which may lag behind."""
+        """Return whether a member is in the applied configuration, which may be out of date."""
         return member_id in self.voters or member_id in self.learners
 
     @property
     def is_sole_voter(self) -> bool:
-        """Whether this member alone is a quorum."""
+        """Whether this member is the only voter."""
         return len(self.voters) == 1 and self.voters[0] == self.id
 
     def draw_context(self) -> int:
-        """Return a name for a read or a forward that no other start of any member uses."""
+        """Return an ID for a read or a forwarded batch that is unique across members and
+        restarts.
+        """
         self.next_context += 1
         return self.next_context
 
     def draw_jitter(self) -> None:
-        """Draw what `election.timeout_ticks` leaves to chance."""
+        """Choose a new random part of the election timeout."""
         self.jitter_ticks = self.random.randrange(self.config.election_ticks)
 
     def new_progress(self, next_index: int) -> Progress:
-        """Return what is known of a member of which nothing is known."""
+        """Return the initial progress for a member whose log is unknown."""
         config = self.config
         return Progress(next_index, Inflights(config.inflight_count_max, config.inflight_bytes_max))
 
     def reset_progress(self) -> None:
-        """Forget what was known of the members' logs."""
+        """Reset the replication progress of all members."""
         next_index = self.log.last_index + 1
         self.progress = {
             member_id: self.new_progress(next_index) for member_id in (*self.voters, *self.learners)
@@ -253,7 +257,7 @@ class State:
         context: int = 0,
         term: int = 0,
     ) -> None:
-        """Send a Message, of the current term unless one is given; its kind says when it leaves."""
+        """Queue a message, in the current term by default. Some kinds wait for the next fsync."""
         assert to != self.id
         term = term or self.term
         message = Message(
@@ -265,7 +269,7 @@ class State:
             self.messages.append(message)
 
     def reset(self, term: int) -> None:
-        """Forget what belongs to the role, and the vote if the term is a new one."""
+        """Reset the role-specific fields, and also the vote if `term` is a new term."""
         assert term >= self.term
         if term != self.term:
             self.term = term
@@ -276,11 +280,11 @@ class State:
         self.draw_jitter()
         self._init_leadership()
         self.reset_progress()
-        # Others ask the new leader again by themselves; this member's own reads stay.
+        # Keep only this member's own reads. Peers resend theirs to the new leader.
         self.reads_waiting = [ReadRequest(self.id, context) for context in self.own_reads]
 
     def become_follower(self, term: int, leader_id: int) -> None:
-        """Follow `leader_id`, 0 if it is not known, in `term`."""
+        """Become a follower in `term`. `leader_id` is 0 if the leader is unknown."""
         self.reset(term)
         self.role = Role.FOLLOWER
         self.leader_id = leader_id

@@ -1,7 +1,7 @@
-"""Status: where a member stands now, for whoever asks.
+"""A read-only view of a member's Raft state.
 
-It is the only view of the core that others may keep: reading it costs an attribute, it is always
-current, and it can change nothing.
+This is the only reference to the core that other packages may keep. It is always current, and each
+read costs only an attribute lookup.
 """
 
 from collections.abc import Mapping
@@ -15,7 +15,7 @@ from etcdpy.consensus.state import Counters
 
 
 class Backlog(NamedTuple):
-    """How much waits: for the next batch, and of the reads for an answer."""
+    """Queue lengths: the input for the next batch, and the reads waiting for a read index."""
 
     proposals: int
     messages: int
@@ -24,7 +24,7 @@ class Backlog(NamedTuple):
 
 
 class Status:
-    """Where the member stands now; cheap to read, always current."""
+    """A live, read-only view of the Raft state."""
 
     __slots__ = ("_state",)
 
@@ -43,33 +43,33 @@ class Status:
 
     @property
     def applied(self) -> int:
-        """The last index that the application has."""
+        """The last applied index."""
         return self._state.log.applied
 
     @property
     def leader_id(self) -> int:
-        """Who leads, 0 when that is not known."""
+        """The leader's member ID, or 0 if the leader is unknown."""
         return self._state.leader_id
 
     @property
     def is_current(self) -> bool:
-        """Whether a read of the application is linearizable as it stands."""
+        """Whether a local read is linearizable right now, without a ReadIndex round."""
         return is_current(self._state)
 
     @property
     def has_applied_term_start(self) -> bool:
-        """Whether this member leads and has applied its term's first entry, and so all before."""
+        """Whether this member is the leader and has applied the first entry of its term."""
         state = self._state
         return state.is_leader and state.log.applied >= state.term_start_index
 
     def position(self) -> tuple[int, int, int]:
-        """Return commit, term and leader at once: every answer to a client shows them."""
+        """Return the commit index, term and leader ID in one call, for response headers."""
         state = self._state
         return state.log.commit, state.term, state.leader_id
 
     @property
     def role(self) -> Role:
-        """What this member does."""
+        """This member's role."""
         return self._state.role
 
     @property
@@ -79,17 +79,17 @@ class Status:
 
     @property
     def is_learner(self) -> bool:
-        """Whether this member only copies the log."""
+        """Whether this member is a learner."""
         return self._state.id in self._state.learners
 
     @property
     def counters(self) -> Counters:
-        """What happened since the start, in plain integers."""
+        """The event counters since startup."""
         return self._state.counters
 
     @property
     def vote(self) -> int:
-        """Whom this member has voted for in the current term, 0 for nobody."""
+        """The member that this member voted for in the current term, or 0."""
         return self._state.vote
 
     @property
@@ -99,20 +99,20 @@ class Status:
 
     @property
     def progress(self) -> Mapping[int, Progress]:
-        """What is known of each voter and learner, by member id; of use on the leader only."""
+        """The progress of each voter and learner by member ID. Meaningful only on the leader."""
         return self._state.progress
 
     @property
     def transfer_to(self) -> int:
-        """Who is to lead instead of this member, 0 when no transfer goes on."""
+        """The target of the current leadership transfer, or 0 if there is none."""
         return self._state.transfer_to
 
     @property
     def held_count(self) -> int:
-        """How many proposals wait for a leader."""
+        """The number of proposals waiting for a leader."""
         return len(self._state.held) + len(self._state.held_changes)
 
     @property
     def held_bytes(self) -> int:
-        """How large they are together."""
+        """The total size in bytes of the proposals waiting for a leader."""
         return self._state.held_bytes

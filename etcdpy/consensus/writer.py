@@ -1,17 +1,18 @@
-"""Writer: the one thread that owns the files, and when the loop does its work.
+"""The writer thread that owns the log files, and the policy for bypassing it.
 
-It knows nothing of Raft: jobs go in from the loop, and each one's end comes back to the loop.
+This module knows nothing about Raft. The event loop submits jobs and is called back with results.
 
-A hand-over to the thread and back costs 30 µs of processor time, and on an idle machine 100 µs and
-more until both have woken up: as long as a quick disk takes.  So a write to the log is done
+Handing a job to the thread and back costs 30 µs of CPU time. On an idle machine the two wake-ups
+take 100 µs or more, which is as long as a write to a fast disk. A log write therefore runs in the
+first of these ways that applies:
 
-- on the loop, fsync and all, while one client writes and waits, the disk has been quick of late and
-  the loop has time to spare: what would be done meanwhile has to wait.  A disk that becomes slow
-  stops the loop for one write;
-- else on the loop as far as the system's memory, which the system then makes durable while the
-  loop goes on (see `Flusher`);
-- else in the thread: where the system can't do that, where it is slow to take the bytes (the disk
-  is so far behind that it has to wait), and where there is more to do than to write.
+- Inline on the event loop, including the fsync, if a single client is writing, recent writes were
+  fast and the loop has idle time. This blocks the loop, so a disk that becomes slow stalls it for
+  one write.
+- On the event loop as far as the page cache. The kernel then syncs the file asynchronously (see
+  `Flusher`).
+- In the thread, if the kernel has no asynchronous sync, if writes to the page cache block because
+  the disk is far behind, or if the job needs more than a single write.
 """
 
 import asyncio
@@ -28,19 +29,18 @@ from etcdpy.consensus.interfaces import Flusher
 Job = Callable[[], None]
 Done = Callable[[Exception | None], None]
 
-# A write on the loop may be expected to take no longer.  Of a slower disk's time the hand-over is
-# a small part.
+# Limit for the expected duration of an inline write. On slower disks the handoff hardly matters.
 INLINE_S_MAX = 0.000_5
-# The system may be expected to take a write's bytes, encoding included, within this time.
+# Limit for the expected time to encode a frame and copy it to the page cache.
 _TAKING_S_MAX = 0.002
-# What the longest of the writes before counts for from one to the next: after one of 10 ms it takes
-# 29 short ones to come back to the loop.
+# Decay of the recorded maximum per write. After one write of 10 ms, it takes 29 fast ones before
+# writes run inline again.
 _FADING = 0.9
-# With a flusher the loop writes only while entries come one by one: those that come together are of
-# clients of which some are served while others wait for the disk.
+# With a flusher, write inline only while batches are smaller than this. Larger batches mean several
+# clients, and the loop can serve some of them while the others wait for the disk.
 _COMPANY = 2
-# So much of its time the loop must have been idle to write by itself.  One client that writes and
-# waits leaves it a fifth and more, clients that keep it busy next to nothing.
+# The share of time that the event loop must be idle to write inline. A single sequential client
+# leaves it idle at least a fifth of the time, and a heavy load almost never.
 _IDLE_SHARE_MIN = 0.1
 _WINDOW_S = 0.02
 
@@ -51,32 +51,32 @@ def thread_time() -> float:
 
 
 class WriteTiming:
-    """Whether the next write is for the loop, from how long writes took and how busy the loop is.
+    """Tracks write latency and event loop load, to decide whether to write inline.
 
-    Times come in as arguments, in seconds.
+    The caller passes in all times, in seconds.
     """
 
     __slots__ = ("_began_s", "_busy_s", "_has_time", "_inline_s_max", "_longest_s")
 
     def __init__(self, inline_s_max: float = INLINE_S_MAX) -> None:
-        """Let the thread write until it has shown that writes take less than `inline_s_max`."""
+        """Start out slow: writes count as fast once they have taken less than `inline_s_max`."""
         self._inline_s_max = inline_s_max
-        self._longest_s = 2 * inline_s_max  # of the last writes, fading
+        self._longest_s = 2 * inline_s_max  # decaying maximum of recent write durations
         self._has_time = True
-        self._began_s = 0.0  # of the window, on the clock
-        self._busy_s = 0.0  # then
+        self._began_s = 0.0  # start of the current measurement window
+        self._busy_s = 0.0  # total busy time at the start of the window
 
     @property
     def is_quick(self) -> bool:
-        """Whether writes have been quick enough of late."""
+        """Whether recent writes were fast enough."""
         return self._longest_s < self._inline_s_max
 
     def wrote(self, took_s: float) -> None:
-        """Note how long a write took."""
+        """Record the duration of a write."""
         self._longest_s = max(took_s, self._longest_s * _FADING)
 
     def has_time(self, now_s: float, busy_s: float) -> bool:
-        """Return whether the loop has time to spare; `busy_s` is how long it has been busy ever."""
+        """Return whether the event loop has idle time. `busy_s` is its cumulative busy time."""
         window_s = now_s - self._began_s
         if window_s >= _WINDOW_S:
             self._has_time = busy_s - self._busy_s <= window_s * (1 - _IDLE_SHARE_MIN)
@@ -85,7 +85,7 @@ class WriteTiming:
 
 
 class Writer:
-    """Does one job at a time, in the order in which they came, and tells the loop."""
+    """Runs jobs one at a time, in order, and reports each result on the event loop."""
 
     def __init__(
         self,
@@ -94,26 +94,26 @@ class Writer:
         spare_time: SpareTime,
         flusher: Flusher | None = None,
     ) -> None:
-        """`spare_time` is for how long the loop was awake without need."""
+        """Start the writer thread. `spare_time` tracks how long the loop has been busy-waiting."""
         self._loop = loop
         self._flusher = flusher
-        self._flush: tuple[Done, float] | None = None  # going on: whom to tell, when it began
-        self._behind: list[tuple[Job, Done] | None] = []  # what the thread gets at its end
+        self._flush: tuple[Done, float] | None = None  # the running sync's callback and start time
+        self._behind: list[tuple[Job, Done] | None] = []  # jobs waiting for that sync
         self._taking = WriteTiming(_TAKING_S_MAX)
         if flusher is not None:
             loop.add_reader(flusher.fileno(), self._flushed)
         self._spare_time = spare_time
         self._timing = timing
-        self._waited_s = 0.0  # by the loop, for the disk
-        self._most = 0.0  # entries in one of the last writes, fading
-        self._handed_over = 0  # jobs whose end was not told yet
+        self._waited_s = 0.0  # total time that the event loop has blocked on the disk
+        self._most = 0.0  # decaying maximum of the entries per write
+        self._handed_over = 0  # jobs whose result has not been reported yet
         self._jobs: SimpleQueue[tuple[Job, Done] | None] = SimpleQueue()
         self._ended = asyncio.Event()
         self._worker = threading.Thread(target=self._work, name="etcdpy-writer")
         self._worker.start()
 
     def run(self, job: Job) -> "asyncio.Future[None]":
-        """Do `job` in the thread, and return a future of its end, or of what it raises."""
+        """Run `job` in the thread, and return a future for its completion or exception."""
         future: asyncio.Future[None] = self._loop.create_future()
 
         def end(error: Exception | None) -> None:
@@ -128,27 +128,27 @@ class Writer:
         return future
 
     def submit(self, job: Job, on_done: Done) -> None:
-        """Do `job` in the thread; its end is told to `on_done` on the loop."""
+        """Run `job` in the thread, then call `on_done` on the event loop."""
         self._handed_over += 1
-        self._taking.wrote(0.0)  # it fades
+        self._taking.wrote(0.0)  # let the maximum decay
         self._hand_over((job, on_done))
 
     def _hand_over(self, task: tuple[Job, Done] | None) -> None:
-        """Give the thread a job, or its end, behind the flush going on."""
+        """Queue a job for the thread after any running sync. None stops the thread."""
         if self._flush is not None:
             self._behind.append(task)
         else:
             self._jobs.put(task)
 
     def may_flush(self) -> bool:
-        """Return whether the next write to the log is one for `flush`; called on the loop."""
+        """Return whether the next log write can use `flush`. Call this on the event loop."""
         return self._flusher is not None and not self._handed_over and self._taking.is_quick
 
     def flush(self, begin: Callable[[], int | None], on_done: Done) -> bool:
-        """Do `begin`, a write to the log, on the loop, and have the handle that it returns made
-        durable; the end of that is told to `on_done` on the loop.
+        """Call `begin` to write to the log, then sync the handle that it returns asynchronously.
 
-        Return False if `begin` returns None: then nothing was done.  Raises: what `begin` raises.
+        `on_done` is called on the event loop when the sync finishes. Return False, having done
+        nothing, if `begin` returns None. Exceptions from `begin` propagate.
         """
         assert self._flusher is not None
         assert self._handed_over == 0
@@ -160,9 +160,9 @@ class Writer:
             return False
         try:
             self._flusher.begin(handle)
-        except OSError as refusal:  # the thread can do it
+        except OSError as refusal:  # fall back to the thread
             self.submit(partial(self._flusher.wait, handle), on_done)
-            if refusal.errno != errno.EAGAIN:  # it will not be otherwise
+            if refusal.errno != errno.EAGAIN:  # a permanent failure
                 self._give_up_flusher()
         else:
             self._handed_over += 1
@@ -171,7 +171,7 @@ class Writer:
         return True
 
     def may_write_here(self, count: int) -> bool:
-        """Return whether to write `count` entries to the log on the loop; called on the loop."""
+        """Return whether to write `count` entries inline. Call this on the event loop."""
         self._most = max(float(count), self._most * _FADING)
         if self._handed_over or not self._timing.is_quick:
             return False
@@ -181,7 +181,7 @@ class Writer:
         return self._timing.has_time(time.perf_counter(), busy_s)
 
     def write_here(self, job: Job) -> None:
-        """Do `job`, a write to the log, on the loop.  Raises: what `job` raises."""
+        """Run the log write `job` inline on the event loop. Its exceptions propagate."""
         assert self._handed_over == 0
         began_s, cpu_s = time.perf_counter(), thread_time()
         job()
@@ -190,7 +190,7 @@ class Writer:
         self._timing.wrote(took_s)
 
     async def stop(self) -> None:
-        """Wait for the job going on, and for the thread to end."""
+        """Wait for the queued jobs to finish and for the thread to exit."""
         self._hand_over(None)
         await self._ended.wait()
         self._worker.join()
@@ -212,7 +212,7 @@ class Writer:
             began_s = time.perf_counter()
             try:
                 job()
-            except Exception as raised:  # an edge: the loop decides what it means
+            except Exception as raised:  # thread boundary: the event loop handles the error
                 error = raised
             took_s = time.perf_counter() - began_s
             self._loop.call_soon_threadsafe(self._done, on_done, error, took_s)
@@ -235,7 +235,8 @@ class Writer:
         took_s = time.perf_counter() - began_s
         self._done(on_done, error, took_s)
         for task in behind:
-            if task is not None and error is not None:  # the files are not to be touched any more
+            # after a failed sync, no job may touch the files
+            if task is not None and error is not None:
                 self._done(task[1], error, took_s)
 
     def _done(self, on_done: Done, error: Exception | None, took_s: float) -> None:

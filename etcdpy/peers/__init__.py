@@ -1,7 +1,12 @@
-"""The way to other members and back, over HTTP: the Transport that consensus asks for.
+"""The peer transport: carries Raft messages and snapshots between members over HTTP.
 
-`transport` owns the peers as a set, `peer` is one of them: its queue, its dialling (`dialer`, with
-the client of `client`), and its two streams (`stream`, made of `frames`).  `port` is the accepting
-side's routes, `protocol` what both sides must agree on.  Snapshots travel by a POST of their own:
-`snapshot_sender` and `snapshot_stream`.  `stats` is what is counted of all this.
+The main object is `transport.PeerTransport`, which owns the set of peers. Each `peer.Peer` has a
+send queue (`outbox`), dials its member (`dialer`, `client`) and manages up to one stream in each
+direction (`stream`, `frames`). `port` handles incoming requests, `protocol` defines the handshake
+and `admission` validates messages. Each snapshot is sent in a separate POST request
+(`snapshot_sender`, `snapshot_stream`). `stats` holds the counters.
+
+Two terms are used throughout. An unknown peer is one that has connected but is not in this member's
+applied configuration, usually because it was only just added. A note is a best-effort message
+between the API services of two members that bypasses the Raft log.
 """

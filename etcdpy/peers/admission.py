@@ -1,14 +1,13 @@
-"""Admission: which messages of a peer the core may see.  Nothing else decides that.
+"""Validates peer messages before the Raft core sees them. All such policy is in this module.
 
-The codec knows only what a message looks like, and the core asserts what correct peers hold to;
-between them stands what can be known of a message from where this member is and from who has sent
-it.  One PeerError ends the stream, is counted and said once, and the core has seen nothing of the
-batch.
+The codec checks only a message's structure, while the core asserts that peers follow the protocol.
+This module checks each message against its sender and this member's Raft status. A PeerError closes
+the stream and is counted and logged once, and the core sees no message from that batch.
 
-A guest, of whom this member has not heard as a member, may be one: it was added by what is not
-applied here yet.  As leader or candidate it has to be heard, and is; it has no business with what
-members ask of their leader or answer to it, nor with their removal.  What it has to say is read to
-the last byte.  A member's appends are not: it has read them itself when they were proposed.
+An unknown peer may be a real member that was added by an entry not yet applied here, so its
+messages as a leader or candidate are accepted. It may not send proposals, read or transfer
+requests, responses or removal notices. The entries that it appends are fully validated. Those from
+a known leader are not, because that leader validated them when they were proposed.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -18,11 +17,11 @@ from etcdpy.consensus.interfaces import RaftStatus
 from etcdpy.consensus.messages import Entry, EntryKind, Message, MessageKind
 from etcdpy.peers.protocol import Cause, PeerConnectionError
 
-#: How far a guest's term may be ahead of ours: with an election each second this member would have
-#: been away for a hundred years.  Each step is on disk before the next: the end of what the codec
-#: takes is far.  A member's may be there: it may have been told so, and has to be caught up with.
+#: How far an unknown peer's term may be ahead of ours: a hundred years of one election per second.
+#: Each increase is synced before the next, so the codec's limit is out of reach. A known member's
+#: term is not limited, because it may have learned a high term that we must catch up with.
 TERM_AHEAD_MAX = 2**32
-#: How far a guest's indexes may be ahead: of 100,000 entries a second, what comes in ninety years.
+#: How far an unknown peer's indexes may be ahead: ninety years of 100,000 entries per second.
 INDEX_AHEAD_MAX = 2**48
 
 _BY_LEADERS = frozenset(
@@ -30,30 +29,30 @@ _BY_LEADERS = frozenset(
 )
 _BY_GUESTS = _BY_LEADERS | {MessageKind.PRE_VOTE, MessageKind.VOTE}
 
-#: By kind of entry: what raises ValueError or PeerError for data that could not be applied.
+#: Validators by entry kind. Each raises ValueError or PeerError for data that cannot be applied.
 DataChecks = Mapping[EntryKind, Callable[[bytes], None]]
 
 
 class Admission:
-    """Checks what comes in, on the loop, before it is stepped."""
+    """Validates incoming messages on the event loop before they are stepped."""
 
     def __init__(self, checks: DataChecks) -> None:
         self._checks = {int(kind): check for kind, check in checks.items()}
 
     def check(self, messages: Sequence[Message], at: RaftStatus, *, is_unknown: bool) -> None:
-        """Raise PeerError unless the core may see all of `messages`, all of one peer."""
+        """Raise PeerError unless all of `messages`, which are from one peer, are acceptable."""
         for message in messages:
             if is_unknown:
                 self._check_guest(message, at)
             if message.kind is MessageKind.PROPOSE:
                 self._check_entries(message.entries)
             elif message.kind is MessageKind.SNAPSHOT and message.term < at.term:
-                # Raft would drop it, once all of it has come.
+                # Reject it now, because Raft would drop it after the whole transfer.
                 complaint = f"a snapshot of the leader of term {message.term}, this is {at.term}"
                 raise PeerConnectionError(Cause.OUTDATED, complaint)
 
     def _check_entries(self, entries: Sequence[Entry]) -> None:
-        """Raise PeerError unless all can be applied: what is in the log must be."""
+        """Raise PeerError unless all entries can be applied, as every entry in the log must be."""
         for entry in entries:
             try:
                 self._checks[entry.kind](entry.data)
@@ -75,7 +74,7 @@ class Admission:
 
 
 def _check_place(message: Message, at: RaftStatus) -> None:
-    """Raise PeerError if a guest is further ahead than this member can be behind."""
+    """Raise PeerError if an unknown peer's term or index is implausibly far ahead of ours."""
     if message.term > at.term + TERM_AHEAD_MAX:
         raise PeerError(f"term {message.term}, far ahead of {at.term}")
     snapshot_index = message.snapshot.index if message.snapshot is not None else 0

@@ -1,8 +1,10 @@
-"""The client with which a member reaches others: TCP and unix sockets, with TLS and without.
+"""The HTTP client for peer requests, over TCP or Unix sockets, with or without TLS.
 
-Both the transport and a member that has not joined yet ask peers.  A peer URL `unix://NAME:PORT`
-means the socket file `NAME:PORT`; aiohttp has one path for all requests to unix sockets and no TLS
-there, so it is given sockets of ours, which connect to the file that the address names.
+It is used by the transport and by a member that has not joined yet. The peer URL `unix://NAME:PORT`
+refers to the socket file `NAME:PORT`. aiohttp's Unix connector supports only a single path and no
+TLS, so this module gives the TCP connector custom sockets that connect to the file named by the
+address.
+
 Source: spec/v2/tls.md section 4, spec/v2/config.md section 5.
 """
 
@@ -16,15 +18,15 @@ from etcdpy.tls.contexts import ClientTls
 
 
 class TooLongError(ValueError):
-    """An answer is longer than what is believed of a stranger."""
+    """A response body exceeds the size limit."""
 
 
 def open_session(
     connect_s: float | None, *, is_unix: bool = False, source_address: str = ""
 ) -> "aiohttp.ClientSession":
-    """Return a client that keeps nothing: no connection, no cookie, no bound on a whole request.
+    """Return an aiohttp session with no connection reuse, no cookies and no overall timeout.
 
-    `connect_s` bounds what it takes to connect.  TCP sockets are bound to `source_address`.
+    `connect_s` is the connection timeout. TCP sockets are bound to `source_address`.
     """
     options: dict[str, Any] = {}
     if is_unix:
@@ -40,7 +42,7 @@ def open_session(
 
 
 async def read_body(response: "aiohttp.ClientResponse", bytes_max: int) -> bytes:
-    """Return all of a body, in however many pieces it comes.
+    """Read a whole response body of at most `bytes_max` bytes.
 
     Raises: TooLongError; aiohttp.ClientError.
     """
@@ -53,17 +55,19 @@ async def read_body(response: "aiohttp.ClientResponse", bytes_max: int) -> bytes
 
 
 class PeerClient:
-    """Sends requests to peers, each over a connection of its own; to be closed."""
+    """Sends requests to peers, each on its own connection. Close the client after use."""
 
     def __init__(self, tls: ClientTls | None, connect_s: float | None = None) -> None:
         self._tls = tls or ClientTls()
         self._connect_s = connect_s
-        self._sessions: dict[bool, aiohttp.ClientSession] = {}  # by whether it is for unix sockets
+        self._sessions: dict[bool, aiohttp.ClientSession] = {}  # keyed by `is_unix`
 
     async def request(self, method: str, url: str, **options: Any) -> "aiohttp.ClientResponse":
-        """Return the answer of a peer, which is to be closed; `options` are aiohttp's.
+        """Send a request and return the response, which the caller must close.
 
-        Raises: TlsError for files that can't be used, and what aiohttp raises.
+        `options` are passed to aiohttp.
+
+        Raises: TlsError if the TLS files cannot be used; any aiohttp error.
         """
         scheme, _, rest = url.partition("://")
         is_tls, is_unix = scheme in TLS_SCHEMES, scheme.startswith("unix")
@@ -75,7 +79,7 @@ class PeerClient:
             url = f"{'https' if is_tls else 'http'}://{rest}"
         return await self._sessions[is_unix].request(
             method,
-            yarl.URL(url, encoded=is_unix),  # a socket's name keeps its capitals
+            yarl.URL(url, encoded=is_unix),  # preserve the case of a socket's file name
             allow_redirects=False,
             ssl=self._tls.context() if is_tls else True,
             server_hostname=self._tls.server_name,
@@ -83,7 +87,7 @@ class PeerClient:
         )
 
     async def find(self, url: str, timeout_s: float, bytes_max: int) -> bytes | None:
-        """Return what a peer answers; None if that takes longer or is more."""
+        """GET `url` and return the body, or None on an error, a timeout or an oversized body."""
         try:
             async with asyncio.timeout(timeout_s), await self.request("GET", url) as response:
                 return await read_body(response, bytes_max)
@@ -91,7 +95,7 @@ class PeerClient:
             return None
 
     async def close(self) -> None:
-        """Close what is left open."""
+        """Close all sessions."""
         for session in self._sessions.values():
             await session.close()
 
@@ -103,26 +107,26 @@ class PeerClient:
 
 
 class _FileNames:
-    """An `AbstractResolver` in all but its base, which leaves the names of files as they are."""
+    """A duck-typed aiohttp `AbstractResolver` that passes socket file names through unchanged."""
 
     async def resolve(
         self, host: str, port: int = 0, family: socket.AddressFamily = socket.AF_INET
     ) -> list[dict[str, Any]]:
-        """Return the one address of a socket's file."""
+        """Return the socket file's name as the only address."""
         address = {"hostname": host, "host": host, "port": port, "family": family}
         return [address | {"proto": 0, "flags": 0}]
 
     async def close(self) -> None:
-        """Do nothing: nothing is open."""
+        """Do nothing, because the resolver holds no resources."""
 
 
 class _FileSocket(socket.socket):
-    """A unix socket that connects to its file, whatever address it is given."""
+    """A Unix socket that always connects to the file named by the resolved address."""
 
     def __init__(self, resolved: "aiohttp.AddrInfoType") -> None:
         super().__init__(socket.AF_UNIX, socket.SOCK_STREAM)
         self._path = "{}:{}".format(*resolved[4])
 
     def connect(self, address: Any) -> None:
-        """Connect to the file."""
+        """Connect to the socket file, ignoring `address`."""
         super().connect(self._path)

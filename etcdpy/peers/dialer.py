@@ -1,7 +1,7 @@
-"""The dialling side's HTTP: opens streams to peers and posts snapshots to them, over aiohttp.
+"""The client side of the peer protocol: opens streams and uploads snapshots with aiohttp.
 
-What it makes of an answer is a stream or a `PeerConnectionError` with a cause.  It decides neither when to
-dial nor what to send.
+Each attempt either succeeds or raises `PeerConnectionError` with a cause. The callers decide when
+to dial and what to send.
 """
 
 import asyncio
@@ -27,20 +27,20 @@ from etcdpy.peers.protocol import (
 )
 from etcdpy.peers.stream import OutgoingStream, StreamOwner
 
-# How much of a refusal is read: ours are a line.
+# Limit for reading an error response. Those from etcdpy are a single line.
 _REFUSAL_BYTES_MAX = 4096
 _CAUSES = {status: cause for cause, status in STATUSES.items() if cause is not Cause.STOPPED}
 
 
 @dataclass
 class HttpDialer:
-    """Dials peers.  No pool: a stream keeps its connection, a snapshot's is not used again."""
+    """Dials peers. There is no connection pool: each stream and snapshot has its own connection."""
 
     identity: Callable[[], Identity]
     client: PeerClient
 
     async def open_stream(self, to: int, url: str, owner: StreamOwner) -> OutgoingStream:
-        """Return a stream to a member, to which nothing has happened yet.  Raises: RefusedError."""
+        """Open a new stream to member `to`. Raises: PeerConnectionError."""
         identity, dial_s = self.identity(), owner.limits.dial_s
         headers = handshake_headers(identity, to) | {"Connection": "Upgrade", "Upgrade": UPGRADE}
         try:
@@ -62,14 +62,14 @@ class HttpDialer:
             response.close()
             raise
         stream = OutgoingStream(connection.transport, seed, handshake, owner)
-        # aiohttp forgets the connection when it is closed, and must be told so.
+        # aiohttp releases the connection only when the response is closed.
         stream.closed.add_done_callback(lambda _: response.close())
         return stream
 
     async def post_snapshot(self, to: int, url: str, body: AsyncIterator[bytes]) -> None:
-        """Stream `body` to a member; it has all of it, durable, on return.  No bound in time.
+        """Upload `body` to a member, and return once it is durable there. There is no timeout.
 
-        Raises: RefusedError, also for whatever `body` raises.
+        Raises: PeerConnectionError, also if `body` raises an error.
         """
         headers = handshake_headers(self.identity(), to)
         headers["Content-Type"] = "application/octet-stream"
@@ -83,7 +83,7 @@ class HttpDialer:
 
 
 async def _refusal(response: "aiohttp.ClientResponse") -> PeerConnectionError:
-    """Return what an answer that is no acceptance means, and close its connection."""
+    """Convert an unsuccessful response into an error, and close its connection."""
     try:
         body = await read_body(response, _REFUSAL_BYTES_MAX)
     except (aiohttp.ClientError, TooLongError):
@@ -102,7 +102,7 @@ async def _refusal(response: "aiohttp.ClientResponse") -> PeerConnectionError:
 
 
 def _message(body: bytes) -> str:
-    """Return the words of one of our own refusals."""
+    """Return the message in an etcdpy error response."""
     try:
         return str(json.loads(body)["message"])[:1024]
     except (ValueError, KeyError, TypeError):
@@ -110,5 +110,5 @@ def _message(body: bytes) -> str:
 
 
 def _words(error: Exception) -> str:
-    """Return what is worth saying of an error; some have no text."""
+    """Return an exception's message, or its type name if the message is empty."""
     return str(error) or type(error).__name__

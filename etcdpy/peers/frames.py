@@ -1,11 +1,11 @@
-"""The frames of a peer stream: bytes in, whole and checked frames out.
+"""Encodes and decodes the checksummed frames of a peer stream.
 
     frame = length:u32 kind:u32 crc:u32 payload       all little-endian
 
-Each CRC begins with the one before it, the first with the seed that the acceptor drew for this
-stream: a frame that is damaged, lost, moved, of another stream or played twice ends the stream.
-TCP's own checksum lets one damaged segment in 65,536 through, and what an append carries is
-written to another member's log as it comes; 16 µs for 20 kB are a fair price.
+Each CRC is chained from the previous one, starting from a random seed that the acceptor chooses for
+the stream. A frame that is corrupt, lost, reordered, replayed or from another stream therefore
+closes the stream. TCP's checksum misses one corrupt segment in 65,536, and appended entries go
+straight into the receiver's log, so the cost of 16 µs per 20 kB is justified.
 """
 
 import struct
@@ -16,32 +16,32 @@ from zlib import crc32
 from etcdpy.base.errors import PeerError
 
 _HEAD = struct.Struct("<III")
-_COVERED = struct.Struct("<II")  # of the head, by the CRC
+_COVERED = struct.Struct("<II")  # the header fields that the CRC covers
 HEAD_BYTES = _HEAD.size
 
-# What the accepting side answers is short; see FrameKind.
+# Size limit for the payload of a PONG or GOODBYE frame.
 CONTROL_BYTES_MAX = 4096
 
 
 class FrameKind(IntEnum):
-    """What a frame holds; the numbers are a wire format."""
+    """The type of a frame. The numbers are part of the wire format."""
 
-    MESSAGES = 1  # one batch, as the codec of consensus packs it
-    PING = 2  # a token, which may ask for the time
-    PONG = 3  # the token of the ping, and that time; from the accepting side
-    GOODBYE = 4  # why the accepting side ends the stream, from it
-    NOTE = 5  # what the services of two members have to say to each other, outside the log
+    MESSAGES = 1  # one batch of Raft messages, encoded by `consensus.codec`
+    PING = 2  # a token, which may request the peer's time
+    PONG = 3  # from the acceptor: the ping's token, and the time if requested
+    GOODBYE = 4  # from the acceptor: the reason for closing the stream
+    NOTE = 5  # a message between the API services of two members, outside the Raft log
 
 
 class Frame(NamedTuple):
-    """One frame that was received whole."""
+    """A complete, verified frame."""
 
     kind: FrameKind
     payload: bytes
 
 
 class FrameEncoder:
-    """Makes the frames of one direction of one stream."""
+    """Encodes the frames for one direction of one stream."""
 
     __slots__ = ("_crc",)
 
@@ -49,19 +49,22 @@ class FrameEncoder:
         self._crc = seed
 
     def encode(self, kind: int, payload: bytes) -> bytes:
-        """Return the head for `payload`, which must be the next to be written."""
+        """Return the frame header for `payload`. Frames must be written in the order encoded."""
         length = len(payload)
         self._crc = crc32(payload, crc32(_COVERED.pack(length, kind), self._crc))
         return _HEAD.pack(length, kind, self._crc)
 
 
 class FrameDecoder:
-    """Takes what arrives in one direction of one stream, in whatever pieces."""
+    """Incrementally decodes the frames for one direction of one stream."""
 
     __slots__ = ("_bytes_max", "_crc", "_kinds", "_pending")
 
     def __init__(self, seed: int, kinds: frozenset[FrameKind], bytes_max: int) -> None:
-        """Accept `kinds` only, of payloads up to `bytes_max`; that much may be held, and a read."""
+        """Accept only `kinds`, with payloads up to `bytes_max`.
+
+        The decoder buffers at most one incomplete frame plus the data of one read.
+        """
         self._crc = seed
         self._kinds = {int(kind): kind for kind in kinds}
         self._bytes_max = bytes_max
@@ -69,13 +72,13 @@ class FrameDecoder:
 
     @property
     def is_between_frames(self) -> bool:
-        """Whether no part of a frame waits for its rest."""
+        """Whether no partial frame is buffered."""
         return not self._pending
 
     def feed(self, data: bytes) -> list[Frame]:
         """Return the frames that `data` completes.
 
-        Raises: PeerError at the first thing that is no frame of this stream.
+        Raises: PeerError at the first invalid frame.
         """
         pending = self._pending
         if pending:

@@ -1,15 +1,16 @@
-"""What was said of whom in the log, so that it is said once.
+"""Remembers which events were logged for which peer, so that each is logged only once.
 
-It outlives what it is said of: a guest is forgotten when its last stream has ended, and comes again
-as often as it likes.
+This is kept apart from the peers because an unknown peer is dropped when its last stream closes,
+and may reconnect any number of times.
 """
 
-#: Strangers can make up ids, so there is an end to it; what is not said is still counted.
+#: Limit for remembered events, because a client can invent peer IDs. Events beyond the limit are
+#: not logged, but the metrics still count them.
 LOGGED_COUNT_MAX = 256
 
 
 class LoggedOnce:
-    """Pairs of who and what."""
+    """A bounded set of (peer, event) pairs that have been logged."""
 
     __slots__ = ("_pairs",)
 
@@ -17,16 +18,16 @@ class LoggedOnce:
         self._pairs: set[tuple[str, str]] = set()
 
     def is_new(self, who: str, what: str) -> bool:
-        """Tell whether this is to be said now, and remember it."""
+        """Return whether this event should be logged now, and remember it if so."""
         if (who, what) in self._pairs or len(self._pairs) >= LOGGED_COUNT_MAX:
             return False
         self._pairs.add((who, what))
         return True
 
     def has(self, who: str) -> bool:
-        """Tell whether anything was said of somebody."""
+        """Return whether any event has been logged for `peer`."""
         return any(pair[0] == who for pair in self._pairs)
 
     def forget(self, who: str) -> None:
-        """Have all be new of somebody with whom all is well."""
+        """Forget the events of a peer that has recovered, so that they can be logged again."""
         self._pairs = {pair for pair in self._pairs if pair[0] != who}

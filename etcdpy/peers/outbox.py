@@ -1,11 +1,10 @@
-"""Outbox: what is said to one peer, in which batches, and what waits for a moment to be said.
+"""The send queue for one peer, which batches messages and buffers them briefly.
 
-It is called for every batch of every write, and knows nothing of how the peer is reached: `peer`
-tells it on which stream to speak.
+This is on the hot path of every write. It does not manage connections: `peer` sets the stream.
 
-Messages are written at once while that stream takes them.  While it is full, or a dial is under
-way, they wait in a bounded queue; at any other time they are dropped, and Raft is told, for what
-waits longer than one attempt is stale.  What Raft needs it says again.
+Messages are written immediately while the stream accepts them. During backpressure or a dial they
+wait in a bounded queue. At any other time they are dropped and Raft is notified, because a message
+that waits longer than one dial attempt is stale. Raft resends the messages that it needs.
 """
 
 import logging
@@ -21,13 +20,13 @@ from etcdpy.peers.stream import PeerStream
 
 log = logging.getLogger("etcdpy.rafthttp")
 
-# A message's own fields, and an entry's beside its data, as msgpack writes them, at most.
+# Upper bounds for the msgpack size of a message's fields and of an entry without its data.
 _MESSAGE_BYTES = 128
 _ENTRY_BYTES = 32
 
 
 class Outbox:
-    """The messages to one peer; see the module."""
+    """Writes, queues or drops the messages for one peer."""
 
     def __init__(
         self,
@@ -36,9 +35,9 @@ class Outbox:
         appends: AppendStats,
         on_dropped: Callable[[], None],
     ) -> None:
-        """`on_dropped` hears that messages were lost here."""
+        """`on_dropped` is called whenever messages are dropped."""
         self.is_stream_expected = (
-            True  # a stream may be there soon: what comes before the first one waits
+            True  # a dial is under way, so queue messages
         )
         self._member_id = member_id
         self.counters = PeerCounters()
@@ -46,18 +45,18 @@ class Outbox:
         self._appends = appends
         self._limits = limits
         self._on_dropped = on_dropped
-        self.stream: PeerStream | None = None  # that is spoken on
+        self.stream: PeerStream | None = None  # the stream used for sending
         self.queue: list[Message] = []
         self._queue_bytes = 0
 
     def set_stream(self, stream: PeerStream | None) -> None:
-        """Use another stream from now on, for what waits too."""
+        """Switch to another stream, and flush the queue to it."""
         if stream is not self.stream:
             self.stream = stream
             self.flush()
 
     def send(self, messages: Sequence[Message]) -> None:
-        """Write `messages`, or keep them for a moment, or drop them; returns at once."""
+        """Write, queue or drop `messages`, without blocking."""
         stream = self.stream
         if stream is not None and not stream.is_full and not self.queue:
             self._write(stream, messages)
@@ -67,7 +66,7 @@ class Outbox:
             self._drop(messages)
 
     def flush(self) -> None:
-        """Write what waits, as far as the stream takes it."""
+        """Write queued messages until the stream is full."""
         stream = self.stream
         queue = self._take_queue()
         position = 0
@@ -79,13 +78,13 @@ class Outbox:
         self._queue_bytes = _size_of(self.queue)
 
     def stop_waiting(self) -> None:
-        """Drop what waits unless there is a stream: no other one comes soon."""
+        """Stop expecting a new stream, and drop the queued messages if there is no current one."""
         self.is_stream_expected = False
         if self.stream is None:
             self._drop(self._take_queue())
 
     def forget(self) -> None:
-        """Keep nothing and tell nobody: the peer is one no longer."""
+        """Discard the stream and the queue without reporting a loss, because the peer is gone."""
         self.is_stream_expected = False
         self.stream = None
         self._take_queue()
@@ -110,7 +109,7 @@ class Outbox:
         self._note_appends(messages, len(payload))
 
     def _note_appends(self, messages: Sequence[Message], size_bytes: int) -> None:
-        now = time.monotonic()  # uvloop's clock stands still within a turn, and counts in ms
+        now = time.monotonic()  # uvloop's clock has ms resolution and is cached per iteration
         share = size_bytes // len(messages)
         for message in messages:
             if message.kind is MessageKind.APPEND:
@@ -144,7 +143,7 @@ class Outbox:
 
 
 def _size_of(messages: Sequence[Message]) -> int:
-    """Return an upper bound of the bytes that `messages` pack to."""
+    """Return an upper bound for the encoded size of `messages`."""
     size = 0
     for message in messages:
         size += _MESSAGE_BYTES
@@ -154,7 +153,9 @@ def _size_of(messages: Sequence[Message]) -> int:
 
 
 def _end_of_batch(queue: Sequence[Message], start: int, bytes_max: int) -> int:
-    """Return where a batch that begins at `start` ends: after one message, or within the bound."""
+    """Return the end of the batch at `start` that fits in `bytes_max`, with at least one
+    message.
+    """
     size, end = _size_of(queue[start : start + 1]), start + 1
     while end < len(queue):
         size += _size_of(queue[end : end + 1])

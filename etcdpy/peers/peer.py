@@ -1,12 +1,11 @@
-"""Peer: one other member, seen from here: its dialling, its streams, and which one is spoken on.
+"""The connection to one other member: dialling, its streams and the choice of the send stream.
 
-Everything about one peer is bounded and decided without a look at the others, so that a slow or
-dead one costs them nothing.
+Each peer has its own limits and state, so a slow or dead peer does not affect the others.
 
-Each side dials the other and speaks on the stream that it dialled, once that is proven.  While it
-has none, it speaks on the one that the peer dialled: a peer may be where only it can dial.  Each
-message goes out on one stream; what was written to two may arrive in another order, which Raft
-takes as it takes loss.
+Both members dial each other. Each sends on its outgoing stream once that stream is confirmed,
+meaning that a frame has arrived on it. Otherwise it sends on the incoming stream, because the peer
+may be behind a firewall or NAT. Each message is sent on only one stream. Messages on different
+streams may be reordered, which Raft tolerates just like loss.
 """
 
 import asyncio
@@ -29,18 +28,18 @@ from etcdpy.peers.stream import CloseReason, IncomingStream, OutgoingStream, Pee
 
 log = logging.getLogger("etcdpy.rafthttp")
 
-# What a peer may end a stream with that will not be better on the next one.
+# Reasons for closing a stream that reconnecting will not fix.
 _REFUSALS = frozenset({Cause.BROKEN, Cause.REMOVED})
 _ABSENCES = frozenset({Cause.UNREACHABLE, Cause.SILENT})
 _GOODBYES = {Cause.STOPPED: "the peer stops", Cause.REMOVED: "this member was removed"}
 _MOVED = CloseReason(Cause.STOPPED, "the peer has moved", is_ours=True)
 _LOST = "lost the TCP streaming connection %s peer %x (%s)"
-# Streams that a peer may have dialled: one, and the one that it is about to leave.
+# Limit for incoming streams per peer: the current one and the one that it replaces.
 _INCOMING_MAX = 2
 
 
 class PeerOwner(Protocol):
-    """The transport that a peer belongs to: what all peers share, and what they tell it."""
+    """The transport that owns a peer. It provides shared resources and receives the callbacks."""
 
     limits: PeerLimits
     dialer: HttpDialer
@@ -49,70 +48,70 @@ class PeerOwner(Protocol):
     logged_once: LoggedOnce
 
     def deliver(self, peer: "Peer", messages: Sequence[Message], size_bytes: int) -> None:
-        """Hand on a batch of `peer`.  Raises: PeerError for one that is not admitted."""
+        """Deliver a batch from `peer` to Raft. Raises: PeerError if the batch is rejected."""
 
     def deliver_note(self, peer: "Peer", payload: bytes) -> None:
-        """Hand on a note of `peer`.  Raises: PeerError for one that is none."""
+        """Deliver a note from `peer`. Raises: PeerError if the note is malformed."""
 
     def peer_unreachable(self, peer: "Peer") -> None:
-        """Messages to `peer` may have been lost."""
+        """Called when messages to `peer` may have been lost."""
 
     def peer_lost(self, peer: "Peer") -> None:
-        """`peer` can't be heard any more, and not by this member's doing."""
+        """Called when the last stream from `peer` is lost, unless this member closed it."""
 
     def dial_failed(self, peer: "Peer", cause: Cause) -> None:
-        """`peer` was not reached, or would not have us, or ended our stream with a reason."""
+        """Called when `peer` is unreachable, rejects a dial or closes our stream with an error."""
 
     def incoming_ended(self, peer: "Peer", reason: CloseReason) -> None:
-        """A stream that `peer` had dialled has ended."""
+        """Called when an incoming stream from `peer` has closed."""
 
 
 class Peer:
-    """One other member.  Made and used on one loop; `start`, then `stop`, once each."""
+    """Another member. Use it on one event loop, and call `start` and `stop` once each."""
 
     def __init__(
         self, member_id: int, urls: Sequence[str], owner: PeerOwner, *, is_unknown: bool
     ) -> None:
         assert urls
         self.member_id = member_id
-        self.urls = tuple(urls)  # where this member knows it to be
-        # Where it says itself that it is.  Who lags behind the change that moved the leader learns
-        # of it only from that leader, which goes on only when it is answered.
+        self.urls = tuple(urls)  # the peer URLs in the local configuration
+        # The URLs from the peer's own handshake. If the leader has moved, a lagging member can
+        # learn that change only from the leader, and must be able to respond to it first.
         self._told_urls: tuple[str, ...] = ()
         self.is_unknown = is_unknown
-        self.version = ""  # as it said last
+        self.version = ""  # from the latest handshake
         self.limits = owner.limits
         self.outbox = Outbox(
             member_id, owner.limits, owner.appends, lambda: owner.peer_unreachable(self)
         )
         self.counters = self.outbox.counters
         self.latency = self.outbox.latency
-        self.round_trips = Histogram.of_durations(ROUND_TRIP_BUCKETS)  # of pings
+        self.round_trips = Histogram.of_durations(ROUND_TRIP_BUCKETS)  # ping round-trip times
         self.active_since_s: float | None = None  # on the loop's clock
         self._owner = owner
         self._loop = asyncio.get_running_loop()
-        self._outgoing: list[OutgoingStream] = []  # the newest last; all but that one will end
-        self._incoming: list[IncomingStream] = []  # the newest last
+        self._outgoing: list[OutgoingStream] = []  # newest last; the older ones are being replaced
+        self._incoming: list[IncomingStream] = []  # newest last
         self._is_heard = False
         self._url_position = 0
-        self._failures = 0  # attempts in a row
+        self._failures = 0  # consecutive failed dials
         self._is_worth_redialling = True
         self._redial_wanted = asyncio.Event()
         self._moved: asyncio.Future[None] = self._loop.create_future()
-        self._said: set[Cause] = set()  # of our dialling: logged since the last connection
-        self._was_incoming_broken = False  # the last one that the peer has ended
+        self._said: set[Cause] = set()  # dial failures logged since the last connection
+        self._was_incoming_broken = False  # the last incoming stream had a protocol error
         self._task: asyncio.Task[None] | None = None
 
-    # Life
+    # Lifecycle
 
     def start(self) -> None:
-        """Begin to dial."""
+        """Start dialling the peer."""
         self._task = spawn(self._run(), "peer dialer")
 
     async def stop(self, goodbye: Cause = Cause.STOPPED) -> None:
-        """End all streams; what was written already gets a moment to leave.
+        """Close all streams, allowing a short time to flush data that was already written.
 
-        `goodbye` is what the peer is told of it.
+        `goodbye` is the reason that is sent to the peer.
         """
         if self._task is not None:
             self._task.cancel()
@@ -133,10 +132,10 @@ class Peer:
             await stream.wait_closed()
 
     def update_urls(self, urls: Sequence[str]) -> None:
-        """Dial at `urls` from now on.
+        """Dial the peer at `urls` from now on.
 
-        A stream to an address that is not among them stays in use until one to a new address is
-        proven: what is on its way must not be lost.
+        A stream to an old address stays in use until a stream to a new address is confirmed, so
+        that messages in flight are not lost.
         """
         assert urls
         if tuple(urls) == self.urls:
@@ -150,49 +149,49 @@ class Peer:
         self._failures = 0
         self._redial_wanted.set()
 
-    # What is seen
+    # Status
 
     @property
     def current_url(self) -> str:
-        """Where the peer is, or will next be, dialled."""
+        """The URL of the current or next dial."""
         addresses = self._addresses
         return addresses[self._url_position % len(addresses)]
 
     @property
     def _addresses(self) -> tuple[str, ...]:
-        """All places at which the peer may be, the known ones first."""
+        """All candidate URLs, with the configured ones first."""
         return self.urls + tuple(url for url in self._told_urls if url not in self.urls)
 
     @property
     def level(self) -> int:
-        """The level that the peer's release knows, as said on its present connections; else 0."""
+        """The feature level that the peer supports on its current streams, or 0 if inactive."""
         if self.active_since_s is None:
             return 0
         return min(stream.level for stream in (*self._outgoing, *self._incoming))
 
     @property
     def incoming(self) -> IncomingStream | None:
-        """The newest stream that the peer has dialled, None while there is none."""
+        """The newest incoming stream, or None if there is none."""
         return self._incoming[-1] if self._incoming else None
 
     @property
     def clock_ahead_ns(self) -> int | None:
-        """How much its clock is ahead of this one, None unless a stream of ours has told."""
+        """How far the peer's clock is ahead of ours, or None if no pong has reported it."""
         return self._outgoing[-1].clock_ahead_ns if self._outgoing else None
 
     @property
     def queued_count(self) -> int:
-        """How many messages wait."""
+        """The number of queued messages."""
         return len(self.outbox.queue)
 
     # Streams
 
     def _opened(self, stream: OutgoingStream) -> None:
-        """Take a stream that the dialer has opened; called before anything can happen to it."""
+        """Register a new outgoing stream, before it can receive any events."""
         for older in self._outgoing:
             if (
                 older.is_closing or not older.is_confirmed
-            ):  # else it is needed until this one is proven
+            ):  # otherwise keep it until the new one is confirmed
                 older.end(_MOVED)
                 older.abort()
         self._outgoing.append(stream)
@@ -202,10 +201,10 @@ class Peer:
         self._streams_changed()
 
     def accepted(self, stream: IncomingStream, told_urls: tuple[str, ...]) -> None:
-        """Take a stream that the peer has dialled.
+        """Register a new incoming stream.
 
-        The one before it is heard until it ends: if the peer dials anew only because this member
-        has moved, there is more to come on it.
+        The previous stream is read until it closes. If the peer only redialled because this
+        member's address changed, more messages may arrive on it.
         """
         self._told_urls = told_urls
         former = self.incoming
@@ -213,18 +212,18 @@ class Peer:
             former is not None
             and self._loop.time() - former.last_received_s > 2 * self.limits.ping_s
         ):
-            self.active_since_s = None  # there was a break, whether or not anybody noticed
+            self.active_since_s = None  # the connection was interrupted, even if unnoticed
         self._incoming.append(stream)
         for older in self._incoming[:-_INCOMING_MAX]:
             older.close_with_goodbye(Cause.STOPPED, "there are newer streams", is_ours=True)
         self.version = stream.version
         self.counters.streams_accepted += 1
         self._streams_changed()
-        if self._is_worth_redialling:  # one that refuses us gains nothing
+        if self._is_worth_redialling:  # do not redial early if the peer rejects us
             self._redial_wanted.set()
 
     def on_confirmed(self, stream: PeerStream) -> None:
-        """Note that the peer has been heard on a stream; one of ours replaces older ones."""
+        """Handle a stream's first frame. A confirmed outgoing stream replaces the older ones."""
         self._streams_changed()
         if not self.is_unknown:
             event, peer_id = "established TCP streaming connection with remote peer", self.member_id
@@ -238,20 +237,20 @@ class Peer:
             older.end(_MOVED, is_flushed=True)
 
     def on_writable(self, stream: PeerStream) -> None:
-        """Go on with what waits: the stream takes more again."""
+        """Flush the queue now that the stream is writable again."""
         if stream is self.outbox.stream:
             self.outbox.flush()
 
     def received(self, messages: Sequence[Message], size_bytes: int) -> None:
-        """Hand on a batch that came on any stream.  Raises: PeerError if it is not admitted."""
+        """Deliver a batch from any stream. Raises: PeerError if the batch is rejected."""
         self._owner.deliver(self, messages, size_bytes)
 
     def on_note(self, payload: bytes) -> None:
-        """Hand on a note.  Raises: PeerError if it is none."""
+        """Deliver a note. Raises: PeerError if the note is malformed."""
         self._owner.deliver_note(self, payload)
 
     def ended(self, stream: PeerStream, reason: CloseReason) -> None:
-        """Note the end of a stream."""
+        """Handle the closing of a stream."""
         was_heard, was_spoken_on = self._is_heard, stream is self.outbox.stream
         newest = [*self._outgoing[-1:], *self._incoming[-1:]]
         is_superseded = stream not in newest
@@ -280,7 +279,7 @@ class Peer:
             log.warning(_LOST, "with", self.member_id, reason.message)
 
     def _incoming_ended(self, stream: IncomingStream, reason: CloseReason) -> None:
-        """Tell of the end of a stream; what the peer breaks again and again is said once."""
+        """Report a closed incoming stream. Repeated protocol errors are logged only once."""
         self._owner.incoming_ended(self, reason)
         if reason.is_ours:
             return
@@ -291,9 +290,9 @@ class Peer:
             log.warning(_LOST, "from", self.member_id, reason.message)
 
     def _streams_changed(self) -> None:
-        """Choose anew which stream to speak on, and note whether the peer is active.
+        """Choose the send stream again, and update whether the peer is active.
 
-        It is when it hears us and we hear it.
+        A peer is active when messages can flow in both directions.
         """
         way = next(self._usable_streams(), None)
         self.outbox.set_stream(way)
@@ -311,11 +310,11 @@ class Peer:
                 log.info("peer %x became inactive", self.member_id)
 
     def _may_say(self, what: str) -> bool:
-        """Tell whether to log what has happened: with a guest each thing once, ever."""
+        """Return whether to log an event. For an unknown peer, each event is logged only once."""
         return not self.is_unknown or self._owner.logged_once.is_new(f"{self.member_id:x}", what)
 
     def _usable_streams(self) -> Iterator[PeerStream]:
-        """Yield the streams on which the peer can be spoken to, the best first."""
+        """Yield the streams that can be used for sending, best first."""
         outgoing = [one for one in reversed(self._outgoing) if not one.is_closing]
         yield from (one for one in outgoing if one.is_confirmed)
         for one in reversed(self._incoming):
@@ -334,7 +333,7 @@ class Peer:
             except PeerConnectionError as error:
                 self._dial_failed(error.cause, str(error))
                 self._url_position = (self._url_position + 1) % len(self._addresses)
-            except Exception as error:  # an edge: this task is all that ever dials the peer
+            except Exception as error:  # task boundary: no other task dials this peer
                 log.exception("dialling peer %x failed", self.member_id)
                 self._dial_failed(Cause.UNREACHABLE, str(error))
             else:
@@ -344,7 +343,7 @@ class Peer:
             self.outbox.is_stream_expected = True
 
     async def _hold(self, stream: OutgoingStream) -> None:
-        """Wait until a stream has ended or the peer has moved."""
+        """Wait until the stream closes or the peer's URLs change."""
         ends: list[asyncio.Future[Any]] = [stream.closed, self._moved]
         await asyncio.wait(ends, return_when=asyncio.FIRST_COMPLETED)
         if self._moved.done():
@@ -355,7 +354,7 @@ class Peer:
         self._is_worth_redialling = cause in _ABSENCES or cause is Cause.UNKNOWN
         if cause not in self._said:
             self._said.add(cause)
-            # Members start one after the other: not to reach one is no error yet.
+            # Members start at different times, so an unreachable one is only a warning.
             level = logging.WARNING if cause in _ABSENCES else logging.ERROR
             if self._may_say(f"dialled: {cause}"):
                 log.log(level, "peer %x at %s: %s", self.member_id, self.current_url, message)
@@ -372,11 +371,11 @@ class Peer:
         log.warning(text, event, peer_id, extra=extra)
 
     async def _back_off(self) -> None:
-        """Wait before the next attempt: longer each time, less when the peer is heard of."""
+        """Wait before redialling, with exponential backoff. An incoming stream ends the wait."""
         limits = self.limits
         delay_s = min(limits.backoff_max_s, limits.backoff_min_s * 2 ** min(self._failures, 16))
         self._failures += 1
-        # Between a half and the whole, so that two members do not go on colliding.
+        # Add jitter, so that two members do not keep dialling at the same moment.
         delay_s *= 0.5 + self._owner.random_source.randrange(1024) / 2048
         with suppress(TimeoutError):
             async with asyncio.timeout(delay_s):

@@ -1,9 +1,9 @@
-"""The peer port's routes for Raft: streams and snapshots from other members, and who is refused.
+"""The server side of the peer protocol: the /raft routes for streams and snapshots.
 
-The accepting side's HTTP.  A refusal has a status and a JSON
-message for a member of ours, is logged once for each peer and cause, and counted.  A real etcd
-gets its own words on its own routes, so that its log says what is wrong; never 410, at which it
-would stop for good.
+A rejected etcdpy member gets a status code and a JSON message. Each rejection is counted, and
+logged once per peer and cause. A real etcd gets etcd's own error texts on etcd's routes, so that
+its log shows the problem. It never gets status 410, which would make it shut down permanently.
+
 Source: spec/v2/cluster.md section 2, spec/v2/members.md sections 5 and 6.
 """
 
@@ -51,16 +51,16 @@ log = logging.getLogger("etcdpy.rafthttp")
 
 @dataclass
 class PeerPort:
-    """Answers everything under /raft of one member's peer port."""
+    """Handles all requests under /raft on a member's peer port."""
 
     transport: PeerTransport
     sink: SnapshotSink
-    on_fatal: Callable[[FatalError], None]  # a disk refuses a snapshot: the member must stop
+    on_fatal: Callable[[FatalError], None]  # called on a disk error; must stop the member
     _said_of_snapshots: LoggedOnce = field(default_factory=LoggedOnce)
     _is_receiving: bool = False
 
     async def serve(self, exchange: Exchange) -> None:
-        """Answer one request; for a stream that is when it has ended."""
+        """Handle one request. For a stream, return only after it has closed."""
         path, stream_path = exchange.path, STREAM_PATH.encode() + b"/"
         if path != SNAPSHOT_PATH.encode() and not path.startswith(stream_path):
             exchange.respond(self._refuse_etcd(exchange))
@@ -92,7 +92,7 @@ class PeerPort:
     def _log_id_mismatch(self, sender: str, addressee: str) -> None:
         """Log etcd's line, from which Bitnami's script concludes that this member was replaced.
 
-        So, as in etcd, only a known member can cause it.
+        As in etcd, only a known member can therefore trigger it.
         """
         if any(
             f"{one.member_id:x}" == sender and not one.is_unknown for one in self.transport.peers
@@ -107,7 +107,7 @@ class PeerPort:
             log.warning("%s (from %s, for %s)", event, sender, addressee, extra=extra)
 
     async def _serve_stream(self, handshake: Handshake, peer: Peer, exchange: Exchange) -> None:
-        """Accept a stream, which takes the connection over, and wait until it ends."""
+        """Upgrade the connection to a stream, and wait until the stream closes."""
         socket = exchange.connection.transport
         if socket is None or exchange.connection.is_half_closed:
             exchange.abort()
@@ -130,7 +130,7 @@ class PeerPort:
     # Snapshots
 
     async def _serve_snapshot(self, exchange: Exchange, peer: Peer) -> Response:
-        """Take one snapshot to the disk, then hand on the message that it came for."""
+        """Store an incoming snapshot on disk, then deliver its SNAPSHOT message to Raft."""
         if self._is_receiving:
             busy = PeerConnectionError(Cause.BUSY, "another snapshot is being received")
             return self._refuse_snapshot(peer, busy)
@@ -138,7 +138,7 @@ class PeerPort:
         transport = self.transport
         incoming = Incoming(exchange.open_body(), self.sink, transport.limits.snapshot_stall_s)
         sender = f"{peer.member_id:x}"
-        if not self._said_of_snapshots.has(sender):  # else it tries what was refused again
+        if not self._said_of_snapshots.has(sender):  # do not log retries of a rejected snapshot
             log.info("receiving database snapshot from %s", sender)
         try:
             message = await incoming.receive(
@@ -168,16 +168,16 @@ class PeerPort:
             log.error("failed to save database snapshot from %x: %s", peer.member_id, error)
         return self._refusal(cause, str(error))
 
-    # Refusals
+    # Rejections
 
     def _refusal(self, cause: Cause, message: str) -> Response:
-        """Count a refusal, and return its answer, which ends the connection."""
+        """Count a rejection and return its response, which closes the connection."""
         self.transport.counters.rejected[cause] += 1
         body = b'{"message":%b}' % gojson.quote(message.encode())
         return Response(STATUSES[cause], wire.JSON_TYPE + self._headers(), body, is_closing=True)
 
     def _refuse_etcd(self, exchange: Exchange) -> Response:
-        """Return what a real etcd understands of why it can't be a peer."""
+        """Return a response that tells a real etcd why it cannot be a peer."""
         headers, identity = exchange.head.fields.headers, self.transport.identity
         words = b"incompatible version\n"
         cause, complaint = Cause.REAL_ETCD, "a real etcd can't be in a cluster with etcdpy"
@@ -200,6 +200,6 @@ class PeerPort:
 
 
 def _sender(exchange: Exchange) -> str:
-    """Return who asks, in the one way to write its id, or from where."""
+    """Return the sender's member ID in canonical form, or its host if it sent no valid ID."""
     member_id = find_id(exchange.header(SENDER))
     return exchange.connection.client_host if member_id is None else f"{member_id:x}"

@@ -1,20 +1,21 @@
-"""What two members must agree on before one hears the other: headers, ids, versions, refusals.
+"""The peer handshake: its headers, version checks and rejection causes.
 
-It is a wire format that both ends share and neither owns; it knows no socket.  What follows the
-agreement is in `frames` and `snapshot_stream`.  Rules for changing it: what an older release sends
-must go on being understood, or `PROTOCOL_VERSION` is raised and both are spoken for as long as a
-rolling upgrade may take.
+This is a wire format shared by both ends, and the module does no I/O. `frames` and
+`snapshot_stream` define the data that follows the handshake. Any change must keep accepting what
+older releases send. Otherwise, raise `PROTOCOL_VERSION` and support both versions for rolling
+upgrades.
 
-Each member dials every other one and speaks on the connection that it dialled, or, while it has
-none, on the one that the other side dialled:
+Every member dials every other member. It sends on its outgoing stream, or on the incoming one while
+it has no outgoing stream:
 
-    GET /raft/stream/etcdpy/<sender>     answered 101; then frames, both ways
-    POST /raft/snapshot/etcdpy           one snapshot; answered 204 when it lies durable there
+    GET /raft/stream/etcdpy/<sender>     status 101, then frames in both directions
+    POST /raft/snapshot/etcdpy           one snapshot; status 204 once it is durable
 
-By version 1 of the protocol the acceptor's frames are only answers: such a member must be dialled.
+In protocol version 1 the acceptor sends only control frames, so such a member must be dialled.
 
-The path of the stream is one that a real etcd answers with its headers, so that it is known for
-what it is and not taken for a broken member; the headers are etcd's where it has them.
+A real etcd responds to the stream path with its own headers, which lets us identify it instead of
+mistaking it for a broken member. The header names are etcd's wherever etcd has one.
+
 Source: spec/v2/cluster.md section 2, spec/v2/members.md section 5.
 """
 
@@ -30,9 +31,9 @@ from etcdpy.base.urls import UrlError, parse_urls
 from etcdpy.consensus.codec import ENTRY_BYTES_MAX
 
 PROTOCOL_VERSION = 2
-#: All that are spoken here, the newest first.
+#: All supported protocol versions, newest first.
 PROTOCOL_VERSIONS = (2, 1)
-#: From which version on both sides carry messages on one stream.
+#: The first version in which a stream carries messages in both directions.
 TWO_WAY_VERSION = 2
 
 STREAM_PATH = "/raft/stream/etcdpy"
@@ -45,13 +46,13 @@ MIN_VERSION = "X-Min-Cluster-Version"
 SENDER = "X-Server-From"
 ADDRESSEE = "X-Raft-To"
 PEER_URLS = "X-PeerURLs"
-PROTOCOLS = "X-Etcdpy-Protocols"  # those that the dialling side speaks, by comma
-PROTOCOL = "X-Etcdpy-Protocol"  # the one that the accepting side chose
-LEVEL = "X-Etcdpy-Level"  # the newest that the release of the side which says it knows
+PROTOCOLS = "X-Etcdpy-Protocols"  # the versions that the dialler supports, comma-separated
+PROTOCOL = "X-Etcdpy-Protocol"  # the version that the acceptor chose
+LEVEL = "X-Etcdpy-Level"  # the highest feature level that the sender supports
 V2_QUOTA = "X-Etcdpy-V2-Quota"  # present if the cluster limits v2's data by default
-STREAM_SEED = "X-Etcdpy-Stream"  # where the checksums of this stream's frames begin
+STREAM_SEED = "X-Etcdpy-Stream"  # the seed for the stream's frame checksums
 
-# A member has a handful of URLs; this only bounds what is believed of a stranger.
+# A member has only a few URLs; this limits untrusted input from an unknown peer.
 PEER_URLS_COUNT_MAX = 16
 
 _ID = re.compile(r"[0-9a-fA-F]{1,16}")
@@ -59,12 +60,12 @@ _LEVEL = re.compile(r"[1-9]\d{0,5}")
 
 
 class Cause(StrEnum):
-    """Why a peer is refused, or not reached: what is counted, and what is logged once."""
+    """Why a peer connection failed or was rejected. The values are sent to peers and in metrics."""
 
     UNREACHABLE = "unreachable"
-    SILENT = "silent"  # a connection that is only half there
+    SILENT = "silent"  # timed out, as on a half-open connection
     REAL_ETCD = "real etcd"
-    NOT_A_MEMBER = "not a member"  # something that answers HTTP, and no more
+    NOT_A_MEMBER = "not a member"  # an HTTP server that is not a member
     CLUSTER_ID = "cluster id"
     MEMBER_ID = "member id"
     UNKNOWN = "unknown member"
@@ -73,20 +74,20 @@ class Cause(StrEnum):
     PROTOCOL = "protocol version"
     BROKEN = "protocol broken"
     BUSY = "busy"
-    OUTDATED = "earlier term"  # a snapshot of a leader that leads no more
-    NO_ROOM = "no room"  # on the disk, for a snapshot
+    OUTDATED = "earlier term"  # a snapshot from a deposed leader
+    NO_ROOM = "no room"  # not enough disk space for a snapshot
     STOPPED = "stopped"
 
 
 class PeerConnectionError(PeerError):
-    """A peer is refused, or refuses this member, or is not reached."""
+    """A peer is unreachable, or one side rejected the other's connection or snapshot."""
 
     def __init__(self, cause: Cause, message: str) -> None:
         super().__init__(message)
         self.cause = cause
 
 
-#: The statuses of our own refusals, by cause; a dialling member reads them the other way round.
+#: The HTTP status for each rejection cause. The dialler uses the reverse mapping.
 STATUSES: Mapping[Cause, int] = {
     Cause.BROKEN: 400,
     Cause.UNKNOWN: 404,
@@ -104,37 +105,37 @@ STATUSES: Mapping[Cause, int] = {
 
 @dataclass(frozen=True, slots=True)
 class Identity:
-    """Who this member is, as its peers are told."""
+    """This member's identity, as sent in handshakes."""
 
     cluster_id: int
     member_id: int
-    version: str  # of the etcd release whose behaviour it has
+    version: str  # the etcd release that this member emulates
     peer_urls: tuple[str, ...] = ()
-    level: int = V2  # the newest that this release knows
-    level_min: int = V2  # in force: who does not know it can't follow the log any more
+    level: int = V2  # the highest feature level that this release supports
+    level_min: int = V2  # the cluster's feature level, which every peer must support
 
 
 @dataclass(frozen=True, slots=True)
 class PeerLimits:
-    """Bounds and times, the same on all members but for tests."""
+    """Limits and timeouts of the peer transport. Only tests change them."""
 
-    queue_count_max: int = 4_096  # messages that wait; Raft has fewer appends in flight
-    queue_bytes_max: int = 32 << 20  # twice what Raft lets be in flight
-    write_bytes_max: int = 1 << 20  # unsent in the socket's buffer before the queue begins
-    batch_bytes_max: int = 4 << 20  # of several messages in one frame; one alone may be larger
-    # A frame that is received: one append with one entry of the largest size, and its own fields.
+    queue_count_max: int = 4_096  # queued messages; more than Raft's in-flight limit
+    queue_bytes_max: int = 32 << 20  # twice Raft's in-flight limit
+    write_bytes_max: int = 1 << 20  # socket write buffer; further messages are queued
+    batch_bytes_max: int = 4 << 20  # messages in one frame; a single one may exceed it
+    # Limit for a received frame: an append with one entry of the maximum size, plus overhead.
     frame_bytes_max: int = ENTRY_BYTES_MAX + (1 << 20)
     dial_s: float = 3.0
     ping_s: float = 1.0
-    silence_s: float = 5.0  # as etcd's read and write deadlines between members
+    silence_s: float = 5.0  # same as etcd's read and write deadlines between members
     backoff_min_s: float = 0.05
     backoff_max_s: float = 1.0
-    goodbye_s: float = 0.5  # for bytes that were written already to leave when the member stops
-    snapshot_bytes_s: int = 64 << 20  # a second, to one peer
-    snapshot_stall_s: float = 10.0  # without progress
-    snapshot_finish_s: float = 120.0  # for the receiver's disk, after the last byte
-    snapshots_max: int = 2  # sent at a time
-    unknown_peers_max: int = 8  # members that dial before this one has heard of them
+    goodbye_s: float = 0.5  # time to flush written data when the member stops
+    snapshot_bytes_s: int = 64 << 20  # rate limit per peer, in bytes per second
+    snapshot_stall_s: float = 10.0  # timeout without progress
+    snapshot_finish_s: float = 120.0  # time for the receiver to sync after the last byte
+    snapshots_max: int = 2  # concurrent outgoing snapshots
+    unknown_peers_max: int = 8  # connected peers that are not in the local configuration
 
     def __post_init__(self) -> None:
         assert self.ping_s < self.silence_s
@@ -144,18 +145,18 @@ class PeerLimits:
 
 @dataclass(frozen=True, slots=True)
 class Handshake:
-    """The other side of a connection, as far as it can be checked without the membership."""
+    """The other side's handshake, validated as far as possible without the member list."""
 
     sender: int
     to: int
     version: str
-    peer_urls: tuple[str, ...]  # where it can be dialled; what a stranger says of itself
-    level: int  # the newest that its release knows
-    protocol: int  # the newest version that both sides speak
+    peer_urls: tuple[str, ...]  # the URLs that the peer advertises; not verified
+    level: int  # the highest feature level that the peer supports
+    protocol: int  # the highest protocol version that both sides support
 
 
 def handshake_headers(identity: Identity, to: int) -> dict[str, str]:
-    """Return the headers with which a member dials another one."""
+    """Return the handshake request headers for dialling member `to`."""
     return {
         CLUSTER_ID: f"{identity.cluster_id:x}",
         SENDER: f"{identity.member_id:x}",
@@ -171,7 +172,10 @@ def handshake_headers(identity: Identity, to: int) -> dict[str, str]:
 def read_handshake(
     headers: Mapping[str, str], identity: Identity, removed: Collection[int]
 ) -> Handshake:
-    """Return who dials.  Raises: RefusedError; the order of the checks is etcd's."""
+    """Validate a handshake request, with the checks in etcd's order.
+
+    Raises: PeerConnectionError.
+    """
     spoken = headers.get(PROTOCOLS, "").replace(" ", "").split(",")
     protocol = next((v for v in PROTOCOL_VERSIONS if str(v) in spoken), None)
     if protocol is None:
@@ -198,7 +202,7 @@ def read_handshake(
 def read_handshake_response(
     headers: Mapping[str, str], identity: Identity, sender: int
 ) -> tuple[Handshake, int]:
-    """Return who has accepted a stream, and the stream's seed.  Raises: RefusedError."""
+    """Return the acceptor's handshake and the stream's seed. Raises: PeerConnectionError."""
     chosen = headers.get(PROTOCOL, "none")[:32]
     if chosen not in map(str, PROTOCOL_VERSIONS):
         raise PeerConnectionError(Cause.NOT_A_MEMBER, f"accepted with protocol version {chosen}")
@@ -209,12 +213,12 @@ def read_handshake_response(
 
 
 def find_id(text: str) -> int | None:
-    """Return the id that `text` spells, None if it spells none."""
+    """Parse a hexadecimal ID, or return None if `text` is not one."""
     return int(text, 16) if _ID.fullmatch(text) else None
 
 
 def check_versions(headers: Mapping[str, str], identity: Identity) -> str:
-    """Return why two releases can't be in one cluster, nothing if they can."""
+    """Return why the two releases are incompatible, or "" if they are compatible."""
     sender = headers.get(SENDER, "")[:16]
     theirs, least = headers.get(SERVER_VERSION, ""), headers.get(MIN_VERSION, "")
     remote, wanted = parse_release(theirs), parse_release(least)
@@ -230,7 +234,7 @@ def check_versions(headers: Mapping[str, str], identity: Identity) -> str:
 
 
 def check_cluster(headers: Mapping[str, str], identity: Identity) -> str:
-    """Return that a request is of another cluster, nothing if it is of this one."""
+    """Return an error message if the request is for another cluster, or "" otherwise."""
     got = headers.get(CLUSTER_ID, "")
     if find_id(got) == identity.cluster_id:
         return ""
@@ -240,7 +244,7 @@ def check_cluster(headers: Mapping[str, str], identity: Identity) -> str:
 def _read_greeting(
     headers: Mapping[str, str], own: Identity, sender: int, protocol: int
 ) -> Handshake:
-    """Raises: RefusedError for a release that can't follow this cluster's log."""
+    """Build a Handshake. Raises: PeerConnectionError if the peer's feature level is too low."""
     text = headers.get(LEVEL, "")
     level = int(text) if _LEVEL.fullmatch(text) else V2
     if level < own.level_min:

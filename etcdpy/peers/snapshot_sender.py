@@ -1,7 +1,7 @@
-"""Sends snapshots to members that lag behind the log: a bounded number, at a bounded pace.
+"""Sends snapshots to lagging members, with limits on concurrency and bandwidth.
 
-A transfer lives longer than any message and fails in its own ways.  One that fails is reported, and
-begun anew when Raft asks again; nothing is resumed, for by then there may be a newer snapshot.
+A failed transfer is reported to Raft, which requests a new one. Transfers are never resumed,
+because a newer snapshot may exist by then.
 """
 
 import asyncio
@@ -20,7 +20,7 @@ log = logging.getLogger("etcdpy.rafthttp")
 
 
 class SnapshotSender:
-    """Runs the transfers, one task each."""
+    """Runs each snapshot transfer in its own task."""
 
     def __init__(
         self,
@@ -29,29 +29,29 @@ class SnapshotSender:
         limits: PeerLimits,
         report: Callable[[int, bool], None],
     ) -> None:
-        """`report` hears to whom a transfer has ended, and whether it ended well."""
+        """`report` is called with the member ID and the success of each finished transfer."""
         self._open_snapshot = open_snapshot
         self._dialer = dialer
         self._limits = limits
         self._report = report
         self._room = asyncio.Semaphore(limits.snapshots_max)
-        self._tasks: dict[asyncio.Task[None], int] = {}  # to whom, until it has ended
+        self._tasks: dict[asyncio.Task[None], int] = {}  # running task -> receiving member
 
     def begin(self, request: SnapshotRequest, peer: Peer) -> None:
-        """Begin a transfer; one to the same member that still runs is of no more use, and ends."""
+        """Start a transfer, cancelling any earlier transfer to the same member."""
         self.cancel(peer.member_id)
         task = spawn(self._run(request, peer), "snapshot sender")
         self._tasks[task] = peer.member_id
         task.add_done_callback(self._tasks.pop)
 
     def cancel(self, member_id: int) -> None:
-        """End the transfer to a member, without a report."""
+        """Cancel the transfer to a member without reporting it."""
         for task, to in self._tasks.items():
             if to == member_id:
                 task.cancel()
 
     async def stop(self) -> None:
-        """End all transfers."""
+        """Cancel all transfers and wait for them to finish."""
         for task in self._tasks:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
@@ -64,7 +64,7 @@ class SnapshotSender:
             is_ok = True
         except PeerConnectionError as error:
             log.warning("database snapshot failed to be sent to %x (%s)", peer.member_id, error)
-        except Exception as error:  # an edge: a task of its own, nobody else would hear of it
+        except Exception as error:  # task boundary: nothing else would report the error
             log.error("database snapshot failed to be sent to %x: %s", peer.member_id, error)
         if is_ok:
             peer.counters.snapshots_sent += 1
@@ -73,13 +73,13 @@ class SnapshotSender:
         self._report(peer.member_id, is_ok)
 
     async def _transfer(self, request: SnapshotRequest, peer: Peer) -> None:
-        """Send one snapshot.  Raises: RefusedError; whatever the file's reader raises."""
+        """Send one snapshot. Raises: PeerConnectionError; any error from reading the file."""
         meta = request.message.snapshot
         assert meta is not None
         to = peer.member_id
         outgoing = _Outgoing(pack(self._open_snapshot, request.message), self._limits)
         try:
-            head = await outgoing.read()  # which opens the file
+            head = await outgoing.read()  # this opens the file
             log.info("start to send database snapshot [index: %d, to %x]", meta.index, to)
             async with asyncio.timeout(outgoing.bound_s) as patience:
                 await self._dialer.post_snapshot(
@@ -98,19 +98,19 @@ class SnapshotSender:
 
 
 class _Outgoing:
-    """The blocks of one snapshot, from a thread to the body of a request."""
+    """Reads a snapshot's blocks in a thread and yields them as a request body."""
 
     def __init__(self, blocks: Generator[bytes, None, None], limits: PeerLimits) -> None:
         self._blocks = blocks
         self._limits = limits
         self._threaded = Threaded()
         self.size_bytes = 0  # sent so far
-        self.bound_s = limits.snapshot_stall_s  # for what is waited for now
-        # Why the body broke off; what aiohttp raises then is about its own connection.
+        self.bound_s = limits.snapshot_stall_s  # the timeout for the current step
+        # The error from reading the file, if any. aiohttp would report only a connection error.
         self.error: Exception | None = None
 
     async def read(self) -> bytes:
-        """Return the next block, nothing after the last.  Raises: as `pack`."""
+        """Return the next block, or b"" after the last. Raises: the errors of `pack`."""
         try:
             return await self._threaded.run(lambda: next(self._blocks, b""))
         except Exception as error:
@@ -118,7 +118,7 @@ class _Outgoing:
             raise
 
     async def body(self, block: bytes, patience: asyncio.Timeout) -> AsyncIterator[bytes]:
-        """Yield `block` and all that follow; each renews the `patience` of who waits."""
+        """Yield `block` and all later blocks, extending `deadline` after each one."""
         pace = RateLimiter(self._limits.snapshot_bytes_s)
         while block:
             delay_s = pace.delay_s(len(block), asyncio.get_running_loop().time())
@@ -132,10 +132,10 @@ class _Outgoing:
         self._renew(patience)
 
     def _renew(self, patience: asyncio.Timeout, delay_s: float = 0.0) -> None:
-        if not patience.expired():  # the body is read by a task of aiohttp's, which ends later
+        if not patience.expired():  # aiohttp's task may still read the body after the timeout
             patience.reschedule(asyncio.get_running_loop().time() + delay_s + self.bound_s)
 
     async def close(self) -> None:
-        """Close the file when nobody reads in it."""
+        """Wait for any running read, then close the file."""
         await self._threaded.wait_idle()
         self._blocks.close()

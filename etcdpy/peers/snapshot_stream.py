@@ -1,13 +1,13 @@
-"""A snapshot on its way from one member to another: the body of one POST.
+"""The wire format of a snapshot transfer, which is the body of one POST request.
 
-    body = head, rows ..., foot                 each a block as in `base.blocks`
-    head = one SNAPSHOT message, as the codec of consensus packs it; count: the file's version
-    rows = `count` whole packed rows of one machine
-    foot = msgpack [level, rows, blocks, bytes in rows]; count 0
+    body   = header, rows ..., footer           each is a block as in `base.blocks`
+    header = one SNAPSHOT message, encoded by `consensus.codec`; count: the file's version
+    rows   = `count` complete packed rows of one state machine
+    footer = msgpack [level, rows, blocks, bytes in rows]; count 0
 
-A file of version 1 is sent as the first release sends it: the head's count is 0, rows name no
-machine, and the foot has no level.  Each side holds one block at a time; files are read and written
-in threads, and never by two at a time.
+A version 1 file is sent in the first release's format: the header's count is 0, the rows have no
+machine number, and the footer has no level. Each side holds one block in memory at a time. Files
+are read and written in threads, but never by two threads at once.
 """
 
 import asyncio
@@ -30,19 +30,19 @@ from etcdpy.store.snapshot_reader import SnapshotReader
 
 T = TypeVar("T")
 
-#: What stands in a head for the version of the first release's files.
+#: The header count that denotes a version 1 file.
 _FIRST_COUNT = 0
 
 
 class BlockKind(IntEnum):
-    """What a block holds; the numbers are a wire format."""
+    """The type of a block. The numbers are part of the wire format."""
 
     HEAD = 1
     ROWS = 2
     FOOT = 3
 
 
-# One row may be as large as an entry's data, and holds a path beside it.
+# Size limits by block kind. A row can hold the data of the largest entry plus a key.
 _BYTES_MAX: dict[int, int] = {
     BlockKind.HEAD: 64 * 1024,
     BlockKind.ROWS: ENTRY_BYTES_MAX + (1 << 20),
@@ -51,37 +51,37 @@ _BYTES_MAX: dict[int, int] = {
 
 
 class SnapshotFile(Protocol):
-    """A snapshot that is being received.  Its calls block, one at a time."""
+    """The file of an incoming snapshot. Its methods block and must not be called concurrently."""
 
     def write_packed(self, machine: int, row_count: int, data: bytes) -> None:
-        """Add rows of a machine.
+        """Append a block of one state machine's rows.
 
-        Raises: ValueError if these are not that many whole rows; NoRoomError if they do not fit;
-            FatalError if the disk refused.
+        Raises: ValueError if the block does not match `row_count`; NoSpaceError if the disk is too
+            full; FatalError on a disk error.
         """
 
     def finish(self, level: int) -> None:
-        """Make it durable: all of a snapshot that was taken at this level.
+        """Make the complete snapshot durable. `level` is its feature level.
 
-        Raises: PeerError if what it holds is refused; FatalError if the disk refused.
+        Raises: PeerError if its content is invalid; FatalError on a disk error.
         """
 
     def abort(self) -> None:
-        """Give it up.  Raises: FatalError if the disk refused."""
+        """Remove the unfinished file. Raises: FatalError on a disk error."""
 
 
 class SnapshotSink(Protocol):
-    """Where received snapshots go; the member fulfils it over its storage."""
+    """Stores incoming snapshots. The member implements this on top of its storage."""
 
     def begin(self, meta: SnapshotMeta, version: int) -> SnapshotFile:
-        """Begin one that becomes a file of that version.  Blocking.
+        """Start storing an incoming snapshot in file format `version`. Blocking.
 
-        Raises: PeerError if none is known; FatalError if the disk refused.
+        Raises: PeerError if the version is unknown; FatalError on a disk error.
         """
 
 
 class RateLimiter:
-    """A limit of bytes a second, with no more saved up than one tenth of a second's."""
+    """Limits throughput to `bytes_s` bytes per second, with bursts of up to 0.1 s."""
 
     def __init__(self, bytes_s: int) -> None:
         assert bytes_s > 0
@@ -97,13 +97,13 @@ class RateLimiter:
 
 
 class Threaded:
-    """Runs blocking calls in threads, one at a time, so that none is left when it is closed."""
+    """Runs blocking calls in a thread, one at a time, and can wait for an abandoned call."""
 
     def __init__(self) -> None:
         self._job: asyncio.Future[Any] | None = None
 
     async def run(self, function: Callable[[], T]) -> T:
-        """Return what `function` returns; if the caller is cancelled it still runs to its end."""
+        """Run `function` in a thread and return its result. Cancellation does not interrupt it."""
         assert self._job is None
         job: asyncio.Future[T] = asyncio.get_running_loop().run_in_executor(None, function)
         self._job = job
@@ -113,17 +113,17 @@ class Threaded:
     def _done(self, job: "asyncio.Future[T]") -> None:
         self._job = None
         if not job.cancelled():
-            job.exception()  # the caller may be gone; asyncio would complain of that
+            job.exception()  # retrieve it, or asyncio logs it if the caller was cancelled
 
     async def wait_idle(self) -> None:
-        """Wait for the call going on, whatever becomes of it and of who waits here."""
+        """Wait for the running call to finish, ignoring its result and any cancellation."""
         while self._job is not None:
             with suppress(asyncio.CancelledError):
                 await asyncio.wait([self._job])
 
 
 class _Totals(NamedTuple):
-    """What a foot counts."""
+    """The totals in a snapshot's footer."""
 
     rows: int = 0
     blocks: int = 0
@@ -139,9 +139,9 @@ class _Totals(NamedTuple):
 def pack(
     open_snapshot: Callable[[], SnapshotReader | None], message: Message
 ) -> Generator[bytes, None, None]:
-    """Yield the blocks of the snapshot that `message` is for.  Blocking; to be closed.
+    """Yield the encoded blocks of the snapshot in `message`. Blocking; close the generator.
 
-    Raises: RefusedError if that is not the newest; whatever reading the file raises.
+    Raises: PeerConnectionError if that snapshot is no longer the newest; any error from the file.
     """
     assert message.snapshot is not None
     outdated = PeerConnectionError(Cause.STOPPED, "there is a newer snapshot by now")
@@ -161,7 +161,7 @@ def pack(
 
 
 class Incoming:
-    """One snapshot that is being received."""
+    """Receives one snapshot from a request body."""
 
     def __init__(self, content: Body, sink: SnapshotSink, stall_s: float) -> None:
         self._content = content
@@ -175,12 +175,13 @@ class Incoming:
     async def receive(
         self, sender: int, to: int, check: Callable[[Sequence[Message]], None]
     ) -> Message:
-        """Return the message that the snapshot came for, when all of it is durable.
+        """Store the snapshot durably, and return its SNAPSHOT message.
 
-        `check` is given that message before anything else is looked at.
+        `check` is called with the message before any rows are read. On an error, the file is
+        removed.
 
-        Raises: PeerError for anything that is not as it was sent; FatalError if the disk refused;
-            whatever `check` raises.  Nothing of it is left then.
+        Raises: PeerError if the data is corrupt or malformed; FatalError on a disk error; any error
+            from `check`.
         """
         try:
             head, data = await self._block(BlockKind.HEAD)
@@ -212,7 +213,7 @@ class Incoming:
         await self._threaded.run(lambda: self._finish(level))
 
     def _begin(self, meta: SnapshotMeta, version: int) -> SnapshotFile:
-        # Noted in the thread: a caller that is cancelled meanwhile must find what is to be undone.
+        # Store the file from within the thread, so that a cancelled caller can still abort it.
         self._file = self._sink.begin(meta, version)
         return self._file
 
@@ -222,7 +223,7 @@ class Incoming:
         try:
             file.finish(level)
         except PeerError:
-            self._file = file  # to be given up
+            self._file = file  # `receive` will abort it
             raise
 
     async def _store(self, file: SnapshotFile, head: Head, data: bytes) -> None:
@@ -256,7 +257,7 @@ class Incoming:
             raise PeerError(f"nothing of the snapshot came for {self._stall_s:g} s") from error
 
     async def _end(self) -> None:
-        """Check that the body ends where the snapshot does."""
+        """Check that the request body ends after the footer."""
         try:
             async with asyncio.timeout(self._stall_s):
                 await self._content.readexactly(1)
@@ -268,7 +269,7 @@ class Incoming:
 
 
 def _message_of(head: bytes, sender: int, to: int) -> Message:
-    """Return the message of a head.  Raises: PeerError unless it is one for this snapshot."""
+    """Decode a header block. Raises: PeerError unless it is a SNAPSHOT from `sender` to `to`."""
     messages = decode_messages(head)
     if len(messages) != 1 or messages[0].kind is not MessageKind.SNAPSHOT:
         raise PeerError("a snapshot that does not begin with its message")
@@ -278,7 +279,7 @@ def _message_of(head: bytes, sender: int, to: int) -> Message:
 
 
 def _level_in(foot: bytes) -> int:
-    """Return the level that a foot begins with.  Raises: PeerError if it has none."""
+    """Return the feature level in a footer. Raises: PeerError if it is missing or invalid."""
     try:
         level = msgpack.unpackb(foot)[0]
     except (ValueError, TypeError, LookupError, msgpack.UnpackException) as error:

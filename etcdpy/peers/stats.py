@@ -1,6 +1,7 @@
-"""What a member counts of its peers: plain integers, read when statistics are asked for.
+"""Counters, rates and latencies for peer traffic, which the stats and metrics endpoints read.
 
-These are values without sockets or clocks; whoever counts brings the time along.
+This module has no sockets or clocks; the caller passes in the time.
+
 Source: spec/v2/observability.md sections 3.1 and 3.2.
 """
 
@@ -9,18 +10,18 @@ from collections import Counter, deque
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
-#: A follower that was never heard of has this minimum: the reference's largest number.
+#: The minimum latency that etcd reports for a follower that has never responded.
 _NEVER_MS = float(2**63)
-#: Rates are those of the last so many messages, and of none if the newest is older than this.
+#: A rate is computed over this many messages, and is 0 if the newest is older than the age limit.
 RATE_SAMPLES_MAX = 200
 RATE_AGE_S_MAX = 1.0
-#: Appends whose answer is awaited: as many as Raft lets be in flight.
+#: Limit for tracked unacknowledged appends, equal to Raft's in-flight limit.
 AWAITED_COUNT_MAX = 256
 
 
 @dataclass(slots=True)
 class PeerCounters:
-    """Totals of one peer since it became one."""
+    """Totals for one peer since it was added."""
 
     sent_bytes: int = 0
     sent_frames: int = 0
@@ -28,46 +29,46 @@ class PeerCounters:
     received_bytes: int = 0
     received_frames: int = 0
     received_messages: int = 0
-    dropped_messages: int = 0  # for lack of a connection, or of room
+    dropped_messages: int = 0  # because there was no connection or the queue was full
     dials_failed: int = 0
-    streams_opened: int = 0  # by us
+    streams_opened: int = 0  # outgoing streams
     streams_accepted: int = 0
     snapshots_sent: int = 0
     snapshots_failed: int = 0
     snapshots_received: int = 0
     snapshots_rejected: int = 0
-    disconnected: int = 0  # times that the peer was active and then was not
+    disconnected: int = 0  # times that the peer became inactive
 
 
 @dataclass(slots=True)
 class TransportCounters:
-    """Totals of all peers and strangers together."""
+    """Totals for all peers, including unknown ones."""
 
-    rejected: Counter[str] = field(default_factory=Counter)  # by Cause: those that dialled us
-    failed: Counter[str] = field(default_factory=Counter)  # by Cause: those that we dialled
+    rejected: Counter[str] = field(default_factory=Counter)  # incoming connections, by Cause
+    failed: Counter[str] = field(default_factory=Counter)  # outgoing connections, by Cause
 
 
 class Rate(NamedTuple):
-    """How much a second."""
+    """Messages and bytes per second."""
 
     messages: float
     size_bytes: float
 
 
 class RateWindow:
-    """How many messages there were, and the rate of the last ones."""
+    """Counts messages and computes the rate of the most recent ones."""
 
     def __init__(self) -> None:
         self.count = 0
         self._samples: deque[tuple[float, int]] = deque(maxlen=RATE_SAMPLES_MAX)
 
     def add(self, now_s: float, size_bytes: int) -> None:
-        """Count one message; the time must not go back."""
+        """Count one message. `now_s` must never decrease."""
         self.count += 1
         self._samples.append((now_s, size_bytes))
 
     def rate(self, now_s: float) -> Rate:
-        """Return the rate, 0 if nothing came of late or if no time lies between what came."""
+        """Return the current rate, or 0 if the samples are too old or span no time."""
         samples = self._samples
         if not samples or now_s - samples[-1][0] > RATE_AGE_S_MAX:
             samples.clear()
@@ -99,7 +100,7 @@ class AppendStats:
 
 
 class FollowerStats:
-    """How long one follower takes to answer appends, for `/v2/stats/leader`."""
+    """One follower's append latency and counts, for `/v2/stats/leader`."""
 
     def __init__(self) -> None:
         self.succeeded_count = 0
@@ -112,14 +113,15 @@ class FollowerStats:
         self._awaited: deque[tuple[int, float]] = deque(maxlen=AWAITED_COUNT_MAX)
 
     def append_sent(self, last_index: int, now_s: float) -> None:
-        """Note that an append up to `last_index` left."""
+        """Record that an append with entries up to `last_index` was sent."""
         self._awaited.append((last_index, now_s))
 
     def append_acknowledged(self, index: int, now_s: float) -> None:
-        """Note an answer: the follower has all up to `index`.
+        """Record that the follower has acknowledged all entries up to `index`.
 
-        It is a sample for one append that ended there, and for all before it whose answers were
-        lost; an empty append that followed it, as a probe, has an answer of its own to come.
+        This yields a latency sample for one append that ended at `index`, and for all earlier
+        appends whose responses were lost. A later empty probe at the same index gets its own
+        response.
         """
         awaited = self._awaited
         while awaited and awaited[0][0] <= index:
@@ -129,7 +131,7 @@ class FollowerStats:
                 break
 
     def connection_lost(self) -> None:
-        """Forget what is awaited: it was lost, or its answer will be."""
+        """Count all unacknowledged appends as failed, because they or their responses are lost."""
         self.failed_count += len(self._awaited)
         self._awaited.clear()
 
@@ -142,7 +144,7 @@ class FollowerStats:
         self._maximum_ms = max(self._maximum_ms, latency_ms)
 
     def render(self) -> dict[str, Any]:
-        """Return the follower's object of the API, fields in its order, latencies in ms."""
+        """Return the follower's JSON object, with fields in the API's order and latencies in ms."""
         average = deviation = 0.0
         if self.succeeded_count:
             average = self._sum / self.succeeded_count

@@ -1,18 +1,20 @@
-"""The two ends of a peer stream, once HTTP has let go of the connection.
+"""The two ends of a peer stream, which takes over the connection after the HTTP upgrade.
 
-Here is all that happens per batch: no task, no queue and no HTTP, but one `write` on this side and
-one callback on the other.  A WebSocket would have to be awaited on both sides, by tasks that only
-pass things on, and notices neither damage nor replays.  It is not slower in itself: measured
-between two ends in one process (2 busy cores, uvloop, CPU of both), a batch of 321 bytes costs 16
-µs as aiohttp's WebSocket message and 14 µs as a frame, one of 20 kB 21 and 26 µs, the frame's two
-checksums included.
+Each batch costs one `write` on the sender and one callback on the receiver, with no tasks, queues
+or HTTP. A WebSocket would need a relay task on each side, and would detect neither corruption nor
+replays. Its raw speed is similar. With both ends in one process (2 busy cores, uvloop, total CPU
+time), a 321-byte batch costs 16 µs as an aiohttp WebSocket message and 14 µs as a frame. A 20 kB
+batch costs 21 and 26 µs, including the frame's two checksums.
 
-Both ends carry batches: a peer that this member cannot dial is spoken to on the stream that it has
-dialled.  Which stream is spoken on is `peer`'s to decide.
+Both ends can send batches, so a member can reach a peer that it cannot dial. `peer` chooses which
+stream to send on.
 
-Rules for changing it: the accepting side says nothing before it has heard a whole frame, so that
-nothing is lost between its answer and the moment when the dialling side listens here; pings are
-the dialling side's alone; whatever raises PeerError ends the stream and harms nothing else.
+Rules for changing this file:
+
+- The acceptor sends nothing until it has received a complete frame. Earlier data could be lost
+  between the 101 response and the moment when the dialler installs its protocol.
+- Only the dialler sends pings.
+- A PeerError closes the stream and must have no other effect.
 """
 
 import asyncio
@@ -30,49 +32,50 @@ from etcdpy.consensus.messages import Message, MessageKind
 from etcdpy.peers.frames import CONTROL_BYTES_MAX, HEAD_BYTES, FrameDecoder, FrameEncoder, FrameKind
 from etcdpy.peers.protocol import TWO_WAY_VERSION, Cause, Handshake, PeerLimits
 
-# A ping that ends so asks for the peer's time.  Older releases send it back as it is, and accept
-# nothing but their own token in a pong.
+# A ping with this suffix requests the peer's time. Older releases echo it unchanged, and accept
+# only their own unchanged token in a pong.
 _WHAT_TIME = b"time?"
 _TIME = struct.Struct("<q")
-# A pong that took longer has waited behind batches, on either way: its time is not used.
+# A slower pong was probably queued behind batches in one direction, so its time is ignored.
 _TIMED_TRIP_MAX_NS = 1_000_000_000
 _ALL_ONES = 0xFFFFFFFF
-# What answers may add up to while nothing is read: a dialler that pings and never reads is cut.
+# Limit for control frames buffered during backpressure. A dialler that keeps pinging without
+# reading is disconnected.
 _UNREAD_CONTROL_BYTES_MAX = 16 * CONTROL_BYTES_MAX
 
 
 class CloseReason(NamedTuple):
-    """How a stream ended: why, and in the words of the log."""
+    """Why a stream was closed, as a cause and a message for the log."""
 
     cause: Cause
     message: str
-    is_ours: bool = False  # this member wanted it so
+    is_ours: bool = False  # this member closed it deliberately
 
 
 class StreamOwner(Protocol):
-    """Who has a stream, and hears of it on the loop."""
+    """The owner of a stream, which receives its callbacks on the event loop."""
 
     limits: PeerLimits
-    round_trips: Histogram  # of all pings
+    round_trips: Histogram  # ping round-trip times
 
     def on_confirmed(self, stream: "PeerStream") -> None:
-        """Bytes have come back from the peer: it is a connection, not half of one."""
+        """Called when the first frame arrives, which shows that the connection is not half-open."""
 
     def on_writable(self, stream: "PeerStream") -> None:
-        """The stream takes more again, after `is_full` was true."""
+        """Called when the stream accepts writes again after `is_full` was true."""
 
     def received(self, messages: Sequence[Message], size_bytes: int) -> None:
-        """A batch came, of this peer to this member.  Raises: PeerError to end the stream."""
+        """Called with each batch from the peer. Raises: PeerError to close the stream."""
 
     def on_note(self, payload: bytes) -> None:
-        """A note came.  Raises: PeerError to end the stream."""
+        """Called with each note from the peer. Raises: PeerError to close the stream."""
 
     def ended(self, stream: "PeerStream", reason: CloseReason) -> None:
-        """The socket is closed."""
+        """Called when the socket has closed."""
 
 
 class PeerStream(asyncio.Protocol):
-    """What both ends share: a transport taken over from HTTP, batches out, and its loss told."""
+    """The base class of both ends: takes over the transport, sends batches and reports closing."""
 
     def __init__(
         self,
@@ -91,16 +94,16 @@ class PeerStream(asyncio.Protocol):
         self._close_reason: CloseReason | None = None
         self._timer: asyncio.TimerHandle | None = None
         self._written_bytes = 0
-        self._sent_bytes = 0  # of what was written, taken by the system
+        self._sent_bytes = 0  # the written bytes that the kernel has accepted
         self._was_backed_up = False
         self.is_two_way = (
             handshake.protocol >= TWO_WAY_VERSION
-        )  # the acceptor may carry batches too
+        )  # the acceptor may also send batches
         self.level, self.version = handshake.level, handshake.version
         self.is_full = False
         self.is_confirmed = False
-        # Done when the socket is closed.  A task that awaited it would cancel it when it is itself
-        # cancelled: `wait_closed` does not.
+        # Completes when the socket is closed. Use `wait_closed`, because cancelling a task that
+        # awaits this future directly would cancel the future too.
         self.closed: asyncio.Future[CloseReason] = self._loop.create_future()
         self._former = transport.get_protocol()
         unsent_bytes_max = owner.limits.write_bytes_max
@@ -109,25 +112,25 @@ class PeerStream(asyncio.Protocol):
 
     @property
     def is_closing(self) -> bool:
-        """Whether nothing more will be sent or taken."""
+        """Whether the stream is closing, so that nothing more is sent or received."""
         return self._close_reason is not None
 
     def write(self, payload: bytes) -> None:
-        """Send one batch of messages, as the codec packed it."""
+        """Send one encoded batch of messages."""
         head = self._encoder.encode(FrameKind.MESSAGES, payload)
         self._written_bytes += len(head) + len(payload)
-        # Two buffers go out by one writev; joining them would copy the batch.
+        # Both buffers go out in one writev; joining them would copy the batch.
         self._transport.writelines((head, payload))
 
     def write_note(self, payload: bytes) -> bool:
-        """Send a note, if the peer's release takes them and reads; tell whether it was sent."""
+        """Send a note if the peer supports notes and the stream is writable; return if it was."""
         if self.level < V3 or self.is_full or self._close_reason is not None:
             return False
         self._write_short(FrameKind.NOTE, payload)
         return True
 
     def end(self, reason: CloseReason, *, is_flushed: bool = False) -> None:
-        """End the stream; what was written and not sent is given up unless `is_flushed`."""
+        """Close the stream. Buffered data is discarded unless `is_flushed` is true."""
         if self._close_reason is None:
             self._close_reason = reason
             if is_flushed:
@@ -136,16 +139,16 @@ class PeerStream(asyncio.Protocol):
                 self._transport.abort()
 
     async def wait_closed(self) -> CloseReason:
-        """Return how the stream ended, when its socket is closed."""
+        """Wait until the socket is closed, and return the reason."""
         await asyncio.wait([self.closed])
         return self.closed.result()
 
     def abort(self) -> None:
-        """Close the socket now, whatever is unsent; harmless at any time."""
+        """Close the socket immediately, discarding buffered data. Safe to call at any time."""
         self._transport.abort()
 
     def connection_lost(self, exc: Exception | None) -> None:
-        """Tell all who care, HTTP's protocol included, which keeps lists of its connections."""
+        """Notify the owner, and also the HTTP protocol, which still tracks this connection."""
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
@@ -158,17 +161,17 @@ class PeerStream(asyncio.Protocol):
         self._owner.ended(self, self._close_reason)
 
     def eof_received(self) -> bool:
-        """Take half an end for the whole: no side of a stream has use for the other's rest."""
+        """Close the stream on EOF, because a half-closed stream is of no use."""
         if not self._decoder.is_between_frames:
             self.end(CloseReason(Cause.BROKEN, "the stream ends within a frame"))
         return False
 
     def pause_writing(self) -> None:
-        """Hear that the peer does not read as fast as we write."""
+        """Mark the stream as full, because the peer is reading too slowly."""
         self.is_full = True
 
     def resume_writing(self) -> None:
-        """Hear that it does again."""
+        """Mark the stream as writable again, and notify the owner."""
         self.is_full = False
         if self._close_reason is None:
             self._owner.on_writable(self)
@@ -179,9 +182,9 @@ class PeerStream(asyncio.Protocol):
         self._transport.write(data)
 
     def _is_leaving(self) -> bool:
-        """Tell whether bytes that had to wait have left since the last look.
+        """Return whether buffered data has been sent since the last call.
 
-        The system takes some for a dead peer too, but only until its own buffer is full.
+        The kernel also accepts data for a dead peer, but only until its socket buffer is full.
         """
         unsent = self._transport.get_write_buffer_size()
         sent_bytes = self._written_bytes - unsent
@@ -196,7 +199,7 @@ class PeerStream(asyncio.Protocol):
             self._owner.on_confirmed(self)
 
     def _take_messages(self, payload: bytes) -> None:
-        """Hand on a batch.  Raises: PeerError unless it is this peer's, and the owner takes it."""
+        """Decode and deliver a batch. Raises: PeerError if it is misaddressed or rejected."""
         messages = decode_messages(payload)
         sender, to = self._sender, self._to
         for message in messages:
@@ -211,17 +214,18 @@ class PeerStream(asyncio.Protocol):
 
 
 class OutgoingStream(PeerStream):
-    """The dialling end: pings out, answers and batches in.
+    """The dialling end of a stream. It sends pings and receives pongs, and carries batches.
 
-    A ping goes out every `ping_s`; none is sent before the last one was answered, and one that is
-    not within `silence_s` shows that the connection is only half there, unless something else came
-    or what was written before it is still leaving: a slow peer is not a dead one.
+    A ping is sent every `ping_s`, but only after the previous pong has arrived. If no pong arrives
+    within `silence_s`, the connection is considered half-open and is closed. Receiving other data
+    or draining the write buffer extends that time, so that a slow peer is not mistaken for a dead
+    one.
     """
 
     def __init__(
         self, transport: asyncio.Transport, seed: int, handshake: Handshake, owner: StreamOwner
     ) -> None:
-        """Take the connection over; it is proven when the peer has answered the first ping."""
+        """Take over the connection. The first pong confirms the stream."""
         kinds = {FrameKind.PONG, FrameKind.GOODBYE}
         bytes_max = CONTROL_BYTES_MAX
         if handshake.protocol >= TWO_WAY_VERSION:
@@ -231,13 +235,13 @@ class OutgoingStream(PeerStream):
         super().__init__(transport, decoder, FrameEncoder(seed), handshake, owner)
         self._pings_count = 0
         self._pinged_s = 0.0
-        self._alive_s = 0.0  # when there was last a reason to go on waiting for the pong
-        self._awaited = b""  # the token of the ping that is not answered
-        self.clock_ahead_ns: int | None = None  # the peer's, give or take half of a round trip
+        self._alive_s = 0.0  # time of the peer's last sign of life
+        self._awaited = b""  # the token of the outstanding ping
+        self.clock_ahead_ns: int | None = None  # the peer's clock offset, within half a round trip
         self._ping()
 
     def data_received(self, data: bytes) -> None:
-        """Take the acceptor's answers and batches."""
+        """Handle the acceptor's batches, notes and control frames."""
         self._alive_s = time.monotonic()
         try:
             for kind, payload in self._decoder.feed(data):
@@ -255,7 +259,7 @@ class OutgoingStream(PeerStream):
             self.end(CloseReason(Cause.BROKEN, str(error)))
 
     def _ping(self) -> None:
-        now = time.monotonic()  # uvloop's clock counts in ms
+        now = time.monotonic()  # uvloop's clock has only ms resolution
         if self._is_leaving():
             self._alive_s = now
         if not self._awaited:
@@ -283,24 +287,24 @@ class OutgoingStream(PeerStream):
 
 
 class IncomingStream(PeerStream):
-    """The accepting end: batches and pings in, answers and batches out."""
+    """The accepting end of a stream. It responds to pings, and carries batches."""
 
     def __init__(
         self, transport: asyncio.Transport, seed: int, handshake: Handshake, owner: StreamOwner
     ) -> None:
-        """Take the connection over; it is proven when a whole frame has come.
+        """Take over the connection. The first complete frame confirms the stream.
 
-        It is silent when the peer, which pings every `ping_s`, was not heard for `silence_s`.
+        The peer pings every `ping_s`, so the stream is closed if nothing arrives for `silence_s`.
         """
         spoken = frozenset({FrameKind.MESSAGES, FrameKind.PING, FrameKind.NOTE})
         decoder = FrameDecoder(seed, spoken, owner.limits.frame_bytes_max)
         super().__init__(transport, decoder, FrameEncoder(seed ^ _ALL_ONES), handshake, owner)
-        self._unread_bytes = 0  # of answers that were written while the stream was full
+        self._unread_bytes = 0  # size of the control frames written while the stream was full
         self.last_received_s = self._loop.time()
         self._watch()
 
     def data_received(self, data: bytes) -> None:
-        """Take batches and pings."""
+        """Handle the dialler's batches, notes and pings."""
         self.last_received_s = self._loop.time()
         try:
             for kind, payload in self._decoder.feed(data):
@@ -318,13 +322,13 @@ class IncomingStream(PeerStream):
             self.close_with_goodbye(Cause.BROKEN, str(error))
 
     def close_with_goodbye(self, cause: Cause, message: str, *, is_ours: bool = False) -> None:
-        """Tell the peer why the stream ends, and end it."""
+        """Send the peer the reason for closing, then close the stream."""
         if self._close_reason is None:
             self._answer(FrameKind.GOODBYE, f"{cause}\n{message}".encode()[:CONTROL_BYTES_MAX])
             self.end(CloseReason(cause, message, is_ours=is_ours), is_flushed=True)
 
     def resume_writing(self) -> None:
-        """Hear that the peer reads again."""
+        """Reset the count of unread control frames, because the peer is reading again."""
         self._unread_bytes = 0
         super().resume_writing()
 
@@ -340,7 +344,7 @@ class IncomingStream(PeerStream):
 
     def _watch(self) -> None:
         now = self._loop.time()
-        if self._is_leaving():  # the peer reads, and pings again when it has come to our answer
+        if self._is_leaving():  # the peer is reading, and will ping again after our pong
             self.last_received_s = now
         if now - self.last_received_s >= self._owner.limits.silence_s:
             self.end(
@@ -351,7 +355,7 @@ class IncomingStream(PeerStream):
 
 
 def _read_goodbye(payload: bytes) -> CloseReason:
-    """Return how the acceptor ends the stream.  Raises: PeerError if it does not say."""
+    """Decode a GOODBYE frame. Raises: PeerError if it has no valid cause."""
     word, _, message = payload.decode("utf-8", "replace").partition("\n")
     try:
         return CloseReason(Cause(word), message[:1024])

@@ -1,10 +1,10 @@
-"""The Transport that consensus asks for: all other members, and the ways to and from them.
+"""The peer transport, which implements the consensus package's Transport interface.
 
-It owns the peers as a set: who is one, who may become one, and what of a message concerns them all.
-What happens with one peer is `peer`'s, how bytes travel is `stream`'s and `snapshot_stream`'s, what
-a request asks is answered in `port`.  Rules for changing it: `send` is called for every batch of
-every write, so it makes no task and waits for nothing; no peer's trouble reaches another's
-messages.
+It owns the set of peers, decides which connections to accept and routes messages. `peer` manages a
+single peer, `stream` and `snapshot_stream` move the bytes, and `port` handles incoming requests.
+
+Rules for changing this file: `send` runs for every batch of every write, so it must not create
+tasks or block, and a problem with one peer must not affect the messages for another.
 """
 
 import asyncio
@@ -35,27 +35,27 @@ DEFAULT_LIMITS = PeerLimits()
 
 
 class Receiver(Protocol):
-    """Who is told what comes in and how sending went; the driver, by shape."""
+    """Receives incoming messages and delivery reports. The consensus driver implements this."""
 
     @property
     def status(self) -> RaftStatus:
-        """Where this member is."""
+        """This member's Raft status."""
 
     def step(self, message: Message) -> None:
-        """Take a validated message of a peer."""
+        """Handle a validated peer message."""
 
     def report_unreachable(self, member_id: int) -> None:
-        """Hear that messages to a peer may have been lost."""
+        """Called when messages to a peer may have been lost."""
 
     def report_snapshot(self, to: int, *, is_ok: bool) -> None:
-        """Hear how `send_snapshot` ended."""
+        """Called with the result of `send_snapshot`."""
 
 
 class PeerTransport:
-    """The ways to the other members.  Made and used on one loop; `start`, then `stop`, once each.
+    """The connections to all peers. Use it on one event loop; call `start` and `stop` once each.
 
-    Peers may be added before `start` and at any time after; messages to who is none are dropped.
-    `on_note` takes what other members' services say; it may raise a PeerError.
+    Peers may be added before or after `start`. Messages for an ID that is not a peer are dropped.
+    `on_note` receives the notes from other members' services, and may raise PeerError.
     """
 
     def __init__(
@@ -69,19 +69,20 @@ class PeerTransport:
         limits: PeerLimits = DEFAULT_LIMITS,
         tls: ClientTls | None = None,
     ) -> None:
-        """`removed` returns the ids that have left the cluster for good, as applied here.
+        """Create the transport. Nothing is dialled until `start` is called.
 
-        `checks` tell, by kind of entry, whether what a peer wants in the log can be applied.
-        Without `tls` https is dialled with the system's authorities and no certificate.
+        `removed` returns the IDs of the removed members, as applied locally. `checks` validates the
+        entries that peers send, by entry kind. Without `tls`, HTTPS connections use the system's
+        CAs and no client certificate.
         """
         self.identity = identity
         self.limits = limits
         self.counters = TransportCounters()
         self.appends = AppendStats()
-        self.logged_once = LoggedOnce()  # of guests, and of who is refused
-        # A peer can't be heard any more, and not because this member wanted it so.
+        self.logged_once = LoggedOnce()  # events of unknown and rejected peers
+        # Called when the connection from a peer is lost, unless this member closed it.
         self.on_peer_lost: Callable[[int], None] = lambda _: None
-        # A peer says that this member was removed from the cluster for good.
+        # Called when a peer reports that this member was removed from the cluster.
         self.on_removed: Callable[[int], None] = lambda _: None
         self.on_note: Callable[[int, bytes], None] = lambda _sender, _note: None
         self._admission = Admission(checks)
@@ -89,16 +90,16 @@ class PeerTransport:
         self.random_source = random_source
         self.dialer = HttpDialer(lambda: self.identity, PeerClient(tls, limits.dial_s))
         self._loop = asyncio.get_running_loop()
-        self._peers: dict[int, Peer] = {}  # by member id, guests included
-        self._stopping: set[asyncio.Task[None]] = set()  # of peers that were removed
+        self._peers: dict[int, Peer] = {}  # by member ID, including unknown peers
+        self._stopping: set[asyncio.Task[None]] = set()  # shutdown tasks of removed peers
         self._receiver: Receiver | None = None
         self._snapshots = SnapshotSender(open_snapshot, self.dialer, limits, self._report_snapshot)
         self._is_running = False
 
-    # Life
+    # Lifecycle
 
     def start(self, receiver: Receiver) -> None:
-        """Begin to dial the peers; what comes in goes to `receiver`."""
+        """Start dialling the peers, and deliver incoming messages to `receiver`."""
         assert self._receiver is None
         self._receiver = receiver
         self._is_running = True
@@ -106,7 +107,7 @@ class PeerTransport:
             peer.start()
 
     async def stop(self) -> None:
-        """End all streams and transfers; what was written already gets a moment to leave."""
+        """Close all streams and cancel all transfers, allowing a short time to flush data."""
         self._is_running = False
         await self._snapshots.stop()
         peers = list(self._peers.values())
@@ -114,15 +115,15 @@ class PeerTransport:
         self._peers.clear()
         await self.dialer.client.close()
 
-    # Who the peers are
+    # The set of peers
 
     @property
     def peers(self) -> list[Peer]:
-        """All peers, guests included, ascending by id: for statistics."""
+        """All peers, including unknown ones, in ascending order of ID."""
         return [self._peers[member_id] for member_id in sorted(self._peers)]
 
     def add_peer(self, member_id: int, urls: Sequence[str]) -> None:
-        """Dial a member at `urls` from now on; one that came as a guest stays connected."""
+        """Add a member or update its URLs. An unknown peer with that ID keeps its connections."""
         assert member_id != self.identity.member_id
         peer = self._peers.get(member_id)
         if peer is None:
@@ -132,17 +133,17 @@ class PeerTransport:
         peer.update_urls(urls)
 
     def update_self(self, urls: Sequence[str]) -> None:
-        """Tell peers other addresses of this member, when they are next dialled."""
+        """Advertise `urls` as this member's peer URLs in future handshakes."""
         self.identity = replace(self.identity, peer_urls=tuple(urls))
 
     def require_level(self, level: int) -> None:
-        """Hear and dial from now on only members whose release knows `level`."""
+        """Require feature level `level` from peers in all future handshakes."""
         self.identity = replace(self.identity, level_min=level)
 
     def remove_peer(self, member_id: int) -> None:
-        """End what goes on with a member, which is told that it was removed; harmless for others.
+        """Disconnect a member and notify it that it was removed. Unknown IDs are ignored.
 
-        What was sent to it so far still gets a moment to arrive: it may be how it learns of this.
+        Messages already written get a short time to arrive, since they may announce the removal.
         """
         peer = self._peers.pop(member_id, None)
         if peer is None:
@@ -157,11 +158,11 @@ class PeerTransport:
         task.add_done_callback(self._stopping.discard)
 
     def is_active(self, member_id: int) -> bool:
-        """Tell whether a member hears us and we hear it, now."""
+        """Return whether messages can currently flow to and from a member."""
         return self.active_for_s(member_id) is not None
 
     def active_for_s(self, member_id: int) -> float | None:
-        """Return for how long that has been so without a break, None if it is not."""
+        """Return how long a member has been continuously active, or None if it is inactive."""
         peer = self._peers.get(member_id)
         if peer is None or peer.active_since_s is None:
             return None
@@ -172,7 +173,7 @@ class PeerTransport:
         return self.appends.render(time.monotonic())
 
     def render_followers(self) -> dict[str, Any]:
-        """Return the `followers` of `/v2/stats/leader`, keys ascending as text."""
+        """Return the `followers` of `/v2/stats/leader`, with the keys sorted as strings."""
         shown = {f"{p.member_id:x}": p.latency for p in self.peers if not p.is_unknown}
         return {member_id: shown[member_id].render() for member_id in sorted(shown)}
 
@@ -187,10 +188,10 @@ class PeerTransport:
             peer.start()
         return peer
 
-    # Consensus' Transport
+    # The Transport interface of consensus
 
     def send(self, messages: Sequence[Message]) -> None:
-        """Take `messages`, each with its `to`, and return at once; what can't be sent is lost."""
+        """Send each message to its `to` member without blocking. Messages may be dropped."""
         peers = self._peers
         if len(messages) == 1:
             peer = peers.get(messages[0].to)
@@ -210,16 +211,16 @@ class PeerTransport:
                 peer.outbox.send(batch)
 
     def send_note(self, member_id: int, payload: bytes) -> bool:
-        """Say something to another member's services, outside the log.
+        """Send a note to another member's services, bypassing the log; return whether it was sent.
 
-        It is sent now or not at all, and may be lost; tell whether it was sent.
+        Notes are never queued or retried, and may be lost.
         """
         peer = self._peers.get(member_id)
         stream = None if peer is None else peer.outbox.stream
         return stream is not None and stream.write_note(payload)
 
     def send_snapshot(self, request: SnapshotRequest) -> None:
-        """Begin to stream the newest durable snapshot to `request.to`, and return at once."""
+        """Start streaming the newest durable snapshot to `request.to`, and return immediately."""
         peer = self._peers.get(request.to)
         if peer is None or not self._is_running:
             self._report_snapshot(request.to, is_ok=False)
@@ -230,39 +231,40 @@ class PeerTransport:
         if self._receiver is not None:
             self._receiver.report_snapshot(to, is_ok=is_ok)
 
-    # Peers' events
+    # Callbacks from peers
 
     def peer_unreachable(self, peer: Peer) -> None:
-        """Tell Raft that messages may have been lost."""
+        """Report to Raft that messages to `peer` may have been lost."""
         if self._receiver is not None and self._is_running:
             self._receiver.report_unreachable(peer.member_id)
 
     def dial_failed(self, peer: Peer, cause: Cause) -> None:
-        """Count, and tell the member if another one says that it is none any more."""
+        """Count a failed dial, and call `on_removed` if a member reports that we were removed."""
         self.counters.failed[cause] += 1
         if cause is Cause.REMOVED and self._is_running and not peer.is_unknown:
             self.on_removed(peer.member_id)
 
     def peer_lost(self, peer: Peer) -> None:
-        """Tell the member."""
+        """Call `on_peer_lost`, unless the transport is stopping."""
         if self._is_running:
             self.on_peer_lost(peer.member_id)
 
     def incoming_ended(self, peer: Peer, reason: CloseReason) -> None:
-        """Count what a peer did wrong, and forget a guest that has left."""
+        """Count a stream's error, and drop an unknown peer that has no stream left."""
         if not self._is_running:
             return
         self.served(peer)
         if not reason.is_ours and reason.cause is not Cause.UNREACHABLE:
             self.counters.rejected[reason.cause] += 1
 
-    # What comes in; for `port`
+    # Incoming traffic, called by `port`
 
     def admit(self, handshake: Handshake) -> Peer:
-        """Return the peer that has dialled.  Raises: RefusedError if it is not heard.
+        """Return the peer for an incoming handshake. Raises: PeerConnectionError if rejected.
 
-        A member that is not known here yet is let in as a guest: this one may lag behind the
-        change that added it, and only it, as leader, may be able to tell.
+        A sender that is not in the local configuration is accepted as an unknown peer. This member
+        may not have the change that added the sender yet, and if the sender is the leader, no other
+        member can deliver that change.
         """
         if not self._is_running:
             raise PeerConnectionError(Cause.STOPPED, "this member stops")
@@ -277,7 +279,7 @@ class PeerTransport:
         return self._add(handshake.sender, handshake.peer_urls, is_unknown=True)
 
     def served(self, peer: Peer) -> None:
-        """Forget a guest that has no stream any more: if it comes again it is let in again."""
+        """Drop an unknown peer that has no incoming stream left. It may reconnect later."""
         is_known = self._peers.get(peer.member_id) is peer
         if not (self._is_running and peer.is_unknown and is_known and peer.incoming is None):
             return
@@ -285,14 +287,14 @@ class PeerTransport:
         self._stop_peer(peer, Cause.STOPPED)
 
     def check(self, peer: Peer, messages: Sequence[Message]) -> None:
-        """Raise PeerError unless the core may see all of what a peer says."""
+        """Raise PeerError unless all of a peer's `messages` pass admission."""
         if self._receiver is not None:
             self._admission.check(messages, self._receiver.status, is_unknown=peer.is_unknown)
 
     def deliver(self, peer: Peer, messages: Sequence[Message], size_bytes: int) -> None:
-        """Hand on a batch of a correct form, and count it.
+        """Validate and count a decoded batch, and pass it to Raft.
 
-        Raises: PeerError if the core may not see all of it; then it sees none.
+        Raises: PeerError if any message is rejected; none of them is delivered then.
         """
         receiver = self._receiver
         if receiver is None or not self._is_running or not messages:
@@ -311,9 +313,9 @@ class PeerTransport:
             receiver.step(message)
 
     def deliver_note(self, peer: Peer, payload: bytes) -> None:
-        """Hand on a note; who is no member yet has nothing to say here.
+        """Pass a note to `on_note`. Notes from unknown peers are dropped.
 
-        Raises: PeerError if it is none.
+        Raises: PeerError if the note is malformed.
         """
         if self._is_running and not peer.is_unknown:
             self.on_note(peer.member_id, payload)

@@ -1,17 +1,18 @@
-"""One log, many state machines: committed entries to the machine that each is for, and back.
+"""Connects the Raft log to the state machines: proposing, applying, reading and snapshots.
 
-`base.machine` says what a state machine has to be; the member lists those that it has, and nothing
-here knows what one of them holds.
+`base.machine` defines the state machine interface, and the member supplies the implementations.
+This package does not know what they store.
 
-    proposer            a command, its bytes and who waits for its result: into the log
-    entries             the envelope of an entry, and what is asked of one that a peer proposes
-    apply               committed entries to their machines, in order, and results to who waits
-    linearizer          reads that wait until all is applied that was acknowledged before
-    level               which release's commands are in force; raised by an entry of its own
-    level_raising       the leader's part of that; `data_format` is the data directory's
-    snapshot_taking     all machines' rows to the disk; each machine says what they hold
-    snapshot_receiving  the leader's rows in place of the log; `snapshot_restore` makes states
+    proposer            encodes a command as an entry, proposes it and tracks its result
+    entries             the entry envelope, and validation of entries that peers propose
+    apply               applies committed entries in order and resolves the waiting proposals
+    linearizer          makes reads wait until all acknowledged writes are applied
+    level               the cluster's feature level, which determines the allowed commands
+    level_upgrade       raises the feature level; `data_format` updates the data directory
+    snapshot_taking     writes the rows of all state machines to a snapshot file
+    snapshot_receiving  installs the leader's snapshot; `snapshot_restore` rebuilds the states
 
-The order of a write: `Proposer.propose`; consensus; `EntryApplier.apply`, in which the machine's
-`apply` gives a result or says that it is unfinished; `Outcome.set_result`; `notify_watchers`.
+A write passes through `Proposer.propose`, consensus and `EntryApplier.apply`. The state machine's
+`apply` returns a result or UNFINISHED. The result goes to `Outcome.set_result`, and watchers are
+notified last.
 """

@@ -1,8 +1,8 @@
-"""Committed entries to their state machines, and results back to who waits for them.
+"""Applies committed entries to their state machines and resolves the waiting proposals.
 
-Only an entry of this very boot may answer a waiting proposal: one of an earlier boot can still
-commit, and its counter may equal one of ours.  An entry that its machine has not finished is gone
-on with in the next call, and nothing after it is applied before.
+Only an entry proposed since this process started (the same boot) may resolve a proposal. An entry
+from an earlier boot can still be committed, and may have the same counter. If a state machine
+leaves an entry unfinished, the next call continues it before applying any later entry.
 """
 
 import logging
@@ -25,28 +25,28 @@ from etcdpy.replica.level import Level
 
 log = logging.getLogger("etcdpy.etcdserver")
 
-#: By kind of entry: what raises ValueError for data that could not be applied, or that no member
-#: proposes.
+#: Validators by entry kind. Each raises ValueError for data that cannot be applied or that no
+#: correct member would propose.
 EntryChecks = Mapping[EntryKind, Callable[[bytes], None]]
 
 
 _CONF_CHANGE: Final = int(EntryKind.CONF_CHANGE)
 
-#: etcd's number.
+#: The threshold for logging a slow apply, as in etcd.
 SLOW_APPLY_NS = 100_000_000
 
 
 class Outcome(Protocol):
-    """Who waits for what becomes of a proposal; a future is one."""
+    """Receives the result of a proposal. An asyncio future satisfies this protocol."""
 
     def done(self) -> bool:
-        """Tell whether nobody waits any more."""
+        """Return whether the proposal has already been resolved or cancelled."""
 
     def set_result(self, result: Any, /) -> None:
-        """Hear that it was applied, and what the machine says of that."""
+        """Resolve the proposal with the state machine's result."""
 
     def set_exception(self, error: EtcdError, /) -> None:
-        """Hear that it was refused, or that nobody knows in time."""
+        """Fail the proposal because it was rejected or timed out."""
 
 
 class _Pending:
@@ -61,20 +61,21 @@ class _Pending:
 
 
 class _InProgress(NamedTuple):
-    """An entry that its machine needs more turns for."""
+    """A partly applied entry that needs more event loop iterations."""
 
     machine: Commands[Any]
     command: Any
     place: EntryPosition
-    counter: int  # of the proposal that waits for it, 0 where none does
+    counter: int  # identifies the waiting proposal; 0 if there is none
 
 
 class EntryApplier:
-    """Applies committed entries to the machines, in order, and resolves the proposals of this boot.
+    """Applies committed entries to the state machines in order, and resolves local proposals.
 
-    `on_conf_change` applies a configuration change to what the application knows of the members
-    and tells whether it took effect.
-    Invariant: `applied` is the index of the last entry that is applied whole.
+    `on_conf_change` applies a configuration change to the application's member list and returns
+    whether it took effect.
+
+    Invariant: `applied` is the index of the last fully applied entry.
     """
 
     def __init__(
@@ -90,10 +91,10 @@ class EntryApplier:
         slow_ns: int = SLOW_APPLY_NS,
         has_priority: Callable[[Any], bool] | None = None,
     ) -> None:
-        """`pending_max` proposals wait at once; the driver bounds their bytes.
+        """Create an applier that allows `pending_max` pending proposals.
 
-        Applying entries for longer than `slow_ns` is worth a line.  A command for which
-        `has_priority` is true is accepted until twice `pending_max` wait.
+        The driver limits their total size. Commands for which `has_priority` is true are accepted
+        up to twice `pending_max`. A call to `apply` that takes longer than `slow_ns` is logged.
         """
         self._has_priority = has_priority
         self._slow_ns = slow_ns
@@ -103,18 +104,18 @@ class EntryApplier:
         self.applied = applied
         self._origin = envelopes.ORIGIN.pack(member_id, boot)
         self._counter = 0
-        # Counted for who asks.
+        # Counters for the metrics.
         self.failed_count = 0
-        self.slow_count = 0  # calls of `apply`
-        self.rejected_count = 0  # for want of room
-        self._pending: dict[int, _Pending] = {}  # by counter; deadlines ascend with it
+        self.slow_count = 0  # slow calls of `apply`
+        self.rejected_count = 0  # proposals rejected because a queue was full
+        self._pending: dict[int, _Pending] = {}  # by counter, which is also deadline order
         self._in_progress: _InProgress | None = None
         self._on_conf_change = on_conf_change
         self._pending_max = pending_max
 
     @property
     def pending_count(self) -> int:
-        """How many proposals of this boot wait for their result."""
+        """The number of local proposals waiting for their result."""
         return len(self._pending)
 
     # Proposals
@@ -122,10 +123,12 @@ class EntryApplier:
     def register(
         self, machine: int, command: Any, data: bytes, result: Outcome, deadline_s: float
     ) -> bytes:
-        """Return the entry for `command` of that machine, which `data` is the encoded form of.
+        """Register a proposal and return its entry data. `data` is the encoded `command`.
 
-        What comes of it will be set on `result`.
-        Raises: EtcdError 121 when as many wait as may, 300 before the machine's level is in force.
+        The result will be set on `result`.
+
+        Raises: EtcdError 121 if too many proposals are pending, 300 if the cluster's feature level
+            is too low for the state machine.
         """
         self._check_level(machine)
         if len(self._pending) >= self._pending_max and not self._may_exceed(command):
@@ -141,9 +144,9 @@ class EntryApplier:
         return self._has_priority(command)
 
     def wrap(self, machine: int, data: bytes) -> bytes:
-        """Return the entry for an encoded command that nobody waits for.
+        """Return the entry data for an encoded command whose result is not needed.
 
-        Raises: EtcdError 300 before the machine's level is in force.
+        Raises: EtcdError 300 if the cluster's feature level is too low for the state machine.
         """
         self._check_level(machine)
         return envelopes.HEAD.pack(self._origin, 0, machine) + data
@@ -153,15 +156,15 @@ class EntryApplier:
             raise EtcdError(RAFT_INTERNAL, NOT_CAPABLE)
 
     def forget(self, entry: bytes) -> None:
-        """Take back a registration whose entry was not proposed after all."""
+        """Undo `register` for an entry that could not be proposed."""
         _, counter, _ = envelopes.HEAD.unpack_from(entry)
         self._pending.pop(counter, None)
         self.rejected_count += 1
 
     def expire(self, now_s: float, explain: Callable[[float], bytes]) -> None:
-        """Fail the proposals whose time is up; they may still be applied later.
+        """Fail the proposals that have timed out. They may still be applied later.
 
-        `explain` returns the cause for one whose deadline was at that loop time.
+        `explain` returns the error cause, given a proposal's deadline in loop time.
         """
         while self._pending:
             counter = next(iter(self._pending))
@@ -175,15 +178,15 @@ class EntryApplier:
                 waiting.result.set_exception(EtcdError(RAFT_INTERNAL, cause))
 
     def fail_all(self, cause: bytes) -> None:
-        """Fail every waiting proposal: the member stops."""
+        """Fail all pending proposals, because the member is stopping."""
         self.expire(float("inf"), lambda _: cause)
 
     # Entries
 
     def entry_checks(self, check_change: Callable[[bytes], None]) -> EntryChecks:
-        """Return what is asked of an entry before a peer may have it in the log.
+        """Return the validators for entries that peers send.
 
-        `check_change` is that for changes of the configuration, which no machine knows.
+        `check_change` validates configuration changes, which belong to no state machine.
         """
         return {
             EntryKind.NORMAL: partial(envelopes.check, self._table),
@@ -191,13 +194,11 @@ class EntryApplier:
         }
 
     def replace(self, states: Mapping[int, object], applied: int, level: int) -> None:
-        """Go on from a snapshot: `states`, by machine, hold all entries up to `applied`.
+        """Switch to a snapshot's `states`, by machine number, which cover entries up to `applied`.
 
-        `level` was in force there; the data directory is ready for it.  A machine that is not among
-        them has had no command yet.
-
-        Proposals of this boot that are among them have no result here: they run into their
-        time-out, since nobody knows what came of them.
+        `level` is the snapshot's feature level, and the data directory must be prepared for it. A
+        state machine that is missing from `states` has had no commands yet. Pending proposals that
+        the snapshot covers time out, because their results are unknown.
         """
         self.applied = applied
         self._in_progress = None
@@ -206,9 +207,9 @@ class EntryApplier:
             self._machines[number].replace(state)
 
     def apply(self, entries: Sequence[Entry]) -> Applied:
-        """Apply `entries`, the next ones of the log, as far as one turn has time for.
+        """Apply the next `entries` of the log, stopping at one that remains unfinished.
 
-        Raises: FatalError for a gap or for an entry that this release can't read.
+        Raises: FatalError for a gap or for an entry that this release cannot decode.
         """
         began_ns = time.perf_counter_ns()
         rejected: list[int] = []
@@ -245,7 +246,7 @@ class EntryApplier:
         )
 
     def _apply_normal(self, entry: Entry) -> bool:
-        """Apply an entry, or go on with it; return whether it is done."""
+        """Apply or continue a normal entry, and return whether it is finished."""
         if self._in_progress is not None:
             return self._run(*self._in_progress)
         term, index, _, data = entry
@@ -254,7 +255,7 @@ class EntryApplier:
             _, counter, number = envelopes.HEAD.unpack_from(data)
             waiting = self._pending.get(counter)
             if waiting is not None:
-                # Our own command object is what these bytes were packed from: nothing to decode.
+                # This is our own proposal, so reuse its command object instead of decoding it.
                 return self._run(self._table[number], waiting.command, place, counter)
         try:
             machine, command = envelopes.read(self._table, data)
@@ -265,22 +266,22 @@ class EntryApplier:
     def _run(
         self, machine: Commands[Any], command: Any, place: EntryPosition, counter: int
     ) -> bool:
-        """Have a machine do a command, and answer who waits; return whether it is done."""
+        """Apply a command and resolve its proposal; return whether the command is finished."""
         refusal: EtcdError | None = None
         outcome: object = None
         try:
             outcome = machine.apply(command, place)
         except EtcdError as error:
-            # A result, not a fault.  Its tracebacks would refer back to this frame, and that cycle
-            # would keep the command and its client's request in memory.
+            # This is a normal result. Its tracebacks would refer back to this frame, and that cycle
+            # would keep the command and the client's request in memory.
             error.__context__ = error.__cause__ = None
             refusal = error.with_traceback(None)
         if outcome is UNFINISHED:
-            freeze_existing_objects()  # it may be changing a million keys
+            freeze_existing_objects()  # the command may be changing a million keys
             self._in_progress = _InProgress(machine, command, place, counter)
             return False
         self._in_progress = None
-        # Who waited for it may have been withdrawn while it was under way.
+        # The proposal may have timed out while the entry was in progress.
         if counter and (waiting := self._pending.pop(counter, None)) is not None:
             result = waiting.result
             if not result.done():

@@ -1,28 +1,30 @@
-"""The data directory made ready for a level: it says so, durably, before anything of that is in it.
+"""Raises the data directory's format version before any data of a new feature level is stored.
 
-A disk may take long: the loop waits for it a millisecond in each turn and no longer, and the entry
-that asks for it is called again until it is done.
+The write can be slow, so it runs in a thread. The event loop waits for it at most a millisecond per
+iteration, and the entry that raises the level stays unfinished until it completes.
 """
 
 from concurrent.futures import Future, ThreadPoolExecutor
 
 from etcdpy.store.datadir import DataDir
 
-#: How long the loop is kept from others at a time.
+#: How long one call may block the event loop.
 SLICE_S = 0.001
 
 
 class DataFormat:
-    """That of one member's directory."""
+    """The format version of one member's data directory."""
 
     def __init__(self, data_dir: DataDir) -> None:
         self._data_dir = data_dir
         self._writing: Future[None] | None = None
 
     def prepare(self, level: int) -> bool:
-        """Have programs that do not know `level` refuse the directory; tell whether they do.
+        """Start or continue raising the format version to `level`; return whether it is durable.
 
-        To be called again until they do.  Raises: FatalError if the disk refused.
+        Call this repeatedly until it returns True. Older releases then reject the directory.
+
+        Raises: FatalError on a disk error.
         """
         if self._data_dir.format_version >= level:
             return True

@@ -1,9 +1,8 @@
-"""What a normal entry of the log holds: an envelope, and in it a command of one machine.
+"""The format of a normal log entry: an envelope followed by one state machine's command.
 
-The envelope says who proposed it (member id and a random number of its boot), the proposal's
-counter, and the machine's number.  It is a disk format.  What peers want in the log is read here
-before it gets there: every member must apply it, now and after each restart, and then it is too
-late to refuse it.
+The envelope holds the proposer (its member ID and a random boot number), the proposal's counter and
+the state machine's number. This is a disk format. Entries from peers are validated before they
+reach the log, because every member must then apply them, now and after each restart.
 """
 
 import struct
@@ -16,12 +15,12 @@ ORIGIN = struct.Struct(">QQ")  # member id, boot number
 HEAD = struct.Struct(">16sQB")  # origin, counter, machine
 HEAD_BYTES = HEAD.size
 
-#: The commands that a member knows, by the number that stands in entries.
+#: The state machines by the number that identifies them in entries.
 Table = Mapping[int, Commands[Any]]
 
 
 def table_of(machines: Iterable[Commands[Any]]) -> Table:
-    """Return `machines` by their numbers, of which no two may be the same."""
+    """Index `machines` by their numbers, which must be unique."""
     table: dict[int, Commands[Any]] = {}
     for machine in machines:
         assert machine.number not in table
@@ -30,9 +29,9 @@ def table_of(machines: Iterable[Commands[Any]]) -> Table:
 
 
 def read(table: Table, data: bytes) -> tuple[Commands[Any], Any]:
-    """Return whom an entry asks, and for which command, whoever has proposed it.
+    """Decode an entry into its state machine and command.
 
-    Raises: ValueError when it is nothing, or of a later release.
+    Raises: ValueError if the entry is malformed or comes from a newer release.
     """
     if len(data) < HEAD_BYTES:
         raise ValueError("it has no whole head")
@@ -44,9 +43,9 @@ def read(table: Table, data: bytes) -> tuple[Commands[Any], Any]:
 
 
 def check(table: Table, data: bytes) -> None:
-    """Check what a peer wants in the log; nothing, a new leader's first entry, is allowed.
+    """Validate the data of an entry from a peer. A new leader's empty entry is valid.
 
-    Raises: ValueError for what could not be applied, or what members do not propose.
+    Raises: ValueError if the entry cannot be applied, or if no correct member would propose it.
     """
     if data:
         machine, command = read(table, data)

@@ -1,13 +1,13 @@
-"""The replicated level: which release's commands are in force, decided once for all members.
+"""The cluster's feature level, a replicated value that determines which commands are allowed.
 
-Apply goes by the level in force at an entry (`base.levels` lists them), so that members of two
-releases and each replay come to the same state.  Until a level is in force nothing of it is
-proposed, forwarded, sent or stored, and one can go back to the release before; from then on
-programs without it refuse the data and are refused by the members.
+Each entry is applied under the level in effect at its index (`base.levels` lists the levels), so
+members of different releases and every replay reach the same state. A level's features are not
+proposed, forwarded, sent or stored until it is in effect, and until then members can be downgraded.
+Afterwards, older releases reject the data directory and the members reject them as peers.
 
-The raise is an entry of this module's own, proposed by the leader (`level_raising`).  It names the
-term in which it was decided: what a deposed leader still hands on was decided from what members
-said then, and does nothing.
+The leader raises the level with a log entry (see `level_upgrade`). The command records the term in
+which it was decided. If a deposed leader forwards it into a later term, it has no effect, because
+the members' releases may have changed.
 """
 
 import logging
@@ -20,41 +20,42 @@ from etcdpy.base.machine import UNFINISHED, EntryPosition, Progress
 
 log = logging.getLogger("etcdpy.etcdserver")
 
-#: Of the commands in this module; it stands in logs on disk.
+#: The state machine number for level commands. It is part of the disk format.
 NUMBER: Final = 0
 
 
-_RAISE: Final = 1  # the one kind of command
+_RAISE: Final = 1  # the only kind of command
 _COMMAND = struct.Struct(">BHQ")  # kind, level, term
 
 
 class LevelUpgrade(NamedTuple):
-    """Have `level` be in force, if it was decided in the term of the entry."""
+    """A command that raises the feature level to `level`, if its entry is also from `term`."""
 
     level: int
     term: int
 
 
 def encode(command: LevelUpgrade) -> bytes:
-    """Return the command as it stands in an entry."""
+    """Encode the command for a log entry."""
     return _COMMAND.pack(_RAISE, *command)
 
 
 def _ignore(level: int) -> None:
-    """Nobody has to hear of it."""
+    """Do nothing. This is the default for `Level.on_raised`."""
 
 
 class Level:
-    """The level of one member, as far as it has applied the log; `base.machine.Commands`.
+    """The feature level as of this member's applied index. Implements `base.machine.Commands`.
 
-    Invariant: `current` never falls, and the data directory says so before it rises.  `on_raised`
-    is told of it then.
+    Invariant: `current` never decreases, and the data directory's format is raised before it
+    increases. `on_raised` is called after each increase.
     """
 
     def __init__(self, current: int, prepare: Callable[[int], bool]) -> None:
-        """`prepare` makes the data directory ready for a level and tells whether it is.
+        """Start at level `current`.
 
-        It is called again, in later turns of the loop, until it is.
+        `prepare` readies the data directory for a level. It is called once per event loop iteration
+        until it returns True.
         """
         self.number = NUMBER
         self.name = "level"
@@ -64,11 +65,11 @@ class Level:
         self.on_raised: Callable[[int], None] = _ignore
 
     def has(self, level: int) -> bool:
-        """Tell whether what `level` brings may be used."""
+        """Return whether the features of `level` may be used."""
         return self.current >= level
 
     def decode(self, data: bytes, /) -> LevelUpgrade:
-        """Return the command in an entry.  Raises: ValueError for one of a later release."""
+        """Decode a command. Raises: ValueError if it is malformed or from a newer release."""
         try:
             kind, level, term = _COMMAND.unpack(data)
         except struct.error as error:
@@ -78,10 +79,10 @@ class Level:
         return LevelUpgrade(level, term)
 
     def check(self, command: LevelUpgrade, /) -> None:
-        """Any that can be read can be applied."""
+        """Do nothing, because every command that can be decoded is valid."""
 
     def apply(self, command: LevelUpgrade, place: EntryPosition, /) -> Progress | None:
-        """Raise the level, unless it is in force or was decided in another term."""
+        """Raise the level, unless it is already in effect or was decided in another term."""
         if command.term != place.term or self.has(command.level):
             return None
         if not self._prepare(command.level):
@@ -91,10 +92,10 @@ class Level:
         return None
 
     def advance_to(self, level: int) -> None:
-        """Take the level of a received snapshot, for which the data directory is ready."""
+        """Adopt `level` if it is higher. The data directory must already be prepared for it."""
         if level > self.current:
             self.current = level
             self.on_raised(level)
 
     def notify_watchers(self) -> None:
-        """Nobody watches."""
+        """Do nothing, because the level has no watchers."""

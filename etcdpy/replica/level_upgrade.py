@@ -1,8 +1,8 @@
-"""The leader's part of the level: it is raised when every member can do more.
+"""Raises the cluster's feature level, on the leader, once every member supports a higher one.
 
-A member counts with what it says on the connections that it has at this moment: one that is away
-may come back with another release, so nothing is raised without it.  Learners count, and members
-that were added and have not started.
+A member's supported level comes from the handshakes of its current connections. A disconnected
+member could return with an older release, so it blocks the upgrade. That includes learners and
+members that were added but have not started.
 """
 
 import asyncio
@@ -20,14 +20,14 @@ from etcdpy.replica.proposer import Proposer
 
 log = logging.getLogger("etcdpy.etcdserver")
 
-#: How often the leader looks whether all members are there.
+#: How often the leader checks the levels that the members support.
 POLL_INTERVAL_S = 0.5
 
 
 def find_upgrade(level: Level, at: Status, known: Collection[int]) -> LevelUpgrade | None:
-    """Return what this member should propose now, None if nothing.
+    """Return the upgrade that this member should propose now, or None.
 
-    `known` has the level that each member knows, 0 for one that is not connected.
+    `known` holds the level that each member supports, or 0 if the member is not connected.
     """
     if at.role is not Role.LEADER or not known or min(known) <= level.current:
         return None
@@ -35,12 +35,12 @@ def find_upgrade(level: Level, at: Status, known: Collection[int]) -> LevelUpgra
 
 
 class LevelUpgrader:
-    """Raises the level of a cluster as soon as it can be; on one loop."""
+    """A background task that raises the cluster's feature level as soon as possible."""
 
     def __init__(
         self, level: Level, at: Status, known: Callable[[], Collection[int]], proposer: Proposer
     ) -> None:
-        """`known` as in `find_upgrade`."""
+        """`known` returns the level that each member supports, or 0 if it is not connected."""
         self._level = level
         self._at = at
         self._known = known
@@ -48,15 +48,15 @@ class LevelUpgrader:
         self._task: asyncio.Task[None] | None = None
 
     async def start(self) -> None:
-        """Raise what can be raised at once, and then watch over it.
+        """Raise the level now if possible, then keep checking in the background.
 
-        A cluster of one member is at the latest level on return.
+        A single-member cluster is at the latest level when this returns.
         """
         await self._poll()
         self._task = spawn_restarting(self._run, "feature level upgrade")
 
     def stop(self) -> None:
-        """End it."""
+        """Stop the background task."""
         if self._task is not None:
             self._task.cancel()
 
@@ -66,7 +66,7 @@ class LevelUpgrader:
             await self._poll()
 
     async def _poll(self) -> None:
-        """As leader, raise the level for as long as there is a reason to."""
+        """As leader, propose upgrades until the level is the highest that all members support."""
         while (command := find_upgrade(self._level, self._at, self._known())) is not None:
             applied: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
             try:

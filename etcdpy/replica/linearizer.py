@@ -1,7 +1,8 @@
-"""Quorum reads that wait until this member has all that was acknowledged before them.
+"""Linearizable reads, which wait until this member has applied all acknowledged writes.
 
-A read can wait for a leader that never comes: its time is bounded here, as that of proposals is in
-`apply`, by a look at all of them now and then, without a timer for each.
+A read could wait forever if there is no leader, so this module times reads out. Like the proposals
+in `apply`, they are checked periodically instead of having one timer each.
+
 Source: spec/v2/cluster.md section 8.
 """
 
@@ -14,62 +15,63 @@ from etcdpy.base.error_texts import RAFT_INTERNAL
 from etcdpy.base.errors import EtcdError
 from etcdpy.consensus.pending_reads import Reader
 
-#: etcd asks its leader again after so long, and calls the read slow.
+#: A read counts as slow after this time, at which etcd retries its ReadIndex request.
 SLOW_S = 0.5
 
 
 class _Read(NamedTuple):
-    """One that waits, or was answered; deadlines are loop times."""
+    """A pending or resolved read, with its deadline in loop time."""
 
     deadline_s: float
     reader: Reader
 
 
 class Reads(Protocol):
-    """Who finds the index that a read must see: the driver."""
+    """The part of the consensus driver that serves ReadIndex requests."""
 
     def read_index(self, reader: Reader) -> None:
-        """Tell `reader` that index.  Raises: EtcdError 121 when too much waits already."""
+        """Resolve `reader` once a local read is linearizable. Raises: EtcdError 121 if full."""
 
     def confirm_leader(self, reader: Reader) -> None:
         """Notify `reader` once a quorum has confirmed the leader.  Raises: EtcdError 121."""
 
 
 class Linearizer:
-    """The quorum reads of one member, on its loop."""
+    """Runs one member's linearizable reads and enforces their timeout."""
 
     def __init__(self, driver: Reads, timeout_s: float) -> None:
         self._driver = driver
         self._timeout_s = timeout_s
-        self.failed_count = 0  # for want of a quorum, in time
+        self.failed_count = 0  # reads that timed out
         self.slow_count = 0  # reads that have waited for SLOW_S
-        self._counted = 0  # of `reads`, from the first on
+        self._counted = 0  # how many of `_reads` have been checked for slowness
         self._loop = asyncio.get_running_loop()
         self._reads: deque[_Read] = deque()  # deadlines ascend
 
     def read(self) -> "asyncio.Future[int]":
-        """Return a future that is done when a read of the local tree is linearizable.
+        """Return a future that completes when a local read is linearizable.
 
-        It has EtcdError 300 when that can't be known in time.
-        Raises: EtcdError 121 when too much waits already.
+        The future fails with EtcdError 300 on a timeout.
+
+        Raises: EtcdError 121 if too many reads are pending.
         """
         future: asyncio.Future[int] = self._loop.create_future()
         self.linearize(future)
         return future
 
     def linearize(self, reader: Reader) -> None:
-        """Tell `reader` what `read` returns a future of, without making one."""
+        """Like `read`, but resolve `reader` instead of creating a future."""
         self._driver.read_index(reader)
         if not reader.done():
             self._reads.append(_Read(self._loop.time() + self._timeout_s, reader))
 
     def confirm_leader(self, reader: Reader) -> None:
-        """Like `tell`, but committed entries may still be unapplied when `reader` is notified."""
+        """Like `linearize`, but without waiting until the committed entries are applied."""
         self._driver.confirm_leader(reader)
         self._reads.append(_Read(self._loop.time() + self._timeout_s, reader))
 
     def expire(self, now_s: float, explain: Callable[[float], bytes]) -> None:
-        """Fail the reads whose time is up; `explain` returns the cause for when one began."""
+        """Fail the reads that have timed out. `explain` returns the cause, given a start time."""
         reads, timeout_s = self._reads, self._timeout_s
         while self._counted < len(reads):
             deadline_s, reader = reads[self._counted]

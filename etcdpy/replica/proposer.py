@@ -1,7 +1,7 @@
-"""Proposer: the one way of a member's own commands into the log.
+"""The single entry point for proposing this member's commands.
 
-It joins two that do not know each other: `apply`, which remembers who waits for a result, and
-consensus, which may have no room for the entry.
+It connects the applier, which tracks pending proposals, with the consensus driver, which may reject
+an entry when its queue is full.
 """
 
 from collections.abc import Callable
@@ -12,33 +12,34 @@ from etcdpy.replica.apply import EntryApplier, Outcome
 
 
 class Log(Protocol):
-    """What takes entries: consensus' driver."""
+    """The part of the consensus driver that accepts proposals."""
 
     def propose(self, data: bytes, *, is_own: bool = False) -> None:
-        """Have `data` replicated; there is room for the member's own when clients are refused.
+        """Propose `data`. With `is_own`, use the space reserved for the member's own proposals.
 
-        Raises: EtcdError 121, 300.
+        Raises: EtcdError 121 if the queue is full, 300 if the member has stopped.
         """
 
 
 class Proposer:
-    """Proposes for one member; on its loop."""
+    """Proposes commands for one member. Use it only on the event loop."""
 
     def __init__(
         self, log: Log, applier: EntryApplier, timeout_s: float, now_s: Callable[[], float]
     ) -> None:
-        """`timeout_s` is how long anybody waits, `now_s` returns the loop's time."""
+        """`timeout_s` is the timeout for each proposal, and `now_s` returns the loop's time."""
         self._log = log
         self._applier = applier
         self._timeout_s = timeout_s
         self._now_s = now_s
 
     def propose(self, machine: int, command: Any, data: bytes, outcome: Outcome) -> None:
-        """Replicate a command of that machine, and tell `outcome` what it says of it, once.
+        """Propose a command for a state machine, and resolve `outcome` once with its result.
 
-        `data` is the command's encoded form: what other members decode.
-        Raises: EtcdError 121 when too much waits already, 300 if the member has stopped or the
-            machine's level is not in force.
+        `data` is the encoded command, which the other members decode.
+
+        Raises: EtcdError 121 if too many proposals are pending, 300 if the member has stopped or
+            the cluster's feature level is too low for the state machine.
         """
         applier = self._applier
         deadline_s = self._now_s() + self._timeout_s
@@ -50,17 +51,17 @@ class Proposer:
             raise
 
     def propose_without_result(self, machine: int, data: bytes) -> None:
-        """Replicate an encoded command whose result nobody waits for.
+        """Propose an encoded command whose result is not needed.
 
-        Raises: EtcdError 121 when too much waits already, 300 if the member has stopped or the
-            machine's level is not in force.
+        Raises: EtcdError 121 if too many proposals are pending, 300 if the member has stopped or
+            the cluster's feature level is too low for the state machine.
         """
         self._log.propose(self._applier.wrap(machine, data), is_own=True)
 
     def expire(self, now_s: float, explain: Callable[[float], bytes]) -> None:
-        """Fail the commands whose time is up; they may still be applied later.
+        """Fail the proposals that have timed out. They may still be applied later.
 
-        `explain` returns the cause for when one was proposed.
+        `explain` returns the error cause, given the time at which a proposal was made.
         """
         timeout_s = self._timeout_s
         self._applier.expire(now_s, lambda due_s: explain(due_s - timeout_s))

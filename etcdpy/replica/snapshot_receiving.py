@@ -1,10 +1,13 @@
-"""Snapshots that the leader sends: from the peer port to the disk, and into log and machines.
+"""Stores a snapshot from the leader and installs it in the log and the state machines.
 
-Only here do the machines' states not come from the log.  The order is the promise: the file is
-durable and has been read whole before it has a name and Raft hears of it; only then does the log
-begin anew after it, and are they the states.  Rows are read where the file was written, before Raft
-hears of it: while Raft installs a snapshot it answers nobody.  Rows that no machine can read are
-the sender's fault and are removed; what the disk does is this member's.
+This is the only way in which a running state machine changes other than through the log. The order
+matters. The file is synced and read back completely before it is renamed and Raft is notified. Only
+then is the log restarted and the state replaced. The states are rebuilt during the read-back,
+because Raft cannot respond to messages while it installs a snapshot.
+
+Rows that a state machine cannot restore are the sender's fault, and the file is removed. A disk
+error is fatal for this member.
+
 Source: docs/architecture.md.
 """
 
@@ -23,12 +26,12 @@ from etcdpy.store.storage import Storage
 
 log = logging.getLogger("etcdpy.etcdserver")
 
-#: What a snapshot that arrives leaves of the disk: room for the log to go on while it does.
+#: Disk space that an incoming snapshot must leave free, so that the WAL can keep growing.
 ROOM_BYTES_MIN = 32 << 20
 
 
 class Installed(NamedTuple):
-    """What a snapshot makes of a member: where it stands, at which level, and all states."""
+    """A restored snapshot: its metadata, its feature level and the state of each state machine."""
 
     meta: SnapshotMeta
     level: int
@@ -37,17 +40,17 @@ class Installed(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class ReceivedFile:
-    """The file of one snapshot, as the peer port fills it."""
+    """The file of an incoming snapshot, which the peer port writes block by block."""
 
     writer: SnapshotWriter
     meta: SnapshotMeta
     read: Callable[[SnapshotReader], None]
 
     def write_packed(self, machine: int, row_count: int, data: bytes) -> None:
-        """Add rows.
+        """Append a block of packed rows.
 
-        Raises: ValueError if these are not that many; NoRoomError if there is no room for them;
-            FatalError.
+        Raises: ValueError if the block does not match `row_count`; NoSpaceError if the disk is too
+            full; FatalError on a disk error.
         """
         free_bytes = self.writer.free_bytes()
         if free_bytes - len(data) < ROOM_BYTES_MIN:
@@ -58,9 +61,9 @@ class ReceivedFile:
         self.writer.write_packed(PackedRows(machine, row_count, data))
 
     def finish(self, level: int) -> None:
-        """Make it durable and read it.
+        """Sync the file, read it back and rebuild the states from it.
 
-        Raises: PeerError if no state is made of its rows; FatalError if the disk refused.
+        Raises: PeerError if the rows cannot be restored; FatalError on a disk error.
         """
         try:
             self.writer.finish(self.meta, level, self.read)
@@ -68,12 +71,12 @@ class ReceivedFile:
             raise PeerError(str(error)) from error
 
     def abort(self) -> None:
-        """Give it up.  Raises: FatalError if the disk refused."""
+        """Remove the unfinished file. Raises: FatalError on a disk error."""
         self.writer.abort()
 
 
 class ReceivedSnapshots:
-    """Sink of the peer port and installer of the driver, over one storage."""
+    """Implements the peer port's `SnapshotSink` and the driver's `SnapshotInstaller`."""
 
     def __init__(
         self,
@@ -82,19 +85,19 @@ class ReceivedSnapshots:
         restorers: Restorers,
         on_installed: Callable[[Installed], None],
     ) -> None:
-        """`prepare` makes the data directory ready for a level; `on_installed` is for the loop."""
+        """`prepare` readies the data directory for a level. `on_installed` runs on the loop."""
         self._storage = storage
         self._prepare_data = prepare
         self._restorers = restorers
         self._on_installed = on_installed
-        # Of the newest file that is whole, until it is installed or the next one begins.
+        # The states from the newest complete file, until it is installed or another one starts.
         self._prepared: Installed | None = None
         self._written: Installed | None = None  # between `write` and `stabilise`
 
     def begin(self, meta: SnapshotMeta, version: int) -> ReceivedFile:
-        """Begin to store one as a file of that version.  Blocking.
+        """Start storing an incoming snapshot in file format `version`. Blocking.
 
-        Raises: PeerError if there is no such version; FatalError if the disk refused.
+        Raises: PeerError if the version is unknown; FatalError on a disk error.
         """
         if version not in FORMAT_VERSIONS:
             raise PeerError(f"a snapshot of the unknown format version {version}")
@@ -108,26 +111,26 @@ class ReceivedSnapshots:
         return ReceivedFile(writer, meta, prepare)
 
     def note_applied(self, applied: int) -> None:
-        """Let go of states that the log has reached by itself: Raft does not take them any more."""
+        """Free the prepared states if the log has caught up, since Raft will not install them."""
         prepared = self._prepared
         if prepared is not None and prepared.meta.index <= applied:
             self._prepared = None
 
     def write(self, hard_state: HardState, meta: SnapshotMeta) -> None:
-        """Put the snapshot in the log's place.  Blocking, in the files' thread.
+        """Durably replace the log with the snapshot. Blocking; runs in the writer thread.
 
-        Raises: FatalError if the disk refused, or if no state is made of the rows.
+        Raises: FatalError on a disk error, or if the rows cannot be restored.
         """
         prepared, self._prepared = self._prepared, None
         if prepared is not None and prepared.meta == meta:
             self._written = prepared
-        else:  # another one has begun to arrive meanwhile
+        else:  # another snapshot has started to arrive meanwhile
             with self._storage.snapshots.open(meta, is_received=True) as reader:
                 self._written = self._read(meta, reader)
         self._storage.install(meta, hard_state)
 
     def stabilise(self, hard_state: HardState, meta: SnapshotMeta) -> None:
-        """Make log and states what the snapshot says."""
+        """Switch the log's view and the state machines to the installed snapshot."""
         written, self._written = self._written, None
         assert written is not None
         self._storage.installed(meta, hard_state)
@@ -136,5 +139,5 @@ class ReceivedSnapshots:
         log.info("finished applying incoming snapshot at index %d", meta.index)
 
     def _read(self, meta: SnapshotMeta, reader: SnapshotReader) -> Installed:
-        """Raises: ContentError if the rows are no states; FatalError if the disk refused."""
+        """Restore the states. Raises: ContentError for invalid rows; FatalError for disk errors."""
         return Installed(meta, reader.level, restore(reader.rows(), self._restorers))

@@ -1,4 +1,4 @@
-"""The rows of a snapshot to the states of the machines that they are of."""
+"""Rebuilds the states of the state machines from the rows of a snapshot."""
 
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any
@@ -8,15 +8,15 @@ from etcdpy.base.errors import ContentError
 from etcdpy.base.machine import Restorer, Row
 from etcdpy.store.snapshot_file import DroppedRowFinder
 
-#: What makes a machine's state from its rows, by the machine's number.
+#: Factories for the restorer of each state machine, by machine number.
 Restorers = Mapping[int, Callable[[], Restorer]]
 
 
 def restore(rows: Iterable[tuple[int, list[Row]]], restorers: Restorers) -> dict[int, Any]:
-    """Return the states that `rows` hold, by machine; one without rows has nothing yet.
+    """Return the states in `rows` by machine number. Machines without rows are omitted.
 
-    Raises: ContentError if they are incomplete, damaged, or of a machine that is not known here;
-        whatever reading them raises.
+    Raises: ContentError if the rows are incomplete, corrupt or from an unknown state machine; any
+        error from reading `rows`.
     """
     begun: dict[int, Restorer] = {}
     finder = DroppedRowFinder()

@@ -1,10 +1,14 @@
-"""When a snapshot is taken, how, and what may be forgotten after it.
+"""Decides when to take a snapshot, takes it and compacts the log afterwards.
 
-The order is the promise: rows are gathered on the loop, in short slices between which
-the machines go on changing, and written meanwhile; with what changed since, taken in one turn, they
-are the states at that turn's applied index; a thread syncs the file, reads it back, verifies its
-content and renames it; only then is the log compacted, to a tail for followers that lag a little,
-and are old files removed.
+The steps must run in this order:
+
+1. Rows are captured on the event loop in short slices and written out, while the state machines
+   keep changing.
+2. The rows that changed meanwhile are captured within a single event loop iteration, which makes
+   the snapshot consistent at that iteration's applied index.
+3. A thread syncs the file, reads it back, verifies its content and renames it.
+4. The log is compacted, keeping a tail for slightly lagging followers, and old files are removed.
+
 Source: spec/v2/cluster.md section 5.
 """
 
@@ -28,33 +32,33 @@ from etcdpy.store.storage import Storage
 log = logging.getLogger("etcdpy.etcdserver")
 purge_log = logging.getLogger("etcdpy.pkg.fileutil")
 
-#: How long the loop is kept from others at a time, and how long it is left to them in between.  A
-#: write goes through several turns of the loop: without a rest each of them would take a slice.
+#: How long one slice blocks the event loop, and the pause between slices. A write takes several
+#: loop iterations, and without the pause each of them would wait for a slice.
 SLICE_S = 0.000_5
 PAUSE_S = 0.002
-#: Where others keep the loop for longer a slice grows to this share of their time, up to so many:
-#: else it might never catch up with what they write.
+#: Under load, a slice grows to this share of the time that other work took, up to SLICES_MAX times
+#: its normal length. Otherwise the snapshot might never catch up with the writes.
 SHARE_MIN = 0.15
 SLICES_MAX = 20
 
-#: One is due, however few entries there were, when the log has grown by so much more than the last
-#: snapshot's file: a restart has to read all of it, and values of 10 kB are a gigabyte before their
-#: count is reached.
+#: A snapshot is also due when the log since the last one exceeds that snapshot's size by this much.
+#: A restart must read the whole log, and with 10 kB values it would reach a gigabyte before the
+#: entry count triggers a snapshot.
 LOG_BYTES_MAX = 256 << 20
 
 
 class SnapshotPolicy(NamedTuple):
-    """Of entries."""
+    """How often to take snapshots and how much log to keep, both in entries."""
 
-    between: int  # two snapshots
-    behind: int  # one, that are kept: a follower that lags no more needs no snapshot
+    between: int  # entries between two snapshots
+    behind: int  # entries kept before a snapshot, for lagging followers
 
 
 class Snapshotter:
-    """Takes a snapshot each time more than `counts.between` entries were applied since the last.
+    """Takes a snapshot whenever more than `counts.between` entries were applied since the last.
 
-    Earlier where they are large: see LOG_BYTES_MAX.
-    At most one at a time; what is applied meanwhile counts for the next.
+    Large entries trigger a snapshot earlier; see LOG_BYTES_MAX. Only one snapshot runs at a time,
+    and entries applied meanwhile count towards the next.
     """
 
     def __init__(
@@ -67,31 +71,31 @@ class Snapshotter:
         level: Callable[[], int],
         fail: Callable[[FatalError], None],
     ) -> None:
-        """`level` returns the one in force, `fail` ends the member."""
+        """`level` returns the current feature level, and `fail` stops the member."""
         self._storage = storage
         self._driver = driver
         self._machines = machines
         self._level = level
         self._counts = counts
         self._end_member = fail
-        self._last_index = 0  # of the newest one, as far as is known here
-        self._last_bytes = 0  # its file
-        self._retry_index = 0  # none is due up to here, after one has failed its verification
-        self._is_on = False  # not before `start`, not after a failure
+        self._last_index = 0  # index of the newest snapshot seen
+        self._last_bytes = 0  # that snapshot's file size
+        self._retry_index = 0  # after a failed verification, retry only beyond this index
+        self._is_on = False  # false before `start` and after a failure
         self._task: asyncio.Task[None] | None = None
         self.durations = Histogram.of_durations(DISK_BUCKETS)  # of whole snapshots
         self.packing_durations = Histogram.of_durations(DISK_BUCKETS)
 
     def start(self) -> None:
-        """Take snapshots from now on: what a restart replays is on disk as it is."""
+        """Enable snapshots. They are off during replay, whose entries are already on disk."""
         self._is_on = True
 
     def note_applied(self, applied: int) -> None:
-        """Begin a snapshot if one is due; called while a batch is being applied."""
+        """Start a snapshot if one is due. Called while a batch is being applied."""
         if not self._is_on or self._task is not None or applied <= self._retry_index:
             return
         if self._is_due(applied):
-            # Not at once: the batch's own bookkeeping comes first.
+            # Use a task, so that the batch's own bookkeeping finishes first.
             self._task = asyncio.get_running_loop().create_task(self._run())
 
     def _is_due(self, applied: int) -> bool:
@@ -108,7 +112,7 @@ class Snapshotter:
         return storage.log_bytes - self._last_bytes > LOG_BYTES_MAX
 
     async def stop(self) -> None:
-        """Give up the snapshot going on, or wait for it once it is being written."""
+        """Abort the current snapshot, or wait for it if all its rows have been captured."""
         self._is_on = False
         if self._task is not None:
             await self._task
@@ -117,10 +121,10 @@ class Snapshotter:
         try:
             await self._take()
         except EtcdError:
-            pass  # the member stops: the files are as they were, or whole
+            pass  # the member is stopping, and the files are consistent
         except FatalError as error:
             self._fail(error)
-        except Exception as error:  # an edge: a task of its own, nobody else would hear of it
+        except Exception as error:  # task boundary: nothing else would report the error
             log.exception("taking a snapshot failed")
             self._fail(FatalError(f"taking a snapshot failed: {error}"))
         finally:
@@ -133,7 +137,7 @@ class Snapshotter:
     async def _take(self) -> None:
         begun = await self._wait_for_position()
         if begun is None:
-            return  # a newer one from the leader takes its place
+            return  # superseded by a snapshot from the leader
         last = self._storage.snapshot_meta().index
         began_ns = time.perf_counter_ns()
         log.info("start to snapshot (applied: %d, lastsnap: %d)", begun.index, last)
@@ -150,7 +154,7 @@ class Snapshotter:
             purge_log.info("purged file %s successfully", path)
 
     async def _write(self, began_ns: int) -> SnapshotMeta | None:
-        """Return where the snapshot stands that is on the disk now, None if it was given up."""
+        """Write a snapshot and return its metadata, or None if it was aborted."""
         level = self._level()
         spool = Spool(self._storage, level)
         captures: dict[int, Capture] = {}
@@ -160,8 +164,8 @@ class Snapshotter:
                     captures[machine.number] = machine.capture()
             if not await self._put_moving_rows(captures, spool):
                 await spool.abort()
-                return None  # the member stops
-            # In one turn of the loop: the place of all rows is where the last ones are taken.
+                return None  # the member is stopping
+            # Do not yield after this: the last rows must be captured at exactly this position.
             meta = await self._wait_for_position()
             is_invalidated = any(capture.is_invalidated for capture in captures.values())
             if meta is None or is_invalidated or self._level() != level:
@@ -190,24 +194,24 @@ class Snapshotter:
         return meta
 
     async def _wait_for_position(self) -> SnapshotMeta | None:
-        """Return where the machines stand, which holds until the caller lets others run.
+        """Wait until no entry is in progress, and return the applied position.
 
-        None while a received snapshot is being put in their place, or if they were stopped amid an
-        entry.
+        The result is valid until the caller next yields to the event loop. It is None if a received
+        snapshot is being installed, or if the member stops during the wait.
         """
-        while self._driver.is_entry_in_progress:  # the driver tells nobody
+        while self._driver.is_entry_in_progress:  # poll, because the driver has no callback
             if not self._is_on:
                 return None
             await asyncio.sleep(PAUSE_S)
         return self._driver.applied_meta()
 
     async def _put_moving_rows(self, captures: Mapping[int, Capture], spool: Spool) -> bool:
-        """Pack rows of machines that go on changing, a slice at a time.
+        """Pack the rows of the changing state machines, one slice at a time.
 
-        Return whether all were taken, and not given up because this is to stop.
+        Return False if the member stopped before all rows were captured.
         """
         due_s = time.perf_counter() + SLICE_S
-        # Once more from each: while the last machine's were taken, the first one has changed.
+        # Make two passes, because the first machine changes while the last one is captured.
         for number, capture in (*captures.items(), *captures.items()):
             packer = Packer(number)
             for row in capture.live_rows():
@@ -225,7 +229,7 @@ class Snapshotter:
         return True
 
     def _compact(self, index: int) -> None:
-        """Let the log go up to `index`, but for what a member needs that is sent a snapshot."""
+        """Compact the log up to `index`, keeping the entries reserved for snapshot transfers."""
         first = self._storage.first_index()
         if index < first:
             return
@@ -239,9 +243,9 @@ class Snapshotter:
 def write_snapshot_now(
     storage: Storage, machines: Sequence[Machine[Any]], meta: SnapshotMeta, level: int
 ) -> None:
-    """Write a snapshot of machines that nobody uses yet.  Blocking.
+    """Write a snapshot of state machines that are not in use yet. Blocking.
 
-    Raises: FatalError if the disk refused, or if the file is incomplete.
+    Raises: FatalError on a disk error, or if the file is incomplete.
     """
     writer = storage.begin_snapshot()
     captures = {machine.number: machine.capture() for machine in machines}
@@ -261,12 +265,12 @@ def write_snapshot_now(
 
 
 def _verification_of(captures: Mapping[int, Capture]) -> Callable[[SnapshotReader], None]:
-    """Return the check of a file against the states at their last rows, for any thread."""
+    """Return a function that verifies a file against the captured states, in any thread."""
     return partial(_verify, {number: capture.verifier() for number, capture in captures.items()})
 
 
 def _verify(verifiers: Mapping[int, Verifier], reader: SnapshotReader) -> None:
-    """Read all of a file.  Raises: ContentError if rows are missing; FatalError for the disk."""
+    """Verify a whole file. Raises: ContentError for missing rows; FatalError for disk errors."""
     for number, rows in reader.rows():
         verifiers[number].check(rows)
     for verifier in verifiers.values():
@@ -274,7 +278,7 @@ def _verify(verifiers: Mapping[int, Verifier], reader: SnapshotReader) -> None:
 
 
 def _pack_last_rows(captures: Mapping[int, Capture]) -> list[PackedRows]:
-    """Return the last blocks of all machines; each one's header has a block of its own."""
+    """Return the final blocks of all state machines, with each header row in its own block."""
     blocks: list[PackedRows] = []
     for number, capture in captures.items():
         packer = Packer(number)

@@ -1,7 +1,7 @@
-"""Where the rows of a snapshot go while they are taken: to its file, or to memory.
+"""Buffers or writes the blocks of a snapshot while its rows are being captured.
 
-The first release's file begins with what is known only at the end: where the snapshot stands, and
-v2's header.  What that release may read is kept until then.
+A version 1 file starts with the log position and the v2 header row, which are known only at the
+end. At the feature level that uses this format, the blocks are therefore kept in memory until then.
 """
 
 import asyncio
@@ -16,7 +16,7 @@ from etcdpy.store.storage import Storage
 
 
 class Spool:
-    """Takes the blocks of one snapshot at `level`.  Raises: FatalError if the disk refused."""
+    """Collects the blocks of one snapshot. Its methods raise FatalError on a disk error."""
 
     def __init__(self, storage: Storage, level: int) -> None:
         self._storage = storage
@@ -25,7 +25,7 @@ class Spool:
         self._writer: SnapshotWriter | None = None
 
     async def put(self, rows: PackedRows) -> None:
-        """Take a block; who waits for this keeps no more than one."""
+        """Add a block. Awaiting the write limits the caller to one block in flight."""
         if self._level == V2:
             self._kept.append(rows)
         else:
@@ -34,7 +34,7 @@ class Spool:
     async def finish(
         self, last: list[PackedRows], meta: SnapshotMeta, verify: Callable[[SnapshotReader], None]
     ) -> None:
-        """Take the last blocks, and make it a snapshot.  The first of them is a header alone.
+        """Add the final blocks and complete the file. `last[0]` must hold only a header row.
 
         Raises: ContentError from `verify`, which reads the file back; then call `abort`.
         """
@@ -46,7 +46,7 @@ class Spool:
         )
 
     async def abort(self) -> None:
-        """Give it up."""
+        """Remove the unfinished file, if there is one."""
         if self._writer is not None:
             await asyncio.to_thread(self._writer.abort)
 

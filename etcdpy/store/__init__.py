@@ -1,18 +1,20 @@
-"""What is on disk: the data directory and its lock, the write-ahead log, the snapshot files.
+"""On-disk storage: the data directory and its lock, the write-ahead log (WAL) and snapshot files.
 
-Its one main object is `storage.Storage`, the Storage that consensus asks for.  The order of calls:
+The main object is `storage.Storage`, which implements the Storage interface of consensus. The order
+of calls is:
 
-1. `DataDir.open(files, path, wal_path)` looks before it touches: a directory of etcd, or one that
-   lost its log, is refused; then it takes the lock and says whether it `is_fresh`.
-2. Fresh: `Storage.create(data_dir, metadata)`.  Else `Storage.recover(data_dir)`:
-   the storage, the caller's metadata, the newest snapshot's rows to load, findings for the log.
-3. `write` in the one thread that owns the log, then `stabilise` on the loop, once per batch.
-4. Now and then: `begin_snapshot`, rows, `finish` in a thread; then `snapshot_saved` and `compact`
-   on the loop, `purge` in the thread that owns the log.  A snapshot that the leader sent:
-   `begin_received`, blocks, `finish`; `install` in the log's thread; `installed` on the loop.
+1. `DataDir.open(files, path, wal_path)` inspects the directory before changing it, and rejects one
+   that belongs to etcd or has lost its WAL. It then takes the lock and sets `is_fresh`.
+2. For a fresh directory, call `Storage.create(data_dir, metadata)`. Otherwise call
+   `Storage.recover(data_dir)`, which returns the storage, the metadata, the rows of the newest
+   snapshot and the findings to log.
+3. For each batch, call `write` in the writer thread and then `stabilise` on the event loop.
+4. To take a snapshot, call `begin_snapshot`, write the rows and call `finish` in a thread. Then
+   call `snapshot_saved` and `compact` on the event loop, and `purge` in the writer thread.
+5. To receive a snapshot, call `begin_received`, write the blocks and call `finish`. Then call
+   `install` in the writer thread and `installed` on the event loop.
 
-Every operation on a disk goes through `files.Files`, so that tests can lose, tear, delay and fail
-it.  The values are those of `consensus.messages`; what is read back from frames is plain tuples.
-
-It must never know what an entry means, nor import the packages that do.
+All disk operations go through `files.Files`, so that tests can drop, tear, delay or fail them. The
+value types come from `consensus.messages`, but frames are decoded into plain tuples. This package
+must never interpret an entry's data or import a package that does.
 """

@@ -1,29 +1,30 @@
-"""The data directory: its layout, its lock, its format version, and whom it belongs to.
+"""The data directory: its layout, lock, format version and identity.
 
-    DATA/                     only its owner may enter
-    DATA/etcdpy.format        format version, state and id of the store, one line of JSON
-    DATA/incomplete.tmp       the next format file, while a restore or a backup begins to write here
+    DATA/                     accessible only to its owner
+    DATA/etcdpy.format        format version, state and store ID, as one line of JSON
+    DATA/incomplete.tmp       the next format file, while a restore or backup is starting
     DATA/LOCK                 locked while a process uses the directory
-    DATA/wal/                 write-ahead log segments, or --wal-dir instead
-    WAL_DIR/log.LOCK          locked while a process uses a log that lies elsewhere
+    DATA/wal/                 write-ahead log segments, unless --wal-dir is set
+    WAL_DIR/log.LOCK          locked while a process uses a separate --wal-dir
     DATA/snapshots/           snapshot files
-    DATA/scratch.tmp          has no name any more once it is in use: what memory has no room for
+    DATA/scratch.tmp          spill file for data that exceeds memory; unlinked once open
 
-Rules: look before touching, so that a directory of etcd is left as it was.  What one start has
-accepted, each later one does: the log may lie in `DATA` itself, around it or under a name that etcd
-uses, and any folder may be there beforehand.  A log that lies elsewhere has a lock of its own,
-since two data directories may have been given one `--wal-dir`.
+Inspect a directory before changing it, so that an etcd data directory is left untouched. A layout
+that the first start accepts must be accepted by every later start: the WAL directory may be `DATA`
+itself, contain it or have a name that etcd uses, and any directory may exist beforehand. A separate
+WAL directory has its own lock, because two members may have been given the same `--wal-dir`.
 
-A store is created in three durable steps: the format file says `creating`, the log's first segment
-exists, the format file says `ready`.  What an interrupted creation left is cleared and created
-anew, since nothing was ever acknowledged from it, and under another id: what it left elsewhere must
-never be taken for this log.  A directory that is `ready` and has no log has lost it, and is refused
-instead of being bootstrapped over.  The store's id stands in the format file and in each segment
-and snapshot, so that files of two stores cannot be mixed.
+A store is created in three durable steps: set the state in the format file to `creating`, create
+the first WAL segment, and set the state to `ready`. An interrupted creation has acknowledged
+nothing, so it is cleared and repeated. It gets a new store ID, so that files left in another WAL
+directory are never mistaken for its own. A `ready` directory without a WAL has lost data, and is
+rejected rather than bootstrapped again. The store ID appears in the format file and in every
+segment and snapshot, so that files from two stores cannot be mixed.
 
-A restore or a backup sets the state `incomplete` before anything else, and `ready` after everything
-else.  No member starts on an incomplete directory, because it would lack data that its operator and
-its peers assume it has.  Releases that do not know this state reject it as damage.
+A restore or backup sets the state to `incomplete` first and to `ready` last. No member starts on an
+incomplete directory, because it would lack data that its operator and its peers assume it has.
+Releases that do not know this state reject it as corrupt.
+
 Source: spec/v2/cluster.md sections 1 and 5 for what etcd does; the names are ours.
 """
 
@@ -42,15 +43,15 @@ from etcdpy.store.segments import ASIDE_SUFFIX, SEGMENT_SUFFIX
 from etcdpy.store.snapshots import SUFFIX as SNAPSHOT_SUFFIX
 from etcdpy.store.snapshots import Snapshots
 
-#: A directory has the version of what may be in it, which is the cluster's level: until that is
-#: raised, an older program can go on with it.
+#: The format version in this file equals the cluster's feature level, so an older release can use
+#: the directory until that level is raised.
 FORMAT_NAME = "etcdpy.format"
 INCOMPLETE_NAME = "incomplete.tmp"
 LOCK_NAME = "LOCK"
 WAL_NAME = "wal"
 SNAPSHOTS_NAME = "snapshots"
 SCRATCH_NAME = "scratch.tmp"
-LOG_LOCK_NAME = "log.LOCK"  # not LOCK: the log may lie in the data directory itself
+LOG_LOCK_NAME = "log.LOCK"  # not LOCK, because the WAL may be in the data directory itself
 _OUR_NAMES = {
     FORMAT_NAME,
     FORMAT_NAME + ".tmp",
@@ -68,11 +69,11 @@ _READY = "ready"
 
 
 class DataDirInUseError(FatalError):
-    """Another process holds the lock; a caller may wait and try again."""
+    """Another process holds the directory's lock. The caller may wait and retry."""
 
 
 class _Format(NamedTuple):
-    """What the format file says."""
+    """The content of the format file."""
 
     state: str
     store_id: bytes
@@ -90,14 +91,14 @@ class DataDir:
     def __init__(
         self, files: Files, path: str, wal_path: str, lock: int, found: _Format | None
     ) -> None:
-        """Use `DataDir.open`."""
+        """Internal; use `DataDir.open` instead."""
         self.files = files
         self.path = path
         self.wal_path = wal_path
         self.snapshots_path = join(path, SNAPSHOTS_NAME)
-        self.unknown_files: tuple[str, ...] = ()  # names that are not ours, for a warning
+        self.unknown_files: tuple[str, ...] = ()  # unrecognized names, for a warning
         self.is_fresh = found is None or found.state != _READY
-        self.is_incomplete = False  # a restore has begun here and has not finished
+        self.is_incomplete = False  # a restore has started here and has not finished
         if found is None or self.is_fresh:
             self.store_id = files.random_bytes(_ID_BYTES)
         else:
@@ -110,13 +111,13 @@ class DataDir:
     def open(
         cls, files: Files, path: str, wal_path: str = "", *, is_for_restore: bool = False
     ) -> "DataDir":
-        """Look at the directory, create it if it is missing, and lock it.
+        """Inspect the directory, create it if it is missing, and lock it.
 
-        `wal_path` is `--wal-dir`, "" for the usual place.  An incomplete directory is accepted only
-        if it `is_for_restore`, and is then fresh.
-        Raises: ConfigError if it, or the log's directory, is not one to start on, and says why;
-            DataDirInUseError if another process has it; FatalError if it is damaged or of a
-            later version.
+        `wal_path` is the value of `--wal-dir`, or "" for the default. An incomplete directory is
+        accepted only with `is_for_restore`, and then counts as fresh.
+
+        Raises: ConfigError if the data or WAL directory is unsuitable; DataDirInUseError if another
+            process holds its lock; FatalError if it is corrupt or has a newer format.
         """
         path = normpath(path)
         wal_path = normpath(wal_path) if wal_path else join(path, WAL_NAME)
@@ -138,7 +139,7 @@ class DataDir:
             _check_log(data_dir, found)
             if not data_dir.is_fresh:
                 data_dir._lock_log()
-                # A folder that was empty may have been left out of a copy.
+                # A copy of the directory may have omitted empty subdirectories.
                 with attempt("make", data_dir.snapshots_path):
                     make_dirs(files, data_dir.snapshots_path)
         except BaseException:
@@ -147,9 +148,9 @@ class DataDir:
         return data_dir
 
     def owns(self, path: str) -> bool:
-        """Tell whether `path`, in one of our folders, is ours or leads to another of them.
+        """Return whether `path` is one of the store's files or directories, or a parent of one.
 
-        Of the log and the snapshots that goes by the name: one folder may have both.
+        Segments and snapshots are recognized by suffix, because they may share a directory.
         """
         if path.endswith(_OUR_SUFFIXES):
             return True
@@ -157,21 +158,21 @@ class DataDir:
         return any(f"{own}/".startswith(f"{path}/") for own in (*ours, self.path, self.wal_path))
 
     def begin_restore(self) -> None:
-        """Mark a fresh directory as incomplete until `finish_restore`, durably.
+        """Durably mark a fresh directory as incomplete until `finish_restore` is called.
 
-        Raises: FatalError if the disk refused.
+        Raises: FatalError on a disk error.
         """
         assert self.is_fresh
-        # The previous id stays until `begin_creation` has removed the segments that have it.
+        # Keep the previous ID until `begin_creation` has removed the segments that carry it.
         store_id = self.store_id if self._found is None else self._found.store_id
         with attempt("create a store in", self.path):
             mark_incomplete(self.files, self.path, store_id)
         self.is_incomplete = True
 
     def finish_restore(self, version: int) -> None:
-        """Allow members that read format `version` to start; all data must be durable already.
+        """Mark the directory as ready in format `version`. All data must already be durable.
 
-        Raises: FatalError if the disk refused.
+        Raises: FatalError on a disk error.
         """
         with attempt("write", join(self.path, FORMAT_NAME)):
             self._write_format(_READY, version)
@@ -179,13 +180,13 @@ class DataDir:
         self.is_incomplete = False
 
     def begin_creation(self) -> None:
-        """Say that a creation begins, clear what an interrupted one left, make the directories.
+        """Create the directories, clear any interrupted creation and record that a new one began.
 
-        Raises: ConfigError if somebody else has put a log there meanwhile; DataDirInUseError if
-            another process has the log; FatalError if the disk refused.
+        Raises: ConfigError if another store's WAL has appeared meanwhile; DataDirInUseError if
+            another process has locked the WAL; FatalError on a disk error.
         """
         with attempt("create a store in", self.path):
-            # Also where they exist: who made them may have been killed before they were durable.
+            # Do this even if they exist: their creator may have been killed before syncing them.
             make_dirs(self.files, self.path)
             make_dirs(self.files, self.snapshots_path)
             _make_given(self.files, self.wal_path, "log")
@@ -201,16 +202,16 @@ class DataDir:
             self._write_format(state, self.format_version)
 
     def finish_creation(self) -> None:
-        """Say that the log exists.  Raises: FatalError if the disk refused."""
+        """Record that the WAL exists. Raises: FatalError on a disk error."""
         if not self.is_incomplete:
             with attempt("create a store in", self.path):
                 self._write_format(_READY, self.format_version)
         self.is_fresh = False
 
     def raise_format(self, version: int) -> None:
-        """Say, durably, that from now on only programs that read `version` can go on with this.
+        """Durably raise the format version, so that older releases reject the directory. Blocking.
 
-        Blocking.  Raises: FatalError if the disk refused.
+        Raises: FatalError on a disk error.
         """
         assert version <= LATEST
         if version <= self.format_version:
@@ -225,7 +226,7 @@ class DataDir:
             self.files.close(lock)
 
     def _lock_log(self) -> None:
-        """Raises: as `_lock`."""
+        """Lock a separate WAL directory. Raises: DataDirInUseError, ConfigError."""
         if self.wal_path != join(self.path, WAL_NAME):
             self._locks.append(_lock(self.files, self.wal_path, LOG_LOCK_NAME, "log"))
 
@@ -242,15 +243,15 @@ class DataDir:
 
 
 def mark_incomplete(files: Files, path: str, store_id: bytes) -> None:
-    """Set the state of the directory at `path` to `incomplete`, durably.  Raises: OSError.
+    """Durably set the state of the directory at `path` to `incomplete`. Raises: OSError.
 
-    The name of the temporary file is a mark too, because a full disk may still accept a name.
+    The temporary file also acts as a marker, because a full disk may still allow an empty file.
     """
     aside = join(path, INCOMPLETE_NAME)
     try:
         handle = files.create(aside)
     except FileExistsError:
-        handle = files.open(aside)  # removing it would remove the mark
+        handle = files.open(aside)  # removing it would remove the marker
     try:
         files.fsync_dir(path)
         files.truncate(handle, 0)
@@ -263,7 +264,7 @@ def mark_incomplete(files: Files, path: str, store_id: bytes) -> None:
 
 
 def make_dirs(files: Files, path: str) -> None:
-    """Make a directory, and those above it that are missing; its name is durable on return.
+    """Create a directory and any missing parents, and sync the new names.
 
     Raises: OSError.
     """
@@ -274,13 +275,13 @@ def make_dirs(files: Files, path: str) -> None:
     except FileNotFoundError:
         make_dirs(files, parent(path))
         files.mkdir(path)
-    # The directory above may be one that we may enter but not read, which is not ours to sync.
+    # We may lack permission to read the parent directory, and then cannot sync it.
     with suppress(PermissionError):
         files.fsync_dir(parent(path))
 
 
 def _list_data_dir(files: Files, path: str) -> list[str]:
-    """Return the names in the data directory, which exists afterwards."""
+    """Return the names in the data directory, creating the directory if it is missing."""
     try:
         return files.list_names(path)
     except FileNotFoundError:
@@ -291,7 +292,7 @@ def _list_data_dir(files: Files, path: str) -> list[str]:
 
 
 def _make_given(files: Files, path: str, kind: str) -> None:
-    """Make a directory that the operator has named: it may be any.  Raises: ConfigError."""
+    """Create a directory that the operator configured. Raises: ConfigError on failure."""
     try:
         make_dirs(files, path)
     except OSError as error:
@@ -301,14 +302,14 @@ def _make_given(files: Files, path: str, kind: str) -> None:
 
 
 def _names_ending(files: Files, path: str, suffix: str) -> list[str]:
-    """Return such names in a directory, none if it is missing or is no directory."""
+    """Return the names in `path` that end in `suffix`, or none if `path` is not a directory."""
     with attempt("read", path), suppress(FileNotFoundError, NotADirectoryError):
         return [name for name in files.list_names(path) if name.endswith(suffix)]
     return []
 
 
 def _refuse_etcd(files: Files, path: str, names: list[str]) -> None:
-    """Raise ConfigError if an etcd has its data here."""
+    """Raise ConfigError if the directory contains etcd's data."""
     sign = find_member_file(files, path) or (PROXY_FILE if is_proxy_dir(files, path) else "")
     if sign and FORMAT_NAME in names:
         raise ConfigError(
@@ -323,7 +324,10 @@ def _refuse_etcd(files: Files, path: str, names: list[str]) -> None:
 
 
 def _lock(files: Files, path: str, name: str, kind: str = "data") -> int:
-    """Return the locked file `name` in `path`.  Raises: DataDirInUseError, ConfigError."""
+    """Lock the file `name` in `path` and return its handle.
+
+    Raises: DataDirInUseError if another process holds the lock; ConfigError on any other error.
+    """
     lock_path = join(path, name)
     try:
         return files.lock(lock_path)
@@ -338,9 +342,9 @@ def _lock(files: Files, path: str, name: str, kind: str = "data") -> int:
 
 
 def _read_format(files: Files, path: str) -> _Format:
-    """Return what the format file says, durably: who wrote it may have been killed before.
+    """Read the format file, and sync its directory in case its writer was killed before doing so.
 
-    Raises: FatalError if that is nothing we know, or if the disk refused.
+    Raises: FatalError if the content is not recognized, or on a disk error.
     """
     format_path = join(path, FORMAT_NAME)
     data = read_whole(files, format_path)
@@ -360,7 +364,7 @@ def _read_format(files: Files, path: str) -> _Format:
 
 
 def _check_log(data_dir: DataDir, found: _Format | None) -> None:
-    """Raise ConfigError or FatalError unless the log is where a store in this state has it."""
+    """Raise ConfigError or FatalError unless the WAL files fit the state in the format file."""
     files, wal_path = data_dir.files, data_dir.wal_path
     segments = _names_ending(files, wal_path, SEGMENT_SUFFIX)
     if found is not None and found.state == _READY:

@@ -1,9 +1,10 @@
-"""Which files make a directory an etcd's.
+"""Detects data directories that belong to etcd.
 
-Only files do: a folder with one of etcd's names may be a mount point, may come with an image, or
-may be where `--wal-dir` puts our own log, and what a first start accepts each later one must.
-Nothing here changes anything, and what this user may not look into is taken for empty: we would not
-touch it either.
+Only files count as evidence. A directory with one of etcd's names may be a mount point, part of a
+container image or our own `--wal-dir`, and a layout that the first start accepts must be accepted
+by every later start. This module changes nothing. It treats unreadable directories as empty, since
+etcdpy could not modify them either.
+
 Source: spec/v2/cluster.md sections 5 and 9.
 """
 
@@ -14,21 +15,21 @@ from etcdpy.store.files import Files, refused
 
 _LOG_FILE = re.compile(r"[0-9a-f]{16}-[0-9a-f]{16}\.wal")
 _SNAPSHOT_FILE = re.compile(r"[0-9a-f]{16}-[0-9a-f]{16}\.snap|db")
-#: By folder; the last two are of etcd 2.0, which had no `member`.
+#: File name patterns by directory. The last two are for etcd 2.0, which had no `member` directory.
 _MEMBER_FILES = {
     "member/snap": _SNAPSHOT_FILE,
     "member/wal": _LOG_FILE,
     "snap": _SNAPSHOT_FILE,
     "wal": _LOG_FILE,
 }
-#: A proxy of etcdpy keeps it as one of etcd does.
+#: The state file of a v2 proxy, which is the same in etcd and etcdpy.
 PROXY_FILE = "proxy/cluster"
 
 
 def find_member_file(files: Files, path: str) -> str:
-    """Return the name below `path` of a file that a member of etcd has made, "" if there is none.
+    """Return the relative path of an etcd member's file below `path`, or "" if there is none.
 
-    Raises: FatalError if the disk refused.
+    Raises: FatalError on a disk error.
     """
     for folder, pattern in _MEMBER_FILES.items():
         if found := _find(files, join(path, folder), pattern):
@@ -37,15 +38,15 @@ def find_member_file(files: Files, path: str) -> str:
 
 
 def find_log_file(files: Files, path: str) -> str:
-    """Return the name of a file of an etcd's log in `path`, "" if there is none.
+    """Return the name of an etcd WAL file in `path`, or "" if there is none.
 
-    Raises: FatalError if the disk refused.
+    Raises: FatalError on a disk error.
     """
     return _find(files, path, _LOG_FILE)
 
 
 def is_proxy_dir(files: Files, path: str) -> bool:
-    """Tell whether the data directory at `path` is a proxy's."""
+    """Return whether the data directory at `path` belongs to a proxy."""
     return _is_file(files, join(path, PROXY_FILE))
 
 
@@ -61,7 +62,7 @@ def _find(files: Files, folder: str, pattern: re.Pattern[str]) -> str:
 
 
 def _is_file(files: Files, path: str) -> bool:
-    """Tell whether there is a file at `path`: an operation of `Files` says it in passing."""
+    """Return whether `path` is a file. `Files` has no stat, so this tries to list it."""
     try:
         files.list_names(path)
     except NotADirectoryError:

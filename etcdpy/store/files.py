@@ -1,8 +1,8 @@
-"""The few things that the store asks of an operating system, and their real implementation.
+"""The file system operations that the store needs, and their real implementation.
 
-Nothing else in the package touches a disk, so that a test that hands in other `Files` can lose
-unsynced pages, tear writes, fill the disk and fail any call.  Keep the list short: each operation
-here is one whose failure somebody has to have thought about.
+No other module in the package accesses the disk, so a test can substitute its own `Files` to lose
+unsynced pages, tear writes, fill the disk or fail any call. Keep the interface small, because the
+failure of every operation must be handled.
 """
 
 import errno
@@ -17,15 +17,15 @@ from etcdpy.base.os_errors import reason_of
 from etcdpy.consensus.interfaces import Flusher
 from etcdpy.store.flusher import KernelFlusher, fdatasync
 
-DIRECTORY_MODE = 0o700  # as etcd: the data is nobody else's
+DIRECTORY_MODE = 0o700  # as in etcd: only the owner has access
 FILE_MODE = 0o600
 
 
 class Files(Protocol):
-    """Operations on files.  Paths are absolute or relative strings; handles are ints.
+    """File operations. Paths are absolute or relative strings, and handles are integers.
 
-    Each raises OSError when refused.  Nothing is durable before `fdatasync` (a file's bytes and
-    size) or `fsync_dir` (the names in a directory) has returned.
+    Every method raises OSError on failure. A file's content and size are durable only after
+    `fdatasync`, and the names in a directory only after `fsync_dir`.
     """
 
     def create(self, path: str) -> int:
@@ -35,16 +35,16 @@ class Files(Protocol):
         """Open an existing file for reading and writing."""
 
     def close(self, handle: int) -> None:
-        """Close the handle; releases the lock that it may hold.
+        """Close the handle, releasing any lock that it holds.
 
-        Does not fail: whatever matters was made durable before.
+        I/O errors are ignored, because all important data has already been synced.
         """
 
     def read(self, handle: int, offset: int, length: int) -> bytes:
         """Read `length` bytes at `offset`, fewer only where the file ends."""
 
     def read_cached(self, handle: int, offset: int, length: int) -> bytes | None:
-        """Do `read`, but return None where that would wait for the disk."""
+        """Like `read`, but return None if the read would block on the disk."""
 
     def write(self, handle: int, offset: int, data: bytes) -> None:
         """Write all of `data` at `offset`; an OSError may leave a part of it written."""
@@ -59,16 +59,16 @@ class Files(Protocol):
         """Make the file's bytes and its size durable."""
 
     def flusher(self) -> Flusher | None:
-        """Return a new one, None where there is only `fdatasync`."""
+        """Return a new flusher, or None if only the blocking `fdatasync` is available."""
 
     def list_names(self, path: str) -> list[str]:
         """Return the names in a directory, ascending."""
 
     def mkdir(self, path: str) -> None:
-        """Make one directory that only its owner may enter."""
+        """Create one directory, accessible only to its owner."""
 
     def rename(self, source: str, target: str) -> None:
-        """Give the file another name, replacing what had it."""
+        """Rename a file, replacing `target` if it exists."""
 
     def unlink(self, path: str) -> None:
         """Remove a file's name."""
@@ -77,20 +77,20 @@ class Files(Protocol):
         """Make the names in a directory durable."""
 
     def lock(self, path: str) -> int:
-        """Open, creating it if need be, and lock a file; close or the process's death unlocks.
+        """Open or create a file and lock it until the handle is closed or the process exits.
 
         Raises: BlockingIOError if another process holds the lock.
         """
 
     def room_bytes(self, path: str) -> int:
-        """Return how much more the disk takes on which a directory is."""
+        """Return the free space in bytes on the file system that contains `path`."""
 
     def random_bytes(self, count: int) -> bytes:
-        """Return bytes that nobody can guess."""
+        """Return `count` cryptographically secure random bytes."""
 
 
 class OsFiles:
-    """`Files` of this machine."""
+    """The implementation of `Files` on the real file system."""
 
     def create(self, path: str) -> int:
         return os.open(path, os.O_RDWR | os.O_CREAT | os.O_EXCL, FILE_MODE)
@@ -102,7 +102,7 @@ class OsFiles:
         try:
             os.close(handle)
         except OSError as error:
-            if error.errno == errno.EBADF:  # our bug, and not the disk's
+            if error.errno == errno.EBADF:  # a bug in the caller, not a disk error
                 raise
 
     def read(self, handle: int, offset: int, length: int) -> bytes:
@@ -115,7 +115,7 @@ class OsFiles:
         return data
 
     def read_cached(self, handle: int, offset: int, length: int) -> bytes | None:
-        # Where there is no way to ask, the read waits: None would have it repeated forever.
+        # Without non-blocking reads, block: returning None would make the caller retry forever.
         if not hasattr(os, "preadv") or not hasattr(os, "RWF_NOWAIT"):
             return self.read(handle, offset, length)
         data = bytearray(length)
@@ -128,7 +128,7 @@ class OsFiles:
         except OSError as error:
             if error.errno != errno.EOPNOTSUPP:
                 raise
-            return self.read(handle, offset, length)  # as of a file system in memory
+            return self.read(handle, offset, length)  # for example on tmpfs
         return bytes(data) if count == length else None
 
     def write(self, handle: int, offset: int, data: bytes) -> None:
@@ -188,13 +188,13 @@ class OsFiles:
 
 
 class UnsyncedFiles(OsFiles):
-    """The files of `--unsafe-no-fsync`: nothing waits for the disk, a power cut loses data."""
+    """`Files` for `--unsafe-no-fsync`. Nothing is synced, so a power failure loses data."""
 
     def fdatasync(self, handle: int) -> None:
         """Do nothing."""
 
     def flusher(self) -> Flusher | None:
-        """Return None: nothing is waited for."""
+        """Return None, because nothing is synced."""
         return None
 
     def fsync_dir(self, path: str) -> None:
@@ -202,13 +202,13 @@ class UnsyncedFiles(OsFiles):
 
 
 def refused(action: str, path: str, error: OSError) -> FatalError:
-    """Return the one line to stop with when the system refused to `action` `path`."""
+    """Return the fatal error "cannot `action` `path`: reason" for an OSError."""
     return FatalError(f"cannot {action} {path}: {reason_of(error)}")
 
 
 @contextmanager
 def attempt(action: str, path: str) -> Iterator[None]:
-    """Raise FatalError if the system refuses anything in the block, which is to `action` `path`."""
+    """Convert an OSError in the block into the FatalError "cannot `action` `path`: reason"."""
     try:
         yield
     except OSError as error:
@@ -217,7 +217,7 @@ def attempt(action: str, path: str) -> Iterator[None]:
 
 @contextmanager
 def opened(files: Files, path: str, action: str = "read") -> Iterator[int]:
-    """Have a file's handle for the block, which is an `attempt`."""
+    """Open a file for the duration of the block, converting any OSError into a FatalError."""
     with attempt(action, path):
         handle = files.open(path)
         try:
@@ -227,15 +227,15 @@ def opened(files: Files, path: str, action: str = "read") -> Iterator[int]:
 
 
 def read_whole(files: Files, path: str) -> bytes:
-    """Return all bytes of a file.  Raises: FatalError naming it, if it cannot be read."""
+    """Return the whole content of a file. Raises: FatalError if it cannot be read."""
     with opened(files, path) as handle:
         return files.read(handle, 0, files.size(handle))
 
 
 def write_whole(files: Files, path: str, data: bytes) -> None:
-    """Put a file with these bytes at `path`, all or nothing, durable on return.
+    """Atomically and durably replace the file at `path` with `data`.
 
-    Raises: OSError, leaving what was there before under that name.
+    Raises: OSError; the previous file is then left in place.
     """
     aside = path + ".tmp"
     with suppress(FileNotFoundError):
@@ -251,5 +251,5 @@ def write_whole(files: Files, path: str, data: bytes) -> None:
 
 
 def parent(path: str) -> str:
-    """Return the directory that holds `path`, which has no trailing slash."""
+    """Return the parent directory of `path`, which must not end in a slash."""
     return os.path.dirname(path) or "."

@@ -1,7 +1,7 @@
-"""What start-up found and did that an operator should read in the log.
+"""Repairs and anomalies found during recovery, which the operator should see in the log.
 
-Values, not log lines, because the store does not log: the caller does, with their fields.
-`str()` of each is the sentence.
+The store does not log, so it returns these values and the caller logs them with their fields.
+`str()` of a finding is its log message.
 """
 
 from dataclasses import dataclass
@@ -9,7 +9,7 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True)
 class TornTail:
-    """A last frame that was not whole: it had not been acknowledged, and is cut off."""
+    """An incomplete last frame that was truncated from the WAL. It was never acknowledged."""
 
     path: str
     offset: int  # where the file now ends
@@ -24,7 +24,7 @@ class TornTail:
 
 @dataclass(frozen=True, slots=True)
 class SnapshotSkipped:
-    """A snapshot file that was not used; `path` is its name from now on, "" if it is gone."""
+    """A snapshot file that was not used. `path` is its new name, or "" if it was removed."""
 
     found_path: str
     path: str
@@ -37,7 +37,7 @@ class SnapshotSkipped:
 
 @dataclass(frozen=True, slots=True)
 class UnknownFile:
-    """A name that is not ours in one of our directories; it is left alone."""
+    """An unrecognized file in one of the store's directories. It is left alone."""
 
     path: str
 

@@ -1,8 +1,9 @@
-"""Flusher: Linux makes a file durable while this process goes on, and says when it has.
+"""Asynchronous fdatasync through Linux's native AIO.
 
-Python's `os` has no asynchronous I/O, so this goes below it.  A thread could do it as well, but
-needs the interpreter to begin and again to end, and two wake-ups: with one a PUT of 64 connections
-costs 63 µs of processor time, without it 48.
+Python's `os` module has no asynchronous I/O, so this module makes the system calls directly. A
+thread would also work, but it needs the GIL twice and two wake-ups per sync. With 64 connections, a
+PUT costs 63 µs of CPU time with a thread and 48 µs without.
+
 Source: io_submit(2) with IOCB_CMD_FDSYNC (since Linux 4.18), eventfd(2).
 """
 
@@ -13,17 +14,17 @@ import struct
 import sys
 from typing import Self
 
-#: The numbers of io_setup, io_destroy, io_getevents and io_submit, by machine.
+#: System call numbers of io_setup, io_destroy, io_getevents and io_submit, by architecture.
 _CALLS = {"x86_64": (206, 207, 208, 209), "aarch64": (0, 1, 4, 2)}
-# One more than is ever open: a context needs room.
+# The size of the AIO context. Only one request is outstanding, but the kernel needs a spare slot.
 _OPEN_MAX = 2
 # struct iocb: data, key, rw_flags, opcode, priority, handle, buffer, length, offset, reserved,
-# flags, descriptor to tell.
+# flags, eventfd to signal.
 _REQUEST = struct.Struct("=QIIHhIQQqQII")
 _FDSYNC, _TELL = 3, 1
 # struct io_event: data, request, result, second result.
 _EVENT = struct.Struct("=QQqq")
-_COUNTER_BYTES = 8  # of an eventfd
+_COUNTER_BYTES = 8  # the size of an eventfd's counter
 
 
 def fdatasync(handle: int) -> None:
@@ -32,20 +33,20 @@ def fdatasync(handle: int) -> None:
 
 
 class KernelFlusher:
-    """One file at a time; see `Flusher`."""
+    """A `Flusher` that uses Linux AIO to sync one file at a time."""
 
     def __init__(self) -> None:
-        """Raises: OSError where the system has nothing of the kind, or forbids it."""
+        """Set up an AIO context. Raises: OSError if AIO is unavailable or not permitted."""
         calls = _CALLS.get(platform.machine())
-        # The machine is the system's; a process of 32 bits has other numbers.
+        # `machine()` describes the kernel, and a 32-bit process has different system call numbers.
         if sys.platform != "linux" or calls is None or sys.maxsize < 1 << 32:
             raise OSError(f"no asynchronous I/O on {sys.platform} {platform.machine()}")
         if not (
             hasattr(os, "eventfd") and hasattr(os, "EFD_NONBLOCK") and hasattr(os, "EFD_CLOEXEC")
         ):
             raise OSError("this build of Python has no eventfd")
-        # PyDLL keeps the interpreter: none of the calls but the last waits, and others would have
-        # it meanwhile.
+        # PyDLL keeps the GIL during a call. Only io_destroy blocks, and releasing the GIL for the
+        # other calls would let another thread take it.
         self._call = ctypes.PyDLL(None, use_errno=True).syscall
         self._call.restype = ctypes.c_long
         self._setup, self._destroy, self._get_events, self._submit = map(ctypes.c_long, calls)
@@ -63,7 +64,7 @@ class KernelFlusher:
 
     @classmethod
     def create(cls) -> Self | None:
-        """Return one, None where there can't be one."""
+        """Return a new flusher, or None if AIO is unavailable."""
         try:
             return cls()
         except OSError:
@@ -77,7 +78,7 @@ class KernelFlusher:
             self._request, 0, 0, 0, 0, _FDSYNC, 0, handle, 0, 0, 0, 0, _TELL, self._told
         )
         self._checked(self._submit, self._context, self._one, self._requests)
-        # What was asked for begins on this processor, once it is free for a moment.
+        # The kernel runs the sync on this CPU, so yield briefly to let it start.
         os.sched_yield()
 
     def end(self) -> None:
@@ -98,7 +99,7 @@ class KernelFlusher:
         os.close(self._told)
 
     def _checked(self, *arguments: object) -> int:
-        """Return what a system call did.  Raises: OSError if it failed."""
+        """Make a system call and return its result. Raises: OSError if it fails."""
         result: int = self._call(*arguments)
         if result < 0:
             number = ctypes.get_errno()

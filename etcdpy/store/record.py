@@ -1,20 +1,20 @@
-"""The bytes of the write-ahead log: the head of a segment, and frames.
+"""The encoding of the write-ahead log: segment headers and frames.
 
-This is a disk format: whatever changes here needs a new `FORMAT_VERSION` and a way to read the old
-one.
+This is a disk format. Any change needs a new `FORMAT_VERSION` and a way to read the old one.
 
-A frame is what one fsync makes durable, whole or not at all.  Each segment draws a random salt
-and begins each of its frames with it: nobody who does not read our disk can store a value that
-looks like a frame.  A frame also carries the end of the previous durable frame, which is where
-it begins itself, because no frame is written before the one before it is durable.  So a bad
-frame that is followed by another frame's head had been durable, and is rot; a bad frame that is
-followed by none is a tear.  Behind the last frame there may be zeros, for the next ones.
+A frame is the unit that one fsync makes durable, atomically. Each segment has a random salt that
+starts each of its frames, so a client cannot store a value that looks like a frame. A frame also
+records the end offset of the previous frame, which is its own start offset, and is written only
+after that frame is durable. A bad frame followed by another frame header was therefore once durable
+and has been corrupted, while a bad frame at the end is a torn write. The last frame may be followed
+by preallocated zeros.
 
     segment  = "etcdpyWL" version:u32 length:u32 crc:u32 body   (crc over version, length, body)
     frame    = salt:8 kind:u32 length:u32 previous_end:u64 crc:u32 body   (crc over the rest)
     body     = msgpack: a SegmentHead; of a BATCH [hard_state | nil, [[term, index, kind, data]..]];
                of an INSTALL [hard_state, index, term]
-All numbers little-endian.
+
+All numbers are little-endian.
 """
 
 import struct
@@ -30,33 +30,35 @@ FORMAT_VERSION = 1
 SEGMENT_MAGIC = b"etcdpyWL"
 SALT_BYTES = 8
 
-BATCH = 1  # entries and, or, a hard state
+BATCH = 1  # entries, a hard state or both
 INSTALL = 2  # a snapshot from another member replaced the log
 
-HEAD = struct.Struct("<8sIII")  # a snapshot file begins in the same way
+HEAD = struct.Struct("<8sIII")  # snapshot files use the same header
 _FRAME = struct.Struct("<8sIIQ")
 _CRC = struct.Struct("<I")
 FRAME_HEAD_BYTES = _FRAME.size + _CRC.size
 
 HardStateTuple = tuple[int, int, int]  # term, vote, commit
 
-# Everything that unpacking arbitrary bytes, or taking apart what came out, can raise.
+# The exceptions that unpacking and destructuring arbitrary bytes can raise.
 BAD_SHAPE = (ValueError, TypeError, msgpack.UnpackException)
 
 
 class Link(NamedTuple):
-    """Where a segment ended: what the next one's head says of it.  All 0 before the first."""
+    """The end of a segment, as recorded in the next segment's header. All 0 in the first
+    segment.
+    """
 
     sequence: int
     end: int
-    crc: int  # of the last frame, or of the head if there was none
+    crc: int  # of the last frame, or of the header if there are no frames
 
 
 class SegmentHead(NamedTuple):
-    """What a segment says of itself and of all that came before it.
+    """A segment's header, which identifies the segment and summarizes the log before it.
 
-    `last_index` and `last_term` are those of the last entry before the segment (of the snapshot
-    if the log begins after one), `hard_state` is what was in force when the segment began.
+    `last_index` and `last_term` describe the last entry before the segment, or the snapshot if the
+    log starts after one. `hard_state` is the hard state when the segment was created.
     """
 
     sequence: int
@@ -70,7 +72,7 @@ class SegmentHead(NamedTuple):
 
 
 class Frame(NamedTuple):
-    """A good frame in a segment's bytes; its body is at [end - length, end)."""
+    """A valid frame within a segment's bytes. Its body is at [end - length, end)."""
 
     kind: int
     offset: int
@@ -80,22 +82,22 @@ class Frame(NamedTuple):
 
 
 def head_crc(version: int, body: bytes) -> int:
-    """Return the checksum in a file's HEAD."""
+    """Return the checksum for a file header."""
     return crc32(body, crc32(struct.pack("<II", version, len(body))))
 
 
 def encode_segment_head(head: SegmentHead) -> bytes:
-    """Return the first bytes of a segment."""
+    """Encode a segment's header."""
     body: bytes = msgpack.packb(head)
     crc = head_crc(FORMAT_VERSION, body)
     return HEAD.pack(SEGMENT_MAGIC, FORMAT_VERSION, len(body), crc) + body
 
 
 def decode_segment_head(data: bytes, path: str) -> tuple[SegmentHead, Link]:
-    """Return the head at the start of a segment's bytes, and the link that ends right after it.
+    """Decode the header at the start of a segment, and return it with a link to its end.
 
-    Raises: FatalError naming the file: a head is made durable before the segment gets its name,
-        so one that is damaged is never a tear.
+    Raises: FatalError if the header is corrupt. It cannot be a torn write, because the header is
+        synced before the segment gets its name.
     """
     if len(data) < HEAD.size or not data.startswith(SEGMENT_MAGIC):
         raise FatalError(f"{path}: not a write-ahead log segment: its head is damaged at offset 0")
@@ -117,7 +119,7 @@ def decode_segment_head(data: bytes, path: str) -> tuple[SegmentHead, Link]:
 
 
 def _segment_head(values: Any) -> SegmentHead:
-    """Return the head that the unpacked values are.  Raises ValueError or TypeError if none."""
+    """Build a header from unpacked values. Raises: ValueError or TypeError if they are invalid."""
     sequence, salt, store_id, metadata, previous, index, term, hard_state = values
     for text in (salt, store_id, metadata):
         if not isinstance(text, bytes):
@@ -137,9 +139,9 @@ def encode_frame(salt: bytes, kind: int, previous_end: int, body: bytes) -> tupl
 
 
 def find_frame(data: bytes, offset: int, salt: bytes, begins_at: int = 0) -> Frame | None:
-    """Return the frame that begins at `offset`, None if what is there is not a good one.
+    """Return the frame at `offset` in `data`, or None if there is no valid frame there.
 
-    `data` are the segment's bytes from `begins_at` on.
+    `data` holds the segment's bytes from file offset `begins_at` onward.
     """
     body_at = offset + FRAME_HEAD_BYTES
     if body_at > len(data):
@@ -156,9 +158,9 @@ def find_frame(data: bytes, offset: int, salt: bytes, begins_at: int = 0) -> Fra
 
 
 def find_later_head(data: bytes, offset: int, salt: bytes) -> int | None:
-    """Return where, after `offset`, another frame begins, be its body good or bad.
+    """Return the offset of the next frame header after `offset`, even if its body is invalid.
 
-    Its existence proves that all before it had been durable, see the head of this file.
+    Such a header proves that everything before it was once durable; see the module docstring.
     """
     at = data.find(salt, offset + 1)
     while at >= 0:
@@ -169,7 +171,7 @@ def find_later_head(data: bytes, offset: int, salt: bytes) -> int | None:
 
 
 def check_ints(*values: object) -> None:
-    """Raise TypeError unless all are whole numbers, ValueError if one is negative."""
+    """Raise TypeError unless all values are integers, and ValueError if any is negative."""
     for value in values:
         if type(value) is not int:
             raise TypeError("a whole number expected")
@@ -178,16 +180,16 @@ def check_ints(*values: object) -> None:
 
 
 def as_hard_state(values: Any) -> HardStateTuple:
-    """Return the hard state that the unpacked values are.  Raises ValueError or TypeError."""
+    """Build a hard state from unpacked values. Raises: ValueError or TypeError if invalid."""
     term, vote, commit = values
     check_ints(term, vote, commit)
     return (term, vote, commit)
 
 
 def decode_batch(data: bytes, frame: Frame) -> tuple[HardStateTuple | None, tuple[EntryTuple, ...]]:
-    """Return what a BATCH frame holds.
+    """Return the hard state and the entries in a BATCH frame.
 
-    Raises: one of BAD_SHAPE, if its bytes are whole but are not a batch.
+    Raises: one of BAD_SHAPE if the body is not a valid batch.
     """
     hard_state, entries = _unpack(data, frame)
     for term, index, kind, value in entries:
@@ -197,9 +199,9 @@ def decode_batch(data: bytes, frame: Frame) -> tuple[HardStateTuple | None, tupl
 
 
 def decode_install(data: bytes, frame: Frame) -> tuple[HardStateTuple, int, int]:
-    """Return the hard state, index and term that an INSTALL frame holds.
+    """Return the hard state, index and term in an INSTALL frame.
 
-    Raises: one of BAD_SHAPE, if its bytes are whole but are not that.
+    Raises: one of BAD_SHAPE if the body is malformed.
     """
     hard_state, index, term = _unpack(data, frame)
     check_ints(index, term)

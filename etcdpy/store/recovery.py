@@ -1,9 +1,9 @@
-"""Which snapshot and which part of the log a restart goes on from.
+"""Chooses the snapshot and the part of the log from which a member recovers.
 
-No data may be lost by this decision: it is for the newest whole snapshot that is a point of the
-log, and all of the log after it.  An older snapshot takes the place of a damaged one only where the
-log reaches back to it.  A snapshot is damaged if its checksums or its content are wrong.  Nothing
-is changed on disk before all has been read and found to fit together.
+The choice must not lose data. It is the newest intact snapshot that matches an entry of the log,
+plus all later entries. An older snapshot replaces a corrupt one only if the log reaches back to it.
+A snapshot is corrupt if its checksums or its content are wrong. Nothing is changed on disk until
+everything has been read and found to be consistent.
 """
 
 from collections.abc import Callable, Iterator
@@ -27,11 +27,11 @@ class NoSnapshotError(FatalError):
 
 @dataclass(frozen=True, slots=True)
 class RecoveryPoint:
-    """What to go on from."""
+    """The snapshot and the replayed log that recovery has chosen."""
 
     meta: SnapshotMeta
-    level: int  # of the cluster at that place
-    found: SnapshotInfo | None  # None: from the empty snapshot
+    level: int  # the cluster's feature level at the snapshot
+    found: SnapshotInfo | None  # None for the empty snapshot
     log: Replay
     skipped: Skipped
 
@@ -43,10 +43,11 @@ def choose(
     memory_bytes: int,
     accept: Callable[[RecoveryPoint], None] | None = None,
 ) -> RecoveryPoint:
-    """Return the newest of `candidates` (newest first) that is whole and joins the log.
+    """Choose the newest of `candidates` (sorted newest first) that is intact and matches the log.
 
-    `accept` checks the content of a choice, and raises Damage to have an older one tried.
-    Raises: NoSnapshotError if none can be used; FatalError if a part of the log is lost.
+    `accept` validates a candidate's content, and raises CorruptSnapshotError to try an older one.
+
+    Raises: NoSnapshotError if none can be used; FatalError if part of the log is missing.
     """
     skipped: Skipped = {}
     for found in candidates:
@@ -89,7 +90,7 @@ def read_entries(files: Files, log: Replay, last_index: int) -> Iterator[Entry]:
 def _find_objection(
     choice: RecoveryPoint, accept: Callable[[RecoveryPoint], None] | None
 ) -> str | None:
-    """Return why `accept` rejects a choice, None if it does not."""
+    """Return the reason why `accept` rejects `choice`, or None if it accepts it."""
     try:
         if accept is not None:
             accept(choice)
@@ -99,7 +100,10 @@ def _find_objection(
 
 
 def _check(snapshots: Snapshots, found: SnapshotInfo) -> tuple[SnapshotMeta, int]:
-    """Return where a snapshot stands, once it was read whole.  Raises: Damage, FatalError."""
+    """Verify a whole snapshot file, and return its metadata and feature level.
+
+    Raises: CorruptSnapshotError, FatalError.
+    """
     with SnapshotReader(snapshots.files, found.path, snapshots.store_id) as reader:
         if reader.meta[:2] != (found.index, found.term):
             raise CorruptSnapshotError("its name does not say where it stands")
@@ -108,9 +112,9 @@ def _check(snapshots: Snapshots, found: SnapshotInfo) -> tuple[SnapshotMeta, int
 
 
 def _problem(found: SnapshotInfo, log: Replay, segments: list[Segment]) -> str:
-    """Return why a whole snapshot that does not join the log can be done without.
+    """Return why an intact snapshot that does not match the log can safely be skipped.
 
-    Raises: FatalError if it cannot: this member's own snapshots are points of its log.
+    Raises: FatalError if it cannot, because a member's own snapshots always match its log.
     """
     if found.is_received:
         return "it had not yet replaced the log when the process ended"

@@ -1,8 +1,8 @@
-"""From the frames of the write-ahead log to the log that they add up to.
+"""Rebuilds the Raft log from the frames of the write-ahead log.
 
-Apart from `segments`, which knows only whether bytes are whole: here is what they mean.  The rules
-of what may follow what (`LogEnd.find_violation`) are the same for what is about to be written and
-for what is read back, so that a log that was accepted can always be read.
+`segments` only checks that frames are intact; this module interprets them. The same rules
+(`LogEnd.find_violation`) validate frames before they are written and when they are read back, so
+every log that was written can be replayed.
 """
 
 from collections import deque
@@ -27,12 +27,12 @@ from etcdpy.store.record import (
 from etcdpy.store.segments import FrameLocation, Segment, frames
 from etcdpy.store.spans import Spans
 
-UNKNOWN_TERM = -1  # of an entry in a segment that is not read or gone; equal to no term
+UNKNOWN_TERM = -1  # for an entry in a skipped or removed segment; matches no real term
 
 
 @dataclass(slots=True)
 class LogEnd:
-    """Where the log ends, and the hard state in force there."""
+    """The index and term of the last entry, and the current hard state."""
 
     index: int
     term: int
@@ -41,10 +41,10 @@ class LogEnd:
     def find_violation(
         self, hard_state: HardStateTuple | None, entries: Sequence[EntryTuple]
     ) -> str | None:
-        """Return why this batch may not follow, None if it may.
+        """Return why this batch cannot be appended, or None if it can.
 
-        Only the first and the last entry are looked at; that those between are contiguous is
-        checked where each is touched anyway, on reading back.
+        Only the first and last entries are checked. Replay checks that those in between are
+        contiguous, since it visits each entry anyway.
         """
         last = self.index
         if entries:
@@ -57,7 +57,7 @@ class LogEnd:
         return None if hard_state is None else self._find_vote_violation(hard_state, last)
 
     def _find_vote_violation(self, hard_state: HardStateTuple, last: int) -> str | None:
-        """Return why this hard state may not follow, with `last` as the log's last index."""
+        """Return why this hard state is invalid for a log that ends at index `last`, or None."""
         term, vote, commit = hard_state
         old_term, old_vote, _ = self.hard_state
         if term < old_term:
@@ -69,7 +69,7 @@ class LogEnd:
         return None
 
     def advance(self, hard_state: HardStateTuple | None, entries: Sequence[EntryTuple]) -> None:
-        """Take in a batch that is now part of the log."""
+        """Advance past a batch that has been appended to the log."""
         if entries:
             self.term, self.index = entries[-1][0], entries[-1][1]
         if hard_state is not None:
@@ -77,12 +77,11 @@ class LogEnd:
 
 
 class Replay:
-    """The log as replayed, without what a snapshot at `floor` makes superfluous.
+    """The replayed log, omitting the entries that a snapshot at index `floor` covers.
 
-    Invariants: `spans` has all entries after the base, which is its `compacted_index`.  `entries`
-    are those of them from `floor` to `end.index`, or from a later one where they would take more
-    than `memory_bytes`; all that are left out for that are committed.  They are kept by the frame,
-    so that what is left out costs little.
+    Invariants: `spans` locates every entry after its `compacted_index`. `entries` holds the entries
+    from `floor` to `end.index`, but omits the oldest committed ones if needed to fit in
+    `memory_bytes`. Entries are stored per frame, which makes dropping them cheap.
     """
 
     def __init__(self, head: SegmentHead, floor: int, memory_bytes: int) -> None:
@@ -91,22 +90,22 @@ class Replay:
         self._parts: deque[_Part] = deque()
         self.spans = Spans(head.last_index, head.last_term)
         self._memory_bytes_max = memory_bytes
-        self._memory_bytes = 0  # of all parts
+        self._memory_bytes = 0  # total of `_parts`
 
     @property
     def entries(self) -> list[Entry]:
-        """Those that are to be in memory, made anew each time."""
+        """A new list of the entries to keep in memory."""
         return make_entries(chain.from_iterable(part.entries for part in self._parts))
 
     def joins(self, index: int, term: int) -> bool:
-        """Return whether a snapshot at `floor` of this index and term is a point of this log."""
+        """Return whether a snapshot at `floor` with this index and term matches the log."""
         spans = self.spans
         return spans.compacted_index <= index <= self.end.index and spans.term(index) == term
 
     def read(self, data: bytes, frame: Frame, location: FrameLocation) -> None:
-        """Take in one frame, which is at `location`.
+        """Replay one frame, which is stored at `location`.
 
-        Raises: ValueError saying why it may not follow; another of BAD_SHAPE if it is malformed.
+        Raises: ValueError if the frame breaks the log's rules; one of BAD_SHAPE if it is malformed.
         """
         if frame.kind == BATCH:
             hard_state, entries = decode_batch(data, frame)
@@ -128,8 +127,10 @@ class Replay:
             raise ValueError(f"unknown kind of frame {frame.kind}")
 
     def _append(self, entries: Sequence[EntryTuple]) -> None:
-        """Add entries, instead of those at and after the first one's index.  Entries up to the
-        floor are only counted.  One that is rewritten at or before the base moves the base down.
+        """Append entries, replacing any existing ones from their first index onward.
+
+        Entries before the floor are checked but not kept. Replacing an entry at or before
+        `spans.compacted_index` lowers that index.
         """
         first = entries[0][1]
         for index, entry in enumerate(entries, first):
@@ -154,7 +155,7 @@ class Replay:
         self._memory_bytes += size_bytes
 
     def _drop(self) -> None:
-        """Forget the oldest entries, as far as they are committed, while there are too many."""
+        """Drop the oldest committed entries until the rest fit in the memory limit."""
         parts, commit = self._parts, self.end.hard_state[2]
         while self._memory_bytes > self._memory_bytes_max:
             if parts[0].first + len(parts[0].entries) - 1 > commit:
@@ -163,9 +164,9 @@ class Replay:
 
 
 class _Part(NamedTuple):
-    """What a frame has for memory."""
+    """The entries of one frame that are kept in memory."""
 
-    first: int  # index
+    first: int  # index of the first entry
     entries: Sequence[EntryTuple]
     size_bytes: int
 
@@ -176,12 +177,12 @@ def replay(
     floor: int,
     memory_bytes: int,
 ) -> Replay:
-    """Return the log that these segments add up to, of use to a snapshot at index `floor`.
+    """Replay the segments that are needed to recover from a snapshot at index `floor`.
 
-    Reads from the last segment that begins at or before the floor: a later one cannot be without
-    an entry after the floor, and what earlier ones hold is settled in its head.
+    Replay starts with the last segment that begins at or before the floor. Its header summarizes
+    all earlier segments.
 
-    Raises: FatalError naming file and offset for whole frames that do not add up.
+    Raises: FatalError, with the file and offset, if intact frames do not form a valid log.
     """
     start = 0
     for position, segment in enumerate(segments):
@@ -203,5 +204,5 @@ def replay(
                     f"{segment.path}: the frame at offset {frame.offset} is whole, "
                     f"but makes no sense: {str(error) or 'it is not msgpack'}"
                 ) from error
-        del data  # before the next is read
+        del data  # free it before reading the next segment
     return log

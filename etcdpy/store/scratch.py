@@ -1,6 +1,6 @@
-"""A file for what is too large for memory and needed no longer than the process.
+"""A temporary file for data that is too large to keep in memory.
 
-It has no name once it is open: nothing is left of it, however the process ends.
+The file is unlinked as soon as it is open, so it disappears however the process exits.
 """
 
 import errno
@@ -12,38 +12,38 @@ from os.path import join
 from etcdpy.store.datadir import SCRATCH_NAME
 from etcdpy.store.files import Files
 
-#: What such a file leaves of the disk, which the log needs more.
+#: Disk space that a scratch file leaves free for the WAL.
 ROOM_BYTES_MIN = 64 << 20
 
 
 class ScratchFile:
-    """Bytes one after the other; `append` is for one thread at a time, reads are for any."""
+    """An append-only temporary file. Only one thread may append at a time, but any may read."""
 
     def __init__(self, files: Files, directory: str) -> None:
-        """Raises: OSError."""
+        """Create the file in `directory`. Raises: OSError."""
         path = join(directory, SCRATCH_NAME)
-        with suppress(FileNotFoundError):  # of a process that was killed just here
+        with suppress(FileNotFoundError):  # left by a process killed before the unlink
             files.unlink(path)
         self._files = files
         self._directory = directory
         self._handle = files.create(path)
         files.unlink(path)
         self._size = 0
-        # To give back a gigabyte takes the system a good part of a second.
+        # Close in a thread, because freeing a gigabyte takes the kernel most of a second.
         closing = threading.Thread(target=files.close, args=(self._handle,), daemon=True)
         weakref.finalize(self, closing.start).atexit = False
 
     def append(self, data: bytes) -> None:
-        """Write behind the rest.  Raises: OSError, and may then be called again."""
+        """Append `data` to the file. Raises: OSError, after which the call may be retried."""
         if self._files.room_bytes(self._directory) - len(data) < ROOM_BYTES_MIN:
             raise OSError(errno.ENOSPC, "the disk has to keep room for the log")
         self._files.write(self._handle, self._size, data)
         self._size += len(data)
 
     def read(self, offset: int, length: int) -> bytes:
-        """Return bytes that were written; waits for the disk."""
+        """Read `length` bytes at `offset`, blocking on the disk if necessary."""
         return self._files.read(self._handle, offset, length)
 
     def read_cached(self, offset: int, length: int) -> bytes | None:
-        """Return them if that does not take waiting, else None."""
+        """Read `length` bytes at `offset`, or return None if that would block."""
         return self._files.read_cached(self._handle, offset, length)

@@ -1,10 +1,9 @@
-"""The segments of the write-ahead log as files: how one comes to be, and what is in all of them.
+"""Creates, lists and verifies the segment files of the write-ahead log.
 
-Apart from `wal`, which appends: this file only creates, lists and reads, and changes nothing that
-is already durable.
+Appending is in `wal`; this module never changes data that is already durable.
 
-A segment is written aside with its head, synced, and only then given its name: no segment can
-have a torn head, and what a crash leaves of a creation is a file whose name ends in `.tmp`.
+A segment's header is written to a temporary file, which is synced and then renamed. A segment
+therefore never has a torn header, and a crash during creation leaves only a `.tmp` file.
 """
 
 import re
@@ -31,10 +30,10 @@ _NAME = re.compile(r"([0-9a-f]{16})-([0-9a-f]{16})" + re.escape(SEGMENT_SUFFIX))
 
 
 class FrameLocation(NamedTuple):
-    """Where a frame is."""
+    """The location of a frame on disk."""
 
-    path: str  # of its segment
-    salt: bytes  # of that
+    path: str  # the segment file
+    salt: bytes  # the segment's salt
     offset: int
     end: int
 
@@ -48,21 +47,21 @@ class Segment(NamedTuple):
 
 
 class Tail(NamedTuple):
-    """How the last segment ends."""
+    """The end of the last segment."""
 
-    last_frame: bytes  # its last good frame, empty if it has none
+    last_frame: bytes  # the last valid frame, or empty if there is none
     link: Link
-    size: int  # of the file: all that follows `link.end` is zeros, if nothing is to be cut
-    torn: TornTail | None  # what follows `link.end` and must go
+    size: int  # file size; only zeros follow `link.end`, unless `torn` is set
+    torn: TornTail | None  # data after `link.end` that must be truncated
 
 
 class Scan(NamedTuple):
-    """All segments, in order, their frames and links good."""
+    """The result of `scan`: all segments in order, with verified frames and links."""
 
     segments: list[Segment]
     tail: Tail
-    leftovers: list[str]  # paths of unfinished creations
-    unknown_files: list[str]  # paths of all else
+    leftovers: list[str]  # paths of temporary files from interrupted creations
+    unknown_files: list[str]  # paths of all other files
 
 
 class OpenSegment(NamedTuple):
@@ -71,13 +70,13 @@ class OpenSegment(NamedTuple):
     segment: Segment
     handle: int
     link: Link
-    size: int  # of the file, zeros behind `link.end`
+    size: int  # file size, including the zeros after `link.end`
 
 
 def create_segment(files: Files, directory: str, head: SegmentHead) -> OpenSegment:
-    """Create a segment, durable on return, and leave it open.
+    """Durably create a segment and leave it open.
 
-    Raises: OSError; what is left then has no segment's name.
+    Raises: OSError; at most a temporary file is left behind.
     """
     path = join(directory, f"{head.sequence:016x}-{head.last_index + 1:016x}{SEGMENT_SUFFIX}")
     aside = path + ".tmp"
@@ -92,10 +91,10 @@ def create_segment(files: Files, directory: str, head: SegmentHead) -> OpenSegme
 
 
 def scan(files: Files, directory: str, store_id: bytes) -> Scan:
-    """Read all segments and check each byte of each; changes nothing.
+    """Read and verify all segments, without changing anything.
 
-    Raises: FatalError naming file and offset for anything but a torn end of the last segment:
-        a damaged head or frame, a segment missing, of another store, or cut short.
+    Raises: FatalError, with the file and offset, if a header or frame is corrupt or a segment is
+        missing, truncated or from another store. A torn frame at the very end is not an error.
     """
     with attempt("read", directory):
         names = files.list_names(directory)
@@ -124,21 +123,21 @@ def scan(files: Files, directory: str, store_id: bytes) -> Scan:
         tail = _read_tail(path, data, head.salt, link)
         if tail.torn is not None and position + 1 < len(found):
             raise _damaged(path, tail.torn.offset, f"{found[position + 1][1]} follows it")
-        del data  # before the next is read
+        del data  # free it before reading the next segment
     if tail is None:
         raise FatalError(f"no write-ahead log segment in {directory}")
     return Scan(segments, tail, leftovers, unknown_files)
 
 
 def frames(data: bytes, salt: bytes, offset: int, begins_at: int = 0) -> Iterator[Frame]:
-    """Yield the good frames from `offset` on, up to the first that is not; see `find_frame`."""
+    """Yield frames from `offset` onward, stopping at the first invalid one. See `find_frame`."""
     while (frame := find_frame(data, offset, salt, begins_at)) is not None:
         yield frame
         offset = frame.end
 
 
 def _check_link(before: Segment, link: Link, path: str, head: SegmentHead) -> None:
-    """Raise FatalError unless the segment at `path` follows the one before, ended at `link`."""
+    """Raise FatalError unless the segment at `path` continues `before`, which ends at `link`."""
     expected = before.head.sequence + 1
     if head.sequence != expected:
         raise FatalError(
@@ -152,9 +151,9 @@ def _check_link(before: Segment, link: Link, path: str, head: SegmentHead) -> No
 
 
 def _read_tail(path: str, data: bytes, salt: bytes, link: Link) -> Tail:
-    """Walk a segment's frames from `link.end` to the end.
+    """Scan a segment's frames from `link.end` to the end of the file.
 
-    Raises: FatalError if a bad frame has another one after it.
+    Raises: FatalError if an invalid frame is followed by another frame.
     """
     last: Frame | None = None
     for frame in frames(data, salt, link.end):

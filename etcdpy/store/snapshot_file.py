@@ -1,16 +1,16 @@
-"""The bytes of one snapshot file: what its writer and its reader agree on.
+"""The format of a snapshot file, shared by its writer and reader.
 
-This is a disk format: whatever changes here needs a new number in `FORMAT_VERSIONS` and a way to
-read the old ones.
+This is a disk format. Any change needs a new number in `FORMAT_VERSIONS` and a way to read the old
+versions.
 
-    file   = "etcdpySN" version:u32 length:u32 crc:u32 head, blocks, foot
-    blocks = as in `base.blocks`: `count` whole msgpack rows of one machine, one after the other
-    foot   = a block of count 0 with a body; nothing may follow it
+    file   = "etcdpySN" version:u32 length:u32 crc:u32 header, blocks, footer
+    blocks = as in `base.blocks`; each holds `count` complete msgpack rows of one state machine
+    footer = a block with count 0 and a body; nothing may follow it
 
-By version 2 rows are written while they are taken, so that where the snapshot stands is known only
-at its end.  By version 1 all rows are v2's tree's, taken before the file was begun:
+Version 2 streams rows to disk as they are captured, so the snapshot's log position is known only at
+the end. Version 1 holds only the v2 tree, whose rows are captured before the file is created:
 
-    version   head                                         body of the foot
+    version   header                                       footer body
     1         [store id, index, term, configuration]       [rows, blocks, bytes in rows]
     2         [store id]                                   [index, term, configuration, level,
                                                             rows, blocks, bytes in rows]
@@ -28,10 +28,10 @@ FORMAT_VERSION = 2
 FORMAT_VERSIONS = (FIRST_VERSION, FORMAT_VERSION)
 SNAPSHOT_MAGIC = b"etcdpySN"
 
-#: The machine whose rows are in a file of the first version.
+#: The number of the only state machine in a version 1 file.
 FIRST_MACHINE = 1
 
-# A block is what is packed before it is written, and read at a time.  One row may exceed it.
+# Target size of a block, which is the unit of reading and writing. A single row may exceed it.
 BLOCK_BYTES = 256 * 1024
 
 ROWS_KIND = 1
@@ -39,9 +39,9 @@ FOOT_KIND = 2
 
 
 class PackedRows(NamedTuple):
-    """Whole rows of one machine, packed with msgpack one after the other; how snapshots travel.
+    """A block of complete rows of one state machine, as concatenated msgpack values.
 
-    The machine is 0 where the file is of the first version.
+    `machine` is 0 in a version 1 file.
     """
 
     machine: int
@@ -50,16 +50,16 @@ class PackedRows(NamedTuple):
 
 
 class CorruptSnapshotError(Exception):
-    """A snapshot file that cannot be used, and why: the message names the offset."""
+    """A snapshot file cannot be used. The message gives the reason and the offset."""
 
 
 class DroppedRowFinder:
-    """Recognises a snapshot from which a release up to dc9be8a dropped a row.
+    """Detects a snapshot from which a release up to dc9be8a dropped a row.
 
-    Those releases dropped the first of a machine's last rows if it filled a block by itself, and
-    wrote an empty block in its place.  A machine's last rows are its last run of blocks, which
-    never begins with an empty block otherwise.  Checksums can't show the loss, and nothing else
-    does if the row held all users and roles.
+    A state machine's final rows are written as a separate run of blocks. If the first of those rows
+    filled a whole block, these releases wrote an empty block instead. A correct final run never
+    starts with an empty block. Checksums cannot reveal the loss, and neither can any other check if
+    the row held all users and roles.
     """
 
     def __init__(self) -> None:
@@ -68,7 +68,7 @@ class DroppedRowFinder:
         self._gaps: dict[int, int | None] = {}  # by machine
 
     def note(self, machine: int, row_count: int) -> None:
-        """Take note of the next block."""
+        """Record the next block of the snapshot."""
         if self._machine not in (None, machine):
             self._gaps[machine] = None if row_count else self._count
         self._machine = machine
@@ -76,12 +76,12 @@ class DroppedRowFinder:
 
     @property
     def position(self) -> int | None:
-        """How many blocks precede the empty one, once all were noted; None if no row is lost."""
+        """The position of the empty block, or None if no row is lost. Record all blocks first."""
         return next((gap for gap in self._gaps.values() if gap is not None), None)
 
 
 class Packer:
-    """Packs rows of one machine in blocks as large as the file's."""
+    """Packs the rows of one state machine into blocks of about BLOCK_BYTES."""
 
     def __init__(self, machine: int) -> None:
         self._machine = machine
@@ -90,21 +90,21 @@ class Packer:
         self._size = 0
 
     def add(self, row: Row) -> PackedRows | None:
-        """Take a row; return a block once it is full."""
+        """Add a row, and return the block if it is now full."""
         data = self._pack(row)
         self._parts.append(data)
         self._size += len(data)
         return self.end() if self._size >= BLOCK_BYTES else None
 
     def end(self) -> PackedRows:
-        """Return a block of what is left."""
+        """Return the remaining rows as a block."""
         rows = PackedRows(self._machine, len(self._parts), b"".join(self._parts))
         self._parts, self._size = [], 0
         return rows
 
 
 def check_rows(rows: PackedRows) -> None:
-    """Raise ValueError unless these are `row_count` whole msgpack values and nothing else."""
+    """Raise ValueError unless the block holds exactly `row_count` complete msgpack values."""
     unpacker = msgpack.Unpacker(max_buffer_size=max(1, len(rows.data)))
     unpacker.feed(rows.data)
     try:
@@ -117,7 +117,7 @@ def check_rows(rows: PackedRows) -> None:
 
 
 def unpack_rows(rows: PackedRows) -> list[Row]:
-    """Return the rows of a block.  Raises: one of BAD_SHAPE, if it does not hold that many."""
+    """Unpack a block's rows. Raises: one of BAD_SHAPE if it is malformed or miscounted."""
     unpacker = msgpack.Unpacker(
         use_list=False, strict_map_key=False, max_buffer_size=len(rows.data)
     )

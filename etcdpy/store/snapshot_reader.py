@@ -1,7 +1,8 @@
-"""SnapshotReader: one snapshot file, open for reading.
+"""Reads and verifies a snapshot file.
 
-Each row that is handed out has been checked.  By version 2 the foot is looked up first, from block
-to block, since it says where the snapshot stands; only who has read all before it may believe it.
+Every row is checksummed before it is returned. In version 2 the log position is in the footer, so
+the reader first skips from block to block to find it. The footer's checksum is verified only when
+all the blocks have been read.
 """
 
 from collections.abc import Iterator
@@ -29,18 +30,18 @@ from etcdpy.store.snapshot_file import (
     unpack_rows,
 )
 
-#: Index, term, configuration and level.
+#: The number of position fields in the footer: index, term, configuration and feature level.
 _PLACE_COUNT = 4
 
 
 class SnapshotReader:
-    """A file that retention removes meanwhile stays readable to who has it open."""
+    """An open snapshot file. It stays readable even if it is purged meanwhile."""
 
     def __init__(self, files: Files, path: str, store_id: bytes) -> None:
-        """Open the file and read where it stands.
+        """Open the file and read its metadata.
 
-        Raises: Damage if it is not a good one of this store; FatalError if a later version of
-            this program wrote it.
+        Raises: CorruptSnapshotError if it is invalid or belongs to another store; FatalError if a
+            newer release wrote it.
         """
         self.path = path
         self._files = files
@@ -73,14 +74,14 @@ class SnapshotReader:
         self._files.close(self._handle)
 
     def verify(self) -> None:
-        """Read all of the file.  Raises: Damage if a byte of it is not as it was written."""
+        """Read the whole file. Raises: CorruptSnapshotError if any part of it is corrupt."""
         for _ in self.blocks():
             pass
 
     def blocks(self) -> Iterator[PackedRows]:
-        """Yield the rows as they are packed, in blocks.
+        """Yield the blocks of packed rows.
 
-        Raises: Damage at the first byte that is not as it was written, be it after the last row.
+        Raises: CorruptSnapshotError at the first corruption, which may be after the last row.
         """
         offset, chain = self._body_at, Chain(self._crc)
         totals = [0, 0, 0]
@@ -102,10 +103,10 @@ class SnapshotReader:
             raise CorruptSnapshotError(f"something follows its foot at offset {end}")
 
     def rows(self) -> Iterator[tuple[int, list[Row]]]:
-        """Yield rows as tuples, with the machine that they are of, many at a time.
+        """Yield the state machine number and the unpacked rows of each block.
 
-        Raises: FatalError naming file and offset, if the file turns out to be damaged;
-            ContentError if it is not, and holds what are no rows.
+        Raises: FatalError, with the file and offset, if the file is corrupt; ContentError if it is
+            intact but its rows cannot be unpacked.
         """
         try:
             for block in self.blocks():
@@ -132,7 +133,7 @@ class SnapshotReader:
             ) from error
 
     def _read_head(self, store_id: bytes) -> tuple[Any, ...]:
-        """Return what the head says beside the store's id."""
+        """Validate the header, and return its fields after the store ID."""
         magic, self.version, length, self._crc = HEAD.unpack(self._read(0, HEAD.size))
         if magic != SNAPSHOT_MAGIC:
             raise CorruptSnapshotError("damaged head at offset 0")
@@ -154,7 +155,7 @@ class SnapshotReader:
         return tuple(place)
 
     def _find_place(self) -> tuple[tuple[Any, ...], int]:
-        """Return what the foot says before its totals, and the foot's offset."""
+        """Return the footer's position fields and the footer's offset."""
         offset = self._body_at
         while True:
             head = read_head(self._read(offset, HEAD_BYTES))
@@ -169,7 +170,10 @@ class SnapshotReader:
 
 
 def _checked(place: tuple[Any, ...], offset: int) -> tuple[SnapshotMeta, int]:
-    """Return meta and level from what a file says at `offset`.  Raises: Damage."""
+    """Validate the position fields read at `offset`; return the metadata and the feature level.
+
+    Raises: CorruptSnapshotError.
+    """
     try:
         index, term, conf, level = place
         check_ints(index, term, level, *(member_id for members in conf for member_id in members))

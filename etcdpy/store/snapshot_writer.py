@@ -1,8 +1,8 @@
-"""SnapshotWriter: one snapshot file, written in slices and aside.
+"""Writes a snapshot file incrementally under a temporary name.
 
-It has no snapshot's name before `finish` has read it back.  Which version it writes is its owner's
-choice: the first one, which knows only v2's tree, while members may still go back to a release that
-reads no other.
+The file gets its final name only after `finish` has read it back. The caller chooses the format
+version. Version 1 holds only the v2 tree, and is used while members may still be downgraded to a
+release that reads no other.
 """
 
 from collections.abc import Callable
@@ -28,14 +28,13 @@ from etcdpy.store.snapshot_file import (
 )
 from etcdpy.store.snapshot_reader import SnapshotReader
 
-# How much may wait in the system's memory for the disk.  Without it the sync at the end would
-# push all of a large snapshot at once and hold up the log's syncs meanwhile; four times as
-# much already doubles the p99 of writes.
+# Limit for unsynced data in the page cache. Without it, the final sync would flush a large snapshot
+# all at once and delay the WAL's syncs. Four times this limit already doubles the p99 of writes.
 UNSYNCED_BYTES_MAX = 1024 * 1024
 
 
 class SnapshotWriter:
-    """The calls may be spread over time.  All block and belong to one thread at a time."""
+    """Writes one snapshot file. All methods block, and only one thread may call them at a time."""
 
     def __init__(
         self,
@@ -45,10 +44,11 @@ class SnapshotWriter:
         path_of: Callable[[SnapshotMeta], str],
         first_meta: SnapshotMeta | None = None,
     ) -> None:
-        """Begin the file `aside`; of the first version if `first_meta` is where it stands.
+        """Create the temporary file `temp_path`. Passing `first_meta` selects format version 1.
 
-        `path_of` returns its final path, and may raise instead.
-        Raises: FatalError if the disk refused.
+        `path_of` returns the final path for the snapshot's metadata, and may raise an error.
+
+        Raises: FatalError on a disk error.
         """
         self._aside = aside
         self._path_of = path_of
@@ -66,14 +66,14 @@ class SnapshotWriter:
         self._put_head()
 
     def free_bytes(self) -> int:
-        """Return how much more the disk takes.  Raises: FatalError if it does not say."""
+        """Return the free disk space in bytes. Raises: FatalError if it cannot be determined."""
         with attempt("look for room beside", self._aside):
             return self._files.room_bytes(parent(self._aside))
 
     def write_packed(self, rows: PackedRows) -> None:
-        """Add packed rows to the section of their machine, whose `snapshot_content` has made them.
+        """Append a block of packed rows.
 
-        Raises: FatalError if the disk refused; ValueError if these are not that many whole rows.
+        Raises: FatalError on a disk error; ValueError if the block does not match its row count.
         """
         check_rows(rows)
         machine = 0 if self._first_meta is not None else rows.machine
@@ -88,12 +88,12 @@ class SnapshotWriter:
         level: int = V2,
         read: Callable[[SnapshotReader], None] = SnapshotReader.verify,
     ) -> None:
-        """Make the file durable, read it back, and give it the name of the snapshot at `meta`.
+        """Sync the file, read it back, and give it the final name for the snapshot at `meta`.
 
-        `read` reads all of it; whatever it raises, but for Damage, leaves what was written to be
-        removed by `abort`.
+        `read` must read the whole file. If it raises anything other than CorruptSnapshotError, the
+        exception propagates and the caller must call `abort`.
 
-        Raises: FatalError if the disk refused or gives back something else.
+        Raises: FatalError on a disk error, or if the data read back is corrupt.
         """
         self._put(self._chain.frame(FOOT_KIND, 0, self._foot(meta, level)))
         with attempt("make durable", self._aside):
@@ -111,9 +111,9 @@ class SnapshotWriter:
             self._files.fsync_dir(parent(path))
 
     def abort(self) -> None:
-        """Give up before the file has its name, and remove what was written.
+        """Remove the temporary file of an unfinished snapshot.
 
-        Raises: FatalError if the disk refused.
+        Raises: FatalError on a disk error.
         """
         with attempt("remove", self._aside):
             if self._is_open:
@@ -128,7 +128,7 @@ class SnapshotWriter:
         self._put(HEAD.pack(SNAPSHOT_MAGIC, version, len(body), crc) + body)
 
     def _foot(self, meta: SnapshotMeta, level: int) -> bytes:
-        """Return the body of the foot."""
+        """Return the body of the footer."""
         if self._first_meta is None:
             return bytes(msgpack.packb((*meta, level, *self._totals)))
         assert (meta, level) == (self._first_meta, V2)

@@ -1,12 +1,12 @@
-"""The directory of snapshot files: which there are, which are whole, which go.
+"""The directory of snapshot files: naming, listing, cleanup and retention.
 
-A snapshot that this member took is `<term>-<index>.snapshot`.  One that another member sent is
-`….received` until the write-ahead log says that it replaced the log; a start that finds it without
-that mark removes it, one that finds it with the mark gives it its name.  So a `.snapshot` is always
-a point of the log, and one that lies past the log's end says that a part of the log was lost.
+A member's own snapshots are named `<term>-<index>.snapshot`. A snapshot from the leader has the
+suffix `.received` until the WAL records that it replaced the log. At startup, a `.received` file is
+renamed if the WAL has that record and removed otherwise. A `.snapshot` file therefore always
+matches the log, and one that is ahead of the log means that part of the log was lost.
 
-Which files `retain` removes: the oldest beyond `--max-snapshots` (0 keeps all), the newest never.
-A file that is not whole is renamed `….broken` at start and never counted.
+`retain` removes the oldest files beyond `--max-snapshots` (0 keeps all), but never the newest. A
+corrupt file gets the suffix `.broken` at startup and is not counted.
 """
 
 import re
@@ -27,7 +27,7 @@ from etcdpy.store.snapshot_writer import SnapshotWriter
 SUFFIX = ".snapshot"
 RECEIVED_SUFFIX = ".received"
 BROKEN_SUFFIX = ".broken"
-#: What is being written; the first release had `.tmp` behind the final name.
+#: Names of the files being written. The first release appended `.tmp` to the final name instead.
 TAKEN_NAME = "taken.snapshot.tmp"
 RECEIVED_NAME = "received.snapshot.tmp"
 _NAME = re.compile(r"([0-9a-f]{16})-([0-9a-f]{16})(\.snapshot|\.received)(\.tmp)?")
@@ -35,7 +35,7 @@ _NAME = re.compile(r"([0-9a-f]{16})-([0-9a-f]{16})(\.snapshot|\.received)(\.tmp)
 
 @dataclass(frozen=True, slots=True, order=True)
 class SnapshotInfo:
-    """A snapshot file by its name.  Orders by index, then term."""
+    """A snapshot file, as described by its name. Sorts by index, then term."""
 
     index: int
     term: int
@@ -44,11 +44,11 @@ class SnapshotInfo:
 
 
 class Listing(NamedTuple):
-    """What is in the directory."""
+    """The content of the snapshot directory."""
 
     snapshots: list[SnapshotInfo]  # newest first
     leftovers: list[str]  # paths of unfinished files
-    unknown_files: list[str]  # paths of what is not ours
+    unknown_files: list[str]  # paths of unrecognized files
 
 
 #: Snapshots that recovery could not use, and why.
@@ -57,8 +57,10 @@ Skipped = dict[SnapshotInfo, str]
 
 @dataclass(frozen=True, slots=True)
 class Snapshots:
-    """The snapshot files of one store.  Methods block and keep nothing in memory, so that they
-    may run in several threads; a file that is complete is never changed.
+    """The snapshot files of one store.
+
+    The methods block and keep no state, so several threads may call them. A complete file is never
+    modified.
     """
 
     files: Files
@@ -68,21 +70,21 @@ class Snapshots:
     def begin(
         self, path_of: Callable[[SnapshotMeta], str], first_meta: SnapshotMeta | None
     ) -> SnapshotWriter:
-        """Begin a snapshot that this member takes.  Raises: FatalError if the disk refused."""
+        """Start writing a local snapshot. Raises: FatalError on a disk error."""
         aside = join(self.directory, TAKEN_NAME)
         return SnapshotWriter(self.files, aside, self.store_id, path_of, first_meta)
 
     def begin_received(self, first_meta: SnapshotMeta | None = None) -> SnapshotWriter:
-        """Begin a snapshot that another member sends; until `Storage.install` a restart forgets it.
+        """Start writing a snapshot from the leader. A restart before `Storage.install` removes it.
 
-        Raises: FatalError if the disk refused.
+        Raises: FatalError on a disk error.
         """
         aside = join(self.directory, RECEIVED_NAME)
         path_of = partial(self.path_of, is_received=True)
         return SnapshotWriter(self.files, aside, self.store_id, path_of, first_meta)
 
     def open(self, meta: SnapshotMeta, *, is_received: bool = False) -> SnapshotReader:
-        """Open a snapshot that was whole.  Raises: FatalError if it cannot be used any more."""
+        """Open a previously verified snapshot. Raises: FatalError if it is no longer usable."""
         path = self.path_of(meta, is_received=is_received)
         try:
             return SnapshotReader(self.files, path, self.store_id)
@@ -90,19 +92,21 @@ class Snapshots:
             raise FatalError(f"snapshot {path}: {error}") from error
 
     def path_of(self, meta: SnapshotMeta, *, is_received: bool = False) -> str:
-        """Return the path of the snapshot at that place; one `is_received` until it is adopted."""
+        """Return the path of the snapshot at `meta`, or its path before `adopt` if
+        `is_received`.
+        """
         suffix = RECEIVED_SUFFIX if is_received else SUFFIX
         return join(self.directory, f"{meta.term:016x}-{meta.index:016x}{suffix}")
 
     def size_bytes(self, meta: SnapshotMeta) -> int:
-        """Return how large a snapshot's file is.  Raises: FatalError if it can't be opened."""
+        """Return the size of a snapshot file. Raises: FatalError if it cannot be opened."""
         with opened(self.files, self.path_of(meta), "open") as handle:
             return self.files.size(handle)
 
     def adopt(self, meta: SnapshotMeta) -> None:
-        """Give a received snapshot its name, once the log says that it replaced the log.
+        """Give a received snapshot its final name, once the WAL records that it replaced the log.
 
-        Raises: FatalError if the disk refused.
+        Raises: FatalError on a disk error.
         """
         path = self.path_of(meta)
         with attempt("make durable", path):
@@ -110,7 +114,7 @@ class Snapshots:
             self.files.fsync_dir(self.directory)
 
     def listing(self) -> Listing:
-        """Return what is there.  Raises: FatalError if the directory cannot be read."""
+        """List the directory. Raises: FatalError if it cannot be read."""
         with attempt("read", self.directory):
             names = self.files.list_names(self.directory)
         found = Listing([], [], [])
@@ -128,13 +132,13 @@ class Snapshots:
         return found
 
     def clean_up(self, leftovers: Sequence[str], skipped: Skipped) -> list[Finding]:
-        """Clear away what recovery found to be of no use, and make all names durable.
+        """Clean up the files that recovery did not use, and sync the directory.
 
-        A received snapshot that was skipped goes.  One of this member's own is kept under another
-        name: it was skipped because it is damaged, for if it merely did not join the log, no older
-        one would have, and recovery would have refused.
+        A skipped received snapshot is removed. A skipped local snapshot is kept with the suffix
+        `.broken`, because it must be corrupt: if it had merely not matched the log, no older
+        snapshot would have matched either and recovery would have failed.
 
-        Raises: FatalError if the disk refused.
+        Raises: FatalError on a disk error.
         """
         findings: list[Finding] = []
         with attempt("clean up", self.directory):
@@ -153,10 +157,11 @@ class Snapshots:
         return findings
 
     def retain(self, index: int, snapshots_max: int) -> list[str]:
-        """Remove the oldest snapshots beyond `snapshots_max` (0 keeps all) of those up to the one
-        at `index`, which stays; return their paths.
+        """Keep the newest `snapshots_max` snapshots up to `index`, and remove the older ones.
 
-        Raises: FatalError if the disk refused.
+        0 keeps all. Return the removed paths.
+
+        Raises: FatalError on a disk error.
         """
         if snapshots_max == 0:
             return []

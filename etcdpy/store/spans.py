@@ -1,8 +1,9 @@
-"""Spans: where on disk the log's entries lie, for those that memory does not hold any more.
+"""An index of where log entries are stored on disk, for entries that were evicted from memory.
 
-A span is a stretch of one segment whose entries are of one term, and none of which replaces another
-of it.  So terms are known without reading, and an entry is found by reading one span.  A new one
-begins with each segment, with another term, where entries are replaced, and after SPAN_BYTES.
+A span is a run of frames in one segment whose entries all have the same term and do not replace
+each other. Terms are therefore known without reading the disk, and finding an entry reads one span.
+A new span starts with each segment, with each term, where entries are replaced, and after
+SPAN_BYTES.
 """
 
 from bisect import bisect_right
@@ -16,13 +17,13 @@ from etcdpy.store.files import Files, opened
 from etcdpy.store.record import BAD_SHAPE, BATCH, decode_batch
 from etcdpy.store.segments import FrameLocation, frames
 
-SPAN_BYTES = 1 << 20  # about one append to a member that is behind
+SPAN_BYTES = 1 << 20  # about the size of one append to a lagging member
 
 _index_of = attrgetter("index")
 
 
 class Span:
-    """Entries from `index` on, up to where the next span begins."""
+    """The entries from `index` up to the start of the next span."""
 
     __slots__ = ("before_bytes", "end", "index", "offset", "path", "salt", "term")
 
@@ -30,11 +31,11 @@ class Span:
         self.index = index
         self.term = term
         self.path, self.salt, self.offset, self.end = location
-        self.before_bytes = before_bytes  # of the log, since the first span of all
+        self.before_bytes = before_bytes  # total size of the log before this span
 
 
 class ReadRange(NamedTuple):
-    """What is to be read: the entries [low, high) of a span."""
+    """The entries [low, high) of one span, and the location from which to read them."""
 
     low: int
     high: int
@@ -42,22 +43,24 @@ class ReadRange(NamedTuple):
 
 
 class Spans:
-    """All spans of what follows `compacted_index`, ascending and without a gap."""
+    """The spans of all entries after `compacted_index`, in ascending order with no gaps."""
 
     def __init__(self, index: int, term: int, span_bytes: int = SPAN_BYTES) -> None:
         """Start after the entry at `index`."""
         self._span_bytes = span_bytes
-        self._size_bytes = 0  # of all frames that were noted
+        self._size_bytes = 0  # total size of all recorded frames
         self.restart(index, term)
 
     def restart(self, index: int, term: int) -> None:
-        """Forget all; the next entry is the one after `index`."""
+        """Discard all spans, so that the next entry is the one after `index`."""
         self.compacted_index = self._last_index = index
         self._compacted_term = term
         self._spans: list[Span] = []
 
     def note(self, entries: Sequence[EntryTuple], location: FrameLocation) -> None:
-        """Take note of a frame with `entries`, in place of those at and after the first index."""
+        """Record a frame with `entries`, which replace any entries from their first index
+        onward.
+        """
         first, last = entries[0], entries[-1]
         span = self._spans[-1] if self._spans else None
         if (
@@ -74,7 +77,7 @@ class Spans:
         self._size_bytes += location.end - location.offset
 
     def _begin(self, entries: Sequence[EntryTuple], location: FrameLocation) -> None:
-        """Begin a span for each term."""
+        """Start a new span for each term in `entries`."""
         spans = self._spans
         while spans and spans[-1].index >= entries[0][1]:
             spans.pop()
@@ -91,7 +94,7 @@ class Spans:
         return self._spans[self._find(index)].term
 
     def read_range(self, low: int, high: int) -> ReadRange:
-        """Return what is to be read for the first entries of [low, high), or all of them.
+        """Return the read range for the part of [low, high) that is in the span of `low`.
 
         Raises: LookupError if `low` is compacted.
         """
@@ -102,26 +105,26 @@ class Spans:
         return ReadRange(low, high, FrameLocation(span.path, span.salt, span.offset, span.end))
 
     def bytes_after(self, index: int) -> int:
-        """Return how large the log is after the entry at `index`, to within a span."""
+        """Return the size of the log after the entry at `index`, accurate to one span."""
         if index >= self._last_index:
             return 0
         return self._size_bytes - self._spans[self._find(index + 1)].before_bytes
 
     def compact(self, index: int) -> None:
-        """Forget entries up to and including `index`.  Raises: LookupError if they are already."""
+        """Discard entries up to and including `index`. Raises: LookupError if already compacted."""
         self._compacted_term = self.term(index)
         del self._spans[: self._find(index + 1)]
         self.compacted_index = index
 
     def _find(self, index: int) -> int:
-        """Return the position of the span of `index`."""
+        """Return the position of the span that contains `index`."""
         if index <= self.compacted_index:
             raise LookupError(f"entry {index} is compacted: {self.compacted_index} is the last")
         return bisect_right(self._spans, index, key=_index_of) - 1
 
 
 def read_entries_in(files: Files, stretch: ReadRange) -> list[Entry]:
-    """Return the entries of a stretch, in any thread.  Raises: FatalError if they can't be read."""
+    """Read a range of entries from disk, in any thread. Raises: FatalError if the read fails."""
     low, high, (path, salt, offset, end) = stretch
     with opened(files, path) as handle:
         data = files.read(handle, offset, end - offset)

@@ -1,10 +1,10 @@
-"""The Storage that consensus asks for, on the files of this package.
+"""The file-backed implementation of the consensus package's Storage interface.
 
-Two halves that share nothing while they run: the view in memory, which belongs to the loop, and
-the log on disk, which belongs to one thread at a time.  `write`, `begin_write` and `install` touch
-only the disk; `stabilise`, `installed`, `snapshot_saved`, `applied_to` and `compact` touch only the
-view, and are called when the former are done.  The view has the newest entries themselves, and of
-older ones where they are on disk: what `reader` returns reads them, in any thread.
+It has two independent halves: the in-memory view, which belongs to the event loop, and the WAL,
+which belongs to one thread at a time. `write`, `begin_write` and `install` touch only the disk.
+`stabilise`, `installed`, `snapshot_saved`, `applied_to` and `compact` touch only the view, and are
+called after the disk operation has finished. The view holds the newest entries and the disk
+locations of older ones, which any thread can load through `reader`.
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -33,16 +33,16 @@ _LIMITS = Limits()
 
 @dataclass(frozen=True)
 class Recovered:
-    """What a restart goes on from.  `rows` reads the snapshot's file as it is iterated.
+    """The result of `Storage.recover`.
 
-    They come with the number of the machine that they are of.
+    `rows` reads the snapshot file lazily, and yields each block's state machine number and rows.
     """
 
     storage: "Storage"
     metadata: bytes  # as given to `Storage.create`
     rows: Iterator[tuple[int, list[Row]]]  # of the snapshot in `initial_state`
-    level: int  # of the cluster at that snapshot
-    findings: tuple[Finding, ...]  # for the log
+    level: int  # the cluster's feature level at that snapshot
+    findings: tuple[Finding, ...]  # for the caller to log
 
 
 class Storage:
@@ -51,7 +51,7 @@ class Storage:
     def __init__(
         self, wal: Wal, snapshots: Snapshots, meta: SnapshotMeta, log: Replay, limits: Limits
     ) -> None:
-        """Go on from the snapshot at `meta` and the `log` after it.  Use `create` or `recover`."""
+        """Start from the snapshot at `meta` and the `log` after it. Use `create` or `recover`."""
         entries, spans = log.entries, log.spans
         if entries and entries[0].index == meta.index:
             del entries[0]
@@ -64,19 +64,20 @@ class Storage:
         self._wal = wal
         self._view = LogView(last_on_disk, spans.term(last_on_disk), entries)
         self._spans = spans
-        self._recalled: list[Entry] = []  # what was read last of that which a restart applies
-        self._read_failure: FatalError | None = None  # the last one, of any thread
-        # A snapshot holds only what was committed, even where no frame said so any more.
+        self._recalled: list[Entry] = []  # the entries last read from disk during replay
+        self._read_failure: FatalError | None = None  # the most recent, from any thread
+        # A snapshot covers only committed entries, even if the commit index on disk is lower.
         self._hard_state = HardState(term, vote, max(commit, meta.index))
         self._snapshot_meta = meta
         self._limits = limits
 
     @classmethod
     def create(cls, data_dir: DataDir, metadata: bytes, limits: Limits = _LIMITS) -> "Storage":
-        """Begin an empty store in a fresh data directory; durable on return.
+        """Durably create an empty store in a fresh data directory.
 
-        `metadata` is the caller's (who this member is) and comes back from `recover`.
-        Raises: FatalError if the disk refused, or if the directory is not fresh; as
+        `metadata` is opaque data that identifies the member, and `recover` returns it.
+
+        Raises: FatalError on a disk error or if the directory is not fresh; the errors of
             `DataDir.begin_creation`.
         """
         if not data_dir.is_fresh:
@@ -96,12 +97,13 @@ class Storage:
         limits: Limits = _LIMITS,
         accept: Callable[[RecoveryPoint], None] | None = None,
     ) -> Recovered:
-        """Read back what is in the data directory and make it durable.
+        """Recover the store from the data directory, and make the recovered state durable.
 
-        `accept` is called with each snapshot that joins the log, before anything is changed; it
-        raises Damage to reject one.
-        Raises: FatalError, in one line that names file and offset, if something that had been
-            acknowledged is damaged or gone, or if the disk refused.
+        `accept` is called with each snapshot that matches the log, before anything is changed. It
+        raises CorruptSnapshotError to reject the snapshot.
+
+        Raises: FatalError, with the file and offset, if acknowledged data is corrupt or missing, or
+            on a disk error.
         """
         files = data_dir.files
         snapshots = Snapshots(files, data_dir.snapshots_path, data_dir.store_id)
@@ -112,7 +114,7 @@ class Storage:
         findings: list[Finding] = [UnknownFile(path) for path in others if not data_dir.owns(path)]
         if scanned.tail.torn:
             findings.append(scanned.tail.torn)
-        # First: a frame that was read may not be durable yet, and what follows relies on it.
+        # Do this first: the last frame may not be durable yet, and the next steps depend on it.
         wal = Wal.resume(files, data_dir.wal_path, scanned, choice.log.end, limits)
         findings += snapshots.clean_up(listing.leftovers, choice.skipped)
         if choice.found is not None and choice.found.is_received:
@@ -123,7 +125,7 @@ class Storage:
         return Recovered(storage, metadata, rows, choice.level, tuple(findings))
 
     def initial_state(self) -> tuple[HardState, SnapshotMeta]:
-        """Return the hard state and the snapshot that the log follows, as recovered or now."""
+        """Return the current hard state and the metadata of the snapshot that precedes the log."""
         return self._hard_state, self._snapshot_meta
 
     def first_index(self) -> int:
@@ -163,7 +165,7 @@ class Storage:
         return fitting(found, 0, len(found), bytes_max)
 
     def take_read_failure(self) -> FatalError | None:
-        """Return, once, why entries could not be read; a snapshot stands for them too."""
+        """Return and clear the last error from reading entries. A new snapshot can replace them."""
         failure, self._read_failure = self._read_failure, None
         return failure
 
@@ -195,18 +197,19 @@ class Storage:
 
     @property
     def log_bytes(self) -> int:
-        """About how large the log is after the newest snapshot."""
+        """The approximate size in bytes of the log after the newest snapshot."""
         return self._spans.bytes_after(self._snapshot_meta.index)
 
     def tail(self, index: int, count_max: int) -> int:
-        """Return the index after which at most so many entries, all in memory, reach `index`.
+        """Return the index to compact to after a snapshot at `index`.
 
-        Nothing before it has to be kept for members that lag a little.
+        This keeps up to `count_max` entries before `index` for slightly lagging members, but only
+        entries that are still in memory.
         """
         return min(index, max(self._view.compacted_index, index - count_max))
 
     def compact(self, index: int) -> None:
-        """Raises: FatalError if no durable snapshot stands for what is to be forgotten."""
+        """Discard entries up to `index`. Raises: FatalError if no durable snapshot covers them."""
         if index > self._snapshot_meta.index:
             raise FatalError(
                 f"will not compact the log to {index}: "
@@ -217,10 +220,12 @@ class Storage:
             self._view.compact(index)
 
     def begin_snapshot(self, first_meta: SnapshotMeta | None = None) -> SnapshotWriter:
-        """Begin a snapshot of this member's state; where it stands is told at its end.  Blocking.
+        """Start writing a snapshot of this member's state. Blocking.
 
-        With `first_meta`, which is told then too, it is one that the first release reads.
-        Raises: FatalError if the disk refused; at its end also if that entry is not durable here.
+        The log position is passed to the writer's `finish`. To write format version 1, which the
+        first release can read, also pass it here as `first_meta`.
+
+        Raises: FatalError on a disk error. `finish` also raises it if the position is not durable.
         """
         return self.snapshots.begin(self._path_of_own, first_meta)
 
@@ -232,9 +237,9 @@ class Storage:
         return self.snapshots.path_of(meta)
 
     def snapshot_saved(self, meta: SnapshotMeta) -> None:
-        """Take note, on the loop, of a snapshot whose `finish` has returned.
+        """Record a snapshot whose `finish` has returned. Call this on the event loop.
 
-        Raises: FatalError if it is not a point of the log in the view.
+        Raises: FatalError if the snapshot does not match the log.
         """
         index, term, _ = meta
         if index <= self._snapshot_meta.index:
@@ -244,66 +249,69 @@ class Storage:
         self._snapshot_meta = meta
 
     def snapshot_bytes(self) -> int:
-        """Return how large the newest durable snapshot's file is, 0 for the empty one.
+        """Return the file size of the newest durable snapshot, or 0 if there is none.
 
-        Raises: FatalError if it is not there any more.
+        Raises: FatalError if the file is missing.
         """
         return self.snapshots.size_bytes(self._snapshot_meta) if self._snapshot_meta.index else 0
 
     def open_snapshot(self) -> SnapshotReader | None:
-        """Open the newest durable snapshot to send it, None for the empty one.  Blocking.
+        """Open the newest durable snapshot for sending, or return None if there is none. Blocking.
 
-        Raises: FatalError if its file cannot be used any more.
+        Raises: FatalError if the file is no longer usable.
         """
         if self._snapshot_meta.index == 0:
             return None
         return self.snapshots.open(self._snapshot_meta)
 
     def install(self, meta: SnapshotMeta, hard_state: HardState) -> None:
-        """Let the log begin anew after a received snapshot that is finished.  Blocking, in the
-        log's thread; one frame, durable on return.  `hard_state.commit` is the snapshot's index.
+        """Durably restart the log after a fully received snapshot, by writing one frame.
 
-        Raises: FatalError if the disk refused, or if entries up to there are committed here.
+        Blocking; call this in the writer thread. `hard_state.commit` must be the snapshot's index.
+
+        Raises: FatalError on a disk error, or if the log is already committed up to that index.
         """
         term, vote, commit = hard_state
         self._wal.install((term, vote, commit), meta.index, meta.term)
         self.snapshots.adopt(meta)
 
     def begin_log_after(self, meta: SnapshotMeta) -> None:
-        """Make the empty log of a restore start after the snapshot that it writes next.  Blocking.
+        """During a restore, make the empty log start after the snapshot written next. Blocking.
 
-        The log then does not reach back to entry 1, so recovery fails without that snapshot
-        instead of replaying to a state that lacks its keys.
-        Raises: FatalError if the disk refused.
+        The log then does not reach back to entry 1, so recovery fails without that snapshot instead
+        of replaying to a state that lacks its keys.
+
+        Raises: FatalError on a disk error.
         """
         self._wal.install((meta.term, 0, meta.index), meta.index, meta.term)
 
     def installed(self, meta: SnapshotMeta, hard_state: HardState) -> None:
-        """Make what `install` has made durable visible to readers."""
+        """Reset the in-memory view after `install` has completed."""
         self._view = LogView(meta.index, meta.term, [])
         self._spans.restart(meta.index, meta.term)
         self._snapshot_meta = meta
         self._hard_state = hard_state
 
     def purge(self) -> list[str]:
-        """Remove what retention lets go, oldest first, and return the paths.  Blocking, in the
-        log's thread.
+        """Remove the snapshots and segments beyond the retention limits, and return their paths.
 
-        Raises: FatalError if the disk refused.
+        Blocking; call this in the writer thread. The oldest segments are removed first.
+
+        Raises: FatalError on a disk error.
         """
         index = self._snapshot_meta.index
         removed = self.snapshots.retain(index, self._limits.snapshots_max)
-        # What is kept behind the snapshot may be on disk alone.
+        # Entries that are kept from before the snapshot may be only on disk.
         index = min(index, self._spans.compacted_index)
         return removed + self._wal.purge(index, self._limits.wals_max)
 
     def close(self) -> None:
-        """Close the log's file; what `write` has returned from is safe."""
+        """Close the WAL file. All completed writes are already durable."""
         self._wal.close()
 
 
 def _rows(snapshots: Snapshots, choice: RecoveryPoint) -> Iterator[tuple[int, list[Row]]]:
-    """Yield the rows of the snapshot that was chosen; none for the empty one."""
+    """Yield the rows of the chosen snapshot, if there is one."""
     if choice.found is None:
         return
     with snapshots.open(choice.meta) as reader:

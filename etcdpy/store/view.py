@@ -1,8 +1,8 @@
-"""The log's newest entries in memory: what consensus reads without touching a disk.
+"""The newest log entries in memory, which consensus reads without disk I/O.
 
-Apart from `storage` because it is only arithmetic on a list.  Forgetting entries is done in two
-steps: `compact` moves the border at once, and the memory goes back a slice at a time, because
-freeing a hundred thousand entries in one go would hold up the loop.
+Entries are discarded in two steps. `compact` moves the boundary immediately, and the memory is then
+freed a slice at a time, because freeing a hundred thousand entries at once would block the event
+loop.
 """
 
 from collections.abc import Sequence
@@ -10,27 +10,27 @@ from collections.abc import Sequence
 from etcdpy.base.errors import FatalError
 from etcdpy.consensus.messages import ENTRY_MEMORY_BYTES, Entry, memory_of, size_of
 
-# What an entry costs on the wire beside its data: term, index and kind in msgpack, and lengths.
+# Wire overhead of an entry: its term, index, kind and lengths in msgpack.
 ENTRY_OVERHEAD_BYTES = 24
-# Entries whose memory is given back per call, at least: about 0.1 ms of loop time.  It is twice as
-# many as a larger batch brings, so that what waits shrinks.
+# Minimum number of entries freed per call, which takes about 0.1 ms. A larger batch frees twice its
+# own size, so that the backlog shrinks.
 RELEASE_COUNT = 1024
-# Up to so many entries are added up in a loop of C, and nearly always fit; of more than that (a
-# peer far behind) only as many are looked at as fit.
+# Ranges up to this length nearly always fit the byte limit, so their size is summed in C. Longer
+# ones, for a peer that is far behind, are scanned only until the limit is reached.
 PLAIN_COUNT_MAX = 1024
 PLACEHOLDER = Entry(0, 0, 0, b"")
 
 
 class LogView:
-    """Contiguous entries after `compacted_index`, by index.
+    """The contiguous entries after `compacted_index`, addressed by log index.
 
-    Invariant: `_entries[i]` has index `_offset + 1 + i`; those up to `compacted_index` are dead,
-    and of these the first `_released` have been replaced by PLACEHOLDER.  `size_bytes` is about
-    the memory that all others take.
+    Invariant: `_entries[i]` has index `_offset + 1 + i`. Entries up to `compacted_index` are dead,
+    and the first `_released` of them have been replaced by PLACEHOLDER. `size_bytes` is the
+    approximate memory use of all unreleased entries.
     """
 
     def __init__(self, index: int, term: int, entries: list[Entry]) -> None:
-        """Start after the entry at `index`; `entries` follow it and are owned from here on."""
+        """Start after the entry at `index`, taking ownership of the list `entries` that follows."""
         self.compacted_index = index
         self._compacted_term = term
         self._entries = entries
@@ -54,7 +54,7 @@ class LogView:
         return self._entries[index - self._offset - 1][0]
 
     def entries(self, low: int, high: int, bytes_max: int) -> list[Entry]:
-        """Return entries of [low, high), at least one of them, then as many as fit `bytes_max`.
+        """Return the entries in [low, high) that fit in `bytes_max`, but at least one.
 
         Raises: LookupError if `low` is compacted or `high` is past the end.
         """
@@ -71,9 +71,9 @@ class LogView:
         return fitting(self._entries, start, end, bytes_max)
 
     def extend(self, entries: Sequence[Entry]) -> None:
-        """Add entries, instead of those at and after the first one's index.
+        """Append entries, replacing any existing ones from their first index onward.
 
-        Raises: FatalError if that leaves a gap or replaces what is compacted.
+        Raises: FatalError if that would leave a gap or replace a compacted entry.
         """
         self._release(max(RELEASE_COUNT, 2 * len(entries)))
         first = entries[0][1]
@@ -90,9 +90,9 @@ class LogView:
         self.size_bytes += memory_of(entries)
 
     def compact(self, index: int) -> None:
-        """Forget entries up to and including `index`; nothing if they are forgotten already.
+        """Discard entries up to and including `index`, unless they are already compacted.
 
-        Raises: LookupError if there is no such entry.
+        Raises: LookupError if `index` is past the end.
         """
         if index <= self.compacted_index:
             return
@@ -101,12 +101,12 @@ class LogView:
         self._release(RELEASE_COUNT)
 
     def shrink(self, index: int, bytes_max: int) -> None:
-        """Forget some of the oldest entries up to `index`, while all take more than `bytes_max`."""
+        """Evict some of the oldest entries, up to `index`, if memory use exceeds `bytes_max`."""
         excess_bytes = self.size_bytes - bytes_max
         if excess_bytes <= 0:
             return
         dead = self.compacted_index - self._offset
-        if self._released < dead:  # they count, and are gone soon
+        if self._released < dead:  # free the entries that are already compacted first
             self._release(RELEASE_COUNT)
             return
         position = dead
@@ -117,7 +117,7 @@ class LogView:
         self.compact(self._offset + position)
 
     def _release(self, count: int) -> None:
-        """Give back the memory of so many dead entries, and of their places once they are most."""
+        """Free up to `count` dead entries, and shrink the list once most of it is dead."""
         dead = self.compacted_index - self._offset
         if self._released < dead:
             low, high = self._released, min(dead, self._released + count)
@@ -131,7 +131,7 @@ class LogView:
 
 
 def fitting(entries: list[Entry], start: int, end: int, bytes_max: int) -> list[Entry]:
-    """Return those at [start, end), at least one, then as many as fit `bytes_max`."""
+    """Return the prefix of `entries[start:end]` that fits in `bytes_max`, but at least one."""
     size = 0
     for position in range(start, end):
         size += len(entries[position][3]) + ENTRY_OVERHEAD_BYTES

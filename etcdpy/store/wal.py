@@ -1,27 +1,26 @@
-"""The write-ahead log: append a batch, durable on return; cut to a new segment; purge old ones.
+"""The write-ahead log (WAL): durable appends, segment rotation and purging.
 
 Rules for changing this file:
 
-- One append is one frame, one write, one fdatasync.  The next frame is not begun before.  Who does
-  the fdatasync is the caller's choice: `append` waits for it; between `begin` and `end_begun`
-  it goes on beside.
-- A write or fsync that failed is never tried again: what the system then holds in memory and what
-  is on the disk are not known to be the same, and a second fsync that succeeds says nothing of
-  pages that the first one dropped.  The log refuses everything from then on; the process must end,
-  and the next start reads back what there is and makes the last frame durable by writing it anew.
-- Frames are written over zeros, which are there by the quarter of a megabyte: a file that neither
-  grows nor needs new blocks is made durable in two thirds of the time.  Nothing but zeros may
-  follow the last frame when the next one is begun.
-- A new segment is complete under its name, and its name durable, before a frame goes into it.
+- An append is one frame, one write and one fdatasync, and finishes before the next one starts.
+  `append` does the fdatasync itself. Alternatively, the caller runs it asynchronously between
+  `begin_append` and `end_append`.
+- Never retry a failed write or fsync. The page cache may then differ from the disk, and a later
+  successful fsync says nothing about pages that the first one dropped. The WAL rejects all further
+  calls and the process must exit. The next start reads what is on disk and rewrites the last frame
+  to make it durable.
+- Frames overwrite zeros that are preallocated 256 KiB at a time, because syncing a file that needs
+  no new blocks takes a third less time. Only zeros may follow the last frame when the next one is
+  written.
+- A new segment's header and name must be durable before any frame is written to it.
 
-What an append costs beside its fdatasync, with entries of 350 bytes on a 2-core machine: 6 µs for a
-frame of one entry, 30 µs for one of 64, 120 µs for one of 256; about half of it is the copy into
-the system's memory.
+Excluding the fdatasync, an append of 350-byte entries on a 2-core machine costs 6 µs for one entry,
+30 µs for 64 and 120 µs for 256. About half of that is the copy into the page cache.
 
-Which segments `purge` removes: the oldest, while there are more than `--max-wals`, and only such as
-the newest snapshot does not need.  That snapshot has been read back, and normally the segments
-that are kept reach back to the one before it too; that an older snapshot can replace a rotten one
-is not promised beyond that, as in etcd, so that disk use stays what the operator asked for.
+`purge` removes the oldest segments beyond `--max-wals`, except those that the newest snapshot
+needs. That snapshot has been verified, and the remaining segments normally reach back to the
+previous snapshot too. As in etcd, falling back to an older snapshot is not guaranteed, so that disk
+use stays within the configured limits.
 """
 
 from collections.abc import Sequence
@@ -50,21 +49,21 @@ _CLOSED = "the write-ahead log is closed"
 
 @dataclass(frozen=True, slots=True)
 class Limits:
-    """How large segments get, and how much is kept."""
+    """Size and retention limits for the WAL, snapshots and in-memory entries."""
 
-    segment_bytes: int = 64_000_000  # one that has reached this is followed by another, as in etcd
-    ahead_bytes: int = 256 * 1024  # zeros behind a frame that does not fit before the file's end
+    segment_bytes: int = 64_000_000  # rotate at this size, as in etcd
+    ahead_bytes: int = 256 * 1024  # zeros to preallocate when a frame extends the file
     wals_max: int = 5  # --max-wals, 0 keeps all
     snapshots_max: int = 5  # --max-snapshots, 0 keeps all
-    # Of entries that are applied as many stay in memory as fit: twice what may be on its way to a
-    # member, so that one in step is never sent what has to be read.
+    # Memory limit for applied entries. It is twice the in-flight limit per member, so replicating
+    # to a member that keeps up never reads the disk.
     memory_bytes: int = 32 << 20
 
 
 class Wal:
-    """The log's files, open for appending.  One call at a time; most of them block.
+    """The WAL, open for appending. Calls must not overlap, and most of them block.
 
-    Invariant: `end` describes what is durable, and nothing more.
+    Invariant: `end` describes exactly the durable part of the log.
     """
 
     def __init__(
@@ -77,7 +76,7 @@ class Wal:
         self._limits = limits
         self._packer = msgpack.Packer()
         self._failure = ""
-        self._frame_bytes = 0  # of the last one
+        self._frame_bytes = 0  # size of the last frame
         self._begun: tuple[HardStateTuple | None, Sequence[EntryTuple]] | None = None
         self._use(current)
 
@@ -85,7 +84,7 @@ class Wal:
     def create(
         cls, files: Files, directory: str, store_id: bytes, metadata: bytes, limits: Limits
     ) -> "Wal":
-        """Begin a new log in an empty directory.  Raises: FatalError if the disk refused."""
+        """Create a new WAL in an empty directory. Raises: FatalError on a disk error."""
         with attempt("create a write-ahead log in", directory):
             salt = files.random_bytes(SALT_BYTES)
             head = SegmentHead(1, salt, store_id, metadata, Link(0, 0, 0), 0, 0, (0, 0, 0))
@@ -94,12 +93,12 @@ class Wal:
 
     @classmethod
     def resume(cls, files: Files, directory: str, scan: Scan, end: LogEnd, limits: Limits) -> "Wal":
-        """Go on with a log that was read back: cut its torn end, and make the rest durable.
+        """Reopen a scanned WAL for appending: truncate any torn frame and make the rest durable.
 
-        What was read may be only in the system's memory: the process may have been killed before
-        its fsync, or that fsync failed.  Hence the last frame is written again, byte for byte.
+        The last frame may be only in the page cache, if the process was killed before its fsync or
+        the fsync failed. It is therefore written again, byte for byte.
 
-        Raises: FatalError if the disk refused.
+        Raises: FatalError on a disk error.
         """
         segment, tail = scan.segments[-1], scan.tail
         with attempt("make durable", segment.path):
@@ -117,28 +116,29 @@ class Wal:
 
     @property
     def last_location(self) -> FrameLocation:
-        """Where the last frame is."""
+        """The location of the last frame."""
         end = self._link.end
         return FrameLocation(
             self._current.path, self._current.head.salt, end - self._frame_bytes, end
         )
 
     def append(self, hard_state: HardStateTuple | None, entries: Sequence[EntryTuple]) -> None:
-        """Write one frame and make it durable.  Entries may replace a tail that is not committed.
+        """Write one frame and make it durable. The entries may replace an uncommitted tail.
 
-        Raises: FatalError if the disk refused, now or ever before, or if the batch breaks a rule
-            that Raft never breaks (a gap, a committed entry replaced, a second vote, a term or
-            a commit that cannot be); then nothing is written.
+        Raises: FatalError on this or any earlier disk error. It is also raised, without writing, if
+            the batch breaks a Raft invariant: a gap, a replaced committed entry, a second vote, or
+            an impossible term or commit index.
         """
         self._check(hard_state, entries)
         self._write(BATCH, self._packer.pack((hard_state, entries)))
         self.end.advance(hard_state, entries)
 
     def begin(self, hard_state: HardStateTuple | None, entries: Sequence[EntryTuple]) -> int | None:
-        """Write what `append` would; return what is to be made durable before `end_begun`.
+        """Write a frame without syncing, and return the handle to sync before `end_append`.
 
-        None, and nothing written, where a new segment has to be made: that is for `append`.
-        Raises: FatalError as `append`.
+        Return None without writing if the segment must be rotated first. Use `append` then.
+
+        Raises: FatalError in the same cases as `append`.
         """
         self._check(hard_state, entries)
         if self._link.end >= self._limits.segment_bytes:
@@ -148,7 +148,7 @@ class Wal:
         return self._handle
 
     def end_begun(self, error: OSError | None) -> None:
-        """Take note of how making it durable ended.  Raises: FatalError if the disk refused."""
+        """Record the result of the sync after `begin_append`. Raises: FatalError if it failed."""
         assert self._begun is not None
         if error is not None:
             raise self._not_durable(error) from error
@@ -156,9 +156,9 @@ class Wal:
         self._begun = None
 
     def install(self, hard_state: HardStateTuple, index: int, term: int) -> None:
-        """Let the log begin anew after a snapshot from another member, durable on return.
+        """Durably restart the log after a snapshot, whose file must already be durable.
 
-        The snapshot's file must be durable already.  Raises: FatalError as `append`.
+        Raises: FatalError in the same cases as `append`.
         """
         self._refuse_after_failure()
         violation = LogEnd(index, term, self.end.hard_state).find_violation(hard_state, ())
@@ -171,11 +171,12 @@ class Wal:
         self.end = LogEnd(index, term, hard_state)
 
     def purge(self, snapshot_index: int, segments_max: int) -> list[str]:
-        """Remove the oldest segments beyond `segments_max` (0 keeps all) that a snapshot at
-        `snapshot_index` does not need, and return their paths.
+        """Remove the oldest segments beyond `segments_max` (0 keeps all), and return their paths.
 
-        Each removal is durable before the next, so that no crash leaves a hole.
-        Raises: FatalError if the disk refused.
+        Segments with entries after `snapshot_index` are kept. Each removal is synced before the
+        next, so that a crash cannot leave a gap.
+
+        Raises: FatalError on a disk error.
         """
         self._refuse_after_failure()
         removed: list[str] = []
@@ -193,7 +194,7 @@ class Wal:
         return removed
 
     def close(self) -> None:
-        """Close the file; the log refuses everything from then on."""
+        """Close the file. Any later write raises FatalError."""
         if self._failure != _CLOSED:
             self._failure = _CLOSED
             self._files.close(self._handle)
@@ -203,10 +204,10 @@ class Wal:
         self._current = current.segment
         self._handle = current.handle
         self._link = current.link
-        self._size = current.size  # of the file, zeros behind the last frame
+        self._size = current.size  # file size, including the preallocated zeros
 
     def _check(self, hard_state: HardStateTuple | None, entries: Sequence[EntryTuple]) -> None:
-        """Raises: FatalError where `append` would before it writes."""
+        """Raise FatalError if the WAL has failed or the batch cannot be appended."""
         self._refuse_after_failure()
         assert self._begun is None
         violation = self.end.find_violation(hard_state, entries)
@@ -223,7 +224,7 @@ class Wal:
             raise self._not_durable(error) from error
 
     def _put(self, kind: int, body: bytes) -> None:
-        """Write one frame, not durable yet."""
+        """Write one frame without syncing it."""
         sequence, offset, _ = self._link
         frame, crc = encode_frame(self._current.head.salt, kind, offset, body)
         self._link = Link(sequence, offset + len(frame), crc)
@@ -238,7 +239,7 @@ class Wal:
             raise self._not_durable(error) from error
 
     def _cut(self) -> None:
-        """Go on in a new segment."""
+        """Continue in a new segment."""
         head = self._current.head._replace(
             sequence=self._link.sequence + 1,
             salt=self._files.random_bytes(SALT_BYTES),
@@ -259,12 +260,12 @@ class Wal:
             raise FatalError(self._failure)
 
     def _not_durable(self, error: OSError) -> FatalError:
-        """Refuse everything from now on: the last frame did not reach the disk."""
+        """Mark the WAL as failed because the last frame was not synced, and return the error."""
         offset = self._link.end - self._frame_bytes
         action = f"write {self._frame_bytes} bytes at offset {offset} of"
         return self._failed(action, self._current.path, error)
 
     def _failed(self, action: str, path: str, error: OSError) -> FatalError:
-        """Refuse everything from now on; return the error that says so."""
+        """Mark the WAL as permanently failed, and return the error to raise."""
         self._failure = f"cannot {action} {path}: {reason_of(error)}"
         return FatalError(self._failure)
