@@ -85,8 +85,8 @@ class WallClock:
             )
         if now_ns < RELEASED_NS and not self._is_off:
             own_log.warning(
-                "the clock of this machine is off: it shows %s, when there was no etcdpy yet;"
-                " keys with a TTL expire at once when it is set",
+                "the clock of this machine is off: it shows %s, which predates this release;"
+                " keys with a TTL will expire immediately when it is corrected",
                 format_time(now_ns),
             )
         self._is_off = now_ns < RELEASED_NS

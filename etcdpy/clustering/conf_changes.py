@@ -65,16 +65,18 @@ def check_data(data: bytes) -> None:
 
 def apply_change(tree: Tree, change: ConfChange, cluster_id: int) -> MembershipFailure | None:
     """Apply `change` to the member list; return why it was rejected, or None on success."""
-    refusal = _apply(tree, change)
-    if refusal is not None:
-        log.warning("refused a change of member %x: %s", change.member_id, refusal.value)
+    failure = _apply(tree, change)
+    if failure is not None:
+        log.warning(
+            "rejected a configuration change for member %x: %s", change.member_id, failure.value
+        )
     elif change.kind == ConfChangeKind.REMOVE:
         log.info("removed member %x from cluster %x", change.member_id, cluster_id)
     else:
         verb = "updated" if change.kind == ConfChangeKind.UPDATE else "added"
         urls = " ".join(peer_urls_of(change))
         log.info("%s member %x [%s] to cluster %x", verb, change.member_id, urls, cluster_id)
-    return refusal
+    return failure
 
 
 def show_member(member: Member) -> str:

@@ -56,7 +56,7 @@ class EarlyElection:
         is_found = self.driver.status.leader_id not in (0, leader_id)
         if is_found or self.is_active(leader_id):
             return
-        log.info("lost the stream of leader %x: campaigning at once", leader_id)
+        log.info("lost the connection to leader %x: starting an election", leader_id)
         self.driver.campaign()
         if attempt + 1 < ATTEMPTS_MAX:
             self._wait(leader_id, attempt + 1)

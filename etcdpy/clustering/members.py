@@ -44,11 +44,11 @@ class Cluster:
         self._election_s = election_s
         self._member_id = transport.identity.member_id
         self._loop = asyncio.get_running_loop()
-        self._leaving: asyncio.TimerHandle | None = None
+        self._shutdown_timer: asyncio.TimerHandle | None = None
         self.removed: asyncio.Future[None] = self._loop.create_future()
         self.follow()
         for remote in remotes:
-            self._reach(remote.id, remote.peer_urls)
+            self._set_urls(remote.id, remote.peer_urls)
 
     @property
     def members(self) -> list[Member]:
@@ -88,11 +88,11 @@ class Cluster:
 
     def apply(self, change: ConfChange) -> MembershipFailure | None:
         """Apply a committed change; return why it was rejected, or None on success."""
-        refusal = apply_change(self._tree, change, self._transport.identity.cluster_id)
-        if refusal is not None:
-            return refusal
+        failure = apply_change(self._tree, change, self._transport.identity.cluster_id)
+        if failure is not None:
+            return failure
         if change.kind != ConfChangeKind.REMOVE:
-            self._reach(change.member_id, peer_urls_of(change))
+            self._set_urls(change.member_id, peer_urls_of(change))
         elif change.member_id != self._member_id:
             self._transport.remove_peer(change.member_id)
         return None
@@ -108,7 +108,7 @@ class Cluster:
             if peer.member_id in removed:
                 self._transport.remove_peer(peer.member_id)
         for member in self.members:
-            self._reach(member.id, member.peer_urls)
+            self._set_urls(member.id, member.peer_urls)
 
     def leave(self, *, is_reported_by_peer: bool) -> None:
         """Schedule this member's shutdown after its removal from the cluster.
@@ -116,19 +116,19 @@ class Cluster:
         The member keeps running briefly, because the others may need its responses. The delay is
         shorter if `is_reported_by_peer`, since that peer already knows of the removal.
         """
-        if self._leaving is not None:
+        if self._shutdown_timer is not None:
             return
         elections_s = 0.0 if is_reported_by_peer else LINGER_ELECTIONS * self._election_s
-        self._leaving = self._loop.call_later(
+        self._shutdown_timer = self._loop.call_later(
             max(LINGER_S, elections_s), self.removed.set_result, None
         )
 
     def stop(self) -> None:
         """Cancel any scheduled shutdown, because the member is stopping now."""
-        if self._leaving is not None:
-            self._leaving.cancel()
+        if self._shutdown_timer is not None:
+            self._shutdown_timer.cancel()
 
-    def _reach(self, member_id: int, urls: Sequence[str]) -> None:
+    def _set_urls(self, member_id: int, urls: Sequence[str]) -> None:
         if member_id == self._member_id:
             self._transport.update_self(urls)
         else:

@@ -105,11 +105,11 @@ class Reconfiguration:
             self._check_removal(member_id)
         await self._propose(change_to_remove(member_id, secrets.token_bytes(_TOKEN_BYTES)))
 
-    def applied(self, change: ConfChange, refusal: MembershipFailure | None) -> None:
+    def applied(self, change: ConfChange, failure: MembershipFailure | None) -> None:
         """Resolve the request that is waiting for `change`, if there is one."""
         result = self._waiting.pop(token_of(change), None)
         if result is not None and not result.done():
-            result.set_result(refusal)
+            result.set_result(failure)
 
     async def _propose(self, change: ConfChange) -> None:
         if change.member_id == 0:  # not a valid ID, and it cannot be encoded in the log
@@ -119,7 +119,7 @@ class Reconfiguration:
         began_s = asyncio.get_running_loop().time()
         try:
             self.submit(change)
-            refusal = await asyncio.wait_for(result, self.timeout_s)
+            failure = await asyncio.wait_for(result, self.timeout_s)
         except TimeoutError:
             cause = self.explain_timeout(began_s).decode()
             raise ReconfigurationError(cause, change.member_id) from None
@@ -127,8 +127,8 @@ class Reconfiguration:
             raise ReconfigurationError(error.cause.decode(), change.member_id) from None
         finally:
             self._waiting.pop(token, None)
-        if refusal is not None:
-            raise ReconfigurationError(refusal.value, change.member_id)
+        if failure is not None:
+            raise ReconfigurationError(failure.value, change.member_id)
 
     def _check_learner(self, member: Member) -> None:
         """Reject a learner above the limit. Duplicate URLs are rejected later, when applied.

@@ -105,10 +105,10 @@ class VersionMonitor:
         if version is None or version == self._logged:
             return
         if self._logged is None:
-            words = f"set the initial cluster version to {without_patch(version)}"
+            text = f"set the initial cluster version to {without_patch(version)}"
         else:
-            words = f"updated the cluster version {_from_to(self._logged, version)}"
-        membership_log.log(NOTICE, "%s", words)
+            text = f"updated the cluster version {_from_to(self._logged, version)}"
+        membership_log.log(NOTICE, "%s", text)
         self._logged = version
         self._enable(version)
 

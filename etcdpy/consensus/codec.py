@@ -98,13 +98,13 @@ def _unpack(data: bytes, bytes_max: int) -> Any:
         raise PeerError(f"not msgpack: {error}") from error
 
 
-def _require(is_right: bool, complaint: str) -> None:
-    if not is_right:
-        raise _malformed(complaint)
+def _require(is_valid: bool, problem: str) -> None:
+    if not is_valid:
+        raise _malformed(problem)
 
 
-def _malformed(complaint: str) -> PeerError:
-    return PeerError(f"malformed message: {complaint}")
+def _malformed(problem: str) -> PeerError:
+    return PeerError(f"malformed message: {problem}")
 
 
 def _is_number(value: object) -> bool:
@@ -199,7 +199,7 @@ def _check_content(message: Message) -> None:
     if message.snapshot is not None:
         _require(message.snapshot.term <= message.term, "snapshot: of a later term")
     if kind is MessageKind.APPEND:
-        _check_run(message)
+        _check_append(message)
     elif kind is MessageKind.PROPOSE:
         _require(len(message.entries) > 0, "nothing proposed")
         _require(all(e.term == 0 and e.index == 0 for e in message.entries), "proposal has a place")
@@ -207,7 +207,7 @@ def _check_content(message: Message) -> None:
         _require(len(message.entries) == 0, "entries misplaced")
 
 
-def _check_run(message: Message) -> None:
+def _check_append(message: Message) -> None:
     """Check that an append's entries have consecutive indexes and non-decreasing terms."""
     _require(message.log_term <= message.term, "log term after the message's")
     index, term = message.index, message.log_term

@@ -60,7 +60,7 @@ def _ignore(state: State, message: Message) -> None:
     """Ignore a message that is meant for a role that this member no longer has."""
 
 
-_BY_ANYBODY: Mapping[MessageKind, Handler] = {
+_ALL_ROLES: Mapping[MessageKind, Handler] = {
     MessageKind.APPEND: replication.on_append,
     MessageKind.HEARTBEAT: replication.on_heartbeat,
     MessageKind.SNAPSHOT: replication.on_snapshot,
@@ -69,8 +69,8 @@ _BY_ANYBODY: Mapping[MessageKind, Handler] = {
     MessageKind.READ_INDEX_RESPONSE: reads.on_read_index_response,
     MessageKind.REMOVED: membership.on_removed,
 }
-_BY_FOLLOWER: Mapping[MessageKind, Handler] = {
-    **_BY_ANYBODY,
+_FOLLOWER: Mapping[MessageKind, Handler] = {
+    **_ALL_ROLES,
     MessageKind.PROPOSE: proposals.reject_forward,
     MessageKind.APPEND_RESPONSE: _ignore,
     MessageKind.HEARTBEAT_RESPONSE: _ignore,
@@ -82,19 +82,19 @@ _BY_FOLLOWER: Mapping[MessageKind, Handler] = {
 }
 # role -> message -> handler.  Every role has a row for every message.
 HANDLERS: Mapping[Role, Mapping[MessageKind, Handler]] = {
-    Role.FOLLOWER: _BY_FOLLOWER,
+    Role.FOLLOWER: _FOLLOWER,
     Role.PRE_CANDIDATE: {
-        **_BY_FOLLOWER,
+        **_FOLLOWER,
         MessageKind.PRE_VOTE_RESPONSE: election.on_vote_response,
         MessageKind.TIMEOUT_NOW: _ignore,
     },
     Role.CANDIDATE: {
-        **_BY_FOLLOWER,
+        **_FOLLOWER,
         MessageKind.VOTE_RESPONSE: election.on_vote_response,
         MessageKind.TIMEOUT_NOW: _ignore,
     },
     Role.LEADER: {
-        **_BY_ANYBODY,
+        **_ALL_ROLES,
         MessageKind.PROPOSE: proposals.on_propose,
         MessageKind.APPEND_RESPONSE: replication.on_append_response,
         MessageKind.HEARTBEAT_RESPONSE: replication.on_heartbeat_response,
@@ -227,7 +227,7 @@ class Raft:
             or self._must_persist()
             or state.log.has_committed
             or bool(state.read_states)
-            or self._is_soft_state_news
+            or self._has_soft_state_changed
             or reads.is_flush_due(state)
             or proposals.is_flush_due(state)
             or election.is_alone(state)
@@ -249,7 +249,7 @@ class Raft:
         hard_state = state.hard_state
         log = state.log
         ready = Ready(
-            soft_state=self._soft_state_news(),
+            soft_state=self._take_soft_state_change(),
             hard_state=hard_state if hard_state != state.persisted_hard_state else None,
             entries=log.unstable[:],
             snapshot=log.pending_snapshot,
@@ -275,7 +275,7 @@ class Raft:
         )
 
     @property
-    def _is_soft_state_news(self) -> bool:
+    def _has_soft_state_changed(self) -> bool:
         state = self.state
         leader_id, role, is_removed = state.reported_soft_state
         return (
@@ -284,8 +284,8 @@ class Raft:
             or state.is_removed is not is_removed
         )
 
-    def _soft_state_news(self) -> SoftState | None:
-        if not self._is_soft_state_news:
+    def _take_soft_state_change(self) -> SoftState | None:
+        if not self._has_soft_state_changed:
             return None
         state = self.state
         state.reported_soft_state = SoftState(state.leader_id, state.role, state.is_removed)

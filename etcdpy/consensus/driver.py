@@ -92,7 +92,7 @@ class Driver:
         self._writer: Writer | None = None
         self._timer: asyncio.TimerHandle | None = None
         self._is_scheduled = False  # a callback to run a batch is scheduled
-        self._is_over = False  # stopping, stopped or failed: no further batch starts
+        self._is_stopped = False  # stopping, stopped or failed: no further batch starts
         self._is_sending = False  # the last messages leave in the next event loop iteration
         self._has_failed = False
         self._actions: Sequence[Action] = ()  # the current batch's actions
@@ -121,13 +121,13 @@ class Driver:
         """Finish the current write, apply its entries and respond, then release all resources."""
         if self._loop is None:
             return
-        self._is_over = True
+        self._is_stopped = True
         if self._timer is not None:
             self._timer.cancel()
         if self._writer is not None:
             await self._writer.stop()
             self._writer = None
-        self._reads.fail(self._refusal())
+        self._reads.fail(self._rejection())
 
     # ---- input
 
@@ -144,8 +144,8 @@ class Driver:
             size_bytes += config.held_bytes_max // OWN_PART
         # The core has the same limits. It drops a proposal accepted here only if proposals that
         # peers forward in the same batch use up the space.
-        if count >= config.held_count_max or size_bytes > config.held_bytes_max or self._is_over:
-            raise self._refusal()
+        if count >= config.held_count_max or size_bytes > config.held_bytes_max or self._is_stopped:
+            raise self._rejection()
         inbox.proposals.append(data)
         inbox.proposals_bytes += len(data)
         if not self._is_scheduled:
@@ -157,8 +157,8 @@ class Driver:
         Raises: EtcdError 121 if the queue is full, 300 if the member has stopped.
         """
         count = len(self._inbox.changes) + len(self._core.state.held_changes)
-        if count >= HELD_CHANGES_MAX or self._is_over:
-            raise self._refusal()
+        if count >= HELD_CHANGES_MAX or self._is_stopped:
+            raise self._rejection()
         self._inbox.changes.append(change)
         self._schedule()
 
@@ -169,8 +169,8 @@ class Driver:
 
         Raises: EtcdError 121 if too many reads are pending, 300 if the member has stopped.
         """
-        if self._reads.is_full or self._is_over or self._loop is None:
-            raise self._refusal()
+        if self._reads.is_full or self._is_stopped or self._loop is None:
+            raise self._rejection()
         # A read need not wait for the current write, but a stalled disk must not look healthy.
         if self.status.is_current and self._inbox.tick_count < self._config.election_ticks:
             reader.set_result(self.status.applied)
@@ -180,14 +180,14 @@ class Driver:
 
     def confirm_leader(self, reader: Reader) -> None:
         """Like `read_index`, but without waiting until the committed entries are applied."""
-        if self._reads.is_full or self._is_over or self._loop is None:
-            raise self._refusal()
+        if self._reads.is_full or self._is_stopped or self._loop is None:
+            raise self._rejection()
         self._reads.add_confirmation(reader)
         self._schedule()
 
     def step(self, message: Message) -> None:
         """Queue a validated peer message, or drop it if the queue is full."""
-        if len(self._inbox.messages) < MESSAGES_COUNT_MAX and not self._is_over:
+        if len(self._inbox.messages) < MESSAGES_COUNT_MAX and not self._is_stopped:
             self._inbox.messages.append(message)
             self._schedule()
 
@@ -233,8 +233,8 @@ class Driver:
 
         Raises: EtcdError 300 if the member has stopped.
         """
-        if self._writer is None or self._is_over:
-            raise self._refusal()
+        if self._writer is None or self._is_stopped:
+            raise self._rejection()
         return self._writer.run(job)
 
     def applied_meta(self) -> SnapshotMeta | None:
@@ -266,15 +266,15 @@ class Driver:
             len(self._inbox.proposals), len(self._inbox.messages), reads.new_count, open_count
         )
 
-    def _refusal(self) -> EtcdError:
-        if self._is_over:
+    def _rejection(self) -> EtcdError:
+        if self._is_stopped:
             return EtcdError(RAFT_INTERNAL, STOPPED)
         return EtcdError(TOO_MANY_REQUESTS, TOO_MANY)
 
     # ---- main loop
 
     def _schedule(self) -> None:
-        if not self._is_scheduled and not self._is_over and self._loop is not None:
+        if not self._is_scheduled and not self._is_stopped and self._loop is not None:
             self._is_scheduled = True
             self._loop.call_soon(self._run)
 
@@ -291,7 +291,7 @@ class Driver:
     def _run(self) -> None:
         """Start a batch, unless a write is running. Its completion then starts the next batch."""
         self._is_scheduled = False
-        if self._is_over or self._pump.is_persisting:
+        if self._is_stopped or self._pump.is_persisting:
             return
         self._guard(self._begin)
 
@@ -327,7 +327,7 @@ class Driver:
         """Run the actions that waited for the write, starting the next batch's write first."""
         pump = self._pump
         # A partly applied entry continues in a later iteration, so no batch may start in this one.
-        must_apply = not self._inbox.proposals or self._is_over or pump.is_entry_in_progress
+        must_apply = not self._inbox.proposals or self._is_stopped or pump.is_entry_in_progress
         actions = pump.persisted(must_apply=must_apply)
         if must_apply:
             self._actions, self._position = actions, 0
@@ -363,19 +363,19 @@ class Driver:
             self._writing = action
             self._writer.submit(partial(self._installer.write, *action), self._written)
             return False
-        if not self._writer.may_write_here(len(action.entries)):
+        if not self._writer.may_write_inline(len(action.entries)):
             self._writing = action
-            self._write_beside(action)
+            self._write_in_background(action)
             return True
         if self._is_sending:  # flush the messages first, so that peers write in parallel
             self._position -= 1
             self._loop.call_soon(self._guard, self._execute)
             return False
-        self._writer.write_here(partial(self._storage.write, *action))
+        self._writer.write_inline(partial(self._storage.write, *action))
         self._storage.stabilise(*action)
         return True
 
-    def _write_beside(self, action: Persist) -> None:
+    def _write_in_background(self, action: Persist) -> None:
         """Start a background write that calls back on completion."""
         writer, storage = self._writer, self._storage
         assert writer is not None
@@ -391,16 +391,16 @@ class Driver:
 
     def _end_write(self, error: OSError | None) -> None:
         self._storage.end_write(error)
-        self._go_on()
+        self._finish_write()
 
     def _written(self, error: Exception | None) -> None:
         """Continue after the writer thread has finished, or fail the member if the write failed."""
         if error is not None:
             self._fail(error)
         else:
-            self._guard(self._go_on)
+            self._guard(self._finish_write)
 
-    def _go_on(self) -> None:
+    def _finish_write(self) -> None:
         written, self._writing = self._writing, None
         if isinstance(written, Persist):
             self._storage.stabilise(*written)
@@ -424,10 +424,10 @@ class Driver:
     def _fail(self, error: Exception) -> None:
         if self._has_failed:
             return
-        self._is_over = self._has_failed = True
+        self._is_stopped = self._has_failed = True
         if self._timer is not None:
             self._timer.cancel()
-        self._reads.fail(self._refusal())
+        self._reads.fail(self._rejection())
         if isinstance(error, FatalError):
             self._on_fatal(error)
             return

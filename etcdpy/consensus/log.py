@@ -45,7 +45,7 @@ class RaftLog:
         commit = max(hard_state.commit, meta.index)
         if commit > last_index or storage.first_index() > meta.index + 1:
             raise FatalError(
-                f"log from {storage.first_index()} to {last_index} does not fit snapshot "
+                f"log from {storage.first_index()} to {last_index} does not match snapshot "
                 f"{meta.index} and commit {commit}: entries were lost"
             )
         self.storage = storage
@@ -189,9 +189,9 @@ class RaftLog:
             return False
         if index > self.last_index:
             raise FatalError(
-                f"commit {index} is past the log's end {self.last_index}: this member has said"
-                " that it holds entries which are not in its data directory now, as after an"
-                " older copy of it was put back; the leader has them, so remove this member from"
+                f"commit {index} is past the log's end {self.last_index}: this member has"
+                " acknowledged entries that are missing from its data directory, which happens if"
+                " an older copy was restored; the leader has them, so remove this member from"
                 " the cluster and add it again with an empty data directory"
             )
         self.commit = index

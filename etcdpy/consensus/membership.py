@@ -117,15 +117,15 @@ def apply_change(state: State, change: ConfChange) -> None:
     if after == before or not after.voters:
         return  # a no-op, or the removal of the last voter, which would halt the cluster
     state.voters, state.learners = after
-    _follow_progress(state)
+    _sync_progress(state)
     if change.kind == ConfChangeKind.REMOVE:
         state.removed.add(change.member_id)
         state.shared_index = state.log.last_index
-        _tell_removed(state, change.member_id)
+        _notify_removed(state, change.member_id)
     else:
         state.removed.discard(change.member_id)
     if state.is_leader:
-        _settle_leader(state)
+        _update_leader(state)
 
 
 def changed(conf: ConfState, change: ConfChange) -> ConfState:
@@ -142,7 +142,7 @@ def changed(conf: ConfState, change: ConfChange) -> ConfState:
     return ConfState(tuple(sorted(voters)), tuple(sorted(learners)))
 
 
-def _follow_progress(state: State) -> None:
+def _sync_progress(state: State) -> None:
     """Start tracking the progress of new members, and stop tracking removed ones."""
     members = {*state.voters, *state.learners}
     for member_id in members - state.progress.keys():
@@ -154,14 +154,14 @@ def _follow_progress(state: State) -> None:
         del state.progress[member_id]
 
 
-def _tell_removed(state: State, member_id: int) -> None:
+def _notify_removed(state: State, member_id: int) -> None:
     if member_id == state.id:
         state.is_removed = True
     elif state.is_leader:
         state.post(MessageKind.REMOVED, member_id)
 
 
-def _settle_leader(state: State) -> None:
+def _update_leader(state: State) -> None:
     """Update the leader's state after the set of voters has changed."""
     if state.transfer_to not in state.voters:
         state.transfer_to = 0

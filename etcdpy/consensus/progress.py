@@ -164,12 +164,12 @@ class Progress:
 
     def maybe_update(self, index: int) -> bool:
         """Record that the member has all entries up to `index`; return whether `match` advanced."""
-        is_news = self.match < index
-        if is_news:
+        has_advanced = self.match < index
+        if has_advanced:
             self.match = index
             self.is_probe_sent = False
         self.next = max(self.next, index + 1)
-        return is_news
+        return has_advanced
 
     def maybe_decrease(self, rejected: int, candidate: int) -> bool:
         """Lower `next` after the member rejected an append that followed index `rejected`.

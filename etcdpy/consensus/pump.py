@@ -204,7 +204,7 @@ class Pump:
     def _release_reads(self, actions: list[Action]) -> None:
         """Release reads whose index is applied, and leader confirmations (see `PendingReads`)."""
         applied = self.core.state.log.applied
-        ripe = [read.token for read in self._reads if read.index <= applied or read.token < 0]
-        if ripe:
-            actions.append(ReleaseReads(ripe))
+        tokens = [read.token for read in self._reads if read.index <= applied or read.token < 0]
+        if tokens:
+            actions.append(ReleaseReads(tokens))
             self._reads = [read for read in self._reads if read.index > applied and read.token >= 0]

@@ -51,12 +51,12 @@ def is_current(state: State) -> bool:
     return (
         state.is_leader
         and state.is_sole_voter
-        and (state.log.applied == state.log.commit or state.log.applied >= _index_alone(state))
+        and (state.log.applied == state.log.commit or state.log.applied >= _sole_voter_index(state))
         and is_commit_known(state)
     )
 
 
-def _index_alone(state: State) -> int:
+def _sole_voter_index(state: State) -> int:
     """Return the index that a sole voter must have applied before it serves a read.
 
     With learners this is the commit index, because a learner may have applied more entries and
@@ -65,8 +65,8 @@ def _index_alone(state: State) -> int:
     """
     if state.learners:
         return state.log.commit
-    told = max(state.term_start_index, state.shared_index)
-    return min(state.log.commit, max(told, state.log.applied))
+    visible = max(state.term_start_index, state.shared_index)
+    return min(state.log.commit, max(visible, state.log.applied))
 
 
 def flush(state: State) -> bool:
@@ -78,7 +78,7 @@ def flush(state: State) -> bool:
         _forward(state, waiting)
         return False
     if state.is_sole_voter:
-        _release(state, waiting, _index_alone(state))
+        _release(state, waiting, _sole_voter_index(state))
         return False
     state.read_round_count += 1
     state.read_round = ReadRound(state.read_round_count, state.log.commit, waiting, {state.id})
@@ -114,12 +114,12 @@ def maybe_finish_round(state: State) -> None:
 def _release(state: State, requests: list[ReadRequest], index: int) -> None:
     for sender, context in requests:
         if sender == state.id:
-            _answer_own(state, context, index)
+            _release_own(state, context, index)
         else:
             state.post(MessageKind.READ_INDEX_RESPONSE, sender, index, context=context)
 
 
-def _answer_own(state: State, context: int, index: int) -> None:
+def _release_own(state: State, context: int, index: int) -> None:
     token = state.own_reads.pop(context, None)
     if token is not None:  # None for the second response to a retried request
         state.read_states.append(ReadState(token, index))
@@ -127,7 +127,7 @@ def _answer_own(state: State, context: int, index: int) -> None:
 
 def on_read_index_response(state: State, message: Message) -> None:
     """Handle the leader's response to this member's read request."""
-    _answer_own(state, message.context, message.index)
+    _release_own(state, message.context, message.index)
 
 
 def tick(state: State) -> None:

@@ -47,14 +47,14 @@ def flush(state: State) -> None:
     state.is_append_due = False
     for member_id, progress in state.progress.items():
         if member_id != state.id:
-            is_probe_worth = progress.state is ProgressState.PROBE and (
+            needs_probe = progress.state is ProgressState.PROBE and (
                 progress.commit_sent < state.log.commit
             )
-            _send_what_fits(state, member_id, progress, is_empty_worth=is_probe_worth)
-            _tell_commit(state, member_id, progress)
+            _send_appends(state, member_id, progress, send_if_empty=needs_probe)
+            _send_commit(state, member_id, progress)
 
 
-def _tell_commit(state: State, to: int, progress: Progress) -> None:
+def _send_commit(state: State, to: int, progress: Progress) -> None:
     """Send a member the commit index, unless an upcoming append will carry it.
 
     Nothing is sent while an append is in flight, because its response triggers another attempt.
@@ -70,16 +70,16 @@ def _tell_commit(state: State, to: int, progress: Progress) -> None:
     )
 
 
-def _send_what_fits(
-    state: State, to: int, progress: Progress, *, is_empty_worth: bool = False
+def _send_appends(
+    state: State, to: int, progress: Progress, *, send_if_empty: bool = False
 ) -> None:
     """Send appends until the member is up to date or flow control pauses it."""
     while not progress.is_paused:
-        if progress.next > state.log.last_index and not is_empty_worth:
+        if progress.next > state.log.last_index and not send_if_empty:
             return
         if not _send_append(state, to, progress):
             return
-        is_empty_worth = False
+        send_if_empty = False
 
 
 def _send_append(state: State, to: int, progress: Progress, entries: Sequence[Entry] = ()) -> bool:
@@ -125,7 +125,7 @@ def on_entries_read(state: State, member_id: int, low: int, entries: Sequence[En
         return
     if progress.next == low and not progress.is_paused:
         _send_append(state, member_id, progress, entries)
-    _send_what_fits(state, member_id, progress)
+    _send_appends(state, member_id, progress)
 
 
 def _send_snapshot(state: State, to: int, progress: Progress) -> None:
@@ -148,19 +148,19 @@ def on_append_response(state: State, message: Message) -> None:
         return  # the member was removed while its response was in flight
     progress.is_recent_active = True
     if message.is_rejected:
-        _step_back(state, message, progress)
+        _on_append_rejected(state, message, progress)
         return
     if not _acknowledge(state, progress, message.index):
         return
     maybe_commit(state)
-    _send_what_fits(state, message.sender, progress)
+    _send_appends(state, message.sender, progress)
     if progress.commit_sent < state.log.commit:
         state.is_append_due = True
     if message.sender == state.transfer_to and progress.match == state.log.last_index:
         state.post(MessageKind.TIMEOUT_NOW, message.sender)
 
 
-def _step_back(state: State, message: Message, progress: Progress) -> None:
+def _on_append_rejected(state: State, message: Message, progress: Progress) -> None:
     """Probe at an index where the logs may match, skipping whole terms on either side."""
     candidate = message.hint
     if message.log_term > 0:
@@ -168,25 +168,25 @@ def _step_back(state: State, message: Message, progress: Progress) -> None:
     if progress.maybe_decrease(message.index, candidate):
         if progress.state is ProgressState.REPLICATE:
             progress.become_probe()
-        _send_what_fits(state, message.sender, progress, is_empty_worth=True)
+        _send_appends(state, message.sender, progress, send_if_empty=True)
 
 
 def _acknowledge(state: State, progress: Progress, index: int) -> bool:
     """Record that a member's log matches up to `index`; return whether its progress changed."""
     was_paused = progress.is_paused
-    is_news = progress.maybe_update(index)
+    has_advanced = progress.maybe_update(index)
     if progress.state is ProgressState.PROBE:
-        if not is_news and progress.match != index:
+        if not has_advanced and progress.match != index:
             return False
         progress.become_replicate()
         return True
     if progress.state is ProgressState.SNAPSHOT:
-        if not is_news or progress.match + 1 < state.log.first_index:
+        if not has_advanced or progress.match + 1 < state.log.first_index:
             return False
         progress.become_replicate()
         return True
     progress.inflights.free_to(index)
-    return is_news or was_paused
+    return has_advanced or was_paused
 
 
 def maybe_commit(state: State) -> None:
@@ -230,7 +230,7 @@ def on_heartbeat_response(state: State, message: Message) -> None:
         progress.inflights.free_first()
     if progress.match < state.log.last_index:
         # If an append was lost, even an empty append reveals that by being rejected.
-        _send_what_fits(state, message.sender, progress, is_empty_worth=True)
+        _send_appends(state, message.sender, progress, send_if_empty=True)
     reads.acknowledge(state, message.sender, message.context)
 
 
@@ -265,7 +265,7 @@ def accept_leader(state: State, leader_id: int) -> bool:
 
     Raises: FatalError if two known members lead the same term.
     """
-    if state.leader_id not in (0, leader_id) and not _is_believed(state, leader_id):
+    if state.leader_id not in (0, leader_id) and not _supersedes_leader(state, leader_id):
         state.counters.unknown_leaders_rejected += 1
         return False
     state.election_elapsed = 0
@@ -274,7 +274,7 @@ def accept_leader(state: State, leader_id: int) -> bool:
     return True
 
 
-def _is_believed(state: State, leader_id: int) -> bool:
+def _supersedes_leader(state: State, leader_id: int) -> bool:
     """Return whether to follow `leader_id` instead of the leader already known for this term."""
     if not state.is_member(leader_id):
         return False

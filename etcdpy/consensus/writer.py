@@ -35,10 +35,10 @@ INLINE_S_MAX = 0.000_5
 _TAKING_S_MAX = 0.002
 # Decay of the recorded maximum per write. After one write of 10 ms, it takes 29 fast ones before
 # writes run inline again.
-_FADING = 0.9
+_DECAY = 0.9
 # With a flusher, write inline only while batches are smaller than this. Larger batches mean several
 # clients, and the loop can serve some of them while the others wait for the disk.
-_COMPANY = 2
+_CONCURRENT_ENTRIES_MIN = 2
 # The share of time that the event loop must be idle to write inline. A single sequential client
 # leaves it idle at least a fifth of the time, and a heavy load almost never.
 _IDLE_SHARE_MIN = 0.1
@@ -73,7 +73,7 @@ class WriteTiming:
 
     def wrote(self, took_s: float) -> None:
         """Record the duration of a write."""
-        self._longest_s = max(took_s, self._longest_s * _FADING)
+        self._longest_s = max(took_s, self._longest_s * _DECAY)
 
     def has_time(self, now_s: float, busy_s: float) -> bool:
         """Return whether the event loop has idle time. `busy_s` is its cumulative busy time."""
@@ -98,15 +98,15 @@ class Writer:
         self._loop = loop
         self._flusher = flusher
         self._flush: tuple[Done, float] | None = None  # the running sync's callback and start time
-        self._behind: list[tuple[Job, Done] | None] = []  # jobs waiting for that sync
-        self._taking = WriteTiming(_TAKING_S_MAX)
+        self._deferred: list[tuple[Job, Done] | None] = []  # jobs waiting for that sync
+        self._cache_timing = WriteTiming(_TAKING_S_MAX)
         if flusher is not None:
             loop.add_reader(flusher.fileno(), self._flushed)
         self._spare_time = spare_time
         self._timing = timing
         self._waited_s = 0.0  # total time that the event loop has blocked on the disk
-        self._most = 0.0  # decaying maximum of the entries per write
-        self._handed_over = 0  # jobs whose result has not been reported yet
+        self._recent_batch_max = 0.0  # decaying maximum of the entries per write
+        self._pending_count = 0  # jobs whose result has not been reported yet
         self._jobs: SimpleQueue[tuple[Job, Done] | None] = SimpleQueue()
         self._ended = asyncio.Event()
         self._worker = threading.Thread(target=self._work, name="etcdpy-writer")
@@ -129,20 +129,20 @@ class Writer:
 
     def submit(self, job: Job, on_done: Done) -> None:
         """Run `job` in the thread, then call `on_done` on the event loop."""
-        self._handed_over += 1
-        self._taking.wrote(0.0)  # let the maximum decay
-        self._hand_over((job, on_done))
+        self._pending_count += 1
+        self._cache_timing.wrote(0.0)  # let the maximum decay
+        self._enqueue((job, on_done))
 
-    def _hand_over(self, task: tuple[Job, Done] | None) -> None:
+    def _enqueue(self, task: tuple[Job, Done] | None) -> None:
         """Queue a job for the thread after any running sync. None stops the thread."""
         if self._flush is not None:
-            self._behind.append(task)
+            self._deferred.append(task)
         else:
             self._jobs.put(task)
 
     def may_flush(self) -> bool:
         """Return whether the next log write can use `flush`. Call this on the event loop."""
-        return self._flusher is not None and not self._handed_over and self._taking.is_quick
+        return self._flusher is not None and not self._pending_count and self._cache_timing.is_quick
 
     def flush(self, begin: Callable[[], int | None], on_done: Done) -> bool:
         """Call `begin` to write to the log, then sync the handle that it returns asynchronously.
@@ -151,38 +151,38 @@ class Writer:
         nothing, if `begin` returns None. Exceptions from `begin` propagate.
         """
         assert self._flusher is not None
-        assert self._handed_over == 0
+        assert self._pending_count == 0
         began_s = time.perf_counter()
         handle = begin()
         now_s = time.perf_counter()
-        self._taking.wrote(now_s - began_s)
+        self._cache_timing.wrote(now_s - began_s)
         if handle is None:
             return False
         try:
             self._flusher.begin(handle)
-        except OSError as refusal:  # fall back to the thread
+        except OSError as error:  # fall back to the thread
             self.submit(partial(self._flusher.wait, handle), on_done)
-            if refusal.errno != errno.EAGAIN:  # a permanent failure
-                self._give_up_flusher()
+            if error.errno != errno.EAGAIN:  # a permanent failure
+                self._close_flusher()
         else:
-            self._handed_over += 1
+            self._pending_count += 1
             self._flush = on_done, now_s
             self._spare_time.is_flushing = True
         return True
 
-    def may_write_here(self, count: int) -> bool:
+    def may_write_inline(self, count: int) -> bool:
         """Return whether to write `count` entries inline. Call this on the event loop."""
-        self._most = max(float(count), self._most * _FADING)
-        if self._handed_over or not self._timing.is_quick:
+        self._recent_batch_max = max(float(count), self._recent_batch_max * _DECAY)
+        if self._pending_count or not self._timing.is_quick:
             return False
-        if self._flusher is not None and self._most >= _COMPANY:
+        if self._flusher is not None and self._recent_batch_max >= _CONCURRENT_ENTRIES_MIN:
             return False
         busy_s = thread_time() + self._waited_s - self._spare_time.total_s
         return self._timing.has_time(time.perf_counter(), busy_s)
 
-    def write_here(self, job: Job) -> None:
+    def write_inline(self, job: Job) -> None:
         """Run the log write `job` inline on the event loop. Its exceptions propagate."""
-        assert self._handed_over == 0
+        assert self._pending_count == 0
         began_s, cpu_s = time.perf_counter(), thread_time()
         job()
         took_s = time.perf_counter() - began_s
@@ -191,12 +191,12 @@ class Writer:
 
     async def stop(self) -> None:
         """Wait for the queued jobs to finish and for the thread to exit."""
-        self._hand_over(None)
+        self._enqueue(None)
         await self._ended.wait()
         self._worker.join()
-        self._give_up_flusher()
+        self._close_flusher()
 
-    def _give_up_flusher(self) -> None:
+    def _close_flusher(self) -> None:
         if self._flusher is not None:
             self._loop.remove_reader(self._flusher.fileno())
             self._flusher.close()
@@ -228,18 +228,18 @@ class Writer:
             self._flusher.end()
         except OSError as raised:
             error = raised
-        behind, self._behind = self._behind, []
-        for task in behind:
+        deferred, self._deferred = self._deferred, []
+        for task in deferred:
             if task is None or error is None:
                 self._jobs.put(task)
         took_s = time.perf_counter() - began_s
         self._done(on_done, error, took_s)
-        for task in behind:
+        for task in deferred:
             # after a failed sync, no job may touch the files
             if task is not None and error is not None:
                 self._done(task[1], error, took_s)
 
     def _done(self, on_done: Done, error: Exception | None, took_s: float) -> None:
-        self._handed_over -= 1
+        self._pending_count -= 1
         self._timing.wrote(took_s)
         on_done(error)

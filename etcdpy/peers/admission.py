@@ -27,7 +27,7 @@ INDEX_AHEAD_MAX = 2**48
 _BY_LEADERS = frozenset(
     {MessageKind.APPEND, MessageKind.HEARTBEAT, MessageKind.SNAPSHOT, MessageKind.TIMEOUT_NOW}
 )
-_BY_GUESTS = _BY_LEADERS | {MessageKind.PRE_VOTE, MessageKind.VOTE}
+_BY_UNKNOWN_PEERS = _BY_LEADERS | {MessageKind.PRE_VOTE, MessageKind.VOTE}
 
 #: Validators by entry kind. Each raises ValueError or PeerError for data that cannot be applied.
 DataChecks = Mapping[EntryKind, Callable[[bytes], None]]
@@ -39,17 +39,17 @@ class Admission:
     def __init__(self, checks: DataChecks) -> None:
         self._checks = {int(kind): check for kind, check in checks.items()}
 
-    def check(self, messages: Sequence[Message], at: RaftStatus, *, is_unknown: bool) -> None:
+    def check(self, messages: Sequence[Message], status: RaftStatus, *, is_unknown: bool) -> None:
         """Raise PeerError unless all of `messages`, which are from one peer, are acceptable."""
         for message in messages:
             if is_unknown:
-                self._check_guest(message, at)
+                self._check_unknown_peer(message, status)
             if message.kind is MessageKind.PROPOSE:
                 self._check_entries(message.entries)
-            elif message.kind is MessageKind.SNAPSHOT and message.term < at.term:
+            elif message.kind is MessageKind.SNAPSHOT and message.term < status.term:
                 # Reject it now, because Raft would drop it after the whole transfer.
-                complaint = f"a snapshot of the leader of term {message.term}, this is {at.term}"
-                raise PeerConnectionError(Cause.OUTDATED, complaint)
+                problem = f"a snapshot of the leader of term {message.term}, this is {status.term}"
+                raise PeerConnectionError(Cause.OUTDATED, problem)
 
     def _check_entries(self, entries: Sequence[Entry]) -> None:
         """Raise PeerError unless all entries can be applied, as every entry in the log must be."""
@@ -59,25 +59,27 @@ class Admission:
             except ValueError as error:
                 raise PeerError(f"an entry that can't be applied: {error}") from error
 
-    def _check_guest(self, message: Message, at: RaftStatus) -> None:
+    def _check_unknown_peer(self, message: Message, status: RaftStatus) -> None:
         kind, sender = message.kind, message.sender
-        if kind not in _BY_GUESTS:
+        if kind not in _BY_UNKNOWN_PEERS:
             raise PeerError(f"{kind.name} of {sender:x}, which is not known here as a member")
-        _check_place(message, at)
-        is_claim = kind in _BY_LEADERS and message.term == at.term
-        if is_claim and at.leader_id not in (0, sender):
-            raise PeerError(f"{sender:x} claims to lead term {at.term}, as {at.leader_id:x} does")
-        if kind is MessageKind.HEARTBEAT and message.commit > at.last_index:
-            raise PeerError(f"commit {message.commit} is past the log's end {at.last_index}")
+        _check_position(message, status)
+        is_claim = kind in _BY_LEADERS and message.term == status.term
+        if is_claim and status.leader_id not in (0, sender):
+            raise PeerError(
+                f"{sender:x} claims to lead term {status.term}, as {status.leader_id:x} does"
+            )
+        if kind is MessageKind.HEARTBEAT and message.commit > status.last_index:
+            raise PeerError(f"commit {message.commit} is past the log's end {status.last_index}")
         if kind is MessageKind.APPEND:
             self._check_entries(message.entries)
 
 
-def _check_place(message: Message, at: RaftStatus) -> None:
+def _check_position(message: Message, status: RaftStatus) -> None:
     """Raise PeerError if an unknown peer's term or index is implausibly far ahead of ours."""
-    if message.term > at.term + TERM_AHEAD_MAX:
-        raise PeerError(f"term {message.term}, far ahead of {at.term}")
+    if message.term > status.term + TERM_AHEAD_MAX:
+        raise PeerError(f"term {message.term}, far ahead of {status.term}")
     snapshot_index = message.snapshot.index if message.snapshot is not None else 0
     index = max(message.index, message.commit, snapshot_index)
-    if index > at.last_index + INDEX_AHEAD_MAX:
-        raise PeerError(f"{message.kind.name} with index {index}, far ahead of {at.last_index}")
+    if index > status.last_index + INDEX_AHEAD_MAX:
+        raise PeerError(f"{message.kind.name} with index {index}, far ahead of {status.last_index}")

@@ -50,7 +50,7 @@ async def read_body(response: "aiohttp.ClientResponse", bytes_max: int) -> bytes
     async for piece in response.content.iter_any():
         body += piece
         if len(body) > bytes_max:
-            raise TooLongError(f"it answers more than {bytes_max} bytes")
+            raise TooLongError(f"the response is larger than {bytes_max} bytes")
     return bytes(body)
 
 

@@ -48,16 +48,16 @@ class HttpDialer:
                 target = f"{url}{STREAM_PATH}/{identity.member_id:x}"
                 response = await self.client.request("GET", target, headers=headers)
                 if response.status != 101:
-                    raise await _refusal(response)
+                    raise await _rejection(response)
         except TimeoutError as error:
-            raise PeerConnectionError(Cause.SILENT, f"no answer within {dial_s:g} s") from error
+            raise PeerConnectionError(Cause.SILENT, f"no response within {dial_s:g} s") from error
         except (aiohttp.ClientError, OSError, ValueError) as error:
-            raise PeerConnectionError(Cause.UNREACHABLE, _words(error)) from error
+            raise PeerConnectionError(Cause.UNREACHABLE, _describe(error)) from error
         connection = response.connection
         try:
             handshake, seed = read_handshake_response(response.headers, self.identity(), to)
             if connection is None or connection.transport is None:
-                raise PeerConnectionError(Cause.NOT_A_MEMBER, "accepted and closed")
+                raise PeerConnectionError(Cause.NOT_A_MEMBER, "closed after the handshake")
         except PeerConnectionError:
             response.close()
             raise
@@ -77,12 +77,12 @@ class HttpDialer:
             asked = self.client.request("POST", url + SNAPSHOT_PATH, headers=headers, data=body)
             async with await asked as response:
                 if response.status != 204:
-                    raise await _refusal(response)
+                    raise await _rejection(response)
         except (aiohttp.ClientError, OSError, ValueError) as error:
-            raise PeerConnectionError(Cause.UNREACHABLE, _words(error)) from error
+            raise PeerConnectionError(Cause.UNREACHABLE, _describe(error)) from error
 
 
-async def _refusal(response: "aiohttp.ClientResponse") -> PeerConnectionError:
+async def _rejection(response: "aiohttp.ClientResponse") -> PeerConnectionError:
     """Convert an unsuccessful response into an error, and close its connection."""
     try:
         body = await read_body(response, _REFUSAL_BYTES_MAX)
@@ -91,14 +91,16 @@ async def _refusal(response: "aiohttp.ClientResponse") -> PeerConnectionError:
     response.close()
     if PROTOCOL in response.headers:
         return PeerConnectionError(_CAUSES.get(response.status, Cause.BROKEN), _message(body))
-    answer = f"answers {response.status} {body[:64].decode('utf-8', 'replace').strip()!r}"
+    summary = f"responded {response.status} {body[:64].decode('utf-8', 'replace').strip()!r}"
     if SERVER_VERSION in response.headers or CLUSTER_ID in response.headers:
         version = response.headers.get(SERVER_VERSION, "")[:32]
         return PeerConnectionError(
             Cause.REAL_ETCD,
-            f"a real etcd {version} is there, which can't be in a cluster with etcdpy; it {answer}",
+            f"the server is etcd {version}, which cannot form a cluster with etcdpy; it {summary}",
         )
-    return PeerConnectionError(Cause.NOT_A_MEMBER, f"no member of etcdpy is there; it {answer}")
+    return PeerConnectionError(
+        Cause.NOT_A_MEMBER, f"the server is not an etcdpy member; it {summary}"
+    )
 
 
 def _message(body: bytes) -> str:
@@ -106,9 +108,9 @@ def _message(body: bytes) -> str:
     try:
         return str(json.loads(body)["message"])[:1024]
     except (ValueError, KeyError, TypeError):
-        return "refused without a reason"
+        return "rejected without a reason"
 
 
-def _words(error: Exception) -> str:
+def _describe(error: Exception) -> str:
     """Return an exception's message, or its type name if the message is empty."""
     return str(error) or type(error).__name__

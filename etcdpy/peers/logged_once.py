@@ -17,17 +17,17 @@ class LoggedOnce:
     def __init__(self) -> None:
         self._pairs: set[tuple[str, str]] = set()
 
-    def is_new(self, who: str, what: str) -> bool:
+    def is_new(self, peer: str, event: str) -> bool:
         """Return whether this event should be logged now, and remember it if so."""
-        if (who, what) in self._pairs or len(self._pairs) >= LOGGED_COUNT_MAX:
+        if (peer, event) in self._pairs or len(self._pairs) >= LOGGED_COUNT_MAX:
             return False
-        self._pairs.add((who, what))
+        self._pairs.add((peer, event))
         return True
 
-    def has(self, who: str) -> bool:
+    def has(self, peer: str) -> bool:
         """Return whether any event has been logged for `peer`."""
-        return any(pair[0] == who for pair in self._pairs)
+        return any(pair[0] == peer for pair in self._pairs)
 
-    def forget(self, who: str) -> None:
+    def forget(self, peer: str) -> None:
         """Forget the events of a peer that has recovered, so that they can be logged again."""
-        self._pairs = {pair for pair in self._pairs if pair[0] != who}
+        self._pairs = {pair for pair in self._pairs if pair[0] != peer}

@@ -36,9 +36,7 @@ class Outbox:
         on_dropped: Callable[[], None],
     ) -> None:
         """`on_dropped` is called whenever messages are dropped."""
-        self.is_stream_expected = (
-            True  # a dial is under way, so queue messages
-        )
+        self.is_stream_expected = True  # a dial is under way, so queue messages
         self._member_id = member_id
         self.counters = PeerCounters()
         self.latency = FollowerStats()

@@ -29,10 +29,10 @@ from etcdpy.peers.stream import CloseReason, IncomingStream, OutgoingStream, Pee
 log = logging.getLogger("etcdpy.rafthttp")
 
 # Reasons for closing a stream that reconnecting will not fix.
-_REFUSALS = frozenset({Cause.BROKEN, Cause.REMOVED})
-_ABSENCES = frozenset({Cause.UNREACHABLE, Cause.SILENT})
+_REJECTIONS = frozenset({Cause.BROKEN, Cause.REMOVED})
+_UNREACHABLE = frozenset({Cause.UNREACHABLE, Cause.SILENT})
 _GOODBYES = {Cause.STOPPED: "the peer stops", Cause.REMOVED: "this member was removed"}
-_MOVED = CloseReason(Cause.STOPPED, "the peer has moved", is_ours=True)
+_MOVED = CloseReason(Cause.STOPPED, "the peer's URLs have changed", is_ours=True)
 _LOST = "lost the TCP streaming connection %s peer %x (%s)"
 # Limit for incoming streams per peer: the current one and the one that it replaces.
 _INCOMING_MAX = 2
@@ -77,7 +77,7 @@ class Peer:
         self.urls = tuple(urls)  # the peer URLs in the local configuration
         # The URLs from the peer's own handshake. If the leader has moved, a lagging member can
         # learn that change only from the leader, and must be able to respond to it first.
-        self._told_urls: tuple[str, ...] = ()
+        self._advertised_urls: tuple[str, ...] = ()
         self.is_unknown = is_unknown
         self.version = ""  # from the latest handshake
         self.limits = owner.limits
@@ -92,13 +92,13 @@ class Peer:
         self._loop = asyncio.get_running_loop()
         self._outgoing: list[OutgoingStream] = []  # newest last; the older ones are being replaced
         self._incoming: list[IncomingStream] = []  # newest last
-        self._is_heard = False
+        self._can_receive = False
         self._url_position = 0
         self._failures = 0  # consecutive failed dials
-        self._is_worth_redialling = True
+        self._should_redial = True
         self._redial_wanted = asyncio.Event()
         self._moved: asyncio.Future[None] = self._loop.create_future()
-        self._said: set[Cause] = set()  # dial failures logged since the last connection
+        self._logged: set[Cause] = set()  # dial failures logged since the last connection
         self._was_incoming_broken = False  # the last incoming stream had a protocol error
         self._task: asyncio.Task[None] | None = None
 
@@ -120,7 +120,7 @@ class Peer:
         self.outbox.forget()
         streams: list[PeerStream] = [*self._outgoing, *self._incoming]
         for outgoing in self._outgoing:
-            reason = CloseReason(Cause.STOPPED, "this member stops", is_ours=True)
+            reason = CloseReason(Cause.STOPPED, "this member is stopping", is_ours=True)
             outgoing.end(reason, is_flushed=True)
         for incoming in self._incoming:
             incoming.close_with_goodbye(goodbye, _GOODBYES[goodbye], is_ours=True)
@@ -160,7 +160,7 @@ class Peer:
     @property
     def _addresses(self) -> tuple[str, ...]:
         """All candidate URLs, with the configured ones first."""
-        return self.urls + tuple(url for url in self._told_urls if url not in self.urls)
+        return self.urls + tuple(url for url in self._advertised_urls if url not in self.urls)
 
     @property
     def level(self) -> int:
@@ -200,17 +200,17 @@ class Peer:
         self.counters.streams_opened += 1
         self._streams_changed()
 
-    def accepted(self, stream: IncomingStream, told_urls: tuple[str, ...]) -> None:
+    def accepted(self, stream: IncomingStream, advertised_urls: tuple[str, ...]) -> None:
         """Register a new incoming stream.
 
         The previous stream is read until it closes. If the peer only redialled because this
         member's address changed, more messages may arrive on it.
         """
-        self._told_urls = told_urls
-        former = self.incoming
+        self._advertised_urls = advertised_urls
+        previous = self.incoming
         if (
-            former is not None
-            and self._loop.time() - former.last_received_s > 2 * self.limits.ping_s
+            previous is not None
+            and self._loop.time() - previous.last_received_s > 2 * self.limits.ping_s
         ):
             self.active_since_s = None  # the connection was interrupted, even if unnoticed
         self._incoming.append(stream)
@@ -219,7 +219,7 @@ class Peer:
         self.version = stream.version
         self.counters.streams_accepted += 1
         self._streams_changed()
-        if self._is_worth_redialling:  # do not redial early if the peer rejects us
+        if self._should_redial:  # do not redial early if the peer rejects us
             self._redial_wanted.set()
 
     def on_confirmed(self, stream: PeerStream) -> None:
@@ -230,8 +230,8 @@ class Peer:
             log.info("%s %x", event, peer_id, extra=fields(event, remote_peer_id=f"{peer_id:x}"))
         if not isinstance(stream, OutgoingStream):
             return
-        self._said &= _REFUSALS
-        if self._may_say("established"):
+        self._logged &= _REJECTIONS
+        if self._should_log("established"):
             log.info("established a TCP streaming connection with peer %x", self.member_id)
         for older in self._outgoing[: self._outgoing.index(stream)]:
             older.end(_MOVED, is_flushed=True)
@@ -251,31 +251,31 @@ class Peer:
 
     def ended(self, stream: PeerStream, reason: CloseReason) -> None:
         """Handle the closing of a stream."""
-        was_heard, was_spoken_on = self._is_heard, stream is self.outbox.stream
+        could_receive, was_send_stream = self._can_receive, stream is self.outbox.stream
         newest = [*self._outgoing[-1:], *self._incoming[-1:]]
         is_superseded = stream not in newest
         self._outgoing = [one for one in self._outgoing if one is not stream]
         self._incoming = [one for one in self._incoming if one is not stream]
-        if was_spoken_on:
+        if was_send_stream:
             self.latency.connection_lost()
         self._streams_changed()
-        if was_spoken_on and not reason.is_ours:
+        if was_send_stream and not reason.is_ours:
             self._owner.peer_unreachable(self)
         if isinstance(stream, OutgoingStream) and not reason.is_ours:
             self._outgoing_ended(stream, reason)
         elif isinstance(stream, IncomingStream) and not is_superseded:
             self._incoming_ended(stream, reason)
-        if was_heard and not self._is_heard and not reason.is_ours:
+        if could_receive and not self._can_receive and not reason.is_ours:
             self._owner.peer_lost(self)
 
     def _outgoing_ended(self, stream: OutgoingStream, reason: CloseReason) -> None:
-        if not stream.is_confirmed or reason.cause in _REFUSALS:
+        if not stream.is_confirmed or reason.cause in _REJECTIONS:
             self._dial_failed(reason.cause, reason.message)
             return
         self._failures = 0
-        self._said.clear()
-        self._is_worth_redialling = True
-        if self._may_say("lost ours"):
+        self._logged.clear()
+        self._should_redial = True
+        if self._should_log("lost ours"):
             log.warning(_LOST, "with", self.member_id, reason.message)
 
     def _incoming_ended(self, stream: IncomingStream, reason: CloseReason) -> None:
@@ -286,7 +286,7 @@ class Peer:
         is_broken = reason.cause is Cause.BROKEN
         is_new = not self._was_incoming_broken if is_broken else stream.is_confirmed
         self._was_incoming_broken = is_broken
-        if is_new and self._may_say(f"lost theirs: {reason.cause}"):
+        if is_new and self._should_log(f"lost theirs: {reason.cause}"):
             log.warning(_LOST, "from", self.member_id, reason.message)
 
     def _streams_changed(self) -> None:
@@ -294,24 +294,24 @@ class Peer:
 
         A peer is active when messages can flow in both directions.
         """
-        way = next(self._usable_streams(), None)
-        self.outbox.set_stream(way)
+        send_stream = next(self._usable_streams(), None)
+        self.outbox.set_stream(send_stream)
         is_two_way = any(one.is_two_way and one.is_confirmed for one in self._outgoing)
-        self._is_heard = bool(self._incoming) or is_two_way
-        is_active = self._is_heard and way is not None and way.is_confirmed
+        self._can_receive = bool(self._incoming) or is_two_way
+        is_active = self._can_receive and send_stream is not None and send_stream.is_confirmed
         if is_active and self.active_since_s is None:
             self.active_since_s = self._loop.time()
-            if self._may_say("active"):
+            if self._should_log("active"):
                 log.info("peer %x became active", self.member_id)
         elif not is_active and self.active_since_s is not None:
             self.active_since_s = None
             self.counters.disconnected += 1
-            if self._may_say("inactive"):
+            if self._should_log("inactive"):
                 log.info("peer %x became inactive", self.member_id)
 
-    def _may_say(self, what: str) -> bool:
+    def _should_log(self, event: str) -> bool:
         """Return whether to log an event. For an unknown peer, each event is logged only once."""
-        return not self.is_unknown or self._owner.logged_once.is_new(f"{self.member_id:x}", what)
+        return not self.is_unknown or self._owner.logged_once.is_new(f"{self.member_id:x}", event)
 
     def _usable_streams(self) -> Iterator[PeerStream]:
         """Yield the streams that can be used for sending, best first."""
@@ -351,12 +351,12 @@ class Peer:
 
     def _dial_failed(self, cause: Cause, message: str) -> None:
         self.counters.dials_failed += 1
-        self._is_worth_redialling = cause in _ABSENCES or cause is Cause.UNKNOWN
-        if cause not in self._said:
-            self._said.add(cause)
+        self._should_redial = cause in _UNREACHABLE or cause is Cause.UNKNOWN
+        if cause not in self._logged:
+            self._logged.add(cause)
             # Members start at different times, so an unreachable one is only a warning.
-            level = logging.WARNING if cause in _ABSENCES else logging.ERROR
-            if self._may_say(f"dialled: {cause}"):
+            level = logging.WARNING if cause in _UNREACHABLE else logging.ERROR
+            if self._should_log(f"dialled: {cause}"):
                 log.log(level, "peer %x at %s: %s", self.member_id, self.current_url, message)
             if cause is Cause.CLUSTER_ID and not self.is_unknown:
                 self._log_cluster_mismatch()

@@ -56,14 +56,14 @@ class PeerPort:
     transport: PeerTransport
     sink: SnapshotSink
     on_fatal: Callable[[FatalError], None]  # called on a disk error; must stop the member
-    _said_of_snapshots: LoggedOnce = field(default_factory=LoggedOnce)
+    _logged_snapshots: LoggedOnce = field(default_factory=LoggedOnce)
     _is_receiving: bool = False
 
     async def serve(self, exchange: Exchange) -> None:
         """Handle one request. For a stream, return only after it has closed."""
         path, stream_path = exchange.path, STREAM_PATH.encode() + b"/"
         if path != SNAPSHOT_PATH.encode() and not path.startswith(stream_path):
-            exchange.respond(self._refuse_etcd(exchange))
+            exchange.respond(self._reject_etcd(exchange))
             return
         headers = exchange.head.fields.headers
         try:
@@ -72,10 +72,10 @@ class PeerPort:
         except PeerConnectionError as error:
             sender, cause = _sender(exchange), error.cause
             if cause is not Cause.STOPPED and self.transport.logged_once.is_new(sender, cause):
-                log.error("%s from %s refused", error, sender)
+                log.error("rejected a peer request from %s: %s", sender, error)
                 if cause is Cause.MEMBER_ID and path.startswith(stream_path):
                     self._log_id_mismatch(sender, exchange.header(ADDRESSEE)[:16])
-            exchange.respond(self._refusal(cause, str(error)))
+            exchange.respond(self._rejection(cause, str(error)))
             return
         if not peer.is_unknown:
             self.transport.logged_once.forget(f"{handshake.sender:x}")
@@ -133,12 +133,12 @@ class PeerPort:
         """Store an incoming snapshot on disk, then deliver its SNAPSHOT message to Raft."""
         if self._is_receiving:
             busy = PeerConnectionError(Cause.BUSY, "another snapshot is being received")
-            return self._refuse_snapshot(peer, busy)
+            return self._reject_snapshot(peer, busy)
         self._is_receiving = True
         transport = self.transport
         incoming = Incoming(exchange.open_body(), self.sink, transport.limits.snapshot_stall_s)
         sender = f"{peer.member_id:x}"
-        if not self._said_of_snapshots.has(sender):  # do not log retries of a rejected snapshot
+        if not self._logged_snapshots.has(sender):  # do not log retries of a rejected snapshot
             log.info("receiving database snapshot from %s", sender)
         try:
             message = await incoming.receive(
@@ -147,49 +147,49 @@ class PeerPort:
             transport.deliver(peer, [message], incoming.size_bytes)
         except BodyError as error:
             broken = PeerError(f"the snapshot's request breaks off: {error.cause.decode()}")
-            return self._refuse_snapshot(peer, broken)
+            return self._reject_snapshot(peer, broken)
         except PeerError as error:
-            return self._refuse_snapshot(peer, error)
+            return self._reject_snapshot(peer, error)
         except FatalError as error:
             self.on_fatal(error)
             return wire.message(500, b'"Internal Server Error"')
         finally:
             self._is_receiving = False
         peer.counters.snapshots_received += 1
-        self._said_of_snapshots.forget(sender)
+        self._logged_snapshots.forget(sender)
         index = message.snapshot.index if message.snapshot else 0
         log.info("received and saved database snapshot [index: %d, from: %s]", index, sender)
         return Response(204, self._headers())
 
-    def _refuse_snapshot(self, peer: Peer, error: PeerError) -> Response:
+    def _reject_snapshot(self, peer: Peer, error: PeerError) -> Response:
         peer.counters.snapshots_rejected += 1
         cause = error.cause if isinstance(error, PeerConnectionError) else Cause.BROKEN
-        if self._said_of_snapshots.is_new(f"{peer.member_id:x}", cause):
+        if self._logged_snapshots.is_new(f"{peer.member_id:x}", cause):
             log.error("failed to save database snapshot from %x: %s", peer.member_id, error)
-        return self._refusal(cause, str(error))
+        return self._rejection(cause, str(error))
 
     # Rejections
 
-    def _refusal(self, cause: Cause, message: str) -> Response:
+    def _rejection(self, cause: Cause, message: str) -> Response:
         """Count a rejection and return its response, which closes the connection."""
         self.transport.counters.rejected[cause] += 1
         body = b'{"message":%b}' % gojson.quote(message.encode())
         return Response(STATUSES[cause], wire.JSON_TYPE + self._headers(), body, is_closing=True)
 
-    def _refuse_etcd(self, exchange: Exchange) -> Response:
+    def _reject_etcd(self, exchange: Exchange) -> Response:
         """Return a response that tells a real etcd why it cannot be a peer."""
         headers, identity = exchange.head.fields.headers, self.transport.identity
-        words = b"incompatible version\n"
-        cause, complaint = Cause.REAL_ETCD, "a real etcd can't be in a cluster with etcdpy"
+        text = b"incompatible version\n"
+        cause, problem = Cause.REAL_ETCD, "etcd cannot form a cluster with etcdpy"
         if mismatch := check_versions(headers, identity):
-            complaint = f"request version incompatibility ({mismatch})"
+            problem = f"request version incompatibility ({mismatch})"
         elif mismatch := check_cluster(headers, identity):
-            words, complaint = b"cluster ID mismatch\n", mismatch
+            text, problem = b"cluster ID mismatch\n", mismatch
         self.transport.counters.rejected[cause] += 1
         sender = _sender(exchange)
         if self.transport.logged_once.is_new(sender, cause):
-            log.error("request of a real etcd from %s refused: %s", sender, complaint)
-        return wire.text(412, words, self._headers())
+            log.error("rejected a request from etcd member %s: %s", sender, problem)
+        return wire.text(412, text, self._headers())
 
     def _headers(self) -> bytes:
         identity = self.transport.identity

@@ -176,26 +176,26 @@ def read_handshake(
 
     Raises: PeerConnectionError.
     """
-    spoken = headers.get(PROTOCOLS, "").replace(" ", "").split(",")
-    protocol = next((v for v in PROTOCOL_VERSIONS if str(v) in spoken), None)
+    supported = headers.get(PROTOCOLS, "").replace(" ", "").split(",")
+    protocol = next((v for v in PROTOCOL_VERSIONS if str(v) in supported), None)
     if protocol is None:
         got = headers.get(PROTOCOLS, "none")[:32]
-        complaint = f"peer protocol version {PROTOCOL_VERSION} is spoken here (got {got})"
-        raise PeerConnectionError(Cause.PROTOCOL, complaint)
-    if complaint := check_versions(headers, identity):
-        raise PeerConnectionError(Cause.VERSION, complaint)
+        problem = f"peer protocol version {PROTOCOL_VERSION} is spoken here (got {got})"
+        raise PeerConnectionError(Cause.PROTOCOL, problem)
+    if problem := check_versions(headers, identity):
+        raise PeerConnectionError(Cause.VERSION, problem)
     sender = find_id(headers.get(SENDER, "")) or 0
-    handshake = _read_greeting(headers, identity, sender, protocol)
-    if complaint := check_cluster(headers, identity):
-        raise PeerConnectionError(Cause.CLUSTER_ID, complaint)
+    handshake = _build_handshake(headers, identity, sender, protocol)
+    if problem := check_cluster(headers, identity):
+        raise PeerConnectionError(Cause.CLUSTER_ID, problem)
     if not sender:
         raise PeerConnectionError(Cause.UNKNOWN, "invalid from")
     if sender in removed:
         raise PeerConnectionError(Cause.REMOVED, f"removed member {sender:x}")
     addressee = headers.get(ADDRESSEE, "")
     if find_id(addressee) != identity.member_id or sender == identity.member_id:
-        complaint = f"request member ID mismatch (got {addressee[:16]} want {identity.member_id:x})"
-        raise PeerConnectionError(Cause.MEMBER_ID, complaint)
+        problem = f"request member ID mismatch (got {addressee[:16]} want {identity.member_id:x})"
+        raise PeerConnectionError(Cause.MEMBER_ID, problem)
     return handshake
 
 
@@ -205,11 +205,11 @@ def read_handshake_response(
     """Return the acceptor's handshake and the stream's seed. Raises: PeerConnectionError."""
     chosen = headers.get(PROTOCOL, "none")[:32]
     if chosen not in map(str, PROTOCOL_VERSIONS):
-        raise PeerConnectionError(Cause.NOT_A_MEMBER, f"accepted with protocol version {chosen}")
+        raise PeerConnectionError(Cause.NOT_A_MEMBER, f"the peer chose protocol version {chosen}")
     seed = find_id(headers.get(STREAM_SEED, ""))
     if seed is None or seed >= 2**32:
-        raise PeerConnectionError(Cause.NOT_A_MEMBER, "accepted without a seed for the stream")
-    return _read_greeting(headers, identity, sender, int(chosen)), seed
+        raise PeerConnectionError(Cause.NOT_A_MEMBER, "the handshake response has no stream seed")
+    return _build_handshake(headers, identity, sender, int(chosen)), seed
 
 
 def find_id(text: str) -> int | None:
@@ -241,15 +241,15 @@ def check_cluster(headers: Mapping[str, str], identity: Identity) -> str:
     return f"request cluster ID mismatch (got {got[:16]} want {identity.cluster_id:x})"
 
 
-def _read_greeting(
+def _build_handshake(
     headers: Mapping[str, str], own: Identity, sender: int, protocol: int
 ) -> Handshake:
     """Build a Handshake. Raises: PeerConnectionError if the peer's feature level is too low."""
     text = headers.get(LEVEL, "")
     level = int(text) if _LEVEL.fullmatch(text) else V2
     if level < own.level_min:
-        words = f"the cluster is at level {own.level_min}, a release of level {level} is too old"
-        raise PeerConnectionError(Cause.VERSION, words)
+        problem = f"the cluster is at level {own.level_min}, a release of level {level} is too old"
+        raise PeerConnectionError(Cause.VERSION, problem)
     version = headers.get(SERVER_VERSION, "")[:32]
     return Handshake(sender, own.member_id, version, _peer_urls(headers), level, protocol)
 

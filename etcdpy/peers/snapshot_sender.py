@@ -81,13 +81,13 @@ class SnapshotSender:
         try:
             head = await outgoing.read()  # this opens the file
             log.info("start to send database snapshot [index: %d, to %x]", meta.index, to)
-            async with asyncio.timeout(outgoing.bound_s) as patience:
+            async with asyncio.timeout(outgoing.timeout_s) as deadline:
                 await self._dialer.post_snapshot(
-                    to, peer.current_url, outgoing.body(head, patience)
+                    to, peer.current_url, outgoing.body(head, deadline)
                 )
         except TimeoutError:
             raise PeerConnectionError(
-                Cause.SILENT, f"no progress for {outgoing.bound_s:g} s"
+                Cause.SILENT, f"no progress for {outgoing.timeout_s:g} s"
             ) from None
         except PeerConnectionError as error:
             raise outgoing.error or error from None
@@ -105,7 +105,7 @@ class _Outgoing:
         self._limits = limits
         self._threaded = Threaded()
         self.size_bytes = 0  # sent so far
-        self.bound_s = limits.snapshot_stall_s  # the timeout for the current step
+        self.timeout_s = limits.snapshot_stall_s  # the timeout for the current step
         # The error from reading the file, if any. aiohttp would report only a connection error.
         self.error: Exception | None = None
 
@@ -117,23 +117,23 @@ class _Outgoing:
             self.error = error
             raise
 
-    async def body(self, block: bytes, patience: asyncio.Timeout) -> AsyncIterator[bytes]:
+    async def body(self, block: bytes, deadline: asyncio.Timeout) -> AsyncIterator[bytes]:
         """Yield `block` and all later blocks, extending `deadline` after each one."""
         pace = RateLimiter(self._limits.snapshot_bytes_s)
         while block:
             delay_s = pace.delay_s(len(block), asyncio.get_running_loop().time())
-            self._renew(patience, delay_s)
+            self._renew(deadline, delay_s)
             await asyncio.sleep(delay_s)
             yield block
             self.size_bytes += len(block)
-            self._renew(patience)
+            self._renew(deadline)
             block = await self.read()
-        self.bound_s = self._limits.snapshot_finish_s
-        self._renew(patience)
+        self.timeout_s = self._limits.snapshot_finish_s
+        self._renew(deadline)
 
-    def _renew(self, patience: asyncio.Timeout, delay_s: float = 0.0) -> None:
-        if not patience.expired():  # aiohttp's task may still read the body after the timeout
-            patience.reschedule(asyncio.get_running_loop().time() + delay_s + self.bound_s)
+    def _renew(self, deadline: asyncio.Timeout, delay_s: float = 0.0) -> None:
+        if not deadline.expired():  # aiohttp's task may still read the body after the timeout
+            deadline.reschedule(asyncio.get_running_loop().time() + delay_s + self.timeout_s)
 
     async def close(self) -> None:
         """Wait for any running read, then close the file."""

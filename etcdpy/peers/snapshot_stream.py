@@ -39,14 +39,14 @@ class BlockKind(IntEnum):
 
     HEAD = 1
     ROWS = 2
-    FOOT = 3
+    FOOTER = 3
 
 
 # Size limits by block kind. A row can hold the data of the largest entry plus a key.
 _BYTES_MAX: dict[int, int] = {
     BlockKind.HEAD: 64 * 1024,
     BlockKind.ROWS: ENTRY_BYTES_MAX + (1 << 20),
-    BlockKind.FOOT: 64,
+    BlockKind.FOOTER: 64,
 }
 
 
@@ -132,7 +132,7 @@ class _Totals(NamedTuple):
     def plus(self, row_count: int, data: bytes) -> "_Totals":
         return _Totals(self.rows + row_count, self.blocks + 1, self.size_bytes + len(data))
 
-    def foot(self, version: int, level: int) -> bytes:
+    def footer(self, version: int, level: int) -> bytes:
         return bytes(msgpack.packb([*self] if version == FIRST_VERSION else [level, *self]))
 
 
@@ -144,7 +144,7 @@ def pack(
     Raises: PeerConnectionError if that snapshot is no longer the newest; any error from the file.
     """
     assert message.snapshot is not None
-    outdated = PeerConnectionError(Cause.STOPPED, "there is a newer snapshot by now")
+    outdated = PeerConnectionError(Cause.STOPPED, "a newer snapshot has replaced this one")
     reader = open_snapshot()
     if reader is None:
         raise outdated
@@ -157,7 +157,7 @@ def pack(
         for rows in reader.blocks():
             totals = totals.plus(rows.row_count, rows.data)
             yield chain.frame(BlockKind.ROWS, rows.row_count, rows.data, rows.machine)
-        yield chain.frame(BlockKind.FOOT, 0, totals.foot(reader.version, reader.level))
+        yield chain.frame(BlockKind.FOOTER, 0, totals.footer(reader.version, reader.level))
 
 
 class Incoming:
@@ -201,13 +201,13 @@ class Incoming:
         file = await self._threaded.run(lambda: self._begin(meta, version))
         totals = _Totals()
         while True:
-            head, data = await self._block(BlockKind.ROWS, BlockKind.FOOT)
-            if head.kind == BlockKind.FOOT:
+            head, data = await self._block(BlockKind.ROWS, BlockKind.FOOTER)
+            if head.kind == BlockKind.FOOTER:
                 break
             await self._store(file, head, data)
             totals = totals.plus(head.item_count, data)
         level = V2 if version == FIRST_VERSION else _level_in(data)
-        if data != totals.foot(version, level):
+        if data != totals.footer(version, level):
             raise PeerError("the snapshot's foot does not count what came")
         await self._end()
         await self._threaded.run(lambda: self._finish(level))
@@ -278,10 +278,10 @@ def _message_of(head: bytes, sender: int, to: int) -> Message:
     return messages[0]
 
 
-def _level_in(foot: bytes) -> int:
+def _level_in(footer: bytes) -> int:
     """Return the feature level in a footer. Raises: PeerError if it is missing or invalid."""
     try:
-        level = msgpack.unpackb(foot)[0]
+        level = msgpack.unpackb(footer)[0]
     except (ValueError, TypeError, LookupError, msgpack.UnpackException) as error:
         raise PeerError("the snapshot's foot makes no sense") from error
     if type(level) is not int or level < 1:

@@ -34,7 +34,7 @@ from etcdpy.peers.protocol import TWO_WAY_VERSION, Cause, Handshake, PeerLimits
 
 # A ping with this suffix requests the peer's time. Older releases echo it unchanged, and accept
 # only their own unchanged token in a pong.
-_WHAT_TIME = b"time?"
+_TIME_REQUEST = b"time?"
 _TIME = struct.Struct("<q")
 # A slower pong was probably queued behind batches in one direction, so its time is ignored.
 _TIMED_TRIP_MAX_NS = 1_000_000_000
@@ -105,7 +105,7 @@ class PeerStream(asyncio.Protocol):
         # Completes when the socket is closed. Use `wait_closed`, because cancelling a task that
         # awaits this future directly would cancel the future too.
         self.closed: asyncio.Future[CloseReason] = self._loop.create_future()
-        self._former = transport.get_protocol()
+        self._http_protocol = transport.get_protocol()
         unsent_bytes_max = owner.limits.write_bytes_max
         transport.set_write_buffer_limits(unsent_bytes_max, unsent_bytes_max // 4)
         transport.set_protocol(self)
@@ -152,7 +152,7 @@ class PeerStream(asyncio.Protocol):
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
-        self._former.connection_lost(exc)
+        self._http_protocol.connection_lost(exc)
         if self._close_reason is None:
             self._close_reason = CloseReason(
                 Cause.UNREACHABLE, str(exc) if exc else "closed by the peer"
@@ -181,17 +181,17 @@ class PeerStream(asyncio.Protocol):
         self._written_bytes += len(data)
         self._transport.write(data)
 
-    def _is_leaving(self) -> bool:
+    def _is_draining(self) -> bool:
         """Return whether buffered data has been sent since the last call.
 
         The kernel also accepts data for a dead peer, but only until its socket buffer is full.
         """
         unsent = self._transport.get_write_buffer_size()
         sent_bytes = self._written_bytes - unsent
-        is_leaving = self._was_backed_up and sent_bytes > self._sent_bytes
+        is_draining = self._was_backed_up and sent_bytes > self._sent_bytes
         self._was_backed_up = unsent > 0
         self._sent_bytes = sent_bytes
-        return is_leaving
+        return is_draining
 
     def _confirm(self) -> None:
         if not self.is_confirmed:
@@ -260,29 +260,29 @@ class OutgoingStream(PeerStream):
 
     def _ping(self) -> None:
         now = time.monotonic()  # uvloop's clock has only ms resolution
-        if self._is_leaving():
+        if self._is_draining():
             self._alive_s = now
         if not self._awaited:
             self._pings_count += 1
             self._pinged_s = self._alive_s = now
-            self._awaited = b"%d %b" % (self._pings_count, _WHAT_TIME)
+            self._awaited = b"%d %b" % (self._pings_count, _TIME_REQUEST)
             self._write_short(FrameKind.PING, self._awaited)
         elif now - self._alive_s >= self._owner.limits.silence_s:
             self.end(
-                CloseReason(Cause.SILENT, f"no answer within {self._owner.limits.silence_s:g} s")
+                CloseReason(Cause.SILENT, f"no response within {self._owner.limits.silence_s:g} s")
             )
             return
         self._timer = self._loop.call_later(self._owner.limits.ping_s, self._ping)
 
     def _take_pong(self, payload: bytes) -> None:
         token, self._awaited = self._awaited, b""
-        told = payload[len(token) :]
-        if not token or not payload.startswith(token) or len(told) not in (0, _TIME.size):
-            raise PeerError("an answer to no ping of ours")
+        peer_time = payload[len(token) :]
+        if not token or not payload.startswith(token) or len(peer_time) not in (0, _TIME.size):
+            raise PeerError("received a pong that matches no ping")
         trip_ns = int((time.monotonic() - self._pinged_s) * NS_PER_S)
         self._owner.round_trips.observe(trip_ns)
-        if told and trip_ns <= _TIMED_TRIP_MAX_NS:
-            self.clock_ahead_ns = _TIME.unpack(told)[0] - (time.time_ns() - trip_ns // 2)
+        if peer_time and trip_ns <= _TIMED_TRIP_MAX_NS:
+            self.clock_ahead_ns = _TIME.unpack(peer_time)[0] - (time.time_ns() - trip_ns // 2)
         self._confirm()
 
 
@@ -296,8 +296,8 @@ class IncomingStream(PeerStream):
 
         The peer pings every `ping_s`, so the stream is closed if nothing arrives for `silence_s`.
         """
-        spoken = frozenset({FrameKind.MESSAGES, FrameKind.PING, FrameKind.NOTE})
-        decoder = FrameDecoder(seed, spoken, owner.limits.frame_bytes_max)
+        supported = frozenset({FrameKind.MESSAGES, FrameKind.PING, FrameKind.NOTE})
+        decoder = FrameDecoder(seed, supported, owner.limits.frame_bytes_max)
         super().__init__(transport, decoder, FrameEncoder(seed ^ _ALL_ONES), handshake, owner)
         self._unread_bytes = 0  # size of the control frames written while the stream was full
         self.last_received_s = self._loop.time()
@@ -312,8 +312,8 @@ class IncomingStream(PeerStream):
                     return
                 self._confirm()
                 if kind is FrameKind.PING:
-                    now = _TIME.pack(time.time_ns()) if payload.endswith(_WHAT_TIME) else b""
-                    self._answer(FrameKind.PONG, payload + now)
+                    now = _TIME.pack(time.time_ns()) if payload.endswith(_TIME_REQUEST) else b""
+                    self._write_control(FrameKind.PONG, payload + now)
                 elif kind is FrameKind.NOTE:
                     self._owner.on_note(payload)
                 else:
@@ -324,7 +324,9 @@ class IncomingStream(PeerStream):
     def close_with_goodbye(self, cause: Cause, message: str, *, is_ours: bool = False) -> None:
         """Send the peer the reason for closing, then close the stream."""
         if self._close_reason is None:
-            self._answer(FrameKind.GOODBYE, f"{cause}\n{message}".encode()[:CONTROL_BYTES_MAX])
+            self._write_control(
+                FrameKind.GOODBYE, f"{cause}\n{message}".encode()[:CONTROL_BYTES_MAX]
+            )
             self.end(CloseReason(cause, message, is_ours=is_ours), is_flushed=True)
 
     def resume_writing(self) -> None:
@@ -332,23 +334,25 @@ class IncomingStream(PeerStream):
         self._unread_bytes = 0
         super().resume_writing()
 
-    def _answer(self, kind: FrameKind, payload: bytes) -> None:
+    def _write_control(self, kind: FrameKind, payload: bytes) -> None:
         if len(payload) > CONTROL_BYTES_MAX:
             raise PeerError(f"a ping of {len(payload)} bytes")
         if self.is_full:
             self._unread_bytes += len(payload) + HEAD_BYTES
             if self._unread_bytes > _UNREAD_CONTROL_BYTES_MAX:
-                self.end(CloseReason(Cause.BROKEN, "pings, and reads no answers"))
+                self.end(CloseReason(Cause.BROKEN, "the peer sends pings but reads no pongs"))
                 return
         self._write_short(kind, payload)
 
     def _watch(self) -> None:
         now = self._loop.time()
-        if self._is_leaving():  # the peer is reading, and will ping again after our pong
+        if self._is_draining():  # the peer is reading, and will ping again after our pong
             self.last_received_s = now
         if now - self.last_received_s >= self._owner.limits.silence_s:
             self.end(
-                CloseReason(Cause.SILENT, f"nothing heard for {self._owner.limits.silence_s:g} s")
+                CloseReason(
+                    Cause.SILENT, f"nothing received for {self._owner.limits.silence_s:g} s"
+                )
             )
             return
         self._timer = self._loop.call_later(self._owner.limits.ping_s, self._watch)
@@ -360,4 +364,4 @@ def _read_goodbye(payload: bytes) -> CloseReason:
     try:
         return CloseReason(Cause(word), message[:1024])
     except ValueError as error:
-        raise PeerError("a goodbye without a cause") from error
+        raise PeerError("received a GOODBYE frame without a valid cause") from error

@@ -183,7 +183,7 @@ class PeerTransport:
         if not is_unknown:
             log.info("added peer %x", member_id)
         elif self.logged_once.is_new(f"{member_id:x}", "added"):
-            log.info("added guest peer %x", member_id)
+            log.info("added peer %x, which is not a known member yet", member_id)
         if self._is_running:
             peer.start()
         return peer
@@ -271,8 +271,8 @@ class PeerTransport:
         peer = self._peers.get(handshake.sender)
         if peer is not None:
             return peer
-        guests = sum(peer.is_unknown for peer in self._peers.values())
-        if not handshake.peer_urls or guests >= self.limits.unknown_peers_max:
+        unknown_count = sum(peer.is_unknown for peer in self._peers.values())
+        if not handshake.peer_urls or unknown_count >= self.limits.unknown_peers_max:
             raise PeerConnectionError(
                 Cause.UNKNOWN, f"member {handshake.sender:x} is not known here"
             )

@@ -65,7 +65,7 @@ class _InProgress(NamedTuple):
 
     machine: Commands[Any]
     command: Any
-    place: EntryPosition
+    position: EntryPosition
     counter: int  # identifies the waiting proposal; 0 if there is none
 
 
@@ -215,7 +215,9 @@ class EntryApplier:
         rejected: list[int] = []
         for entry in entries:
             if entry.index != self.applied + 1:
-                raise FatalError(f"entry {entry.index} was handed out after {self.applied}")
+                raise FatalError(
+                    f"entry {entry.index} does not follow the applied index {self.applied}"
+                )
             if entry.kind == _CONF_CHANGE:
                 if not self._on_conf_change(decode_conf_change(entry.data)):
                     rejected.append(entry.index)
@@ -250,44 +252,44 @@ class EntryApplier:
         if self._in_progress is not None:
             return self._run(*self._in_progress)
         term, index, _, data = entry
-        place = EntryPosition(index, term, self._level.current)
+        position = EntryPosition(index, term, self._level.current)
         if data.startswith(self._origin) and len(data) >= envelopes.HEAD_BYTES:
             _, counter, number = envelopes.HEAD.unpack_from(data)
             waiting = self._pending.get(counter)
             if waiting is not None:
                 # This is our own proposal, so reuse its command object instead of decoding it.
-                return self._run(self._table[number], waiting.command, place, counter)
+                return self._run(self._table[number], waiting.command, position, counter)
         try:
             machine, command = envelopes.read(self._table, data)
         except ValueError as error:
             raise FatalError(f"entry {entry.index} can't be read: {error}") from error
-        return self._run(machine, command, place, 0)
+        return self._run(machine, command, position, 0)
 
     def _run(
-        self, machine: Commands[Any], command: Any, place: EntryPosition, counter: int
+        self, machine: Commands[Any], command: Any, position: EntryPosition, counter: int
     ) -> bool:
         """Apply a command and resolve its proposal; return whether the command is finished."""
-        refusal: EtcdError | None = None
+        failure: EtcdError | None = None
         outcome: object = None
         try:
-            outcome = machine.apply(command, place)
+            outcome = machine.apply(command, position)
         except EtcdError as error:
             # This is a normal result. Its tracebacks would refer back to this frame, and that cycle
             # would keep the command and the client's request in memory.
             error.__context__ = error.__cause__ = None
-            refusal = error.with_traceback(None)
+            failure = error.with_traceback(None)
         if outcome is UNFINISHED:
             freeze_existing_objects()  # the command may be changing a million keys
-            self._in_progress = _InProgress(machine, command, place, counter)
+            self._in_progress = _InProgress(machine, command, position, counter)
             return False
         self._in_progress = None
         # The proposal may have timed out while the entry was in progress.
         if counter and (waiting := self._pending.pop(counter, None)) is not None:
             result = waiting.result
             if not result.done():
-                if refusal is None:
+                if failure is None:
                     result.set_result(outcome)
                 else:
-                    result.set_exception(refusal)
+                    result.set_exception(failure)
         machine.notify_watchers()
         return True

@@ -81,9 +81,9 @@ class Level:
     def check(self, command: LevelUpgrade, /) -> None:
         """Do nothing, because every command that can be decoded is valid."""
 
-    def apply(self, command: LevelUpgrade, place: EntryPosition, /) -> Progress | None:
+    def apply(self, command: LevelUpgrade, position: EntryPosition, /) -> Progress | None:
         """Raise the level, unless it is already in effect or was decided in another term."""
-        if command.term != place.term or self.has(command.level):
+        if command.term != position.term or self.has(command.level):
             return None
         if not self._prepare(command.level):
             return UNFINISHED

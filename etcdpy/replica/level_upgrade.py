@@ -24,25 +24,25 @@ log = logging.getLogger("etcdpy.etcdserver")
 POLL_INTERVAL_S = 0.5
 
 
-def find_upgrade(level: Level, at: Status, known: Collection[int]) -> LevelUpgrade | None:
+def find_upgrade(level: Level, status: Status, known: Collection[int]) -> LevelUpgrade | None:
     """Return the upgrade that this member should propose now, or None.
 
     `known` holds the level that each member supports, or 0 if the member is not connected.
     """
-    if at.role is not Role.LEADER or not known or min(known) <= level.current:
+    if status.role is not Role.LEADER or not known or min(known) <= level.current:
         return None
-    return LevelUpgrade(min(known), at.term)
+    return LevelUpgrade(min(known), status.term)
 
 
 class LevelUpgrader:
     """A background task that raises the cluster's feature level as soon as possible."""
 
     def __init__(
-        self, level: Level, at: Status, known: Callable[[], Collection[int]], proposer: Proposer
+        self, level: Level, status: Status, known: Callable[[], Collection[int]], proposer: Proposer
     ) -> None:
         """`known` returns the level that each member supports, or 0 if it is not connected."""
         self._level = level
-        self._at = at
+        self._status = status
         self._known = known
         self._proposer = proposer
         self._task: asyncio.Task[None] | None = None
@@ -67,7 +67,7 @@ class LevelUpgrader:
 
     async def _poll(self) -> None:
         """As leader, propose upgrades until the level is the highest that all members support."""
-        while (command := find_upgrade(self._level, self._at, self._known())) is not None:
+        while (command := find_upgrade(self._level, self._status, self._known())) is not None:
             applied: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
             try:
                 self._proposer.propose(NUMBER, command, encode(command), applied)

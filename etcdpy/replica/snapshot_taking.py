@@ -105,7 +105,7 @@ class Snapshotter:
             self._last_index, self._last_bytes = index, storage.snapshot_bytes()
         failure = storage.take_read_failure()
         if failure is not None and applied > index:
-            log.warning("%s: a snapshot is taken to do without it", failure)
+            log.warning("%s: taking a snapshot to replace these entries", failure)
             return True
         if applied - index > self._counts.between:
             return True
@@ -169,7 +169,7 @@ class Snapshotter:
             meta = await self._wait_for_position()
             is_invalidated = any(capture.is_invalidated for capture in captures.values())
             if meta is None or is_invalidated or self._level() != level:
-                log.info("gave up the snapshot: what it was taken of has been replaced or moved")
+                log.info("gave up the snapshot because the state was replaced while it was taken")
                 await spool.abort()
                 return None
             last_blocks = _pack_last_rows(captures)

@@ -39,7 +39,7 @@ from etcdpy.base.os_errors import reason_of
 from etcdpy.store.etcd_files import PROXY_FILE, find_log_file, find_member_file, is_proxy_dir
 from etcdpy.store.files import Files, attempt, parent, read_whole, write_whole
 from etcdpy.store.record import decode_segment_head
-from etcdpy.store.segments import ASIDE_SUFFIX, SEGMENT_SUFFIX
+from etcdpy.store.segments import TEMP_SUFFIX, SEGMENT_SUFFIX
 from etcdpy.store.snapshots import SUFFIX as SNAPSHOT_SUFFIX
 from etcdpy.store.snapshots import Snapshots
 
@@ -61,7 +61,7 @@ _OUR_NAMES = {
     SNAPSHOTS_NAME,
     SCRATCH_NAME,
 }
-_OUR_SUFFIXES = (SEGMENT_SUFFIX, ASIDE_SUFFIX, SNAPSHOT_SUFFIX, LOG_LOCK_NAME)
+_OUR_SUFFIXES = (SEGMENT_SUFFIX, TEMP_SUFFIX, SNAPSHOT_SUFFIX, LOG_LOCK_NAME)
 _ID_BYTES = 16
 _CREATING = "creating"
 _INCOMPLETE = "incomplete"
@@ -122,7 +122,7 @@ class DataDir:
         path = normpath(path)
         wal_path = normpath(wal_path) if wal_path else join(path, WAL_NAME)
         names = _list_data_dir(files, path)
-        _refuse_etcd(files, path, names)
+        _reject_etcd(files, path, names)
         lock = _lock(files, path, LOCK_NAME)
         try:
             found = _read_format(files, path) if FORMAT_NAME in names else None
@@ -189,11 +189,11 @@ class DataDir:
             # Do this even if they exist: their creator may have been killed before syncing them.
             make_dirs(self.files, self.path)
             make_dirs(self.files, self.snapshots_path)
-            _make_given(self.files, self.wal_path, "log")
+            _make_configured_dir(self.files, self.wal_path, "log")
             self._lock_log()
             _check_log(self, self._found)
             for name in self.files.list_names(self.wal_path):
-                if name.endswith((SEGMENT_SUFFIX, ASIDE_SUFFIX)):
+                if name.endswith((SEGMENT_SUFFIX, TEMP_SUFFIX)):
                     self.files.unlink(join(self.wal_path, name))
             self.files.fsync_dir(self.wal_path)
             if self.is_incomplete:
@@ -247,11 +247,11 @@ def mark_incomplete(files: Files, path: str, store_id: bytes) -> None:
 
     The temporary file also acts as a marker, because a full disk may still allow an empty file.
     """
-    aside = join(path, INCOMPLETE_NAME)
+    temp_path = join(path, INCOMPLETE_NAME)
     try:
-        handle = files.create(aside)
+        handle = files.create(temp_path)
     except FileExistsError:
-        handle = files.open(aside)  # removing it would remove the marker
+        handle = files.open(temp_path)  # removing it would remove the marker
     try:
         files.fsync_dir(path)
         files.truncate(handle, 0)
@@ -259,7 +259,7 @@ def mark_incomplete(files: Files, path: str, store_id: bytes) -> None:
         files.fdatasync(handle)
     finally:
         files.close(handle)
-    files.rename(aside, join(path, FORMAT_NAME))
+    files.rename(temp_path, join(path, FORMAT_NAME))
     files.fsync_dir(path)
 
 
@@ -285,13 +285,13 @@ def _list_data_dir(files: Files, path: str) -> list[str]:
     try:
         return files.list_names(path)
     except FileNotFoundError:
-        _make_given(files, path, "data")
+        _make_configured_dir(files, path, "data")
         return []
     except OSError as error:
         raise ConfigError(f"error listing data dir: {path}") from error
 
 
-def _make_given(files: Files, path: str, kind: str) -> None:
+def _make_configured_dir(files: Files, path: str, kind: str) -> None:
     """Create a directory that the operator configured. Raises: ConfigError on failure."""
     try:
         make_dirs(files, path)
@@ -308,17 +308,17 @@ def _names_ending(files: Files, path: str, suffix: str) -> list[str]:
     return []
 
 
-def _refuse_etcd(files: Files, path: str, names: list[str]) -> None:
+def _reject_etcd(files: Files, path: str, names: list[str]) -> None:
     """Raise ConfigError if the directory contains etcd's data."""
-    sign = find_member_file(files, path) or (PROXY_FILE if is_proxy_dir(files, path) else "")
-    if sign and FORMAT_NAME in names:
+    evidence = find_member_file(files, path) or (PROXY_FILE if is_proxy_dir(files, path) else "")
+    if evidence and FORMAT_NAME in names:
         raise ConfigError(
-            f"{path} holds data of etcdpy and of etcd ({sign}): nothing in it was changed; "
-            f"move away what is etcd's, or choose another --data-dir"
+            f"{path} holds data of etcdpy and of etcd ({evidence}): nothing in it was changed; "
+            f"move etcd's files away, or choose another --data-dir"
         )
-    if sign:
+    if evidence:
         raise ConfigError(
-            f"{path} is a data directory of etcd (it has {sign}), which etcdpy cannot open: "
+            f"{path} is a data directory of etcd (it has {evidence}), which etcdpy cannot open: "
             f"nothing in it was changed; choose another --data-dir"
         )
 
@@ -370,12 +370,12 @@ def _check_log(data_dir: DataDir, found: _Format | None) -> None:
     if found is not None and found.state == _READY:
         if not segments:
             raise FatalError(
-                f"the write-ahead log of data directory {data_dir.path} is gone: no segment in "
-                f"{wal_path}; is --wal-dir what it was when the directory was created?"
+                f"the write-ahead log of data directory {data_dir.path} is missing: no segment in "
+                f"{wal_path}; check that --wal-dir has not changed since the first start"
             )
         return
-    if etcds := find_log_file(files, wal_path):
-        raise ConfigError(f"{wal_path} holds the write-ahead log of an etcd ({etcds})")
+    if etcd_file := find_log_file(files, wal_path):
+        raise ConfigError(f"{wal_path} holds the write-ahead log of an etcd ({etcd_file})")
     if found is None:
         snapshots = _names_ending(files, data_dir.snapshots_path, SNAPSHOT_SUFFIX)
         if segments or snapshots:

@@ -11,7 +11,7 @@ Source: spec/v2/cluster.md sections 5 and 9.
 import re
 from os.path import join
 
-from etcdpy.store.files import Files, refused
+from etcdpy.store.files import Files, disk_error
 
 _LOG_FILE = re.compile(r"[0-9a-f]{16}-[0-9a-f]{16}\.wal")
 _SNAPSHOT_FILE = re.compile(r"[0-9a-f]{16}-[0-9a-f]{16}\.snap|db")
@@ -56,7 +56,7 @@ def _find(files: Files, folder: str, pattern: re.Pattern[str]) -> str:
     except (FileNotFoundError, NotADirectoryError, PermissionError):
         return ""
     except OSError as error:
-        raise refused("read", folder, error) from error
+        raise disk_error("read", folder, error) from error
     matching = (name for name in names if pattern.fullmatch(name))
     return next((name for name in matching if _is_file(files, join(folder, name))), "")
 

@@ -201,7 +201,7 @@ class UnsyncedFiles(OsFiles):
         """Do nothing."""
 
 
-def refused(action: str, path: str, error: OSError) -> FatalError:
+def disk_error(action: str, path: str, error: OSError) -> FatalError:
     """Return the fatal error "cannot `action` `path`: reason" for an OSError."""
     return FatalError(f"cannot {action} {path}: {reason_of(error)}")
 
@@ -212,7 +212,7 @@ def attempt(action: str, path: str) -> Iterator[None]:
     try:
         yield
     except OSError as error:
-        raise refused(action, path, error) from error
+        raise disk_error(action, path, error) from error
 
 
 @contextmanager
@@ -237,16 +237,16 @@ def write_whole(files: Files, path: str, data: bytes) -> None:
 
     Raises: OSError; the previous file is then left in place.
     """
-    aside = path + ".tmp"
+    temp_path = path + ".tmp"
     with suppress(FileNotFoundError):
-        files.unlink(aside)
-    handle = files.create(aside)
+        files.unlink(temp_path)
+    handle = files.create(temp_path)
     try:
         files.write(handle, 0, data)
         files.fdatasync(handle)
     finally:
         files.close(handle)
-    files.rename(aside, path)
+    files.rename(temp_path, path)
     files.fsync_dir(parent(path))
 
 

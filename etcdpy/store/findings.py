@@ -42,7 +42,7 @@ class UnknownFile:
     path: str
 
     def __str__(self) -> str:
-        return f"found {self.path}, which is not ours: ignored"
+        return f"found {self.path}, which is not an etcdpy file: ignored"
 
 
 Finding = TornTail | SnapshotSkipped | UnknownFile

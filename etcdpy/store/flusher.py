@@ -21,7 +21,7 @@ _OPEN_MAX = 2
 # struct iocb: data, key, rw_flags, opcode, priority, handle, buffer, length, offset, reserved,
 # flags, eventfd to signal.
 _REQUEST = struct.Struct("=QIIHhIQQqQII")
-_FDSYNC, _TELL = 3, 1
+_FDSYNC, _RESFD = 3, 1
 # struct io_event: data, request, result, second result.
 _EVENT = struct.Struct("=QQqq")
 _COUNTER_BYTES = 8  # the size of an eventfd's counter
@@ -53,7 +53,7 @@ class KernelFlusher:
         self._context = ctypes.c_ulong(0)
         self._checked(self._setup, ctypes.c_long(_OPEN_MAX), ctypes.byref(self._context))
         try:
-            self._told = os.eventfd(0, os.EFD_NONBLOCK | os.EFD_CLOEXEC)
+            self._event_fd = os.eventfd(0, os.EFD_NONBLOCK | os.EFD_CLOEXEC)
         except OSError:
             self._checked(self._destroy, self._context)
             raise
@@ -71,18 +71,18 @@ class KernelFlusher:
             return None
 
     def fileno(self) -> int:
-        return self._told
+        return self._event_fd
 
     def begin(self, handle: int) -> None:
         _REQUEST.pack_into(
-            self._request, 0, 0, 0, 0, _FDSYNC, 0, handle, 0, 0, 0, 0, _TELL, self._told
+            self._request, 0, 0, 0, 0, _FDSYNC, 0, handle, 0, 0, 0, 0, _RESFD, self._event_fd
         )
         self._checked(self._submit, self._context, self._one, self._requests)
         # The kernel runs the sync on this CPU, so yield briefly to let it start.
         os.sched_yield()
 
     def end(self) -> None:
-        os.read(self._told, _COUNTER_BYTES)
+        os.read(self._event_fd, _COUNTER_BYTES)
         found = self._checked(
             self._get_events, self._context, self._one, self._one, self._event, None
         )
@@ -96,7 +96,7 @@ class KernelFlusher:
 
     def close(self) -> None:
         self._checked(self._destroy, self._context)
-        os.close(self._told)
+        os.close(self._event_fd)
 
     def _checked(self, *arguments: object) -> int:
         """Make a system call and return its result. Raises: OSError if it fails."""

@@ -100,7 +100,9 @@ def decode_segment_head(data: bytes, path: str) -> tuple[SegmentHead, Link]:
         synced before the segment gets its name.
     """
     if len(data) < HEAD.size or not data.startswith(SEGMENT_MAGIC):
-        raise FatalError(f"{path}: not a write-ahead log segment: its head is damaged at offset 0")
+        raise FatalError(
+            f"{path}: not a write-ahead log segment: its header is damaged at offset 0"
+        )
     _, version, length, crc = HEAD.unpack_from(data)
     if version != FORMAT_VERSION:
         raise FatalError(
@@ -110,11 +112,11 @@ def decode_segment_head(data: bytes, path: str) -> tuple[SegmentHead, Link]:
     end = HEAD.size + length
     body = data[HEAD.size : end]
     if len(body) != length or crc != head_crc(version, body):
-        raise FatalError(f"{path}: the segment's head is damaged at offset 0")
+        raise FatalError(f"{path}: the segment's header is damaged at offset 0")
     try:
         head = _segment_head(msgpack.unpackb(body, use_list=False))
     except BAD_SHAPE as error:
-        raise FatalError(f"{path}: the segment's head at offset 0 makes no sense") from error
+        raise FatalError(f"{path}: the segment's header at offset 0 is malformed") from error
     return head, Link(head.sequence, end, crc)
 
 
@@ -174,9 +176,9 @@ def check_ints(*values: object) -> None:
     """Raise TypeError unless all values are integers, and ValueError if any is negative."""
     for value in values:
         if type(value) is not int:
-            raise TypeError("a whole number expected")
+            raise TypeError("expected an integer")
         if value < 0:
-            raise ValueError("a negative number")
+            raise ValueError("expected a non-negative integer")
 
 
 def as_hard_state(values: Any) -> HardStateTuple:
@@ -194,7 +196,7 @@ def decode_batch(data: bytes, frame: Frame) -> tuple[HardStateTuple | None, tupl
     hard_state, entries = _unpack(data, frame)
     for term, index, kind, value in entries:
         if not (type(term) is type(index) is type(kind) is int and type(value) is bytes):
-            raise TypeError("an entry is three whole numbers and bytes")
+            raise TypeError("an entry must be three integers and bytes")
     return None if hard_state is None else as_hard_state(hard_state), entries
 
 

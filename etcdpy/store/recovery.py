@@ -61,7 +61,7 @@ def choose(
             skipped[found] = _problem(found, log, segments)
             continue
         choice = RecoveryPoint(meta, level, found, log, skipped)
-        problem = _find_objection(choice, accept)
+        problem = _find_rejection(choice, accept)
         if problem is None:
             return choice
         skipped[found] = problem
@@ -69,7 +69,7 @@ def choose(
     problem = f"the log begins after entry {log.spans.compacted_index}"
     if log.joins(0, 0):
         choice = RecoveryPoint(SnapshotMeta(), V2, None, log, skipped)
-        problem = _find_objection(choice, accept)
+        problem = _find_rejection(choice, accept)
         if problem is None:
             return choice
     reasons = "; ".join(f"{found.path}: {reason}" for found, reason in skipped.items())
@@ -87,7 +87,7 @@ def read_entries(files: Files, log: Replay, last_index: int) -> Iterator[Entry]:
         index += len(entries)
 
 
-def _find_objection(
+def _find_rejection(
     choice: RecoveryPoint, accept: Callable[[RecoveryPoint], None] | None
 ) -> str | None:
     """Return the reason why `accept` rejects `choice`, or None if it accepts it."""
@@ -106,7 +106,7 @@ def _check(snapshots: Snapshots, found: SnapshotInfo) -> tuple[SnapshotMeta, int
     """
     with SnapshotReader(snapshots.files, found.path, snapshots.store_id) as reader:
         if reader.meta[:2] != (found.index, found.term):
-            raise CorruptSnapshotError("its name does not say where it stands")
+            raise CorruptSnapshotError("its name does not match its index and term")
         reader.verify()
         return reader.meta, reader.level
 
@@ -117,7 +117,7 @@ def _problem(found: SnapshotInfo, log: Replay, segments: list[Segment]) -> str:
     Raises: FatalError if it cannot, because a member's own snapshots always match its log.
     """
     if found.is_received:
-        return "it had not yet replaced the log when the process ended"
+        return "it had not been installed yet when the process exited"
     if found.index < log.spans.compacted_index:
         return f"the log begins later, after entry {log.spans.compacted_index}"
     if found.index > log.end.index:

@@ -53,7 +53,7 @@ class LogEnd:
                 count = len(entries)
                 return f"{count} entries {first} to {last} leave a gap after entry {self.index}"
             if first <= self.hard_state[2]:
-                return f"entry {first} would replace one that is committed"
+                return f"entry {first} would replace a committed entry"
         return None if hard_state is None else self._find_vote_violation(hard_state, last)
 
     def _find_vote_violation(self, hard_state: HardStateTuple, last: int) -> str | None:
@@ -135,7 +135,7 @@ class Replay:
         first = entries[0][1]
         for index, entry in enumerate(entries, first):
             if entry[1] != index:
-                raise ValueError(f"entry {entry[1]} where entry {index} is due")
+                raise ValueError(f"entry {entry[1]} where entry {index} was expected")
         if first <= self.spans.compacted_index:
             self.spans.restart(first - 1, UNKNOWN_TERM)
         while self._parts and self._parts[-1].first >= first:
@@ -192,7 +192,7 @@ def replay(
     for segment in segments[start:]:
         head = segment.head
         if log.end != LogEnd(head.last_index, head.last_term, head.hard_state):
-            raise FatalError(f"{segment.path}: its head does not continue the log at offset 0")
+            raise FatalError(f"{segment.path}: its header does not continue the log at offset 0")
         data = read_whole(files, segment.path)
         for frame in frames(data, head.salt, segment.head_end):
             try:
@@ -201,8 +201,8 @@ def replay(
                 )
             except BAD_SHAPE as error:
                 raise FatalError(
-                    f"{segment.path}: the frame at offset {frame.offset} is whole, "
-                    f"but makes no sense: {str(error) or 'it is not msgpack'}"
+                    f"{segment.path}: the frame at offset {frame.offset} has a valid checksum, "
+                    f"but is invalid: {str(error) or 'it is not msgpack'}"
                 ) from error
         del data  # free it before reading the next segment
     return log

@@ -36,7 +36,7 @@ class ScratchFile:
     def append(self, data: bytes) -> None:
         """Append `data` to the file. Raises: OSError, after which the call may be retried."""
         if self._files.room_bytes(self._directory) - len(data) < ROOM_BYTES_MIN:
-            raise OSError(errno.ENOSPC, "the disk has to keep room for the log")
+            raise OSError(errno.ENOSPC, "the remaining disk space is reserved for the log")
         self._files.write(self._handle, self._size, data)
         self._size += len(data)
 

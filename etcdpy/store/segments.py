@@ -25,7 +25,7 @@ from etcdpy.store.record import (
 )
 
 SEGMENT_SUFFIX = ".segment"
-ASIDE_SUFFIX = SEGMENT_SUFFIX + ".tmp"
+TEMP_SUFFIX = SEGMENT_SUFFIX + ".tmp"
 _NAME = re.compile(r"([0-9a-f]{16})-([0-9a-f]{16})" + re.escape(SEGMENT_SUFFIX))
 
 
@@ -79,12 +79,12 @@ def create_segment(files: Files, directory: str, head: SegmentHead) -> OpenSegme
     Raises: OSError; at most a temporary file is left behind.
     """
     path = join(directory, f"{head.sequence:016x}-{head.last_index + 1:016x}{SEGMENT_SUFFIX}")
-    aside = path + ".tmp"
+    temp_path = path + ".tmp"
     data = encode_segment_head(head)
-    handle = files.create(aside)
+    handle = files.create(temp_path)
     files.write(handle, 0, data)
     files.fdatasync(handle)
-    files.rename(aside, path)
+    files.rename(temp_path, path)
     files.fsync_dir(directory)
     _, link = decode_segment_head(data, path)
     return OpenSegment(Segment(path, head, link.end), handle, link, len(data))
@@ -104,7 +104,7 @@ def scan(files: Files, directory: str, store_id: bytes) -> Scan:
         path = join(directory, name)
         if match := _NAME.fullmatch(name):
             found.append((int(match[1], 16), path))
-        elif name.endswith(ASIDE_SUFFIX):
+        elif name.endswith(TEMP_SUFFIX):
             leftovers.append(path)
         else:
             unknown_files.append(path)
@@ -114,7 +114,7 @@ def scan(files: Files, directory: str, store_id: bytes) -> Scan:
         data = read_whole(files, path)
         head, link = decode_segment_head(data, path)
         if head.sequence != sequence:
-            raise FatalError(f"{path}: its head at offset 0 says it is segment {head.sequence:x}")
+            raise FatalError(f"{path}: its header at offset 0 says it is segment {head.sequence:x}")
         if head.store_id != store_id:
             raise FatalError(f"{path}: belongs to another data directory")
         if tail is not None:
@@ -145,8 +145,8 @@ def _check_link(before: Segment, link: Link, path: str, head: SegmentHead) -> No
         )
     if head.previous != link:
         raise FatalError(
-            f"{before.path}: ends at offset {link.end}, not as {path} says "
-            f"(at offset {head.previous.end}): frames are missing or are not its own"
+            f"{before.path}: ends at offset {link.end}, but {path} expects it to end "
+            f"at offset {head.previous.end}: frames are missing or from another segment"
         )
 
 
@@ -171,6 +171,6 @@ def _read_tail(path: str, data: bytes, salt: bytes, link: Link) -> Tail:
 
 def _damaged(path: str, offset: int, proof: str) -> FatalError:
     return FatalError(
-        f"{path}: damaged frame at offset {offset}: it had been durable, for {proof}; "
-        f"restore this member's data or remove the member and add it anew"
+        f"{path}: damaged frame at offset {offset}: this is not a torn write, because {proof}; "
+        f"restore this member's data or remove the member and add it again"
     )

@@ -35,7 +35,7 @@ FIRST_MACHINE = 1
 BLOCK_BYTES = 256 * 1024
 
 ROWS_KIND = 1
-FOOT_KIND = 2
+FOOTER_KIND = 2
 
 
 class PackedRows(NamedTuple):

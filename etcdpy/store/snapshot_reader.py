@@ -21,7 +21,7 @@ from etcdpy.store.record import BAD_SHAPE, HEAD, check_ints, head_crc
 from etcdpy.store.snapshot_file import (
     FIRST_MACHINE,
     FIRST_VERSION,
-    FOOT_KIND,
+    FOOTER_KIND,
     FORMAT_VERSION,
     FORMAT_VERSIONS,
     SNAPSHOT_MAGIC,
@@ -31,7 +31,7 @@ from etcdpy.store.snapshot_file import (
 )
 
 #: The number of position fields in the footer: index, term, configuration and feature level.
-_PLACE_COUNT = 4
+_POSITION_COUNT = 4
 
 
 class SnapshotReader:
@@ -51,14 +51,14 @@ class SnapshotReader:
             raise CorruptSnapshotError(f"cannot open it: {reason_of(error)}") from error
         try:
             self.size_bytes = self._size()
-            place, offset = self._read_head(store_id), 0
+            position, offset = self._read_head(store_id), 0
             if self.version == FIRST_VERSION:
-                self._foot: tuple[Any, ...] = ()
-                place = (*place, V2)
+                self._footer: tuple[Any, ...] = ()
+                position = (*position, V2)
             else:
-                place, offset = self._find_place()
-                self._foot = place
-            self.meta, self.level = _checked(place, offset)
+                position, offset = self._find_position()
+                self._footer = position
+            self.meta, self.level = _checked(position, offset)
         except BaseException:
             self.close()
             raise
@@ -92,15 +92,15 @@ class SnapshotReader:
             if not chain.is_next(head, data):
                 raise CorruptSnapshotError(f"damaged block at offset {offset}")
             end = offset + HEAD_BYTES + length
-            if kind == FOOT_KIND:
+            if kind == FOOTER_KIND:
                 break
             totals = [totals[0] + count, totals[1] + 1, totals[2] + length]
             offset = end
             yield PackedRows(machine, count, data)
-        if data != msgpack.packb((*self._foot, *totals)):
-            raise CorruptSnapshotError(f"its foot at offset {offset} does not count what it holds")
+        if data != msgpack.packb((*self._footer, *totals)):
+            raise CorruptSnapshotError(f"the totals in its footer at offset {offset} are wrong")
         if end != self.size_bytes:
-            raise CorruptSnapshotError(f"something follows its foot at offset {end}")
+            raise CorruptSnapshotError(f"unexpected data after its footer at offset {end}")
 
     def rows(self) -> Iterator[tuple[int, list[Row]]]:
         """Yield the state machine number and the unpacked rows of each block.
@@ -124,7 +124,7 @@ class SnapshotReader:
 
     def _read(self, offset: int, length: int) -> bytes:
         if offset + length > self.size_bytes:
-            raise CorruptSnapshotError(f"it ends at offset {self.size_bytes}, before it is whole")
+            raise CorruptSnapshotError(f"it is truncated at offset {self.size_bytes}")
         try:
             return self._files.read(self._handle, offset, length)
         except OSError as error:
@@ -136,7 +136,7 @@ class SnapshotReader:
         """Validate the header, and return its fields after the store ID."""
         magic, self.version, length, self._crc = HEAD.unpack(self._read(0, HEAD.size))
         if magic != SNAPSHOT_MAGIC:
-            raise CorruptSnapshotError("damaged head at offset 0")
+            raise CorruptSnapshotError("damaged header at offset 0")
         if self.version not in FORMAT_VERSIONS:
             raise FatalError(
                 f"{self.path}: unknown format version {self.version} at offset "
@@ -144,41 +144,39 @@ class SnapshotReader:
             )
         body = self._read(HEAD.size, length)
         if self._crc != head_crc(self.version, body):
-            raise CorruptSnapshotError("damaged head at offset 0")
+            raise CorruptSnapshotError("damaged header at offset 0")
         self._body_at = HEAD.size + length
         try:
-            owner, *place = msgpack.unpackb(body, use_list=False)
+            owner, *position = msgpack.unpackb(body, use_list=False)
         except BAD_SHAPE as error:
-            raise CorruptSnapshotError("its head at offset 0 makes no sense") from error
+            raise CorruptSnapshotError("its header at offset 0 is malformed") from error
         if owner != store_id:
             raise CorruptSnapshotError("it belongs to another data directory")
-        return tuple(place)
+        return tuple(position)
 
-    def _find_place(self) -> tuple[tuple[Any, ...], int]:
+    def _find_position(self) -> tuple[tuple[Any, ...], int]:
         """Return the footer's position fields and the footer's offset."""
         offset = self._body_at
         while True:
             head = read_head(self._read(offset, HEAD_BYTES))
-            if head.kind == FOOT_KIND:
+            if head.kind == FOOTER_KIND:
                 break
             offset += HEAD_BYTES + head.length
         try:
-            foot = msgpack.unpackb(self._read(offset + HEAD_BYTES, head.length), use_list=False)
-            return tuple(foot[:_PLACE_COUNT]), offset
+            footer = msgpack.unpackb(self._read(offset + HEAD_BYTES, head.length), use_list=False)
+            return tuple(footer[:_POSITION_COUNT]), offset
         except BAD_SHAPE as error:
-            raise CorruptSnapshotError(f"its foot at offset {offset} makes no sense") from error
+            raise CorruptSnapshotError(f"its footer at offset {offset} is malformed") from error
 
 
-def _checked(place: tuple[Any, ...], offset: int) -> tuple[SnapshotMeta, int]:
+def _checked(position: tuple[Any, ...], offset: int) -> tuple[SnapshotMeta, int]:
     """Validate the position fields read at `offset`; return the metadata and the feature level.
 
     Raises: CorruptSnapshotError.
     """
     try:
-        index, term, conf, level = place
+        index, term, conf, level = position
         check_ints(index, term, level, *(member_id for members in conf for member_id in members))
         return SnapshotMeta(index, term, ConfState(*conf)), level
     except BAD_SHAPE as error:
-        raise CorruptSnapshotError(
-            f"where it stands in the log makes no sense at offset {offset}"
-        ) from error
+        raise CorruptSnapshotError(f"its log position at offset {offset} is malformed") from error

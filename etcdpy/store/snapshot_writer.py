@@ -18,7 +18,7 @@ from etcdpy.store.files import Files, attempt, parent
 from etcdpy.store.record import HEAD, head_crc
 from etcdpy.store.snapshot_file import (
     FIRST_VERSION,
-    FOOT_KIND,
+    FOOTER_KIND,
     FORMAT_VERSION,
     ROWS_KIND,
     SNAPSHOT_MAGIC,
@@ -39,7 +39,7 @@ class SnapshotWriter:
     def __init__(
         self,
         files: Files,
-        aside: str,
+        temp_path: str,
         store_id: bytes,
         path_of: Callable[[SnapshotMeta], str],
         first_meta: SnapshotMeta | None = None,
@@ -50,7 +50,7 @@ class SnapshotWriter:
 
         Raises: FatalError on a disk error.
         """
-        self._aside = aside
+        self._temp_path = temp_path
         self._path_of = path_of
         self._files = files
         self._store_id = store_id
@@ -58,17 +58,17 @@ class SnapshotWriter:
         self._unsynced_bytes = 0
         self._totals = [0, 0, 0]  # rows, blocks, bytes in rows
         self.written_bytes = 0
-        with attempt("create", self._aside):
+        with attempt("create", self._temp_path):
             with suppress(FileNotFoundError):
-                files.unlink(self._aside)
-            self._handle = files.create(self._aside)
+                files.unlink(self._temp_path)
+            self._handle = files.create(self._temp_path)
             self._is_open = True
         self._put_head()
 
     def free_bytes(self) -> int:
         """Return the free disk space in bytes. Raises: FatalError if it cannot be determined."""
-        with attempt("look for room beside", self._aside):
-            return self._files.room_bytes(parent(self._aside))
+        with attempt("check the free space for", self._temp_path):
+            return self._files.room_bytes(parent(self._temp_path))
 
     def write_packed(self, rows: PackedRows) -> None:
         """Append a block of packed rows.
@@ -95,19 +95,21 @@ class SnapshotWriter:
 
         Raises: FatalError on a disk error, or if the data read back is corrupt.
         """
-        self._put(self._chain.frame(FOOT_KIND, 0, self._foot(meta, level)))
-        with attempt("make durable", self._aside):
+        self._put(self._chain.frame(FOOTER_KIND, 0, self._footer(meta, level)))
+        with attempt("make durable", self._temp_path):
             self._files.fdatasync(self._handle)
             self._files.close(self._handle)
             self._is_open = False
         try:
-            with SnapshotReader(self._files, self._aside, self._store_id) as reader:
+            with SnapshotReader(self._files, self._temp_path, self._store_id) as reader:
                 read(reader)
         except CorruptSnapshotError as error:
-            raise FatalError(f"{self._aside}: written, but read back wrong: {error}") from error
+            raise FatalError(
+                f"{self._temp_path}: verification failed after writing: {error}"
+            ) from error
         path = self._path_of(meta)
         with attempt("make durable", path):
-            self._files.rename(self._aside, path)
+            self._files.rename(self._temp_path, path)
             self._files.fsync_dir(parent(path))
 
     def abort(self) -> None:
@@ -115,10 +117,10 @@ class SnapshotWriter:
 
         Raises: FatalError on a disk error.
         """
-        with attempt("remove", self._aside):
+        with attempt("remove", self._temp_path):
             if self._is_open:
                 self._files.close(self._handle)
-            self._files.unlink(self._aside)
+            self._files.unlink(self._temp_path)
 
     def _put_head(self) -> None:
         version = FORMAT_VERSION if self._first_meta is None else FIRST_VERSION
@@ -127,7 +129,7 @@ class SnapshotWriter:
         self._chain = Chain(crc)
         self._put(HEAD.pack(SNAPSHOT_MAGIC, version, len(body), crc) + body)
 
-    def _foot(self, meta: SnapshotMeta, level: int) -> bytes:
+    def _footer(self, meta: SnapshotMeta, level: int) -> bytes:
         """Return the body of the footer."""
         if self._first_meta is None:
             return bytes(msgpack.packb((*meta, level, *self._totals)))
@@ -135,7 +137,7 @@ class SnapshotWriter:
         return bytes(msgpack.packb(self._totals))
 
     def _put(self, data: bytes) -> None:
-        with attempt(f"write at offset {self.written_bytes} of", self._aside):
+        with attempt(f"write at offset {self.written_bytes} of", self._temp_path):
             self._files.write(self._handle, self.written_bytes, data)
             self._unsynced_bytes += len(data)
             if self._unsynced_bytes >= UNSYNCED_BYTES_MAX:

@@ -71,17 +71,17 @@ class Snapshots:
         self, path_of: Callable[[SnapshotMeta], str], first_meta: SnapshotMeta | None
     ) -> SnapshotWriter:
         """Start writing a local snapshot. Raises: FatalError on a disk error."""
-        aside = join(self.directory, TAKEN_NAME)
-        return SnapshotWriter(self.files, aside, self.store_id, path_of, first_meta)
+        temp_path = join(self.directory, TAKEN_NAME)
+        return SnapshotWriter(self.files, temp_path, self.store_id, path_of, first_meta)
 
     def begin_received(self, first_meta: SnapshotMeta | None = None) -> SnapshotWriter:
         """Start writing a snapshot from the leader. A restart before `Storage.install` removes it.
 
         Raises: FatalError on a disk error.
         """
-        aside = join(self.directory, RECEIVED_NAME)
+        temp_path = join(self.directory, RECEIVED_NAME)
         path_of = partial(self.path_of, is_received=True)
-        return SnapshotWriter(self.files, aside, self.store_id, path_of, first_meta)
+        return SnapshotWriter(self.files, temp_path, self.store_id, path_of, first_meta)
 
     def open(self, meta: SnapshotMeta, *, is_received: bool = False) -> SnapshotReader:
         """Open a previously verified snapshot. Raises: FatalError if it is no longer usable."""

@@ -123,9 +123,9 @@ class Spans:
         return bisect_right(self._spans, index, key=_index_of) - 1
 
 
-def read_entries_in(files: Files, stretch: ReadRange) -> list[Entry]:
+def read_entries_in(files: Files, wanted_range: ReadRange) -> list[Entry]:
     """Read a range of entries from disk, in any thread. Raises: FatalError if the read fails."""
-    low, high, (path, salt, offset, end) = stretch
+    low, high, (path, salt, offset, end) = wanted_range
     with opened(files, path) as handle:
         data = files.read(handle, offset, end - offset)
     found: list[Entry] = []

@@ -64,7 +64,7 @@ class Storage:
         self._wal = wal
         self._view = LogView(last_on_disk, spans.term(last_on_disk), entries)
         self._spans = spans
-        self._recalled: list[Entry] = []  # the entries last read from disk during replay
+        self._replayed: list[Entry] = []  # the entries last read from disk during replay
         self._read_failure: FatalError | None = None  # the most recent, from any thread
         # A snapshot covers only committed entries, even if the commit index on disk is lower.
         self._hard_state = HardState(term, vote, max(commit, meta.index))
@@ -144,21 +144,21 @@ class Storage:
     def entries(self, low: int, high: int, bytes_max: int) -> list[Entry]:
         first = self._view.compacted_index + 1
         if low >= first:
-            self._recalled = []
+            self._replayed = []
             return self._view.entries(low, high, bytes_max)
-        recalled = self._recalled
-        if not recalled or not recalled[0][1] <= low <= recalled[-1][1]:
-            recalled = self._recalled = self._read(self._spans.read_range(low, first), maxsize)
-        start = low - recalled[0][1]
-        return fitting(recalled, start, min(start + high - low, len(recalled)), bytes_max)
+        replayed = self._replayed
+        if not replayed or not replayed[0][1] <= low <= replayed[-1][1]:
+            replayed = self._replayed = self._read(self._spans.read_range(low, first), maxsize)
+        start = low - replayed[0][1]
+        return fitting(replayed, start, min(start + high - low, len(replayed)), bytes_max)
 
     def reader(self, low: int, high: int, bytes_max: int) -> Callable[[], list[Entry]]:
         assert high <= self._view.compacted_index + 1
         return partial(self._read, self._spans.read_range(low, high), bytes_max)
 
-    def _read(self, stretch: ReadRange, bytes_max: int) -> list[Entry]:
+    def _read(self, wanted_range: ReadRange, bytes_max: int) -> list[Entry]:
         try:
-            found = read_entries_in(self._files, stretch)
+            found = read_entries_in(self._files, wanted_range)
         except FatalError as error:
             self._read_failure = error
             raise
@@ -180,10 +180,10 @@ class Storage:
         return self._files.flusher()
 
     def begin_write(self, hard_state: HardState | None, entries: Sequence[Entry]) -> int | None:
-        return self._wal.begin(hard_state, entries)
+        return self._wal.begin_append(hard_state, entries)
 
     def end_write(self, error: OSError | None) -> None:
-        self._wal.end_begun(error)
+        self._wal.end_append(error)
 
     def stabilise(self, hard_state: HardState | None, entries: Sequence[Entry]) -> None:
         if entries:
@@ -245,7 +245,7 @@ class Storage:
         if index <= self._snapshot_meta.index:
             return
         if self._view.last_index < index or self.term(index) != term:
-            raise FatalError(f"the snapshot at entry {index} of term {term} is not of this log")
+            raise FatalError(f"the snapshot at entry {index} of term {term} does not match the log")
         self._snapshot_meta = meta
 
     def snapshot_bytes(self) -> int:

@@ -133,7 +133,9 @@ class Wal:
         self._write(BATCH, self._packer.pack((hard_state, entries)))
         self.end.advance(hard_state, entries)
 
-    def begin(self, hard_state: HardStateTuple | None, entries: Sequence[EntryTuple]) -> int | None:
+    def begin_append(
+        self, hard_state: HardStateTuple | None, entries: Sequence[EntryTuple]
+    ) -> int | None:
         """Write a frame without syncing, and return the handle to sync before `end_append`.
 
         Return None without writing if the segment must be rotated first. Use `append` then.
@@ -147,7 +149,7 @@ class Wal:
         self._begun = hard_state, entries
         return self._handle
 
-    def end_begun(self, error: OSError | None) -> None:
+    def end_append(self, error: OSError | None) -> None:
         """Record the result of the sync after `begin_append`. Raises: FatalError if it failed."""
         assert self._begun is not None
         if error is not None:
@@ -160,11 +162,11 @@ class Wal:
 
         Raises: FatalError in the same cases as `append`.
         """
-        self._refuse_after_failure()
+        self._raise_if_failed()
         violation = LogEnd(index, term, self.end.hard_state).find_violation(hard_state, ())
         if violation or index <= self.end.hard_state[2] or hard_state[2] != index:
             raise FatalError(
-                f"will not let the log in {self._directory} begin anew after entry {index}: "
+                f"will not restart the log in {self._directory} after entry {index}: "
                 f"{violation or f'entry {self.end.hard_state[2]} is committed'}"
             )
         self._write(INSTALL, self._packer.pack((hard_state, index, term)))
@@ -178,7 +180,7 @@ class Wal:
 
         Raises: FatalError on a disk error.
         """
-        self._refuse_after_failure()
+        self._raise_if_failed()
         removed: list[str] = []
         while 0 < segments_max < len(self.segments):
             if self.segments[1].head.last_index > snapshot_index:
@@ -208,7 +210,7 @@ class Wal:
 
     def _check(self, hard_state: HardStateTuple | None, entries: Sequence[EntryTuple]) -> None:
         """Raise FatalError if the WAL has failed or the batch cannot be appended."""
-        self._refuse_after_failure()
+        self._raise_if_failed()
         assert self._begun is None
         violation = self.end.find_violation(hard_state, entries)
         if violation:
@@ -216,7 +218,7 @@ class Wal:
 
     def _write(self, kind: int, body: bytes) -> None:
         if self._link.end >= self._limits.segment_bytes:
-            self._cut()
+            self._rotate()
         self._put(kind, body)
         try:
             self._files.fdatasync(self._handle)
@@ -238,7 +240,7 @@ class Wal:
         except OSError as error:
             raise self._not_durable(error) from error
 
-    def _cut(self) -> None:
+    def _rotate(self) -> None:
         """Continue in a new segment."""
         head = self._current.head._replace(
             sequence=self._link.sequence + 1,
@@ -255,7 +257,7 @@ class Wal:
             raise self._failed("create a segment in", self._directory, error) from error
         self._use(current)
 
-    def _refuse_after_failure(self) -> None:
+    def _raise_if_failed(self) -> None:
         if self._failure:
             raise FatalError(self._failure)
 

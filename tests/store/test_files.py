@@ -10,7 +10,7 @@ import pytest
 
 from etcdpy.base.errors import FatalError
 from etcdpy.store.datadir import DataDir
-from etcdpy.store.files import OsFiles, UnsyncedFiles, parent, read_whole, refused, write_whole
+from etcdpy.store.files import OsFiles, UnsyncedFiles, parent, read_whole, disk_error, write_whole
 from tests.store.helpers import simulated
 
 HOLD = """
@@ -154,7 +154,7 @@ def test_a_file_that_cannot_be_read_is_named(files: OsFiles, tmp_path: Path) -> 
 
 def test_reasons_are_the_systems_in_lower_case() -> None:
     full = OSError(errno.ENOSPC, "No space left on device")
-    assert str(refused("write", "/x", full)) == "cannot write /x: no space left on device"
+    assert str(disk_error("write", "/x", full)) == "cannot write /x: no space left on device"
 
 
 def test_paths_lose_what_hides_their_parent() -> None:
