@@ -80,7 +80,7 @@ _FOLLOWER: Mapping[MessageKind, Handler] = {
     MessageKind.TRANSFER: _ignore,
     MessageKind.READ_INDEX: _ignore,
 }
-# role -> message -> handler.  Every role has a row for every message.
+# role -> message -> handler. Every role has a row for every message.
 HANDLERS: Mapping[Role, Mapping[MessageKind, Handler]] = {
     Role.FOLLOWER: _FOLLOWER,
     Role.PRE_CANDIDATE: {

@@ -145,7 +145,7 @@ class SnapshotInstaller(Protocol):
 class Applied(NamedTuple):
     """The result of `Applier.apply`."""
 
-    index: int  # type: ignore[assignment]  # of the last entry that is done, the one before the first if none is
+    index: int  # type: ignore[assignment]  # the last fully applied entry
     rejected: Collection[int] = ()  # indexes of configuration changes that had no effect
 
 

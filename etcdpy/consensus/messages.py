@@ -22,7 +22,7 @@ class Entry(NamedTuple):
     """A log entry, packed as the msgpack array [term, index, kind, data]."""
 
     term: int
-    index: int  # type: ignore[assignment]  # hides tuple.index, which nobody calls
+    index: int  # type: ignore[assignment]  # hides tuple.index, which is never used
     kind: int
     data: bytes
 

@@ -115,7 +115,7 @@ class State:
         self.log = RaftLog(storage, hard_state, meta)
         if hard_state.term < self.log.last_term:
             raise FatalError(
-                f"hard state term {hard_state.term} is lower than the log's term {self.log.last_term}"
+                f"hard state term {hard_state.term} is below the log's term {self.log.last_term}"
             )
         self._init_term(hard_state)
         self._init_leadership()

@@ -119,9 +119,9 @@ class _Outgoing:
 
     async def body(self, block: bytes, deadline: asyncio.Timeout) -> AsyncIterator[bytes]:
         """Yield `block` and all later blocks, extending `deadline` after each one."""
-        pace = RateLimiter(self._limits.snapshot_bytes_s)
+        limiter = RateLimiter(self._limits.snapshot_bytes_s)
         while block:
-            delay_s = pace.delay_s(len(block), asyncio.get_running_loop().time())
+            delay_s = limiter.delay_s(len(block), asyncio.get_running_loop().time())
             self._renew(deadline, delay_s)
             await asyncio.sleep(delay_s)
             yield block

@@ -33,7 +33,7 @@ class Reads(Protocol):
         """Resolve `reader` once a local read is linearizable. Raises: EtcdError 121 if full."""
 
     def confirm_leader(self, reader: Reader) -> None:
-        """Notify `reader` once a quorum has confirmed the leader.  Raises: EtcdError 121."""
+        """Notify `reader` once a quorum has confirmed the leader. Raises: EtcdError 121."""
 
 
 class Linearizer:

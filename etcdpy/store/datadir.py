@@ -39,7 +39,7 @@ from etcdpy.base.os_errors import reason_of
 from etcdpy.store.etcd_files import PROXY_FILE, find_log_file, find_member_file, is_proxy_dir
 from etcdpy.store.files import Files, attempt, parent, read_whole, write_whole
 from etcdpy.store.record import decode_segment_head
-from etcdpy.store.segments import TEMP_SUFFIX, SEGMENT_SUFFIX
+from etcdpy.store.segments import SEGMENT_SUFFIX, TEMP_SUFFIX
 from etcdpy.store.snapshots import SUFFIX as SNAPSHOT_SUFFIX
 from etcdpy.store.snapshots import Snapshots
 
@@ -235,7 +235,7 @@ class DataDir:
         write_whole(self.files, join(self.path, FORMAT_NAME), data)
 
     def _remove_snapshots(self) -> None:
-        """Remove the snapshot files of an interrupted restore or backup.  Raises: OSError."""
+        """Remove the snapshot files of an interrupted restore or backup. Raises: OSError."""
         listing = Snapshots(self.files, self.snapshots_path, self.store_id).listing()
         for path in (*listing.leftovers, *(found.path for found in listing.snapshots)):
             self.files.unlink(path)
@@ -314,7 +314,7 @@ def _reject_etcd(files: Files, path: str, names: list[str]) -> None:
     if evidence and FORMAT_NAME in names:
         raise ConfigError(
             f"{path} holds data of etcdpy and of etcd ({evidence}): nothing in it was changed; "
-            f"move etcd's files away, or choose another --data-dir"
+            f"move away etcd's files, or choose another --data-dir"
         )
     if evidence:
         raise ConfigError(

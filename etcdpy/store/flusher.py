@@ -28,7 +28,7 @@ _COUNTER_BYTES = 8  # the size of an eventfd's counter
 
 
 def fdatasync(handle: int) -> None:
-    """Wait until a file's data and size are durable.  Raises: OSError."""
+    """Wait until a file's data and size are durable. Raises: OSError."""
     getattr(os, "fdatasync", os.fsync)(handle)
 
 

@@ -79,7 +79,7 @@ def choose(
 
 
 def read_entries(files: Files, log: Replay, last_index: int) -> Iterator[Entry]:
-    """Yield the entries of a replayed log up to `last_index`.  Raises: FatalError."""
+    """Yield the entries of a replayed log up to `last_index`. Raises: FatalError."""
     index = log.spans.compacted_index + 1
     while index <= last_index:
         entries = read_entries_in(files, log.spans.read_range(index, last_index + 1))

@@ -88,7 +88,7 @@ class Spans:
                 spans.append(Span(entry[1], term, location, self._size_bytes))
 
     def term(self, index: int) -> int:
-        """Return the term at `index`.  Raises: LookupError if it is compacted."""
+        """Return the term at `index`. Raises: LookupError if it is compacted."""
         if index == self.compacted_index:
             return self._compacted_term
         return self._spans[self._find(index)].term

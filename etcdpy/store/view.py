@@ -44,7 +44,7 @@ class LogView:
         return self._offset + len(self._entries)
 
     def term(self, index: int) -> int:
-        """Return the term at `index`.  Raises: LookupError outside [compacted, last]."""
+        """Return the term at `index`. Raises: LookupError outside [compacted, last]."""
         if index == self.compacted_index:
             return self._compacted_term
         if not self.compacted_index < index <= self.last_index:

@@ -17,7 +17,7 @@ DEADLINE_S = 8.0
 #: For one of the writes, which the next one can overtake.
 WRITE_DEADLINE_S = 1.0
 OPTIONS = (f"--election-timeout={ELECTION_S * 1000}", "--strict-reconfig-check=false")
-EARLY = re.compile(r"lost the stream of leader (\w+): campaigning at once")
+EARLY = re.compile(r"lost the connection to leader (\w+): starting an election")
 
 
 @pytest.fixture(scope="module")

@@ -10,7 +10,7 @@ OPTIONS = ("--heartbeat-interval", "50", "--election-timeout", "500")
 WRITES = 50
 WORDS = (
     "is past the log's end",
-    "an older copy of it was put back",
+    "an older copy was restored",
     "remove this member from the cluster and add it again with an empty data directory",
 )
 

@@ -38,9 +38,9 @@ STRANGER_ID, GUEST_ID = 0xBAD, 0xBAD01
 LINES = {
     "request cluster ID mismatch": 1,
     "request member ID mismatch": 1,
-    "peer protocol version 2 is spoken here (got none) from 127.0.0.1 refused": 1,
-    "request of a real etcd from 127.0.0.1 refused": 1,
-    "added guest peer bad01": 1,
+    "peer request from 127.0.0.1: peer protocol version 2 is spoken here (got none)": 1,
+    "rejected a request from etcd member 127.0.0.1": 1,
+    "added peer bad01, which is not a known member yet": 1,
     "lost the TCP streaming connection from peer bad01 (": 1,
 }
 # A guest is dialled where it says that it is, unless it leaves before.

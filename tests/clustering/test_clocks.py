@@ -108,7 +108,7 @@ def test_a_clock_that_is_off_is_said_once_and_each_time_that_it_is_set(
             clock.check()
             machine.wait(100)
     off, forward, back = caplog.messages
-    assert off.startswith("the clock of this machine is off: it shows 1970-01-01T00:00:00Z, when")
+    assert off.startswith("the clock of this machine is off: it shows 1970-01-01T00:00:00Z, which")
     assert re.search(r"was set forward by 49\d+h.*: keys with a TTL expire sooner$", forward)
     assert re.search(r"was set back by 1h5m0s: keys with a TTL expire later$", back)
 

@@ -43,7 +43,7 @@ def test_a_message_for_another_is_counted_and_dropped(to: int) -> None:
 
 
 def test_a_hard_state_older_than_the_log_is_fatal() -> None:
-    with pytest.raises(FatalError, match="hard state of term 1 with a log of term 2"):
+    with pytest.raises(FatalError, match="hard state term 1 is below the log's term 2"):
         Raft(RaftConfig(1), with_log([2], term=1), random.Random(1))
 
 

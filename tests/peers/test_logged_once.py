@@ -45,7 +45,7 @@ def test_a_guest_that_comes_again_and_again_is_said_once(
             assert rejected[Cause.BROKEN] == TIMES
 
     run(test)
-    assert logged(caplog, "added guest peer bad") == 1
+    assert logged(caplog, "added peer bad, which is not a known member yet") == 1
     assert logged(caplog, "peer bad became active") == 1
     assert logged(caplog, "peer bad became inactive") == 1
     assert logged(caplog, "lost the TCP streaming connection from peer bad (") == 1
@@ -81,4 +81,4 @@ def test_an_id_is_the_same_however_it_is_written(caplog: pytest.LogCaptureFixtur
                 assert (await ask(node, "GET /raft/stream/etcdpy/bad", headers)).status == 421
 
     run(test)
-    assert logged(caplog, "from bad refused") == 1
+    assert logged(caplog, "rejected a peer request from bad:") == 1

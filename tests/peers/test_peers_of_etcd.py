@@ -51,4 +51,4 @@ def test_a_real_etcd_and_a_member_refuse_each_other(
 
     run(test)
     assert logged(caplog, "request of a real etcd") == 1
-    assert logged(caplog, f"a real etcd {version()} is there, which can't be in a cluster") == 1
+    assert logged(caplog, f"the server is etcd {version()}, which cannot form a cluster") == 1

@@ -343,7 +343,7 @@ def test_what_a_real_etcd_sends_is_refused_in_its_words(caplog: pytest.LogCaptur
             assert node.transport.counters.rejected == {Cause.REAL_ETCD: 5}
 
     run(test)
-    assert logged(caplog, "request of a real etcd from 2 refused") == 1
+    assert logged(caplog, "rejected a request from etcd member 2") == 1
 
 
 # What a stream takes

@@ -71,7 +71,7 @@ def test_a_refused_directory_is_unlocked() -> None:
     for name in files.names(f"{DATA}/wal"):
         files.remove(f"{DATA}/wal/{name}")
     for _ in range(2):
-        with pytest.raises(FatalError, match="is gone"):
+        with pytest.raises(FatalError, match="is missing"):
             DataDir.open(files, DATA)
 
 
@@ -216,7 +216,7 @@ def test_the_log_may_live_elsewhere() -> None:
 @pytest.mark.parametrize("wal_path", ["", "/none", "/data/LOCK"])
 def test_a_store_whose_log_is_gone_is_not_begun_anew(wal_path: str) -> None:
     files = started("/fast/wal")
-    with pytest.raises(FatalError, match=r"the write-ahead log .* /data is gone: .*--wal-dir"):
+    with pytest.raises(FatalError, match=r"the write-ahead log .* /data is missing: .*--wal-dir"):
         DataDir.open(files, DATA, wal_path)
 
 

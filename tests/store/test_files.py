@@ -10,7 +10,7 @@ import pytest
 
 from etcdpy.base.errors import FatalError
 from etcdpy.store.datadir import DataDir
-from etcdpy.store.files import OsFiles, UnsyncedFiles, parent, read_whole, disk_error, write_whole
+from etcdpy.store.files import OsFiles, UnsyncedFiles, disk_error, parent, read_whole, write_whole
 from tests.store.helpers import simulated
 
 HOLD = """

@@ -95,13 +95,13 @@ def test_an_unknown_version_is_refused_by_name() -> None:
     ],
 )
 def test_a_whole_head_that_makes_no_sense_is_refused(changed: dict[str, Any]) -> None:
-    with pytest.raises(FatalError, match=r"^/p: the segment's head at offset 0 makes no sense"):
+    with pytest.raises(FatalError, match=r"^/p: the segment's header at offset 0 is malformed"):
         decode_segment_head(encode_segment_head(HEAD._replace(**changed)), "/p")
 
 
 @pytest.mark.parametrize("length", range(20))
 def test_too_few_bytes_for_a_head_are_refused(length: int) -> None:
-    with pytest.raises(FatalError, match="its head is damaged at offset 0"):
+    with pytest.raises(FatalError, match="its header is damaged at offset 0"):
         decode_segment_head(encode_segment_head(HEAD)[:length], "/p")
 
 

@@ -121,7 +121,7 @@ def test_a_file_under_another_snapshots_name_is_not_taken() -> None:
     member.files.poke(paths[1], member.files.peek(paths[0]))
     member.start()
     assert member.storage.snapshot_meta().index == 8
-    assert "its name does not say where it stands" in str(member.findings[0])
+    assert "its name does not match its index and term" in str(member.findings[0])
 
 
 def test_unfinished_and_strange_files_are_cleared_and_noted() -> None:
@@ -131,7 +131,8 @@ def test_unfinished_and_strange_files_are_cleared_and_noted() -> None:
         member.files.close(member.files.create(f"{SNAPSHOTS}/{name}"))
     member.start()
     assert [str(note) for note in member.findings] == [
-        f"found {SNAPSHOTS}/{name}, which is not ours: ignored" for name in ("README", "b.tmp")
+        f"found {SNAPSHOTS}/{name}, which is not an etcdpy file: ignored"
+        for name in ("README", "b.tmp")
     ]
     assert unfinished not in member.files.names(SNAPSHOTS)
 
@@ -145,7 +146,7 @@ def test_a_received_snapshot_that_was_not_installed_is_forgotten() -> None:
     member.start()
     assert member.storage.snapshot_meta().index == 18
     (note,) = member.findings
-    assert str(note).endswith("(removed): it had not yet replaced the log when the process ended")
+    assert str(note).endswith("(removed): it had not been installed yet when the process exited")
     assert member.files.names(SNAPSHOTS) == [path.rpartition("/")[2] for path in paths]
 
 
@@ -203,7 +204,8 @@ def test_whole_frames_that_do_not_add_up_stop_the_start() -> None:
         with pytest.raises(FatalError) as caught:
             open_store(member.files)
         assert str(caught.value) == (
-            f"{path}: the frame at offset {len(data)} is whole, but makes no sense: {reason}"
+            f"{path}: the frame at offset {len(data)} has a valid checksum, "
+            f"but is invalid: {reason}"
         )
 
 
@@ -217,5 +219,7 @@ def test_a_head_that_does_not_continue_the_log_stops_the_start() -> None:
     path = f"{WAL}/{member.files.names(WAL)[-1]}"
     head, _ = decode_segment_head(member.files.peek(path), path)
     member.files.poke(path, encode_segment_head(head._replace(last_term=9)))
-    with pytest.raises(FatalError, match=f"{path}: its head does not continue the log at offset 0"):
+    with pytest.raises(
+        FatalError, match=f"{path}: its header does not continue the log at offset 0"
+    ):
         open_store(member.files)

@@ -60,8 +60,11 @@ def test_entries_at_a_known_index_replace_the_tail() -> None:
     [
         ((None, entries(4, 5)), "2 entries 4 to 5 leave a gap after entry 2"),
         ((None, [*entries(3, 3), *entries(5, 5)]), "2 entries 3 to 5 leave a gap"),
-        ((None, [*entries(3, 3), *entries(3, 3), *entries(5, 5)]), "entry 3 where entry 4 is due"),
-        ((None, entries(1, 1)), "entry 1 would replace one that is committed"),
+        (
+            (None, [*entries(3, 3), *entries(3, 3), *entries(5, 5)]),
+            "entry 3 where entry 4 was expected",
+        ),
+        ((None, entries(1, 1)), "entry 1 would replace a committed entry"),
         (((1, 5, 1), []), "a second vote, for 5 after 7, in term 2|term 1 after term 2"),
         (((2, 5, 1), []), "a second vote, for 5 after 7, in term 2"),
         (((2, 0, 1), []), "a second vote, for 0 after 7, in term 2"),

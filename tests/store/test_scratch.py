@@ -29,7 +29,7 @@ def test_the_log_has_the_last_of_the_disk() -> None:
     files.mkdir("data")
     file = ScratchFile(files, "data")
     files.free_bytes = scratch.ROOM_BYTES_MIN + 1
-    with pytest.raises(OSError, match="room for the log"):
+    with pytest.raises(OSError, match="reserved for the log"):
         file.append(b"ab")
     file.append(b"c")
     assert file.read_cached(0, 1) == b"c"

@@ -21,7 +21,7 @@ from etcdpy.store import snapshot_file, snapshot_writer
 from etcdpy.store.record import HEAD
 from etcdpy.store.snapshot_file import (
     FIRST_MACHINE,
-    FOOT_KIND,
+    FOOTER_KIND,
     ROWS_KIND,
     SNAPSHOT_MAGIC,
     CorruptSnapshotError,
@@ -204,13 +204,11 @@ def test_every_prefix_and_every_byte_too_many_is_found(first_meta: SnapshotMeta 
     data = files.peek(PATH)
     for end in range(len(data)):
         files.poke(PATH, data[:end])
-        with pytest.raises(
-            CorruptSnapshotError, match=rf"it ends at offset {end}, before it is whole"
-        ):
+        with pytest.raises(CorruptSnapshotError, match=rf"it is truncated at offset {end}"):
             read_all(files)
     files.poke(PATH, data + b"x")
     with pytest.raises(
-        CorruptSnapshotError, match=rf"something follows its foot at offset {len(data)}"
+        CorruptSnapshotError, match=rf"unexpected data after its footer at offset {len(data)}"
     ):
         read_all(files)
 
@@ -246,7 +244,7 @@ def forged(head: Any, rows: list[bytes], foot: Any, version: int = 2) -> Simulat
         data += chain.frame(ROWS_KIND, 1, row, TREE)
     files = simulated()
     files.close(files.create(PATH))
-    files.poke(PATH, data + chain.frame(FOOT_KIND, 0, msgpack.packb(foot)))
+    files.poke(PATH, data + chain.frame(FOOTER_KIND, 0, msgpack.packb(foot)))
     return files
 
 
@@ -255,7 +253,7 @@ def test_a_foot_that_counts_something_else_is_found() -> None:
         forged([STORE_ID], [b"\x01"], [*META, LEVEL, 2, 1, 1]),
         forged([STORE_ID, *META], [b"\x01"], [2, 1, 1], version=1),
     ):
-        with pytest.raises(CorruptSnapshotError, match="does not count what it holds"):
+        with pytest.raises(CorruptSnapshotError, match=r"the totals in its footer .* are wrong"):
             read_all(files)
 
 
@@ -269,14 +267,16 @@ def test_a_place_that_makes_no_sense_is_found(place: tuple[Any, ...]) -> None:
         forged([STORE_ID, *place], [], [0, 0, 0], version=1),
         forged([STORE_ID], [], [*META, "5"]),
     ):
-        with pytest.raises(CorruptSnapshotError, match="where it stands in the log makes no sense"):
+        with pytest.raises(
+            CorruptSnapshotError, match=r"its log position at offset .* is malformed"
+        ):
             read_all(files)
 
 
 def test_a_head_or_foot_of_another_shape_is_found() -> None:
-    with pytest.raises(CorruptSnapshotError, match="its head at offset 0 makes no sense"):
+    with pytest.raises(CorruptSnapshotError, match="its header at offset 0 is malformed"):
         read_all(forged(3, [], [*META, LEVEL, 0, 0, 0]))
-    with pytest.raises(CorruptSnapshotError, match=r"its foot at offset \d+ makes no sense"):
+    with pytest.raises(CorruptSnapshotError, match=r"its footer at offset \d+ is malformed"):
         read_all(forged([STORE_ID], [], 3))
 
 
@@ -323,9 +323,13 @@ def refusing(files: SimulatedFiles, operation: str, skip: int = 0) -> None:
         ("fdatasync", 2, "cannot make durable /snapshot.tmp: "),
         ("rename", 0, "cannot make durable /snapshot: "),
         ("fsync_dir", 0, "cannot make durable /snapshot: "),
-        ("open", 0, "/snapshot.tmp: written, but read back wrong: cannot open it: "),
-        ("size", 0, "/snapshot.tmp: written, but read back wrong: cannot read it: "),
-        ("read", 2, r"/snapshot.tmp: written, but read back wrong: cannot read it at offset \d+: "),
+        ("open", 0, "/snapshot.tmp: verification failed after writing: cannot open it: "),
+        ("size", 0, "/snapshot.tmp: verification failed after writing: cannot read it: "),
+        (
+            "read",
+            2,
+            r"/snapshot.tmp: verification failed after writing: cannot read it at offset \d+: ",
+        ),
     ],
 )
 def test_a_refusal_names_the_file(operation: str, skip: int, reason: str) -> None:
@@ -347,7 +351,9 @@ def test_what_is_read_back_wrong_is_no_snapshot(monkeypatch: pytest.MonkeyPatch)
     monkeypatch.setattr(
         files, "write", lambda handle, offset, data: write(handle, offset, data[:-1] + b"\x00")
     )
-    with pytest.raises(FatalError, match=r"^/snapshot.tmp: written, but read back wrong: damaged"):
+    with pytest.raises(
+        FatalError, match=r"^/snapshot.tmp: verification failed after writing: damaged"
+    ):
         write_six_rows(files)
 
 
@@ -372,7 +378,7 @@ def test_the_room_is_the_disks() -> None:
     files.free_bytes = 5
     assert writer.free_bytes() == 5
     refusing(files, "room")
-    with pytest.raises(FatalError, match=r"^cannot look for room beside /snapshot.tmp: "):
+    with pytest.raises(FatalError, match=r"^cannot check the free space for /snapshot.tmp: "):
         writer.free_bytes()
 
 

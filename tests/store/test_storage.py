@@ -104,7 +104,7 @@ def test_a_snapshot_is_not_taken_of_what_is_not_durable(member: Member) -> None:
 @pytest.mark.parametrize("meta", [SnapshotMeta(2, 9, CONF), SnapshotMeta(3, 1, CONF)])
 def test_a_snapshot_of_another_log_is_not_taken_note_of(member: Member, meta: SnapshotMeta) -> None:
     member.extend(2)
-    with pytest.raises(FatalError, match="is not of this log"):
+    with pytest.raises(FatalError, match="does not match the log"):
         member.storage.snapshot_saved(meta)
 
 

@@ -243,7 +243,7 @@ def test_an_install_that_raft_never_does_is_refused(
     files, wal = new_log(10**6)
     fill(wal, 3)
     before = files.operation_count
-    with pytest.raises(FatalError, match=f"^will not let the log in /wal begin anew .* {index}: "):
+    with pytest.raises(FatalError, match=f"^will not restart the log in /wal .* {index}: "):
         wal.install(hard_state, index, 1)
     assert files.operation_count == before
 

@@ -258,7 +258,7 @@ def test_a_segment_that_lost_whole_frames_is_named() -> None:
     data = member.files.peek(path)
     last = frame_offsets(data)[-1]
     member.files.poke(path, data[:last])
-    with pytest.raises(FatalError, match=f"{path}: ends at offset {last}, not as "):
+    with pytest.raises(FatalError, match=f"{path}: ends at offset {last}, but "):
         recovered_state(member.files)
 
 
@@ -286,7 +286,7 @@ def test_a_renamed_segment_is_refused() -> None:
     member, _ = small_log()
     first, second = segment_paths(member.files)[:2]
     member.files.poke(first, member.files.peek(second))
-    with pytest.raises(FatalError, match=f"{first}: its head at offset 0 says it is segment 2"):
+    with pytest.raises(FatalError, match=f"{first}: its header at offset 0 says it is segment 2"):
         recovered_state(member.files)
 
 
@@ -295,7 +295,7 @@ def test_a_strange_file_is_noted_and_left_alone() -> None:
     member.files.close(member.files.create(f"{WAL}/lost+found"))
     data_dir, recovered = open_store(member.files, SMALL)
     assert [str(note) for note in recovered.findings] == [
-        f"found {WAL}/lost+found, which is not ours: ignored"
+        f"found {WAL}/lost+found, which is not an etcdpy file: ignored"
     ]
     assert state_of(recovered) == states[-1]
     assert "lost+found" in member.files.names(WAL)
