@@ -38,7 +38,7 @@ _TAKING_S_MAX = 0.002
 _DECAY = 0.9
 # With a flusher, write inline only while batches are smaller than this. Larger batches mean several
 # clients, and the loop can serve some of them while the others wait for the disk.
-_CONCURRENT_ENTRIES_MIN = 2
+_CONCURRENT_BATCH = 2
 # The share of time that the event loop must be idle to write inline. A single sequential client
 # leaves it idle at least a fifth of the time, and a heavy load almost never.
 _IDLE_SHARE_MIN = 0.1
@@ -175,7 +175,7 @@ class Writer:
         self._recent_batch_max = max(float(count), self._recent_batch_max * _DECAY)
         if self._pending_count or not self._timing.is_quick:
             return False
-        if self._flusher is not None and self._recent_batch_max >= _CONCURRENT_ENTRIES_MIN:
+        if self._flusher is not None and self._recent_batch_max >= _CONCURRENT_BATCH:
             return False
         busy_s = thread_time() + self._waited_s - self._spare_time.total_s
         return self._timing.has_time(time.perf_counter(), busy_s)

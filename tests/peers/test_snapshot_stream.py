@@ -165,10 +165,10 @@ def test_rows_that_the_disk_finds_wrong_are_refused() -> None:
 def test_a_disk_that_refuses_ends_the_receiver() -> None:
     async def test() -> None:
         async with cluster(1, 2) as (one, two):
-            two.disk.refusal = FatalError("disk full")
+            two.disk.rejection = FatalError("disk full")
             one.transport.send_snapshot(REQUEST)
             await until(lambda: one.driver.reports == [(2, False)], "reported")
-            assert two.fatal == [two.disk.refusal]
+            assert two.fatal == [two.disk.rejection]
             assert two.driver.messages == []
 
     run(test)
