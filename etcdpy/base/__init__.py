@@ -1,1 +1,4 @@
-"""What every part may use: errors, words of Go, logs, URLs.  It imports nothing of ours."""
+"""Shared utilities: errors, Go-compatible parsing and formatting, logging and URLs.
+
+Every package may import this one, and it imports no other etcdpy package.
+"""

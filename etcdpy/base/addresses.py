@@ -1,4 +1,4 @@
-"""Addresses as Go splits them: `host:port`, and a host with colons between brackets."""
+"""Parse and format `host:port` addresses as Go does, with IPv6 hosts in brackets."""
 
 import ipaddress
 from typing import Final, NamedTuple
@@ -7,14 +7,14 @@ PORT_MAX: Final = 65535
 
 
 class HostPort(NamedTuple):
-    """The two halves of `host:port`, without brackets; both may be empty."""
+    """The host and port of an address, without brackets. Either may be empty."""
 
     host: str
     port: str
 
 
 def split_host_port(text: str) -> HostPort:
-    """Split `host:port` or `[host]:port`.  Raises: ValueError where it is neither."""
+    """Split `host:port` or `[host]:port`. Raises: ValueError if `text` has neither form."""
     host, colon, port = text.rpartition(":")
     if not colon:
         raise ValueError(f"missing port in address {text}")
@@ -37,7 +37,7 @@ def join_host_port(host: str, port: int | str) -> str:
 
 
 def plain_ip(text: str) -> str:
-    """Return an address in its one short form, an IPv4 one without IPv6's clothes.
+    """Return the canonical form of an IP address, with IPv4-mapped addresses converted to IPv4.
 
     Raises: ValueError.
     """
@@ -46,7 +46,7 @@ def plain_ip(text: str) -> str:
 
 
 def is_ip(host: str) -> bool:
-    """Tell whether a host is an IP address; to Go one with a zone is none."""
+    """Return whether `host` is an IP address. As in Go, an address with a zone is not."""
     try:
         ipaddress.ip_address(host)
     except ValueError:

@@ -5,7 +5,7 @@ The server's log and etcdctl share these texts.
 
 from typing import Final
 
-#: A gRPC method of our own that reports the state of both APIs; etcd answers `Unimplemented`.
+#: An etcdpy-only gRPC method that reports the state of both APIs. etcd returns `Unimplemented`.
 API_STATUS_PATH: Final = "/etcdpy.Maintenance/ApiStatus"
 
 V2_IS_OPEN: Final = (

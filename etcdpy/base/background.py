@@ -1,13 +1,12 @@
-"""A file that nobody waits for: what is written to it goes out from a thread of its own.
+"""Non-blocking log output: writes are queued, and a background thread writes them to the file.
 
-Made for the log.  Whoever reads that may be slow, hang or be gone, and its disk may be full: none
-of it is worth a moment of the loop, so that `write` only takes note.  What waits is bounded: the
-oldest makes room for the newest, and once the file takes something again, it is told there, where
-they would have stood, how many pieces were dropped.
+The log's reader may be slow, hung or gone, and its disk may be full. None of this may block the
+event loop, so `write` only queues the data. When the queue is full, the oldest entries are dropped.
+Once the file accepts data again, a line at the position of the gap reports how many.
 
-The standard library's `QueueHandler` and `QueueListener` hand over records: values would be
-formatted when they have changed, what is printed beside the log would still wait, a full queue
-drops the newest, and an end waits for ever.
+The standard library's `QueueHandler` and `QueueListener` do not fit. They queue records, so values
+could change before they are formatted. Output that bypasses the log would still block, a full queue
+drops the newest entries, and shutdown can wait forever.
 """
 
 import io
@@ -22,30 +21,30 @@ from typing import TextIO
 
 from etcdpy.base.os_errors import reason_of
 
-#: What may wait for one file: some 40,000 lines.
+#: Maximum size of one file's queue, about 40,000 lines.
 WAITING_BYTES_MAX = 4 << 20
-#: What is written at once: as much as a pipe holds.
+#: Size of one write, which matches the capacity of a pipe.
 BATCH_BYTES = 1 << 16
-#: How long the end of the process waits for a file that takes nothing.
+#: How long an exiting process waits for a file that accepts no data.
 STALL_S = 2.0
 
 
 @dataclass(frozen=True, slots=True)
 class Batch:
-    """Pieces to be written, and how many had been dropped, since ever, before the first of them."""
+    """Pieces to write, and the total number of pieces dropped before the first of them."""
 
     pieces: list[bytes]
     dropped_count: int
 
 
 class Backlog:
-    """What waits to be written: the newest pieces, where there is no room for all.
+    """A size-limited queue of pending writes that drops the oldest pieces when it is full.
 
-    Any thread may call it, and a finalizer or signal handler that writes in the middle of a call.
+    It is thread-safe and reentrant, so a finalizer or signal handler may write during another call.
     """
 
     def __init__(self, bytes_max: int = WAITING_BYTES_MAX) -> None:
-        """One piece is taken however long it is."""
+        """The newest piece is always kept, even if it is larger than `bytes_max`."""
         self.dropped_count = 0
         self._bytes_max = bytes_max
         self._pieces: deque[bytes] = deque()
@@ -53,7 +52,9 @@ class Backlog:
         self._lock = threading.RLock()
 
     def put(self, piece: bytes) -> bool:
-        """Take one piece; return whether it is the only one, so that somebody is to be woken."""
+        """Queue a piece. Return True if it is the only one, in which case the writer needs
+        waking.
+        """
         size_bytes = len(piece)
         with self._lock:
             self._pieces.append(piece)
@@ -65,7 +66,9 @@ class Backlog:
             return len(self._pieces) == 1
 
     def take(self, bytes_max: int = BATCH_BYTES) -> Batch:
-        """Give away the oldest pieces: `bytes_max` and what the last one has beyond, or none."""
+        """Remove and return the oldest pieces, until they reach `bytes_max` or the queue is
+        empty.
+        """
         taken: list[bytes] = []
         with self._lock:
             while self._pieces and bytes_max > 0:
@@ -76,16 +79,16 @@ class Backlog:
             return Batch(taken, self.dropped_count)
 
     def drop(self, count: int) -> None:
-        """Count pieces that were taken and could not be written."""
+        """Count dequeued pieces that could not be written as dropped."""
         with self._lock:
             self.dropped_count += count
 
 
 class BackgroundFile(io.RawIOBase):
-    """A descriptor that is written to by a thread.
+    """A file descriptor that a background thread writes to.
 
-    `explain` makes the line that says how many pieces were dropped, and why.  `complain` is told
-    once when the file begins to refuse what is written; it goes on being tried.
+    `explain` builds the line that reports how many pieces were dropped, and why. `complain` is
+    called once when writes start to fail. Later writes are still attempted.
     """
 
     def __init__(
@@ -97,9 +100,9 @@ class BackgroundFile(io.RawIOBase):
         is_owned: bool = False,
         make_room: Callable[[int], None] | None = None,
     ) -> None:
-        """A descriptor that `is_owned` is closed with the file.
+        """If `is_owned` is true, closing this file also closes the descriptor.
 
-        `make_room` is told in the thread how much is about to be written.
+        The thread calls `make_room` with the size of each batch before writing it.
         """
         self.backlog = Backlog()
         self._handle = handle
@@ -108,17 +111,17 @@ class BackgroundFile(io.RawIOBase):
         self._is_owned = is_owned
         self._make_room = make_room
         self._is_over = False
-        # The thread's own:
+        # State of the writer thread:
         self._written_bytes = 0
         self._said_count = 0
         self._refusal = ""
-        self._is_torn = False  # what was written last has no end of line
-        self._bell: SimpleQueue[bool] = SimpleQueue()  # True: the last thing to do is to end
+        self._is_torn = False  # the last write did not end with a newline
+        self._bell: SimpleQueue[bool] = SimpleQueue()  # True asks the thread to flush and exit
         self._thread = threading.Thread(target=self._run, name="log", daemon=True)
         self._thread.start()
 
     def writable(self) -> bool:
-        """Say yes: text streams ask."""
+        """Return True, as text streams require."""
         return True
 
     def fileno(self) -> int:
@@ -126,11 +129,11 @@ class BackgroundFile(io.RawIOBase):
         return self._handle
 
     def isatty(self) -> bool:
-        """Tell whether somebody looks on."""
+        """Return whether the descriptor is a terminal."""
         return os.isatty(self._handle)
 
     def write(self, data: bytes) -> int:  # type: ignore[override]  # text streams give bytes
-        """Take note of `data`, which is written soon; return its length."""
+        """Queue `data` for writing and return its length."""
         if self._is_over:
             self._write_if_ready(data)
         elif self.backlog.put(data):
@@ -138,7 +141,7 @@ class BackgroundFile(io.RawIOBase):
         return len(data)
 
     def finish(self) -> None:
-        """Write what waits, for as long as the file takes something; nothing waits afterwards."""
+        """Flush the queue, for as long as the file accepts data. Later writes are not queued."""
         if self._is_over:
             return
         self._is_over = True
@@ -149,7 +152,7 @@ class BackgroundFile(io.RawIOBase):
             self._thread.join(STALL_S)
 
     def close(self) -> None:
-        """Finish; the descriptor stays open where the thread still waits for it."""
+        """Flush and close. The descriptor stays open if the thread is still blocked on it."""
         if self.closed:
             return
         self.finish()
@@ -158,7 +161,9 @@ class BackgroundFile(io.RawIOBase):
             os.close(self._handle)
 
     def _write_if_ready(self, data: bytes) -> None:
-        """Write what an interpreter that ends has to say, as far as nobody has to wait for it."""
+        """Write output produced during interpreter shutdown, as far as possible without
+        blocking.
+        """
         room = select.poll()
         room.register(self._handle, select.POLLOUT)
         for start in range(0, len(data), select.PIPE_BUF):
@@ -169,7 +174,7 @@ class BackgroundFile(io.RawIOBase):
             except OSError:
                 return
 
-    # The thread
+    # The writer thread
 
     def _run(self) -> None:
         is_last = False
@@ -179,7 +184,7 @@ class BackgroundFile(io.RawIOBase):
                 self._write_batch(batch)
 
     def _write_batch(self, batch: Batch) -> None:
-        """Write the pieces, and before them how many are missing; drop those that can't be."""
+        """Write a batch, preceded by a notice of any dropped pieces. Drop pieces that fail."""
         before = self._written_bytes
         try:
             dropped_count = batch.dropped_count - self._said_count
@@ -193,7 +198,7 @@ class BackgroundFile(io.RawIOBase):
                 self._make_room(len(data))
             self._write_all(data)
             self._refusal = ""
-        except Exception as error:  # this thread must live to write the error
+        except Exception as error:  # the thread must survive to report the error
             self._drop(batch.pieces, self._written_bytes - before)
             is_new = not self._refusal
             self._refusal = reason_of(error) if isinstance(error, OSError) else repr(error)
@@ -206,7 +211,7 @@ class BackgroundFile(io.RawIOBase):
         while left:
             try:
                 count = os.write(self._handle, left)
-            except BlockingIOError:  # who shares the terminal or the pipe has made it so
+            except BlockingIOError:  # another user of the terminal or pipe made it non-blocking
                 room = select.poll()
                 room.register(self._handle, select.POLLOUT)
                 room.poll()
@@ -216,14 +221,14 @@ class BackgroundFile(io.RawIOBase):
             left = left[count:]
 
     def _drop(self, pieces: list[bytes], written_bytes: int) -> None:
-        """Count the pieces of which not all was within the first `written_bytes`."""
+        """Count as dropped each piece that does not end within the first `written_bytes`."""
         for piece in pieces:
             written_bytes -= len(piece)
             self.backlog.drop(written_bytes < 0)
 
 
 def open_text(file: BackgroundFile, encoding: str = "utf-8") -> TextIO:
-    """Return a text stream whose lines go to `file` one by one."""
+    """Return a line-buffered text stream that writes to `file`."""
     return io.TextIOWrapper(  # type: ignore[type-var]  # it asks for what only readers have
         file,
         encoding=encoding,
@@ -233,7 +238,7 @@ def open_text(file: BackgroundFile, encoding: str = "utf-8") -> TextIO:
 
 
 def finish(stream: TextIO) -> None:
-    """Wait until what was written to `stream` is out, where that happens in the background."""
+    """Flush `stream` and wait for its writer thread, if it is backed by a `BackgroundFile`."""
     file = getattr(stream, "buffer", None)
     if isinstance(file, BackgroundFile) and not stream.closed:
         stream.flush()

@@ -1,11 +1,11 @@
-"""Blocks: framed data with a running checksum, which snapshots are made of on disk and on the wire.
+"""Framed blocks with a running checksum, the container format of snapshots on disk and on the wire.
 
     block = kind:u16 machine:u16 count:u32 length:u32 crc:u32 data       all little-endian
 
-Each CRC covers its block but for itself and begins with the one before it, so that a block that is
-lost, moved or of another snapshot is as bad as one that is damaged.  What the kinds are is for who
-uses them.  `machine` says whose rows a block holds.  It is 0 in format 1, which knew one machine
-and had `kind` in all four bytes: its blocks are read and written here as they are.
+Each CRC covers the rest of its block and is seeded with the previous CRC. A block that is missing,
+out of order or from another snapshot is therefore detected like a corrupt one. The caller defines
+the kinds. `machine` identifies the state machine whose rows the block holds. Format 1 had a single
+machine and used all four bytes for `kind`, so its blocks are read and written with `machine` 0.
 """
 
 import struct
@@ -18,7 +18,7 @@ HEAD_BYTES = _HEAD.size + _CRC.size
 
 
 class Head(NamedTuple):
-    """What comes before a block's data."""
+    """The header of a block."""
 
     kind: int
     machine: int
@@ -27,7 +27,7 @@ class Head(NamedTuple):
 
 
 class Chain:
-    """The running checksum of one snapshot, at its writer or at its reader."""
+    """The running checksum of one snapshot, used for both writing and reading."""
 
     __slots__ = ("crc",)
 
@@ -35,17 +35,19 @@ class Chain:
         self.crc = crc
 
     def frame(self, kind: int, item_count: int, data: bytes, machine: int = 0) -> bytes:
-        """Return the next block."""
+        """Encode the next block and advance the checksum."""
         head = _HEAD.pack(kind, machine, item_count, len(data))
         self.crc = crc32(data, crc32(head, self.crc))
         return b"".join((head, _CRC.pack(self.crc), data))
 
     def is_next(self, head: bytes, data: bytes) -> bool:
-        """Tell whether a block is, byte for byte, the one that follows the last."""
+        """Advance the checksum and return whether this is the intact successor of the last
+        block.
+        """
         self.crc = crc32(data, crc32(head[: _HEAD.size], self.crc))
         return bool(self.crc == _CRC.unpack_from(head, _HEAD.size)[0])
 
 
 def read_head(data: bytes) -> Head:
-    """Return what the first `HEAD_BYTES` of a block say, which nobody has checked yet."""
+    """Decode the first `HEAD_BYTES` of a block without verifying the checksum."""
     return Head(*_HEAD.unpack_from(data))

@@ -1,4 +1,4 @@
-"""Durations in Go's words, as flags, logs and answers have them: `1h30m`."""
+"""Parse and format Go durations such as `1h30m`, as used in flags, logs and responses."""
 
 from typing import Final
 
@@ -19,12 +19,12 @@ _UNITS_NS: Final = {
     "h": 3600 * NS_PER_S,
 }
 _DIGITS: Final = "0123456789"
-#: More digits are too many before the point, and mean nothing behind it.
+#: More digits than this overflow before the decimal point and are insignificant after it.
 _DIGITS_MAX: Final = 20
 
 
 def parse_duration_ns(text: str) -> int:
-    """Read a duration.  Raises: ValueError with Go's reason."""
+    """Parse a duration into nanoseconds. Raises: ValueError with Go's message."""
     invalid = ValueError(f"time: invalid duration {go_quote(text)}")
     rest = text[1:] if text[:1] in ("-", "+") else text
     if not rest:
@@ -51,7 +51,7 @@ def parse_duration_ns(text: str) -> int:
 
 
 def parse_duration_s(text: str) -> float:
-    """Read a duration, in seconds.  Raises: as `parse_duration_ns`."""
+    """Parse a duration into seconds. Raises: ValueError with Go's message."""
     return parse_duration_ns(text) / NS_PER_S
 
 
@@ -62,7 +62,7 @@ def _take_digits(text: str) -> tuple[str, str]:
 
 
 def format_duration(ns: int) -> str:
-    """Return a span as Go's time.Duration prints it: `347.0852ms`, `1.472462918s`, `2m3.5s`."""
+    """Format a duration as Go's time.Duration does: `347.0852ms`, `1.472462918s`, `2m3.5s`."""
     if ns == 0:
         return "0s"
     sign, ns = ("-", -ns) if ns < 0 else ("", ns)
@@ -80,7 +80,7 @@ def format_duration(ns: int) -> str:
 
 
 def _decimal(ns: int, unit_ns: int) -> str:
-    """Return `ns` in units, with no more digits than it needs."""
+    """Format `ns` as a decimal number of units, without trailing zeros."""
     whole, rest = divmod(ns, unit_ns)
     if not rest:
         return str(whole)

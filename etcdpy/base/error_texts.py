@@ -1,4 +1,4 @@
-"""The v2 API's error codes with the status and the text of each, and causes that several give.
+"""The v2 API's error codes, their HTTP statuses and messages, and commonly used causes.
 
 Source: spec/v2/errors.md.
 """
@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 
 class ErrorText(NamedTuple):
-    """What the API says of one code."""
+    """The HTTP status and message of an error code."""
 
     status: int
     message: str
@@ -33,12 +33,12 @@ REFRESH_WITHOUT_TTL = 212
 RAFT_INTERNAL = 300
 EVENT_INDEX_CLEARED = 401
 
-# Causes that several parts give, on both APIs; clients compare these words of etcd's.
+# Causes used by several packages, in both APIs. Clients compare them with etcd's exact text.
 NOT_CAPABLE = b"etcdserver: not capable"
 STOPPED = b"etcdserver: server stopped"
 TIMED_OUT = b"etcdserver: request timed out"
 TOO_MANY = b"etcdserver: too many requests"
-#: All that a 401 says; of keys it is the cause behind the text below.
+#: The message of a 401 response. In the keys API it is the cause of an UNAUTHORIZED error.
 INSUFFICIENT_CREDENTIALS = b"Insufficient credentials"
 
 ERROR_TEXTS: dict[int, ErrorText] = {
@@ -50,8 +50,8 @@ ERROR_TEXTS: dict[int, ErrorText] = {
     ROOT_READ_ONLY: ErrorText(400, "Root is read only"),
     DIRECTORY_NOT_EMPTY: ErrorText(403, "Directory not empty"),
     UNAUTHORIZED: ErrorText(401, "The request requires user authentication"),
-    # Not etcd's.  No 5xx: etcd's Go client takes that for a member without a leader, says so in the
-    # place of the cause, and does the write again elsewhere.
+    # etcd does not have these two. They avoid 5xx, which etcd's Go client takes to mean that the
+    # member has no leader: it would report that instead of the cause and retry the write elsewhere.
     QUOTA_EXCEEDED: ErrorText(403, "Quota exceeded"),
     TOO_MANY_REQUESTS: ErrorText(429, "Too many requests"),
     PREV_VALUE_REQUIRED: ErrorText(400, "PrevValue is Required in POST form"),

@@ -1,16 +1,16 @@
-"""The exceptions that cross package borders.
+"""Exceptions that cross package boundaries.
 
-An error's class says whose fault it is and therefore how it ends; see the classes below.
+The class of an error identifies who is at fault, and therefore how the error is handled.
 """
 
 from etcdpy.base.error_texts import ERROR_TEXTS
 
 
 class EtcdError(Exception):
-    """A refusal that is a result of the API: the client reads its code, cause and index.
+    """A v2 API error. The client receives its code, cause and index.
 
-    `cause` is bytes because it can quote keys and values, which are bytes; `index` is the store
-    index at which the refusal was decided, 0 where none was.
+    `cause` is bytes because it can quote keys and values. `index` is the store index at which the
+    error occurred, or 0 if the store was not involved.
     """
 
     def __init__(self, code: int, cause: bytes = b"", index: int = 0) -> None:
@@ -25,9 +25,9 @@ class EtcdError(Exception):
 
 
 class ReconfigurationError(Exception):
-    """A change of the members has no effect; `cause` is etcd's text, `member_id` whom it was about.
+    """A membership change failed. `cause` is etcd's message, and `member_id` the affected member.
 
-    The texts of refusals by the cluster's own state are the values of `tree.members.MembershipFailure`.
+    `tree.members.MembershipFailure` lists the causes that depend on the current membership.
     """
 
     def __init__(self, cause: str, member_id: int) -> None:
@@ -37,7 +37,7 @@ class ReconfigurationError(Exception):
 
 
 class ConfigError(Exception):
-    """What the operator wrote cannot be used; ends as one line and `exit_code`."""
+    """The configuration is invalid. The process prints one line and exits with `exit_code`."""
 
     def __init__(self, message: str, exit_code: int = 1) -> None:
         super().__init__(message)
@@ -45,23 +45,25 @@ class ConfigError(Exception):
 
 
 class StartFailedError(ConfigError):
-    """What etcd finds only when it starts; its line is that of a failed start."""
+    """A configuration error that etcd detects only during startup, and reports as a failed
+    start.
+    """
 
 
 class PeerError(Exception):
-    """The other side broke the protocol or speaks another version: close, count, log."""
+    """A peer violated the protocol or has an incompatible version. Close, count and log."""
 
 
 class NoSpaceError(PeerError):
-    """What a peer sends does not fit on the disk: refused before it is full."""
+    """Data from a peer would not fit on the disk, so it is rejected before the disk fills up."""
 
 
 class FatalError(Exception):
-    """Our disk or our invariants: going on would not be truthful; one line and exit code 1."""
+    """The disk failed or an invariant is broken. The process logs one line and exits with 1."""
 
 
 class ContentError(FatalError):
-    """A snapshot is, byte for byte, as it was written, and makes no sense to this version.
+    """A snapshot has valid checksums, but this version cannot interpret its content.
 
-    Of a file of our own that is fatal; of one that is being received it is the sender's fault.
+    This is fatal for a local file. For a snapshot that is being received, the sender is at fault.
     """

@@ -1,4 +1,4 @@
-"""Text between double quotes as Go shows it with `%q`, in messages that are etcd's."""
+"""Quote text as Go's `%q` does, for messages that must match etcd's."""
 
 from collections.abc import Iterable
 
@@ -16,17 +16,17 @@ _ESCAPES = {
 
 
 def go_quote(text: str) -> str:
-    """Return `text` quoted; bytes that are no UTF-8 are in it as Python carries them."""
+    """Return `text` quoted. Invalid UTF-8 bytes are expected as `surrogateescape` characters."""
     return '"' + "".join(map(_escaped, text)) + '"'
 
 
 def go_quote_bytes(text: bytes) -> bytes:
-    """Return `text` quoted, whatever it is."""
+    """Return `text` quoted. It need not be valid UTF-8."""
     return go_quote(text.decode("utf-8", "surrogateescape")).encode()
 
 
 def go_strings(texts: Iterable[str]) -> str:
-    """Return a list of texts, each quoted: `["a" "b"]`."""
+    """Format a list of quoted strings: `["a" "b"]`."""
     return f"[{' '.join(map(go_quote, texts))}]"
 
 
@@ -36,7 +36,7 @@ def _escaped(char: str) -> str:
     if char.isprintable():
         return char
     code = ord(char)
-    if 0xDC80 <= code <= 0xDCFF:  # a byte that was no UTF-8
+    if 0xDC80 <= code <= 0xDCFF:  # an invalid UTF-8 byte
         return f"\\x{code - 0xDC00:02x}"
     if code < 0x80:
         return f"\\x{code:02x}"

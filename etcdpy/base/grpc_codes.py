@@ -1,10 +1,10 @@
-"""GRPC's status codes, by number and as Go names them."""
+"""The gRPC status codes and their names in Go."""
 
 from typing import Final
 
 
 class Code:
-    """How a call has ended."""
+    """The status codes of gRPC."""
 
     OK: Final = 0
     CANCELED: Final = 1
@@ -33,10 +33,10 @@ _NAMES: Final = {
 
 
 def name_of(code: int) -> str:
-    """Return what Go calls a code: `InvalidArgument`."""
+    """Return Go's name for a status code, such as `InvalidArgument`."""
     return _NAMES.get(code, f"Code({code})")
 
 
 def describe_status(code: int, text: str) -> str:
-    """Return how a call has ended, as grpc-go's errors say it."""
+    """Format a status like a grpc-go error."""
     return f"rpc error: code = {name_of(code)} desc = {text}"

@@ -1,6 +1,6 @@
-"""Histograms that cost two additions, so that every part may count.
+"""Histograms that are cheap enough for hot paths: an observation costs two additions.
 
-Which metrics there are, and how they are shown, is `ops.metrics`'s part.
+`ops.metrics` defines the metrics and renders them.
 """
 
 from dataclasses import dataclass
@@ -10,7 +10,7 @@ from etcdpy.base.durations import NS_PER_S
 
 @dataclass(frozen=True, slots=True)
 class Buckets:
-    """Upper bounds that double: `first`, `2 * first`, ...; `count` of them before infinity."""
+    """Exponential upper bounds: `first`, `2 * first` and so on, `count` of them plus infinity."""
 
     first: float
     count: int
@@ -20,19 +20,19 @@ class Buckets:
         return [self.first * 2**power for power in range(self.count)]
 
 
-#: The bounds of the disk: 1 ms to 8 s.
+#: Disk latency: 1 ms to 8 s.
 DISK_BUCKETS = Buckets(0.001, 14)
-#: The bounds of requests: 0.5 ms to 2 s.
+#: Request latency: 0.5 ms to 2 s.
 HTTP_BUCKETS = Buckets(0.0005, 13)
-#: The bounds of round trips between members: 0.1 ms to 3 s.
+#: Round-trip time between members: 0.1 ms to 3 s.
 ROUND_TRIP_BUCKETS = Buckets(0.0001, 16)
 
 
 class Histogram:
-    """Whole numbers in buckets that double; one observation costs two additions.
+    """A histogram of integers in which each bucket's upper bound is twice the previous one.
 
-    `first` is the first bucket's upper bound, in the unit of what is observed.
-    Invariant: `counts` has one place for each bound and one for what is above them all.
+    `first` is the first upper bound, in the unit of the observed values.
+    Invariant: `counts` has one slot per bound, plus one for values above the last bound.
     """
 
     __slots__ = ("_first", "_last", "counts", "total")
@@ -45,12 +45,13 @@ class Histogram:
 
     @classmethod
     def of_durations(cls, buckets: Buckets) -> "Histogram":
-        """Return one for nanoseconds, where the bounds are seconds."""
+        """Return a histogram of nanoseconds, given bounds in seconds."""
         return cls(round(buckets.first * NS_PER_S), buckets.count)
 
     def observe(self, value: int) -> None:
-        """Count one value; one below zero, as a clock that is set back gives it, as zero."""
-        if value <= self._first:  # what is fast shall be counted fast
+        """Record a value. A negative value, as after the clock was set back, counts as zero."""
+        # fast path, because the fastest operations can least afford overhead
+        if value <= self._first:
             self.counts[0] += 1
             if value > 0:
                 self.total += value
@@ -60,7 +61,7 @@ class Histogram:
         self.total += value
 
     def observe_many(self, value: int, count: int) -> None:
-        """Count a value that is not negative `count` times."""
+        """Record a non-negative value `count` times."""
         slot = 0 if value <= self._first else ((value - 1) // self._first).bit_length()
         self.counts[min(slot, self._last)] += count
         self.total += value * count

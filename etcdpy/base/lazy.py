@@ -1,6 +1,7 @@
-"""Modules that are loaded when something of them is first used.
+"""Modules that are imported on first attribute access, to save startup time.
 
-Who uses one names its types in quotes, since Python looks at others while it loads a module.
+Quote annotations that name a type from such a module. Python would otherwise evaluate them at
+import time and trigger the import.
 """
 
 from importlib import import_module
@@ -8,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 
 class LazyModule:
-    """Stands for a module."""
+    """A stand-in that imports the named module when one of its attributes is read."""
 
     def __init__(self, name: str) -> None:
         self._name = name

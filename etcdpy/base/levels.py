@@ -1,16 +1,17 @@
-"""The levels that a cluster can be at, and what each brings; `replica.level` raises them.
+"""The cluster's feature levels and the features that each enables. `replica.level` upgrades them.
 
-Every change that adds a command, a field, a peer message or a row, or gives an old command another
-result, brings a new one.  Their numbers stand in logs, snapshots, data directories and greetings.
+Any change that adds a command, field, peer message or snapshot row, or alters the result of an
+existing command, needs a new level. The numbers appear in logs, snapshots, data directories and
+peer handshakes.
 """
 
 from typing import Final
 
-#: The API of v2: the level of a release that knows of none.
+#: The v2 API. Releases that predate feature levels are at this level.
 V2: Final = 1
-#: The API of v3, snapshots of several state machines, and notes between members.
+#: The v3 API, snapshots of several state machines, and notes (non-Raft messages) between members.
 V3: Final = 2
-#: Users, roles and rights of the v3 API.
+#: Users, roles and permissions of the v3 API.
 V3_USERS: Final = 3
 #: Alarms and the quota of the v3 API.
 V3_ALARMS: Final = 4

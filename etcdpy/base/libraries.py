@@ -1,7 +1,7 @@
-"""Libraries that many members never need: each is loaded when something of it is first used.
+"""Third-party libraries that many members never need, each imported on first use.
 
-They take a third of the time in which Python loads a member, and one that is alone asks no other
-member and no name server.
+They account for a third of a member's import time, and a single-member cluster contacts neither
+peers nor DNS servers.
 """
 
 from typing import TYPE_CHECKING

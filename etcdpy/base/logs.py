@@ -1,11 +1,10 @@
-"""Logging: etcd's two forms of a line, its levels, and the names under which its parts speak.
+"""Logging in etcd's formats (capnslog and zap), with etcd's levels and package names.
 
-Everything is the standard library's `logging`: parts call `logging.getLogger(...)` and know
-nothing of forms.  A logger is named after the part of etcd that an operator knows for it:
-`etcdpy.pkg.osutil` speaks as `pkg/osutil`.  Scripts wait for some lines word for word
-(spec/v2/cluster.md section 6), so a sentence belongs to its caller and only its form is decided
-here; where lines go is `log_outputs`' part, and that nobody waits for whoever reads them is
-`background`'s.  Nothing in this file may raise: a log line is never worth a member.
+Components call the standard `logging.getLogger(...)` and know nothing about formats. Each logger is
+named after the etcd package that operators know: `etcdpy.pkg.osutil` appears as `pkg/osutil`.
+Scripts wait for the exact text of some lines (spec/v2/cluster.md section 6), so the caller owns the
+message and this module only formats it. `log_outputs` chooses the destinations, and `background`
+keeps writes from blocking. Nothing here may raise: logging must never stop a member.
 Source: spec/v2/config.md section 8, spec/v2/observability.md section 6.
 """
 
@@ -19,12 +18,12 @@ from typing import Any, TextIO
 
 from etcdpy.base import background
 
-#: Between info and warning: what an operator should see, though nothing is wrong.
+#: Between info and warning: normal events that an operator should see.
 NOTICE = 25
-#: Below debug, where nothing of ours speaks.
+#: Below debug. etcdpy logs nothing at this level.
 TRACE = 5
 
-#: What an operator may ask for, and the least serious level that is then written.
+#: The values of `--log-level`, and the lowest level that each one logs.
 LEVELS: Mapping[str, int] = {
     "debug": logging.DEBUG,
     "info": logging.INFO,
@@ -33,7 +32,7 @@ LEVELS: Mapping[str, int] = {
     "panic": logging.CRITICAL,
     "fatal": logging.CRITICAL,
 }
-#: The same at `/config/local/log` and in `--log-package-levels`, where other words are in use.
+#: The level names used by `/config/local/log` and `--log-package-levels`.
 CAPNSLOG_LEVELS: Mapping[str, int] = {
     "CRITICAL": logging.CRITICAL,
     "ERROR": logging.ERROR,
@@ -43,7 +42,7 @@ CAPNSLOG_LEVELS: Mapping[str, int] = {
     "DEBUG": logging.DEBUG,
     "TRACE": TRACE,
 }
-#: Their names by each form: itself, the first letter, and a digit, which the most serious lacks.
+#: Maps each accepted spelling to its name: the name, its initial, or a digit (CRITICAL has none).
 _LEVEL_NAMES: Mapping[str, str] = {
     **{form: name for name in CAPNSLOG_LEVELS for form in (name, name[0])},
     **{str(number): name for number, name in enumerate([*CAPNSLOG_LEVELS][1:])},
@@ -53,10 +52,10 @@ _LEVEL_NAMES: Mapping[str, str] = {
 #: The value of `--log-format` for tab-separated text.
 CONSOLE = "console"
 
-#: The logger above all of ours.
+#: The parent of all etcdpy loggers.
 _OURS = "etcdpy"
 
-#: The part whose plain lines have a form of their own: etcd's Raft library logs by itself.
+#: In capnslog mode this package has its own line format, as etcd's Raft library does.
 RAFT = "raft"
 
 _LETTERS = {level: name[0] for name, level in CAPNSLOG_LEVELS.items()}
@@ -70,20 +69,20 @@ _ZAP_LEVELS = {
 }
 _FIELDS_ATTRIBUTE = "etcdpy_fields"
 _EVENT_ATTRIBUTE = "etcdpy_event"
-#: Control characters would let a client's key forge a line of its own.
+#: Control characters are escaped, or a client could forge a log line through a key name.
 _CONTROL = {code: f"\\x{code:02x}" for code in [*range(32), *range(127, 160)]}
 
 
 class Output:
-    """Writes lines to a text stream; one that is full, closed or gone is no reason to say more."""
+    """Writes log lines to a text stream, and ignores errors if the stream is full or closed."""
 
     def __init__(self, stream: TextIO, *, is_owned: bool = False) -> None:
-        """A stream that `is_owned` is closed with the output."""
+        """If `is_owned` is true, closing this output also closes the stream."""
         self.stream = stream
         self._is_owned = is_owned
 
     def write(self, line: str, record: logging.LogRecord) -> None:
-        """Take one line, without its end; `record` is what it was made of."""
+        """Write `line`, the formatted `record` without a trailing newline."""
         try:
             self.stream.write(line + "\n")
             self.stream.flush()
@@ -91,22 +90,22 @@ class Output:
             pass
 
     def close(self) -> None:
-        """Give back what is held for it."""
+        """Close the stream if this output owns it."""
         if self._is_owned:
             self.stream.close()
 
 
 class LogHandler(logging.Handler):
-    """Gives each line its form, once, and hands it to every output.
+    """Formats each record once and writes it to every output.
 
-    `levels` are those of parts that have one of their own, `rest_level` that of all others where
-    any has.  `counts` are the lines so far, by level.
+    `levels` holds the per-package levels. If there are any, `rest_level` applies to all other
+    packages. `counts` is the number of lines written so far, by level.
     """
 
     def __init__(
         self, formatter: logging.Formatter, outputs: Sequence[Output], raft_output: Output | None
     ) -> None:
-        """`raft_output` is where the Raft library's lines go instead, if they do."""
+        """If `raft_output` is given, Raft lines go there instead of to `outputs`."""
         super().__init__()
         self.setFormatter(formatter)
         self.levels: Mapping[str, int] = {}
@@ -117,7 +116,7 @@ class LogHandler(logging.Handler):
         self.streams = {output.stream for output in (*self._outputs, *self._raft_outputs)}
 
     def filter(self, record: logging.LogRecord) -> bool:
-        """Leave out what the part's own level does not let pass."""
+        """Return whether the record passes the level set for its package."""
         if not self.levels:
             return True
         return record.levelno >= self.levels.get(part_of(record.name), self.rest_level)
@@ -127,7 +126,7 @@ class LogHandler(logging.Handler):
         try:
             line = self.format(record)
         except (TypeError, ValueError):
-            self.handleError(record)  # the caller's mistake: reported, and the member goes on
+            self.handleError(record)  # a bug in the log call: report it and keep running
             return
         self.counts[_ZAP_LEVELS.get(record.levelno, "info")] += 1
         is_raft = part_of(record.name) == RAFT
@@ -147,10 +146,10 @@ def setup(
     outputs: Sequence[Output] | None = None,
     log_format: str = "json",
 ) -> None:
-    """Send all log lines to `outputs` (stderr) in the form of `logger`, from `level` upwards.
+    """Log to `outputs` (default: stderr) in the format of `logger`, at `level` and above.
 
-    May be called again: once before the settings are known, once when they are.  Other libraries
-    are heard from warning upwards.  `log_format` applies to zap only.
+    This is called once before the settings are known and again afterwards. Third-party libraries
+    log at warning level and above. `log_format` applies to zap only.
     """
     logging.addLevelName(NOTICE, "NOTICE")
     stderr = Output(sys.stderr)
@@ -163,12 +162,12 @@ def setup(
 
 
 def setup_gateway() -> None:
-    """Send all log lines of a gateway to stderr, in the one form that it has."""
+    """Log to stderr in the gateway's fixed format."""
     install(LogHandler(ZapFormatter(has_epoch=True), [Output(sys.stderr)], None), logging.INFO)
 
 
 def install(handler: LogHandler, level: int) -> None:
-    """Have `handler`, and no earlier one, write all lines from `level` upwards."""
+    """Replace any previous handler with `handler`, and log at `level` and above."""
     root = logging.getLogger()
     for old in _handlers():
         root.removeHandler(old)
@@ -180,28 +179,28 @@ def install(handler: LogHandler, level: int) -> None:
 
 
 def find_level(text: str) -> str | None:
-    """Return capnslog's name of a level given by name, letter or digit, None for no level."""
+    """Return the capnslog level for a name, letter or digit, or None if there is no such level."""
     return _LEVEL_NAMES.get(text.upper())
 
 
 def set_level(name: str) -> None:
-    """Have all parts log from the level of that capnslog name upwards, whatever they had."""
+    """Set the log level of all packages by its capnslog name, clearing any per-package levels."""
     for handler in _handlers():
         handler.levels = {}
     logging.getLogger(_OURS).setLevel(CAPNSLOG_LEVELS[name])
 
 
 def set_part_levels(text: str) -> str:
-    """Give parts levels of their own, `part=LEVEL,...`; `*` stands for all that have none.
+    """Set per-package levels from `package=LEVEL,...`, where `*` matches all other packages.
 
-    Return why that can't be done, and nothing is changed; empty if it was.
+    Returns "" on success. Otherwise returns an error message and changes nothing.
     """
     chosen: dict[str, int] = {}
     for setting in text.split(","):
         part, *levels = setting.split("=")
         if len(levels) != 1:
             return f"oddly structured `pkg=level` option: {setting}"
-        # Capitals only, other than at the route: etcd has it so.
+        # As in etcd, the level must be in upper case here, unlike at `/config/local/log`.
         name = _LEVEL_NAMES.get(levels[0])
         if name is None:
             return f"couldn't parse log level {levels[0]}"
@@ -220,28 +219,28 @@ def line_counts() -> Mapping[str, int]:
 
 
 def dropped_count() -> int:
-    """Return how many lines were dropped because their output did not take them."""
+    """Return how many lines were dropped because their output was blocked or failing."""
     return sum(map(background.dropped_count, _streams()))
 
 
 def finish() -> None:
-    """Wait until all lines are out: for whoever ends the process.
+    """Flush all log output. Call this before the process exits.
 
-    An output that takes nothing is waited for no longer than `background.STALL_S`.
+    Waits at most `background.STALL_S` for an output that accepts no data.
     """
     for stream in _streams():
         background.finish(stream)
 
 
 def render(text: str) -> str:
-    """Return a warning as a line in the form in use, for an output that has to say it by itself."""
+    """Format a warning in the current log format, for an output that must write it directly."""
     record = logging.LogRecord(f"{_OURS}.log", logging.WARNING, __file__, 0, text, None, None)
     formatters = [handler.formatter for handler in _handlers() if handler.formatter]
     return (formatters or [CapnslogFormatter()])[0].format(record) + "\n"
 
 
 def _streams() -> set[TextIO]:
-    """Return where lines go, and where the interpreter says what is no line of the log."""
+    """Return the log streams and stderr, where the interpreter writes its own messages."""
     return {sys.stderr}.union(*(handler.streams for handler in _handlers()))
 
 
@@ -250,25 +249,25 @@ def _handlers() -> list[LogHandler]:
 
 
 def fields(event: str = "", **values: object) -> dict[str, object]:
-    """Return `extra=` for a log call: what the JSON form has beside the sentence.
+    """Return the `extra=` argument that adds structured fields to a log call.
 
-    `event` replaces the sentence there, for the lines that etcd words differently in JSON; a
-    field's `_` becomes `-`, as etcd's names have it.
+    `event` replaces the message in JSON logs, for lines that etcd words differently there.
+    Underscores in field names become hyphens, as in etcd.
     """
     named = {name.replace("_", "-"): value for name, value in values.items()}
     return {_FIELDS_ATTRIBUTE: named, _EVENT_ATTRIBUTE: event}
 
 
 def part_of(logger_name: str) -> str:
-    """Return the part of etcd under whose name a logger speaks."""
+    """Return the etcd package name under which a logger's lines appear."""
     return logger_name.removeprefix("etcdpy.").replace(".", "/")
 
 
 class BareFormatter(logging.Formatter):
-    """The sentence alone, for what keeps time, level and part beside it."""
+    """Formats only the message, for outputs that record the time, level and package separately."""
 
     def format(self, record: logging.LogRecord) -> str:
-        """Return the sentence, and below it the trace where the record has one."""
+        """Return the message, followed by the traceback if the record has one."""
         text = record.getMessage().translate(_CONTROL)
         if record.exc_info:
             text += "\n" + self.formatException(record.exc_info)
@@ -279,7 +278,7 @@ class CapnslogFormatter(BareFormatter):
     """`2026-11-21 01:11:25.635369 I | embed: ready to serve client requests`, local time."""
 
     def format(self, record: logging.LogRecord) -> str:
-        """Return one line, and below it the trace where the record has one."""
+        """Return one line, followed by the traceback if the record has one."""
         part = part_of(record.name)
         message = super().format(record)
         local = time.localtime(record.created)
@@ -298,7 +297,7 @@ class ZapFormatter(logging.Formatter):
     """One JSON object per line: level, ts, caller, msg, then the call's fields."""
 
     def __init__(self, *, has_epoch: bool = False) -> None:
-        """With `has_epoch` the time is a number of seconds, as a gateway of etcd's writes it."""
+        """If `has_epoch` is true, timestamps are Unix seconds, as in etcd's gateway."""
         super().__init__()
         self._has_epoch = has_epoch
 

@@ -1,9 +1,9 @@
-"""Machine: what a replicated state machine has to be.  Everything that replicates goes by it.
+"""The interface that every replicated state machine implements.
 
-Apply, the checks of what a peer wants in the log, snapshots on the disk and on the wire: each walks
-over the machines that the member has and knows none of them.  So a new state machine is a new row,
-and no new branch.  Rules for changing it: a machine is synchronous and pure, has no clock and does
-no I/O, so all that it decides is decided alike on every member and at each replay.
+The apply loop, the validation of entries from peers, and snapshot storage and transfer all iterate
+over the member's machines through this interface. Adding a machine therefore means registering it,
+not adding branches. A machine must be synchronous and pure, with no clock and no I/O, so that it
+produces the same results on every member and on every replay.
 """
 
 from collections.abc import Iterator, Sequence
@@ -12,12 +12,13 @@ from typing import Any, Protocol, TypeVar
 
 C = TypeVar("C")
 
-#: What msgpack packs as it is; the first field is the row's kind, the others are the machine's.
+#: A snapshot row that msgpack can pack directly. The first field is its kind, and the machine
+#: defines the rest.
 Row = tuple[Any, ...]
 
 
 class EntryPosition:
-    """Where in the log an entry stands, and which release's commands are in force there."""
+    """The index and term of a log entry, and the feature level in effect at that entry."""
 
     __slots__ = ("index", "level", "term")
 
@@ -28,7 +29,7 @@ class EntryPosition:
 
 
 class Progress(Enum):
-    """What `Machine.apply` answers instead of a result."""
+    """Returned by `Machine.apply` instead of a result when it has more work to do."""
 
     UNFINISHED = 0
 
@@ -43,94 +44,99 @@ class Verifier(Protocol):
     """
 
     def check(self, rows: Sequence[Row], /) -> None:
-        """Check the next rows.  Raises: ContentError."""
+        """Check the next rows. Raises: ContentError."""
 
     def finish(self) -> None:
         """Check that no row is missing.  Raises: ContentError."""
 
 
 class Capture(Protocol):
-    """One taking of all rows of a machine's state; at most one at a time, ended by `close`.
+    """An incremental snapshot of a machine's state. Only one may be open at a time; call `close`.
 
-    `live_rows` are taken while the state goes on changing between any two of them, machine after
-    machine, and then once more from each: what has changed since, until little of that is left.
-    Then, in one go while the state stands still, `final_rows`: the header first, the changes that
-    are left, and the end with its counts, without which rows are incomplete.
+    First read `live_rows` from each machine in turn; the state may change between any two rows.
+    Then read `live_rows` from each machine again, to catch up until few changes remain. Finally,
+    read `final_rows` without letting the state change. They are the header, the remaining changes
+    and an end row with the row counts, without which the snapshot is incomplete.
     """
 
     @property
     def is_invalidated(self) -> bool:
-        """Whether `final_rows` could not complete it now, as after a received state was put in."""
+        """Whether the capture can no longer be completed, as after installing a received
+        snapshot.
+        """
 
     def live_rows(self) -> Iterator[Row]:
-        """Yield rows, lazily; those of another call begin where the last one's ended."""
+        """Lazily yield rows while the state may change. Each call resumes where the last ended."""
 
     def final_rows(self) -> Iterator[Row]:
-        """Yield what is left, lazily."""
+        """Lazily yield the remaining rows. The state must not change meanwhile."""
 
     def verifier(self) -> Verifier:
-        """Return a verifier for the state as it is now: call it right after `final_rows`."""
+        """Return a verifier for the current state. Call this right after `final_rows`."""
 
     def close(self) -> None:
-        """End it, whether all rows were taken or not."""
+        """End the capture, whether or not all rows were read."""
 
 
 class Restorer(Protocol):
-    """Makes a state from rows, one after the other."""
+    """Rebuilds a machine's state from snapshot rows."""
 
     def feed(self, row: Sequence[Any], /) -> None:
-        """Take the next row.  Raises: ContentError when it can't be the next one."""
+        """Add the next row. Raises: ContentError if it is invalid or out of order."""
 
     def finish(self) -> object:
-        """Return the whole state, for `Machine.replace`.  Raises: ContentError if rows miss."""
+        """Return the state for `Machine.replace`. Raises: ContentError if rows are missing."""
 
 
 class Commands(Protocol[C]):
-    """What entries of one number do.  `C` is a command, made by `decode` or by who proposes.
+    """Decodes, validates and applies the log entries that carry this machine's `number`.
 
-    An EtcdError that `apply` raises is a result; any other error ends the member, so nothing of an
-    entry may be visible before all of it is sure to succeed.
+    `C` is the command type, produced by `decode` or by the proposer. An EtcdError raised by `apply`
+    is the command's result. Any other exception stops the member, so an entry's effects must not be
+    visible until the whole entry is certain to succeed.
     """
 
-    #: Stands in entries and in snapshots, for ever.
+    #: Stored in log entries and snapshots, so it must never change.
     number: int
     #: For messages and log lines.
     name: str
-    #: The level from which on they may be proposed: see `levels`.
+    #: The lowest feature level at which these commands may be proposed. See `levels`.
     since: int
 
     def decode(self, data: bytes, /) -> C:
-        """Return the command in an entry.  Raises: ValueError when this release can't read it."""
+        """Decode an entry's command. Raises: ValueError if this release cannot read it."""
 
     def check(self, command: C, /) -> None:
-        """Raise ValueError for what no member proposes; asked before a peer's entry is logged."""
+        """Raise ValueError if no member would propose `command`. Runs before logging a peer's
+        entry.
+        """
 
     def apply(self, command: C, place: EntryPosition, /) -> object:
-        """Do it and return its result, which goes to whoever has proposed it here.
+        """Apply a command and return its result, which goes to the proposer if that is local.
 
-        UNFINISHED when there is more to do than fits into a slice of the loop: then it is called
-        again, with the same arguments, in later turns.  What comes out does not depend on where the
-        slices end; until the end, readers see the state before.
-        Raises: EtcdError, where a refusal is the result.
+        Returns UNFINISHED if the work does not fit in one time slice. The method is then called
+        again with the same arguments in later event loop iterations. The result must not depend on
+        how the work is sliced, and readers see the previous state until it is finished.
+        Raises: EtcdError if the command's result is an error.
         """
 
     def notify_watchers(self) -> None:
-        """Pass on the news of what was applied last; who has proposed it has its result by now."""
+        """Notify watchers of the last applied command. The proposer already has its result."""
 
 
 class Machine(Commands[C], Protocol[C]):
-    """One state machine: its commands, and its state as rows."""
+    """A state machine: it applies commands, and saves and restores its state as snapshot rows."""
 
     def capture(self) -> Capture:
-        """Begin to take all rows of the state."""
+        """Start an incremental snapshot of the state."""
 
     def restorer(self) -> Restorer:
-        """Return what makes a state from rows; it touches nothing of this machine."""
+        """Return a restorer, which builds a new state without touching this machine."""
 
     def replace(self, state: Any, /) -> None:
-        """Go on from `state`, which a restorer has made; whoever watches is told or cut.
+        """Switch to `state`, built by a restorer. Watchers are either notified or disconnected.
 
-        It holds all that an `apply` that was unfinished would have done: that is not called again.
+        The new state includes the effects of any unfinished `apply`, which is not called again.
         """
 
     def digest(self) -> bytes:

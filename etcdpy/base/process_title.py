@@ -1,6 +1,6 @@
 """Makes a process that was started as `etcd` appear under that name, for `pidof` and `pgrep`.
 
-The kernel starts a script as its interpreter, so the command line begins with `python`.  `pgrep`
+The kernel starts a script as its interpreter, so the command line begins with `python`. `pgrep`
 matches the name of the main thread, but `pidof` matches the command line, so both are set.
 """
 

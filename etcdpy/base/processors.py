@@ -1,7 +1,7 @@
-"""How many processors this process may use: what a number of threads is derived from.
+"""Count the CPUs that this process may use, for sizing thread pools.
 
-`os.cpu_count` tells how many the machine has: in a container with 2 of 64, a thread for each would
-leave the event loop nothing.
+`os.cpu_count` reports all CPUs of the machine. In a container limited to 2 of 64 CPUs, one thread
+per CPU would starve the event loop.
 Source: sched_getaffinity(2); the kernel's pages on cgroup v2 (`cpu.max`) and on CFS bandwidth
 control (`cpu.cfs_quota_us`); proc_pid_mountinfo(5).
 """
@@ -13,13 +13,13 @@ from pathlib import Path
 
 
 def usable_count(root: Path = Path("/")) -> int:
-    """Return the least of what affinity and the control groups allow, at least 1.
+    """Return the number of CPUs allowed by both CPU affinity and cgroup limits, at least 1.
 
-    `root` is where `proc` and `sys` are.
+    `root` is the directory that contains `proc` and `sys`.
     """
     count = os.cpu_count() or 1
     if hasattr(os, "sched_getaffinity"):
-        with suppress(OSError):  # forbidden
+        with suppress(OSError):  # the system call may be blocked
             count = len(os.sched_getaffinity(0))
     for directory in _groups(root):
         limit = _read_limit(directory)
@@ -29,13 +29,13 @@ def usable_count(root: Path = Path("/")) -> int:
 
 
 def _groups(root: Path) -> Iterator[Path]:
-    """Yield the directories of the control groups that this process is in, and of those around."""
+    """Yield the directories of this process's cgroups and of their ancestors."""
     try:
         groups = (root / "proc/self/cgroup").read_text().splitlines()
         mounts = (root / "proc/self/mountinfo").read_text().splitlines()
     except OSError:
         return
-    inside: dict[bool, str] = {}  # by whether it is of the first version
+    inside: dict[bool, str] = {}  # cgroup path, keyed by whether it is cgroup v1
     for line in groups:
         _, controllers, path = line.split(":", 2)
         if not controllers or "cpu" in controllers.split(","):
@@ -46,7 +46,7 @@ def _groups(root: Path) -> Iterator[Path]:
         is_first = kind == "cgroup" and "cpu" in options.split(",")
         if not (is_first or kind == "cgroup2") or is_first not in inside:
             continue
-        # A container's mount can begin at its own group, whose name there is the host's.
+        # A container's mount may be rooted at its own cgroup, which is listed by its host path.
         _, _, _, begin, point, *_ = mount.split(" ")
         steps = (inside[is_first] + "/").removeprefix(begin.rstrip("/") + "/").strip("/").split("/")
         for depth in range(len(steps) + 1):
@@ -54,7 +54,7 @@ def _groups(root: Path) -> Iterator[Path]:
 
 
 def _read_limit(directory: Path) -> float | None:
-    """Return how many processors' time a control group has, None where it has no limit."""
+    """Return a cgroup's CPU limit as a number of CPUs, or None if it has no limit."""
     try:
         if (directory / "cpu.max").exists():
             quota, period = (directory / "cpu.max").read_text().split()
@@ -62,5 +62,5 @@ def _read_limit(directory: Path) -> float | None:
             quota = (directory / "cpu.cfs_quota_us").read_text()
             period = (directory / "cpu.cfs_period_us").read_text()
         return int(quota) / int(period) if int(quota) > 0 else None
-    except (OSError, ValueError, ZeroDivisionError):  # the topmost has no such file; "max"
+    except (OSError, ValueError, ZeroDivisionError):  # no such file (root cgroup), or "max"
         return None

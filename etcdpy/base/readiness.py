@@ -1,6 +1,6 @@
-"""Tells systemd that the service is up, where systemd has asked for it (`Type=notify`).
+"""Send the readiness notification that systemd expects from a `Type=notify` service.
 
-Members and gateways are services alike.  The protocol is one datagram.
+Members and gateways both use it. The notification is a single datagram.
 Source: spec/v2/cluster.md section 6; sd_notify(3).
 """
 
@@ -15,10 +15,10 @@ log = logging.getLogger("etcdpy.etcdmain")
 
 
 def notify_systemd() -> None:
-    """Say that clients are served; what goes wrong is said, and is no reason to stop."""
+    """Notify systemd that the process is serving clients. A failure is only logged."""
     path = os.environ.get("NOTIFY_SOCKET", "")
     if path:
-        address = "\0" + path[1:] if path.startswith("@") else path  # an abstract one
+        address = "\0" + path[1:] if path.startswith("@") else path  # @ marks an abstract socket
         _send(address, is_blocking=False)
 
 
@@ -29,7 +29,7 @@ def _send(address: str, *, is_blocking: bool = True) -> None:
             sender.setblocking(is_blocking)
             sender.sendall(b"READY=1")
     except BlockingIOError:
-        # Whoever reads there is behind; it has to hear of it, but clients do not wait for that.
+        # The socket's queue is full. Send from a thread, so that clients are not kept waiting.
         threading.Thread(target=_send, args=(address,), name="notify", daemon=True).start()
     except OSError as error:
         event = "failed to notify systemd for readiness"

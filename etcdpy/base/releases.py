@@ -1,17 +1,17 @@
-"""Releases of etcd, as members tell them to each other: text to numbers and back."""
+"""Parse and format the etcd version numbers that members exchange."""
 
 import re
 from typing import NamedTuple
 
-#: The oldest that can be in a cluster with this one, and what a cluster agrees on while not all of
-#: its members are known; etcd's rule and number.
+#: The oldest version that can share a cluster with this one. As in etcd, it is also the cluster
+#: version until the versions of all members are known.
 MIN_CLUSTER_VERSION = "3.0.0"
 
 _RELEASE = re.compile(r"(\d{1,6})\.(\d{1,6})(?:\.(\d{1,6}))?(?:[-+.][0-9A-Za-z.+-]{1,64})?")
 
 
 class Release(NamedTuple):
-    """In the order in which they came."""
+    """A version number. Instances compare in release order."""
 
     major: int
     minor: int
@@ -19,7 +19,7 @@ class Release(NamedTuple):
 
 
 def parse_release(text: str) -> Release | None:
-    """Return the numbers of a release, None if it is none."""
+    """Parse a version number, or return None if `text` is not one."""
     found = _RELEASE.fullmatch(text)
     return None if found is None else Release(int(found[1]), int(found[2]), int(found[3] or 0))
 

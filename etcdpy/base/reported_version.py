@@ -16,10 +16,10 @@ _FORMAT: Final = re.compile(r"3\.(0|[1-9][0-9]{0,5})\.(0|[1-9][0-9]{0,5})")
 
 
 class ReportedVersion:
-    """A version such as `3.7.1`, and what follows from it.
+    """A version such as `3.7.1`, and the values derived from it.
 
     `line` is its release line, `3.7.0`, which etcd reports as the cluster and the storage version.
-    `has_3_6` and `has_3_7` say whether responses include what these releases added.
+    `has_3_6` and `has_3_7` say whether responses include the fields that these releases added.
     """
 
     __slots__ = ("has_3_6", "has_3_7", "line", "text")

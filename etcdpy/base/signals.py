@@ -1,8 +1,8 @@
-"""Signals before the loop has its own: each ends the process, or does not, as it would etcd.
+"""Give signals the same effect as in etcd, until the event loop installs its own handlers.
 
-It is imported before all others, which take half a second, and so imports little itself.  Process 1
-of a container gets only the signals for which it has a handler, and then dies by none: what would
-end another process by its default action needs one there.
+This module is imported before the others, which take half a second to load, so it must import
+little itself. PID 1 in a container receives only the signals that it handles. There, each signal
+that would terminate the process by default needs an explicit handler.
 Source: `sigtable` in Go's runtime, and each signal tried on etcd 3.4 and 3.5; pid_namespaces(7).
 """
 
@@ -10,7 +10,7 @@ import faulthandler
 import os
 import signal
 
-#: Nothing to etcd, the end to a process that takes no care: log rotation sends the first.
+#: etcd ignores these, but by default they terminate a process. Log rotation sends SIGUSR1.
 WITHOUT_EFFECT = (
     "SIGUSR1",
     "SIGUSR2",
@@ -21,7 +21,7 @@ WITHOUT_EFFECT = (
     "SIGIO",
     "SIGPWR",
 )
-#: The end, by the signal itself or, as process 1, with the exit code of a Go program.
+#: These terminate the process: by their default action or, as PID 1, with Go's exit code.
 ENDING = (
     "SIGHUP",
     "SIGINT",
@@ -36,22 +36,22 @@ _STDERR = 2
 
 
 def begin() -> None:
-    """Take signals as etcd does, whatever the process that started this one did with them."""
+    """Handle signals as etcd does, overriding the signal mask and actions set by the parent."""
     signal.pthread_sigmask(signal.SIG_SETMASK, ())
     for number in (*_present(WITHOUT_EFFECT), *_real_time()):
         signal.signal(number, signal.SIG_IGN)
     for number in _present(ENDING):
-        # `nohup`, and a shell that starts what is not to hear its Ctrl-C.
+        # Keep ignoring these if `nohup` did so, or a shell that started a background job.
         is_kept = number in (signal.SIGHUP, signal.SIGINT)
         if not (is_kept and signal.getsignal(number) is signal.SIG_IGN):
             exit_immediately_on(number)
-    # Tells where each thread is, too, even of a process that does not answer any more.
+    # SIGQUIT also dumps the stack of every thread, even if the process is hung.
     signal.signal(signal.SIGQUIT, _end)
     faulthandler.register(signal.SIGQUIT, file=_STDERR, chain=True)
 
 
 def exit_immediately_on(number: int) -> None:
-    """Have a signal end the process from now on, whatever it does."""
+    """Make a signal terminate the process immediately from now on."""
     signal.signal(number, _end if os.getpid() == 1 else signal.SIG_DFL)
 
 
@@ -60,12 +60,12 @@ def _end(_number: int, _frame: object) -> None:
 
 
 def _present(names: tuple[str, ...]) -> list[int]:
-    """Return the numbers of those that this system has."""
+    """Return the numbers of the named signals that exist on this platform."""
     return [getattr(signal, name) for name in names if hasattr(signal, name)]
 
 
 def _real_time() -> range:
-    """Return the numbers of those without a name, but the first: that ends etcd too."""
+    """Return the real-time signals except the first, which also terminates etcd."""
     if not hasattr(signal, "SIGRTMIN") or not hasattr(signal, "SIGRTMAX"):
         return range(0)
     return range(signal.SIGRTMIN + 1, signal.SIGRTMAX + 1)

@@ -1,12 +1,13 @@
-"""For how long the loop was awake without need: told by who looks ahead, seen by who may block."""
+"""Tracks how long the event loop has busy-waited, for code that decides whether to block it."""
 
 
 class SpareTime:
-    """Of one loop.  `http.busy_wait` adds to it, consensus' writer goes by it."""
+    """One event loop's idle time. `http.busy_wait` adds to it, and the Raft log writer reads it."""
 
     __slots__ = ("is_flushing", "total_s")
 
     def __init__(self) -> None:
         self.total_s = 0.0
-        # The system does that on this processor, and would have to wait for a loop that is awake.
+        # True during a disk flush. The kernel does that work on this CPU, so busy-waiting would
+        # delay it.
         self.is_flushing = False

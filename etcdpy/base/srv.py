@@ -1,10 +1,9 @@
-"""What name servers say of a service: its SRV records, and the addresses of hosts.
+"""DNS lookups of SRV records and host addresses, used for discovery by members and gateways.
 
-A member that founds a cluster and a gateway that stands before one both find it so.  The records
-are asked for by dnspython, since the standard library has no way to them: it is pure Python,
-follows `/etc/resolv.conf` and goes to TCP where a datagram does not do; aiodns would bring a
-compiled resolver with rules of its own.  Hosts are left to the system, whose `/etc/hosts` counts
-too.  Refusals are in the words of Go's resolver.
+The standard library cannot query SRV records, so dnspython does. It is pure Python, follows
+`/etc/resolv.conf` and falls back to TCP when needed, whereas aiodns would add a compiled resolver
+with its own rules. Host names go to the system resolver, so `/etc/hosts` applies. Error messages
+match those of Go's resolver.
 Source: spec/v2/cluster.md sections 4.2 and 10; RFC 2782.
 """
 
@@ -18,9 +17,9 @@ from typing import Any
 from etcdpy.base.addresses import join_host_port
 from etcdpy.base.libraries import asyncresolver, exception, resolver
 
-#: For how long one name may be asked for, over all servers and tries.
+#: Time limit for looking up one name, across all servers and retries.
 LOOKUP_S = 10.0
-#: Whom Go asks where `/etc/resolv.conf` names nobody.
+#: The DNS server that Go uses if `/etc/resolv.conf` lists none.
 DEFAULT_SERVER = "127.0.0.1"
 DNS_PORT = 53
 
@@ -29,12 +28,12 @@ _ABSENT = {socket.EAI_NONAME, getattr(socket, "EAI_NODATA", socket.EAI_NONAME)}
 
 
 class NameLookupError(Exception):
-    """A name has no answer; the text is Go's."""
+    """A DNS lookup failed. The message matches Go's."""
 
 
 @dataclass(frozen=True, slots=True)
 class Record:
-    """One SRV record; the target is fully qualified, with its last dot."""
+    """An SRV record. The target is fully qualified, with a trailing dot."""
 
     target: str
     port: int
@@ -48,12 +47,12 @@ class Record:
 
     @property
     def host(self) -> str:
-        """The host to dial; the last dot of a full name is not part of it."""
+        """The host to dial: the target without its trailing dot."""
         return self.target.removesuffix(".")
 
 
 def service_of(base: str, name: str, *, is_tls: bool) -> str:
-    """Return the service of a kind of URL: `base`, `-ssl`, and `-name` where there is one."""
+    """Return an SRV service name: `base`, then `-ssl` for TLS, then `-name` if `name` is set."""
     return base + ("-ssl" if is_tls else "") + (f"-{name}" if name else "")
 
 
@@ -75,13 +74,13 @@ async def find_records(service: str, domain: str) -> list[Record]:
         raise _refusal(name, asked, "server misbehaving") from error
     except (exception.DNSException, OSError, UnicodeError) as error:
         raise _refusal(name, asked, str(error) or type(error).__name__) from error
-    assert answer.rrset is not None  # else there was no answer
+    assert answer.rrset is not None  # or NoAnswer would have been raised
     found: list[Any] = answer.rrset.processing_order()
     return [Record(r.target.to_text(), r.port, r.priority, r.weight) for r in found]
 
 
 async def find_addresses(host: str) -> list[str]:
-    """Return the addresses of a host as the system knows them, IPv4 first.
+    """Resolve a host with the system resolver and return its addresses, IPv4 first.
 
     Raises: NameLookupError.
     """
@@ -93,7 +92,7 @@ async def find_addresses(host: str) -> list[str]:
     loop = asyncio.get_running_loop()
     try:
         async with asyncio.timeout(LOOKUP_S):
-            # `/etc/hosts` has no names with a last dot.
+            # Names in `/etc/hosts` have no trailing dot.
             name = host.removesuffix(".")
             found = await loop.getaddrinfo(name, None, type=socket.SOCK_STREAM)
     except TimeoutError as error:
@@ -108,10 +107,10 @@ async def find_addresses(host: str) -> list[str]:
 
 
 def _system_resolver() -> "asyncresolver.Resolver":
-    """Return a resolver as the system's settings have it, read anew each time."""
+    """Return a resolver with the system's settings, which are reread on each call."""
     try:
         return asyncresolver.Resolver()
-    except exception.DNSException:  # no file, or no server in it
+    except exception.DNSException:  # `/etc/resolv.conf` is missing or lists no server
         local = asyncresolver.Resolver(configure=False)
         local.nameservers = [DEFAULT_SERVER]
         return local

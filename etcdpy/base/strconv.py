@@ -1,7 +1,7 @@
-"""Numbers and booleans as Go's strconv reads them, and its words for what is none.
+"""Parse numbers and booleans as Go's strconv does, with the same error messages.
 
-Python's `int` takes more: blanks, digits of other scripts, a prefix beside a base.  `etcdctl` loads
-this at each start: hence no regular expression.
+Python's `int` is more lenient: it accepts spaces, non-ASCII digits, and a prefix with an explicit
+base. `etcdctl` imports this module on every start, so it avoids regular expressions.
 """
 
 from typing import Final
@@ -19,12 +19,12 @@ BOOLEANS: Final = {
 }
 _DIGITS: Final = "0123456789abcdef"
 _BASES: Final = {"0b": 2, "0o": 8, "0x": 16}
-#: More digits than this are out of range in any base; `int` refuses thousands of them.
+#: More digits than this are out of range in any base, and `int` rejects very long strings.
 _DIGITS_MAX: Final = 64
 
 
 class StrconvError(ValueError):
-    """A text is refused; `brief` is what Go's `flag` says instead of strconv's words."""
+    """A value could not be parsed. `brief` is the shorter message of Go's `flag` package."""
 
     def __init__(self, function: str, text: str, *, is_out_of_range: bool = False) -> None:
         self.reason = "value out of range" if is_out_of_range else "invalid syntax"
@@ -33,14 +33,14 @@ class StrconvError(ValueError):
 
 
 def parse_bool(text: str) -> bool:
-    """Read a boolean.  Raises: StrconvError."""
+    """Parse a boolean. Raises: StrconvError."""
     if text not in BOOLEANS:
         raise StrconvError("ParseBool", text)
     return BOOLEANS[text]
 
 
 def parse_uint(text: str, base: int = 0, value_max: int = UINT64_MAX) -> int:
-    """Read a number without a sign; base 0 takes prefixes and `_`.  Raises: StrconvError."""
+    """Parse an unsigned integer. Base 0 allows base prefixes and `_`. Raises: StrconvError."""
     value = _find_value(text, base)
     if value is None or value > value_max:
         raise StrconvError("ParseUint", text, is_out_of_range=value is not None)
@@ -48,7 +48,7 @@ def parse_uint(text: str, base: int = 0, value_max: int = UINT64_MAX) -> int:
 
 
 def parse_int(text: str, base: int = 0) -> int:
-    """Read a signed number of 64 bits, else as `parse_uint`.  Raises: StrconvError."""
+    """Parse a signed 64-bit integer, with `base` as in `parse_uint`. Raises: StrconvError."""
     is_negative = text.startswith("-")
     value = _find_value(text[1:] if is_negative else text.removeprefix("+"), base)
     if value is None or value > INT64_MAX + is_negative:
@@ -57,10 +57,10 @@ def parse_int(text: str, base: int = 0) -> int:
 
 
 def _find_value(text: str, base: int) -> int | None:
-    """Return what digits say, or at least that it is too much; None if they are none."""
+    """Return the value of `text`, or None if it is invalid. Huge values are only approximate."""
     digits = text.lower() if text.isascii() else ""
     if not base:
-        if "" in digits.split("_"):  # it stands between two digits, or behind a prefix
+        if "" in digits.split("_"):  # `_` is allowed only between digits or after a prefix
             return None
         if digits[:2] in _BASES:
             base, digits = _BASES[digits[:2]], digits[2:]

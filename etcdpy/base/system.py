@@ -1,7 +1,7 @@
-"""What a process of ours asks of the system: descriptors, threads, signals, and its end.
+"""Process setup and shutdown for members, proxies and gateways: descriptors, threads and signals.
 
-A member, a proxy and a gateway ask for the same.  A graceful stop ends by the very signal that
-asked for it, so that whoever waits sees what it expects; as PID 1 it exits with 0.
+After a graceful shutdown the process terminates itself with the signal that requested it, so that
+its parent sees the expected status. As PID 1 it exits with code 0 instead.
 Source: spec/v2/cluster.md section 11.
 """
 
@@ -25,13 +25,13 @@ from etcdpy.base.tasks import supervising
 
 log = logging.getLogger("etcdpy.pkg.osutil")
 
-#: The limit of descriptors in /proc/self/limits.
+#: The name of the file descriptor limit in /proc/self/limits.
 OPEN_FILES = "Max open files"
-#: File descriptors that clients never get; etcd's number.
+#: File descriptors reserved for internal use, as many as in etcd.
 RESERVED_DESCRIPTORS = 150
 
-#: Threads for what would hold up the loop: Python's own numbers, which it adds to and bounds what
-#: the machine has.
+#: The thread pool for blocking work has one thread per CPU plus THREADS_MORE, up to THREADS_MAX.
+#: These are Python's defaults.
 THREADS_MORE, THREADS_MAX = 4, 32
 
 _T = TypeVar("_T")
@@ -39,15 +39,15 @@ _SIGNAL_WORDS = {signal.SIGTERM: "terminated", signal.SIGINT: "interrupt"}
 
 
 def is_compiled() -> bool:
-    """Tell whether the hot modules are machine code (setup.py) or plain Python."""
+    """Return whether the hot modules were compiled with mypyc (see setup.py)."""
     return not str(blocks.__file__).endswith(".py")
 
 
 def get_limits(kind: int, name: str) -> tuple[int, int]:
-    """Return the soft and the hard limit of one kind, which /proc knows by `name`."""
+    """Return the soft and hard limits of a resource, which /proc/self/limits calls `name`."""
     try:
         return resource.getrlimit(kind)
-    except OSError:  # a filter of system calls forbids to change them, by the same call
+    except OSError:  # a seccomp filter may block the system call, which can also set limits
         lines = Path("/proc/self/limits").read_text().splitlines()
         words = next(line for line in lines if line.startswith(name)).removeprefix(name).split()
         soft, hard = (
@@ -57,22 +57,22 @@ def get_limits(kind: int, name: str) -> tuple[int, int]:
 
 
 def raise_descriptor_limit() -> int:
-    """Allow as many descriptors as the system lets this process have; return how many."""
+    """Raise the file descriptor limit as far as allowed, and return the new limit."""
     soft, hard = get_limits(resource.RLIMIT_NOFILE, OPEN_FILES)
     if soft == hard:
         return hard
     try:
         resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
-    except (OSError, ValueError) as error:  # also where the hard limit is above `fs.nr_open`
+    except (OSError, ValueError) as error:  # also raised if the hard limit is above `fs.nr_open`
         log.warning("cannot raise the limit of open files, going on with %d: %s", soft, error)
         return soft
     return hard
 
 
 def client_descriptors() -> int:
-    """Raise the limit of descriptors and return how many of them clients may have.
+    """Raise the file descriptor limit and return how many descriptors clients may use.
 
-    Raises: ConfigError when the rest would not do for the log, the snapshots and some clients.
+    Raises: ConfigError if the limit is too low for the log, the snapshots and some clients.
     """
     count = raise_descriptor_limit()
     if count <= RESERVED_DESCRIPTORS:
@@ -84,7 +84,7 @@ def client_descriptors() -> int:
 
 
 def catch_signals() -> "asyncio.Future[signal.Signals]":
-    """Return what will be the signal that asks for a graceful stop; until now each ended us."""
+    """Handle SIGTERM and SIGINT gracefully from now on. Return a future for the first one."""
     loop = asyncio.get_running_loop()
     asked: asyncio.Future[signal.Signals] = loop.create_future()
     for number in _SIGNAL_WORDS:
@@ -93,7 +93,7 @@ def catch_signals() -> "asyncio.Future[signal.Signals]":
 
 
 def _note_signal(asked: "asyncio.Future[signal.Signals]", number: signal.Signals) -> None:
-    """Ask for a graceful stop; a second signal ends the process at once, whatever it waits for."""
+    """Request a graceful shutdown. A second signal terminates the process immediately."""
     if not asked.done():
         asked.set_result(number)
     for handled in _SIGNAL_WORDS:
@@ -102,25 +102,25 @@ def _note_signal(asked: "asyncio.Future[signal.Signals]", number: signal.Signals
 
 
 def log_signal(received: signal.Signals) -> None:
-    """Say which signal ends us."""
+    """Log the signal that caused the shutdown."""
     log.log(NOTICE, "received %s signal, shutting down...", _SIGNAL_WORDS[received])
 
 
 def exit_by_signal(received: signal.Signals | None) -> int:
-    """End as the signal would have ended us; returns the exit code where there was none."""
+    """Terminate the process with the received signal, or return exit code 0 if there was none."""
     if received is None:
         return 0
-    # Shells and supervisors tell the two apart.
+    # Shells and supervisors distinguish termination by a signal from an exit code.
     signal.signal(received, signal.SIG_DFL)
     logs.finish()
-    if os.getpid() == 1:  # which no signal of its own ends
-        os._exit(0)  # not by way of Python's own end, which would free each node of the tree
+    if os.getpid() == 1:  # PID 1 cannot kill itself with a signal
+        os._exit(0)  # skip interpreter shutdown, which would free every node of the tree
     os.kill(os.getpid(), received)
     return 128 + received
 
 
 def run_on_loop(main: Coroutine[Any, Any, _T]) -> _T:
-    """Run a process of ours on its loop, whose threads go by the processors that we may use."""
+    """Run `main` on a uvloop event loop, with a thread pool sized to the usable CPUs."""
     with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
         threads_max = min(THREADS_MAX, usable_count() + THREADS_MORE)
         runner.get_loop().set_default_executor(ThreadPoolExecutor(threads_max, "asyncio"))

@@ -1,4 +1,4 @@
-"""Timers: what a member does again and again, on its loop, until it stops."""
+"""Periodic actions on a member's event loop."""
 
 import asyncio
 from collections.abc import Callable
@@ -7,14 +7,14 @@ from etcdpy.base.tasks import report
 
 
 class Timers:
-    """Repeats actions, each with its own interval; a late one is done once."""
+    """Repeats actions, each at its own interval. A delayed action does not make up missed runs."""
 
     def __init__(self) -> None:
         self._loop = asyncio.get_running_loop()
-        self._handles: dict[int, asyncio.TimerHandle] = {}  # by the order of `repeat`
+        self._handles: dict[int, asyncio.TimerHandle] = {}  # keyed by order of registration
 
     def repeat(self, interval_s: float, action: Callable[[], None]) -> None:
-        """Do `action` every so many seconds, for the first time after the first of them."""
+        """Call `action` every `interval_s` seconds, starting one interval from now."""
         number = len(self._handles)
 
         def run() -> None:
@@ -27,7 +27,7 @@ class Timers:
         self._handles[number] = self._loop.call_later(interval_s, run)
 
     def stop(self) -> None:
-        """Do nothing any more."""
+        """Cancel all timers."""
         for handle in self._handles.values():
             handle.cancel()
         self._handles.clear()

@@ -19,7 +19,7 @@ def check_tls_version(version: str, prefix: str = "") -> None:
 
 
 def check_tls_range(lowest: str, highest: str, cipher_suites: Sequence[str]) -> None:
-    """Raise ConfigError if no version is in the range, or none to which cipher suites apply."""
+    """Raise ConfigError if the range is empty, or if cipher suites are set for TLS 1.3 only."""
     if highest and lowest > highest:
         raise ConfigError(f"min version ({lowest}) is greater than max version ({highest})")
     if lowest == TLS_VERSIONS[-1] and cipher_suites:

@@ -1,9 +1,9 @@
-"""URLs as etcd reads them: what is accepted, how it is written back, and what a refusal says.
+"""Parse, validate and format URLs as etcd does, with the same error messages.
 
-Flags, the environment, the YAML file, `--initial-cluster` and the members API all take the same
-lists and must refuse them with the same words.  The grammar is that of Go's `net/url`, which
-differs from Python's `urllib` at most of its edges, so it is spelt out here.  Nothing here resolves
-a name or opens a socket.
+Flags, environment variables, the YAML file, `--initial-cluster` and the members API all accept the
+same URL lists and must report the same errors. The grammar is that of Go's `net/url`, implemented
+here because Python's `urllib` differs in most edge cases. Nothing here resolves a name or opens a
+socket.
 Source: spec/v2/config.md section 4, spec/v2/members.md section 3.1.
 """
 
@@ -21,22 +21,22 @@ TLS_SCHEMES = ("https", "unixs")
 
 _SCHEME = re.compile(r"([A-Za-z][A-Za-z0-9+.-]*):(.*)")
 _USERINFO = frozenset(string.ascii_letters + string.digits + "-._:~!$&'()*+,;=%@")
-#: What may stand unescaped in a host: Go is lenient here, for the sake of old programs.
+#: Characters allowed unescaped in a host. Go is lenient here for backward compatibility.
 _HOST = frozenset(string.ascii_letters + string.digits + "-_.~!$&'()*+,;=:[]<>\"")
 _FRAGMENT = frozenset(string.ascii_letters + string.digits + "-_.~$&+,/:;=?@!()*'[]%")
 _BAD_ESCAPE = re.compile(r"%(?![0-9A-Fa-f]{2}).{0,2}", re.DOTALL)
 _ESCAPE_OR_CHARACTER = re.compile(r"%.{0,2}|.", re.DOTALL)
-#: To Go the separators of ASCII (0x1c to 0x1f) are no spaces, as they are to `str.strip`; the last
-#: space is U+3000.
+#: Whitespace as Go defines it. Unlike `str.strip`, Go excludes the ASCII separators 0x1c to 0x1f.
+#: The highest whitespace character is U+3000.
 _SPACES = "".join(c for c in map(chr, range(0x3001)) if c.isspace() and not "\x1c" <= c <= "\x1f")
 
 
 class UrlError(ValueError):
-    """A text that is no URL for us; the message is the one that etcd gives."""
+    """A URL is invalid. The message matches etcd's."""
 
 
 class Url(NamedTuple):
-    """A URL that was accepted: no path, a scheme that we know, a host with a port."""
+    """A validated URL: it has a supported scheme, a host and port, and no path."""
 
     scheme: str
     userinfo: str | None  # user, or user:password, escaped
@@ -45,7 +45,7 @@ class Url(NamedTuple):
     fragment: str  # escaped
 
     def __str__(self) -> str:
-        """Write the URL as etcd shows it in logs and in the members list."""
+        """Format the URL as etcd does in logs and in the member list."""
         user = "" if self.userinfo is None else self.userinfo + "@"
         query = "" if self.query is None else "?" + self.query
         fragment = "#" + self.fragment if self.fragment else ""
@@ -54,15 +54,15 @@ class Url(NamedTuple):
 
 
 def parse_urls(texts: Iterable[str]) -> tuple[str, ...]:
-    """Return the URLs in etcd's spelling, ascending; duplicates are kept.
+    """Return the URLs normalized as in etcd and sorted. Duplicates are kept.
 
-    Raises: UrlError for the first that is refused.
+    Raises: UrlError for the first invalid URL.
     """
     return tuple(sorted(str(parse_url(text)) for text in texts))
 
 
 def parse_url(text: str) -> Url:
-    """Return a URL that others can be told.  Raises: UrlError."""
+    """Parse a URL that can be advertised to peers or clients. Raises: UrlError."""
     text = text.strip(_SPACES)
     url, path = split_url(text)
     if url.scheme not in SCHEMES:
@@ -77,7 +77,7 @@ def parse_url(text: str) -> Url:
 
 
 def parse_listen_url(text: str) -> Url:
-    """Return a URL to listen on: the `host` of a socket may be any path.  Raises: UrlError."""
+    """Parse a listen URL. For a Unix socket, `host` may be any path. Raises: UrlError."""
     url, path = split_url(text.strip(_SPACES))
     if url.scheme in ("unix", "unixs") and url.host + path:
         return url._replace(host=url.host + path)
@@ -85,9 +85,9 @@ def parse_listen_url(text: str) -> Url:
 
 
 def parse_initial_cluster(text: str) -> dict[str, tuple[str, ...]]:
-    """Return name to peer URLs (ascending) from `name=url,name=url`; a name may repeat.
+    """Parse `name=url,name=url` into each member's sorted peer URLs. A name may repeat.
 
-    Raises: UrlError; an entry without `=` has an empty URL.
+    Raises: UrlError. An entry without `=` is treated as having an empty URL.
     """
     urls: dict[str, list[str]] = {}
     for entry in text.split(","):
@@ -98,7 +98,7 @@ def parse_initial_cluster(text: str) -> dict[str, tuple[str, ...]]:
 
 
 def can_bind(url: str) -> bool:
-    """Tell whether a listener can be opened on `url` without asking a name server."""
+    """Return whether a listener can be opened on `url` without a DNS lookup."""
     parsed = parse_listen_url(url)
     if parsed.scheme.startswith("unix"):
         return True
@@ -107,12 +107,12 @@ def can_bind(url: str) -> bool:
 
 
 def _escape(text: str, safe: str) -> str:
-    """Return `text` with %XX for all but letters, digits and `safe`; bytes may be any."""
+    """Percent-encode everything except letters, digits and `safe`, including invalid UTF-8."""
     return quote(text, safe=safe, errors="surrogateescape")
 
 
 def split_url(text: str) -> tuple[Url, str]:
-    """Return the parts and the path of any URL.  Raises: UrlError in Go's words."""
+    """Split any URL into its parts and its path. Raises: UrlError with Go's message."""
     body, _, fragment = text.partition("#")
     try:
         url, path = _split_body(body)
@@ -125,13 +125,13 @@ def split_url(text: str) -> tuple[Url, str]:
 
 
 def _rewrite_fragment(text: str) -> str:
-    """Return a fragment as it is if every byte of it may stand there, else escaped anew."""
+    """Return a fragment unchanged if all its characters are allowed, or else re-escape it."""
     plain = _unescape(text)
     return text if set(text) <= _FRAGMENT else _escape(plain, "$&+,/:;=?@!()*~")
 
 
 def _split_body(text: str) -> tuple[Url, str]:
-    """Split what stands before the fragment.  Raises: ValueError with Go's reason."""
+    """Split the part of a URL before the fragment. Raises: ValueError with Go's message."""
     if any(char < " " or char == "\x7f" for char in text):
         raise ValueError("net/url: invalid control character in URL")
     if text.startswith(":"):
@@ -144,7 +144,7 @@ def _split_body(text: str) -> tuple[Url, str]:
     if not rest.startswith("/"):
         if not scheme and ":" in rest.partition("/")[0]:
             raise ValueError("first path segment in URL cannot contain colon")
-        # With a scheme this is Go's "opaque" form: it has no host, so it is refused later.
+        # With a scheme, this is Go's "opaque" form. It has no host, so it is rejected later.
         rest = "" if scheme else rest
     elif rest.startswith("//") and (scheme or not rest.startswith("///")):
         authority, slash, tail = rest[2:].partition("/")
@@ -160,7 +160,7 @@ def _split_authority(text: str) -> tuple[str | None, str]:
         return None, host
     if not set(user) <= _USERINFO:
         raise ValueError("net/url: invalid userinfo")
-    # Only the first colon divides: another is written as an escape, as is one in the user's name.
+    # The first colon separates user and password. Any other colon is escaped.
     return ":".join(_escape(_unescape(part), "$&+,;=~") for part in user.split(":", 1)), host
 
 
@@ -185,13 +185,13 @@ def _parse_host(text: str) -> str:
 
 
 def _check_port(text: str) -> None:
-    """Refuse what follows a host and is neither nothing nor a colon with digits."""
+    """Raise ValueError unless the text after the host is empty or a colon followed by digits."""
     if not re.fullmatch("(:[0-9]*)?", text):
         raise ValueError(f"invalid port {go_quote(text)} after host")
 
 
 def _unescape(text: str) -> str:
-    """Decode %XX anywhere.  Raises: ValueError for a `%` without two digits."""
+    """Decode all %XX escapes. Raises: ValueError if a `%` is not followed by two hex digits."""
     if bad := _BAD_ESCAPE.search(text):
         raise ValueError(f"invalid URL escape {go_quote(bad[0])}")
     data = unquote_to_bytes(text.encode("utf-8", "surrogateescape"))
@@ -199,7 +199,7 @@ def _unescape(text: str) -> str:
 
 
 def _unescape_host(text: str, *, is_zone: bool = False) -> str:
-    """Decode a host: only non-ASCII bytes and, before a zone, `%25` may be escaped in it."""
+    """Decode a host. Only non-ASCII bytes and the `%25` before an IPv6 zone may be escaped."""
     for piece in _ESCAPE_OR_CHARACTER.findall(text):
         if piece[0] == "%":
             char = _unescape(piece)

@@ -1,5 +1,5 @@
-"""Proxies: they stand between clients and the members of a cluster, and hold no data of their own.
+"""Stateless proxies between clients and the members of a cluster.
 
-`v2` speaks that API, `grpc` the v3 API, and `gateway` passes TCP connections on.  `domain` is how
-the last two find members by DNS.
+`v2` proxies the v2 API, `grpc` proxies the v3 API, and `gateway` forwards TCP connections. The last
+two use `domain` to discover members through DNS.
 """

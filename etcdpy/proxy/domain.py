@@ -1,6 +1,6 @@
-"""Which endpoints a domain names, for a gateway and a gRPC proxy.
+"""DNS SRV discovery of endpoints, for the gateway and the gRPC proxy.
 
-Those are used that are proven: they speak TLS, with a certificate for that domain.
+By default, an endpoint is used only if it serves TLS with a certificate for the discovery domain.
 Source: spec/v2/cluster.md section 10.
 """
 
@@ -20,13 +20,13 @@ from etcdpy.tls.verification import describe_handshake_error
 
 log = logging.getLogger("etcdpy.etcdmain")
 
-#: How long one endpoint may take to prove itself; etcd's number.
+#: Time limit for validating one endpoint, as in etcd.
 VALIDATION_TIMEOUT_S = 5.0
 _SERVICE = "etcd-client"
 
 
 class StartError(ConfigError):
-    """Why a gateway does not start; etcd says some on stdout, and one without a line's end."""
+    """A gateway failed to start. As in etcd, some messages go to stdout and one has no newline."""
 
     def __init__(self, text: str, *, is_on_stdout: bool = True, end: str = "\n") -> None:
         super().__init__(text)
@@ -37,10 +37,10 @@ class StartError(ConfigError):
 async def discover_endpoints(
     domain: str, service_name: str, trusted_ca_file: str, *, is_insecure: bool
 ) -> dict[str, Record]:
-    """Return the endpoints that a domain names, and of which nothing speaks against their use.
+    """Return the SRV records of a domain's valid endpoints, keyed by URL.
 
-    They are records by the URL that each stands for; those of an `is_insecure` domain need no
-    proof.  Raises: StartError if it has no records at all.
+    Validation is skipped if `is_insecure` is true.
+    Raises: StartError if the domain has no records.
     """
     found = await _find_urls(domain, service_name)
     fields: dict[str, Any] = {"srv_server": domain, "endpoints": [*found]}
@@ -66,7 +66,7 @@ async def discover_endpoints(
 
 
 async def _find_urls(domain: str, service_name: str) -> dict[str, Record]:
-    """Return records by the URL that each stands for.  Raises: StartError."""
+    """Return the domain's SRV records, keyed by URL. Raises: StartError."""
     found: dict[str, Record] = {}
     refusals = []
     for is_tls in (True, False):
@@ -84,7 +84,7 @@ async def _find_urls(domain: str, service_name: str) -> dict[str, Record]:
 
 
 async def _find_doubt(url: str, record: Record, tls: ClientTls) -> str:
-    """Return why an endpoint should not be used, nothing if it has proven who it is."""
+    """Return why an endpoint is invalid, or "" if its TLS certificate is valid for the domain."""
     if not url.startswith("https://"):
         return f"{go_quote(url)} is insecure"
     loop = asyncio.get_running_loop()
@@ -98,7 +98,7 @@ async def _find_doubt(url: str, record: Record, tls: ClientTls) -> str:
                 server_hostname=tls.server_name,
             )
     except OSError as error:
-        is_systems = error.errno and not isinstance(error, ssl.SSLError)  # it has other numbers
+        is_systems = error.errno and not isinstance(error, ssl.SSLError)  # TLS codes are not errnos
         words = (
             describe_dial(record.address, error) if is_systems else describe_handshake_error(error)
         )

@@ -1,8 +1,8 @@
-"""Commands: the changes that the log replicates, and their msgpack form.
+"""The v2 commands that the Raft log replicates, and their msgpack encoding.
 
-A command is complete: it carries its proposer's clock (`now_ns`) and absolute expirations, so that
-every member that applies it arrives at the same tree.  A new kind is a new row of `tree.APPLY` and
-a new number; numbers are never reused, because they stand in logs on disk.
+A command is self-contained. It carries the proposer's clock (`now_ns`) and absolute expiration
+times, so every member that applies it gets the same tree. A new kind needs a new row in
+`tree.APPLY` and a new number. Numbers are never reused, because they are stored in logs on disk.
 """
 
 from enum import IntEnum
@@ -14,7 +14,7 @@ from etcdpy.tree.paths import is_clean
 
 
 class CommandKind(IntEnum):
-    """What a command does; the numbers are a disk format."""
+    """The operation that a command performs. The numbers are part of the disk format."""
 
     SET = 1
     CREATE = 2
@@ -26,12 +26,14 @@ class CommandKind(IntEnum):
 
 
 class Command(NamedTuple):
-    """One change.  Fields that a kind does not use keep their defaults.
+    """One change to the tree. Fields that a kind does not use keep their defaults.
 
-    `path` is the full internal path (`/1/foo`).  `expiration_ns` None means permanent.
-    `prev_value` None and `prev_index` 0 mean "not given".  `is_unique` makes CREATE an in-order
-    child of `path`.  SYNC removes at most `limit` nodes that expired at `now_ns`.
-    A NamedTuple, not a dataclass: it is made once per write and packs as a msgpack array as it is.
+    `path` is the full internal path (`/1/foo`). An `expiration_ns` of None means permanent. A
+    `prev_value` of None and a `prev_index` of 0 mean "not given". `is_unique` makes CREATE add an
+    in-order key under `path`. SYNC removes at most `limit` nodes that have expired at `now_ns`.
+
+    This is a NamedTuple rather than a dataclass because one is created for every write, and msgpack
+    packs it directly as an array.
     """
 
     kind: int
@@ -48,7 +50,7 @@ class Command(NamedTuple):
     limit: int = 0
 
 
-# One for all: to make a packer costs more than what it packs.
+# Shared, because creating a packer costs more than packing a command.
 _PACKER: Final = msgpack.Packer()
 
 
@@ -56,17 +58,17 @@ def encode(command: Command) -> bytes:
     """Return `command` as a msgpack array of its fields."""
     try:
         packed: bytes = _PACKER.pack(command)
-    except BaseException:  # what is left of this one must not begin the next
+    except BaseException:  # partial output must not leak into the next command
         _PACKER.reset()
         raise
     return packed
 
 
 def decode(data: bytes) -> Command:
-    """Return the command that `encode` made `data` of; missing last fields take their defaults.
+    """Decode a command produced by `encode`. Missing trailing fields get their defaults.
 
-    Raises: ValueError when it is no command, or one of a later version.  Whose fault that is
-    depends on where it came from: the caller makes it a PeerError or a FatalError.
+    Raises: ValueError if `data` is not a command or is from a later version. The caller converts
+        this to a PeerError or a FatalError, depending on where the data came from.
     """
     pieces = msgpack.unpackb(data, use_list=False)
     if type(pieces) is not tuple or tuple(map(type, pieces)) not in _SHAPES:
@@ -79,7 +81,7 @@ def decode(data: bytes) -> Command:
     return command
 
 
-# The types that a command's fields may have: all fields, or the first ones from `now_ns` on.
+# The valid sequences of field types. Any trailing fields after `now_ns` may be omitted.
 _SHAPES = frozenset(
     (int, int, bytes, bytes, bool, bool, bool, bool, expiration, prev_value, int, int)[:count]
     for expiration in (int, type(None))

@@ -1,7 +1,7 @@
-"""The digest: one hash that says whether two members hold the same tree.
+"""A hash for checking that two members hold the same tree.
 
-It covers the index and every node with its place, content, indexes and expiration, in key order;
-not the order in which children were made, nor the counters, which are each member's own.
+It covers the store index and, in key order, each node's path, value, indexes and expiration. It
+does not cover the order in which children were created, or the counters, which differ by member.
 """
 
 import hashlib

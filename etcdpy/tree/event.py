@@ -1,7 +1,7 @@
-"""What an operation on the tree returns and what a watcher is told: values, never live nodes.
+"""Events: the results of tree operations, also sent to watchers. They are copies, not live nodes.
 
-Paths are full internal paths (`/1/foo` is the client's `/foo`); `v2.events` trims them.
-`ttl_s` was computed once, from the operation's own clock, and stays as it was in the history.
+Paths are full internal paths (`/1/foo` is the client's `/foo`), which `v2.events` shortens. `ttl_s`
+is computed once from the operation's clock and does not change in the history.
 Source: spec/v2/keys.md sections 8 and 9.
 """
 
@@ -19,7 +19,7 @@ COMPARE_AND_DELETE = "compareAndDelete"
 EXPIRE = "expire"
 REMOVALS = (DELETE, COMPARE_AND_DELETE, EXPIRE)
 
-# An action as read from disk, to the one object that all events of it share.
+# Interns action strings read from disk, so that all events share one object per action.
 ACTIONS = {
     action: action
     for action in (SET, CREATE, UPDATE, COMPARE_AND_SWAP, DELETE, COMPARE_AND_DELETE, EXPIRE)
@@ -27,11 +27,11 @@ ACTIONS = {
 
 
 class NodeView(NamedTuple):
-    """One node as a response shows it.
+    """A node as it appears in a response.
 
-    `value` is None for a directory and for the node of a removal; `nodes` is None where the
-    response shows none (a file, a child not descended into, nothing visible).
-    `expiration_ns` is Unix time in nanoseconds, None for a permanent node.
+    `value` is None for a directory and for a removed node. `nodes` is None if the response lists no
+    children: for a file, a directory that was not descended into, or one with no visible children.
+    `expiration_ns` is Unix time in nanoseconds, or None for a permanent node.
     """
 
     key: bytes
@@ -45,10 +45,10 @@ class NodeView(NamedTuple):
 
 
 class Event(NamedTuple):
-    """The outcome of one operation.
+    """The result of one operation.
 
-    `index` is the store index when it was done (a write's own index).  `is_refresh` events take a
-    place in the history and notify nobody.
+    `index` is the store index after the operation. A refresh event (`is_refresh`) occupies a slot
+    in the history but does not notify watchers.
     """
 
     action: str
@@ -62,8 +62,8 @@ _ViewFields = tuple[
     bytes, bytes | None, bool, int | None, int, list[NodeView] | None, int, int
 ]  # as NodeView declares them
 
-# A value from the tuple of all its fields: half the time of the class's own constructor
-# (tests/tree/measure.py: 0.15 against 0.24 us), three times per write.
+# These build a value from a tuple of all its fields in about half the time of the normal
+# constructor (tests/tree/measure.py: 0.15 against 0.24 us). Each write builds three.
 new_view = cast("Callable[[_ViewFields], NodeView]", partial(tuple.__new__, NodeView))
 new_event = cast(
     "Callable[[tuple[str, NodeView, NodeView | None, int, bool]], Event]",

@@ -1,8 +1,8 @@
-"""What expires when, in an order that every member computes alike.
+"""The index of nodes with a TTL, in an order that is the same on every member.
 
-Ordered by (expiration, path): where two nodes expire in the same nanosecond the path decides, so a
-directory goes before what is below it.  The node holds its expiration too; whoever changes one
-changes the other.
+Entries are sorted by (expiration, path), so if a directory and its children expire in the same
+nanosecond, the directory comes first. Each node also stores its expiration, and callers must keep
+the two in sync.
 """
 
 from collections.abc import Iterable
@@ -11,7 +11,7 @@ from sortedcontainers import SortedList
 
 
 class Expiry:
-    """The nodes that are not permanent."""
+    """The paths of the nodes that have a TTL, sorted by expiration."""
 
     __slots__ = ("_order",)
 
@@ -22,22 +22,22 @@ class Expiry:
         return len(self._order)
 
     def remove(self, expiration_ns: int, path: bytes) -> None:
-        """Forget the node at `path`, which was noted with this expiration."""
+        """Remove the entry that was added for `path` with this expiration."""
         self._order.remove((expiration_ns, path))
 
     def move(self, path: bytes, former_ns: int | None, expiration_ns: int | None) -> None:
-        """Note another expiration of the node at `path`; None is none."""
+        """Change the expiration of the node at `path`. None means that it is permanent."""
         if former_ns is not None:
             self.remove(former_ns, path)
         if expiration_ns is not None:
             self._order.add((expiration_ns, path))
 
     def remove_below(self, prefix: bytes) -> None:
-        """Forget all nodes whose path begins with `prefix`: one pass over everything."""
+        """Remove all entries whose path starts with `prefix`. This scans the whole index."""
         self._order = SortedList(entry for entry in self._order if not entry[1].startswith(prefix))
 
     def find_due(self, now_ns: int) -> bytes | None:
-        """Return the path that expires first, None when none has expired at `now_ns`."""
+        """Return the path that expires first, or None if no node has expired at `now_ns`."""
         if not self._order:
             return None
         expiration_ns, path = self._order[0]

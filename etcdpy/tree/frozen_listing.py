@@ -1,8 +1,8 @@
-"""A directory as it was at one index, shown little by little while the tree goes on changing.
+"""A point-in-time listing of a directory, produced incrementally while the tree keeps changing.
 
-A listing of a million nodes takes seconds, and nobody shall wait for it.  Nodes are walked as they
-are when their turn comes.  What has changed since the listing was begun shows by its index, or by
-its absence; what it was before is in `old_values`.
+Listing a million nodes takes seconds and must not block other requests, so the listing walks the
+live tree. It recognizes a node that has changed since the listing began by its index or its
+absence, and takes the previous state from `old_values`.
 """
 
 from collections.abc import Iterator
@@ -13,28 +13,28 @@ from etcdpy.tree.node import Node, ttl_s, view
 from etcdpy.tree.old_values import Layer, OldValue, valid_since
 from etcdpy.tree.tree import Tree
 
-#: So many names are sorted at once; then the runs are merged one by one.
+#: Names are sorted in runs of this size, and the runs are then merged lazily.
 _RUN_MAX = 2_000
 
 _Children = dict[bytes, Node]
-#: One step of a listing: a node, and whether the nodes in it follow, up to an `END`.
+#: One step of a listing: a node, and whether its children follow, terminated by `END`.
 Row = tuple[NodeView | None, bool]
 END: Row = (None, False)
-#: Nothing to show, but time to look at the clock.
+#: A step without output, which lets the caller check whether its time slice is over.
 PAUSE: Row = (None, True)
 
 
 class FrozenListing:
-    """A directory and what is visible below it, as it was when this was made.
+    """A directory and its visible descendants, as they were when this object was created.
 
-    Take `rows`, as slowly as need be, until `is_invalidated` tells that too much has changed meanwhile:
-    what came before is right, what comes after is not.  End with `close`.
+    Consume `rows` at any pace, then call `close`. `is_invalidated` becomes true if too much has
+    changed in the meantime. Rows produced before that are correct, but later ones are not.
     """
 
     def __init__(
         self, tree: Tree, path: bytes, *, is_recursive: bool, is_sorted: bool, now_ns: int
     ) -> None:
-        """Begin a listing of the directory at `path`, which is there; counted as a read."""
+        """Start listing the directory at `path`, which must exist. This counts as a read."""
         top = tree.find_node(path)
         assert top is not None
         assert top.children is not None
@@ -50,15 +50,15 @@ class FrozenListing:
 
     @property
     def is_invalidated(self) -> bool:
-        """Whether the tree has given up keeping what it was."""
+        """Whether the tree has discarded the old values that this listing needs."""
         return self._layer.is_invalidated
 
     def close(self) -> None:
-        """Let the tree forget what it was."""
+        """Release the old values that the tree keeps for this listing."""
         self._old_values.close(self._layer)
 
     def rows(self) -> Iterator[Row]:
-        """Yield the top, then all that is shown below it, parents first."""
+        """Yield the directory itself and then its listed descendants, parents first."""
         index, now_ns = self.index, self._now_ns
         yield self._shown, True
         opened = [self._open(self._children, self._shown.key)]
@@ -72,7 +72,7 @@ class FrozenListing:
                     continue
                 node = children.get(name)
                 if node is not None and node.children is None and node.modified_index <= index:
-                    yield view(node, above + b"/" + name, now_ns), False  # most are such files
+                    yield view(node, above + b"/" + name, now_ns), False  # the common case
                     continue
                 shown, directory = self._look(node, above, name)
                 if shown is None:
@@ -91,7 +91,7 @@ class FrozenListing:
         return self._names(children, above), children, above
 
     def _names(self, children: _Children, above: bytes) -> Iterator[bytes]:
-        """Yield the names of what is, or was, in a directory, and an empty one to pause at."""
+        """Yield the current and former names in a directory. An empty name is a pause."""
         names = list(children)
         noted = [name for layer in self._layers() for name in layer.directories.get(above, ())]
         names.extend({name: None for name in noted if name not in children})
@@ -107,23 +107,24 @@ class FrozenListing:
     def _look(
         self, node: Node | None, above: bytes, name: bytes
     ) -> tuple[NodeView | None, Node | None]:
-        """Return what was at a name where now `node` is, as it is shown and itself.
+        """Return the view and the node that `name` had when the listing began.
 
-        `node` is a directory, or has changed since.  Of a file only the first is of interest.
+        `node` is the current node, which is a directory or has changed since. For a file, only the
+        view is meaningful.
         """
         old = self._find(above, name)
         if old is None:
             if node is None or node.modified_index > self.index:
-                return None, None  # it was not there yet
+                return None, None  # it did not exist yet
             return view(node, above + b"/" + name, self._now_ns), node
         was = old.view
         shown = was._replace(ttl_s=ttl_s(was.expiration_ns, self._now_ns))
-        if was.is_dir and old.directory is None:  # only its time to live is another
+        if was.is_dir and old.directory is None:  # only its TTL has changed
             return shown, node
         return shown, old.directory
 
     def _find(self, above: bytes, name: bytes) -> OldValue | None:
-        """Return what was at a place, None if nothing of this listing's time is noted."""
+        """Return the old value of a path as of this listing, or None if none was recorded."""
         found: OldValue | None = None
         for layer in self._layers():
             old = layer.directories.get(above, {}).get(name)

@@ -1,7 +1,7 @@
-"""The last 1000 events, and the search of them that answers a watch with a waitIndex.
+"""The history of the last 1000 events, which serves watches that have a `waitIndex`.
 
-Each step of the store index is exactly one event, refreshes included, so the events' indexes have
-no gaps and the newest event's index is the store index.
+Each increment of the store index is exactly one event, refreshes included. Event indexes therefore
+have no gaps, and the newest one equals the store index.
 Source: spec/v2/watch.md sections 3 (history) and 4.
 """
 
@@ -14,17 +14,17 @@ from etcdpy.base.errors import EtcdError
 from etcdpy.tree.event import DELETE, EXPIRE, Event
 from etcdpy.tree.paths import below
 
-EVENTS_MAX = 1000  # index steps that etcd keeps; clients rely on the window
+EVENTS_MAX = 1000  # as in etcd; clients rely on the size of this window
 
 
 class History:
-    """A ring of events, ascending by index without gaps."""
+    """A ring buffer of events in ascending index order, with no gaps."""
 
     __slots__ = ("_events", "append")
 
     def __init__(self, events: Iterable[Event] = ()) -> None:
         self._events: deque[Event] = deque(events, maxlen=EVENTS_MAX)
-        self.append = self._events.append  # the ring's own method: one call less per write
+        self.append = self._events.append  # bound directly to save one call per write
 
     def __len__(self) -> int:
         return len(self._events)
@@ -33,13 +33,11 @@ class History:
         return iter(self._events)
 
     def scan(self, path: bytes, *, is_recursive: bool, since: int, index: int) -> Event | None:
-        """Return the first event with an index of at least `since` that a watch on `path` sees.
+        """Return the first event with an index of at least `since` that matches a watch on `path`.
 
-        `index` is the store index.  The rules are wider than those of live events: hidden keys
-        match, and the removal of a directory matches by string prefix, without regard to where
-        a component ends.
-
-        Raises: EtcdError 401 when `since` is older than the oldest event kept.
+        `index` is the store index. Matching is looser than for live events: hidden keys match, and
+        a directory removal matches by string prefix, ignoring path component boundaries.
+        Raises: EtcdError 401 if `since` is older than the oldest event in the history.
         """
         oldest = index - len(self._events) + 1
         if since < oldest:

@@ -1,7 +1,7 @@
-"""TreeMachine: the tree as one of the machines that the log drives (`base.machine.Machine`).
+"""The adapter that makes the v2 tree a replicated state machine (`base.machine.Machine`).
 
-This is all that replication sees of the tree.  The tree calls nobody: what its owner has to hear of
-goes through the two functions that are given here.
+Replication sees the tree only through this class. The tree itself makes no callbacks, so the
+adapter notifies its owner through `wake_watchers` and `on_sync`.
 """
 
 from collections.abc import Callable
@@ -14,13 +14,13 @@ from etcdpy.tree.snapshot_content import Capture
 from etcdpy.tree.snapshot_restore import Restorer
 from etcdpy.tree.tree import APPLY, Outcome, Tree
 
-#: Of the machine; it stands in logs on disk.
+#: The state machine's number, which is stored in logs on disk.
 NUMBER = 1
-_SYNC = int(CommandKind.SYNC)  # an enum's member costs more to look at, each time
+_SYNC = int(CommandKind.SYNC)  # looking up an enum member on every apply is slower
 
 
 class ClusterRestorer(Restorer):
-    """Makes a tree that has the rows of a cluster's members, as they are read later."""
+    """A restorer that also validates the cluster membership stored in the tree."""
 
     def finish(self) -> Tree:
         """Return the restored tree.  Raises: ContentError."""
@@ -30,10 +30,10 @@ class ClusterRestorer(Restorer):
 
 
 class TreeMachine:
-    """The commands and the state of one tree.  `on_sync` is told of each SYNC that was applied."""
+    """The state machine of the v2 store. `on_sync` is called after each SYNC is applied."""
 
     def __init__(self, tree: Tree, wake_watchers: Callable[[], None]) -> None:
-        """`wake_watchers` is called when the tree's hub has some that were told something."""
+        """`wake_watchers` is called when watchers in the tree's hub have new events."""
         self.number = NUMBER
         self.name = "tree"
         self.since = V2
@@ -47,31 +47,31 @@ class TreeMachine:
         return decode(data)
 
     def check(self, command: Command, /) -> None:
-        """Raise ValueError for what would touch the rows of members."""
+        """Raise ValueError if the command would corrupt the membership data."""
         members.check_command(command)
 
     def apply(self, command: Command, place: object, /) -> Outcome:
-        """Do it; a command depends on nothing but the tree.  Raises: EtcdError."""
+        """Apply a command. The result depends only on the tree. Raises: EtcdError."""
         outcome = APPLY[command.kind](self.tree, command)
         if command.kind == _SYNC and self.on_sync is not None:
             self.on_sync(command)
         return outcome
 
     def notify_watchers(self) -> None:
-        """Wake whom the last command told something."""
+        """Wake the watchers that received events from the last command."""
         if self._hub.ready:
             self._wake_watchers()
 
     def capture(self) -> Capture:
-        """Begin to take all rows."""
+        """Start an incremental snapshot of the tree."""
         return Capture(self.tree)
 
     def restorer(self) -> Restorer:
-        """Return what makes a tree from rows."""
+        """Return a restorer that builds a tree from snapshot rows."""
         return ClusterRestorer()
 
     def replace(self, state: Tree, /) -> None:
-        """Give the tree the state of another, which is the same one at a later index."""
+        """Replace the tree's state with `state`, a later version of the same tree."""
         jump = replace_state(self.tree, state)
         for watcher in jump.cut:
             if watcher.owner is not None:

@@ -1,9 +1,8 @@
-"""The cluster's members as rows of the tree, under `/0`, which no client reaches.
+"""The cluster membership, stored in the tree under `/0`, which clients cannot access.
 
-Two ways lead here.  Changes of the configuration (add, update, promote, remove) are applied from
-the log's conf changes by the functions of this module; what a member says of itself and the
-cluster version are ordinary SET commands, made here and applied like any other.  Paths and JSON
-values are etcd's, and so are index steps and counters: on a fresh single member the first client
+The functions here apply Raft configuration changes (add, update, promote, remove). They also build
+the ordinary SET commands that publish a member's attributes and the cluster version. Paths, JSON
+values, index increments and counters match etcd: on a new single-member cluster, the first client
 write has index 4.
 Source: spec/v2/cluster.md section 3, spec/v2/members.md sections 1 to 3.
 """
@@ -35,17 +34,17 @@ _REVISION = re.compile(rb"\d{1,18}|[1-8]\d{18}")  # fits in an int64
 
 @dataclass(frozen=True, slots=True)
 class Member:
-    """One member of the cluster; an unstarted one has no name and no client URLs."""
+    """A member of the cluster. It has no name and no client URLs until it has started."""
 
     id: int
-    peer_urls: tuple[str, ...]  # ascending; what a caller repeats stays repeated
+    peer_urls: tuple[str, ...]  # sorted; duplicates are kept
     name: str = ""
     client_urls: tuple[str, ...] = ()  # ascending
     is_learner: bool = False
 
 
 class MembershipFailure(Enum):
-    """Why a change of the configuration has no effect; the values are the API's words."""
+    """The reasons for rejecting a membership change. The values are the API's error messages."""
 
     ID_REMOVED = "membership: ID removed"
     ID_EXISTS = "membership: ID exists"
@@ -58,11 +57,11 @@ class MembershipFailure(Enum):
 
 
 def list_members(tree: Tree) -> list[Member]:
-    """Return all members, ascending by id; uncounted."""
+    """Return all members, sorted by ID. This does not count as a read."""
     members = []
     for name, node in _children_at(tree, MEMBERS).items():
         rows = node.children or {}
-        # A member that announces itself after it was removed leaves attributes alone.
+        # A member that publishes its attributes after its removal leaves a partial entry.
         if RAFT_ATTRIBUTES in rows:
             attributes = rows[ATTRIBUTES].value if ATTRIBUTES in rows else b"{}"
             members.append(_member_of(int(name, 16), rows[RAFT_ATTRIBUTES].value, attributes))
@@ -70,7 +69,7 @@ def list_members(tree: Tree) -> list[Member]:
 
 
 def removed_ids(tree: Tree) -> set[int]:
-    """Return the ids of all members that were ever removed; they are never used again."""
+    """Return the IDs of all removed members. These IDs are never reused."""
     return {int(name, 16) for name in _children_at(tree, REMOVED_MEMBERS)}
 
 
@@ -92,10 +91,10 @@ def bumped_revision(tree: Tree) -> int:
 
 
 def record_bumped_revision(tree: Tree, revision: int) -> None:
-    """Store `bumped_revision` in the tree of a restore, without an event or an index step.
+    """Store `bumped_revision` during a restore, without an event or an index increment.
 
-    etcd keeps an empty entry at that revision permanently, and HashKV and backups include it.  It
-    is stored here because releases that do not know it still carry it through their snapshots.
+    etcd keeps an empty entry at that revision permanently, and HashKV and backups include it. It is
+    stored here because releases that do not know it still carry it through their snapshots.
     """
     parent = tree.find_node(MEMBERS_PART)
     assert parent is not None
@@ -119,7 +118,7 @@ def _member_of(member_id: int, raft_attributes: bytes, attributes: bytes) -> Mem
 
 
 def _read_attributes(data: bytes) -> tuple[str, tuple[str, ...]]:
-    """Return the name and client URLs that a member has announced.  Raises: ValueError."""
+    """Decode the name and client URLs that a member has published. Raises: ValueError."""
     fields = _read_fields(data)
     (name,) = _texts([fields.get("name", "")])
     return name, _texts(fields.get("clientURLs", []))
@@ -138,17 +137,17 @@ def _read_fields(data: bytes) -> dict[str, Any]:
 def _texts(values: Any) -> tuple[str, ...]:
     if type(values) is not list or not all(type(value) is str for value in values):
         raise ValueError(f"not texts: {values!r:.40}")
-    "".join(values).encode()  # an escape of JSON can be half a character
+    "".join(values).encode()  # rejects lone surrogates, which JSON escapes can produce
     return tuple(values)
 
 
-# Commands of a member about itself and the cluster
+# Commands that publish a member's attributes and the cluster version
 
 
 def publish(
     member_id: int, name: str, client_urls: tuple[str, ...] | list[str], now_ns: int
 ) -> Command:
-    """Return the command by which a member, at each start, announces its name and client URLs."""
+    """Return the command with which a member publishes its name and client URLs at startup."""
     fields: dict[str, Any] = {"name": name, "clientURLs": sorted(client_urls)}
     value = _to_json({key: field for key, field in fields.items() if field})
     path = _path_of(member_id) + b"/" + ATTRIBUTES
@@ -161,9 +160,9 @@ def set_cluster_version(version: str, now_ns: int) -> Command:
 
 
 def check_command(command: Command) -> None:
-    """Check that `command` leaves alone what only changes of the configuration may change.
+    """Check that under `/0`, `command` only sets valid member attributes or the cluster version.
 
-    Raises: ValueError if what it leaves could not be read as members and their version.
+    Raises: ValueError otherwise, because the membership data could become unreadable.
     """
     path, value = command.path, command.value
     if path != MEMBERS_PART and not path.startswith(MEMBERS_PART + b"/"):
@@ -178,7 +177,7 @@ def check_command(command: Command) -> None:
 
 
 def check_rows(tree: Tree) -> None:
-    """Check that the members and their version can be read from a tree that others have made.
+    """Check that a restored tree holds a valid membership and cluster version.
 
     Raises: ContentError.
     """
@@ -197,11 +196,11 @@ def check_rows(tree: Tree) -> None:
         raise ContentError(f"the rows of members are damaged: {error}") from error
 
 
-# Changes of the configuration, applied
+# Applying configuration changes
 
 
 def add_member(tree: Tree, member: Member, now_ns: int) -> MembershipFailure | None:
-    """Add `member` without its attributes, unless its id or a peer URL of it is in use."""
+    """Add `member` without its attributes, unless its ID or one of its peer URLs is in use."""
     found = _find(tree, member.id)
     if found is not MembershipFailure.ID_NOT_FOUND:
         return MembershipFailure.ID_EXISTS if isinstance(found, Member) else found
@@ -214,7 +213,7 @@ def add_member(tree: Tree, member: Member, now_ns: int) -> MembershipFailure | N
 def update_member_urls(
     tree: Tree, member_id: int, peer_urls: tuple[str, ...], now_ns: int
 ) -> MembershipFailure | None:
-    """Give a member other peer URLs, unless one of them is another member's."""
+    """Replace a member's peer URLs, unless another member uses one of them."""
     found = _find(tree, member_id)
     if not isinstance(found, Member):
         return found
@@ -237,7 +236,7 @@ def promote_member(tree: Tree, member_id: int, now_ns: int) -> MembershipFailure
 
 
 def remove_member(tree: Tree, member_id: int, now_ns: int) -> MembershipFailure | None:
-    """Remove a member and remember its id for ever: two index steps."""
+    """Remove a member and record its ID permanently. This increments the store index twice."""
     found = _find(tree, member_id)
     if not isinstance(found, Member):
         return found
@@ -247,10 +246,11 @@ def remove_member(tree: Tree, member_id: int, now_ns: int) -> MembershipFailure 
 
 
 def _find(tree: Tree, member_id: int) -> Member | MembershipFailure:
-    """Return a member or why there is none, read as etcd reads before a change: counted as gets.
+    """Return a member, or the reason why it does not exist.
 
-    The removed ids are read only if there are members, so a new cluster's first member is
-    preceded by one failed get.
+    This makes the same reads as etcd does before a change, so that the get counters match. The
+    removed IDs are read only if there are members, so adding a cluster's first member counts one
+    failed get.
     """
     with suppress(EtcdError):
         for path in (MEMBERS, REMOVED_MEMBERS):

@@ -1,8 +1,8 @@
-"""Node: one element of the key tree, and the iterative ways over a subtree.
+"""The nodes of the key tree, and non-recursive functions for traversing a subtree.
 
-A node knows neither its name nor its parent: the name is the key in its parent's `children`, and
-with no pointers upwards there are no cycles, so that reference counting alone frees a subtree.  A
-million of them exist at once; a slot costs 8 bytes each.
+A node stores neither its name nor its parent. Its name is its key in the parent's `children`, and
+without parent pointers there are no cycles, so reference counting alone frees a subtree. There may
+be a million nodes, and each slot costs 8 bytes per node.
 """
 
 from collections.abc import Callable, Iterable, Iterator
@@ -18,21 +18,21 @@ TTL_S_MIN = -9_223_372_036  # a duration is a signed 64-bit count of nanoseconds
 TTL_S_MAX = 9_223_372_037
 
 
-#: A listing of more nodes is frozen, and shown in slices: these take a millisecond at once.
+#: A larger listing is frozen and sent in slices. Listing this many nodes takes a millisecond.
 NODES_AT_ONCE_MAX = 500
-#: So is a listing whose names and values have more bytes.
+#: A listing is also frozen if its names and values exceed this size.
 BYTES_AT_ONCE_MAX = 256 * 1024
 
 
 class LargeListingError(Exception):
-    """What would be shown is too much to be shown at once: a `FrozenListing` shows it."""
+    """The listing is too large to build in one step. Use a `FrozenListing` instead."""
 
 
 class Node:
-    """A file or a directory; a file if and only if `children` is None.
+    """A file or a directory. It is a file if and only if `children` is None.
 
-    `children` maps a component to its node.  A directory's `value` is empty.  `expiration_ns` is
-    Unix time, None for a permanent node.
+    `children` maps each name to its node. A directory's `value` is empty. `expiration_ns` is Unix
+    time, or None for a permanent node.
     """
 
     __slots__ = ("children", "created_index", "expiration_ns", "modified_index", "value")
@@ -57,9 +57,9 @@ def new_directory(index: int) -> Node:
 
 
 def ttl_s(expiration_ns: int | None, now_ns: int) -> int:
-    """Return the seconds left, rounded up; 0 for a permanent node, negative when overdue.
+    """Return the seconds left, rounded up: 0 for a permanent node, negative if overdue.
 
-    Source: spec/v2/keys.md section 9 (the span saturates as a signed 64-bit number does).
+    Source: spec/v2/keys.md section 9 (the duration saturates like a signed 64-bit number).
     """
     if expiration_ns is None:
         return 0
@@ -68,7 +68,7 @@ def ttl_s(expiration_ns: int | None, now_ns: int) -> int:
 
 
 def view(node: Node, path: bytes, now_ns: int, nodes: list[NodeView] | None = None) -> NodeView:
-    """Return what a response shows of `node` at `path`, with `nodes` as its listing."""
+    """Return the view of `node` at `path` for a response, with `nodes` as its children."""
     expiration_ns = node.expiration_ns
     is_dir = node.children is not None
     return new_view(
@@ -88,9 +88,9 @@ def view(node: Node, path: bytes, now_ns: int, nodes: list[NodeView] | None = No
 def listing(
     node: Node, path: bytes, now_ns: int, *, is_recursive: bool, is_sorted: bool
 ) -> NodeView:
-    """Return the view of `node` with its visible children, all levels of them if recursive.
+    """Return the view of `node` with its visible children, or all visible descendants if recursive.
 
-    Iterative: each view is made with its still empty list, which is filled when its turn comes.
+    To avoid recursion, each view is created with an empty list that is filled in later.
     """
     work: list[_Todo] = []
     top = _with_room(node, path, now_ns, work)
@@ -107,9 +107,9 @@ def listing(
 
 
 def check_listing_size(directory: Node, nodes_max: int, *, is_recursive: bool) -> None:
-    """Look at no more than `nodes_max` nodes.
+    """Check that a directory can be listed in one step, visiting at most `nodes_max` nodes.
 
-    Raises: LargeListingError if a directory holds more, or more than `BYTES_AT_ONCE_MAX` bytes.
+    Raises: LargeListingError if it has more nodes, or more than `BYTES_AT_ONCE_MAX` bytes.
     """
     count = size = 0
     todo = [directory.children or {}]
@@ -126,7 +126,7 @@ def check_listing_size(directory: Node, nodes_max: int, *, is_recursive: bool) -
             todo.extend(child.children for child in children.values() if child.children)
 
 
-# children yet to be shown, the list that they go to, the prefix of their paths
+# The children still to be listed, the list to append their views to, and their path prefix.
 _Todo = tuple[list[tuple[bytes, Node]], list[NodeView], bytes]
 
 
@@ -142,10 +142,10 @@ def _with_room(node: Node, path: bytes, now_ns: int, work: list[_Todo]) -> NodeV
 def walk(
     top: Node, order: Callable[[Iterable[bytes]], Iterable[bytes]]
 ) -> Iterator[tuple[int, bytes, Node]]:
-    """Yield depth, name and node of all below `top`, parents first; its children have depth 1.
+    """Yield the depth, name and node of each descendant of `top`, parents first, from depth 1.
 
-    `order` gets the names in a directory when that is entered.  If it copies them (`list`,
-    `sorted`: 8 bytes each), nodes may come and go meanwhile.
+    `order` is called with a directory's names when the walk enters it. If it copies them, as `list`
+    and `sorted` do at 8 bytes per name, nodes may be added and removed during the walk.
     """
     opened = [(top.children or {}, iter(order(top.children or {})))]
     while opened:
@@ -155,7 +155,7 @@ def walk(
             node = children.get(name)
             if node is None:
                 continue
-            inside = node.children  # what it is when it is told of is what counts
+            inside = node.children  # read before yielding, because the node may change meanwhile
             yield depth, name, node
             if inside:
                 opened.append((inside, iter(order(inside))))
@@ -165,7 +165,7 @@ def walk(
 
 
 def walk_paths(top: Node, path: bytes) -> Iterator[tuple[bytes, Node]]:
-    """Yield full path and node of all below `top`, which is at `path`; parents first."""
+    """Yield the full path and node of each descendant of `top` (at `path`), parents first."""
     prefix = below(path)
     names: list[bytes] = []
     for depth, name, node in walk(top, iter):
@@ -175,10 +175,10 @@ def walk_paths(top: Node, path: bytes) -> Iterator[tuple[bytes, Node]]:
 
 
 def descend(top: Node, path: bytes) -> tuple[Node, int, list[bytes]]:
-    """Follow the full `path` from the root `top` as far as there are nodes.
+    """Follow the absolute `path` from the root `top` as far as its nodes exist.
 
-    Returns the last node, how many names were followed, and the names; `path` was reached if
-    these are as many.
+    Returns the last node reached, the number of names followed, and all names in the path. The path
+    exists if all names were followed.
     """
     names = path[1:].split(b"/") if path != ROOT else []
     node = top
@@ -194,7 +194,7 @@ def descend(top: Node, path: bytes) -> tuple[Node, int, list[bytes]]:
 
 
 def unreachable(node: Node, depth: int, names: list[bytes], index: int) -> EtcdError:
-    """Return why `descend` stopped: a file in the way, or the first missing component."""
+    """Return the error for an incomplete `descend`: a file in the path, or a missing component."""
     if node.children is None:
         return EtcdError(NOT_A_DIRECTORY, b"/" + b"/".join(names[:depth]), index)
     return EtcdError(KEY_NOT_FOUND, b"/" + b"/".join(names[: depth + 1]), index)
@@ -211,7 +211,7 @@ def find_below(top: Node, names: list[bytes]) -> Node | None:
 
 
 def detach(top: Node, names: list[bytes]) -> None:
-    """Take away from below `top` the node that `names` leads to, which is there."""
+    """Remove the node that `names` leads to from `top`. The node must exist."""
     parent = find_below(top, names[:-1])
     assert parent is not None
     assert parent.children is not None
@@ -219,9 +219,9 @@ def detach(top: Node, names: list[bytes]) -> None:
 
 
 def graft(node: Node, names: list[bytes], index: int) -> Node:
-    """Make below `node` the missing directories and, last, an empty file; return the file.
+    """Create the directories in `names` under `node`, then an empty file, and return the file.
 
-    None of `names`, of which there is at least one, exists yet.
+    `names` must not be empty, and none of them may exist yet.
     """
     for name in names[:-1]:
         directory = new_directory(index)
@@ -234,9 +234,9 @@ def graft(node: Node, names: list[bytes], index: int) -> Node:
 
 
 def find_difference(file: Node, prev_value: bytes | None, prev_index: int) -> bytes:
-    """Compare a file with what was expected; None or empty, and 0, stand for anything.
+    """Compare a file with an expected value and index. None, an empty value and 0 match anything.
 
-    Returns what differs, as the API's cause shows it; nothing if all is as expected.
+    Returns the differences in the format of the API's error cause, or b"" if the file matches.
     """
     differences = []
     if prev_value and prev_value != file.value:

@@ -1,9 +1,9 @@
-"""What the tree was before: kept of each of its events while a frozen listing is open.
+"""The previous values of changed nodes, kept while a frozen listing is open.
 
-The tree itself writes it, and `frozen_listing` reads it.  Old values lie in layers, one for each
-listing, and only the newest is written to: a new listing begins a new one.  So a write costs the
-same however many listings are open.  What a listing looks for is in its own layer or, if it changed
-only later, in the next one that has it.
+The tree records them, and `frozen_listing` reads them. Each listing starts a new layer, and only
+the newest layer is written to, so a write costs the same however many listings are open. A listing
+finds an old value in its own layer or, if the node changed later, in the first newer layer that has
+it.
 """
 
 from typing import NamedTuple
@@ -11,46 +11,49 @@ from typing import NamedTuple
 from etcdpy.tree.event import Event, NodeView
 from etcdpy.tree.node import Node
 
-#: What one takes without the value, and the nodes of a removed directory that wait with it.
+#: Estimated memory per old value, excluding the value itself, and per child of a removed directory.
 OLD_VALUE_BYTES = 250
-#: What is kept at once before the oldest listing is given up.
+#: If old values need more memory than this, the oldest listing is invalidated.
 OLD_BYTES_MAX = 1_000_000 * OLD_VALUE_BYTES
 
 
 class OldValue(NamedTuple):
-    """What was in a place before: how it is shown, and of a directory that is gone itself."""
+    """The previous view of a path and, if a directory was removed there, the directory's node."""
 
     view: NodeView
     directory: Node | None
 
 
 def valid_since(shown: NodeView) -> int:
-    """Return the index from which on a node was as it is shown."""
+    """Return the store index at which a node reached the state in this view."""
     return max(shown.created_index, shown.modified_index)
 
 
 class Layer:
-    """What was replaced between one listing and the next: the first replacement of each place."""
+    """The old values recorded between two listings: the first one for each path."""
 
     __slots__ = ("directories", "index", "is_invalidated", "next")
 
     def __init__(self, index: int) -> None:
-        self.index = index  # of the tree when the layer begins
-        self.directories: dict[bytes, dict[bytes, OldValue]] = {}  # by path, by name
+        self.index = index  # the store index when the layer began
+        self.directories: dict[bytes, dict[bytes, OldValue]] = {}  # by parent path, then name
         self.next: Layer | None = None
-        self.is_invalidated = False  # its listing was given up
+        self.is_invalidated = False  # its listing was abandoned
 
     def add(self, event: Event, removed: Node | None) -> bool:
-        """Note what `event` has replaced, `removed` if it was a directory; tells if that is new."""
+        """Record the value that `event` replaced, and return whether it is the first for its path.
+
+        `removed` is the node of a removed directory, or None.
+        """
         prev = event.prev_node
         if prev is None or valid_since(prev) > self.index:
-            return False  # it came after the listing, or is in the old values already
+            return False  # it is newer than the listing, or already recorded
         above, _, name = prev.key.rpartition(b"/")
         values = self.directories.setdefault(above, {})
         known = values.get(name)
         if known is None:
             values[name] = OldValue(prev, removed)
-        elif removed is not None:  # its time to live was changed before
+        elif removed is not None:  # the directory's TTL was changed before its removal
             values[name] = OldValue(known.view, removed)
         return known is None
 
@@ -58,18 +61,18 @@ class Layer:
 class OldValues:
     """The old values for the open listings of one tree.
 
-    `is_wanted` is the writer's sign that there are any.
+    `is_wanted` is true while a listing is open, and tells the tree to record its changes.
     """
 
     def __init__(self) -> None:
         self.is_wanted = False
-        # The first layer of each listing, to the bytes that were noted before it; oldest first.
+        # Maps each listing's first layer to the bytes recorded before it, oldest first.
         self._open: dict[Layer, int] = {}
         self._newest = Layer(0)
         self._noted_bytes = 0
 
     def open(self, index: int) -> Layer:
-        """Begin a listing of the tree at `index`; returns its first layer."""
+        """Register a listing at store index `index` and return its first layer."""
         layer = Layer(index)
         self._newest.next = layer
         self._newest = layer
@@ -79,24 +82,24 @@ class OldValues:
 
     @property
     def oldest_index(self) -> int | None:
-        """Where the tree was when the oldest open listing was taken, None without one."""
+        """The store index of the oldest open listing, or None if no listing is open."""
         return next(iter(self._open)).index if self._open else None
 
     def close(self, layer: Layer) -> None:
-        """End the listing that began with `layer`; harmless when it has ended already."""
+        """Unregister the listing that began with `layer`. Does nothing if it is already closed."""
         self._open.pop(layer, None)
         if not self._open:
             self.is_wanted = False
             self._newest = Layer(0)
 
     def add(self, event: Event, removed: Node | None) -> None:
-        """Remember what `event` has replaced, and `removed`, the node that it has taken away."""
+        """Record the value that `event` replaced. `removed` is the node that it removed, if any."""
         if removed is not None and removed.children is None:
             removed = None
         if self._newest.add(event, removed):
             assert event.prev_node is not None
             self._noted_bytes += OLD_VALUE_BYTES + len(event.prev_node.value or b"")
-        if removed is not None and removed.children:  # they are kept, be they shown or not
+        if removed is not None and removed.children:  # they stay in memory, listed or not
             self._noted_bytes += OLD_VALUE_BYTES * len(removed.children)
         oldest, before_bytes = next(iter(self._open.items()))
         if self._noted_bytes - before_bytes > OLD_BYTES_MAX:

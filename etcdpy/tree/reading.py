@@ -1,6 +1,6 @@
-"""The plainest reads: one file, of which nothing has to be computed.
+"""Fast paths for reading a single file.
 
-They are what most requests are, and go without an event and a view (tests/http/measure.py).
+Most requests are such reads, so they skip building an event and a view (tests/http/measure.py).
 """
 
 from etcdpy.tree.node import Node, find_below
@@ -8,9 +8,9 @@ from etcdpy.tree.tree import Tree
 
 
 def find_value(tree: Tree, path: bytes) -> Node | None:
-    """Return the permanent file at `path`, and count the read; None, uncounted, for others.
+    """Return the permanent file at `path` and count the read, or else return None without counting.
 
-    It is not to be kept or changed.
+    The caller must not keep or modify the node.
     """
     node = find_below(tree.root, path[1:].split(b"/"))
     if node is None or node.children is not None or node.expiration_ns is not None:
@@ -20,9 +20,9 @@ def find_value(tree: Tree, path: bytes) -> Node | None:
 
 
 def find_file(tree: Tree, path: bytes) -> Node | None:
-    """Return the file at `path`, None if there is none; counted as a read that found what is there.
+    """Return the file at `path`, or None. The read counts as successful if any node exists there.
 
-    It is not to be kept or changed.
+    The caller must not keep or modify the node.
     """
     node = tree.find_node(path)
     if node is None:

@@ -1,7 +1,7 @@
-"""What lies below a removed directory: the expirations to forget and the watchers to tell.
+"""Clean up after a directory is removed: drop its descendants' TTLs and notify their watchers.
 
-Apart from the tree because there are two ways to find it, and which costs less depends on sizes: a
-walk costs by the nodes that go, a search by the expirations and watched paths that there are.
+There are two strategies, chosen by size. The cost of walking the subtree grows with the removed
+nodes, and the cost of searching grows with the total number of TTLs and watched paths.
 """
 
 from itertools import islice
@@ -16,9 +16,10 @@ WALKED_NODES_MIN = 64  # a subtree up to this size is always walked
 
 
 def forget_below(directory: Node, event: Event, expiry: Expiry, hub: WatchHub) -> None:
-    """Forget what expires below `directory`, which `event` removed, and tell who watches there.
+    """Drop the TTLs below `directory`, which `event` removed, and notify the watchers there.
 
-    Those are told who watch exactly the path of a node that is gone; paths without a node are not.
+    Only watchers on the exact path of a removed node are notified, not those on a path with no
+    node.
     """
     path = event.node.key
     nodes_max = WALKED_NODES_MIN + (len(expiry) + hub.path_count) // 8

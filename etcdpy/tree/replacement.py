@@ -1,8 +1,8 @@
-"""One tree's state in the place of another's, while clients watch: what an installed snapshot does.
+"""Replace the tree's state with an installed snapshot while clients are watching.
 
-Apart from the tree because it is no step of the index but a jump over many.  Watchers stay, and are
-told the events of the jump that the new history still has; who should have been told of an older
-one has to be cut, to come back and see that its index is cleared.
+The store index jumps over many events at once. Watchers stay registered and receive the skipped
+events that are in the new history. A watcher that may need an older event is disconnected, so that
+its client watches again and learns that its index has been cleared.
 Source: spec/v2/watch.md sections 3 and 4.
 """
 
@@ -15,18 +15,18 @@ from etcdpy.tree.watch import Watcher, WatchHub
 
 
 class MissedEvents(NamedTuple):
-    """What watchers have to hear of a replacement."""
+    """The effect of a state replacement on the watchers."""
 
-    cut: list[Watcher]  # forgotten by the hub already
-    events: list[Event]  # for the others: to be given to `notify_replayed`, one after the other
+    cut: list[Watcher]  # to disconnect; already removed from the hub
+    events: list[Event]  # for the other watchers: pass each to `notify_replayed` in order
 
 
 def replace_state(tree: Tree, other: Tree) -> MissedEvents:
     """Give `tree` the state of `other`, which is the same tree at a later index.
 
-    Counters come along, as in etcd; the watchers of `other` are nobody's.
+    As in etcd, the counters are replaced too. The watchers of `other` are ignored.
     """
-    missed = tree.index + 1  # the first event that nobody here was told of
+    missed = tree.index + 1  # the first event that local watchers have not seen
     tree.index = other.index
     tree.expiry = other.expiry
     tree.history = other.history
@@ -34,8 +34,8 @@ def replace_state(tree: Tree, other: Tree) -> MissedEvents:
     other.usage.replace(tree.usage, tree.root)
     tree.usage = other.usage
     tree.root = other.root
-    tree.journal = None  # a capture that goes on is void
-    # Open listings are of the old root, which does not change any more.
+    tree.journal = None  # invalidates any capture in progress
+    # Open listings keep using the old root, which no longer changes.
     tree.old_values = other.old_values
     oldest = tree.index - len(tree.history) + 1
     cut: list[Watcher] = []
@@ -47,10 +47,10 @@ def replace_state(tree: Tree, other: Tree) -> MissedEvents:
 
 
 def notify_replayed(hub: WatchHub, event: Event) -> None:
-    """Tell the watchers of an event that happened elsewhere.
+    """Notify the watchers of an event from a snapshot's history.
 
-    Of a directory that is gone all hear who watch below it, as when the history is searched:
-    what lay in it is not known any more.
+    The contents of a removed directory are no longer known, so all watchers below it are notified,
+    as in a history search.
     """
     if event.is_refresh:
         return

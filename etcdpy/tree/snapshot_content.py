@@ -1,21 +1,20 @@
-"""What a snapshot holds of the tree: its rows, taken while it goes on changing.
+"""Serialize the tree into snapshot rows while it keeps changing.
 
-Rows are flat tuples of ints, bytes, str, bool and None (events nest one level more), so that
-msgpack packs them as they are.  They come lazily, one per step, so that a caller can write them in
-slices; nothing here recurses.  Their order: the nodes (depth first, parents before children), the
-changes that came while the nodes were walked, the events (ascending), one end row with the counts,
-without which rows are incomplete.  A header stands anywhere before the events: first of all in the
-first release's snapshots, and where the tree last stood still in others.
+Rows are flat tuples of ints, bytes, str, bool and None (events nest one level), which msgpack packs
+directly. They are produced lazily and without recursion, so the caller can write them in slices.
+The order is: the nodes (depth first, parents before children), the changes made during the walk,
+the events (ascending), and an end row with the counts, without which the snapshot is incomplete.
+The header may be anywhere before the events. The first release wrote it first, and later ones write
+it at the start of the final rows.
 
-A node's row has its depth and name, not its path: a tree of 10,000 levels would otherwise write
-its names ten thousand times.  Row kinds and the format version are a disk format: a new meaning
-takes a new number.
+A node's row has its depth and name instead of its path, or a tree of 10,000 levels would repeat its
+names 10,000 times. Row kinds and the format version are part of the disk format, so a new meaning
+needs a new number.
 
-Nobody is held up for them.  Nodes are walked as they are when their turn comes,
-so the rows alone are a mixture of many indexes.  But while the walk goes on the tree keeps a
-journal of its events, and of each path in it the rows then say what is there now.  That is
-idempotent: whatever the walk has seen of a path that changed is corrected, and a path that did not
-change was seen as it is.  So rows and changes together are exactly the tree at the last row.
+Taking a snapshot does not block writes. The walk sees the live tree, so the node rows mix many
+indexes. Meanwhile the tree keeps a journal of its events, and a change row then gives the current
+state of each journaled path. This corrects whatever the walk saw at a changed path, and the walk
+saw unchanged paths correctly. Nodes and changes together are exactly the tree at the last row.
 """
 
 from collections import Counter
@@ -30,23 +29,24 @@ from etcdpy.tree.tree import Tree
 
 FORMAT_VERSION = 2
 
-#: So few changes are left for the end, when the tree must stand still: a millisecond's.
+#: At most this many changes, a millisecond of work, are left for the final rows, which block
+#: writes.
 CHANGES_LEFT_MAX = 200
-#: So many events of the journal are looked at before the first row of them is told.
+#: How many journal events are turned into change rows in one batch.
 CHANGES_AT_ONCE_MAX = 1_000
 
 
-# A row's first field.  Plain ints: what msgpack gives back, and what is compared a million times.
+# Row kinds. They are plain ints because msgpack returns ints, and a restore compares millions.
 HEADER = 0  # kind, format version, index, counters
 NODE = 1  # kind, depth, name, value (None: directory), modified, created, expiration
 EVENT = 2  # kind, action, node, prev_node, index, is_refresh
 END = 3  # kind, counts of nodes, changes and events
-REMOVED = 4  # kind, path: nothing is there, or below, any more
+REMOVED = 4  # kind, path: the node and its descendants no longer exist
 PLACED = 5  # kind, path, value (None: directory), modified, created, expiration
 
 
 class Capture:
-    """One taking of all rows, as `base.machine.Capture` describes it."""
+    """An incremental snapshot of the tree. `base.machine.Capture` describes the order of calls."""
 
     def __init__(self, tree: Tree) -> None:
         assert tree.journal is None
@@ -59,16 +59,16 @@ class Capture:
 
     @property
     def is_invalidated(self) -> bool:
-        """Whether another tree's state was put into this one: the rows so far are of neither."""
+        """Whether the tree's state was replaced, which makes the rows so far useless."""
         return self._tree.journal is not self._journal
 
     def close(self) -> None:
-        """End the journal."""
+        """Stop journaling the tree's events."""
         if not self.is_invalidated:
             self._tree.journal = None
 
     def live_rows(self) -> Iterator[Row]:
-        """Yield the nodes, and what changes meanwhile until little of that is left."""
+        """Yield the nodes, then the changes made in the meantime until few are left."""
         for depth, name, node in self._nodes:
             self._node_count += 1
             value = node.value if node.children is None else None
@@ -78,7 +78,7 @@ class Capture:
             yield from self._changes()
 
     def final_rows(self) -> Iterator[Row]:
-        """Yield the header, the changes that are left, the events and the end."""
+        """Yield the header, the remaining changes, the events and the end row."""
         yield (HEADER, FORMAT_VERSION, self._tree.index, self._tree.stats.counts())
         while self._journal:
             yield from self._changes()
@@ -93,10 +93,10 @@ class Capture:
         return Verifier((1, self._node_count, self._change_count, len(self._tree.history), 1))
 
     def _changes(self) -> Iterator[Row]:
-        """Yield what is now at each path of the journal's first events, and take them out.
+        """Remove a batch of events from the journal and yield the current state of their paths.
 
-        Removals come first: what a directory held before it was removed must not come back with
-        it.  A directory may have been made on the way to a path, so all above it are told too.
+        Removals come first, so that a recreated directory does not regain its old contents. A write
+        may have created parent directories, so all ancestors are included too.
         """
         events = self._journal[:CHANGES_AT_ONCE_MAX]
         del self._journal[:CHANGES_AT_ONCE_MAX]
@@ -107,7 +107,8 @@ class Capture:
         directories = {b""}
         for path in sorted(_with_ancestors({event.node.key for event in events})):
             node = self._tree.find_node(path)
-            # What lies in a directory that came after its turn here is in the next journal whole.
+            # If the parent was created after this loop passed it, a later batch covers its
+            # contents.
             if node is None or path[: path.rfind(b"/")] not in directories:
                 continue
             value: bytes | None = node.value
@@ -120,7 +121,7 @@ class Capture:
 
 
 class Verifier:
-    """Counts the rows of each kind, as `base.machine.Verifier` describes it."""
+    """Checks that a snapshot has the expected number of rows of each kind."""
 
     def __init__(self, expected: tuple[int, ...]) -> None:
         """`expected` are the numbers of headers, nodes, changes, events and end rows."""
@@ -144,7 +145,7 @@ class Verifier:
 
 
 def _with_ancestors(paths: set[bytes]) -> set[bytes]:
-    """Return `paths` and all directories above them but the root."""
+    """Return `paths` and all their ancestors except the root."""
     found: set[bytes] = set()
     for path in paths:
         above = path
@@ -156,7 +157,7 @@ def _with_ancestors(paths: set[bytes]) -> set[bytes]:
 
 
 def _flat(view: NodeView) -> Row:
-    """Return an event's node as a row field; it has no listing."""
+    """Return an event's node as a row field. The node must have no listed children."""
     assert view.nodes is None
     key, value, is_dir, expiration_ns, ttl_s, _, modified, created = view
     return (key, value, is_dir, expiration_ns, ttl_s, modified, created)

@@ -1,4 +1,4 @@
-"""The tree from a snapshot's rows, each of which is checked: they may come from a peer."""
+"""Rebuild the tree from snapshot rows. Every row is validated, because it may come from a peer."""
 
 from collections.abc import Sequence
 from typing import Any
@@ -21,12 +21,12 @@ from etcdpy.tree.stats import STAT_NAMES, Stats
 from etcdpy.tree.tree import Tree
 from etcdpy.tree.usage import KEYS_NAME
 
-# The index and the counters go on from here, and must fit into a row again.
+# Upper limit for the index and the counters, which keep growing and must still fit in a row.
 _COUNT_MAX = 2**62
 
 
 _CHANGES = (REMOVED, PLACED)
-# What the row before one of that kind may be, but for the header.
+# The row kinds that may precede each kind of row, ignoring the header.
 _NOTHING = -1
 _BEFORE_NODE = (_NOTHING, NODE)
 _BEFORE_CHANGE = (NODE, *_CHANGES)
@@ -34,32 +34,32 @@ _BEFORE_EVENT = (NODE, *_CHANGES, EVENT)
 
 
 class Restorer:
-    """Takes rows one by one; for a caller that restores in slices."""
+    """Builds a tree one row at a time, so that the caller can restore it in slices."""
 
     def __init__(self) -> None:
         self._tree = Tree()
         self._tree.root = new_directory(0)
         self._usage = self._tree.usage
-        self._path = [self._tree.root]  # the directories that a next node may lie in, by depth
-        self._names: list[bytes] = []  # of _path, without the root's
+        self._path = [self._tree.root]  # the possible parents of the next node, by depth
+        self._names: list[bytes] = []  # the names of the directories in _path, except the root
         self._expirations: list[tuple[int, bytes]] = []
         self._events: list[Event] = []
         self._node_count = 0
         self._change_count = 0
         self._row_count = 0
-        self._phase = _NOTHING  # the kind of the last row, but for the header
+        self._phase = _NOTHING  # the kind of the last row, ignoring the header
         self._has_header = False
-        self._is_counted = False  # the last node belongs to what is counted as used
+        self._is_counted = False  # the last node is under `/1` and counts as usage
 
     def feed(self, row: Sequence[Any]) -> None:
-        """Take the next row.
+        """Add the next row.
 
-        Raises: ContentError when it can't be the next row of a tree.
+        Raises: ContentError if the row is invalid or out of order.
         """
         self._row_count += 1
         try:
             kind = row[0] if row else None
-            if not isinstance(kind, int) or isinstance(kind, bool):  # 1.0 and True are equal to 1
+            if not isinstance(kind, int) or isinstance(kind, bool):  # 1.0 and True equal 1
                 raise self._damage(f"a row of kind {kind!r} is out of place")
             if kind == NODE and self._phase in _BEFORE_NODE:
                 self._add_node(row)
@@ -135,7 +135,7 @@ class Restorer:
             self._enter(depth, name, node)
 
     def _enter(self, depth: int, name: bytes, node: Node) -> None:
-        """Note a directory as the place of what follows, and an expiration with its path."""
+        """Record a node's expiration and, for a directory, make it the parent of the next rows."""
         del self._names[depth - 1 :]
         if node.expiration_ns is not None:
             path = b"/" + b"/".join([*self._names, name])
@@ -146,7 +146,7 @@ class Restorer:
             self._path.append(node)
 
     def _change(self, row: Sequence[Any]) -> None:
-        """Do again what was done to the tree while its nodes were walked."""
+        """Replay a change that was made while the snapshot's nodes were being walked."""
         path = row[1]
         if type(path) is not bytes or not path.startswith(b"/"):
             raise ValueError(f"the path of a change is {path!r}")
@@ -168,13 +168,13 @@ class Restorer:
     def _put(
         self, siblings: dict[bytes, Node], name: bytes, node: Node | None, *, is_counted: bool
     ) -> None:
-        """Put a node, or none, in the place of what has that name."""
+        """Replace the child called `name` with `node`, or remove it if `node` is None."""
         former = siblings.get(name)
         if former is not None:
             if node is not None and node.children is not None and former.children is not None:
-                # What lies in a directory that stays is not said again.
+                # An updated directory keeps its children, which the rows do not repeat.
                 node.children, former.children = former.children, None
-            elif node is None or former.children is not None:  # its removal may be told only later
+            elif node is None or former.children is not None:  # its removal row may come later
                 del siblings[name]
             if is_counted:
                 self._usage.remove(name, former, self._tree.index)
@@ -223,7 +223,7 @@ def _node_of(value: Any, modified: Any, created: Any, expiration_ns: Any) -> Nod
     if expiration_ns is not None:
         _check_ints(expiration_ns)
     node = Node(value or b"", {} if value is None else None, created, expiration_ns)
-    if modified != created:  # else the two share one int object
+    if modified != created:  # otherwise both share one int object, to save memory
         node.modified_index = modified
     return node
 

@@ -1,7 +1,7 @@
-"""Operation counters of the tree, which `/v2/stats/store` shows.
+"""The tree's operation counters, shown at `/v2/stats/store`.
 
-They count what this member did and are outside the digest.  Some refusals count as successes, as
-they do in etcd: spec/v2/keys.md section 20 lists them; the operations in `tree` decide.
+They are local to this member and not part of the digest. As in etcd, some errors count as
+successes: spec/v2/keys.md section 20 lists them, and the operations in `tree` do the counting.
 """
 
 from dataclasses import dataclass, fields
@@ -9,7 +9,7 @@ from dataclasses import dataclass, fields
 
 @dataclass(slots=True)
 class Stats:
-    """The counters; they only grow.  Names and order are the API's, and a snapshot's."""
+    """Counters that only increase. Their names and order are fixed by the API and by snapshots."""
 
     gets_success: int = 0
     gets_fail: int = 0
@@ -32,12 +32,12 @@ class Stats:
         return tuple(getattr(self, name) for name in _FIELDS)
 
     def as_json(self, watcher_count: int) -> dict[str, int]:
-        """Return the object of `/v2/stats/store`, names in the API's order."""
+        """Return the JSON object of `/v2/stats/store`, in the API's field order."""
         named = dict(zip(STAT_NAMES, self.counts(), strict=True))
         named["watchers"] = watcher_count
         return named
 
 
 _FIELDS = [field.name for field in fields(Stats)]
-#: As the API spells them: `getsSuccess`.
+#: The names as the API spells them, such as `getsSuccess`.
 STAT_NAMES = [name[0] + name.title().replace("_", "")[1:] for name in _FIELDS]

@@ -1,11 +1,10 @@
-"""Tree: the operations of etcd's v2 store on a hierarchy of nodes.
+"""The operations of etcd's v2 store on a hierarchy of nodes.
 
-Each operation decides first and changes after: a refusal leaves everything but its counter as it
-was.  Rules for changing it: the order of the refusals is the API's (spec/v2/keys.md section 7), and
-so is what a refusal counts as, odd as it is (section 20).  Paths are clean, full internal paths; an
-error's cause is one too.  `now_ns` is the command's clock and serves only to compute `ttl_s`.
-
-The hot operations are written out rather than shared: tests/tree/measure.py has their cost.
+Each operation validates first and modifies afterwards, so an error changes only a counter. The
+order of the checks (spec/v2/keys.md section 7) and the counter that each error increments (section
+20) are part of the API, however odd. Paths, including those in error causes, are clean internal
+paths. `now_ns` is the command's clock and is used only to compute `ttl_s`. The hot operations
+repeat some code for speed; tests/tree/measure.py measures them.
 """
 
 from collections.abc import Callable
@@ -60,14 +59,15 @@ from etcdpy.tree.watch import Watcher, WatchHub
 READ_ONLY = frozenset((ROOT, MEMBERS_PART, KEYS_PART))
 _KEYS_PREFIX = below(KEYS_PART)
 
-# Set and create take an earlier expiration (2000-01-01) for none: a TTL so large that it wrapped.
+# Set and create treat an expiration before 2000-01-01 as permanent: it comes from a TTL that
+# overflowed.
 EXPIRATION_NS_MIN = 946_684_800 * NS_PER_S
 
 
 class Tree:
-    """The key tree, its index, events and watchers.
+    """The key tree, with its store index, event history and watchers.
 
-    `index` counts changes.  Only this package changes `root`, `expiry` and `history`.
+    `index` counts changes. Only this package may modify `root`, `expiry` and `history`.
     """
 
     __slots__ = (
@@ -90,9 +90,9 @@ class Tree:
         self.history = History()
         self.hub = WatchHub()
         self.stats = Stats()
-        self.old_values = OldValues()  # for the listings that are open
+        self.old_values = OldValues()  # for open listings
         self.usage = Usage(self.old_values)
-        self.journal: list[Event] | None = None  # of a capture that goes on
+        self.journal: list[Event] | None = None  # the events since a running capture began
 
     # Reading
 
@@ -105,9 +105,10 @@ class Tree:
         now_ns: int,
         nodes_max: int | None = None,
     ) -> Event:
-        """Return the node at `path`; a directory with its visible children.
+        """Return the node at `path`, with its visible children if it is a directory.
 
-        Raises: EtcdError 104, 100; LargeListingError, uncounted, for more than `nodes_max` nodes.
+        Raises: EtcdError 104, 100; LargeListingError, which counts as no read, for a listing of
+            more than `nodes_max` nodes.
         """
         node, depth, names = descend(self.root, path)
         if depth != len(names):
@@ -123,16 +124,16 @@ class Tree:
         return new_event((GET, shown, None, self.index, False))
 
     def find_node(self, path: bytes) -> Node | None:
-        """Return the node at `path`, uncounted; for this package's own modules."""
+        """Return the node at `path`, or None, without counting a read. For internal use."""
         node, depth, names = descend(self.root, path)
         return node if depth == len(names) else None
 
     # Writing
 
     def set(self, command: Command) -> Event:
-        """Make a file or directory at `path`, in the place of the file that may be there.
+        """Create a file or directory at `path`, replacing any file there.
 
-        Raises: EtcdError 104, 100 (refresh of nothing), 107, 102.
+        Raises: EtcdError 104, 100 (refresh of a missing key), 107, 102.
         """
         path, value, is_refresh = command.path, command.value, command.is_refresh
         node, depth, names = descend(self.root, path)
@@ -156,9 +157,9 @@ class Tree:
         return self._publish(new_event((SET, shown, prev, index, is_refresh)))
 
     def create(self, command: Command) -> Event:
-        """Make a file or directory where there is nothing.
+        """Create a file or directory that does not exist yet.
 
-        With `is_unique` it is a child of `path`, named by the new index.
+        With `is_unique`, it is created inside `path` and named after the new index.
         Raises: EtcdError 107, 104, 105.
         """
         path = command.path
@@ -201,7 +202,7 @@ class Tree:
         return self._rewrite(UPDATE, node, command)
 
     def compare_and_swap(self, command: Command) -> Event:
-        """Replace a file's value and TTL if it is as expected.
+        """Replace a file's value and TTL if it matches `prev_value` and `prev_index`.
 
         Raises: EtcdError 107, 104, 100, 102, 101.
         """
@@ -248,7 +249,7 @@ class Tree:
         return self._remove(DELETE, node, path, names, command.now_ns)
 
     def compare_and_delete(self, command: Command) -> Event:
-        """Remove a file if it is as expected.
+        """Remove a file if it matches `prev_value` and `prev_index`.
 
         Raises: EtcdError 104, 100, 102 (also for the root), 101.
         """
@@ -268,13 +269,13 @@ class Tree:
 
     @property
     def has_expiring(self) -> bool:
-        """Whether any node is not permanent."""
+        """Whether any node has a TTL."""
         return len(self.expiry) > 0
 
     def expire(self, now_ns: int, limit: int) -> list[Event]:
-        """Remove at most `limit` nodes that have expired at `now_ns`, in the order of expiry.
+        """Remove at most `limit` nodes that have expired at `now_ns`, oldest expiration first.
 
-        A directory goes with all that is below it, as one event.
+        A directory is removed with all its contents, as one event.
         """
         events: list[Event] = []
         while len(events) < limit:
@@ -289,11 +290,12 @@ class Tree:
     # Watching
 
     def watch(self, path: bytes, *, is_recursive: bool, is_stream: bool, since: int) -> Watcher:
-        """Return a watcher of `path`; `since` 0 means the next event.
+        """Return a watcher for `path` that starts at index `since`, or at the next event if it is
+        0.
 
-        If an event of the past matches, it is the watcher's first and last one, and the watcher
-        is not registered.  That holds for streams too.
-        Raises: EtcdError 401 when the history does not reach back to `since`.
+        If an event in the history matches, the watcher gets only that event and is not registered.
+        This also applies to streams.
+        Raises: EtcdError 401 if the history does not reach back to `since`.
         """
         index = self.index
         since = since or index + 1
@@ -308,27 +310,27 @@ class Tree:
         return watcher
 
     def unwatch(self, watcher: Watcher) -> None:
-        """Forget `watcher`; harmless when it has ended already."""
+        """Unregister `watcher`. Does nothing if it has already ended."""
         self.hub.remove(watcher)
 
-    # The whole
+    # Consistency check
 
     def digest(self) -> bytes:
-        """Return a hash of the index and of all nodes in key order; equal trees, equal hashes."""
+        """Return a hash of the index and all nodes in key order. Equal trees have equal hashes."""
         return digest_of(self.root, self.index)
 
-    # Parts of the operations
+    # Helpers for the operations
 
     def _graft(self, node: Node, names: list[bytes], depth: int) -> Node:
-        """Make what is missing of `names`, counted; returns the last one, an empty file."""
+        """Create the missing nodes in `names`, update the usage, and return the new empty file."""
         if names[0] == KEYS_NAME:
             self.usage.add(names[depth:])
         return graft(node, names[depth:], self.index)
 
     def _write_new(self, node: Node, path: bytes, value: bytes, command: Command) -> NodeView:
-        """Make `node` a new file or directory of the current index and return its view.
+        """Turn `node` into a new file or directory at the current index and return its view.
 
-        A replaced file keeps its Node: nothing outside the tree holds one.
+        A replaced file's Node object is reused, which is safe because only the tree refers to it.
         """
         index, is_dir, expiration_ns = self.index, command.is_dir, command.expiration_ns
         if expiration_ns is not None and expiration_ns < EXPIRATION_NS_MIN:
@@ -349,10 +351,10 @@ class Tree:
         return new_view((path, shown_value, is_dir, expiration_ns, ttl, None, index, index))
 
     def _rewrite(self, action: str, node: Node, command: Command) -> Event:
-        """Replace value and TTL of a node that stays; of a directory, the TTL only.
+        """Update an existing node: the value and TTL of a file, or the TTL of a directory.
 
-        At a refresh the old value stays.  An expiration is taken literally here, however
-        long ago; 0 is etcd's form of none.
+        A refresh keeps the old value. The expiration is used as given, however far in the past,
+        except that 0 means permanent, as in etcd.
         """
         path, value, now_ns = command.path, command.value, command.now_ns
         prev = view(node, path, now_ns)
@@ -372,7 +374,7 @@ class Tree:
     def _remove(
         self, action: str, node: Node, path: bytes, names: list[bytes], now_ns: int
     ) -> Event:
-        """Remove `node` and all below it, and tell whoever watches what is gone."""
+        """Remove `node` and its descendants, and notify their watchers."""
         prev = view(node, path, now_ns)
         index = self.index = self.index + 1
         shown = new_view((path, None, prev.is_dir, None, 0, None, index, node.created_index))
@@ -383,13 +385,13 @@ class Tree:
         if node.children and (self.hub.count or self.expiry):
             forget_below(node, event, self.expiry, self.hub)
         if names[0] == KEYS_NAME:
-            self.usage.remove(names[-1], node, index)  # last: what was below is not there any more
+            self.usage.remove(names[-1], node, index)  # must be last: it may free the children
         if self.hub.count:
             self.hub.notify_removed(path, event)
         return self._publish(event, node)
 
     def _publish(self, event: Event, removed: Node | None = None) -> Event:
-        """Put `event` into the history and tell the watchers, unless it is a refresh."""
+        """Add `event` to the history and, unless it is a refresh, notify the watchers."""
         self.history.append(event)
         if self.old_values.is_wanted:
             self.old_values.add(event, removed)
@@ -414,8 +416,8 @@ APPLY: dict[int, Callable[[Tree, Command], Outcome]] = {
 
 
 def apply(tree: Tree, command: Command) -> Outcome:
-    """Do `command` on `tree`: its event, of SYNC the list of expire events.
+    """Apply `command` to `tree` and return its event, or the list of expire events for SYNC.
 
-    Raises: EtcdError, which is a result of the command as well.
+    Raises: EtcdError, which is also a normal result of a command.
     """
     return APPLY[command.kind](tree, command)

@@ -1,9 +1,8 @@
-"""How much clients keep in the tree: how many nodes, and how many bytes these hold.
+"""Track the number and total size of the clients' nodes, for the quota and for metrics.
 
-It is counted while the tree changes, for a quota and for metrics, and is no part of what is
-replicated: members whose trees are equal count the same.  Every operation adds or takes away what
-it changes.  What lay below a removed directory takes as long to count as it took to write, and long
-to free: beyond a few nodes it is garbage, which the owner has swept in slices.
+Every operation updates the totals. They are not replicated, but members with equal trees arrive at
+the same values. Counting and freeing the contents of a large removed directory takes as long as
+writing them did, so they become garbage that the tree's owner sweeps in slices.
 """
 
 from collections import deque
@@ -12,22 +11,22 @@ from etcdpy.tree.node import Node
 from etcdpy.tree.old_values import OldValues
 from etcdpy.tree.paths import KEYS_PART
 
-#: The first name of the paths that are counted: what the cluster keeps for itself is not.
+#: The top-level directory that is counted. The cluster's internal data is not.
 KEYS_NAME = KEYS_PART[1:]
 
-#: What a removed directory held is counted at once up to so many nodes: 0.1 ms.
+#: Up to this many nodes of a removed directory are swept immediately, which takes 0.1 ms.
 SWEPT_AT_ONCE = 256
 
-# Behind the index of any listing.
+# Greater than the index of any listing.
 _UNTIL_NONE_IS_OPEN = 1 << 64
 
 
 class Usage:
-    """What the nodes below `KEYS_PART` take.
+    """The number and size of the nodes below `KEYS_PART`.
 
-    `keys` are files and directories; `size_bytes` are the bytes of their names, each by itself,
-    and of their values.  Garbage counts until it is swept, for which it waits until no listing is
-    open that was taken before it was removed.
+    `keys` counts files and directories. `size_bytes` is the total size of their names (not full
+    paths) and values. Garbage is included until it is swept, which has to wait until all listings
+    that were opened before its removal are closed.
     """
 
     __slots__ = ("_former", "_garbage", "_old_values", "_shown", "keys", "size_bytes")
@@ -36,34 +35,32 @@ class Usage:
         self._old_values = old_values
         self.keys = 0
         self.size_bytes = 0
-        self._garbage: list[dict[bytes, Node]] = []  # children of nodes that are gone
-        # The same with the index of their removal, oldest first: listings may show them.
+        self._garbage: list[dict[bytes, Node]] = []  # children of removed nodes
+        # Garbage that open listings may still need, with the index of its removal, oldest first.
         self._shown: deque[tuple[int, dict[bytes, Node]]] = deque()
-        self._former: Usage | None = None  # of a tree that is gone, until it is swept
+        self._former: Usage | None = None  # the usage of a replaced tree, until it is swept
 
     @property
     def has_garbage(self) -> bool:
-        """Whether `sweep` has something to do."""
+        """Whether any garbage remains to be swept."""
         return bool(self._garbage or self._shown) or self._former is not None
 
     def replace(self, former: "Usage", root: Node) -> None:
-        """Take the place of `former`, of another tree, whose nodes are uncounted garbage.
+        """Take over from `former`, the usage of a replaced tree with the given `root`.
 
-        The first call of `sweep` is the owner's: nothing is freed here.
+        The old tree's nodes become garbage that is not counted. Nothing is freed until the owner
+        calls `sweep`.
         """
         former._shown.append((_UNTIL_NONE_IS_OPEN, root.children or {}))
         self._former = former
 
     def add(self, names: list[bytes]) -> None:
-        """Count new nodes, which hold nothing yet."""
+        """Count new nodes that have no value yet."""
         self.keys += len(names)
         self.size_bytes += sum(map(len, names))
 
     def remove(self, name: bytes, node: Node, index: int) -> None:
-        """Take away a node, and all that is below it, which is nobody else's any more.
-
-        `index` is that of its removal.
-        """
+        """Subtract a node that was removed at `index`, and take ownership of its descendants."""
         self.keys -= 1
         self.size_bytes -= len(name) + len(node.value)
         if node.children:
@@ -71,7 +68,7 @@ class Usage:
             self.sweep(SWEPT_AT_ONCE)
 
     def sweep(self, nodes_max: int) -> None:
-        """Count, and free, at most so many nodes of the garbage that no listing can show."""
+        """Subtract and free at most `nodes_max` garbage nodes that no open listing needs."""
         if self._former is not None:
             self._former.sweep(nodes_max)
             if not self._former.has_garbage:

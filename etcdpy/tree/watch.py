@@ -1,8 +1,8 @@
-"""WatchHub and Watcher: who is told of which event while it happens.
+"""Watchers, and the hub that matches live events to them.
 
-The hub decides and remembers, it calls nobody: told watchers gather in `ready`, and the caller,
-after each applied command, takes them and passes the word to their owners.  What an event of the
-past answers is `history`'s part, with rules of its own.
+The hub makes no callbacks. Watchers with new events collect in `ready`, and after each applied
+command the caller takes them and wakes their owners. `history` matches past events, by different
+rules.
 Source: spec/v2/watch.md sections 3 (live) and 5.
 """
 
@@ -11,15 +11,16 @@ from typing import Any
 
 from etcdpy.tree.event import Event
 
-PENDING_MAX = 100  # events that a slow client's watcher holds; etcd's number
+PENDING_MAX = 100  # events that a watcher buffers for a slow client, as in etcd
 
 
 class Watcher:
-    """One watch.  Made by `Tree.watch`; its events are drained by `take`.
+    """One watch, created by `Tree.watch`. Call `take` to drain its events.
 
-    `since` is the least index that it is told of; `start_index` the store index when it was made.
-    `is_registered` says that more events may come: a stream is dropped when `PENDING_MAX` events
-    wait, which can still be taken.  `owner` is the caller's.
+    `since` is the lowest index that it receives, and `start_index` the store index at its creation.
+    `is_registered` is true while more events may arrive. A stream is unregistered when its buffer
+    of `PENDING_MAX` events overflows, but those events can still be taken. `owner` is for the
+    caller's use.
     """
 
     __slots__ = (
@@ -46,13 +47,13 @@ class Watcher:
         self._pending: list[Event] | None = None  # None while empty: most watchers only wait
 
     def take(self) -> list[Event]:
-        """Return the events that are pending, oldest first, and forget them."""
+        """Remove and return the pending events, oldest first."""
         pending = self._pending
         self._pending = None
         return pending if pending is not None else []
 
     def add(self, event: Event) -> bool:
-        """Hold `event` until it is taken; False when there is no room.  The tree's part."""
+        """Buffer `event`, or return False if the buffer is full. Only the tree calls this."""
         if self._pending is None:
             self._pending = [event]
             return True
@@ -63,16 +64,17 @@ class Watcher:
 
 
 class WatchHub:
-    """The registered watchers by path.
+    """The registered watchers, by path.
 
-    `count` is their number; 0 is the writer's sign to skip the hub.  `ready` lists each watcher
-    that was told something since the last `take_ready`, once.
+    `count` is their number, and the tree skips the hub while it is 0. `ready` is the set of
+    watchers that have received events since the last `take_ready`.
     """
 
     __slots__ = ("_by_path", "count", "ready")
 
     def __init__(self) -> None:
-        self._by_path: dict[bytes, dict[Watcher, None]] = {}  # no empty ones; in order of arrival
+        # in order of arrival; no group is empty
+        self._by_path: dict[bytes, dict[Watcher, None]] = {}
         self.count = 0
         self.ready: dict[Watcher, None] = {}
 
@@ -88,17 +90,17 @@ class WatchHub:
         self.count += 1
 
     def remove(self, watcher: Watcher) -> None:
-        """Forget `watcher`; harmless when it has ended already.  Its pending events stay."""
+        """Unregister `watcher` if it is registered. Its pending events are kept."""
         if watcher.is_registered:
             self._forget([watcher], self._by_path[watcher.path])
 
     def watchers(self) -> Iterator[Watcher]:
-        """Yield all registered watchers; none may come or go meanwhile."""
+        """Yield all registered watchers. None may be added or removed during the iteration."""
         for watchers in self._by_path.values():
             yield from watchers
 
     def take_ready(self) -> list[Watcher]:
-        """Return the watchers that were told something since the last call."""
+        """Return the watchers that have received events since the last call."""
         ready, self.ready = self.ready, {}
         return list(ready)
 
@@ -107,15 +109,15 @@ class WatchHub:
         return [path for path in self._by_path if path.startswith(prefix)]
 
     def notify_removed(self, path: bytes, event: Event) -> None:
-        """Tell all watchers at `path`, whose node `event` has removed."""
+        """Notify all watchers on `path`, whose node `event` has removed."""
         watchers = self._by_path.get(path)
         if watchers is not None:
             self._tell(watchers, event, is_everyone=True)
 
     def notify(self, event: Event) -> None:
-        """Tell all watchers at the event's key, and the recursive ones above it.
+        """Notify all watchers on the event's key, and the recursive watchers on its ancestors.
 
-        A watcher above is passed over when a component between its path and the key is hidden.
+        A watcher on an ancestor is skipped if a component between its path and the key is hidden.
         """
         by_path = self._by_path
         key = event.node.key
@@ -133,7 +135,7 @@ class WatchHub:
             self._tell(watchers, event, is_everyone=True)
 
     def _tell(self, watchers: dict[Watcher, None], event: Event, *, is_everyone: bool) -> None:
-        """Give `event` to the watchers of one path: everyone, or only the recursive ones."""
+        """Add `event` to the watchers of one path: all of them, or only the recursive ones."""
         index = event.index
         ready = self.ready
         ended: list[Watcher] = []
@@ -150,7 +152,9 @@ class WatchHub:
             self._forget(ended, watchers)
 
     def _forget(self, ended: list[Watcher], watchers: dict[Watcher, None]) -> None:
-        """Unregister `ended`, which all are in `watchers`, the container of their path."""
+        """Unregister the `ended` watchers, which must all be in `watchers`, the group of one
+        path.
+        """
         self.count -= len(ended)
         for watcher in ended:
             watcher.is_registered = False

@@ -1,6 +1,6 @@
-"""v2: etcd's v2 API over HTTP/1, and what a member does for its tree (expiry, quota, sweeping).
+"""etcd's v2 API over HTTP/1, and the upkeep of the v2 store: expiry, quota and sweeping.
 
-The main object is `server.HttpServer`.  It gives requests for keys to `keys_api` and all others to
-a handler that `routes` finds.  They see the member as a `backend.Backend`, which `own_member` makes
-of it.
+The main object is `server.HttpServer`. It passes requests for keys to `keys_api`, and all others to
+the handler that `routes` selects. Handlers access the member through the `backend.Backend`
+interface, which `own_member` implements.
 """

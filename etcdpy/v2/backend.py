@@ -1,4 +1,4 @@
-"""Backend: what the handlers need of a member.  The tests give them a small one of their own."""
+"""The interfaces through which the v2 handlers access a member. Tests provide a small fake."""
 
 from collections.abc import Collection, Mapping
 from typing import Any, NamedTuple, Protocol
@@ -15,7 +15,7 @@ from etcdpy.v2.auth.store import Storage
 
 
 class RaftStatus(NamedTuple):
-    """Where the member stands in its log, when a response is written."""
+    """The member's Raft state at the time a response is written."""
 
     commit: int
     term: int
@@ -23,46 +23,46 @@ class RaftStatus(NamedTuple):
 
 
 class Health(Protocol):
-    """What probes are told of the member."""
+    """The member's health checks."""
 
     async def find_problem(
         self, excluded_alarms: Collection[str] = (), *, is_local: bool = False
     ) -> str:
-        """Return why the member is not healthy, in etcd's words; empty where it is."""
+        """Return why the member is unhealthy, worded as in etcd, or "" if it is healthy."""
 
     async def check(self, page: str, name: str) -> str:
-        """Return what is wrong by one check of `livez` or `readyz`; empty where nothing is."""
+        """Run one `livez` or `readyz` check, and return its error or "" if it passes."""
 
 
 class Monitor(Protocol):
-    """What an operator sees of the member."""
+    """The member's monitoring and debugging interface."""
 
     @property
     def traffic(self) -> Traffic:
-        """The counters of requests for keys: one for all listeners of the member."""
+        """The keys API's request counters, shared by all listeners of the member."""
 
     def render_metrics(self) -> bytes:
         """Return the text of `/metrics`."""
 
     def variables(self) -> Mapping[str, Any]:
-        """Return the values of `/debug/vars`, in the order of the answer."""
+        """Return the values of `/debug/vars`, in response order."""
 
     async def hash_kv(self, revision: int) -> Mapping[str, int]:
-        """Return the checksum of v3's keys up to a revision, and where they are compacted.
+        """Return the hash of the v3 keys up to `revision`, and the compacted revision.
 
         Raises: EtcdError.
         """
 
     def set_log_level(self, level: str) -> bool:
-        """Have every part log from `level` on; False if there is no such level."""
+        """Set the log level of all packages. Return False if there is no such level."""
 
     @property
     def health(self) -> Health:
-        """How the member is."""
+        """The member's health checks."""
 
 
 class Backend(Storage, Protocol):
-    """The member, as the handlers of all its listeners see it."""
+    """The member as seen by the handlers of all its listeners."""
 
     cluster_id: int
     #: Whether the cluster was created with a default limit on v2's data; joiners inherit this.
@@ -76,46 +76,52 @@ class Backend(Storage, Protocol):
         """The agreed cluster version, None until there is one."""
 
     def raft_status(self) -> RaftStatus:
-        """Return commit index, term and leader as they are now: the same object while they stay."""
+        """Return the current commit index, term and leader, as the same object until they
+        change.
+        """
 
     def submit(self, command: Command, outcome: Outcome) -> None:
-        """Replicate and apply `command`, and tell `outcome` what became of it, once.
+        """Replicate and apply `command`, then set its result or error on `outcome` exactly once.
 
-        Raises: EtcdError 121 when too much waits already, 120 when the quota is exceeded.
+        Raises: EtcdError 121 if too many requests are pending, 120 if the quota is exceeded.
         """
 
     def get(self, path: bytes, *, is_recursive: bool, is_sorted: bool) -> Event:
-        """Read the tree.  Raises: EtcdError; LargeListingError for what has to be frozen."""
+        """Read the tree. Raises: EtcdError; LargeListingError if a `FrozenListing` is needed."""
 
     def watch(self, path: bytes, *, is_recursive: bool, is_stream: bool, since: int) -> Watcher:
-        """Register a watch.  Raises: EtcdError 401, 121 when there are as many as may be."""
+        """Register a watch. Raises: EtcdError 401, or 121 if the watcher limit is reached."""
 
     def unwatch(self, watcher: Watcher) -> None:
-        """Forget a watch; harmless when it has ended already."""
+        """Unregister a watch. Does nothing if it has already ended."""
 
     def members(self) -> list[Member]:
-        """Return all members, ascending by id."""
+        """Return all members, sorted by ID."""
 
     async def add_member(self, peer_urls: tuple[str, ...]) -> Member:
-        """Add a member that will be reached at `peer_urls` (ascending), and return it.
+        """Add a member with the sorted `peer_urls` and return it.
 
         Raises: ReconfigurationError.
         """
 
     async def update_member(self, member_id: int, peer_urls: tuple[str, ...]) -> None:
-        """Give a member other peer URLs (ascending).  Raises: ReconfigurationError."""
+        """Replace a member's peer URLs with the sorted `peer_urls`. Raises:
+        ReconfigurationError.
+        """
 
     async def remove_member(self, member_id: int) -> None:
-        """Remove a member for good.  Raises: ReconfigurationError."""
+        """Remove a member permanently. Raises: ReconfigurationError."""
 
     def leader(self) -> Member | None:
         """Return the leader, None while there is none."""
 
     def store_stats(self) -> Mapping[str, int]:
-        """Return the operation counters, in the API's names and order."""
+        """Return the operation counters, with the API's names and order."""
 
     def self_stats(self) -> Mapping[str, Any]:
         """Return the JSON object of `/v2/stats/self`, in the API's field order."""
 
     def leader_stats(self) -> Mapping[str, Any] | None:
-        """Return the JSON object of `/v2/stats/leader`, None when this member does not lead."""
+        """Return the JSON object of `/v2/stats/leader`, or None if this member is not the
+        leader.
+        """

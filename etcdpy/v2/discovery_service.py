@@ -1,9 +1,9 @@
-"""GET /new: makes a URL under which the founders of another cluster can meet.
+"""GET /new: create a discovery URL with which the members of a new cluster can find each other.
 
-What discovery.etcd.io did for everybody.  It is no part of etcd: it writes the few keys of which
-`--discovery` wants to find the first.  The URL is that of the keys themselves, at the address that
-was asked, so that nothing more than the keys API is needed to use it.  What nobody needs any more
-goes by itself: a token lives for a week, as it did there.
+This replaces the public discovery.etcd.io service and is not part of etcd itself. It writes the
+initial keys that `--discovery` expects. The URL points to those keys on the host that the client
+contacted, so using it needs only the keys API. As on discovery.etcd.io, a token expires after a
+week.
 Source: https://github.com/etcd-io/discoveryserver for the path, the default and the texts.
 """
 
@@ -30,12 +30,12 @@ TOKEN_BYTES = 16
 TTL_S = 7 * 24 * 3600
 
 DEFAULT_SIZE = 3
-#: More members than a cluster can sensibly have, and fewer than a slip of the keyboard asks for.
+#: Larger than any sensible cluster, but small enough to catch a typo.
 SIZE_MAX = 256
 
 
 async def make_token(backend: Backend, exchange: Exchange) -> Response:
-    """Answer GET /new with a URL for `--discovery`."""
+    """Handle GET /new by returning a URL for `--discovery`."""
     host = exchange.header("Host").encode("utf-8", "surrogateescape")
     if not host:
         return wire.text(400, b"missing required Host header\n")
@@ -57,9 +57,9 @@ async def make_token(backend: Backend, exchange: Exchange) -> Response:
 
 
 def _read_size(raw_query: bytes) -> int:
-    """Return the wanted number of members.  Raises: RequestError."""
+    """Return the requested cluster size. Raises: RequestError."""
     values: dict[bytes, bytes] = {}
-    form.parse(raw_query, values)  # what cannot be read of it is not there, as in Go
+    form.parse(raw_query, values)  # malformed parameters are ignored, as in Go
     text = values.get(b"size", b"")
     if not text:
         return DEFAULT_SIZE
@@ -73,7 +73,9 @@ def _read_size(raw_query: bytes) -> int:
 
 
 async def _create(backend: Backend, exchange: Exchange, key: bytes, size: int) -> None:
-    """Write what a registry begins with, if the caller may.  Raises: EtcdError."""
+    """Write the initial keys of a discovery token, if the caller is allowed to. Raises:
+    EtcdError.
+    """
     if backend.authority.store.is_enabled():
         await backend.authority.check_key(exchange.caller, key, is_write=True, is_recursive=True)
     now_ns = backend.now_ns()

@@ -1,6 +1,6 @@
-"""Events and errors of the keys API as JSON, with the client's paths in place of the internal ones.
+"""Render the keys API's events and errors as JSON, converting internal paths to client paths.
 
-They must stay iterative: a tree can be 10,000 levels deep.
+These functions must not recurse, because a tree can be 10,000 levels deep.
 Source: spec/v2/keys.md section 8, spec/v2/errors.md.
 """
 
@@ -39,15 +39,15 @@ def render_event(event: Event) -> bytes:
 
 
 def render_value(key: bytes, value: bytes, modified_index: int, created_index: int) -> bytes:
-    """Return what `render_event` makes of the read of a permanent file.
+    """Render the read of a permanent file. This is a faster equivalent of `render_event`.
 
-    `key` is the client's, and of characters that JSON shows as they are.
+    `key` is the client's path, and must need no JSON escaping.
     """
     return _VALUE % (key, quote(value), modified_index, created_index)
 
 
 def render_action(event: Event) -> bytes:
-    """Return the reply of a write with noValueOnSuccess."""
+    """Return the response body of a write with noValueOnSuccess."""
     return _ACTION_ONLY % event.action.encode()
 
 
@@ -61,10 +61,10 @@ def render_error(error: EtcdError) -> bytes:
 
 
 def render_node(node: NodeView) -> bytes:
-    """Return the node's JSON object, with all that it shows below it."""
+    """Return the node's JSON object, including its listed descendants."""
     key, value, _, expiration_ns, _, _, modified_index, created_index = node
     if value is not None and expiration_ns is None:
-        # A permanent file, the commonest node by far, in one go.
+        # Fast path for a permanent file, by far the most common node.
         name = key[_KEYS_PART_SIZE:]
         if is_plain(name + value):
             return _PLAIN_FILE % (name, value, modified_index, created_index)
@@ -84,7 +84,7 @@ def render_node(node: NodeView) -> bytes:
             parts.append(b",")
         else:
             open_nodes.pop()
-            parts[-1] = b"]%b}" % _tail_of(parent)  # in the place of the last comma
+            parts[-1] = b"]%b}" % _tail_of(parent)  # replaces the trailing comma
             parts.append(b",")
     return b"".join(parts[:-1])
 
@@ -94,7 +94,7 @@ def _is_permanent_file(node: NodeView) -> bool:
 
 
 def _render_replaced(head: bytes, node: NodeView, prev_node: NodeView) -> bytes:
-    """Return the event of a file in the place of another, the commonest write, in one go."""
+    """Render the most common write, one permanent file replacing another, in a single step."""
     key, value, _, _, _, _, modified_index, created_index = node
     _, prev_value, _, _, _, _, prev_modified_index, prev_created_index = prev_node
     assert value is not None
@@ -114,13 +114,13 @@ def _render_replaced(head: bytes, node: NodeView, prev_node: NodeView) -> bytes:
 
 
 def render_rows(rows: Iterable[Row]) -> Iterator[bytes]:
-    """Yield, piece by piece, the same bytes that `render_event` makes of a whole listing.
+    """Render a frozen listing piece by piece, with the same output as `render_event`.
 
-    An empty piece stands for work that has no bytes.
+    An empty piece means that work was done without producing output.
     """
     yield _EVENT_HEADS[GET]
     opened: list[NodeView] = []
-    before = b""  # what stands between the last piece and a next node
+    before = b""  # the separator to emit before the next node
     for shown, is_open in rows:
         if shown is None:
             if is_open:
@@ -143,7 +143,9 @@ _BEFORE_FIRST = b',"nodes":['
 
 
 def _head_of(node: NodeView) -> bytes:
-    """Return the fields in front of `nodes`; never empty for a directory or a node with a key."""
+    """Return the fields before `nodes`. They are never empty for a directory or a node with a
+    key.
+    """
     head = b""
     if len(node.key) > _KEYS_PART_SIZE:
         head = b'"key":%b' % quote(node.key[_KEYS_PART_SIZE:])
@@ -159,7 +161,7 @@ def _head_of(node: NodeView) -> bytes:
 
 
 def _tail_of(node: NodeView) -> bytes:
-    """Return the fields behind `nodes`; empty for the root only, whose indexes are 0."""
+    """Return the fields after `nodes`. They are empty only for the root, whose indexes are 0."""
     if not node.modified_index:
         return b""
     return b',"modifiedIndex":%d,"createdIndex":%d' % (node.modified_index, node.created_index)

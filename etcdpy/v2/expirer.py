@@ -1,6 +1,7 @@
-"""Expirer: has the keys removed whose time to live has ended.
+"""Remove the v2 keys whose TTL has expired.
 
-The tree has no clock, so the leader proposes its own, and every member removes the same keys.
+The tree has no clock, so the leader proposes a SYNC command with its own time, and every member
+removes the same keys.
 Source: spec/v2/cluster.md section 8.
 """
 
@@ -19,15 +20,15 @@ from etcdpy.tree.watch import PENDING_MAX
 
 log = logging.getLogger("etcdpy.etcdserver")
 
-#: How often the leader has expired nodes removed while any node has a TTL; etcd's number.
+#: How often the leader proposes a SYNC while any node has a TTL, as in etcd.
 SYNC_INTERVAL_S = 0.5
-#: Nodes that one SYNC removes at most.  A removal is at most two events for a watcher, and one that
-#: is read is emptied after each command: so it never overflows, however many nodes expire.
+#: Maximum number of nodes that one SYNC removes. A removal gives a watcher at most two events, and
+#: a watcher whose client is reading is drained after each command, so it never overflows.
 SYNC_LIMIT = PENDING_MAX // 2
 
 
 class Expirer:
-    """Proposes a SYNC where one is due; on one loop."""
+    """Proposes SYNC commands when they are due. Use it from a single event loop."""
 
     def __init__(self, status: Status, proposer: Proposer, tree: Tree, clock: WallClock) -> None:
         self._status = status
@@ -37,7 +38,9 @@ class Expirer:
         self._loop = asyncio.get_running_loop()
 
     def sync(self) -> None:
-        """As leader, have what has expired removed, on every member alike; see to the clock."""
+        """Check the wall clock and, if this member is the leader and a node has a TTL, propose a
+        SYNC.
+        """
         self._clock.check()
         if self._status.role is Role.LEADER and self._tree.has_expiring:
             command = Command(CommandKind.SYNC, self._clock.now_ns(), limit=SYNC_LIMIT)
@@ -47,7 +50,7 @@ class Expirer:
                 log.debug("no room for a sync, the next one comes")
 
     def synced(self, command: Command) -> None:
-        """Go on at once when the SYNC that was applied was not enough."""
+        """Propose another SYNC immediately if the applied one left expired nodes behind."""
         due_ns = self._tree.expiry.next_ns
         if due_ns is not None and due_ns <= command.now_ns:
             self._loop.call_soon(self.sync)

@@ -1,4 +1,4 @@
-"""Failures of the cluster that a client sees as an internal error and an operator in the log.
+"""Log the cause of a cluster failure that the client sees only as an internal server error.
 
 Source: spec/v2/members.md section 3.2, spec/v2/auth.md section 3.4.
 """
@@ -10,10 +10,10 @@ from etcdpy.clustering.timeout_causes import CONNECTION_LOST, LEADER_FAILED
 
 _log = logging.getLogger("etcdpy.etcdserver.api.etcdhttp")
 
-# The causes that etcd expects; it says of any other that it did not.
+# The causes that etcd expects. It logs any other cause as unexpected.
 _EXPECTED_CAUSES = (NOT_ENOUGH_STARTED, UNHEALTHY, CONNECTION_LOST.decode(), LEADER_FAILED.decode())
 
 
 def note(cause: str) -> None:
-    """Log why an answer is "Internal Server Error"."""
+    """Log the cause of an "Internal Server Error" response."""
     _log.error("%s" if cause in _EXPECTED_CAUSES else "got unexpected response error (%s)", cause)

@@ -1,8 +1,8 @@
-"""The keys API: from a request's values to what is to be done, from its outcome to a response.
+"""The protocol-independent part of the keys API: parse requests and render responses.
 
-Pure functions, called by whatever protocol stands in front: `parse` says what a request wants
-(or raises the refusal that needs no state), the caller lets the member do it, and `respond_*`
-make the answer.  No sockets and no awaiting here.
+`parse` turns a request into a plan, or raises an error if its parameters are invalid. The caller
+has the member execute the plan, and `KeysRenderer` builds the response. This module uses no sockets
+and never awaits.
 Source: spec/v2/keys.md sections 6, 7, 9, 11 and 16.
 """
 
@@ -34,11 +34,11 @@ FORM_TOO_LARGE = b"http: POST too large"
 _PREFIX_SIZE = len(PREFIX)
 _STARTS_MAX = 64
 _SET = CommandKind.SET
-# Looked for as numbers: `in` takes a bytes object for one first, and makes an error of it.
+# Searching for ints is faster: given bytes, `in` first tries them as an int and discards an error.
 _AMPERSAND, _SEMICOLON, _PLUS, _PERCENT = b"&;+%"
 
 
-# A value from the tuple of all its fields: half the time of the class's own constructor.
+# Builds a command from a tuple of all its fields, in half the time of the normal constructor.
 _new_command = cast("Callable[[tuple[Any, ...]], Command]", partial(tuple.__new__, Command))
 _NOTHING_ELSE = tuple(Command(_SET, 0))[4:]
 
@@ -48,14 +48,14 @@ class Write(NamedTuple):
 
     command: Command
     is_value_hidden: bool = False
-    is_recursive: bool = False  # of interest to who may do it, not to how it is done
+    is_recursive: bool = False  # used only for the permission check
 
 
 _new_write = cast("Callable[[tuple[Command, bool, bool]], Write]", partial(tuple.__new__, Write))
 
 
 class Read(NamedTuple):
-    """A look-up in the local tree; a quorum one waits for `linearized` first."""
+    """A read of the local tree. A quorum read first waits for `linearized`."""
 
     path: bytes
     is_recursive: bool = False
@@ -64,7 +64,7 @@ class Read(NamedTuple):
 
 
 class Watch(NamedTuple):
-    """A request to be told of changes from `since` on (0: from now)."""
+    """A watch that starts at index `since`, or at the next event if that is 0."""
 
     path: bytes
     is_recursive: bool
@@ -76,11 +76,10 @@ Plan = Write | Read | Watch
 
 
 def parse(request: Request, now_ns: int) -> Plan:
-    """Return what the request wants; its path is clean and under `PREFIX`, its verb allowed.
+    """Return the plan for a request with an allowed method and a clean path under `PREFIX`.
 
-    Only a PUT or POST brings its media type and body: those of other verbs are not looked at.
-
-    Raises: EtcdError with index 0 for parameters that cannot be.
+    The content type and body are passed only for PUT and POST, and ignored for other methods.
+    Raises: EtcdError with index 0 if a parameter is invalid.
     """
     asked = params.parse(request)
     method = request.method
@@ -96,9 +95,9 @@ def parse(request: Request, now_ns: int) -> Plan:
 
 
 def find_plain_put(path: bytes, body: bytes, now_ns: int) -> Write | None:
-    """Return what `parse` makes of a PUT without a query whose form has a value and no more.
+    """A fast path of `parse` for a PUT without a query whose form contains only `value`.
 
-    None for any other form.
+    Returns None for any other form.
     """
     if body[:6] != b"value=" or _AMPERSAND in body or _SEMICOLON in body:
         return None
@@ -115,7 +114,7 @@ def find_plain_put(path: bytes, body: bytes, now_ns: int) -> Write | None:
 
 
 def _command(method: str, path: bytes, asked: Params, now_ns: int) -> Command:
-    """Return the change that a PUT, POST or DELETE stands for."""
+    """Return the command for a PUT, POST or DELETE request."""
     if method == "DELETE":
         return _removal(path, asked, now_ns)
     expiration_ns = None if asked.ttl_s is None else expiration(now_ns, asked.ttl_s)
@@ -131,7 +130,7 @@ def _command(method: str, path: bytes, asked: Params, now_ns: int) -> Command:
         )
     is_compare = asked.prev_value is not None or asked.prev_index > 0
     if not is_compare and asked.prev_exist is None:
-        # Positional: keyword arguments would double the cost of the commonest of writes.
+        # Keyword arguments would double the cost of the most common write.
         is_dir, is_refresh = asked.is_dir, asked.is_refresh
         return Command(
             _SET, now_ns, path, asked.value, is_dir, False, False, is_refresh, expiration_ns
@@ -149,7 +148,7 @@ def _command(method: str, path: bytes, asked: Params, now_ns: int) -> Command:
 
 
 def _removal(path: bytes, asked: Params, now_ns: int) -> Command:
-    """Return the change that a DELETE stands for."""
+    """Return the command for a DELETE request."""
     if asked.prev_value is not None or asked.prev_index > 0:
         return Command(
             CommandKind.COMPARE_AND_DELETE,
@@ -168,17 +167,17 @@ def _removal(path: bytes, asked: Params, now_ns: int) -> Command:
 
 
 def expiration(now_ns: int, ttl_s: int) -> int:
-    """Return when a TTL ends, in signed 64-bit nanoseconds that wrap as etcd's do."""
+    """Return when a TTL expires, in signed 64-bit nanoseconds that overflow as in etcd."""
     return _int64(now_ns + _int64(ttl_s * NS_PER_S))
 
 
 def _int64(number: int) -> int:
-    """Return `number` as 64 bits hold it."""
+    """Wrap `number` into the signed 64-bit range."""
     return (number + 2**63) % 2**64 - 2**63
 
 
 def has_form(request: Request) -> bool:
-    """Tell whether the body is read: it is of a form's type, which a malformed type is not."""
+    """Return whether the request has a valid form content type, in which case its body is read."""
     try:
         return media_type(request.content_type) == FORM_TYPE
     except FormError:
@@ -186,11 +185,11 @@ def has_form(request: Request) -> bool:
 
 
 class KeysRenderer:
-    """Turns outcomes into responses of one cluster, whose id is in every one of them."""
+    """Builds the keys API's responses, each of which includes the cluster ID."""
 
     def __init__(self, cluster_id: int) -> None:
         self._headers = JSON_TYPE + b"X-Etcd-Cluster-Id: %x\r\n" % cluster_id
-        # What answers have in common, made anew when it changes.
+        # Cached parts of the response head, rebuilt when they change.
         self._starts: dict[tuple[int, bytes], bytes] = {}  # by status and CORS lines
         self._tail = b""
         self._raft: RaftStatus | None = None
@@ -199,10 +198,11 @@ class KeysRenderer:
     def encode_plain(
         self, status: int, index: int, raft: RaftStatus, body: bytes, *, date: bytes, cors: bytes
     ) -> bytes:
-        """Return the bytes that `wire.encode` makes of a success, to be sent with plain framing.
+        """Encode a success response with plain framing. This is a faster equivalent of
+        `wire.encode`.
 
-        `body` is no longer than `wire.UNCHUNKED_BYTES_MAX`, `date` a Date line.  A fifth of the
-        cost of the general way (tests/http/measure.py).
+        `body` must not exceed `wire.UNCHUNKED_BYTES_MAX`, and `date` is a Date header line. It
+        takes a fifth of the time of the general path (tests/http/measure.py).
         """
         if raft is not self._raft or date is not self._date:
             self._raft, self._date = raft, date
@@ -220,12 +220,12 @@ class KeysRenderer:
         return b"%b%d%b%d\r\n\r\n%b" % (start, index, self._tail, len(body), body)
 
     def respond_error(self, error: EtcdError) -> Response:
-        """Return the answer to what was refused."""
+        """Return the response for an error."""
         headers = b"%bX-Etcd-Index: %d\r\n" % (self._headers, error.index)
         return Response(ERROR_TEXTS[error.code].status, headers, render_error(error))
 
     def head_lines(self, index: int, raft: RaftStatus) -> bytes:
-        """Return the header lines of a success (a watch's too) at a store index."""
+        """Return the header lines of a success response or a watch, at a store index."""
         return b"%bX-Etcd-Index: %d\r\nX-Raft-Index: %d\r\nX-Raft-Term: %d\r\n" % (
             self._headers,
             index,
@@ -238,12 +238,12 @@ _ACTIONS_WITH_VALUE = frozenset(("set", "create", "update", "compareAndSwap"))
 
 
 def status_of(event: Event) -> int:
-    """Return the status of a success: whether something is new."""
+    """Return the status of a success response: 201 if a node was created, or else 200."""
     action = event.action
     return 201 if action == CREATE or (action == SET and event.prev_node is None) else 200
 
 
 def body_of(event: Event, is_value_hidden: bool) -> bytes:
-    """Return the body of a success."""
+    """Return the body of a success response."""
     is_short = is_value_hidden and event.action in _ACTIONS_WITH_VALUE
     return render_action(event) if is_short else render_event(event)

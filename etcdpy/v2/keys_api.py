@@ -1,10 +1,10 @@
-"""KeysApi: answers the requests for keys of one listener.
+"""The request handler of the keys API. Each listener has its own.
 
-Form may give way to speed here, for nearly every request passes: tests/http/measure.py has what
-each step costs.  It decides nothing: `keys` says what is asked for, `auth.access` whether it is
-allowed, the member does it.  A read is answered at once, a write or a quorum read when its result
-is called back, a watch lasts until either side ends it.  A task is made only for what takes its
-time: a long form, a password, a large listing.
+Nearly every request passes through here, so this module puts speed before style;
+tests/http/measure.py measures each step. It only coordinates: `keys` parses the request,
+`auth.access` authorizes it, and the member executes it. A read gets its response immediately, a
+write or a quorum read gets it from a callback, and a watch lasts until either side ends it. Only
+slow work gets a task: a long form, a password check or a large listing.
 Source: spec/v2/keys.md, spec/v2/watch.md section 5.
 """
 
@@ -36,14 +36,14 @@ from etcdpy.v2.watch import EventRenderer, WatchFeed
 
 log = logging.getLogger("etcdpy.etcdserver.api.v2http")
 
-# A longer form may hold millions of fields and escapes: it is read beside the loop.
+# A longer form may hold millions of fields and escapes, so it is parsed in a thread.
 _SHORT_FORM_BYTES_MAX = 256 * 1024
 _PREFIX_SIZE = len(keys.PREFIX)
 _UNWRITTEN = "an answer could not be written"
 
 
 class KeysApi:
-    """Takes each exchange through three steps: what is asked for, doing it, the answer."""
+    """Handles each exchange in three steps: parse and authorize, execute, and respond."""
 
     def __init__(
         self,
@@ -51,7 +51,9 @@ class KeysApi:
         spawn: Callable[[Exchange, Coroutine[Any, Any, None]], None],
         body_bytes_max: int,
     ) -> None:
-        """`spawn` runs what takes its time in a task, for an exchange that it is to end."""
+        """`spawn` runs a coroutine in a task. The coroutine is responsible for ending the
+        exchange.
+        """
         self._short_bytes_max = min(body_bytes_max, _SHORT_FORM_BYTES_MAX)
         self._backend = backend
         self._tree = backend.tree
@@ -62,17 +64,17 @@ class KeysApi:
         self._listings = ListingSender(backend, self._renderer)
         self._spawn = spawn
 
-    # What is asked for, and whether it may be
+    # Parsing and authorization
 
     def serve(self, exchange: Exchange, *, is_plain: bool = False) -> None:
-        """Answer a request, now or when what it waits for has come.
+        """Handle a request, responding immediately or once its result is available.
 
-        The path of one that `is_plain` is as JSON shows it.
+        `is_plain` is true if the path needs no JSON escaping.
         """
         head, path, query = exchange.head, exchange.path, exchange.query
         method = head.method
         if is_plain and not query and method == "GET":
-            # Asked once for each request: clients see it in `/v2/stats/store`, as with etcd.
+            # Call `is_enabled` once per request: as in etcd, it counts in `/v2/stats/store`.
             if not self._authority.store.is_enabled() or self._may_now(None, exchange):
                 self._read_value(exchange, path[_PREFIX_SIZE:])
             return
@@ -96,7 +98,7 @@ class KeysApi:
             self._run(plan, exchange)
 
     def _wait_for_form(self, exchange: Exchange) -> None:
-        """Have a request served when its body is here, without a task for a short one."""
+        """Serve a request once its body has arrived. A short body needs no task."""
         body = exchange.body
         if body is None or body.is_over or body.is_chunked or body.expects_continue:
             is_short = False
@@ -108,7 +110,7 @@ class KeysApi:
             self._spawn(exchange, self._serve_long(exchange))
 
     def _serve_short(self, exchange: Exchange) -> None:
-        """Serve a request whose short form is here, or breaks off."""
+        """Serve a request whose short form has arrived or was truncated."""
         body = exchange.body
         assert body is not None
         if body.fault:
@@ -118,7 +120,7 @@ class KeysApi:
             self.serve(exchange)
 
     async def _serve_long(self, exchange: Exchange) -> None:
-        """Serve a request whose form is long, may be, or breaks off."""
+        """Serve a request whose form is long, of unknown length or truncated."""
         head = exchange.head
         request = Request(head.method, exchange.path, exchange.query, head.fields.content_type)
         if keys.has_form(request):
@@ -140,11 +142,12 @@ class KeysApi:
             self._run(plan, exchange)
 
     def _may_now(self, plan: Plan | None, exchange: Exchange) -> bool:
-        """Tell whether the caller may; if not, it is refused, or served after a password's check.
+        """Return True if the request is authorized and can run now.
 
-        A GET without parameters, the commonest request, needs no plan for that.
+        Otherwise it has been rejected, or a task will run it after checking the password. `plan` is
+        None for a GET without parameters, the most common request.
         """
-        key = exchange.path[_PREFIX_SIZE:]  # as it was asked for: not put right
+        key = exchange.path[_PREFIX_SIZE:]  # as requested, not normalized
         is_write = isinstance(plan, Write)
         is_recursive = plan is not None and plan.is_recursive
         try:
@@ -158,7 +161,7 @@ class KeysApi:
         return pending is None
 
     async def _run_checked(self, plan: Plan, pending: PendingCheck, exchange: Exchange) -> None:
-        """Do what is planned once the caller's password has been checked."""
+        """Execute the plan once the caller's password has been checked."""
         try:
             await pending()
         except EtcdError as error:
@@ -166,10 +169,10 @@ class KeysApi:
         else:
             self._run(plan, exchange)
 
-    # What is done
+    # Execution
 
     def _run(self, plan: Plan, exchange: Exchange) -> None:
-        """Do what was asked by a caller who may."""
+        """Execute an authorized request."""
         backend, method = self._backend, exchange.head.method
         try:
             if isinstance(plan, Read):
@@ -191,7 +194,7 @@ class KeysApi:
             self.fail(error, exchange, method)
 
     def _read_value(self, exchange: Exchange, key: bytes) -> None:
-        """Answer a GET without parameters, of whoever may."""
+        """Serve an authorized GET without parameters."""
         traffic = self._traffic
         traffic.received["GET"] += 1
         found = find_value(self._tree, KEYS_PART + key)
@@ -203,7 +206,7 @@ class KeysApi:
         self._answer(200, self._tree.index, body, exchange)
 
     def _read(self, plan: Read, exchange: Exchange, method: str) -> None:
-        """Answer a read from the tree as it is now."""
+        """Serve a read from the current state of the tree."""
         backend = self._backend
         path, is_recursive, is_sorted, _ = plan
         if is_recursive:
@@ -211,7 +214,7 @@ class KeysApi:
         try:
             event = backend.get(path, is_recursive=is_recursive, is_sorted=is_sorted)
         except LargeListingError:
-            # Taken at once: in the task's first turn the directory may be gone.
+            # Freeze the listing now, because the directory may be gone when the task starts.
             now_ns = backend.now_ns()
             listing = FrozenListing(
                 self._tree, path, is_recursive=is_recursive, is_sorted=is_sorted, now_ns=now_ns
@@ -225,8 +228,8 @@ class KeysApi:
     def _read_linearized(
         self, plan: Read, exchange: Exchange, linearized: "asyncio.Future[int]"
     ) -> None:
-        """Read, now that this member has all that was acknowledged before it was asked."""
-        if linearized.cancelled():  # the member stops
+        """Serve a quorum read, now that this member has applied all earlier acknowledged writes."""
+        if linearized.cancelled():  # the member is stopping
             exchange.abort()
             return
         error = linearized.exception()
@@ -246,18 +249,18 @@ class KeysApi:
         feed = WatchFeed(watcher, exchange, self._render_event, backend.unwatch)
         feed.start(self._renderer.head_lines(watcher.start_index, backend.raft_status()))
 
-    # Answers
+    # Responses
 
     def succeed(
         self, event: Event, exchange: Exchange, method: str, is_value_hidden: bool = False
     ) -> None:
-        """Answer with what was done; `method` is what it is counted as."""
+        """Respond with an event, and count the success under `method`."""
         self._traffic.succeeded(method, exchange.path, exchange.took_ns())
         status, body = keys.status_of(event), keys.body_of(event, is_value_hidden)
         self._answer(status, event.index, body, exchange)
 
     def _answer(self, status: int, index: int, body: bytes, exchange: Exchange) -> None:
-        """Send a success at a store index."""
+        """Send a success response at a store index."""
         renderer, raft = self._renderer, self._backend.raft_status()
         is_short = len(body) <= UNCHUNKED_BYTES_MAX
         if is_short and exchange.framing is PLAIN and exchange.body is None:
@@ -269,18 +272,18 @@ class KeysApi:
             exchange.respond(Response(status, renderer.head_lines(index, raft), body))
 
     def fail(self, error: EtcdError, exchange: Exchange, method: str) -> None:
-        """Answer with why something was not done."""
+        """Respond with an error, and count the failure under `method`."""
         response = self._renderer.respond_error(error)
         self._traffic.failed[response.status, method] += 1
         exchange.respond(response)
 
     def _refuse(self, error: EtcdError, exchange: Exchange) -> None:
-        """Answer what may not even be tried, which counts as nothing."""
+        """Reject an invalid or unauthorized request. It is not counted in the request metrics."""
         exchange.respond(self._renderer.respond_error(error))
 
 
 class _Pending:
-    """A write on its way: the proposal's result, as `Backend.submit` wants it."""
+    """A write in flight, which receives its result from `Backend.submit` and sends the response."""
 
     __slots__ = ("_api", "_exchange", "_is_value_hidden")
 
@@ -290,23 +293,23 @@ class _Pending:
         self._is_value_hidden = is_value_hidden
 
     def done(self) -> bool:
-        """Tell whether nobody waits any more: somebody always does."""
+        """Return False, because the result is always wanted."""
         return False
 
     def set_result(self, event: Event) -> None:
-        """Answer with what was done."""
+        """Respond with the write's event."""
         exchange = self._exchange
         try:
             self._api.succeed(event, exchange, exchange.head.method, self._is_value_hidden)
-        except Exception:  # an edge: whoever applies entries must not stumble over one answer
+        except Exception:  # one failed response must not stop the apply loop
             log.exception(_UNWRITTEN)
             exchange.abort()
 
     def set_exception(self, error: EtcdError) -> None:
-        """Answer with why it was not done."""
+        """Respond with the write's error."""
         exchange = self._exchange
         try:
             self._api.fail(error, exchange, exchange.head.method)
-        except Exception:  # as above: entries are refused where they are applied
+        except Exception:  # this also runs in the apply loop
             log.exception(_UNWRITTEN)
             exchange.abort()

@@ -1,8 +1,8 @@
-"""Large listings on the wire: frozen, rendered and sent a millisecond at a time.
+"""Send large directory listings in slices of a millisecond.
 
-Whoever asks for a million nodes takes seconds of the loop, and all who do so at once together take
-no more than one slice of each of its turns.  What waits for a slow client is a connection's usual
-buffer; what it has not been sent yet is not rendered.
+Rendering a million nodes takes seconds of event loop time. All concurrent listings together use at
+most one slice per loop iteration. A slow client costs only the connection's usual buffer, because
+the rest of its listing is not rendered until it can be sent.
 Source: spec/v2/keys.md section 8.
 """
 
@@ -21,8 +21,7 @@ from etcdpy.v2.keys import KeysRenderer
 
 log = logging.getLogger("etcdpy.etcdserver.api.v2http")
 
-#: How long the loop is kept from others at a time, how many bytes may gather in that time, and how
-#: many pieces are rendered between two looks at the clock.
+#: The time and size limits of one slice, and how many pieces are rendered between clock checks.
 SLICE_S = 0.001
 SLICE_BYTES = 64 * 1024
 PIECES_PER_CLOCK_CHECK = 32
@@ -34,10 +33,10 @@ class ListingSender:
     def __init__(self, backend: Backend, renderer: KeysRenderer) -> None:
         self._backend = backend
         self._renderer = renderer
-        self._turn = asyncio.Lock()  # whose slice it is; first come, first served
+        self._turn = asyncio.Lock()  # held for each slice; first come, first served
 
     async def serve(self, listing: FrozenListing, exchange: Exchange, method: str) -> None:
-        """Answer with `listing`, and close it; `method` is what it is counted as."""
+        """Respond with `listing` and close it. The request is counted under `method`."""
         headers = self._renderer.head_lines(listing.index, self._backend.raft_status())
         try:
             if exchange.framing.is_head:
@@ -53,7 +52,7 @@ class ListingSender:
         self._backend.monitor.traffic.succeeded(method, exchange.path, exchange.took_ns())
 
     async def _send_body(self, listing: FrozenListing, exchange: Exchange) -> None:
-        """Send the body, as fast as the client takes it."""
+        """Send the body as fast as the client reads it."""
         pieces = render_rows(listing.rows())
         pace = FlowControl(exchange)
         is_last = False
@@ -65,13 +64,13 @@ class ListingSender:
                     exchange.abort()
                     return
                 exchange.send(data)
-                await asyncio.sleep(0)  # the others' part of this turn of the loop
+                await asyncio.sleep(0)  # let other work run before the next slice
             await pace.drain()
         exchange.end()
 
 
 def _take_slice(pieces: Iterator[bytes]) -> tuple[bytes, bool]:
-    """Return what can be rendered in the time of a slice, and whether that was the last of it."""
+    """Render one slice, and return its bytes and whether it is the last one."""
     due_s = time.perf_counter() + SLICE_S
     parts: list[bytes] = []
     size = 0

@@ -1,8 +1,8 @@
-"""What a request that changes members wants, or the refusal that needs no cluster.
+"""Parse and validate requests that change the cluster membership.
 
-Apart from `members` because the order and the words of the checks are a contract of their own:
-whose id, which media type, is the body JSON, is it what Go's decoder puts into a list of strings,
-are these URLs.  A body is read only when what stands before it is accepted.
+The order and the messages of the checks are part of the API: the member ID, the media type, the
+JSON syntax, the JSON types as Go decodes them, and finally the URLs. The body is read only if the
+earlier checks pass.
 Source: spec/v2/members.md sections 3 and 3.1.
 """
 
@@ -20,13 +20,13 @@ from etcdpy.settings.flags.limits import ADMIN_BODY_BYTES_MAX
 PREFIX = b"/v2/members"
 
 
-# What Go calls the thing that the body is decoded into.
+# Go's name for the type that the body is decoded into, which appears in error messages.
 _TARGET = 'Go value of type struct { PeerURLs []string "json:\\"peerURLs\\"" }'
 _FIELD = "Go struct field .peerURLs of type "
 
 
 class RequestError(Exception):
-    """The request is refused before the cluster is asked; `message` are the answer's."""
+    """The request is invalid. `status` and `message` make up the error response."""
 
     def __init__(self, status: int, message: bytes) -> None:
         super().__init__(status, message)
@@ -35,14 +35,14 @@ class RequestError(Exception):
 
 
 class Change(NamedTuple):
-    """An accepted request: an addition has no id, a removal no URLs."""
+    """A valid membership request. `member_id` is 0 for an addition, and a removal has no URLs."""
 
     member_id: int
-    peer_urls: tuple[str, ...]  # ascending, repeated as the caller repeated them
+    peer_urls: tuple[str, ...]  # sorted; duplicates are kept
 
 
 async def read_change(exchange: Exchange) -> Change:
-    """Return what a POST, whose path says nothing, a PUT or DELETE wants.  Raises: RequestError."""
+    """Parse a POST, PUT or DELETE request. The path of a POST is ignored. Raises: RequestError."""
     method = exchange.head.method
     member_id = 0 if method == "POST" else _parse_id(exchange.path)
     if method == "DELETE":
@@ -57,7 +57,7 @@ async def read_change(exchange: Exchange) -> Change:
 
 
 def _parse_id(path: bytes) -> int:
-    """Return the id behind the prefix, in hexadecimal digits of either case."""
+    """Parse the member ID after the path prefix, in upper- or lower-case hexadecimal."""
     text = path.removeprefix(PREFIX).removeprefix(b"/")
     if not text:
         raise RequestError(405, b"Method Not Allowed\n")
@@ -68,11 +68,11 @@ def _parse_id(path: bytes) -> int:
 
 
 def _media_type(content_type: bytes) -> bytes:
-    """Return the media type as it is compared: only one with parameters is put right first."""
+    """Return the media type for comparison. It is normalized only if it has parameters."""
     name, semicolon, _ = content_type.partition(b";")
     if not semicolon:
         return content_type
-    # One by one, and to one: Go's lower case knows neither context nor expansion.
+    # Go lower-cases each character on its own, and always to a single character.
     lower = "".join(char.lower()[0] for char in gojson_reader.decode(name))
     return lower.strip().encode()
 

@@ -1,4 +1,4 @@
-"""/v2/members, /v2/machines and the peer port's /members: who is in the cluster, and changing that.
+"""The handlers for /v2/members, /v2/machines and the peer port's /members.
 
 Source: spec/v2/members.md sections 2, 3, 3.2 and 6.
 """
@@ -22,12 +22,12 @@ ALLOWED = b"GET,POST,DELETE,PUT"
 _log = logging.getLogger("etcdpy.etcdserver.api.v2http")
 
 
-# How a refusal by the cluster is answered: the status, and words that may name the member's id.
+# Responses to failed membership changes: the status, and a message that may include the member ID.
 _INTERNAL = (500, "Internal Server Error")
 _NO_SUCH_MEMBER = (404, "No such member: {:x}")
 _URL_EXISTS = (409, MembershipFailure.PEER_URL_EXISTS.value)
 
-# By method and cause; every other cause is for the log, and 500 for the client.
+# Keyed by method and cause. Any other cause is logged, and the client gets a 500.
 _REFUSED: dict[tuple[str, str], tuple[int, str]] = {
     ("POST", MembershipFailure.PEER_URL_EXISTS.value): _URL_EXISTS,
     ("POST", MembershipFailure.ID_EXISTS.value): (409, MembershipFailure.ID_EXISTS.value),
@@ -40,7 +40,7 @@ _GERUNDS = {"POST": "adding", "PUT": "updating", "DELETE": "removing"}
 
 
 async def serve_members(backend: Backend, exchange: Exchange) -> Response:
-    """Answer every request under /v2/members: all may look, root may change."""
+    """Handle a request under /v2/members. Any client may read, but only root may make changes."""
     headers = b"X-Etcd-Cluster-Id: %x\r\n" % backend.cluster_id
     if exchange.head.method == "GET":
         return _show(backend, exchange.path, headers)
@@ -49,7 +49,7 @@ async def serve_members(backend: Backend, exchange: Exchange) -> Response:
     try:
         return await _change(backend, exchange.head.method, await read_change(exchange), headers)
     except RequestError as refusal:
-        if refusal.status == 405:  # a member is missing in the path, which is not a wrong verb
+        if refusal.status == 405:  # the path has no member ID; the method is valid
             return wire.text(405, refusal.message, headers)
         return wire.message(refusal.status, gojson.quote(refusal.message), headers)
     except ReconfigurationError as refusal:
@@ -57,7 +57,7 @@ async def serve_members(backend: Backend, exchange: Exchange) -> Response:
 
 
 def _show(backend: Backend, path: bytes, headers: bytes) -> Response:
-    """Answer a GET: all members, or the leader."""
+    """Handle a GET for the member list or the leader."""
     rest = path.removeprefix(PREFIX)
     if rest in (b"", b"/"):
         listed = {"members": [_shown(member) for member in backend.members()]}
@@ -71,7 +71,7 @@ def _show(backend: Backend, path: bytes, headers: bytes) -> Response:
 
 
 async def _change(backend: Backend, method: str, change: Change, headers: bytes) -> Response:
-    """Do what is asked for and answer it.  Raises: ReconfigurationError."""
+    """Perform a membership change and return the response. Raises: ReconfigurationError."""
     if method == "POST":
         member = await backend.add_member(change.peer_urls)
         return Response(201, JSON_TYPE + headers, gojson.dumps(_shown(member)) + b"\n")
@@ -83,7 +83,7 @@ async def _change(backend: Backend, method: str, change: Change, headers: bytes)
 
 
 def _respond_refused(method: str, refusal: ReconfigurationError, headers: bytes) -> Response:
-    """Return the answer to a change that the cluster refuses or cannot make now."""
+    """Return the response for a change that the cluster rejects or cannot make now."""
     cause, member_id = refusal.cause, refusal.member_id
     status, message = _REFUSED.get((method, cause), _INTERNAL)
     if status == 500:
@@ -93,7 +93,7 @@ def _respond_refused(method: str, refusal: ReconfigurationError, headers: bytes)
 
 
 def _shown(member: Member) -> dict[str, Any]:
-    """Return a member as clients see it."""
+    """Return a member's JSON object for clients."""
     return {
         "id": f"{member.id:x}",
         "name": member.name,
@@ -103,7 +103,7 @@ def _shown(member: Member) -> dict[str, Any]:
 
 
 async def get_peer_members(backend: Backend, exchange: Exchange) -> Response:
-    """Answer GET /members of the peer port: ids are numbers, empty fields are left out."""
+    """Handle GET /members on the peer port, where IDs are numbers and empty fields are omitted."""
     rows = []
     for member in backend.members():
         row: dict[str, Any] = {"id": member.id, "peerURLs": member.peer_urls}
@@ -115,13 +115,14 @@ async def get_peer_members(backend: Backend, exchange: Exchange) -> Response:
             row["isLearner"] = True
         rows.append(row)
     headers = JSON_TYPE + b"X-Etcd-Cluster-Id: %x\r\n" % backend.cluster_id
-    headers += b"%b: %d\r\n" % (PROTOCOL.encode(), PROTOCOL_VERSION)  # so that joiners know us
+    # identifies etcdpy to joining members
+    headers += b"%b: %d\r\n" % (PROTOCOL.encode(), PROTOCOL_VERSION)
     if backend.has_default_quota:
         headers += b"%b: default\r\n" % V2_QUOTA.encode()
     return Response(200, headers, gojson.dumps(rows) + b"\n")
 
 
 async def get_machines(backend: Backend, exchange: Exchange) -> Response:
-    """Answer GET and HEAD of /v2/machines: all client URLs in a line of text, for old clients."""
+    """Handle GET and HEAD /v2/machines, which lists all client URLs as text for old clients."""
     urls = sorted(url for member in backend.members() for url in member.client_urls)
     return Response(200, TEXT_TYPE, ", ".join(urls).encode())

@@ -1,8 +1,9 @@
-"""Notifier: passes the word to the owners of watches that were told something.
+"""Wake the owners of the v2 watchers that have new events.
 
-One write can be news to ten thousand clients, and writing to as many sockets takes a tenth of a
-second.  Few are told at once.  Many are told a millisecond at a time, but before anybody is told of
-a next event: so no watcher is ever more than one event behind, and none that is read can overflow.
+One write can concern 10,000 clients, and writing to that many sockets takes 0.1 s. A small group is
+woken at once. A large group is woken in slices of a millisecond, but always before the next event
+is delivered. No watcher is therefore more than one event behind, and none can overflow while its
+client is reading.
 """
 
 import asyncio
@@ -11,10 +12,11 @@ from collections import deque
 
 from etcdpy.tree.watch import Watcher, WatchHub
 
-#: So many owners are told at once, and between two looks at the clock: a millisecond, and less.
+#: The largest group that is woken at once (about a millisecond), and the number of owners woken
+#: between clock checks in a larger group.
 AT_ONCE_MAX = 100
 OWNERS_PER_CLOCK_CHECK = 8
-#: How long the loop is kept from others at a time.
+#: How long one slice may block the event loop.
 SLICE_S = 0.001
 
 
@@ -23,10 +25,10 @@ class Notifier:
 
     def __init__(self, hub: WatchHub) -> None:
         self._hub = hub
-        self._late: deque[Watcher] = deque()  # told of an event, whose owners are not woken yet
+        self._late: deque[Watcher] = deque()  # have events, but their owners are not woken yet
 
     def notify(self) -> None:
-        """Pass the word of what has just been applied."""
+        """Wake the owners of the watchers that received events from the last command."""
         ready = self._hub.take_ready()
         while self._late:
             _wake(self._late.popleft())
@@ -38,7 +40,7 @@ class Notifier:
         asyncio.get_running_loop().call_soon(self._go_on)
 
     def _go_on(self) -> None:
-        """Wake as many as a slice has time for."""
+        """Wake as many owners as fit in one time slice."""
         late = self._late
         due_s = time.perf_counter() + SLICE_S
         while late:

@@ -1,6 +1,7 @@
-"""OwnMember: what the routes of v2 see of the member that they run in.
+"""The implementation of `backend.Backend` for a running member.
 
-It joins parts of a member for v2 alone: who builds them knows no route.
+It combines the member's components for the v2 routes, so the code that builds those components
+needs no knowledge of the routes.
 """
 
 import asyncio
@@ -35,7 +36,7 @@ from etcdpy.v2.stats import ServerStats
 
 
 class Parts(NamedTuple):
-    """Of a member."""
+    """The member's components and settings that the v2 API uses."""
 
     tree: Tree
     clock: WallClock
@@ -47,13 +48,13 @@ class Parts(NamedTuple):
     reconfiguration: Reconfiguration
     transport: PeerTransport
     stats: ServerStats
-    watchers_max: int  # 0 is no bound
+    watchers_max: int  # 0 means no limit
     has_default_quota: bool
     reported: ReportedVersion
 
 
 class OwnMember:
-    """A `backend.Backend`, which explains the methods.  `monitor` is there before any request."""
+    """Implements `backend.Backend`, which documents the methods. Set `monitor` before serving."""
 
     monitor: Monitor
 
@@ -97,7 +98,7 @@ class OwnMember:
         return result
 
     async def set_cluster_version(self, version: str) -> None:
-        """Have all members know a cluster version.  Raises: EtcdError."""
+        """Replicate a new cluster version to all members. Raises: EtcdError."""
         await self.propose(members.set_cluster_version(version, self.now_ns()))
 
     def get(self, path: bytes, *, is_recursive: bool, is_sorted: bool) -> Event:

@@ -1,8 +1,8 @@
-"""The parameters of a keys request: typed values, or the refusal that needs no state.
+"""Parse and validate the parameters of a keys request.
 
-The order of the checks is part of the API: every parameter is validated for every verb, the first
-failure wins, and nothing has been touched by then.  A new check goes to its place in `parse`, never
-in front of it or behind it.
+The order of the checks is part of the API. Every parameter is validated for every method, the first
+failure is reported, and nothing has been modified by then. Add a new check at its proper position
+within `parse`, not in a caller.
 Source: spec/v2/keys.md sections 3 to 5.
 """
 
@@ -20,7 +20,9 @@ _BOOLEANS = {text.encode(): value for text, value in BOOLEANS.items()}
 
 
 class Params:
-    """What a keys request asks for; None means "not given" where that differs from a default."""
+    """The parameters of a keys request. None means "not given", where that differs from a
+    default.
+    """
 
     value: bytes = b""
     is_dir: bool = False
@@ -39,7 +41,7 @@ class Params:
 
 
 def parse(request: Request) -> Params:
-    """Read all parameters of a request: its query's, and those of the form that came with it.
+    """Parse the parameters in a request's query string and form body.
 
     Raises: EtcdError 201, 202, 203, 209, 210, 211, 212, with index 0.
     """
@@ -60,7 +62,7 @@ def parse(request: Request) -> Params:
 
 
 def _read_form(request: Request, values: dict[bytes, bytes]) -> form.FormError | None:
-    """Add the fields of a form body to `values`; return what was wrong with it."""
+    """Add the fields of a form body to `values`, and return the parse error if there is one."""
     try:
         kind = form.media_type(request.content_type)
     except form.FormError as error:
@@ -73,7 +75,7 @@ def _read_form(request: Request, values: dict[bytes, bytes]) -> form.FormError |
 
 
 def _convert(method: str, values: dict[bytes, bytes], asked: Params) -> None:
-    """Check the values and put them into `asked`, in the order of the specification."""
+    """Validate the values in the order of the specification, and store them in `parsed`."""
     asked.prev_index = _number(values, b"prevIndex", error_texts.INDEX_NOT_A_NUMBER)
     asked.wait_index = _number(values, b"waitIndex", error_texts.INDEX_NOT_A_NUMBER)
     asked.is_recursive = _boolean(values, b"recursive")
@@ -100,7 +102,7 @@ def _convert(method: str, values: dict[bytes, bytes], asked: Params) -> None:
 
 
 def _number(values: dict[bytes, bytes], name: bytes, code: int) -> int:
-    """Return an unsigned number of 64 bits, 0 when absent.  Raises: EtcdError with that code."""
+    """Return an unsigned 64-bit parameter, or 0 if it is absent. Raises: EtcdError with `code`."""
     text = values.get(name)
     if text is None:
         return 0
@@ -111,7 +113,7 @@ def _number(values: dict[bytes, bytes], name: bytes, code: int) -> int:
 
 
 def _boolean(values: dict[bytes, bytes], name: bytes, message: bytes = _INVALID) -> bool:
-    """Return a flag, False when absent.  Raises: EtcdError 209."""
+    """Return a boolean parameter, or False if it is absent. Raises: EtcdError 209."""
     text = values.get(name)
     if text is None:
         return False

@@ -1,6 +1,6 @@
-"""Publishing: a member tells the cluster its name and where clients find it.
+"""Publish a member's name and client URLs to the cluster.
 
-It is the last step of every start: until it has gone through the log, no client is answered.
+This is the last step of startup. The member serves no client until the entry has been applied.
 Source: spec/v2/cluster.md section 6.
 """
 
@@ -13,12 +13,12 @@ from etcdpy.v2.backend import Backend
 
 log = logging.getLogger("etcdpy.etcdserver")
 
-#: How long to wait before another try.
+#: Delay between attempts.
 RETRY_INTERVAL_S = 0.1
 
 
 async def publish(member: Backend, member_id: int, name: str, client_urls: tuple[str, ...]) -> None:
-    """Tell the cluster a member's name and client URLs; tried again until it is known."""
+    """Publish a member's name and client URLs, retrying until it succeeds."""
     while True:
         command = members.publish(member_id, name, client_urls, member.now_ns())
         try:

@@ -1,14 +1,13 @@
-"""Quota: from how many keys or bytes on clients can only read and delete.
+"""The v2 quota: once the store has too many keys or bytes, clients can only read and delete.
 
-Decided by the member that is asked, when it is asked, by its own tree; not when an entry is
-applied.  A quota is a flag of each member: were it part of applying, members with different flags
-would hold different trees.  So it is soft: what is on its way to the log at that moment is still
-applied, at most as many writes as may wait at once.  That is etcd's way as well, whose quota of the
-v3 store is looked at before a proposal.
+The member that receives a write checks the quota against its own tree before proposing it. Each
+member has its own quota flags, so checking at apply time could make the trees diverge. The quota is
+therefore soft: writes already in flight, up to the limit on pending proposals, are still applied.
+etcd also checks its v3 quota before proposing.
 
-What keeps the store no larger is taken: deletions, a refresh of a TTL, expiry, and what the
-cluster writes for itself, members, users and roles.  It ends when enough is gone, not at the next
-deletion, so that neither clients nor the log see it come and go with each write.
+Deletions, TTL refreshes, expiry and the cluster's own writes (members, users and roles) are always
+allowed. Other writes resume only when usage has fallen somewhat below the quota, so that the state
+does not flap with each write.
 """
 
 import logging
@@ -24,7 +23,7 @@ from etcdpy.tree.tree import Tree
 
 log = logging.getLogger("etcdpy.etcdserver")
 
-#: Use has to fall to so much of the quota for writes to be taken again.
+#: Writes are accepted again once usage falls to this fraction of the quota.
 RESUME_RATIO = 0.95
 
 _GROWING = frozenset(
@@ -55,22 +54,24 @@ def choose_bytes_max(config: Config, *, has_default: bool) -> int:
 
 
 class Quota:
-    """Whether clients may add to a tree; `keys_max` and `bytes_max` bound nothing if 0."""
+    """Decides whether clients may add to a tree. A `keys_max` or `bytes_max` of 0 means no
+    limit.
+    """
 
     def __init__(
         self, tree: Tree, keys_max: int, bytes_max: int, *, is_default: bool = False
     ) -> None:
-        """`is_default` says that the operator has not set `bytes_max`."""
+        """`is_default` is true if the operator has not set `bytes_max`."""
         self._is_default = is_default
         self._tree = tree
         self._keys_max = keys_max
         self._bytes_max = bytes_max
         self._is_bounded = bool(keys_max or bytes_max)
-        self.exceeded: tuple[Limit, ...] = ()  # which ones, when looked at last
+        self.exceeded: tuple[Limit, ...] = ()  # the limits exceeded at the last check
         self.rejected = LimitCounts()
 
     def admit(self, command: Command) -> None:
-        """Let a command pass, unless it adds to what is too much.  Raises: EtcdError 120."""
+        """Raise EtcdError 120 if the command may add client data while the quota is exceeded."""
         if not self._is_bounded or command.kind not in _GROWING or command.is_refresh:
             return
         if not (command.path == KEYS_PART or command.path.startswith(_PREFIX)):
@@ -81,7 +82,7 @@ class Quota:
             raise EtcdError(QUOTA_EXCEEDED, self._show().encode(), self._tree.index)
 
     def check(self) -> None:
-        """See how much is in the tree; that writes end or begin again is said once."""
+        """Compare usage with the quota, and log when writes become blocked or unblocked."""
         if not self._is_bounded:
             return
         usage = self._tree.usage
@@ -102,12 +103,13 @@ class Quota:
             log.log(NOTICE, "quota is kept again, clients can write: %s", self._show())
 
     def _show(self) -> str:
-        """Return what is used of what may be."""
+        """Describe the current usage and the limits."""
         usage = self._tree.usage
         parts = []
         if self._keys_max:
             parts.append(f"{usage.keys} keys of {self._keys_max}")
-        # With only --quota-keys set, the text stays what it was before there was a default size.
+        # With only --quota-keys set, omit the default size limit, so existing messages are
+        # unchanged.
         is_omitted = self._is_default and self._keys_max and Limit.QUOTA_BYTES not in self.exceeded
         if self._bytes_max and not is_omitted:
             parts.append(f"{usage.size_bytes} bytes of {self._bytes_max}")
@@ -115,5 +117,7 @@ class Quota:
 
 
 def _is_too_much(used: int, used_max: int, *, is_over: bool) -> bool:
-    """Tell whether it is too much; what was `is_over` is so until it is a little below."""
+    """Return whether usage is over a limit. If it already `is_over`, it must fall somewhat
+    lower.
+    """
     return used > used_max * RESUME_RATIO if is_over else used >= used_max

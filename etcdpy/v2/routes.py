@@ -1,7 +1,7 @@
-"""Who answers which path and method: the order of the checks before any handler.
+"""Route a request to its handler by path and method.
 
-This order is part of the API and the same for every path: OPTIONS, unclean path, unknown path,
-wrong method.
+The order of the checks is part of the API and the same for every path: OPTIONS, unclean path,
+unknown path, wrong method.
 Source: spec/v2/keys.md section 1, spec/v2/observability.md section 0.
 """
 
@@ -14,7 +14,7 @@ from etcdpy.http.exchange import Exchange
 from etcdpy.http.wire import Response
 from etcdpy.v2.backend import Backend
 
-#: Asks the exchange for what it needs, and returns the answer; a body is not read unasked.
+#: Returns the response to an exchange. The request body is read only if the handler asks for it.
 Handler = Callable[[Backend, Exchange], Awaitable[Response]]
 
 _OPTIONS = Response(200)
@@ -23,22 +23,26 @@ _BAD_ASTERISK = Response(400, is_closing=True)
 
 
 class AsyncRoute(Enum):
-    """Who holds an exchange, and ends it in its own time."""
+    """The handlers that take over an exchange and end it themselves, instead of returning a
+    response.
+    """
 
     KEYS_API = 0
-    PEERS = 1  # what members say to each other
+    PEERS = 1  # traffic between members
     GATEWAY = 2  # the v3 API as JSON
 
 
 class Route(NamedTuple):
-    """Who answers at a path, and its methods as a 405 names them; none leaves that to them."""
+    """A path's handler and its Allow header. If `allowed` is empty, the handler checks the
+    method.
+    """
 
     handler: Handler | AsyncRoute
     allowed: bytes
 
 
 class Match(NamedTuple):
-    """A request that has found its route."""
+    """The route of a request, with its path and query."""
 
     route: Route
     path: bytes
@@ -46,9 +50,9 @@ class Match(NamedTuple):
 
 
 class Routes:
-    """A table of exact paths and one of subtrees, whose paths begin with `key + b"/"`.
+    """A routing table of exact paths and of subtrees, which also match paths below their key.
 
-    `has_cors` says that browsers may ask: OPTIONS is then answered on every path.
+    If `has_cors` is true, OPTIONS succeeds on every path, for CORS preflight requests.
     """
 
     def __init__(
@@ -68,9 +72,9 @@ class Routes:
         }
 
     def resolve(self, method: str, raw_target: bytes) -> Match | Response:
-        """Return the route of a request, or the answer that it gets without one.
+        """Return the route of a request, or the response to send if no handler is needed.
 
-        Raises: target.TargetError when the target cannot stand in a request line.
+        Raises: target.TargetError if the request target is malformed.
         """
         path, raw_query = target.split(raw_target, method)
         if raw_target == b"*":
@@ -83,7 +87,7 @@ class Routes:
         return self._match(method, path, raw_query)
 
     def _match(self, method: str, path: bytes, raw_query: bytes) -> Match | Response:
-        """Return the route of a clean path, or the answer of one that has none."""
+        """Return the route of a clean path, or a 404 or 405 response."""
         route = self._find(path)
         if route is None:
             return wire.NOT_FOUND
@@ -99,12 +103,12 @@ class Routes:
 
 
 def respond_to_asterisk(method: str) -> Response:
-    """Return the answer to a request for `*`, which is the server as a whole."""
+    """Return the response for the request target `*`, which refers to the server as a whole."""
     return _OPTIONS_OF_SERVER if method == "OPTIONS" else _BAD_ASTERISK
 
 
 def redirect(method: str, path: bytes, raw_query: bytes) -> Response:
-    """Return the 301 to the clean path; only GET has a page, HEAD its type, others nothing."""
+    """Return a 301 to the clean path. GET gets an HTML body, and HEAD only its content type."""
     url, page = target.redirect_to(path, raw_query)
     location = b"Location: %b\r\n" % url
     if method not in ("GET", "HEAD"):

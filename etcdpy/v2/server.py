@@ -1,7 +1,6 @@
-"""HttpServer: sends each request that a member gets over HTTP/1 to who answers it.
+"""A member's HTTP/1 server, which dispatches each request to its handler.
 
-That is the keys API, a handler of the table of routes, or what members say to each other.  No
-answer is decided here.
+The handler is the keys API, an entry in the routing table or the peer protocol.
 Source: spec/v2/keys.md section 1, spec/v2/config.md sections 6 and 7.
 """
 
@@ -27,20 +26,20 @@ from etcdpy.v2.routes import AsyncRoute, Handler, Routes
 
 log = logging.getLogger("etcdpy.etcdserver.api.v2http")
 
-# A target that means what it says: nothing in it is to be decoded, cleaned or refused.
+# Matches a valid keys API target that needs no decoding or cleaning.
 _PLAIN_KEY = re.compile(
     rb"(/v2/keys(?:/[A-Za-z0-9_~!$*,;=@:-][A-Za-z0-9_~!$*,;=@:.-]*)*)(?:\?([!-~]*))?"
 ).fullmatch
 
-# What is asked of the server as a whole, under whatever name.
+# `OPTIONS *` addresses the server as a whole, so any Host header is accepted.
 _ASK_THE_SERVER = (b"*", "OPTIONS")
 
 
 class ExchangeHandler(Protocol):
-    """Who answers exchanges in its own time."""
+    """A handler that takes over an exchange and ends it itself."""
 
     def serve(self, exchange: Exchange) -> Coroutine[Any, Any, None]:
-        """Answer one."""
+        """Handle one exchange."""
 
 
 class HttpServer(Server):
@@ -59,9 +58,10 @@ class HttpServer(Server):
         grpc: Grpc | None = None,
         spare_time: SpareTime | None = None,
     ) -> None:
-        """`others` answer the exchanges of routes that are theirs; without them there are none.
+        """`others` are the handlers for routes marked with `AsyncRoute`. A route without one gives
+        404.
 
-        With `access` the lines of `cors` are those that it has for each request.
+        If `access` is given, it supplies the CORS headers for each request instead of `cors`.
         """
         super().__init__(
             limits=limits,
@@ -79,13 +79,13 @@ class HttpServer(Server):
         self._keys_api: KeysApi | None = None
 
     def set_ready(self) -> None:
-        """Begin to answer: the member has joined, its cluster id is known."""
+        """Start serving, now that the member has joined and its cluster ID is known."""
         if self._routes.has_keys:
             self._keys_api = KeysApi(self._backend, self.spawn, self.limits.body_bytes_max)
         super().set_ready()
 
     def serve(self, exchange: Exchange) -> None:
-        """Answer a request; one for a plain key does not go through the table of routes."""
+        """Handle a request. Requests for plain keys bypass the routing table."""
         head = exchange.head
         if log.isEnabledFor(logging.DEBUG) and self._routes.has_cors:
             transport = exchange.connection.transport
@@ -103,7 +103,7 @@ class HttpServer(Server):
             self.fail(exchange, error)
 
     def _route(self, exchange: Exchange) -> None:
-        """Give a request to who answers it."""
+        """Dispatch a request to its handler."""
         head = exchange.head
         try:
             match = self._routes.resolve(head.method, head.target)
@@ -128,7 +128,9 @@ class HttpServer(Server):
             exchange.respond(wire.NOT_FOUND)
 
     def _is_admitted(self, access: AccessPolicy, exchange: Exchange) -> bool:
-        """Refuse who calls us by a wrong name, and see to the CORS lines of all others."""
+        """Set the CORS headers and check the Host header. Return False if the request was
+        rejected.
+        """
         head = exchange.head
         if (head.target, head.method) == _ASK_THE_SERVER:
             return True
@@ -145,7 +147,7 @@ class HttpServer(Server):
         exchange.respond(await handler(self._backend, exchange))
 
     def log_failure(self, error: BaseException) -> None:
-        """Log that a request met a bug of ours."""
+        """Log an unexpected exception raised while handling a request."""
         log.error("a request could not be answered", exc_info=error)
 
 

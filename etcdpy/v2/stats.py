@@ -1,7 +1,7 @@
-"""/v2/stats/self, /v2/stats/leader and /v2/stats/store: counters as JSON objects.
+"""The handlers for /v2/stats/self, /v2/stats/leader and /v2/stats/store.
 
-What a member tells of its own life is counted here in plain integers.  Nothing of it is replicated,
-all of it starts anew with the process.
+The member's own statistics are plain integers kept here. They are not replicated, and they reset
+when the process restarts.
 Source: spec/v2/observability.md section 3.
 """
 
@@ -18,12 +18,12 @@ from etcdpy.v2.backend import Backend
 
 
 async def get_self(backend: Backend, exchange: Exchange) -> Response:
-    """Answer GET /v2/stats/self."""
+    """Handle GET /v2/stats/self."""
     return Response(200, JSON_TYPE, gojson.dumps(backend.self_stats()))
 
 
 async def get_leader(backend: Backend, exchange: Exchange) -> Response:
-    """Answer GET /v2/stats/leader; only the leader knows."""
+    """Handle GET /v2/stats/leader, which only the leader can serve."""
     figures = backend.leader_stats()
     if figures is None:
         return wire.message(403, b'"not current leader"')
@@ -31,12 +31,12 @@ async def get_leader(backend: Backend, exchange: Exchange) -> Response:
 
 
 async def get_store(backend: Backend, exchange: Exchange) -> Response:
-    """Answer GET /v2/stats/store."""
+    """Handle GET /v2/stats/store."""
     return Response(200, JSON_TYPE, gojson.dumps(backend.store_stats()))
 
 
 class ServerStats:
-    """The objects behind `/v2/stats/self` and `/v2/stats/leader`."""
+    """Builds the JSON objects of `/v2/stats/self` and `/v2/stats/leader`."""
 
     def __init__(self, name: str, member_id: int, now_ns: int) -> None:
         self._name = name
@@ -44,17 +44,19 @@ class ServerStats:
         self._started_ns = now_ns
         self._leader_id = 0  # never reset by losing a quorum, as in etcd
         self._leader_since_ns = now_ns
-        self.leaders_count = 0  # times that a leader was seen where there was none, or another one
+        self.leaders_count = 0  # how often a leader was elected or changed
 
     def led_by(self, leader_id: int, now_ns: int) -> None:
-        """Note who leads from now on, this member or another; not that nobody does."""
+        """Record the new leader, which may be this member. Not called when the leader is lost."""
         self.leaders_count += 1
         if leader_id != self._leader_id:
             self._leader_id = leader_id
             self._leader_since_ns = now_ns
 
     def render_self(self, now_ns: int, appends: Mapping[str, Any]) -> Mapping[str, Any]:
-        """Return the JSON object, fields in the API's order; `appends` are the transport's."""
+        """Return the JSON object in the API's field order. `appends` comes from the peer
+        transport.
+        """
         return {
             "name": self._name,
             "id": f"{self._member_id:x}",
@@ -69,5 +71,5 @@ class ServerStats:
         }
 
     def render_leader(self, followers: Mapping[str, Any]) -> Mapping[str, Any]:
-        """Return the leader's view of its followers, which are the transport's to describe."""
+        """Return the leader's statistics. `followers` comes from the peer transport."""
         return {"leader": f"{self._member_id:x}", "followers": followers}

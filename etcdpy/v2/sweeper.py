@@ -1,7 +1,7 @@
-"""Sweeper: frees and counts what large removals leave, in slices, while clients are served.
+"""Free the nodes of large removed directories in slices, while clients are served.
 
-A million nodes that went with one directory are gone for clients at once, but take half a second to
-free, which nobody shall wait for; and the tree has no clock.
+A directory with a million nodes disappears for clients immediately, but freeing it takes half a
+second, which must not block the event loop. The tree has no clock, so the scheduling is done here.
 """
 
 import asyncio
@@ -10,12 +10,12 @@ from etcdpy.tree.tree import Tree
 
 #: Nodes in one slice: about a millisecond.
 SLICE_NODES = 4_000
-#: How long the loop is left to others between two slices.
+#: The pause between two slices, during which other work runs.
 PAUSE_S = 0.004
 
 
 class Sweeper:
-    """Sweeps the garbage of one tree; on one loop."""
+    """Sweeps the garbage of one tree. Use it from a single event loop."""
 
     def __init__(self, tree: Tree) -> None:
         self._tree = tree
@@ -23,12 +23,12 @@ class Sweeper:
         self._timer: asyncio.TimerHandle | None = None
 
     def check(self) -> None:
-        """Begin, if there is something to sweep and nothing begun."""
+        """Start sweeping if there is garbage and no sweep is in progress."""
         if self._timer is None and self._tree.usage.has_garbage:
             self._timer = self._loop.call_later(PAUSE_S, self._sweep)
 
     def stop(self) -> None:
-        """Leave the rest to the end of the process."""
+        """Stop sweeping. The remaining garbage is released when the process exits."""
         if self._timer is not None:
             self._timer.cancel()
 

@@ -1,7 +1,7 @@
-"""Watches on the wire: from a watcher's events to one client's answer, in order and within bounds.
+"""Stream a v2 watcher's events to its client, in order and with limited buffering.
 
-Its rules are about time: the head goes out once the watcher is registered, an event is one chunk,
-and a client that does not read is not written for.
+The response head is sent once the watcher is registered. Each event is one chunk, and nothing is
+written while the client is not reading.
 Source: spec/v2/watch.md sections 1 and 5.
 """
 
@@ -14,7 +14,7 @@ from etcdpy.v2.events import render_event
 
 
 class EventRenderer:
-    """Renders an event once, however many watchers are told of it one after the other."""
+    """Caches the last rendered event, so that it is rendered once for all its watchers."""
 
     def __init__(self) -> None:
         self._event: Event | None = None
@@ -29,10 +29,10 @@ class EventRenderer:
 
 
 class WatchFeed:
-    """One watch of one client: takes events from the watcher, and sends them as its answer.
+    """Sends the events of one watcher as the response to one client.
 
-    It is the watcher's owner, which is woken when the watcher was told something, and holds the
-    exchange, by which it hears of the client.
+    As the watcher's owner, it is woken when there are new events. As the exchange's holder, it is
+    notified when the client stops reading, resumes or disconnects.
     """
 
     __slots__ = ("_exchange", "_is_paused", "_render", "_unwatch", "watcher")
@@ -52,7 +52,7 @@ class WatchFeed:
         self._is_paused = exchange.connection.is_writing_paused
 
     def start(self, headers: bytes) -> None:
-        """Send the head, and with it what is known already, if the client reads."""
+        """Send the response head, and any pending events if the client is reading."""
         self.watcher.owner = self
         self._exchange.responder = self
         self._exchange.begin(headers)
@@ -60,10 +60,10 @@ class WatchFeed:
         if self._exchange.connection.is_half_closed:
             self.on_half_close()
 
-    # What the member calls
+    # Called by the member
 
     def wake(self) -> None:
-        """Send what the watcher was told, unless the client does not read."""
+        """Send the watcher's pending events, unless the client is not reading."""
         exchange = self._exchange
         events = [] if self._is_paused or exchange.is_done else self.watcher.take()
         if not events:
@@ -75,28 +75,28 @@ class WatchFeed:
             exchange.end(self._render(events[0]))
 
     def cut(self) -> None:
-        """End in the middle of the answer: events may be missing."""
+        """Abort the response because events may have been missed."""
         self._exchange.abort()
 
-    # What the client does
+    # Called by the client's connection
 
     def pause_writing(self) -> None:
-        """Stop taking events: they stay in the watcher, whose own bound ends it."""
+        """Stop sending events. They queue in the watcher, which ends if its buffer overflows."""
         self._is_paused = True
 
     def resume_writing(self) -> None:
-        """Take events again."""
+        """Resume sending events."""
         self._is_paused = False
         self.wake()
 
     def on_half_close(self) -> None:
-        """End the answer properly, events or not: the client sends nothing more."""
+        """End the response cleanly, even without an event, because the client has half-closed."""
         if not self._exchange.is_done:
             self.on_disconnect()
             self._exchange.end()
 
     def on_disconnect(self) -> None:
-        """Be told nothing any more."""
+        """Unregister the watcher."""
         if self.watcher.owner is not None:
             self.watcher.owner = None
             self._unwatch(self.watcher)

@@ -1,4 +1,4 @@
-"""Etcd's database file, a bbolt file: `reader`, `writer`, and how its `pages` lie.
+"""Read and write bbolt files, the format of etcd's database. `pages` defines the layout.
 
 Source: spec/v3/snapshot-file.md section 1.
 """

@@ -1,9 +1,11 @@
-"""How the pages of a bbolt file lie: numbers are little-endian, buckets are trees of pages."""
+"""The page layout of a bbolt file. Numbers are little-endian, and each bucket is a tree of
+pages.
+"""
 
 import struct
 from typing import Final
 
-#: Flags of a page.
+#: Page flags.
 BRANCH: Final = 1
 LEAF: Final = 2
 META: Final = 4
@@ -11,11 +13,11 @@ META: Final = 4
 MAGIC: Final = 0xED0CDAED
 VERSION: Final = 2
 
-PAGE: Final = struct.Struct("<QHHI")  # number, flags, count, further pages
-BRANCH_ITEM: Final = struct.Struct("<IIQ")  # position, size of the key, page
-LEAF_ITEM: Final = struct.Struct("<IIII")  # flags, position, sizes of key and value
+PAGE: Final = struct.Struct("<QHHI")  # page number, flags, item count, overflow pages
+BRANCH_ITEM: Final = struct.Struct("<IIQ")  # position, key size, child page
+LEAF_ITEM: Final = struct.Struct("<IIII")  # flags, position, key size, value size
 BUCKET: Final = struct.Struct("<QQ")  # root page, sequence
-# Magic, version, page size, flags, root, sequence, free list, number of pages, transaction.
+# Magic, version, page size, flags, root, sequence, free list, page count, transaction ID.
 META_BODY: Final = struct.Struct("<IIIIQQQQQ")
 CHECKSUM: Final = struct.Struct("<Q")
 ITEM_BYTES: Final = 16

@@ -1,4 +1,4 @@
-"""A bbolt file read as it lies on the disk, whoever wrote it."""
+"""Read a bbolt file written by etcd or etcdpy."""
 
 import mmap
 import struct
@@ -9,14 +9,14 @@ from typing import Final, Self
 from etcdpy.base.bolt import pages
 from etcdpy.base.bolt.pages import BRANCH, BUCKET, ITEM_BYTES, LEAF, PAGE
 
-#: Sizes of a page that there are: the second meta page lies behind the first one.
+#: Possible page sizes, which are also the possible offsets of the second meta page.
 _PAGE_SIZES: Final = tuple(1 << power for power in range(9, 17))
-#: No tree of pages is deeper: a file that goes in circles is.
+#: Deeper than any valid tree, so reaching it means that the pages form a cycle.
 _DEPTH_MAX: Final = 64
 
 
 class BoltFile:
-    """An open file.  Reading raises ValueError for what is damaged or no such file."""
+    """An open bbolt file. Methods raise ValueError if the file is corrupt or not a bbolt file."""
 
     def __init__(self, path: Path) -> None:
         """Raises: OSError, ValueError."""
@@ -29,8 +29,9 @@ class BoltFile:
             raise ValueError("no database of etcd's")
         meta = max(metas, key=lambda meta: meta[8])
         self._page_bytes, root = meta[2], meta[4]
-        self.size_bytes = self._page_bytes * meta[7]  # what its pages need: a file may be longer
-        self.buckets = {  # in the order of their names
+        # size of the pages in use; the file may be longer
+        self.size_bytes = self._page_bytes * meta[7]
+        self.buckets = {  # sorted by name
             name: self._data[start:end] for name, start, end in self._walk(root * self._page_bytes)
         }
 
@@ -41,7 +42,7 @@ class BoltFile:
         self._data.close()
 
     def items(self, bucket: bytes) -> Iterator[tuple[bytes, bytes]]:
-        """Yield the entries of a bucket by key, none if there is no such bucket."""
+        """Yield the entries of a bucket in key order, or nothing if the bucket does not exist."""
         value = self.buckets.get(bucket)
         if value is None:
             return
@@ -51,12 +52,12 @@ class BoltFile:
         if root:
             for key, start, end in self._walk(root * self._page_bytes):
                 yield key, self._data[start:end]
-        else:  # a small one lies in the place of its root
+        else:  # a small bucket is stored inline
             for key, start, end in _leaf(value, BUCKET.size):
                 yield key, value[start:end]
 
     def _meta(self, at: int) -> tuple[int, ...] | None:
-        """Return what a meta page says, None if there is none."""
+        """Return the fields of the meta page at offset `at`, or None if there is no valid one."""
         begin, end = at + PAGE.size, at + PAGE.size + pages.META_BODY.size
         body = self._data[begin:end]
         if len(self._data) < end + pages.CHECKSUM.size:
@@ -67,7 +68,7 @@ class BoltFile:
         return meta if is_one and at in (0, meta[2]) else None
 
     def _walk(self, at: int, depth: int = 0) -> Iterator[tuple[bytes, int, int]]:
-        """Yield the keys of a tree, each with where its value begins and ends."""
+        """Yield each key of a tree with the start and end offsets of its value."""
         if depth > _DEPTH_MAX or at + PAGE.size > len(self._data):
             raise ValueError(f"no page at {at}")
         _, flags, count, _ = PAGE.unpack_from(self._data, at)
@@ -87,7 +88,7 @@ class BoltFile:
 
 
 def _leaf(data: bytes | mmap.mmap, at: int) -> Iterator[tuple[bytes, int, int]]:
-    """Yield the keys of a page of entries, each with where its value begins and ends."""
+    """Yield each key of a leaf page with the start and end offsets of its value."""
     if at + PAGE.size > len(data):
         raise ValueError("a bucket without entries")
     _, _, count, _ = PAGE.unpack_from(data, at)

@@ -1,8 +1,8 @@
-"""A bbolt file written from front to back.
+"""Write a bbolt file sequentially.
 
-The first two pages say where the root is, so that
-nothing can be written before it is known how many pages it takes: `measure` goes over everything
-for the sizes and `pages_of` for the bytes, and nothing of it is held meanwhile.
+The first two pages point to the root, so the page count must be known before anything is written.
+This takes two passes: `measure` computes the layout and `pages_of` produces the bytes. Neither
+keeps the data in memory.
 Source: spec/v3/snapshot-file.md section 1.
 """
 
@@ -13,7 +13,7 @@ from etcdpy.base.bolt import pages
 from etcdpy.base.bolt.pages import BRANCH, BUCKET, ITEM_BYTES, LEAF, PAGE
 
 Item = tuple[bytes, bytes]
-#: A bucket's entries, ascending by key, part by part; None where there is nothing for so long.
+#: A bucket's entries in key order, in batches. None is a pause: no entries are available yet.
 Parts = Iterable[Sequence[Item] | None]
 Buckets = Mapping[bytes, Callable[[], Parts]]
 
@@ -25,7 +25,7 @@ _IS_BUCKET: Final = 1
 
 
 class _Node(NamedTuple):
-    """What a page holds: an entry (`info` are its flags), or a child (`info` is its page)."""
+    """A page item: a leaf entry (`info` holds its flags) or a child (`info` is its page number)."""
 
     info: int
     key: bytes
@@ -33,19 +33,19 @@ class _Node(NamedTuple):
 
 
 class Layout(NamedTuple):
-    """How a file lies: the page of its root, and how many there are."""
+    """The root page and the page count of a file."""
 
     root: int
     page_count: int
 
     @property
     def size(self) -> int:
-        """How many bytes it takes."""
+        """The file size in bytes."""
         return self.page_count * PAGE_BYTES
 
 
 def measure(buckets: Buckets) -> Generator[None, None, Layout]:
-    """Return how a file with these buckets lies; yields where others can have their turn."""
+    """Compute the layout of a file with these buckets, yielding regularly so other work can run."""
     writer = _Writer(has_bytes=False)
     for _ in writer.write(buckets):
         yield
@@ -53,7 +53,7 @@ def measure(buckets: Buckets) -> Generator[None, None, Layout]:
 
 
 def pages_of(buckets: Buckets, layout: Layout) -> Iterator[bytes]:
-    """Yield the bytes of the file, in order; some pieces may be empty, where others can go on."""
+    """Yield the file's bytes in order. Empty pieces give the caller a chance to run other work."""
     for transaction in (0, 1):
         body = pages.META_BODY.pack(
             pages.MAGIC,
@@ -73,7 +73,7 @@ def pages_of(buckets: Buckets, layout: Layout) -> Iterator[bytes]:
 
 
 class _Writer:
-    """Fills pages in order; the ones above follow those that they point to."""
+    """Writes pages in order, each branch page after its children."""
 
     def __init__(self, *, has_bytes: bool) -> None:
         self._has_bytes = has_bytes
@@ -90,7 +90,7 @@ class _Writer:
         self.root = yield from self._tree([roots])
 
     def _tree(self, parts: Iterable[Sequence[_Node]]) -> Generator[bytes, None, int]:
-        """Write a bucket's pages; return the number of its root."""
+        """Write a bucket's pages and return the number of its root page."""
         nodes = yield from self._level(LEAF, parts)
         while len(nodes) > 1:
             nodes = yield from self._level(BRANCH, [nodes])
@@ -99,9 +99,10 @@ class _Writer:
     def _level(
         self, flags: int, parts: Iterable[Sequence[_Node]]
     ) -> Generator[bytes, None, list[_Node]]:
-        """Write the pages of one level; return what the level above has to say of them.
+        """Write the pages of one tree level and return the child items for the level above.
 
-        A branch needs two children, or etcd fails when it deletes: so one page is held back.
+        etcd fails on deletion if a branch has only one child, so one page is held back for
+        rebalancing.
         """
         above: list[_Node] = []
         former: list[_Node] = []
@@ -125,7 +126,9 @@ class _Writer:
         return above
 
     def _write_page(self, flags: int, nodes: list[_Node], above: list[_Node]) -> bytes:
-        """Return a page, as many as it takes, and have it known above; no bytes to measure."""
+        """Encode a page with its overflow pages and add it to `above`. Empty when only
+        measuring.
+        """
         size = PAGE.size + sum(ITEM_BYTES + len(node.key) + len(node.value) for node in nodes)
         count = -(-size // PAGE_BYTES)
         number, self.next_page = self.next_page, self.next_page + count
@@ -133,7 +136,7 @@ class _Writer:
         if not self._has_bytes:
             return b""
         heads, body = [PAGE.pack(number, flags, len(nodes), count - 1)], []
-        position = ITEM_BYTES * len(nodes)  # from where the item itself lies
+        position = ITEM_BYTES * len(nodes)  # relative to the item's own offset
         for info, key, value in nodes:
             if flags == LEAF:
                 heads.append(pages.LEAF_ITEM.pack(info, position, len(key), len(value)))

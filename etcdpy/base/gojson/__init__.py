@@ -1,1 +1,1 @@
-"""JSON to the byte as Go's encoding/json has it: `writer`, `reader`, and `fields` of structs."""
+"""JSON that matches Go's encoding/json byte for byte: `writer`, `reader` and struct `fields`."""

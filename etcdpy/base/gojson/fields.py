@@ -1,7 +1,7 @@
-"""JSON values into fields, as Go's decoder puts them into a struct.
+"""Assign JSON values to fields the way Go's decoder fills a struct.
 
-What it does with names that differ in case, names that repeat, and null can be seen by clients: a
-later field is decoded over the earlier one, not put in its place.
+Clients can observe how Go handles null, repeated names and names that differ in case. For example,
+a repeated field is merged into the earlier value instead of replacing it.
 Source: spec/v2/auth.md section 3.2, spec/v2/members.md section 3.1.
 """
 
@@ -10,14 +10,14 @@ from collections.abc import Iterator
 from etcdpy.base.gojson import reader as gojson_reader
 from etcdpy.base.gojson.reader import JsonError, Object, Value
 
-# Two letters beyond ASCII are, to Go, the same as two of ASCII in another case.
+# Go's case folding maps these two non-ASCII letters to ASCII letters.
 _FOLDED = str.maketrans({"\u017f": "s", "\u212a": "k"})
 
 
 def fields_of(value: Value, target: str = "object") -> Iterator[tuple[str, Value]]:
-    """Yield the fields of an object in their order, names in lower case; null has none.
+    """Yield the fields of an object in order, with lower-case names. Null has no fields.
 
-    Raises: JsonError for what is no object, naming the `target` that it was meant for.
+    Raises: JsonError if `value` is not an object. The message names `target` as the expected type.
     """
     if value is None:
         return
@@ -30,7 +30,7 @@ def fields_of(value: Value, target: str = "object") -> Iterator[tuple[str, Value
 
 
 def string_of(field: Value, before: str, target: str = "string") -> str:
-    """Return the string that a field is, null leaving what was `before`.  Raises: JsonError."""
+    """Return a field's string value, or `before` if it is null. Raises: JsonError."""
     if field is None:
         return before
     if not isinstance(field, str):
@@ -39,22 +39,22 @@ def string_of(field: Value, before: str, target: str = "string") -> str:
 
 
 class StringList:
-    """A Go slice of strings that is decoded into, once for each time that its name is given.
+    """A Go string slice that is decoded into once for each occurrence of its field.
 
-    A later array is written over an earlier one, and its nulls leave what was there, be it beyond
-    the earlier array's end.
+    A later array overwrites an earlier one element by element. A null element keeps the previous
+    value at that position, even one left beyond the end of a shorter array.
     """
 
     __slots__ = ("_size", "_slots", "_target")
 
     def __init__(self, target: str = "") -> None:
-        """`target` begins what a refusal calls the field."""
+        """`target` is the prefix of the field's description in error messages."""
         self._slots: list[str] = []
         self._size: int | None = None
         self._target = target
 
     def assign(self, field: Value) -> None:
-        """Take the value of the field.  Raises: JsonError if it is no list of strings."""
+        """Decode one occurrence of the field. Raises: JsonError if it is not a list of strings."""
         if field is not None and not isinstance(field, list):
             raise mismatch(field, self._target + "[]string")
         items = field or []
@@ -66,10 +66,10 @@ class StringList:
             self._slots = []
 
     def value(self) -> tuple[str, ...] | None:
-        """Return the list, None when it was never given, or last as null."""
+        """Return the list, or None if the field was absent or its last value was null."""
         return None if self._size is None else tuple(self._slots[: self._size])
 
 
 def mismatch(value: Value, target: str) -> JsonError:
-    """Return Go's refusal of a value of the wrong kind."""
+    """Return Go's error for a value of the wrong type."""
     return JsonError(f"json: cannot unmarshal {gojson_reader.kind_of(value)} into {target}")

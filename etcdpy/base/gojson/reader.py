@@ -1,9 +1,8 @@
-"""JSON as Go's encoding/json reads it: what it takes, and what it says of the rest.
+"""A JSON parser that accepts the same input as Go's encoding/json and gives the same errors.
 
-Clients see the words of a refusal, and no library has Go's: which byte is wrong, and in the middle
-of what.  As there, the whole text is judged before any of it is used, a text that breaks off is
-judged as if a space followed, and bytes that are no UTF-8 are replaced, not refused.  Nothing here
-knows what the values are for.
+Clients see the error messages, which name the invalid byte and its context, and no Python library
+words them as Go does. As in Go, the whole text is validated before any of it is used, truncated
+text is treated as if a space followed, and invalid UTF-8 is replaced rather than rejected.
 Source: spec/v2/members.md section 3.1.
 """
 
@@ -14,11 +13,12 @@ from typing import NamedTuple
 
 from etcdpy.base.gotext import go_quote
 
-#: Go's bound; a parser with a stack of its own could go on, but not say the same.
+#: Go's nesting limit. This parser could go deeper, but would then accept input that Go rejects.
 DEPTH_MAX = 10_000
 
 _SPACE = re.compile(rb"[ \t\r\n]*+")
-# The plain bytes come last: Debian 12's Python stays within a last alternative that fails halfway.
+# Plain bytes come last because Debian 12's Python does not backtrack out of a last alternative that
+# fails halfway.
 _IN_STRING = re.compile(rb'(?:\\(?:["\\/bfnrt]|u[0-9A-Fa-f]{4})|[^"\\\x00-\x1f]++)*+')
 _DIGITS = re.compile(rb"[0-9]*+")
 _HEX = re.compile(rb"[0-9A-Fa-f]*+")
@@ -32,18 +32,18 @@ _LITERALS: dict[bytes, tuple[bytes, bool | None]] = {
 
 
 class JsonError(ValueError):
-    """The text is no JSON; the message is Go's."""
+    """The text is not valid JSON. The message matches Go's."""
 
 
 class Number(NamedTuple):
-    """A number, as it was written."""
+    """A number in its original spelling."""
 
     text: bytes
 
 
 @dataclass(slots=True)
 class Object:
-    """An object in the order in which it was written; a name may repeat."""
+    """An object with its fields in their original order. Names may repeat."""
 
     names: list[str] = field(default_factory=list)
     values: list["Value"] = field(default_factory=list)
@@ -53,40 +53,40 @@ Value = str | bool | Number | list["Value"] | Object | None
 
 
 def parse(data: bytes) -> Value:
-    """Return the value that is all of `data`.  Raises: JsonError."""
+    """Parse `data` as a single JSON value. Raises: JsonError."""
     return _Reader(data).read()
 
 
 def parse_first(data: bytes) -> Value:
-    """Return the value that `data` begins with, whatever follows it.  Raises: JsonError."""
+    """Parse the first value in `data` and ignore the rest. Raises: JsonError."""
     return _Reader(data).read(is_all=False)
 
 
 def parse_prefix(data: bytes) -> tuple[Value, int]:
-    """Return the value that `data` begins with, and the offset of its end.  Raises: JsonError."""
+    """Parse the first value in `data` and return it with its end offset. Raises: JsonError."""
     reader = _Reader(data)
     return reader.read(is_all=False), reader.offset
 
 
 def kind_of(value: Value) -> str:
-    """Return Go's word for the kind of a value."""
+    """Return Go's name for the JSON type of a value."""
     kinds = {bool: "bool", list: "array", str: "string", Number: "number", Object: "object"}
     return "null" if value is None else kinds[type(value)]
 
 
 def decode(data: bytes) -> str:
-    """Return text in which each byte that is no UTF-8 is replaced by U+FFFD."""
+    """Decode UTF-8, replacing each invalid byte with U+FFFD."""
     return _SURROGATE.sub("\ufffd", data.decode("utf-8", "surrogateescape"))
 
 
 class _Reader:
-    """Goes through one text once; nesting is on a list, not on Python's stack."""
+    """A single-pass parser. It tracks nesting in a list instead of recursing."""
 
     __slots__ = ("_at", "_data")
 
     def __init__(self, data: bytes) -> None:
         self._data = data
-        self._at = 0  # the next byte
+        self._at = 0  # offset of the next byte
 
     @property
     def offset(self) -> int:
@@ -95,12 +95,12 @@ class _Reader:
 
     @property
     def has_more(self) -> bool:
-        """Whether there is anything but spaces."""
+        """Whether anything other than whitespace remains."""
         self._at = self._skip(_SPACE, self._at)
         return self._at < len(self._data)
 
     def read(self, *, is_all: bool = True) -> Value:
-        """Return the value that is the whole text, or its beginning.  Raises: JsonError."""
+        """Parse one value, which must be the whole text if `is_all` is true. Raises: JsonError."""
         open_: list[list[Value] | Object] = []  # outermost first
         while True:
             value = self._read_value(len(open_))
@@ -120,7 +120,7 @@ class _Reader:
                 return value
 
     def _read_value(self, depth: int) -> Value:
-        """Read a scalar, or the opening of what holds others."""
+        """Read a scalar, or the opening bracket of an object or array."""
         char = self._next()
         if char in b"{[":
             if depth == DEPTH_MAX:
@@ -136,9 +136,9 @@ class _Reader:
         raise self._fault(self._at, "looking for beginning of value")
 
     def _is_closed(self, container: list[Value] | Object, *, is_new: bool) -> bool:
-        """Go past what follows an opening or a value: a comma, an object's next name, or the end.
+        """Return whether the container ends here, after its opening bracket or after a value.
 
-        Tells whether it is the end.
+        Consumes either the closing bracket, or the comma and the next field name of an object.
         """
         is_object = isinstance(container, Object)
         char = self._next()
@@ -198,7 +198,7 @@ class _Reader:
         return Number(data[begin:at])
 
     def _skip_digits(self, begin: int, where: str) -> int:
-        """Return the offset behind digits, of which there must be one."""
+        """Return the offset after a run of at least one digit."""
         end = self._skip(_DIGITS, begin)
         if end == begin:
             raise self._fault(begin, where)
@@ -214,19 +214,21 @@ class _Reader:
         return value
 
     def _next(self) -> bytes:
-        """Go past spaces and return the byte there.  Raises: JsonError at the end."""
+        """Skip whitespace and return the next byte. Raises: JsonError at the end of the input."""
         if not self.has_more:
             raise JsonError("unexpected end of JSON input")
         return self._data[self._at : self._at + 1]
 
     def _skip(self, pattern: re.Pattern[bytes], begin: int) -> int:
-        """Return the offset behind what the pattern, which always matches, takes at `begin`."""
+        """Return the end offset of the match at `begin`. The pattern must always match."""
         found = pattern.match(self._data, begin)
         assert found is not None
         return found.end()
 
     def _fault(self, at: int, where: str) -> JsonError:
-        """Return the error that names the byte at an offset, or a space behind the last."""
+        """Return an error that names the byte at offset `at`, or a space if `at` is past the
+        end.
+        """
         char = chr(self._data[at]) if at < len(self._data) else " "
         shown = {"'": "\\'", '"': '"'}.get(char) or go_quote(char)[1:-1]
         return JsonError(f"invalid character '{shown}' {where}")

@@ -1,8 +1,8 @@
-"""JSON as Go's encoding/json writes it, on bytes.
+"""A JSON encoder for bytes whose output matches Go's encoding/json.
 
-Clients' recorded answers hold us to each byte, and no library escapes as Go does: it escapes `<`,
-`>`, `&`, U+2028 and U+2029, writes every byte that is not UTF-8 as `\\ufffd`, and prints floats in
-its own form.  Nothing here knows what the values mean.
+Responses must match etcd's byte for byte, and no Python library encodes as Go does. Go escapes `<`,
+`>`, `&`, U+2028 and U+2029, writes each invalid UTF-8 byte as the escape for U+FFFD, and has its
+own float format.
 Source: spec/v2/keys.md section 8, spec/v2/observability.md section 0.
 """
 
@@ -14,17 +14,17 @@ from typing import Any
 
 from etcdpy.base.durations import NS_PER_S
 
-# Bytes that a string literal cannot simply contain; from 0x80 on they need a look (invalid, or
-# U+2028/9).  To replace them is the fastest test: deleting them builds a table for each call.
+# Bytes that may need escaping. Those from 0x80 on may be invalid UTF-8, U+2028 or U+2029. Replacing
+# them is the fastest way to detect them, because deleting builds a table on each call.
 _SPECIAL_BYTES = bytes(range(0x20)) + b'"\\<>&' + bytes(range(0x80, 0x100))
 _MARK_SPECIAL = bytes.maketrans(_SPECIAL_BYTES, b"?" * len(_SPECIAL_BYTES))
 
 
-# Every code point that is not written as it is.
+# The escape sequence of every code point that needs one.
 _ESCAPES = {
     **{code: f"\\u{code:04x}" for code in (*range(0x20), *b"<>&", 0x2028, 0x2029)},
     **{code: "\\" + letter for code, letter in zip(b'\b\f\n\r\t"\\', 'bfnrt"\\', strict=True)},
-    # What `surrogateescape` makes of an invalid byte; one replacement for each, as Go does it.
+    # `surrogateescape` maps invalid bytes to this range. As in Go, each one is replaced.
     **{0xDC00 + byte: "\\ufffd" for byte in range(0x80, 0x100)},
 }
 # Escapes control characters, quotes and backslashes as Go does.
@@ -32,7 +32,7 @@ _ENCODER = json.JSONEncoder(ensure_ascii=False)
 
 
 def is_plain(text: bytes) -> bool:
-    """Tell whether a JSON string literal shows `text` as it is."""
+    """Return whether `text` is ASCII that needs no escaping in a JSON string."""
     return text.translate(_MARK_SPECIAL) == text
 
 
@@ -45,7 +45,7 @@ def quote(text: bytes) -> bytes:
     except UnicodeDecodeError:
         escaped = text.decode("utf-8", "surrogateescape").translate(_ESCAPES)
         return b'"%b"' % escaped.encode()
-    # `translate` would hold the event loop for 60 ms per megabyte, ten times as long as this.
+    # `translate` would block the event loop for 60 ms per megabyte, ten times as long as this.
     literal = _ENCODER.encode(characters)
     for character in "<>&\u2028\u2029":
         literal = literal.replace(character, _ESCAPES[ord(character)])
@@ -53,7 +53,7 @@ def quote(text: bytes) -> bytes:
 
 
 def format_time(unix_ns: int) -> str:
-    """Return the instant as Go's RFC3339Nano in UTC: 1 to 9 fraction digits, none when zero."""
+    """Format a time as Go's RFC3339Nano in UTC, without trailing zeros in the fraction."""
     seconds, nanoseconds = divmod(unix_ns, NS_PER_S)
     year, month, day, hour, minute, second, *_ = time.gmtime(seconds)
     text = f"{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}"
@@ -69,16 +69,17 @@ def _float(value: float) -> str:
     mantissa, _, exponent = repr(abs(value)).partition("e")
     if not exponent or not 1e-6 <= abs(value) < 1e21:
         return repr(value).removesuffix(".0").replace("e-0", "e-")
-    # Python has an exponent sooner: below 1e-4, and from 1e16 on, where no fraction is left.
+    # Python already uses an exponent below 1e-4 and from 1e16 on, where floats have no fraction.
     digits, power = mantissa.replace(".", ""), int(exponent)
     plain = digits.ljust(power + 1, "0") if power > 0 else "0." + "0" * (-power - 1) + digits
     return "-" + plain if value < 0 else plain
 
 
 def dumps(value: Any) -> bytes:
-    """Return a small, shallow value (no tree of keys) as compact JSON, mappings in their order.
+    """Encode a small, shallow value (not a key tree) as compact JSON, keeping the order of
+    mappings.
 
-    Raises: TypeError for a type that JSON does not have, ValueError for a float that it does not.
+    Raises: TypeError for an unsupported type, ValueError for an infinite or NaN float.
     """
     if isinstance(value, str):
         return quote(value.encode("utf-8", "surrogateescape"))

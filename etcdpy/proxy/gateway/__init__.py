@@ -1,11 +1,11 @@
-"""gateway: `etcdpy gateway start`, which passes TCP connections on to the members of a cluster.
+"""The TCP gateway (`etcdpy gateway start`), which forwards connections to a cluster's members.
 
 The main object is `service.Gateway`:
 
     gateway = Gateway(endpoints, retry_delay_s, connections_max)
     await gateway.serve(listener)   # until it is cancelled
 
-`finding` makes endpoints of the settings (given, or from the SRV records of a domain), `endpoints`
-says which of them is next, `pairs` passes bytes in both directions.  It looks into nothing that it
-passes on: clients with TLS speak it with the member.
+`startup` reads the endpoints from the settings or from DNS SRV records, `endpoints` picks one for
+each connection, and `pairs` copies bytes in both directions. The gateway never inspects the
+traffic, so clients negotiate TLS directly with the member.
 """

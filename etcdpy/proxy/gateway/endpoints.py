@@ -1,8 +1,8 @@
-"""Endpoints: which one gets the next connection.
+"""Load balancing: choose the endpoint for the gateway's next connection.
 
-It is arithmetic: no clock, no socket, and chance comes from outside.  Of those that are active, the
-ones of the least priority count; among these weights say how often each is taken, and those without
-a weight take turns.
+Only the active endpoints with the lowest priority value are considered. They are picked at random
+by weight, and those without a weight are used round-robin. This module uses no clock or socket, and
+the caller supplies the randomness.
 Source: spec/v2/cluster.md section 10; RFC 2782.
 """
 
@@ -12,13 +12,13 @@ from dataclasses import dataclass
 
 from etcdpy.base.srv import Record
 
-#: One in so many connections goes to a record of weight 0 that stands beside weighted ones.
+#: If records with and without a weight are mixed, one in this many connections goes to the latter.
 UNWEIGHTED_SHARE = 100
 
 
 @dataclass(eq=False, slots=True)
 class Endpoint:
-    """Where a member listens.  It is inactive from a vain dial until it was reached again."""
+    """A member's address. It is inactive after a failed dial, until a dial succeeds again."""
 
     record: Record
     is_active: bool = True
@@ -33,11 +33,11 @@ class Endpoints:
         self._turns_count = 0
 
     def inactive(self) -> list[Endpoint]:
-        """Return those that are not used now."""
+        """Return the endpoints that are currently inactive."""
         return [endpoint for endpoint in self.all if not endpoint.is_active]
 
     def pick(self) -> Endpoint | None:
-        """Return the one for the next connection, None while there is none."""
+        """Return the endpoint for the next connection, or None if none is active."""
         active = [endpoint for endpoint in self.all if endpoint.is_active]
         if not active:
             return None

@@ -1,25 +1,25 @@
-"""Pairs: a client's connection and the one to a member, each passed on to the other.
+"""Copy bytes in both directions between a client's connection and a member's.
 
-Every byte takes this path.  What one side does not take is not read from the other: at most a
-buffer of `BUFFER_BYTES_MAX` and one read stand between them.  The end of one direction is passed on
-and leaves the other one open; etcd cuts both.
+When one side stops reading, the gateway stops reading from the other, so it holds at most
+`BUFFER_BYTES_MAX` plus one read per direction. A half-close is forwarded and leaves the other
+direction open, whereas etcd closes both.
 """
 
 import asyncio
 from collections.abc import Callable
 from typing import cast
 
-#: What may wait for a side that does not read, before the other is not read any more.
+#: Write buffer size at which the gateway stops reading from the other side.
 BUFFER_BYTES_MAX = 64 * 1024
-#: How long what was still to be passed on may take when one side is gone.
+#: Time limit for flushing buffered data after the other side has closed.
 LINGER_S = 30.0
 
 
 class Pair:
-    """One forwarded connection.  `client` is accepted first; `member` is the protocol of the dial.
+    """A forwarded connection: `client` is the accepted side and `member` the dialed side.
 
-    `on_client` is called when the client is there: of what it sends at most one read is kept before
-    `member` is there too.  `on_end` is called when both are gone.
+    `on_client` is called when the client connects. Until the member is connected too, at most one
+    read from the client is buffered. `on_end` is called when both sides have closed.
     """
 
     def __init__(self, on_client: Callable[["Pair"], None], on_end: Callable[["Pair"], None]):
@@ -31,7 +31,7 @@ class Pair:
         self._is_ended = False
 
     def made(self, side: "_Side") -> None:
-        """Take note that a side is connected."""
+        """Handle one side becoming connected."""
         if side is self.client:
             self._on_client(self)
         elif self.client.is_lost:
@@ -40,9 +40,11 @@ class Pair:
             self.client.pass_on_early()
 
     def lost(self, side: "_Side") -> None:
-        """Take note that a side is gone: the other has what was meant for it, and ends."""
+        """Handle the loss of one side: close the other, flushing it first unless there was an
+        error.
+        """
         if self._is_ended:
-            return  # a member that came when its client had gone
+            return  # the member connected after the client had left
         if side.other.is_lost or not side.other.is_connected:
             self._is_ended = True
             self._on_end(self)
@@ -52,7 +54,7 @@ class Pair:
             side.other.end()
 
     def abort(self) -> None:
-        """Cut both sides."""
+        """Abort both connections."""
         for side in (self.client, self.member):
             if side.is_connected and not side.is_lost:
                 side.transport.abort()
@@ -70,8 +72,8 @@ class _Side(asyncio.Protocol):
         self.is_connected = False
         self.is_lost = False
         self.is_broken = False
-        self.has_ended = False  # it sends nothing any more
-        self._early = b""  # came before there was somebody to pass it on to
+        self.has_ended = False  # EOF was received
+        self._early = b""  # data received before the other side connected
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self.transport = cast(asyncio.Transport, transport)
@@ -80,16 +82,16 @@ class _Side(asyncio.Protocol):
         self._pair.made(self)
 
     def data_received(self, data: bytes) -> None:
-        """Pass it on, or keep it until somebody is there."""
+        """Forward the data, or buffer it until the other side is connected."""
         if self.other.is_connected:
             self.other.transport.write(data)
             return
-        # Not in `connection_made`: uvloop begins to read after it, whatever was said there.
+        # Pausing in `connection_made` would not work: uvloop always starts reading after it.
         self.transport.pause_reading()
         self._early += data
 
     def pass_on_early(self) -> None:
-        """Pass on what came before the other side was there, and read on."""
+        """Forward the data received before the other side connected, and resume reading."""
         self.transport.resume_reading()
         if self._early:
             self.other.transport.write(self._early)
@@ -98,7 +100,7 @@ class _Side(asyncio.Protocol):
             self.other.transport.write_eof()
 
     def eof_received(self) -> bool:
-        """Pass on that there is no more; this side may still be written to."""
+        """Forward the EOF. This side can still be written to."""
         self.has_ended = True
         if self.other.is_lost:
             return False
@@ -110,12 +112,12 @@ class _Side(asyncio.Protocol):
         return True
 
     def pause_writing(self) -> None:
-        """Read no more of what this side does not take."""
+        """Stop reading from the other side, because this side's write buffer is full."""
         if not self.other.is_lost:
             self.other.transport.pause_reading()
 
     def resume_writing(self) -> None:
-        """Read on."""
+        """Resume reading from the other side."""
         if not self.other.is_lost:
             self.other.transport.resume_reading()
 
@@ -127,7 +129,7 @@ class _Side(asyncio.Protocol):
         self._pair.lost(self)
 
     def end(self) -> None:
-        """Close when all is written; cut what takes too long."""
+        """Close once the write buffer is flushed, or abort after `LINGER_S`."""
         if self._linger is None and not self.is_lost:
             self.transport.close()
             loop = asyncio.get_running_loop()

@@ -1,8 +1,7 @@
-"""Gateway: accepts connections, dials a member for each, and looks after those that were away.
+"""The gateway: accepts connections, dials a member for each, and retries inactive endpoints.
 
-It owns the tasks and sockets of a gateway.  An endpoint that is not reached is not tried again by
-clients: once every `retry_delay_s` the gateway tries by itself.  A client for whom nobody is left
-is closed.
+An endpoint that cannot be reached gets no more client connections. The gateway redials it every
+`retry_delay_s` until it is back. If no endpoint is active, new client connections are closed.
 Source: spec/v2/cluster.md section 10.
 """
 
@@ -21,12 +20,12 @@ from etcdpy.proxy.gateway.pairs import Pair
 
 log = logging.getLogger("etcdpy.tcpproxy")
 
-#: How long a member's machine may be silent; etcd waits for as long as the system does.
+#: Time limit for connecting to a member. etcd relies on the operating system's timeout instead.
 DIAL_S = 5.0
 
 
 class Gateway:
-    """Pairs each client with a member.  `serve` once."""
+    """Connects each client to a member, and owns the tasks and sockets. Call `serve` only once."""
 
     def __init__(self, endpoints: Endpoints, retry_delay_s: float, connections_max: int) -> None:
         """At most `connections_max` clients are served at once; more wait to be accepted."""
@@ -37,7 +36,7 @@ class Gateway:
         self._pairs: dict[Pair, asyncio.Task[None] | None] = {}
 
     async def serve(self, listener: Listener) -> None:
-        """Pass connections on until the task is cancelled; the listener is closed then."""
+        """Forward connections until the task is cancelled, then close the listener."""
         self._acceptor = Acceptor(
             [listener],
             lambda _: Pair(self._client_came, self._pair_ended).client,
@@ -69,12 +68,12 @@ class Gateway:
         self._acceptor.connection_closed()
 
     async def _connect(self, pair: Pair) -> None:
-        """Give a client its member, or close it."""
+        """Connect a client to a member, or close the client if no member is reachable."""
         while (endpoint := self._endpoints.pick()) is not None:
             try:
                 await _dial(endpoint.record, lambda: pair.member)
             except OSError as error:
-                if endpoint.is_active:  # of several that wait for it, one says so
+                if endpoint.is_active:  # log only once if several dials fail together
                     endpoint.is_active = False
                     self._warn("deactivated endpoint", endpoint, error)
             else:
@@ -108,7 +107,7 @@ class Gateway:
 
 
 async def _dial(record: Record, protocol: Callable[[], asyncio.Protocol]) -> asyncio.Transport:
-    """Raises: OSError, also when it takes too long."""
+    """Connect to an endpoint. Raises: OSError, including on timeout."""
     loop = asyncio.get_running_loop()
     try:
         async with asyncio.timeout(DIAL_S):

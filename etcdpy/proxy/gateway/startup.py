@@ -1,6 +1,7 @@
-"""From the words of a command line to endpoints, and from an address to a listener.
+"""Gateway startup: turn the command-line settings into endpoints and a listener.
 
-All refusals of a start are here, in etcd's order and words, some of them on stdout as etcd has it.
+All startup checks are here. Their order, their messages and the choice of stdout or stderr match
+etcd.
 Source: spec/v2/cluster.md section 10.
 """
 
@@ -21,7 +22,7 @@ from etcdpy.proxy.domain import StartError, discover_endpoints
 
 @dataclass(frozen=True, slots=True)
 class Settings:
-    """What the command line says."""
+    """The gateway's command-line settings."""
 
     listen_addr: str = "127.0.0.1:23790"
     endpoints: tuple[str, ...] = ("127.0.0.1:2379",)
@@ -33,7 +34,7 @@ class Settings:
 
 
 async def find_endpoints(settings: Settings) -> tuple[list[Record], Listener]:
-    """Return where to pass connections on, and where they come in.
+    """Return the endpoints to forward connections to, and the listener that accepts them.
 
     Raises: StartError.
     """
@@ -61,7 +62,7 @@ async def find_endpoints(settings: Settings) -> tuple[list[Record], Listener]:
 
 
 def _parse_endpoint(text: str) -> Record:
-    """Return an endpoint, whose scheme is of no account.  Raises: StartError."""
+    """Parse an endpoint, ignoring its scheme. Raises: StartError."""
     try:
         url, _ = split_url(text)
         host_port = url.host or text
@@ -84,7 +85,7 @@ async def _resolve(host: str, what: str) -> list[str]:
 
 
 async def _refuse_loop(record: Record, listen: HostPort, own: Sequence[str], shown: str) -> None:
-    """Refuse an endpoint that is this gateway itself.  Raises: StartError."""
+    """Raise StartError if an endpoint resolves to the gateway's own listen address."""
     addresses = await _resolve(record.target, "endpoint")
     if str(record.port) != listen.port:
         return

@@ -1,10 +1,12 @@
-"""AnswerCache: what ranges have shown, until their keys are known to have been written.
+"""A cache of Range responses, each kept until its keys are known to have changed.
 
-It has no clock and no I/O.  Known are writes through this proxy, and those that a watch through it
-tells of; what else others write is not noticed: an answer may be old, which is what a serializable
-read allows.  An answer that was under way while its keys were written is not kept.  Each caller has
-answers of its own: rights are a member's to judge.  It judges again after `AGE_MAX_S`, because a
-permission may have been revoked, or authentication enabled, without this proxy noticing.
+The proxy learns of the writes that pass through it and of those that its watches report. It misses
+other writes, so a response may be stale, which serializable reads allow. A response is not cached
+if its keys were written while the request was in flight.
+
+Entries are per auth token, because only a member can authorize a request. They expire after
+`AGE_MAX_S`, because a permission may have been revoked, or authentication enabled, without this
+proxy noticing. This module has no clock and does no I/O.
 Source: spec/v3/gateway.md section 6.
 """
 
@@ -13,22 +15,23 @@ from typing import Final
 
 from etcdpy.pb.interval import KeyInterval
 
-#: etcd's number of answers, and what they may take together.
+#: The maximum number of cached responses, as in etcd, and their maximum total size.
 ENTRIES_MAX: Final = 2048
 BYTES_MAX: Final = 64 * 1024 * 1024
-#: A larger one is not kept: it would take the place of many.
+#: A larger response is not cached, because it would evict many others.
 ENTRY_BYTES_MAX: Final = 1024 * 1024
 #: How long a cached response is served before a member has to authorize the request again.
 AGE_MAX_S: Final = 5.0
 
-#: Who asks, and what for.
+#: The client's auth token and the encoded request.
 CacheKey = tuple[bytes | None, bytes]
 
 
 class Entry:
-    """One answer, None while it is awaited; `revision` is that which was asked for, 0: now.
+    """A cache entry. `response` is None while the request is in flight.
 
-    `size_bytes` counts the question too: that may be long where the answer is short.
+    `revision` is the requested revision, or 0 for the latest. `size_bytes` includes the cache key,
+    which may be larger than the response.
     """
 
     __slots__ = ("answer", "interval", "is_valid", "kept_s", "question", "revision", "size_bytes")
@@ -44,11 +47,11 @@ class Entry:
 
 
 class RangeCache:
-    """The answers, the one that was used last at the end."""
+    """A least-recently-used cache of Range responses."""
 
     def __init__(self) -> None:
         self._known: dict[CacheKey, Entry] = {}
-        # All entries, awaited ones too: those of one key, so that a write finds them, and others.
+        # All entries, including pending ones. Single-key entries are indexed for fast invalidation.
         self._by_key: dict[bytes, set[Entry]] = {}
         self._ranges: set[Entry] = set()
         self._bytes = 0
@@ -72,7 +75,7 @@ class RangeCache:
         return entry.answer
 
     def expect(self, question: CacheKey, interval: KeyInterval, revision: int = 0) -> Entry:
-        """Hear that a member is being asked; `keep` the answer, and `forget` what has none."""
+        """Create an entry for a request in flight. Call `keep` on success, then always `forget`."""
         entry = Entry(question, interval, revision)
         if interval.is_single:
             self._by_key.setdefault(interval.low, set()).add(entry)
@@ -81,7 +84,7 @@ class RangeCache:
         return entry
 
     def keep(self, entry: Entry, answer: bytes, now_s: float) -> None:
-        """Take the answer to what was expected, unless its keys were written meanwhile."""
+        """Cache the response for a pending entry, unless its keys were written in the meantime."""
         if not entry.is_valid or entry.size_bytes + len(answer) > ENTRY_BYTES_MAX:
             return
         former = self._known.get(entry.question)
@@ -95,12 +98,12 @@ class RangeCache:
             self._drop(next(iter(self._known.values())))
 
     def forget(self, entry: Entry) -> None:
-        """Expect an answer no more; one that was kept stays."""
+        """Drop an entry if it is still pending. A cached response stays."""
         if entry.is_valid and entry.answer is None:
             self._drop(entry)
 
     def invalidate(self, interval: KeyInterval) -> None:
-        """Drop what shows any of these keys: they may have been written."""
+        """Drop all entries that overlap `interval`, whose keys may have been written."""
         keys: Iterable[bytes] = (interval.low,)
         if not interval.is_single:
             keys = [key for key in self._by_key if key in interval]
@@ -111,7 +114,7 @@ class RangeCache:
             self._drop(entry)
 
     def compact(self, revision: int) -> None:
-        """Drop what shows a revision that is gone."""
+        """Drop all entries for revisions that have been compacted."""
         for entry in [*self._ranges, *(one for each in self._by_key.values() for one in each)]:
             if 0 < entry.revision < revision:
                 self._drop(entry)
@@ -131,7 +134,7 @@ class RangeCache:
 
 
 def _overlap(one: KeyInterval, other: KeyInterval) -> bool:
-    """Tell whether a key can lie in both."""
+    """Return whether two key ranges overlap."""
     return (one.high is None or other.low < one.high) and (
         other.high is None or one.low < other.high
     )

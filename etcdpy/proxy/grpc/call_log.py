@@ -1,7 +1,7 @@
 """`--experimental-enable-grpc-logging`: logs every request, response and status of a gRPC proxy.
 
-Each call is relayed to the proxy's real methods over an in-process connection, so that the log also
-has what the cache, the shared watches and the locks respond.  Without the flag none of this runs.
+Each call is relayed to the proxy's real methods over an in-process connection, so the log also
+covers responses from the cache, shared watches and locks. Without the flag none of this runs.
 """
 
 import asyncio
@@ -29,7 +29,7 @@ from etcdpy.v3.gateway.paths import TARGETS
 
 log = logging.getLogger("etcdpy.grpcproxy")
 
-#: Of a larger message only the size is logged: rendering it would hold the event loop.
+#: For a larger message only the size is logged, because rendering it would block the event loop.
 CONTENT_BYTES_MAX: Final = 4096
 #: The messages of this service hold passwords and tokens, so their content is never logged.
 _AUTH: Final = "/etcdserverpb.Auth/"
@@ -44,9 +44,9 @@ def logged(methods: Mapping[bytes, Method], port: LocalPort) -> dict[bytes, Meth
 
 @dataclass(slots=True)
 class _Relay:
-    """One call, and the in-process connection that it has to itself."""
+    """A logged call and its dedicated in-process connection."""
 
-    number: int  # in all of its log lines
+    number: int  # identifies the call in the log
     client: LocalClient
     stream: Stream
     task: asyncio.Task[None] | None = None
@@ -54,7 +54,7 @@ class _Relay:
 
 
 class _Logged(Method):
-    """Stands in for one method."""
+    """A logging wrapper for one method."""
 
     def __init__(self, path: str, method: Method, port: LocalPort, numbers: "count[int]") -> None:
         self.is_stream = method.is_stream

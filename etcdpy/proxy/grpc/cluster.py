@@ -1,8 +1,8 @@
-"""Cluster: who the members are to clients, which are the proxies, and how a proxy says that it is.
+"""Proxy registration, and the MemberList method that returns the proxies instead of the members.
 
-With a resolver prefix each proxy has a key there for as long as it lives, in the form that gRPC's
-resolvers of etcd's clients read.  Such a key is read and written without any caller's token, but a
-caller gets the list only if a member would give it its own.
+With `--resolver-prefix`, each running proxy keeps a key under that prefix, in the format that the
+gRPC resolvers of etcd clients read. These keys are read and written without a client's token, but a
+client gets the list only if it may also call MemberList on a member.
 Source: spec/v3/gateway.md section 6.
 """
 
@@ -24,14 +24,14 @@ from etcdpy.v3.async_methods import AsyncMethod
 
 log = logging.getLogger("etcdpy.grpcproxy")
 
-#: Between two tries to register, as in etcd.
+#: Delay between registration attempts, as in etcd.
 PAUSE_S: Final = 1.0
-#: How many times a lease is renewed in its life.
+#: How many times the lease is renewed per TTL.
 RENEWALS: Final = 3
 
 
 class Registry:
-    """The proxies of a prefix; empty prefix: this one alone, and nowhere written."""
+    """The proxies registered under a prefix. With an empty prefix, only this proxy is listed."""
 
     def __init__(self, cluster: Cluster, prefix: str, address: str, ttl_s: int) -> None:
         self._cluster = cluster
@@ -40,7 +40,7 @@ class Registry:
         self._ttl_s = ttl_s
 
     async def run(self) -> None:
-        """Stay registered until this is cancelled; the key goes with its lease then."""
+        """Keep this proxy registered until cancelled, then revoke the lease to delete its key."""
         lease = 0
         try:
             while True:
@@ -59,7 +59,7 @@ class Registry:
                         await self._ask("Lease/LeaseRevoke", request)
 
     async def check_caller(self, call: Call) -> None:
-        """Accept a caller only if a member gives it the member list.  Raises: RpcError."""
+        """Raise RpcError unless a member accepts a MemberList call from this client."""
         await ForwardedMethod(self._cluster, "/etcdserverpb.Cluster/MemberList").ask(call, b"")
 
     async def list(self) -> list[rpc_pb2.Member]:
@@ -80,7 +80,7 @@ class Registry:
         return f"{self._prefix}/{self._address}"
 
     async def _register(self) -> int:
-        """Return the lease of this proxy's key.  Raises: RpcError."""
+        """Write this proxy's key and return its lease ID. Raises: RpcError."""
         grant = rpc_pb2.LeaseGrantRequest(TTL=self._ttl_s).SerializeToString()
         answer = message_of(await self._ask("Lease/LeaseGrant", grant))
         lease = rpc_pb2.LeaseGrantResponse.FromString(answer).ID
@@ -93,7 +93,7 @@ class Registry:
         return lease
 
     async def _renew(self, lease: int) -> None:
-        """Renew a lease until it is gone.  Raises: RpcError."""
+        """Renew a lease until it no longer exists. Raises: RpcError."""
         message = rpc_pb2.LeaseKeepAliveRequest(ID=lease).SerializeToString()
         while True:
             stream = await self._cluster.open("/etcdserverpb.Lease/LeaseKeepAlive")
@@ -111,13 +111,13 @@ class Registry:
 
 
 class MemberList(AsyncMethod):
-    """Tells clients where to go: to the proxies."""
+    """The MemberList method, which directs clients to the proxies."""
 
     def __init__(self, registry: Registry) -> None:
         self._registry = registry
 
     async def run(self, call: Call, message: bytes) -> None:
-        """Answer a call."""
+        """Respond with the list of proxies."""
         await self._registry.check_caller(call)
         answer = rpc_pb2.MemberListResponse(members=await self._registry.list())
         call.reply(answer.SerializeToString())
@@ -128,7 +128,7 @@ def _dump(value: dict[str, object]) -> str:
 
 
 def _member_of(value: bytes) -> rpc_pb2.Member | None:
-    """Return what a registered proxy says of itself, None if that is something else."""
+    """Decode a proxy's registration, or return None if `value` is not one."""
     try:
         said = json.loads(value)
         name = json.loads(said["Metadata"] or "{}").get("name", "")

@@ -1,6 +1,6 @@
-"""Passing: calls that are handed on to a member as they are, and its answers back.
+"""Methods that forward a call to a member unchanged and relay its responses.
 
-Codes and texts stay a member's, so that clients decide as they would in front of it.
+Status codes and messages are preserved, so clients react as they would without a proxy.
 """
 
 from typing import Final
@@ -19,18 +19,18 @@ AUTH_ERRORS: Final = (Code.INVALID_ARGUMENT, Code.PERMISSION_DENIED, Code.UNAUTH
 
 
 class ForwardedMethod(AsyncMethod):
-    """A method of one message and one answer."""
+    """A forwarded unary method."""
 
     def __init__(self, cluster: Cluster, path: str) -> None:
         self._cluster = cluster
         self._path = path
 
     async def run(self, call: Call, message: bytes) -> None:
-        """Answer a call."""
+        """Forward the request and send the member's response to the client."""
         call.reply(await self.ask(call, message))
 
     async def ask(self, call: Call, message: bytes) -> bytes:
-        """Return what a member answers to this caller.  Raises: RpcError."""
+        """Forward a request with the client's token and return the response. Raises: RpcError."""
         timeout_ns = call.head.timeout_ns
         answer = await self._cluster.call(
             self._path,
@@ -42,10 +42,10 @@ class ForwardedMethod(AsyncMethod):
 
 
 class ForwardedStream(ForwardedMethod):
-    """A method of one message and any number of answers, drawn as the client takes them."""
+    """A forwarded server-streaming method. It reads responses only as fast as the client does."""
 
     async def run(self, call: Call, message: bytes) -> None:
-        """Answer a call."""
+        """Forward the request and relay all responses to the client."""
         stream = await self._cluster.open(self._path, fields=fields_of(call))
         stream.send(message, is_last=True)
         try:
@@ -60,7 +60,7 @@ class ForwardedStream(ForwardedMethod):
 
 
 def fields_of(call: Call) -> list[Field]:
-    """Return what a member is told of a caller: who it is, and whether there has to be a leader."""
+    """Return the metadata to forward to a member: the auth token and the require-leader flag."""
     fields: list[Field] = []
     if call.head.token is not None:
         fields.append((b"token", call.head.token))
@@ -70,12 +70,12 @@ def fields_of(call: Call) -> list[Field]:
 
 
 def message_of(answer: CallResult) -> bytes:
-    """Return what a member has answered.  Raises: RpcError where it has refused."""
+    """Return a member's response message. Raises: RpcError if the call failed."""
     if not answer.status.is_ok:
         raise error_of(answer.status)
     return answer.message
 
 
 def error_of(status: Status) -> RpcError:
-    """Return how a call is ended that has failed at a member."""
+    """Return the error that passes a member's status on to the client."""
     return RpcError(status.code, status.text)

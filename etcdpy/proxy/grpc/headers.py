@@ -1,11 +1,11 @@
-"""The revision in members' answers, read without reading the rest of them."""
+"""Read the revision from a member's response without decoding the whole message."""
 
 from etcdpy.pb import field_numbers
 from etcdpy.pb.wire import Reader
 
 
 def revision_of(answer: bytes) -> int:
-    """Return the revision in an answer's header, which is its field 1."""
+    """Return the revision in a response's header."""
     reader = Reader(answer, "Response")
     # The header has the same field number in every response.
     if reader.next() and reader.field == field_numbers.RANGE_RESPONSE_HEADER:
@@ -14,7 +14,7 @@ def revision_of(answer: bytes) -> int:
 
 
 def revision_in(header: bytes) -> int:
-    """Return the revision that a header says, 0 for none."""
+    """Return the revision in an encoded ResponseHeader, or 0 if it has none."""
     reader = Reader(header, "ResponseHeader")
     while reader.next():
         if reader.field == field_numbers.RESPONSE_HEADER_REVISION:

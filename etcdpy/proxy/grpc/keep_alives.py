@@ -1,10 +1,9 @@
-"""KeepAlives: clients with the same token share one stream of renewals to a member.
+"""Lease keep-alive coalescing: clients with the same token share one stream to a member.
 
 The member authorizes each renewal by the stream's token, so clients with different tokens share
-nothing.  Each lease is renewed once at a time on a stream.
-
-Who asks while its lease is being renewed waits for the next renewal, together with all others that
-do: so an answer counts from a moment after the question, as in front of a member.
+nothing. A stream has at most one renewal in flight per lease. Requests that arrive meanwhile all
+wait for the next renewal. The TTL in a response therefore starts after the client sent its request,
+just as without a proxy.
 Source: spec/v3/lease.md section 1, "Keep-alive stream".
 """
 
@@ -29,14 +28,14 @@ from etcdpy.proxy.grpc.members import Cluster, OpenCall
 from etcdpy.v3.errors import NO_LEADER, stream_decode_error
 from etcdpy.v3.messages import parse
 
-#: What one call may have asked for that is not answered; further requests are not read yet.
+#: With this many requests pending, the proxy stops reading from the client's stream.
 REQUESTS_MAX: Final = 10_000
 
 _KEEP_ALIVE: Final = "/etcdserverpb.Lease/LeaseKeepAlive"
 
 
 class PendingRequest:
-    """One request of a client; `answer` is None until it is known."""
+    """A client's keep-alive request. `response` is None until the member has responded."""
 
     __slots__ = ("answer", "stream")
 
@@ -46,7 +45,7 @@ class PendingRequest:
 
 
 class Renewal:
-    """A lease that is being renewed, for those who have `asked`; `later` come in between."""
+    """A renewal in flight. It serves the `current` requests, and `later` ones wait for the next."""
 
     __slots__ = ("asked", "later")
 
@@ -89,12 +88,12 @@ class _SharedStream:
         self._on_end = on_end
         self._renewals: dict[int, Renewal] = {}
         self._stream: OpenCall | None = None
-        self._is_heard = False  # the member, since that was last looked at
+        self._is_heard = False  # the member has responded since the last check
         self._look_timer: asyncio.TimerHandle | None = None
         self._task = spawn(self._run(), "lease renewals")
 
     def renew(self, lease: int, question: PendingRequest) -> None:
-        """Have a lease renewed after now."""
+        """Queue a request for the next renewal of a lease."""
         renewal = self._renewals.get(lease)
         if renewal is not None:
             renewal.later.append(question)
@@ -114,7 +113,9 @@ class _SharedStream:
             self._look_timer = asyncio.get_running_loop().call_later(SILENCE_S, self._look)
 
     def _look(self) -> None:
-        """Give a member up that was asked and is silent: leases would end, though others serve."""
+        """Abandon an unresponsive member, or leases would expire while other members are
+        healthy.
+        """
         self._look_timer = None
         if self._renewals and self._stream is not None:
             if self._is_heard:
@@ -144,7 +145,7 @@ class _SharedStream:
             stream = await self._cluster.open(_KEEP_ALIVE, fields=fields)
             self._stream = stream
             try:
-                for lease in self._renewals:  # a renewal can be repeated
+                for lease in self._renewals:  # resending a renewal is safe
                     self._send(lease)
                 while (message := await stream.receive()) is not None:
                     self._is_heard = True
@@ -162,7 +163,7 @@ class _SharedStream:
             pause_s = retry.on_loss(now_s())
             if retry.outage_s(now_s()) > RETRY_WINDOW_S:
                 status = stream.status
-                if status is None or status.code == Code.CANCELED:  # it was silent
+                if status is None or status.code == Code.CANCELED:  # the member did not respond
                     status = Status(Code.UNAVAILABLE, NO_LEADER)
                 self._fail(error_of(status))
             await asyncio.sleep(pause_s)
@@ -208,7 +209,7 @@ class _SharedStream:
 
 
 class KeepAliveStream:
-    """The questions of one call, which are answered in their order."""
+    """One client's keep-alive stream. Responses are sent in request order."""
 
     __slots__ = ("call", "is_ending", "questions")
 
@@ -218,7 +219,7 @@ class KeepAliveStream:
         self.is_ending = False
 
     def go_on(self) -> None:
-        """Send what is known, and the end behind the last answer."""
+        """Send the responses that are ready, and finish the call after the last one."""
         while self.questions and self.questions[0].answer is not None:
             self.call.send(self.questions.popleft().answer or b"")
             self.call.resume_reading()
@@ -227,7 +228,7 @@ class KeepAliveStream:
 
 
 class KeepAlive(Method):
-    """Renews leases for as long as clients ask for it."""
+    """The LeaseKeepAlive method."""
 
     is_stream = True
 
@@ -235,7 +236,7 @@ class KeepAlive(Method):
         self._keep_alives = keep_alives
 
     def on_message(self, call: Call, message: bytes) -> None:
-        """Take a LeaseKeepAliveRequest."""
+        """Handle a LeaseKeepAliveRequest."""
         stream = _stream_of(call)
         try:
             lease = parse(rpc_pb2.LeaseKeepAliveRequest, message).ID
@@ -248,7 +249,7 @@ class KeepAlive(Method):
         self._keep_alives.renew(lease, question)
 
     def on_half_close(self, call: Call) -> None:
-        """Answer what is asked, and end."""
+        """Finish the call once all pending requests have their responses."""
         stream = _stream_of(call)
         stream.is_ending = True
         stream.go_on()

@@ -1,6 +1,7 @@
-"""KV: ranges out of the memory of answers where they may be old, all else by a member.
+"""The proxy's KV service: serializable reads may use the cache, and all other calls go to a member.
 
-What a write touches is forgotten when it has ended, however that was: it may have been done.
+A write invalidates its keys when the call ends, even with an error, because it may have been
+applied anyway.
 """
 
 import asyncio
@@ -26,7 +27,7 @@ from etcdpy.proxy.grpc.forwarding import ForwardedMethod
 from etcdpy.proxy.grpc.headers import revision_of
 from etcdpy.proxy.grpc.members import Cluster
 
-#: Is told the revision of each answer.
+#: A callback that receives the revision of each response.
 Note = Callable[[int], None]
 
 #: The methods of Auth after which a caller may no longer be allowed to read a cached response.
@@ -50,7 +51,7 @@ def kv_methods(cluster: Cluster, cache: RangeCache, note: Note) -> dict[bytes, M
         "KV/DeleteRange": partial(Change, read_delete_range),
         "KV/Txn": partial(Change, read_txn),
         "KV/Compact": Compact,
-        # As if it removed all keys: which ones are the lease's is not known here.
+        # The proxy does not know which keys a lease holds, so invalidate all of them.
         "Lease/LeaseRevoke": change_all,
         **{f"Auth/{name}": change_all for name in _REVOKING},
     }
@@ -59,7 +60,7 @@ def kv_methods(cluster: Cluster, cache: RangeCache, note: Note) -> dict[bytes, M
 
 
 class _Kept(ForwardedMethod):
-    """A call that has to do with answers that are kept."""
+    """Base class of the methods that read or invalidate the cache."""
 
     def __init__(self, cluster: Cluster, path: str, cache: RangeCache, note: Note) -> None:
         super().__init__(cluster, path)
@@ -67,20 +68,22 @@ class _Kept(ForwardedMethod):
         self._note = note
 
     async def ask(self, call: Call, message: bytes) -> bytes:
-        """Return what a member answers to this caller.  Raises: RpcError."""
+        """Forward a request and record the revision of its response. Raises: RpcError."""
         answer = await super().ask(call, message)
         self._note(revision_of(answer))
         return answer
 
 
 class Range(_Kept):
-    """Shows keys."""
+    """The Range method."""
 
     async def run(self, call: Call, message: bytes) -> None:
-        """Answer a call."""
+        """Respond from the cache if possible, or else forward the request and cache the
+        response.
+        """
         request = read_range(message)
         is_serializable, request.serializable = request.serializable, True
-        # Whoever wants the present gives an answer to those who do not mind the past.
+        # Responses to linearizable reads are cached too, under the serializable request's key.
         question = call.head.token, request.encode()
         now_s = asyncio.get_running_loop().time()
         if is_serializable:
@@ -98,7 +101,7 @@ class Range(_Kept):
 
 
 class Change(_Kept):
-    """A call after which the answers about some keys are old."""
+    """A method that invalidates the cached responses for some keys."""
 
     def __init__(
         self,
@@ -112,7 +115,7 @@ class Change(_Kept):
         self._read = read
 
     async def run(self, call: Call, message: bytes) -> None:
-        """Answer a call."""
+        """Forward the request, then invalidate the keys that it may have changed."""
         request = self._read(message)
         try:
             answer = await self.ask(call, message)
@@ -123,10 +126,10 @@ class Change(_Kept):
 
 
 class Compact(_Kept):
-    """Lets history go."""
+    """The Compact method."""
 
     async def run(self, call: Call, message: bytes) -> None:
-        """Answer a call."""
+        """Forward the request, then drop the cached responses for compacted revisions."""
         revision = read_compaction(message).revision
         answer = await self.ask(call, message)
         self._cache.compact(revision)
@@ -134,7 +137,7 @@ class Compact(_Kept):
 
 
 def _touched_by(request: Request | None) -> Iterable[KeyInterval]:
-    """Yield which keys a request may change, by either branch."""
+    """Yield the key ranges that a request may change, for both branches of a transaction."""
     if isinstance(request, TxnRequest):
         for operation in request.success + request.failure:
             yield from _touched_by(operation)

@@ -17,7 +17,7 @@ from etcdpy.proxy.grpc.members import Cluster
 from etcdpy.v3.errors import NO_LEADER
 
 POLL_INTERVAL_S: Final = 1.0
-#: Long enough to move on from a member that does not respond.
+#: Long enough to fail over from a member that does not respond.
 POLL_TIMEOUT_S: Final = 5.0
 #: As on a member, an election does not end streams: only an outage of this length does.
 OUTAGE_MAX_S: Final = 3.0
@@ -32,7 +32,7 @@ class LeaderMonitor:
         self._cluster = cluster
         self._calls: list[Call] = []
         self._task: asyncio.Task[None] | None = None  # while it polls
-        self._lost_s: float | None = None  # since when polls have failed
+        self._lost_s: float | None = None  # when polls started to fail
 
     def add(self, call: Call) -> None:
         """Monitor a new stream.  Raises: RpcError if the last poll found no leader."""

@@ -1,4 +1,4 @@
-"""What the proxy's services need from the members; `client.aio.AsyncChannel` provides it."""
+"""The interface through which the proxy calls members. `client.aio.AsyncChannel` implements it."""
 
 from collections.abc import Sequence
 from typing import Protocol
@@ -8,27 +8,27 @@ from etcdpy.http.http2.hpack import Field
 
 
 class OpenCall(Protocol):
-    """A call with any number of messages."""
+    """A streaming call to a member."""
 
     @property
     def status(self) -> Status | None:
-        """How it has ended, None while it goes on."""
+        """The final status, or None while the call is in progress."""
 
     def send(self, message: bytes, *, is_last: bool = False) -> None:
         """Send a message."""
 
     async def receive(self) -> bytes | None:
-        """Wait for the next answer; None when no more come."""
+        """Wait for the next response. Return None at the end of the stream."""
 
     async def read_response(self) -> CallResult:
-        """Wait for the one answer of a call that has no more."""
+        """Wait for the result of a call that has a single response."""
 
     def cancel(self) -> None:
-        """Give the call up."""
+        """Cancel the call."""
 
 
 class Cluster(Protocol):
-    """Who answers calls: the members, or these behind a namespace."""
+    """The members of a cluster, or a wrapper around them such as a namespace."""
 
     async def call(
         self,
@@ -41,7 +41,9 @@ class Cluster(Protocol):
         """Make a unary call."""
 
     async def open(self, path: str, *, fields: Sequence[Field] = ()) -> OpenCall:
-        """Begin a call with any number of messages; where nobody can be reached it is over."""
+        """Open a streaming call. If no member is reachable, the returned call has already
+        failed.
+        """
 
     def fail_over(self, stream: OpenCall) -> None:
-        """Hear that such a call has ended because its member does not serve: go elsewhere."""
+        """Switch to another member, because this stream's member has become unavailable."""

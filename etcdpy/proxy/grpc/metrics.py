@@ -1,6 +1,6 @@
-"""The metrics of a gRPC proxy, with etcd's names for what etcd's proxy counts too.
+"""The metrics of a gRPC proxy. Those that etcd's proxy also has use etcd's names.
 
-Source: the `/proxy/metrics` of the real proxy.
+Source: `/proxy/metrics` of etcd's proxy.
 """
 
 from dataclasses import dataclass
@@ -18,18 +18,18 @@ if TYPE_CHECKING:
 
 @dataclass(slots=True)
 class Parts:
-    """What is counted, and where."""
+    """The components that the metrics are read from."""
 
     shared: Shared
     server: "GrpcProxy | None" = None
 
 
 def _find_server(parts: Parts) -> GrpcServer | None:
-    """Return what serves clients' calls."""
+    """Return the gRPC server, or None if there is none yet."""
     return None if parts.server is None else parts.server.grpc
 
 
-#: Those that no other server has.
+#: The metrics that only the gRPC proxy has.
 SHARING: tuple[Metric[Parts], ...] = (
     gauge(
         "etcd_grpc_proxy_cache_keys_total",

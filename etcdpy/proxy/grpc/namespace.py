@@ -1,8 +1,8 @@
-"""Namespace: a cluster in which clients see only the keys with a prefix, and not the prefix.
+"""`--namespace`: clients see only the keys under a prefix, with the prefix removed.
 
-It stands between the services and the members, so that all that is made of calls has it: reads,
-transactions, watches, locks, and what the proxies tell each other.  An empty key is left as it is,
-so that the refusal of it is a member's.
+The wrapper sits between the services and the members, so it applies to everything built on calls:
+reads, transactions, watches, locks and proxy registration. An empty key is passed through
+unchanged, so that the member rejects it.
 Source: spec/v3/gateway.md section 6; spec/v3/kv.md section 2 for ranges.
 """
 
@@ -24,7 +24,7 @@ _BY_PATH: Final = {target.path: target for target in TARGETS.values()}
 
 
 class Namespace:
-    """A `Cluster` behind `prefix`."""
+    """A `Cluster` wrapper that confines all keys to `prefix`."""
 
     def __init__(self, cluster: Cluster, prefix: bytes) -> None:
         self._cluster = cluster
@@ -48,7 +48,7 @@ class Namespace:
         return CallResult(answer.status, shown)
 
     async def open(self, path: str, *, fields: Sequence[Field] = ()) -> OpenCall:
-        """Begin a call with any number of messages."""
+        """Open a streaming call, translating the keys if it is a watch."""
         stream = await self._cluster.open(path, fields=fields)
         return PrefixedWatch(stream, self._keys) if path == _WATCH else stream
 
@@ -57,7 +57,7 @@ class Namespace:
 
 
 class PrefixedWatch:
-    """A call of Watch; other calls with several messages have no keys."""
+    """A Watch stream whose keys are translated. Other streaming calls carry no keys."""
 
     def __init__(self, inner: OpenCall, keys: "Prefixing") -> None:
         self.inner = inner
@@ -87,14 +87,14 @@ class PrefixedWatch:
 
 
 class Prefixing:
-    """Adds a prefix to all keys of requests, and takes it off those of answers."""
+    """Adds a prefix to the keys in requests and removes it from the keys in responses."""
 
     def __init__(self, prefix: bytes) -> None:
         self._prefix = prefix
         self._end = _behind(prefix)
 
     def translate(self, kind: type[Message], data: bytes, change: Callable[[Any], None]) -> bytes:
-        """Return a message with other keys.  Raises: MalformedError."""
+        """Decode a message, apply `change` to it and encode it again. Raises: MalformedError."""
         if kind not in _WITH_KEYS:
             return data
         message = parse(kind, data)
@@ -102,7 +102,7 @@ class Prefixing:
         return message.SerializeToString()
 
     def add(self, request: Any) -> None:
-        """Change a request."""
+        """Add the prefix to the keys of a request, in place."""
         if isinstance(request, rpc_pb2.WatchRequest):
             if request.HasField("create_request"):
                 request.create_request.key = request.create_request.key or b"\0"
@@ -121,7 +121,7 @@ class Prefixing:
             self._move(request)
 
     def _move(self, asked: Any) -> None:
-        """Change which keys something is about."""
+        """Add the prefix to the `key` and `range_end` of a message, in place."""
         if asked.key:
             asked.key = self._prefix + asked.key
             if asked.range_end == NO_END:
@@ -130,7 +130,7 @@ class Prefixing:
                 asked.range_end = self._prefix + asked.range_end
 
     def strip(self, answer: Any) -> None:
-        """Change an answer."""
+        """Remove the prefix from the keys of a response, in place."""
         if isinstance(answer, rpc_pb2.RangeResponse):
             self._strip_each(answer.kvs)
         elif isinstance(answer, rpc_pb2.DeleteRangeResponse):
@@ -157,7 +157,7 @@ class Prefixing:
             pair.key = pair.key.removeprefix(self._prefix)
 
 
-#: The messages that have keys; `LeaseTimeToLive` has them in its answer only.
+#: The messages that contain keys. `LeaseTimeToLive` has them only in its response.
 _WITH_KEYS: Final = frozenset(
     (
         rpc_pb2.RangeRequest,
@@ -176,6 +176,6 @@ _WITH_KEYS: Final = frozenset(
 
 
 def _behind(prefix: bytes) -> bytes:
-    """Return the first key behind all that have a prefix."""
+    """Return the range end that covers all keys with this prefix."""
     kept = prefix.rstrip(b"\xff")
     return kept[:-1] + bytes((kept[-1] + 1,)) if kept else NO_END

@@ -1,7 +1,7 @@
-"""Ordered: a cluster whose reads never show an older state than was shown before.
+"""`--experimental-serializable-ordering`: reads never return an older revision than a previous one.
 
-For `--experimental-serializable-ordering`: a member that is behind may answer a serializable read,
-so another one is asked then.
+A lagging member may serve a serializable read from an older revision. The proxy then retries the
+read on another member.
 Source: spec/v3/gateway.md section 6.
 """
 
@@ -15,7 +15,7 @@ from etcdpy.http.http2.hpack import Field
 from etcdpy.proxy.grpc.headers import revision_of
 from etcdpy.proxy.grpc.members import OpenCall
 
-#: So often each member is asked whether it has caught up.
+#: How many times each member is tried before the read fails.
 ROUNDS_MAX: Final = 5
 
 _KV: Final = "/etcdserverpb.KV/"
@@ -26,7 +26,7 @@ _BEHIND: Final = (
 
 
 class Ordered:
-    """The members, as a `Cluster` that remembers the newest revision it was told."""
+    """A `Cluster` wrapper that remembers the highest revision it has returned."""
 
     def __init__(self, members: AsyncChannel) -> None:
         self._members = members
@@ -40,8 +40,9 @@ class Ordered:
         fields: Sequence[Field] = (),
         timeout_s: float | None = None,
     ) -> CallResult:
-        """Make a unary call; a read is made again elsewhere if its answer is too old."""
-        shown = self._revision  # not what others are shown meanwhile: writes overtake a long read
+        """Make a unary call. Retry a read on another member if its revision is too old."""
+        # fixed at the start, because concurrent writes may overtake a long read
+        shown = self._revision
         for _ in range(ROUNDS_MAX * len(self._members.endpoints)):
             answer = await self._members.call(path, message, fields=fields, timeout_s=timeout_s)
             if not answer.status.is_ok or not path.startswith(_KV):
@@ -54,7 +55,7 @@ class Ordered:
         return CallResult(Status(Code.UNAVAILABLE, _BEHIND))
 
     async def open(self, path: str, *, fields: Sequence[Field] = ()) -> OpenCall:
-        """Begin a call with any number of messages."""
+        """Open a streaming call."""
         return await self._members.open(path, fields=fields)
 
     def fail_over(self, stream: OpenCall) -> None:

@@ -1,7 +1,7 @@
-"""GrpcProxy: the server of a gRPC proxy, with what operators ask it over HTTP/1.
+"""The gRPC proxy's server, including its HTTP/1 health and metrics endpoints.
 
-`/metrics` are a member's, as with etcd; the proxy's own are at `/proxy/metrics`.
-Source: spec/v3/gateway.md section 6, and the real proxy.
+As in etcd, `/metrics` returns a member's metrics and `/proxy/metrics` the proxy's own.
+Source: spec/v3/gateway.md section 6, and etcd's proxy.
 """
 
 import asyncio
@@ -31,11 +31,10 @@ from etcdpy.tls.settings import TlsError
 
 log = logging.getLogger("etcdpy.grpcproxy")
 
-#: How long the answer to a read may take of a cluster that is well, and the word that a watch has
-#: begun; etcd's numbers.
+#: Health check timeouts for a read and for creating a watch, as in etcd.
 READ_S: Final = 1.0
 WATCH_S: Final = 3.0
-#: How long a member may take for its metrics.
+#: Timeout for fetching a member's metrics.
 METRICS_S: Final = 10.0
 
 _READ: Final = rpc_pb2.RangeRequest(key=b"a").SerializeToString()
@@ -47,7 +46,7 @@ _NO_METRICS: Final = wire.text(500, b"Internal server error\n")
 
 
 class GrpcProxy(Server):
-    """Serves clients of gRPC by `grpc`, and a few paths over HTTP/1."""
+    """Serves gRPC clients through `grpc`, and the health and metrics endpoints over HTTP/1."""
 
     def __init__(
         self,
@@ -59,10 +58,10 @@ class GrpcProxy(Server):
         endpoints: Callable[[], Sequence[str]],
         tls: ClientTls | None,
     ) -> None:
-        """`caller` makes calls of this proxy's own services, without a socket.
+        """`caller` is an in-process client of this proxy's own services.
 
-        `endpoints` gives where the members are, which are dialled with `tls`.  Without `grpc` only
-        operators are served.
+        `endpoints` returns the members' addresses, which are dialed with `tls`. If `grpc` is None,
+        only health and metrics are served.
         """
         super().__init__(
             limits=Limits(),
@@ -78,7 +77,7 @@ class GrpcProxy(Server):
         self.set_ready()
 
     def serve(self, exchange: Exchange) -> None:
-        """Answer a request of HTTP/1."""
+        """Handle an HTTP/1 request."""
         try:
             path, _ = target.split(exchange.head.target, exchange.head.method)
         except TargetError:
@@ -97,7 +96,7 @@ class GrpcProxy(Server):
             self.spawn(exchange, self._show_health(exchange, has_watch=path == b"/proxy/health"))
 
     def log_failure(self, error: BaseException) -> None:
-        """Log that a request met a bug of ours."""
+        """Log an unexpected exception raised while handling a request."""
         log.error("a request could not be answered", exc_info=error)
 
     async def _show_health(self, exchange: Exchange, *, has_watch: bool) -> None:
@@ -113,7 +112,7 @@ class GrpcProxy(Server):
             exchange.respond(Response(200, wire.TEXT_TYPE, body))
 
     async def _find_fault(self) -> str:
-        """Return why the cluster does not serve, nothing if it does."""
+        """Return why the cluster is unhealthy, or "" if it is healthy."""
         status = TIMED_OUT
         try:
             async with asyncio.timeout(READ_S):
@@ -127,7 +126,7 @@ class GrpcProxy(Server):
         return f"GET ERROR:{status.text}"
 
     async def _can_watch(self) -> bool:
-        """Tell whether a watch begins in time."""
+        """Return whether a watch can be created within `WATCH_S`."""
         stream = self._caller.open("/etcdserverpb.Watch/Watch")
         stream.send(_WATCH)
         try:
@@ -139,7 +138,7 @@ class GrpcProxy(Server):
             stream.cancel()
 
     async def _show_members_metrics(self, exchange: Exchange) -> None:
-        """Answer with the metrics of the member that is asked now."""
+        """Respond with the metrics of the member that is currently in use."""
         url = self._endpoints()[0]
         if "://" not in url:
             url = f"{'http' if self._tls is None else 'https'}://{url}"

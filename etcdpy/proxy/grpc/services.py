@@ -1,7 +1,7 @@
-"""The table of a proxy's services: which calls are its own matter, and which it only hands on.
+"""The proxy's method table: which calls it implements itself and which it only forwards.
 
-Locks and elections are made here of other calls, as a member makes them: so their keys are in the
-namespace too, and who waits shares a watch.
+As on a member, locks and elections are built on other calls. Their keys are therefore in the
+namespace too, and waiting clients share a watch.
 """
 
 from etcdpy.base.api_warnings import API_STATUS_PATH
@@ -23,7 +23,7 @@ _ETCD = "/etcdserverpb."
 
 
 class Shared:
-    """What all clients of a proxy have in common."""
+    """The state shared by all clients of a proxy."""
 
     def __init__(self, cluster: Cluster) -> None:
         self.cluster = cluster
@@ -41,9 +41,9 @@ class _NoRangeStream(Method):
 
 
 def methods_of(shared: Shared, registry: Registry | None) -> dict[bytes, Method]:
-    """Return the methods of all services but locks and elections, by their paths.
+    """Return the methods of all services except locks and elections, keyed by path.
 
-    Without a `registry` the members themselves are listed.
+    If `registry` is None, MemberList returns the real members.
     """
     handed_on: dict[bytes, Method] = {}
     for target in TARGETS.values():

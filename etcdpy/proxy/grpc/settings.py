@@ -1,4 +1,4 @@
-"""Settings of a gRPC proxy: what its command line says, with etcd's defaults and refusals.
+"""The gRPC proxy's command-line settings, with etcd's defaults and validation.
 
 Source: spec/v3/gateway.md section 6.
 """
@@ -13,16 +13,16 @@ from etcdpy.base.tls_versions import check_tls_range, check_tls_version
 
 @dataclass(frozen=True, slots=True)
 class Settings:
-    """One field for each flag, by its name; `_s` behind that where it is a time."""
+    """One field per flag, named after it. Durations have the suffix `_s`."""
 
     listen_addr: str = "127.0.0.1:23790"
     metrics_addr: str = ""
     data_dir: str = "default.proxy"
     debug: bool = False
-    enable_pprof: bool = False  # without effect
+    enable_pprof: bool = False  # accepted but ignored
     experimental_enable_grpc_logging: bool = False
 
-    # The members
+    # Connections to members
     endpoints: tuple[str, ...] = ("127.0.0.1:2379",)
     endpoints_auto_sync_interval_s: float = 0.0  # 0: never
     discovery_srv: str = ""
@@ -38,7 +38,7 @@ class Settings:
     dial_keepalive_timeout_s: float = 20.0
     permit_without_stream: bool = False
 
-    # Clients
+    # Connections from clients
     cert_file: str = ""
     key_file: str = ""
     trusted_ca_file: str = ""
@@ -53,7 +53,7 @@ class Settings:
     grpc_keepalive_interval_s: float = 7200.0
     grpc_keepalive_timeout_s: float = 20.0
 
-    # What clients see
+    # Behavior visible to clients
     advertise_client_url: str = "127.0.0.1:23790"
     resolver_prefix: str = ""
     resolver_ttl_s: int = 0
@@ -62,7 +62,7 @@ class Settings:
     experimental_leasing_prefix: str = ""
 
     def check(self) -> None:
-        """Refuse what contradicts itself.  Raises: ConfigError, with etcd's words."""
+        """Reject inconsistent settings. Raises: ConfigError with etcd's message."""
         if self.resolver_prefix and self.resolver_ttl_s < 1:
             raise ConfigError(f"invalid resolver-ttl {self.resolver_ttl_s}")
         if not self.resolver_prefix and self.resolver_ttl_s > 0:

@@ -1,11 +1,12 @@
-"""SharedWatches: one watch at a member for all clients that watch the same keys.
+"""Watch coalescing: all clients that watch the same key range share one watch on a member.
 
-A shared watch has a position: all up to that revision was told.  A client that wants to hear from a
-later one on joins it.  Who begins further back has a watch of its own, which ends in the shared one
-once that has told nothing that it has not.  Nothing is kept of what was told: so a client that does
-not read leaves, and begins again where it was, out of the members' history.
-When a member is lost, the watch goes on at another one behind its position: no event is missed or
-told twice, and clients notice nothing.
+A shared watch has a position, the revision up to which it has delivered all events. A client that
+starts after that position joins it. A client that starts earlier gets a separate watch, which is
+merged into the shared one once it has caught up. The proxy keeps no event history, so a slow client
+is detached and later resumes from the members' history.
+
+If the member is lost, the watch resumes after its position on another member. No event is lost or
+duplicated, and clients do not notice.
 Source: spec/v3/watch.md.
 """
 
@@ -33,21 +34,22 @@ from etcdpy.v3.watch.subscription import CANCELED, FRAGMENT, options_of, split_f
 
 log = logging.getLogger("etcdpy.grpcproxy")
 
-#: What may wait for a client that is told more.
+#: A client with more unsent bytes than this gets no more events until it has read them.
 WAITING_BYTES_MAX: Final = 1024 * 1024
-#: With `fragment` an answer is cut from here on, as by a member.
+#: With the `fragment` option, responses are split at this size, as on a member.
 PART_BYTES_MAX: Final = 2 * 1024 * 1024
-#: So many clients are told of an event before others have their turn of the loop.
+#: How many clients are sent an event before yielding to the event loop.
 DELIVERY_BATCH_MAX: Final = 200
 
-#: What is watched: the first key and the end, as a client says it.
+#: The watched range: `key` and `range_end` as in the client's request.
 Keys = tuple[bytes, bytes]
 
 
 class Watcher:
-    """One watch of a client; `since` is the first revision that it has not heard of.
+    """One client's watch. `since` is the first revision that it has not received yet.
 
-    `shared` is None while it rests, and when it has ended: then `since` is 0.
+    `shared` is None while the watcher is blocked by backpressure and after it has ended. In the
+    latter case `since` is 0.
     """
 
     __slots__ = (
@@ -78,15 +80,17 @@ class Watcher:
 
     @property
     def is_resting(self) -> bool:
-        """Whether it is to go on once its client reads."""
+        """Whether the watcher is waiting for its client to read before it resumes."""
         return self.shared is None and self.since != 0
 
     def send(self, header: bytes, fields: bytes = b"") -> None:
-        """Send an answer about this watch."""
+        """Send a response with this watch's ID."""
         self.call.send(header + self.id_field + fields)
 
     def hear(self, news: ParsedWatchResponse) -> bool:
-        """Send events; return False if the watch has to rest, and go on from `since` later."""
+        """Send events. Return False if the watcher is blocked and must resume from `since`
+        later.
+        """
         events = news.events_for(self.since, self.wishes)
         size_bytes = sum(map(len, events))
         if self.call.waiting_bytes > WAITING_BYTES_MAX or self.memory.must_wait(size_bytes):
@@ -108,12 +112,12 @@ class Watcher:
 
 
 class SharedWatch:
-    """One watch at a member; it ends with its last watcher."""
+    """One watch on a member. It is cancelled when its last watcher leaves."""
 
     def __init__(self, owner: "SharedWatches", keys: Keys, position: int) -> None:
         self.keys = keys
         self._cursor = WatchCursor(position)
-        self.telling: ParsedWatchResponse | None = None  # what only some of the watchers have heard
+        self.telling: ParsedWatchResponse | None = None  # sent to only some watchers so far
         self.watchers: dict[Watcher, None] = {}
         self._owner = owner
         self._stream: OpenCall | None = None
@@ -127,38 +131,38 @@ class SharedWatch:
 
     @property
     def told(self) -> int:
-        """The revision up to which each watcher has heard all."""
+        """The revision up to which every watcher has been sent all events."""
         return self.position if self.telling is None else self.telling.first - 1
 
     def add(self, watcher: Watcher) -> None:
-        """Have a watcher told of what comes."""
+        """Subscribe a watcher to future events."""
         watcher.shared = self
         self.watchers[watcher] = None
 
     def remove(self, watcher: Watcher) -> None:
-        """Tell a watcher nothing more."""
+        """Unsubscribe a watcher, and end this watch if it was the last one."""
         watcher.shared = None
         del self.watchers[watcher]
         if not self.watchers:
             self.end()
 
     def end(self) -> None:
-        """Leave the member; nobody has to wait for what it says any more."""
+        """Cancel the watch on the member and run the callbacks of pending progress requests."""
         self._task.cancel()
         self._owner.forget(self)
         self._call_back()
 
     def ask(self, call: Call, call_back: Callable[[], None]) -> None:
-        """Have a member say how far it has told all; `call_back` then, if it can say that.
+        """Send a progress request to the member, and run `call_back` if and when it responds.
 
-        Of several times that one call asks for it the last one counts.
+        A later request from the same call replaces that call's earlier callback.
         """
         self._asking[call] = call_back
         if self._stream is not None:
             self._stream.send(PROGRESS_REQUEST)
 
     def take_over(self, other: "SharedWatch") -> None:
-        """Take the watchers of one that has told no less than this."""
+        """Adopt the watchers of another shared watch whose position is at or after this one's."""
         for watcher in other.watchers:
             watcher.since = max(watcher.since, other.position + 1)
             self.add(watcher)
@@ -168,7 +172,7 @@ class SharedWatch:
             self.ask(call, call_back)
         other.end()
 
-    # The member's side
+    # The stream to the member
 
     async def _run(self) -> None:
         try:
@@ -178,12 +182,12 @@ class SharedWatch:
             self._cut("etcdserver: watch failed", is_for_all=True)
 
     async def _watch(self) -> None:
-        """Watch, at one member after the other."""
+        """Keep a watch open, failing over to another member whenever it is lost."""
         now_s = asyncio.get_running_loop().time
         retry = StreamRetry()
         while self.watchers:
-            # A member reports no progress for a start revision that it has not reached, which on
-            # an idle cluster would last until the next write.  So try without one first.
+            # A member reports no progress for a start revision that it has not reached, which on an
+            # idle cluster would last until the next write. So try without a start revision first.
             is_current = self.position >= self._owner.revision
             stream = await self._follow(0, retry) if is_current else None
             if stream is None:
@@ -239,7 +243,7 @@ class SharedWatch:
         if news.canceled:
             if news.compacted:
                 self._tell_compacted(news)
-            else:  # its clients come back and are judged anew, each by its own rights
+            else:  # the clients reconnect, and each is authorized again with its own token
                 self._cut(news.reason, is_for_all=True)
         elif news.events:
             self._cursor.advance(news.last)
@@ -258,7 +262,7 @@ class SharedWatch:
         try:
             for count, watcher in enumerate(list(self.watchers), 1):
                 if watcher.shared is not self:
-                    continue  # it has left meanwhile
+                    continue  # it has left in the meantime
                 if not watcher.hear(news):
                     self.remove(watcher)
                 if count % DELIVERY_BATCH_MAX == 0:
@@ -280,7 +284,7 @@ class SharedWatch:
             call_back()
 
     def _tell_compacted(self, news: ParsedWatchResponse) -> None:
-        """End the watches that miss something; the others begin where nothing is missing."""
+        """Cancel the watchers that need compacted revisions, and resubscribe the others."""
         watchers, self.watchers = self.watchers, {}
         self.end()
         for watcher in watchers:
@@ -296,64 +300,68 @@ class SharedWatch:
                 self._owner.join(watcher)
 
     def _cut(self, reason: str, *, is_for_all: bool) -> None:
-        """End the calls of clients, which then come back; else of those that want a leader."""
+        """Fail the clients' calls so that they reconnect: all, or only those that require a
+        leader.
+        """
         for call in {watcher.call for watcher in self.watchers}:
             if is_for_all or call.head.requires_leader:
                 call.abort(Code.UNAVAILABLE, reason)
 
 
 class SharedWatches:
-    """All of a proxy, by what they watch; the first one of some keys is the one to join."""
+    """All shared watches of a proxy, by key range. Later watches of a range merge into the
+    first.
+    """
 
     def __init__(self, cluster: Cluster, cache: RangeCache) -> None:
-        """What is told of here is not in `cache` any more."""
+        """Each event that a watch receives invalidates its key in `cache`."""
         self.cluster = cluster
         self.cache = cache
         self.memory = WatchMemory(
             lambda delay_s, check: asyncio.get_running_loop().call_later(delay_s, check)
         )
-        self._header = rpc_pb2.ResponseHeader()  # with the newest revision that was heard of
+        self._header = rpc_pb2.ResponseHeader()  # holds the highest revision seen
         self.opened_count = 0
         self.events_count = 0
         self._by_keys: dict[Keys, list[SharedWatch]] = {}
 
     @property
     def count(self) -> int:
-        """How many watches there are at members."""
+        """The number of watches open on members."""
         return sum(map(len, self._by_keys.values()))
 
     @property
     def watchers_count(self) -> int:
-        """How many watches of clients share them."""
+        """The number of client watches that share them."""
         return sum(len(one.watchers) for group in self._by_keys.values() for one in group)
 
     @property
     def revision(self) -> int:
-        """The newest that was heard of."""
+        """The highest revision seen."""
         return self._header.revision
 
     def hear(self, header: rpc_pb2.ResponseHeader) -> None:
-        """Hear from a member."""
+        """Record a member's response header, keeping the highest revision."""
         header.revision = max(header.revision, self.revision)
         self._header = header
 
     def note(self, revision: int) -> None:
-        """Hear of a revision."""
+        """Record a revision seen in a response."""
         self._header.revision = max(self.revision, revision)
 
     def forget_revision(self) -> None:
-        """Hear that the cluster has gone back to an older one, as by a backup."""
+        """Reset the highest revision because the cluster went back, as after restoring a backup."""
         self._header.revision = 0
 
     def header_at(self, revision: int) -> bytes:
-        """Return field 1 of an answer of the proxy's own."""
+        """Return the encoded header field for a response that the proxy creates itself."""
         header = rpc_pb2.ResponseHeader()
         header.CopyFrom(self._header)
         header.revision = revision
         return sized(tags.WATCH_RESPONSE_HEADER, header.SerializeToString())
 
     def join(self, watcher: Watcher) -> None:
-        """Have a watcher told of everything from its revision on."""
+        """Subscribe a watcher to all events from its revision on, opening a new watch if needed."""
         group = self._by_keys.setdefault(watcher.keys, [])
         for shared in group:
             if shared.position < watcher.since:
@@ -364,14 +372,14 @@ class SharedWatches:
         group[-1].add(watcher)
 
     def join_up(self, keys: Keys) -> None:
-        """Make one watch of those that have told the same."""
+        """Merge the watches of a key range that have caught up with the first one."""
         group = self._by_keys.get(keys, [])
         for other in group[1:]:
             if other.telling is None and group[0].position <= other.position:
                 group[0].take_over(other)
 
     def forget(self, shared: SharedWatch) -> None:
-        """Hear that a watch has ended."""
+        """Remove a shared watch that has ended."""
         group = self._by_keys.get(shared.keys, [])
         if shared in group:
             group.remove(shared)

@@ -1,8 +1,8 @@
-"""Watch: the service whose watches are shared.
+"""The proxy's Watch service, which serves clients from shared watches.
 
-A member is asked, for each new watch, whether its client may read these keys: a shared watch has
-the rights of somebody else.  The answer also says what the newest revision is, and a watch without
-a beginning begins there: so nobody is told of a write that was acknowledged before.
+A shared watch may run with another client's token, so for each new watch the proxy asks a member
+whether this client may read the keys. The response also gives the latest revision. A watch without
+a start revision begins after it, so it never reports a write that was acknowledged earlier.
 Source: spec/v3/watch.md.
 """
 
@@ -26,26 +26,27 @@ from etcdpy.v3.watch.memory import UNCOUNTED_BYTES, StreamMemory
 from etcdpy.v3.watch.service import DUPLICATE, EMPTY_RANGE, NO_WATCH
 from etcdpy.v3.watch.subscription import CANCELED, CREATED, interval_of
 
-#: What one call may have asked for that is not done; further requests are not read yet.
+#: With this many requests pending, the proxy stops reading from the client's stream.
 REQUESTS_MAX: Final = 10_000
-#: How long a new watch waits to learn the revision of the cluster: it needs no leader.
+#: Timeout for confirming the cluster's revision. It is short because a watch must work without a
+#: leader.
 CONFIRM_S: Final = 1.0
-#: How a member says that this client may not watch.
+#: The status codes with which a member denies a client access to the keys.
 _FORBIDDEN: Final = (Code.INVALID_ARGUMENT, Code.PERMISSION_DENIED, Code.UNAUTHENTICATED)
 
 
 class Watch(Method):
-    """Takes the requests of streams, each of which has its own `WatchStream`."""
+    """The Watch method. Each call has its own `WatchStream`."""
 
     is_stream = True
-    is_endless = True  # also when the client sends no more
+    is_endless = True  # it continues after the client half-closes
 
     def __init__(self, watches: SharedWatches) -> None:
         self._watches = watches
         self._asking = ForwardedMethod(watches.cluster, "/etcdserverpb.KV/Range")
 
     def on_message(self, call: Call, message: bytes) -> None:
-        """Take a WatchRequest."""
+        """Handle a WatchRequest."""
         if call.state is None:
             call.state = WatchStream(call, self._watches, self._asking)
         try:
@@ -54,14 +55,14 @@ class Watch(Method):
             raise stream_decode_error(error) from None
 
     def on_half_close(self, call: Call) -> None:
-        """Go on: events are told until the client cancels the call."""
+        """Ignore the half-close: events are sent until the client cancels the call."""
 
     def resume_writing(self, call: Call) -> None:
-        """Go on with those who had to rest."""
+        """Resume the watchers that were blocked by backpressure."""
         _stream_of(call).go_on()
 
     def on_cancel(self, call: Call) -> None:
-        """Forget all watches of a call."""
+        """Close all watches of the call."""
         _stream_of(call).close()
 
 
@@ -71,7 +72,7 @@ def _stream_of(call: Call) -> "WatchStream":
 
 
 class WatchStream:
-    """The watches of one call, by their ids; its requests are done one after the other."""
+    """The watchers of one call, by watch ID. Requests are processed in order."""
 
     def __init__(self, call: Call, watches: SharedWatches, asking: ForwardedMethod) -> None:
         self._call = call
@@ -81,12 +82,12 @@ class WatchStream:
         self._memory = StreamMemory(watches.memory, call)
         self._memory.on_room = self.go_on
         self._next_id = 0
-        self._progress_count = 0  # how often the client waits to be told of progress
+        self._progress_count = 0  # progress requests that await a response
         self._requests = asyncio.Queue[tuple[rpc_pb2.WatchRequest, "asyncio.Task[None] | None"]]()
         self._task = spawn(self._run(), "watch stream")
 
     def take(self, request: rpc_pb2.WatchRequest) -> None:
-        """Begin what a request asks for."""
+        """Queue a request. For a new watch, start the permission check right away."""
         judging = None
         if request.HasField("create_request"):
             judging = asyncio.get_running_loop().create_task(self._judge(request.create_request))
@@ -96,7 +97,7 @@ class WatchStream:
             self._call.pause_reading()
 
     def go_on(self) -> None:
-        """Have the watches that rest go on."""
+        """Resume the blocked watchers, as far as the memory budget allows."""
         self._memory.release_sent()
         for watcher in self._watchers.values():
             if watcher.is_resting:
@@ -131,7 +132,7 @@ class WatchStream:
             self.close()
 
     async def _judge(self, create: rpc_pb2.WatchCreateRequest) -> None:
-        """Ask whether the client may read the keys, and learn the revision.  Raises: RpcError."""
+        """Check that the client may read the keys, and learn the revision. Raises: RpcError."""
         known = self._watches.revision
         header = await self._ask(create, is_serializable=True)
         if header.revision < known:  # the member is behind, or the cluster was restored
@@ -158,7 +159,7 @@ class WatchStream:
     async def _create(
         self, request: rpc_pb2.WatchCreateRequest, judging: "asyncio.Task[None]"
     ) -> None:
-        """Raises: RpcError where no member could say whether the client may watch."""
+        """Create a watch or reject it. Raises: RpcError if no member could check the permission."""
         if request.start_revision < 0:  # as on a member, this comes before the permission check
             with suppress(RpcError):
                 await judging  # for the revision in the header
@@ -186,19 +187,19 @@ class WatchStream:
         self._watches.join(watcher)
 
     def _take_id(self) -> int:
-        """Return the next number that is free; one that was is not given again."""
+        """Return the next unused watch ID. Assigned IDs are not reused."""
         while self._next_id in self._watchers:
             self._next_id += 1
         self._next_id += 1
         return self._next_id - 1
 
     def _refuse(self, reason: str) -> None:
-        """Say why a watch is not made: the others go on."""
+        """Reject a create request. The stream's other watches continue."""
         fields = CREATED + CANCELED + sized(tags.WATCH_RESPONSE_CANCEL_REASON, reason.encode())
         self._answer(self._watches.revision, fields)
 
     def _answer(self, revision: int, fields: bytes = b"") -> None:
-        """Send an answer that is about no watch."""
+        """Send a response that is not about a particular watch."""
         id_field = number_field(tags.WATCH_RESPONSE_WATCH_ID, NO_WATCH)
         self._call.send(self._watches.header_at(revision) + id_field + fields)
 
@@ -212,9 +213,9 @@ class WatchStream:
     # Progress
 
     def _ask_for_progress(self) -> None:
-        """Tell how far all was told, once members have said it of each watch."""
+        """Send a progress notification once the members have reported progress for every watch."""
         awaited = self._find_shared()
-        self._progress_count += bool(awaited)  # without a watch there is no answer
+        self._progress_count += bool(awaited)  # a stream without watches gets no response
 
         def hear(shared: SharedWatch) -> None:
             awaited.discard(shared)
@@ -240,7 +241,7 @@ class WatchStream:
 
 
 def _remove_in_slices(watchers: dict[int, Watcher]) -> None:
-    """End the watches of a call that has ended; each may have a watch at a member to cancel."""
+    """Remove an ended call's watchers in batches, since each may cancel a watch on a member."""
     for _ in range(min(SLICE_WATCHES, len(watchers))):
         watcher = watchers.popitem()[1]
         if watcher.shared is not None:
@@ -250,6 +251,6 @@ def _remove_in_slices(watchers: dict[int, Watcher]) -> None:
 
 
 def _take_note(judging: "asyncio.Task[None]") -> None:
-    """See a refusal that nobody waits for any more."""
+    """Retrieve the task's exception, so that asyncio does not log it if it is never awaited."""
     if not judging.cancelled():
         judging.exception()

@@ -1,7 +1,7 @@
-"""News: one answer of a member to a shared watch, and what each client is told of it.
+"""Parse a member's WatchResponse once, and select its events for each client of a shared watch.
 
-Clients want different things of the same events: puts or deletions only, values from before or not,
-and each from its own revision on.  What is the same for several of them is made once.
+Clients differ in their event filters, their `prev_kv` option and their start revision. Clients with
+the same options share one selection.
 Source: spec/v3/watch.md section 3.
 """
 
@@ -15,7 +15,7 @@ from etcdpy.proxy.grpc.headers import revision_in
 
 
 class Event:
-    """One event: `with_former` and `without` it are its bytes, as an answer's field."""
+    """An event, encoded as a WatchResponse field both with and without `prev_kv`."""
 
     __slots__ = ("is_delete", "key", "revision", "with_former", "without")
 
@@ -38,7 +38,8 @@ class Event:
             if about.field == field_numbers.KEY_VALUE_KEY:
                 self.key = about.bytes("Key")
             else:
-                self.revision = about.number("ModRevision")  # after that of the creation
+                # overwrites create_revision, which comes first
+                self.revision = about.number("ModRevision")
         self.with_former = self.without = sized(tags.WATCH_RESPONSE_EVENTS, data)
         if has_former:
             self.without = sized(
@@ -48,9 +49,9 @@ class Event:
 
 
 class ParsedWatchResponse:
-    """An answer, taken apart; `header` is its field 1 as it came, `revision` what that says.
+    """A parsed WatchResponse. `header` is the encoded header field, and `revision` its revision.
 
-    `id` is the watch's, negative where the answer is about no watch in particular.
+    `id` is the watch ID, or negative if the response is not about a particular watch.
     """
 
     __slots__ = (
@@ -107,7 +108,7 @@ class ParsedWatchResponse:
         return self.events[-1].revision
 
     def events_for(self, since: int, wishes: int) -> list[bytes]:
-        """Return the events from a revision on for who has these wishes."""
+        """Return the encoded events from revision `since` on, for a watcher with these options."""
         if since > self.first:
             return [*self._select(since, wishes)]
         found = self._bodies.get(wishes)

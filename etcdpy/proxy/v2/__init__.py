@@ -1,8 +1,8 @@
-"""The v2 proxy: answers that API's clients in the place of a cluster's members.
+"""The v2 proxy, which serves the v2 API on behalf of a cluster's members.
 
-`server.ProxyServer` is the main object.  A request (`http.exchange`) is answered here (`routing`),
-handed to a member and its answer handed back (`relay`, `upstream`), or, where watches are
-coalesced, joined to one watch that many share (`watches`, by the rule of `sharing`).  Which members
-there are is asked again and again (`refreshing`), and who of them is tried is `failover`'s
-part.  Nothing here reads settings, and nothing decides what a key is worth.
+The main object is `server.ProxyServer`. It handles each request (`http.exchange`) in one of three
+ways: it responds itself (`routing`), forwards the request to a member (`relay`, `upstream`), or, if
+watch coalescing is enabled, adds it to a shared watch (`watches`, `sharing`). `refresher` polls the
+member list, and `failover` chooses which member to try. This package reads no settings and does not
+interpret values.
 """

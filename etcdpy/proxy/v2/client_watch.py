@@ -1,7 +1,6 @@
-"""One client's watch that shares another: what it is told, and how that stands in its answer.
+"""A client's subscription to a shared watch, and the writing of events to its response.
 
-Two sides meet here that do not know each other: the client's exchange, which can end at any moment,
-and the shared history.
+It connects the shared event history to the client's exchange, which can end at any moment.
 Source: spec/v2/watch.md sections 1 and 5.
 """
 
@@ -18,25 +17,25 @@ from etcdpy.proxy.v2.upstream_watch import Admission, WatchRejectedError
 
 @dataclass(eq=False, slots=True)
 class ClientWatch:
-    """A watch from `position` on, 0 for from now on; the holder of its client's request."""
+    """A watch that starts at `position`, or now if that is 0. It holds the client's exchange."""
 
     _exchange: Exchange
     position: int
-    _on_leave: Callable[["ClientWatch"], None]  # the client has left before its answer had ended
-    _relay: Callable[[Exchange], None]  # carries a request to a member
+    _on_leave: Callable[["ClientWatch"], None]  # called if the client disconnects early
+    _relay: Callable[[Exchange], None]  # forwards a request to a member
     is_stream: bool
     is_paused: bool = False
-    is_gone: bool = False  # there is nobody to be told any more
+    is_gone: bool = False  # the client gets no more events from this watch
     home: SharedWatch | None = None
 
-    # What it is told
+    # Called by the shared watch
 
     def begin(self, admission: Admission, index: int) -> None:
-        """Send the head of the answer, which shows `index`."""
+        """Send the response head, with `index` as X-Etcd-Index."""
         self._exchange.write(admission.head_for(self._exchange, index))
 
     def send_events(self, events: Sequence[EncodedEvent]) -> None:
-        """Send events; the only one of a watch that is no stream ends the answer."""
+        """Send events. Unless the watch is a stream, the first event ends the response."""
         is_chunked = not self._exchange.framing.is_http10
         if self.is_stream:
             parts = [event.chunk if is_chunked else event.body for event in events]
@@ -47,12 +46,12 @@ class ClientWatch:
         self._exchange.finish(is_keep_alive=self._exchange.framing.is_keep_alive)
 
     def cut(self) -> None:
-        """Break the answer off, so that the client comes back and asks."""
+        """Abort the response, so that the client reconnects and watches again."""
         self.is_gone = True
         self._exchange.abort()
 
     def refuse(self, error: NoResponseError | WatchRejectedError) -> None:
-        """Send why there is no watch, in the proxy's own words or in a member's."""
+        """Send the error response, which comes from either the proxy or a member."""
         self.is_gone = True
         exchange, framing = self._exchange, self._exchange.framing
         if isinstance(error, NoResponseError):
@@ -63,14 +62,14 @@ class ClientWatch:
         exchange.finish(is_keep_alive=framing.is_keep_alive)
 
     def go_alone(self) -> None:
-        """Share nothing: have a member answer the request."""
+        """Forward the request to a member instead of sharing a watch."""
         self.is_gone = True
         self._relay(self._exchange)
 
-    # What the client does
+    # Called by the client's connection
 
     def on_disconnect(self) -> None:
-        """Be told nothing any more."""
+        """Unsubscribe from the shared watch."""
         if not self.is_gone:
             self.is_gone = True
             if self.home is not None:
@@ -78,7 +77,7 @@ class ClientWatch:
             self._on_leave(self)
 
     def on_half_close(self) -> None:
-        """End the answer properly if it has begun, else have a member give what there is."""
+        """End the response cleanly if it has started, or else forward the request to a member."""
         has_begun = self.home is not None
         self.on_disconnect()
         if has_begun:
@@ -88,11 +87,11 @@ class ClientWatch:
             self.go_alone()
 
     def pause_writing(self) -> None:
-        """Be told nothing for now."""
+        """Stop sending events because the client is not reading."""
         self.is_paused = True
 
     def resume_writing(self) -> None:
-        """Be told what has happened meanwhile."""
+        """Send the events that occurred while paused, and continue."""
         self.is_paused = False
         if self.home is not None:
             self.home.resume(self)

@@ -1,9 +1,9 @@
-"""Failover: which members a request is sent to, in which order, and what is done when one fails.
+"""Failover: the order in which the proxy tries members, and what it does when one fails.
 
-The order is drawn anew at each refresh and kept until the next one, so that requests of one moment
-see one member.  Who fails a request or a shared watch is left alone by all, for a while or until
-the next refresh, and the next one is asked.  A member that is slow to respond is checked with a
-request of the proxy's own, and comes last for as long as it hangs.
+The endpoints are shuffled at each refresh and keep that order until the next, so concurrent
+requests go to the same member. If a member fails a request or a shared watch, the next one is
+tried, and all requests skip the failed one until the failure wait or the next refresh. A slow
+member is probed with a separate request, and is tried last for as long as it hangs.
 Source: spec/v2/cluster.md section 9.
 """
 
@@ -31,25 +31,26 @@ log = logging.getLogger("etcdpy.proxy.httpproxy")
 Answer = TypeVar("Answer")
 
 NO_ENDPOINTS = "zero endpoints currently available"
-#: From this interval on a proxy without endpoints does not wait so long; etcd's numbers.
+#: As in etcd, a proxy with no endpoints and a refresh interval of at least SLOW_REFRESH_S refreshes
+#: after FAST_REFRESH_S instead.
 SLOW_REFRESH_S = 30.0
 FAST_REFRESH_S = 1.0
-#: However short the interval is said to be: members have other work than to describe themselves.
+#: The shortest refresh interval, so that a low setting cannot overload the members.
 REFRESH_S_MIN = 0.1
 
 
 class NoResponseError(Exception):
-    """No member has answered; `response` is what clients get instead."""
+    """No member responded. `response` is the error response for the client."""
 
     def __init__(self, status: int, words: str, label: str = "") -> None:
         super().__init__(words)
-        self.label = label  # of its cause, in the metrics
+        self.label = label  # the `proxying_error` metric label
         quoted = words.replace("\\", "\\\\").replace('"', '\\"')
         self.response = wire.message(status, f'"httpproxy: {quoted}"'.encode())
 
 
 class Endpoint:
-    """A member's client URL, and until when it is left alone."""
+    """A member's client URL, and the time until which it is skipped after a failure."""
 
     def __init__(self, url: str) -> None:
         self.url = url
@@ -58,7 +59,7 @@ class Endpoint:
 
 
 class Director:
-    """The endpoints of one proxy; moments come as arguments, chance from a seeded source."""
+    """The proxy's endpoints and their order. The caller supplies the time and the randomness."""
 
     def __init__(self, failure_wait_s: float, refresh_s: float, chance: random.Random) -> None:
         self._failure_wait_s = failure_wait_s
@@ -68,12 +69,12 @@ class Director:
         self.hanging: set[str] = set()  # URLs; a refresh does not clear them
 
     def refresh(self, urls: Iterable[str]) -> None:
-        """Take the URLs that the members advertise now; all of them count as reachable."""
+        """Replace the endpoints with the URLs that members now advertise, all assumed reachable."""
         self._endpoints = [Endpoint(url) for url in urls]
         self._chance.shuffle(self._endpoints)
 
     def available(self, now_s: float) -> list[Endpoint]:
-        """Return whom to try, in this order."""
+        """Return the available endpoints in the order in which to try them."""
         found = [endpoint for endpoint in self._endpoints if now_s >= endpoint.failed_until_s]
         if self.hanging:
             found.sort(key=lambda endpoint: endpoint.url in self.hanging)
@@ -84,14 +85,14 @@ class Director:
         return any(endpoint.url == url for endpoint in self._endpoints)
 
     def fail(self, endpoint: Endpoint, now_s: float) -> bool:
-        """Leave an endpoint alone for a while; False if it was left alone already."""
+        """Mark an endpoint as unavailable for a while. Return False if it already was."""
         if now_s < endpoint.failed_until_s:
             return False
         endpoint.failed_until_s = now_s + self._failure_wait_s
         return True
 
     def refresh_delay_s(self, now_s: float) -> float:
-        """Return how long to wait before the members are asked again."""
+        """Return how long to wait before the next refresh."""
         if self._refresh_s >= SLOW_REFRESH_S and not self.available(now_s):
             return FAST_REFRESH_S
         return max(self._refresh_s, REFRESH_S_MIN)
@@ -99,7 +100,7 @@ class Director:
 
 @dataclass(frozen=True, slots=True)
 class Members:
-    """The members, as all requests of a proxy see them."""
+    """The proxy's access to the members, shared by all requests."""
 
     director: Director
     upstream: Upstream
@@ -109,7 +110,7 @@ class Members:
     _checks: dict[str, asyncio.Task[None]] = field(default_factory=dict)  # in progress, by URL
 
     def available(self) -> list[Endpoint]:
-        """Return whom to ask, in this order."""
+        """Return the available endpoints in the order in which to try them."""
         return self.director.available(self.now_s())
 
     async def send_with_failover(
@@ -117,7 +118,9 @@ class Members:
         ask: Callable[[Endpoint], Awaitable[Answer]],
         may_repeat: Callable[[UpstreamError], bool] = lambda _: True,
     ) -> Answer:
-        """Return what the first member says that answers at all.  Raises: NoAnswerError."""
+        """Call `send` on each endpoint in turn and return the first result. Raises:
+        NoResponseError.
+        """
         endpoints = self.available()
         if not endpoints:
             raise NoResponseError(503, NO_ENDPOINTS, ZERO_ENDPOINTS)
@@ -142,7 +145,7 @@ class Members:
         raise NoResponseError(502, words, FAILED_GETTING)
 
     def fail(self, endpoint: Endpoint, reason: str) -> None:
-        """Leave a member alone for a while, and say so."""
+        """Mark a member as unavailable for a while, and log it."""
         log.info("failed to direct request to %s: %s", endpoint.url, reason)
         if not self.director.fail(endpoint, self.now_s()):
             return

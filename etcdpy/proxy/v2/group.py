@@ -1,9 +1,8 @@
-"""One watch at a member, and all who share it: opened, kept, moved to another member, ended.
+"""The lifecycle of a shared watch: admitting clients, following a member and failing over.
 
-A stream tells what happens from now on.  What happened before is asked for one event after the
-other (`_Fill`): by a watcher with an earlier `waitIndex`, and where a stream has ended and the next
-one, at another member, begins later.  A stream with a `waitIndex` would not do: etcd tells of a
-past event and is silent afterwards.
+A streaming watch delivers new events. Past events are fetched one at a time (`_Fill`), either for a
+client with an earlier `waitIndex`, or to close the gap after failing over to another member. A
+stream with a `waitIndex` cannot do this, because etcd sends one past event and then nothing more.
 Source: spec/v2/watch.md section 3.
 """
 
@@ -19,27 +18,27 @@ from etcdpy.proxy.v2.upstream_watch import Admission, WatchKey, WatchRejectedErr
 
 log = logging.getLogger("etcdpy.proxy.httpproxy")
 
-#: For so long a member's word that these credentials may watch is enough.
+#: How long a member's authorization of these credentials is reused.
 ADMISSION_S = 1.0
-#: A member is asked no sooner again, however fast watches come.
+#: Minimum interval between admission requests to a member, however fast watches arrive.
 ADMISSION_INTERVAL_S = 0.01
-#: A watch that nobody shares any more is kept for so long: who was told an event comes back.
+#: How long a watch without clients stays open, since long-polling clients return after each event.
 LINGER_S = 30.0
-#: Different moments of the past that are asked for at once; more of them are carried one by one.
+#: Maximum number of concurrent fetches of past events. Further watches are forwarded individually.
 FILLS_MAX = 16
 
 
 class Group:
-    """The watchers of one key with one kind of credentials; it ends itself, or by `end`."""
+    """The clients that watch one key with the same credentials. Ends when idle, or on `end`."""
 
     def __init__(self, question: WatchKey, members: Members, on_end: Callable[[], object]) -> None:
         self._question = question
         self._members = members
         self._on_end = on_end
-        self._newest: SharedWatch | None = None  # what the stream tells goes there
+        self._newest: SharedWatch | None = None  # receives the events of the stream
         self._admission: Admission | None = None
-        self._arrived: list[ClientWatch] = []  # and no member was asked since
-        self._asked: list[ClientWatch] = []  # for whom a member is being asked
+        self._arrived: list[ClientWatch] = []  # waiting for the next admission request
+        self._asked: list[ClientWatch] = []  # waiting for the admission request in flight
         self._asked_at_s = -ADMISSION_INTERVAL_S
         self._fills: list[_Fill] = []
         self._is_admitting = False
@@ -49,13 +48,13 @@ class Group:
 
     @property
     def watchers_count(self) -> int:
-        """How many share it."""
+        """The number of clients in this group."""
         newest = len(self._newest) if self._newest is not None else 0
         waiting = len(self._arrived) + len(self._asked)
         return newest + waiting + sum(fill.watchers_count for fill in self._fills)
 
     def arrive(self, watch: ClientWatch) -> None:
-        """Take a watch that was asked for just now."""
+        """Add a new client watch."""
         self._stop_timer()
         admission, newest = self._admission, self._newest
         is_fresh = admission is not None and self._members.now_s() - admission.at_s <= ADMISSION_S
@@ -70,7 +69,7 @@ class Group:
             self._start(self._admit())
 
     def left(self, watch: ClientWatch) -> None:
-        """Hear that a client has gone before its answer had ended."""
+        """Remove a client that disconnected before its response ended."""
         if watch in self._arrived:
             self._arrived.remove(watch)
         for fill in self._fills:
@@ -78,13 +77,13 @@ class Group:
         self.look_for_end()
 
     def look_for_end(self) -> None:
-        """Begin to wait for the end if nobody is left."""
+        """Start the idle timer if no client is left."""
         if not self.watchers_count and self._timer is None and not self._is_ended:
             loop = asyncio.get_running_loop()
             self._timer = loop.call_later(LINGER_S, self.end)
 
     def end(self) -> None:
-        """End it, and cut all who share it."""
+        """End the group and disconnect all its clients."""
         if self._is_ended:
             return
         self._is_ended = True
@@ -101,10 +100,10 @@ class Group:
         self._members.stats.shared_aborted_count += count
         self._answer(waiting, NoResponseError(503, NO_ENDPOINTS))
 
-    # Who may join
+    # Admission
 
     async def _admit(self) -> None:
-        """Ask a member, again and again, for those who have arrived before it was asked."""
+        """Admit waiting clients in batches, each with a member request sent after they arrived."""
         try:
             while self._arrived:
                 pause_s = self._asked_at_s + ADMISSION_INTERVAL_S - self._members.now_s()
@@ -117,7 +116,7 @@ class Group:
         finally:
             self._is_admitting = False
         if self._newest is None:
-            self.end()  # nobody was admitted
+            self.end()  # no client was admitted
         self.look_for_end()
 
     async def _admit_batch(self, batch: list[ClientWatch]) -> None:
@@ -147,12 +146,12 @@ class Group:
                 watch.refuse(error)
 
     def _place(self, watch: ClientWatch, admission: Admission) -> None:
-        """Give an admitted watch its place in a history."""
+        """Subscribe an admitted watch to an event history that covers its position."""
         newest = self._newest
         assert newest is not None
         self._members.stats.handled["GET", 200] += 1
         index = max(admission.index, newest.next - 1)
-        if not watch.position:  # from now on: the member's now, or that of the history if later
+        if not watch.position:  # start now: at the member's index, or the history's start if later
             index = max(admission.index, newest.low - 1)
             watch.position = index + 1
         if newest.covers(watch.position):
@@ -170,7 +169,7 @@ class Group:
     # The stream
 
     async def _follow(self, opened: Admission | None) -> None:
-        """Take what the stream tells; open another one whenever it ends, as long as one can be."""
+        """Receive the stream's events, and reopen it whenever it ends until that fails."""
         while opened is not None:
             await opened.read_events(self._told)
             opened = await self._open_again()
@@ -184,7 +183,7 @@ class Group:
         self.look_for_end()
 
     async def _open_again(self) -> Admission | None:
-        """Return a stream that goes on where the last one ended, None if there is none."""
+        """Open a stream that continues the previous one, or return None if the group should end."""
         if not self.watchers_count:
             return None
         try:
@@ -198,7 +197,7 @@ class Group:
             self._fill(former)
         return opened
 
-    # The past
+    # Past events
 
     def _fill(self, older: SharedWatch) -> "_Fill":
         fill = _Fill(older)
@@ -207,7 +206,7 @@ class Group:
         return fill
 
     async def _run_fill(self, fill: "_Fill") -> None:
-        """Ask for one event after the other, until they are those that the stream tells."""
+        """Fetch past events one at a time until they reach the stream's history."""
         try:
             while await self._fill_once(fill):
                 pass
@@ -218,7 +217,7 @@ class Group:
                 self.look_for_end()
 
     async def _fill_once(self, fill: "_Fill") -> bool:
-        """Ask for the next event of the past; False when there is nothing more to ask for."""
+        """Fetch the next past event. Return False if there is nothing more to fetch."""
         older = fill.history
         try:
             request = self._question.outgoing(wait_index=older.next)
@@ -238,7 +237,7 @@ class Group:
         if found:
             newest.absorb(older)
             return False
-        return fill.watchers_count > 0  # the member has gone: ask another one
+        return fill.watchers_count > 0  # the connection was lost, so try again
 
     # Tasks
 
@@ -261,21 +260,21 @@ class Group:
 
 
 class _Fill:
-    """A history that lacks what lies between its end and the beginning of the newest one."""
+    """An older history that is being extended until it reaches the start of the newest one."""
 
     def __init__(self, history: SharedWatch) -> None:
         self.history = history
-        self._waiting: list[ClientWatch] = []  # until a member has said that this past is known
+        self._waiting: list[ClientWatch] = []  # until a member confirms that it has these events
         self._admission: Admission | None = None
-        self.task: asyncio.Task[None] | None = None  # that asks for the past
+        self.task: asyncio.Task[None] | None = None  # fetches the past events
 
     @property
     def watchers_count(self) -> int:
-        """How many wait for it."""
+        """The number of clients that depend on this fill."""
         return len(self.history) + len(self._waiting)
 
     def take(self, watch: ClientWatch) -> bool:
-        """Take a watch if this history covers it."""
+        """Add a watch if this history covers its position, and return whether it does."""
         if not self.history.covers(watch.position):
             return False
         if self._admission is None:
@@ -286,18 +285,18 @@ class _Fill:
         return True
 
     def open(self, admission: Admission) -> None:
-        """Begin the answers of those who have waited."""
+        """Start the responses of the waiting clients."""
         self._admission = admission
         for watch in self.take_waiting():
             self.take(watch)
 
     def take_waiting(self) -> list[ClientWatch]:
-        """Return those whose answers have not begun, who are the caller's from now on."""
+        """Remove and return the watches whose responses have not started."""
         waiting, self._waiting = self._waiting, []
         return [watch for watch in waiting if not watch.is_gone]
 
     def left(self, watch: ClientWatch) -> None:
-        """Forget a watch; nothing more is asked for when it was the last one."""
+        """Remove a watch, and stop fetching if it was the last one."""
         if watch in self._waiting:
             self._waiting.remove(watch)
         if not self.watchers_count and self.task is not None:

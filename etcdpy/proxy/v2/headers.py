@@ -1,8 +1,8 @@
-"""Heads on their way through: a client's request to a member, a member's answer to a client.
+"""Rewrite the heads of forwarded requests and responses.
 
-What a proxy keeps, drops and adds is etcd's rule.  Targets, names and values pass as they came;
-what belongs to one hop stays there.
-Source: spec/v2/cluster.md section 9; the real proxy beside a member that records what it is sent.
+The proxy keeps, drops and adds the same headers as etcd's. Targets, names and values pass through
+unchanged, but hop-by-hop headers are removed.
+Source: spec/v2/cluster.md section 9; recordings of the requests that etcd's proxy sends.
 """
 
 from collections.abc import Iterable
@@ -16,9 +16,9 @@ from etcdpy.http.wire import Framing
 from etcdpy.proxy.v2.response_parser import ResponseHead
 
 FORWARDED_FOR = b"x-forwarded-for"
-#: Methods whose body is announced even when it is empty.
+#: Methods that get a Content-Length even if the body is empty.
 _METHODS_WITH_BODY = frozenset(("PUT", "POST", "PATCH"))
-#: What is not handed on; `trailers` is etcd's spelling, and the others are read by us.
+#: Hop-by-hop headers, which are not forwarded. `trailers` is etcd's spelling.
 _SINGLE_HOP = frozenset(
     (
         b"connection",
@@ -34,20 +34,20 @@ _SINGLE_HOP = frozenset(
 )
 _NOT_ASKED_ON = _SINGLE_HOP | {b"host", b"content-length", b"expect", b"authorization"}
 _SINGLE_HOP_NAMES = frozenset(name.title() for name in _SINGLE_HOP)
-#: The same few names come with every answer; so many are remembered.
+#: Cache size for header names, since every response repeats the same few.
 _NAMES_MAX = 256
 _NAME = itemgetter(0)
 
 
 class Outgoing(NamedTuple):
-    """A request as it is sent to whichever member is asked, but for the name of that member."""
+    """A request head that can be sent to any member."""
 
     line: bytes
-    host: bytes  # empty where the client named none
+    host: bytes  # empty if the client sent no Host header
     fields: bytes
 
     def head(self, endpoint_host: bytes, body_size: int) -> bytes:
-        """Return the whole head; `body_size` may be CHUNKED, and 0 where there is no body."""
+        """Return the encoded head. `body_size` is a length, CHUNKED, or 0 if there is no body."""
         length = b""
         if body_size == CHUNKED:
             length = b"Transfer-Encoding: chunked\r\n"
@@ -58,7 +58,7 @@ class Outgoing(NamedTuple):
 
 
 def outgoing(head: Head, client_host: str) -> Outgoing:
-    """Return a request for a member; `client_host` is where it comes from, empty if unknown."""
+    """Build the request to forward. `client_host` is the client's address, or "" if unknown."""
     lines: list[bytes] = []
     prior: list[bytes] = []
     for name, value in head.fields.headers.items():
@@ -78,7 +78,7 @@ def outgoing(head: Head, client_host: str) -> Outgoing:
 
 
 def target_of(raw: bytes) -> bytes:
-    """Return a target in the form of a path; its path's bytes beyond ASCII are escaped."""
+    """Return a request target in origin form, with non-ASCII bytes in the path escaped."""
     path, mark, query = raw.partition(b"?")
     if not path.startswith(b"/"):
         _, _, rest = path.partition(b"//")
@@ -89,20 +89,20 @@ def target_of(raw: bytes) -> bytes:
 
 
 def is_framed(answer: ResponseHead) -> bool:
-    """Tell whether an answer says how long its body is."""
+    """Return whether a response has a Content-Length."""
     return answer.find(b"content-length") is not None
 
 
 def is_bodiless(answer: ResponseHead, framing: Framing) -> bool:
-    """Tell whether an answer ends with its head."""
+    """Return whether a response has no body."""
     return framing.is_head or answer.status in (204, 304)
 
 
 def response_head(answer: ResponseHead, framing: Framing, date: bytes, cors: bytes) -> bytes:
-    """Return the head of an answer for the client, its lines in the order of their names.
+    """Return the encoded response head for the client, with headers sorted by name.
 
-    `date` is used where the member gave none.  What the member says to browsers stays beside what
-    the proxy says to them, as with etcd.
+    `date` is used if the member sent no Date header. As in etcd, the member's CORS headers are kept
+    in addition to the proxy's.
     """
     lines = fields_of(answer.fields, cors)
     tail = b"" if answer.find(b"date") is not None else date
@@ -117,7 +117,9 @@ def response_head(answer: ResponseHead, framing: Framing, date: bytes, cors: byt
 
 
 def fields_of(fields: Iterable[tuple[bytes, bytes]], cors: bytes = b"") -> bytes:
-    """Return header lines without those of one hop, sorted by name, `cors` first among equals."""
+    """Encode headers sorted by name, without hop-by-hop ones. For equal names `cors` comes
+    first.
+    """
     kept = [(canonical(name), value) for name, value in (*_split(cors), *fields)]
     kept = [field for field in kept if field[0] not in _SINGLE_HOP_NAMES]
     kept.sort(key=_NAME)
@@ -126,14 +128,14 @@ def fields_of(fields: Iterable[tuple[bytes, bytes]], cors: bytes = b"") -> bytes
 
 @lru_cache(_NAMES_MAX)
 def _split(lines: bytes) -> tuple[tuple[bytes, bytes], ...]:
-    """Return header lines of ours as names and values."""
+    """Split header lines that the proxy generated into names and values."""
     fields = (line.partition(b": ") for line in lines.split(b"\r\n") if line)
     return tuple((name, value) for name, _, value in fields)
 
 
 @lru_cache(_NAMES_MAX)
 def canonical(name: bytes) -> bytes:
-    """Return a header's name as Go spells it: `X-Etcd-Index`."""
+    """Return a header name in Go's canonical form, such as `X-Etcd-Index`."""
     return b"-".join(part.capitalize() for part in name.split(b"-"))
 
 

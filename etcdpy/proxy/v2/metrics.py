@@ -1,7 +1,7 @@
-"""The metrics of a proxy, which has none of a member's.
+"""The metrics of the v2 proxy, which does not export a member's metrics.
 
-Those that etcd's proxy shows too have its names, labels, bounds and helps.
-Source: the `/metrics` of the real proxy.
+Those that etcd's proxy also has use its names, labels, buckets and help texts.
+Source: `/metrics` of etcd's proxy.
 """
 
 from collections.abc import Callable
@@ -22,7 +22,7 @@ def _reached(proxy: ProxyServer) -> Values:
 
 
 def _shared(read: Callable[[Watches, ProxyStats], int]) -> Callable[[ProxyServer], int | None]:
-    """Return what reads a figure of shared watches, where there may be any."""
+    """Return a reader for a shared-watch metric, which has no value if coalescing is disabled."""
     return lambda p: None if p.watches is None else read(p.watches, p.members.stats)
 
 

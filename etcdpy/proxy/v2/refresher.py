@@ -1,7 +1,7 @@
-"""Who the members are, asked again and again: the endpoints of a proxy, kept true.
+"""A background task that keeps the proxy's endpoints up to date by polling the member list.
 
-It is a task with a pace of its own, beside all requests.  The peer URLs that the members tell are
-kept on disk, so that a proxy that is started again finds its cluster whatever its settings say.
+The members' peer URLs are saved to disk, so that a restarted proxy finds its cluster regardless of
+its settings.
 Source: spec/v2/cluster.md section 9.
 """
 
@@ -20,23 +20,23 @@ log = logging.getLogger("etcdpy.proxy.httpproxy")
 
 
 class UnknownClusterError(Exception):
-    """None of the members that are known can tell who the others are; the text is etcd's."""
+    """None of the known members returned the member list. The message matches etcd's."""
 
 
 @dataclass(frozen=True, slots=True)
 class Description:
-    """A cluster's URLs as one of its members tells them, each list ascending."""
+    """A cluster's peer and client URLs as reported by a member, each sorted."""
 
     peer_urls: tuple[str, ...]
     client_urls: tuple[str, ...]
 
 
-#: Asks peer URLs, one after the other; raises UnknownClusterError.
+#: Fetches the member list by trying each peer URL in turn. Raises UnknownClusterError.
 Ask = Callable[[Sequence[str]], Awaitable[Description]]
 
 
 class Refresher:
-    """Keeps the director's endpoints; `refresh` once, then `run` as a task."""
+    """Updates the director's endpoints. Call `refresh` once, then start `run` as a task."""
 
     def __init__(
         self, peer_urls: Sequence[str], ask: Ask, stored: StoredCluster, members: Members
@@ -48,13 +48,15 @@ class Refresher:
         self._is_found = False
 
     async def run(self) -> None:
-        """Refresh for ever, each time after the director's delay."""
+        """Refresh forever, at the interval that the director chooses."""
         while True:
             await asyncio.sleep(self._members.director.refresh_delay_s(self._members.now_s()))
             await self.refresh()
 
     async def refresh(self) -> None:
-        """Ask once; where nobody answers there are no endpoints until the next time."""
+        """Refresh once. If no member responds, the proxy has no endpoints until the next
+        refresh.
+        """
         try:
             found = await self._ask(self._peer_urls)
         except UnknownClusterError as error:
@@ -69,7 +71,7 @@ class Refresher:
             log.info("endpoints found %s", go_strings(e.url for e in self._members.available()))
 
     async def _keep(self, peer_urls: tuple[str, ...]) -> None:
-        """Go by these peer URLs from now on, if the disk can keep them."""
+        """Save these peer URLs, and use them from now on if that succeeds."""
         try:
             await asyncio.to_thread(self._stored.write, peer_urls)
         except OSError as error:

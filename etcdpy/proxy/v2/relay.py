@@ -1,8 +1,8 @@
-"""One request on its way to a member, and the answer on its way back.
+"""Forward one request to a member and relay the response to the client.
 
-A request that changes something is not sent to a second member once the first may have seen it: it
-could be done twice.  An answer that breaks off is cut at the client too, which must not take it for
-whole.
+A write is not retried on another member once the first may have received it, because it could be
+applied twice. If the member's response is truncated, the client's is aborted too, so that the
+client cannot mistake it for a complete one.
 Source: spec/v2/cluster.md section 9.
 """
 
@@ -24,12 +24,12 @@ from etcdpy.proxy.v2.upstream import UpstreamConnection, UpstreamError
 
 log = logging.getLogger("etcdpy.proxy.httpproxy")
 
-#: Methods that change nothing, so that they can be asked again.
+#: Read-only methods, which are safe to retry.
 _HARMLESS = frozenset(("GET", "HEAD", "OPTIONS"))
 
 
 class Relay:
-    """Carries one exchange; the holder of its client's request meanwhile."""
+    """Forwards one request, and holds the client's exchange until the response is complete."""
 
     def __init__(self, exchange: Exchange, members: Members) -> None:
         self._exchange = exchange
@@ -39,43 +39,43 @@ class Relay:
         self._is_watch = is_watch(exchange.head)
         self._label = label_of(self._method)
         self._connection: UpstreamConnection | None = None
-        self._is_body_sent = False  # some of a body that is not kept: it can't be sent again
-        self._is_all_sent = False  # the member has the whole request
+        self._is_body_sent = False  # part of an unbuffered body was sent, so no retry is possible
+        self._is_all_sent = False  # the whole request was sent to the member
         self._over: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._is_chunked = False
-        self._is_endless = False  # a watch: the answer has begun, and has no end of its own
-        self._is_mid_event = False  # the line of an event has begun: a watch is not ended in it
-        self._is_ending = False  # as soon as it has its end
+        self._is_endless = False  # the response is an open-ended watch that has started
+        self._is_mid_event = False  # an event is partly written, so the watch must not end yet
+        self._is_ending = False  # end the watch once the current event is complete
         self._is_kept = False
-        self.task = asyncio.ensure_future(self._run())  # until the answer is through
+        self.task = asyncio.ensure_future(self._run())  # runs until the response is complete
         exchange.responder = self
         exchange.send_continue()
 
-    # What the client does
+    # Called by the client's connection
 
     def on_disconnect(self) -> None:
-        """End the request at the member too."""
+        """Cancel the request to the member, because the client has disconnected."""
         if self._method in _HARMLESS and self._connection is not None:
             log.info("client %s closed request prematurely", self._client_host)
         self.task.cancel()
 
     def on_half_close(self) -> None:
-        """End a watch as soon as it has begun; whatever else was asked is still answered."""
+        """End a watch once its response has started. Other requests complete normally."""
         self._is_ending = self._is_endless
         if self._is_ending and not self._is_mid_event:
             self.end(is_whole=True)
 
     def pause_writing(self) -> None:
-        """Have the member wait for the client."""
+        """Stop reading from the member because the client is not reading."""
         if self._connection is not None:
             self._connection.pause()
 
     def resume_writing(self) -> None:
-        """Go on."""
+        """Resume reading from the member."""
         if self._connection is not None:
             self._connection.resume()
 
-    # The way there
+    # Sending the request
 
     async def _run(self) -> None:
         try:
@@ -116,13 +116,16 @@ class Relay:
         return not self._is_body_sent and (not error.is_sent or self._method in _HARMLESS)
 
     async def _ask(self, endpoint: Endpoint, request: Outgoing, data: bytes) -> ResponseHead:
-        """Return the head of a member's answer.  Raises: UpstreamError, TooManyConnectionsError."""
+        """Send the request and return the response head.
+
+        Raises: UpstreamError, TooManyConnectionsError.
+        """
         connection = await self._members.upstream.connect(endpoint.url)
         try:
             return await self._send(connection, endpoint, request, data)
         except UpstreamError as error:
-            # A connection that has waited may have been closed under us, which says nothing of the
-            # member.
+            # An idle connection may have been closed even though the member is healthy, so retry on
+            # a new connection.
             is_hanging = endpoint.url in self._members.director.hanging
             if is_hanging or not (connection.is_used and self._may_repeat(error)):
                 raise
@@ -149,7 +152,7 @@ class Relay:
         return await connection.head()
 
     async def _send_rest(self, connection: UpstreamConnection, body: Body) -> None:
-        """Send what comes of a large body, as it comes; a member may answer before its end.
+        """Stream the rest of a large body as it arrives, stopping early if the member responds.
 
         Raises: UpstreamError, BodyError.
         """
@@ -166,10 +169,10 @@ class Relay:
                 self._is_all_sent = True
                 return
 
-    # The way back
+    # Relaying the response
 
     async def _return(self, endpoint: Endpoint, answer: ResponseHead) -> None:
-        """Hand the answer to the client; returns when it is through."""
+        """Relay the response to the client, and return when it is complete."""
         exchange, connection = self._exchange, self._connection
         assert connection is not None
         framing = exchange.frame()
@@ -183,7 +186,7 @@ class Relay:
         self._is_endless = self._is_watch and not (headers.is_framed(answer) or is_bodiless)
         exchange.write(headers.response_head(answer, framing, exchange.date, exchange.cors))
         connection.deliver_to(self)
-        if exchange.connection.is_writing_paused:  # perhaps since the head was written
+        if exchange.connection.is_writing_paused:  # writing the head may have filled the buffer
             connection.pause()
         if exchange.connection.is_half_closed:
             self.on_half_close()
@@ -193,7 +196,7 @@ class Relay:
             self._members.upstream.release(endpoint.url, connection)
 
     def take(self, data: bytes) -> None:
-        """Hand on a part of the body."""
+        """Forward part of the response body to the client."""
         if self._over.done():
             return
         self._exchange.write(wire.chunk(data) if self._is_chunked else data)
@@ -202,7 +205,7 @@ class Relay:
             self.end(is_whole=True)
 
     def end(self, is_whole: bool) -> None:
-        """End the client's answer, once, as the member's has ended."""
+        """Finish the client's response, or abort it if the member's was truncated. Idempotent."""
         if self._over.done():
             return
         self._over.set_result(None)

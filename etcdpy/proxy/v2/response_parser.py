@@ -1,7 +1,7 @@
-"""What a member sends back, as events: the head of its answer, parts of the body, its end.
+"""An incremental HTTP/1 response parser without I/O, for the responses of members.
 
-It is the automaton of one connection's other side, without I/O: the twin of `http.receiver`, for
-answers.  What is no HTTP/1 answer is refused, and everything is bounded.
+It turns bytes into events: the response head, then the parts of the body. It is the client-side
+counterpart of `http.receiver`. Malformed responses are rejected, and all buffers are limited.
 Source: RFC 9112.
 """
 
@@ -11,7 +11,7 @@ from etcdpy.http.chunks import ChunkReader
 from etcdpy.http.receiver import BodyPart
 from etcdpy.http.request_head import CHUNKED, FieldError, find_end, split_fields
 
-#: A longer head is no answer of a member.
+#: No member sends a longer response head.
 HEAD_BYTES_MAX = 1 << 20
 
 _UNTIL_CLOSED = -2
@@ -20,9 +20,9 @@ _LENGTH_DIGITS_MAX = 19
 
 
 class ResponseHead(NamedTuple):
-    """The first part of an answer; names and values are as they came.
+    """The status and headers of a response, with names and values as received.
 
-    `is_keep_alive` says whether the connection takes another request after it.
+    `is_kept` is true if the connection can be reused afterwards.
     """
 
     status: int
@@ -30,40 +30,40 @@ class ResponseHead(NamedTuple):
     is_keep_alive: bool
 
     def find(self, name: bytes) -> bytes | None:
-        """Return the value of the first header of that lower-case name, None for none."""
+        """Return the value of the first header with this lower-case name, or None."""
         return next((value for found, value in self.fields if found.lower() == name), None)
 
 
 class BadResponseError(Exception):
-    """What comes is no answer; the connection is of no use any more."""
+    """The response is malformed, and the connection cannot be used again."""
 
 
 class ResponseParser:
-    """Reads one answer: `feed` it, then take events until there is none."""
+    """Parses one response. Call `feed`, then call `next_event` until it returns None."""
 
     __slots__ = ("_chunks", "_data", "_is_for_head", "_is_head_read", "_left", "is_done")
 
     def __init__(self, *, is_for_head: bool) -> None:
-        """`is_for_head` says that HEAD was asked, whose answers have no body."""
+        """`is_for_head` is true for a HEAD request, whose response has no body."""
         self._is_for_head = is_for_head
         self._is_head_read = False
         self.is_done = False
         self._data = b""
-        self._left = 0  # bytes of the body that have not come, or CHUNKED, or _UNTIL_CLOSED
+        self._left = 0  # body bytes still expected, or CHUNKED, or _UNTIL_CLOSED
         self._chunks: ChunkReader | None = None
 
     def feed(self, data: bytes) -> None:
-        """Take what has come."""
+        """Add received bytes to the buffer."""
         self._data = self._data + data if self._data else data
 
     def end(self) -> bool:
-        """Hear that nothing more comes; tell whether the answer is complete with that."""
+        """Signal the end of the input, and return whether the response is complete."""
         if self._left == _UNTIL_CLOSED:
             self.is_done = True
         return self.is_done
 
     def next_event(self) -> ResponseHead | BodyPart | None:
-        """Return what comes next, None when that needs more bytes.  Raises: BadAnswerError."""
+        """Return the next event, or None if more bytes are needed. Raises: BadResponseError."""
         if not self._data:
             return None
         if self.is_done:
@@ -128,7 +128,7 @@ class ResponseParser:
 
 
 def _read_status_line(line: bytes) -> tuple[int, bool]:
-    """Return the status, and whether it is of HTTP/1.0.  Raises: BadAnswerError."""
+    """Return the status code and whether the version is HTTP/1.0. Raises: BadResponseError."""
     version, _, rest = line.partition(b" ")
     code = rest[:3]
     is_good = version in (b"HTTP/1.1", b"HTTP/1.0") and len(code) == 3 and code.isdigit()
@@ -140,7 +140,7 @@ def _read_status_line(line: bytes) -> tuple[int, bool]:
 
 
 def _body_size(fields: tuple[tuple[bytes, bytes], ...]) -> int:
-    """Return how long the body is, or one of the marks.  Raises: BadAnswerError."""
+    """Return the body's length, CHUNKED or _UNTIL_CLOSED. Raises: BadResponseError."""
     lengths, encodings = set(), []
     for name, value in fields:
         lowered = name.lower()

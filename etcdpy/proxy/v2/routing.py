@@ -1,8 +1,8 @@
-"""What a proxy answers by itself: the order of the checks before any member is asked.
+"""The requests that the v2 proxy handles itself, without contacting a member.
 
-Metrics are its own, a read-only one refuses all but GET, and then come the checks that a member
-makes before it looks at any key, with its answers.
-Source: spec/v2/cluster.md section 9; the real proxy.
+The order is: the proxy serves its own metrics, a read-only proxy rejects everything but GET, and
+then the proxy applies a member's method and path checks, with the same responses.
+Source: spec/v2/cluster.md section 9; etcd's proxy.
 """
 
 import json
@@ -25,17 +25,17 @@ _OPTIONS = Response(200)
 
 @dataclass(frozen=True, slots=True)
 class Routing:
-    """The proxy's own answers."""
+    """Builds the responses that the proxy sends itself."""
 
     access: AccessPolicy
     is_readonly: bool
     render_metrics: Callable[[], bytes]
-    endpoints: Callable[[], Iterable[str]]  # the URLs of the members that are asked now
+    endpoints: Callable[[], Iterable[str]]  # returns the URLs of the available members
 
     def answer(self, head: Head) -> Response | None:
-        """Return the answer to a request, None where a member has to give it.
+        """Return the proxy's own response, or None if the request must be forwarded.
 
-        Raises: TargetError when the target cannot stand in a request line.
+        Raises: TargetError if the request target is malformed.
         """
         path, raw_query = target.split(head.target, head.method)
         if head.target == b"*":
@@ -65,6 +65,6 @@ class Routing:
 
 
 def is_watch(head: Head) -> bool:
-    """Tell whether a request may wait for an event: it ends when its client sends nothing more."""
+    """Return whether a request is a watch, which ends when its client half-closes."""
     path, _, query = head.target.partition(b"?")
     return head.method == "GET" and path.startswith(_KEYS) and b"wait=true" in query

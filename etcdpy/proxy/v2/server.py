@@ -1,7 +1,7 @@
-"""ProxyServer: has each request answered here, by a shared watch, or by a member.
+"""The v2 proxy's HTTP server, which dispatches each request.
 
-`routing` has the proxy's own answers, `watches` those that clients share, and a `relay` carries
-everything else.
+`routing` builds the proxy's own responses, `watches` serves shared watches, and `relay` forwards
+everything else to a member.
 Source: spec/v2/cluster.md section 9.
 """
 
@@ -32,7 +32,7 @@ class ProxyServer(Server):
         *,
         is_coalescing: bool = False,
     ) -> None:
-        """One that `is_coalescing` holds watches of many clients as one."""
+        """If `is_coalescing` is true, identical watches share one watch on a member."""
         super().__init__(
             limits=limits, reached=members.stats.reached, connections_max=connections_max
         )
@@ -42,13 +42,13 @@ class ProxyServer(Server):
         self.set_ready()
 
     async def stop(self, drain_s: float = 0.0) -> None:
-        """Cut all clients; returns when all tasks have ended."""
+        """Disconnect all clients and wait until all tasks have ended."""
         await super().stop(drain_s)
         if self.watches is not None:
             self.watches.stop()
 
     def serve(self, exchange: Exchange) -> None:
-        """Answer a request here, or have a member answer it."""
+        """Respond to a request directly, add it to a shared watch, or forward it."""
         try:
             answer = self._routing.answer(exchange.head)
         except TargetError:
@@ -66,5 +66,5 @@ class ProxyServer(Server):
         self.track_task(exchange, Relay(exchange, self.members).task)
 
     def log_failure(self, error: BaseException) -> None:
-        """Log that a request met a bug of ours."""
+        """Log an unexpected exception raised while handling a request."""
         log.error("a request could not be forwarded", exc_info=error)

@@ -1,9 +1,9 @@
-"""A watch that many share: the events that one upstream watch was told, and who is told of them.
+"""The event history of a shared watch, and the delivery of its events to watchers.
 
-By this rule a watcher sees each event once and in order, or is cut so that it comes back and asks:
-pure, without sockets or time.  It knows every event from `low` on, up to what upstream has told so
-far, and a watcher only has a position in that history.  What is older than `low` may be known to
-another one that ends here (`absorb`).
+A watcher receives each event once and in order, or is disconnected so that its client watches
+again. The history holds every event from `low` up to the last one received from the member, and
+each watcher only has a position in it. Older events may be in another history, which is merged into
+this one when it catches up (`absorb`). This module uses no sockets and no clock.
 Source: spec/v2/watch.md sections 1 to 4.
 """
 
@@ -13,13 +13,13 @@ from typing import Protocol
 
 from etcdpy.http import wire
 
-#: As many events as a member remembers, and no more than so many bytes of them.
+#: The history holds as many events as a member's does, up to a total size.
 EVENTS_MAX = 1000
 HISTORY_BYTES_MAX = 256 * 1024
 
 
 class EncodedEvent:
-    """One event as it stands in a body, made once for all watchers."""
+    """An event encoded for the response body once and shared by all watchers."""
 
     __slots__ = ("body", "chunk", "index", "last")
 
@@ -27,11 +27,11 @@ class EncodedEvent:
         self.index = index
         self.body = body  # for HTTP/2, which has no chunks
         self.chunk = wire.chunk(body)
-        self.last = self.chunk + wire.LAST_CHUNK  # where the body ends with it
+        self.last = self.chunk + wire.LAST_CHUNK  # for a response that ends with this event
 
 
 class Watcher(Protocol):
-    """A client's watch.  It was told, or does not want, all that is below its `position`."""
+    """A client's watch. It needs no events with an index below `position`."""
 
     position: int
     is_stream: bool
@@ -39,10 +39,10 @@ class Watcher(Protocol):
     home: "SharedWatch | None"
 
     def send_events(self, events: Sequence[EncodedEvent]) -> None:
-        """Take events in order; one that is no stream takes one, and is done with that."""
+        """Send events in order. A watcher that is not a stream ends after one event."""
 
     def cut(self) -> None:
-        """Hear that events may be missing from now on."""
+        """Disconnect the client because it may miss events."""
 
 
 class SharedWatch:
@@ -52,7 +52,7 @@ class SharedWatch:
     """
 
     def __init__(self, start_index: int) -> None:
-        """Upstream tells all events after `start_index`."""
+        """The member sends all events after `start_index`."""
         self.low = self.next = start_index + 1
         self._indexes: list[int] = []
         self._events: list[EncodedEvent] = []
@@ -60,17 +60,17 @@ class SharedWatch:
         self._watchers: dict[Watcher, None] = {}
 
     def __len__(self) -> int:
-        """Return how many watchers there are."""
+        """Return the number of watchers."""
         return len(self._watchers)
 
     def covers(self, position: int) -> bool:
-        """Tell whether a watcher from there on misses nothing here."""
+        """Return whether the history has all events from `position` on."""
         return position >= self.low
 
     def add(self, index: int, body: bytes) -> int:
-        """Take an event that upstream tells, and tell it; return how many were told.
+        """Add an event from the member, send it to the watchers, and return how many received it.
 
-        One that upstream tells twice counts once.
+        A duplicate event is ignored.
         """
         if index < self.next:
             return 0
@@ -84,7 +84,7 @@ class SharedWatch:
         return told
 
     def join(self, watcher: Watcher) -> None:
-        """Take a watcher whose position is covered; it is told at once what is known already."""
+        """Add a watcher whose position is covered, and send it the matching past events."""
         assert self.covers(watcher.position)
         self._watchers[watcher] = None
         watcher.home = self
@@ -92,12 +92,12 @@ class SharedWatch:
             self._catch_up(watcher)
 
     def leave(self, watcher: Watcher) -> None:
-        """Forget a watcher."""
+        """Remove a watcher."""
         self._watchers.pop(watcher, None)
         watcher.home = None
 
     def resume(self, watcher: Watcher) -> None:
-        """Tell a watcher that takes events again what it was not told; cut it if that is gone."""
+        """Send a resumed watcher the events it missed, or disconnect it if they were discarded."""
         if self.covers(watcher.position):
             self._catch_up(watcher)
         else:
@@ -105,7 +105,9 @@ class SharedWatch:
             watcher.cut()
 
     def absorb(self, older: "SharedWatch") -> None:
-        """Take over the history and the watchers of one that knows all up to where this begins."""
+        """Merge in the events and watchers of an older history that reaches the start of this
+        one.
+        """
         if older.low < self.low:
             end = bisect_left(older._indexes, self.low)
             self._indexes[:0] = older._indexes[:end]
@@ -116,13 +118,13 @@ class SharedWatch:
         for watcher in watchers:
             if self.covers(watcher.position):
                 self.join(watcher)
-            else:  # it did not read, and what it was to be told next is forgotten
+            else:  # it was paused, and its next event has been discarded
                 watcher.home = None
                 watcher.cut()
         self._trim()
 
     def cut(self) -> int:
-        """Cut all watchers, for events may be missing; return how many there were."""
+        """Disconnect all watchers because they may miss events, and return how many there were."""
         watchers, self._watchers = self._watchers, {}
         for watcher in watchers:
             watcher.home = None
@@ -130,7 +132,8 @@ class SharedWatch:
         return len(watchers)
 
     def _tell_all(self, event: EncodedEvent) -> int:
-        watchers, self._watchers = self._watchers, {}  # whoever is told may join again meanwhile
+        # a notified watcher may rejoin during the loop
+        watchers, self._watchers = self._watchers, {}
         staying: dict[Watcher, None] = {}
         told, events = 0, (event,)
         for watcher in watchers:
@@ -148,7 +151,7 @@ class SharedWatch:
         return told
 
     def _catch_up(self, watcher: Watcher) -> None:
-        """Tell what is in the history from the watcher's position on."""
+        """Send a watcher the events in the history from its position on."""
         at = bisect_left(self._indexes, watcher.position)
         if at == len(self._indexes):
             return
@@ -161,7 +164,7 @@ class SharedWatch:
         watcher.send_events(events)
 
     def _trim(self) -> None:
-        """Forget the oldest events that are too many."""
+        """Discard the oldest events until the history is within its limits."""
         gone = max(0, len(self._events) - EVENTS_MAX)
         size = self._bytes - sum(len(event.chunk) for event in self._events[:gone])
         while size > HISTORY_BYTES_MAX:

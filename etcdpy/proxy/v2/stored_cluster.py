@@ -1,7 +1,7 @@
-"""The file in which a proxy keeps where the members are: `DATA/proxy/cluster`.
+"""The file `DATA/proxy/cluster`, in which the proxy saves the members' peer URLs.
 
-Its form is etcd's, byte for byte, so that a proxy of either kind goes on with what the other has
-left.  It is written aside, synced, and renamed.
+The format is identical to etcd's, so either proxy can use the other's file. It is written to a
+temporary file, synced and renamed.
 Source: spec/v2/cluster.md sections 5 and 9.
 """
 
@@ -22,7 +22,7 @@ class StoredCluster:
     """The cluster file of one proxy."""
 
     def __init__(self, directory: Path) -> None:
-        """`directory` is the proxy's part of its data directory; it is made if it is missing.
+        """`directory` is the proxy's subdirectory of the data directory, and is created if missing.
 
         Raises: ConfigError.
         """
@@ -33,9 +33,9 @@ class StoredCluster:
             raise ConfigError(f"mkdir {directory}: {reason_of(error)}") from error
 
     def read(self) -> tuple[str, ...] | None:
-        """Return the peer URLs that were known last, None if none ever were.
+        """Return the saved peer URLs, or None if the file does not exist.
 
-        Raises: ConfigError for a file that is damaged or can't be read.
+        Raises: ConfigError if the file is corrupt or unreadable.
         """
         try:
             content = json.loads(self.path.read_bytes())
@@ -51,7 +51,7 @@ class StoredCluster:
         return tuple(urls)
 
     def write(self, peer_urls: Sequence[str]) -> None:
-        """Keep the peer URLs.  Raises: OSError."""
+        """Save the peer URLs. Raises: OSError."""
         aside = self.path.with_name(self.path.name + _ASIDE)
         data = json.dumps({_FIELD: list(peer_urls)}, separators=(",", ":")).encode()
         number = os.open(aside, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)

@@ -1,8 +1,8 @@
-"""Connections to members: opened, kept for the next request, and given up.
+"""The v2 proxy's pool of HTTP/1 connections to members.
 
-What is sent here was decided elsewhere.  A connection carries one request at a time, and it is
-known whether any byte of it may have reached the member: a write that may have is never sent again.
-The parts of a body go straight to a sink, which may hold the connection while it can't take more.
+A connection carries one request at a time and tracks whether any of it may have reached the member,
+because such a write must never be retried. The response body is streamed to a sink, which can pause
+the connection to apply backpressure.
 Source: spec/v2/cluster.md section 9 (`proxy-…-timeout`), RFC 9112.
 """
 
@@ -20,14 +20,14 @@ from etcdpy.http.receiver import BodyPart
 from etcdpy.proxy.v2.response_parser import BadResponseError, ResponseHead, ResponseParser
 from etcdpy.tls.contexts import ClientTls
 
-#: Connections that wait for a request, at one member; etcd's number.
+#: Maximum number of idle connections per member, as in etcd.
 IDLE_MAX = 128
-#: Of a body that nobody takes yet, so much is held before the member has to wait.
+#: How much of a body is buffered while it has no sink, before reading is paused.
 _HELD_BYTES_MAX = 256 * 1024
 
 
 class UpstreamError(Exception):
-    """A member gave no whole answer; `is_sent` says whether it may have seen the request."""
+    """A member sent no complete response. `is_sent` is true if it may have received the request."""
 
     def __init__(self, reason: str, *, is_sent: bool) -> None:
         super().__init__(reason)
@@ -36,22 +36,22 @@ class UpstreamError(Exception):
 
 
 class TooManyConnectionsError(Exception):
-    """As many connections to members as there may be; which says nothing of any of them."""
+    """The limit on connections to members was reached. This does not mean that a member failed."""
 
 
 class Sink(Protocol):
-    """Takes the body of an answer."""
+    """Receives a response body."""
 
     def take(self, data: bytes) -> None:
-        """Take a part, which is not empty."""
+        """Handle a non-empty part of the body."""
 
     def end(self, is_whole: bool) -> None:
-        """Hear, once, that nothing more comes, and whether that was the body's own end."""
+        """Handle the end of the body. Called once, with `is_whole` false if it was truncated."""
 
 
 @dataclass(frozen=True, slots=True)
 class Timeouts:
-    """How long a member may take for each step, in seconds; None is for ever."""
+    """Timeouts in seconds for each step of a request to a member. None means no timeout."""
 
     dial_s: float | None = None
     write_s: float | None = None
@@ -59,7 +59,7 @@ class Timeouts:
 
 
 class UpstreamConnection(asyncio.Protocol):
-    """One connection to a member: `send`, `head`, `deliver_to`, and again if it `is_reusable`."""
+    """A connection to a member. For each request call `begin`, `send`, `head` and `deliver_to`."""
 
     def __init__(self, timeouts: Timeouts, on_lost: Callable[["UpstreamConnection"], None]) -> None:
         self._loop = asyncio.get_running_loop()
@@ -72,11 +72,11 @@ class UpstreamConnection(asyncio.Protocol):
         self._held_bytes = 0
         self._sink: Sink | None = None
         self._is_kept = False
-        self._is_over: bool | None = None  # whether the body was whole, once it is over
+        self._is_over: bool | None = None  # None until the body ends, then whether it was complete
         self._writable: asyncio.Future[None] | None = None
         self._read_timer: asyncio.TimerHandle | None = None
         self.is_used = False  # it has carried a request before
-        self.has_sent = False  # bytes of the present one
+        self.has_sent = False  # some bytes of the current request were sent
 
     # The request
 
@@ -87,25 +87,25 @@ class UpstreamConnection(asyncio.Protocol):
 
     @property
     def is_reusable(self) -> bool:
-        """Whether the answer is complete and another request may follow."""
+        """Whether the response is complete and the connection can carry another request."""
         return self.is_open and self._is_kept and self._is_over is True
 
     @property
     def has_responded(self) -> bool:
-        """Whether the head of the answer is here, or the connection has ended."""
+        """Whether the response head has arrived or the connection has ended."""
         return self._head is not None and self._head.done()
 
     def begin(self, *, is_for_head: bool) -> None:
-        """Begin a request, of which nothing is sent yet."""
+        """Prepare the connection for a new request."""
         self._reader = ResponseParser(is_for_head=is_for_head)
         self._head = self._loop.create_future()
         self._held, self._held_bytes, self._sink = [], 0, None
         self._is_kept, self._is_over, self.has_sent = False, None, False
 
     async def send(self, data: bytes) -> None:
-        """Send some of the request; returns when there is room for more.
+        """Send part of the request, and wait until the write buffer has room for more.
 
-        Raises: UpstreamError for a member that is gone or does not read.
+        Raises: UpstreamError if the connection is closed or the write times out.
         """
         transport = self._transport
         if transport is None or transport.is_closing():
@@ -122,13 +122,13 @@ class UpstreamConnection(asyncio.Protocol):
             raise UpstreamError("i/o timeout", is_sent=True) from None
 
     async def head(self) -> ResponseHead:
-        """Return the head of the answer when it has come.  Raises: UpstreamError."""
+        """Wait for the response head and return it. Raises: UpstreamError."""
         assert self._head is not None
         self._restart_read_timer()
         return await asyncio.shield(self._head)
 
     def deliver_to(self, sink: Sink) -> None:
-        """Hand the body to `sink`, from its first byte on."""
+        """Stream the whole response body to `sink`, starting with the part already buffered."""
         assert self._sink is None
         held, self._held, self._held_bytes = self._held, [], 0
         self._sink = sink
@@ -139,24 +139,24 @@ class UpstreamConnection(asyncio.Protocol):
             sink.end(self._is_over)
 
     def pause(self) -> None:
-        """Take nothing from the member for now."""
+        """Stop reading from the member."""
         if self._transport is not None and not self._transport.is_closing():
             self._transport.pause_reading()
 
     def resume(self) -> None:
-        """Take what the member sends again."""
+        """Resume reading from the member."""
         if self._transport is not None and not self._transport.is_closing():
             self._transport.resume_reading()
 
     def close(self) -> None:
-        """Give the connection up at once, and whatever it carries."""
+        """Abort the connection and any request in progress."""
         if self._transport is not None:
             self._transport.abort()
 
-    # What the transport calls
+    # Called by the transport
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Take the connection, with keep-alive probes."""
+        """Store the transport and enable TCP keep-alive."""
         self._transport = cast(asyncio.Transport, transport)
         sock = transport.get_extra_info("socket")
         if sock is not None and sock.family in (socket.AF_INET, socket.AF_INET6):
@@ -164,10 +164,10 @@ class UpstreamConnection(asyncio.Protocol):
             sock.setsockopt(socket.IPPROTO_TCP, TCP_KEEPIDLE, KEEPALIVE_S)
 
     def data_received(self, data: bytes) -> None:
-        """Read the answer as far as it has come."""
+        """Parse the received part of the response."""
         reader = self._reader
         if reader is None or self._is_over is not None:
-            self.close()  # a member that speaks without being asked
+            self.close()  # the member sent data without a request
             return
         self._restart_read_timer()
         reader.feed(data)
@@ -183,7 +183,7 @@ class UpstreamConnection(asyncio.Protocol):
             self.close()
 
     def connection_lost(self, exc: BaseException | None) -> None:
-        """Tell whoever waits."""
+        """End the response in progress and wake any waiting sender."""
         self._transport = None
         if self._reader is not None and self._is_over is None:
             reason = str(exc) if exc is not None else "EOF"
@@ -192,11 +192,11 @@ class UpstreamConnection(asyncio.Protocol):
         self._on_lost(self)
 
     def pause_writing(self) -> None:
-        """Hear that the member does not read."""
+        """Make `send` wait, because the member is not reading."""
         self._writable = self._loop.create_future()
 
     def resume_writing(self) -> None:
-        """Let go on who waits to send."""
+        """Wake the waiting sender."""
         waiting, self._writable = self._writable, None
         if waiting is not None and not waiting.done():
             waiting.set_result(None)
@@ -228,7 +228,7 @@ class UpstreamConnection(asyncio.Protocol):
         assert self._head is not None
         if not self._head.done():
             self._head.set_exception(UpstreamError(reason, is_sent=self.has_sent))
-            self._head.exception()  # whoever asked may have gone
+            self._head.exception()  # mark it as retrieved, since the caller may have been cancelled
         if self._sink is not None:
             self._sink.end(is_whole)
 
@@ -248,7 +248,7 @@ class UpstreamConnection(asyncio.Protocol):
 
 
 class Upstream:
-    """Opens connections to members, and keeps those that are free."""
+    """Opens connections to members and keeps idle ones for reuse."""
 
     def __init__(self, tls: ClientTls, timeouts: Timeouts, connections_max: int) -> None:
         self.connections_max = connections_max
@@ -260,11 +260,11 @@ class Upstream:
 
     @property
     def open_count(self) -> int:
-        """How many connections there are: used, free or being dialled."""
+        """The number of connections, whether in use, idle or being dialed."""
         return len(self._open)
 
     async def connect(self, url: str, *, is_fresh: bool = False) -> UpstreamConnection:
-        """Return a connection to a member that carries no request; an `is_fresh` one is new.
+        """Return an idle or new connection to a member, always a new one if `is_fresh` is true.
 
         Raises: UpstreamError, TooManyConnectionsError.
         """
@@ -285,17 +285,17 @@ class Upstream:
             raise UpstreamError(f"dial: {reason}", is_sent=False) from error
 
     def release(self, url: str, connection: UpstreamConnection) -> None:
-        """Take a connection back, to be used again or closed."""
+        """Return a connection to the pool, or close it if it cannot be reused."""
         idle = self._idle.setdefault(url, deque())
         if self.is_closed or not connection.is_reusable or len(idle) >= IDLE_MAX:
             connection.close()
             return
-        connection.resume()  # the last client may have been slow
+        connection.resume()  # the last client may have paused it
         connection.is_used = True
         idle.append(connection)
 
     def forget_idle(self, urls: set[str]) -> None:
-        """Close what waits at members that are none any more; `urls` are those that are."""
+        """Close the idle connections to all URLs except `urls`, those of the current members."""
         for url in self._idle.keys() - urls:
             for connection in self._idle.pop(url):
                 connection.close()
@@ -313,7 +313,7 @@ class Upstream:
         self._idle.clear()
 
     def _give_up_idle(self) -> bool:
-        """Close the connection that has waited longest at some member; False if none waits."""
+        """Close the oldest idle connection to some member. Return False if none is idle."""
         for idle in self._idle.values():
             if idle:
                 connection = idle.popleft()
@@ -347,7 +347,7 @@ class Upstream:
         return connection
 
     def _lost(self, connection: UpstreamConnection) -> None:
-        """Forget a connection that has ended."""
+        """Remove a closed connection from the pool."""
         self._open.pop(connection, None)
         for idle in self._idle.values():
             if connection in idle:

@@ -1,6 +1,6 @@
-"""Watches that a proxy itself opens at members, on behalf of those who share them.
+"""The watch requests that the proxy sends to members on behalf of a shared watch.
 
-Here a shared watch speaks to a member: which request that is, and how its body becomes events.
+This module builds the request and splits the response body into events.
 Source: spec/v2/watch.md section 1.
 """
 
@@ -17,15 +17,15 @@ from etcdpy.proxy.v2.headers import Outgoing, response_head
 from etcdpy.proxy.v2.response_parser import ResponseHead
 from etcdpy.proxy.v2.upstream import UpstreamConnection, UpstreamError
 
-#: A longer event is no event of a member; so much is held of one that is not whole.
+#: Buffer limit for an incomplete event. No member sends a longer one.
 EVENT_BYTES_MAX = 64 << 20
-#: So much of a refusal is read.
+#: Size limit for the body of an error response.
 _REFUSAL_BYTES_MAX = 64 * 1024
 _INDEX = b"x-etcd-index"
 
 
 class WatchKey(NamedTuple):
-    """A watch as it is asked of members, but for where it begins: equal ones are shared."""
+    """The parameters of a watch, except its start index. Watches with equal keys are shared."""
 
     path: bytes  # decoded
     is_recursive: bool
@@ -34,7 +34,7 @@ class WatchKey(NamedTuple):
     host: str
 
     def outgoing(self, *, wait_index: int = 0, is_stream: bool = False) -> Outgoing:
-        """Return the request."""
+        """Build the request to send to a member."""
         query = "wait=true"
         query += "&recursive=true" if self.is_recursive else ""
         query += f"&waitIndex={wait_index}" if wait_index else ""
@@ -50,7 +50,7 @@ class WatchKey(NamedTuple):
 
 
 class WatchRejectedError(Exception):
-    """A member's answer is none to a watch; `answer` has the length of `body`."""
+    """A member rejected a watch. The Content-Length in `response` is set to match `body`."""
 
     def __init__(self, answer: ResponseHead, body: bytes) -> None:
         fields = [(n, v) for n, v in answer.fields if n.lower() != b"content-length"]
@@ -59,7 +59,7 @@ class WatchRejectedError(Exception):
 
 
 class Admission:
-    """A member's head of a watch: that these credentials may watch, and the member's index then."""
+    """A member's acceptance of a watch. It proves authorization and gives the member's index."""
 
     def __init__(self, answer: ResponseHead, connection: UpstreamConnection, at_s: float) -> None:
         index = answer.find(_INDEX) or b""
@@ -70,7 +70,7 @@ class Admission:
         self._heads: dict[tuple[int, Framing, bytes], bytes] = {}
 
     def head_for(self, exchange: Exchange, index: int) -> bytes:
-        """Return the head of an answer that shows `index`; the same ones are made once."""
+        """Return an encoded response head with `index` as X-Etcd-Index. The last one is cached."""
         key = (index, exchange.framing, exchange.cors)
         head = self._heads.get(key)
         if head is None:
@@ -89,9 +89,9 @@ class Admission:
 
 
 async def open_watch(members: Members, request: Outgoing) -> Admission:
-    """Return what the first member says that answers at all; the connection is the caller's.
+    """Open a watch on the first member that responds. The caller must close the connection.
 
-    Raises: NoAnswerError, RefusedError.
+    Raises: NoResponseError, WatchRejectedError.
     """
 
     async def ask(endpoint: Endpoint) -> Admission:
@@ -115,7 +115,7 @@ async def open_watch(members: Members, request: Outgoing) -> Admission:
 
 
 class _Body:
-    """Holds up to `bytes_max` of a body; with `on_event` its lines are told instead, as events."""
+    """Buffers up to `bytes_max` of a body, or passes each line to `on_event` if that is given."""
 
     def __init__(
         self, bytes_max: int, on_event: Callable[[int, bytes], None] | None = None
@@ -126,7 +126,9 @@ class _Body:
         self._over: asyncio.Future[bool] = asyncio.get_running_loop().create_future()
 
     async def read(self, connection: UpstreamConnection) -> bool:
-        """Take it, and close the connection; False if it breaks off, is too long, or no event."""
+        """Read the body and close the connection. Return False if it is truncated, too long or
+        invalid.
+        """
         try:
             connection.deliver_to(self)
             return await self._over
@@ -154,7 +156,7 @@ class _Body:
 
 
 def _index_of(line: bytes) -> int:
-    """Return the index of an event, 0 for what is none."""
+    """Return the index of an event, or 0 if the line is not an event."""
     try:
         index = json.loads(line)["node"]["modifiedIndex"]
     except (ValueError, TypeError, KeyError, RecursionError):

@@ -1,10 +1,10 @@
-"""Watches of many clients that are one watch at a member: who shares which, and when one may join.
+"""Watch coalescing in the v2 proxy: which client watches share one watch on a member.
 
-Here the rule of `sharing` meets members and clients.  Watches are shared only between requests of
-the same key, the same credentials, origin and host.  A watch from now on waits for a look at a
-member that began after it came, whose index is where it begins: it is told what that member would
-have told it.  One with a `waitIndex` that the history covers begins at once, if a member has
-admitted these credentials within `ADMISSION_S`.
+Watches are shared only if they have the same key, credentials, origin and host. A watch without a
+`waitIndex` waits for a request that is sent to a member after the watch arrived, and starts at the
+index in that response. It thus gets the same events as it would from the member directly. A watch
+whose `waitIndex` is in the history starts immediately, provided that a member has authorized its
+credentials within `ADMISSION_S`.
 Source: spec/v2/watch.md, spec/v2/cluster.md section 9.
 """
 
@@ -20,7 +20,7 @@ from etcdpy.proxy.v2.group import Group
 from etcdpy.proxy.v2.upstream_watch import WatchKey
 from etcdpy.v2 import keys
 
-#: More different watches than these are not shared, but carried one by one.
+#: Maximum number of shared watches. Beyond it, watches are forwarded individually.
 GROUPS_MAX = 1024
 
 
@@ -28,15 +28,15 @@ class Watches:
     """All shared watches of one proxy."""
 
     def __init__(self, members: Members, relay: Callable[[Exchange], None]) -> None:
-        """`relay` carries a request to a member."""
+        """`relay` forwards a request to a member."""
         self._members = members
         self._relay = relay
         self._groups: dict[WatchKey, Group] = {}
 
     def join(self, exchange: Exchange) -> bool:
-        """Take a request if it is a watch that can be shared; False if a member has to answer."""
+        """Add a request to a shared watch if possible. Return False if it must be forwarded."""
         plan = _watch_of(exchange)
-        # Who sends nothing more waits for nothing.
+        # A client that has half-closed does not wait for events.
         if plan is None or exchange.connection.is_half_closed:
             return False
         fields = exchange.head.fields
@@ -60,23 +60,23 @@ class Watches:
         return True
 
     def stop(self) -> None:
-        """End all of them; their clients are cut by whoever stops the connections."""
+        """End all shared watches. The caller closes the client connections."""
         for group in tuple(self._groups.values()):
             group.end()
 
     @property
     def count(self) -> int:
-        """How many watches at members are shared."""
+        """The number of shared watches open on members."""
         return len(self._groups)
 
     @property
     def watchers_count(self) -> int:
-        """How many watches of clients share them."""
+        """The number of client watches that share them."""
         return sum(group.watchers_count for group in self._groups.values())
 
 
 def _watch_of(exchange: Exchange) -> keys.Watch | None:
-    """Return the watch that a request asks for, None for what is no watch that can be shared."""
+    """Parse a request as a watch, or return None if it is not a watch that can be shared."""
     head = exchange.head
     if head.method != "GET" or head.is_http10 or head.fields.body_size:
         return None

@@ -1,6 +1,6 @@
-"""Users, roles and who may do what: the v2 auth API.
+"""The v2 auth API: users, roles and permissions.
 
-`rules` is pure: users, roles, rights, and how changes are merged into them.  `documents` is their
-JSON, `store` their place in the replicated tree, where `changes` writes them.
-`handlers` answer below `/v2/auth`; `access` is the check that stands in front of all others.
+`rules` is the pure data model, including how updates are merged. `documents` converts it to and
+from JSON. `store` reads it from the replicated tree, and `changes` writes it. `handlers` serves
+`/v2/auth`, and `access` authenticates and authorizes requests for all routes.
 """

@@ -1,12 +1,11 @@
-"""Who asks, and whether they may: the checks in front of the other routes.
+"""Authentication and authorization of v2 requests. Every handler delegates these checks here.
 
-Every handler asks here and none decides by itself.  Who a caller is comes first: credentials that
-are given and wrong are never taken for none.  A request without any is a guest's where keys are
-concerned, and nobody's elsewhere.
+Authentication comes first, and wrong credentials are never treated as missing ones. A request
+without credentials has the guest role in the keys API and no permissions elsewhere.
 
-That the credentials of a header are right is remembered, for one version of their user: any change
-of that user, whichever member it was made on, makes another.  Whether auth is on, who exists and
-what the roles allow is looked up in the replicated state for each request, and never remembered.
+A successful password check is cached for the current version of the user. Any change to that user,
+made on any member, creates a new version. Whether auth is enabled, which users exist and what their
+roles allow is never cached: each request reads it from the replicated state.
 Source: spec/v2/auth.md sections 4 to 6.
 """
 
@@ -28,7 +27,7 @@ from etcdpy.v2.auth.changes import AuthChanges
 from etcdpy.v2.auth.rules import GUEST, User
 from etcdpy.v2.auth.store import AuthStore, Storage, StoredUser
 
-#: Headers whose credentials are remembered; each takes about 300 bytes.
+#: Maximum number of cached Authorization headers. Each takes about 300 bytes.
 CACHED_CREDENTIALS_MAX = 10_000
 
 _NOT_V3_ROOT = INSUFFICIENT_CREDENTIALS + (
@@ -41,14 +40,14 @@ _log = logging.getLogger("etcdpy.etcdserver.api.v2http")
 
 
 class Credentials(NamedTuple):
-    """What a Basic header says; the name may be that of nobody."""
+    """The name and password from a Basic Authorization header. The user may not exist."""
 
     name: str
     password: bytes
 
 
 def read_basic(header: bytes) -> Credentials | None:
-    """Return what an Authorization header says, None unless it is Basic and whole."""
+    """Parse an Authorization header, or return None if it is not valid Basic authentication."""
     code = header[len(_SCHEME) :]
     if header[: len(_SCHEME)].lower() != _SCHEME or not _BASE64.fullmatch(code):
         return None
@@ -59,15 +58,15 @@ def read_basic(header: bytes) -> Credentials | None:
 
 
 class CredentialCache:
-    """Headers whose credentials were right, and of which version of which user.
+    """An LRU cache that maps verified Authorization headers to the version of their user.
 
-    No password is kept, only the header's digest under a key that this process alone has.
+    It stores no passwords, only a digest of each header under a key private to this process.
     """
 
     def __init__(self) -> None:
         self._digest = new_digest()
-        self._users: OrderedDict[bytes, StoredUser] = OrderedDict()  # last used last
-        # Counted for who asks.
+        self._users: OrderedDict[bytes, StoredUser] = OrderedDict()  # most recently used last
+        # The caller updates these counters.
         self.hits_count = 0
         self.misses_count = 0
 
@@ -75,7 +74,7 @@ class CredentialCache:
         return len(self._users)
 
     def find(self, header: bytes) -> StoredUser | None:
-        """Return the user whose credentials these were, None if it is not known."""
+        """Return the user version that this header was verified for, or None."""
         digest = self._digest(header)
         found = self._users.get(digest)
         if found is not None:
@@ -83,24 +82,24 @@ class CredentialCache:
         return found
 
     def add(self, header: bytes, user: StoredUser) -> None:
-        """Remember a header; the one that was not used for longest makes room."""
+        """Cache a verified header, evicting the least recently used one if the cache is full."""
         self._users[self._digest(header)] = user
         if len(self._users) > CACHED_CREDENTIALS_MAX:
             self._users.popitem(last=False)
 
     def drop(self, header: bytes) -> None:
-        """Forget a header."""
+        """Remove a header from the cache."""
         self._users.pop(self._digest(header), None)
 
 
 class Claim(NamedTuple):
-    """Credentials that are not known to be right, and the user whose they say they are, if any."""
+    """Credentials that have not been verified yet, and the user they name, if that user exists."""
 
     credentials: Credentials
     user: StoredUser | None
 
 
-#: Checks a password, and then what its user wants to do.  Raises: as `Authority.check_key`.
+#: Verifies a password and then authorizes the request. Raises: as `Authority.check_key`.
 PendingCheck = Callable[[], Awaitable[None]]
 
 
@@ -121,7 +120,7 @@ class V3Root(Protocol):
 
 
 class Authority:
-    """Judges callers by the replicated users and roles.  One for all listeners of a member."""
+    """Authorizes callers against the replicated users and roles. All listeners share one."""
 
     def __init__(self, storage: Storage) -> None:
         self.passwords = Passwords()
@@ -135,9 +134,10 @@ class Authority:
     async def check_key(
         self, caller: Caller, key: bytes, *, is_write: bool, is_recursive: bool
     ) -> None:
-        """Let pass who may do that to a key, which is the path as asked for.  Auth is on.
+        """Check that the caller may access `key`, the path as requested. Auth must be enabled.
 
-        A watch is a read.  Raises: EtcdError 110 for others, 300 when too many wait for a check.
+        A watch counts as a read.
+        Raises: EtcdError 110 if access is denied, 300 if too many password checks are waiting.
         """
         pending = self.authorize_key(caller, key, is_write, is_recursive)
         if pending is not None:
@@ -146,7 +146,8 @@ class Authority:
     def authorize_key(
         self, caller: Caller, key: bytes, is_write: bool, is_recursive: bool
     ) -> PendingCheck | None:
-        """Do what `check_key` does without waiting; what has to be waited for is returned.
+        """Like `check_key`, but without waiting. Return the remaining check if a password needs
+        one.
 
         Raises: EtcdError 110.
         """
@@ -165,12 +166,12 @@ class Authority:
     def _judge(
         self, user: User | None, caller: Caller, key: bytes, *, is_write: bool, is_recursive: bool
     ) -> None:
-        """Let pass who may.  Raises: EtcdError 110."""
+        """Raise EtcdError 110 unless the user, or the guest role, may access the key."""
         if user is not None:
             roles = user.roles or ()
         elif caller.authorization:
             raise EtcdError(UNAUTHORIZED, INSUFFICIENT_CREDENTIALS)
-        else:  # for whom etcd does not look whether it is recursive
+        else:  # etcd ignores the recursive flag for guests
             roles, is_recursive = (GUEST,), False
         for role in roles:
             permissions = self.store.find_permissions(role)
@@ -183,9 +184,9 @@ class Authority:
         raise EtcdError(UNAUTHORIZED, INSUFFICIENT_CREDENTIALS)
 
     async def authorize_admin_route(self, caller: Caller, path: bytes) -> Response | None:
-        """Return the error response for a cluster-wide route of v2, None if the caller may use it.
+        """Return the error response for a cluster-wide v2 route, or None if the caller may use it.
 
-        That takes v2's root role, or v3's while only v3 has authentication enabled.
+        The caller needs v2's root role, or v3's if only v3 has authentication enabled.
         """
         v3 = self.v3_root
         try:
@@ -196,15 +197,17 @@ class Authority:
             if v3 is None or not v3.is_enabled():
                 return None
             if caller.authorization or caller.certificate_names:
-                await self._storage.linearized()  # so that a role revoked elsewhere counts here
+                await self._storage.linearized()  # see roles revoked through other members
             return None if await _is_v3_root(v3, caller) else _refuse_for_v3(path)
         except EtcdError as error:
             return _failure(error)
 
     async def authorize_shared_route(self, caller: Caller, path: bytes) -> Response | None:
-        """Return the error response for a route of neither API, None if the caller may use it.
+        """Return the error response for a route outside both APIs, or None if the caller may use
+        it.
 
-        That takes the root role of any API that has authentication enabled.  No quorum is needed.
+        The caller needs the root role of any API that has authentication enabled. No quorum is
+        needed.
         """
         v3, has_v2_auth = self.v3_root, self.store.peek_enabled()
         try:
@@ -234,7 +237,7 @@ class Authority:
         return user is not None and user.is_root
 
     def _identify(self, caller: Caller) -> User | Claim | None:
-        """Return the user who asks, or what has to be checked to know it; None for nobody."""
+        """Return the authenticated user, a claim if the password needs checking, or None."""
         header = caller.authorization
         if not header:
             return self._find_certified(caller.certificate_names)
@@ -255,7 +258,7 @@ class Authority:
         return Claim(credentials, found)
 
     async def _check(self, claim: Claim, header: bytes) -> User | None:
-        """Return the user that was found, if the password is right."""
+        """Return the claimed user if the password is correct, or else None."""
         credentials, found = claim
         self.credential_cache.misses_count += 1
         if found is None:
@@ -268,7 +271,7 @@ class Authority:
         return found.user
 
     def _find_certified(self, names: tuple[str, ...]) -> User | None:
-        """Return the first user that a certificate of the caller names."""
+        """Return the first existing user that the caller's certificates name."""
         for name in names:
             found = self.store.find_user(name)
             if found is not None:
@@ -278,7 +281,7 @@ class Authority:
 
 
 async def _is_v3_root(v3: V3Root, caller: Caller) -> bool:
-    """Return whether a caller has v3's root role.  As in v3, a header wins over a certificate."""
+    """Return whether a caller has v3's root role. As in v3, a header overrides a certificate."""
     header = caller.authorization
     if not header:
         names = caller.certificate_names

@@ -1,6 +1,7 @@
-"""AuthChanges: makes, changes and removes users and roles, and turns the switch, through the log.
+"""Create, update and delete v2 users and roles, and enable or disable auth, through the Raft log.
 
-Which commands a change takes is part of the API: the store's index and counters show it.
+The sequence of commands for each change is part of the API, because clients can see it in the store
+index and the counters.
 Source: spec/v2/auth.md sections 2 and 3.
 """
 
@@ -22,21 +23,21 @@ _log = logging.getLogger("etcdpy.etcdserver.auth")
 
 
 class AuthChanges:
-    """The changes that one member is asked for."""
+    """Performs the auth changes that this member receives."""
 
     def __init__(self, storage: Storage, store: AuthStore, passwords: Passwords) -> None:
         self._storage = storage
         self._store = store
         self._passwords = passwords
-        # Whether this process has seen to it that the directories are there.
+        # Whether this process has already ensured that the auth directories exist.
         self._has_directories = False
-        # What one request here grants must not be lost to another that read the same before.
+        # Serializes read-modify-write updates, so concurrent requests here cannot lose a grant.
         self._merging = asyncio.Lock()
 
     # Users
 
     async def create_or_update_user(self, user: User) -> tuple[User, bool]:
-        """Make a user, or give it another password; return it, and whether it was made.
+        """Create a user or change its password. Return the user and whether it was created.
 
         Raises: AuthError, EtcdError.
         """
@@ -45,7 +46,7 @@ class AuthChanges:
         return await self.create_user(user), True
 
     async def create_user(self, user: User) -> User:
-        """Make a user.  Raises: AuthError, EtcdError."""
+        """Create a user. Raises: AuthError, EtcdError."""
         if not user.password:
             message = f"Cannot create user {user.name} with an empty password"
             raise AuthError(400, message)
@@ -58,7 +59,7 @@ class AuthChanges:
         return created
 
     async def update_user(self, user: User) -> User:
-        """Change roles, or the password, or both.  Raises: AuthError, EtcdError."""
+        """Change a user's roles, password or both. Raises: AuthError, EtcdError."""
         await self._storage.linearized()
         async with self._merging:
             old = self._store.get_user(user.name)
@@ -79,7 +80,7 @@ class AuthChanges:
     # Roles
 
     async def create_role(self, role: Role) -> None:
-        """Make a role.  Raises: AuthError, EtcdError."""
+        """Create a role. Raises: AuthError, EtcdError."""
         auth_rules.check_is_no_root_role(role.name)
         exists = AuthError(409, f"Role {role.name} already exists.")
         data = auth_json.render_role(role)
@@ -87,7 +88,7 @@ class AuthChanges:
         _log.log(NOTICE, "created new role %s", role.name)
 
     async def update_role(self, role: Role) -> Role:
-        """Grant and revoke patterns.  Raises: AuthError, EtcdError."""
+        """Grant and revoke a role's permissions. Raises: AuthError, EtcdError."""
         auth_rules.check_is_no_root_role(role.name)
         await self._storage.linearized()
         async with self._merging:
@@ -97,16 +98,17 @@ class AuthChanges:
         return new
 
     async def delete_role(self, name: str) -> None:
-        """Remove a role; users may keep its name.  Raises: AuthError, EtcdError."""
+        """Delete a role without revoking it from its users. Raises: AuthError, EtcdError."""
         auth_rules.check_is_no_root_role(name)
         missing = AuthError(404, f"Role {name} doesn't exist.")
         await self._write(CommandKind.DELETE, ROLES, name, refusals={KEY_NOT_FOUND: missing})
         _log.log(NOTICE, "deleted role %s", name)
 
-    # The switch
+    # Enabling and disabling auth
 
     async def enable(self) -> None:
-        """Turn auth on; who has no credentials may do all until the guest role is changed.
+        """Enable auth. Clients without credentials keep full access until the guest role is
+        restricted.
 
         Raises: AuthError, EtcdError.
         """
@@ -124,7 +126,7 @@ class AuthChanges:
         await self._turn(b"true", "enabl")
 
     async def disable(self) -> None:
-        """Turn auth off.  Raises: AuthError, EtcdError."""
+        """Disable auth. Raises: AuthError, EtcdError."""
         if not self._store.is_enabled():
             raise AuthError(409, "already disabled")
         await self._turn(b"false", "disabl")
@@ -140,7 +142,7 @@ class AuthChanges:
     # Writing
 
     async def _exists(self, get: Callable[[str], object], name: str) -> bool:
-        """Tell whether the cluster has a user or role; one that cannot be asked has none."""
+        """Return whether a user or role exists. Return False if the cluster is unavailable."""
         try:
             await self._storage.linearized()
             get(name)
@@ -156,13 +158,13 @@ class AuthChanges:
         value: bytes = b"",
         refusals: dict[int, AuthError] | None = None,
     ) -> None:
-        """Change one file; `refusals` has what to say for which error of the store.
+        """Propose a change to one file. `errors` maps store error codes to the errors to raise.
 
         Raises: AuthError, EtcdError.
         """
         await self._make_directories()
         path = path_of(directory, name)
-        assert path is not None  # it was a piece of a clean path
+        assert path is not None  # the name is a component of a clean path
         try:
             await self._storage.propose(Command(kind, self._storage.now_ns(), path, value))
         except EtcdError as error:
@@ -171,7 +173,7 @@ class AuthChanges:
             raise
 
     async def _make_directories(self) -> None:
-        """Make the directories and the switch, once in this process's life, as etcd does."""
+        """Create the auth directories and the `enabled` flag, once per process, as etcd does."""
         if self._has_directories:
             return
         for path, value in ((PART, b""), (USERS, b""), (ROLES, b""), (SWITCH, b"false")):

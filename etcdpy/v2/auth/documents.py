@@ -1,7 +1,7 @@
-"""Users and roles as JSON: as clients send them, as they are stored, and as they are shown.
+"""The JSON format of users and roles in requests, in the store and in responses.
 
-Requests and stored values have one form, so one reader: it takes what Go's decoder takes (names in
-any case, unknown names, null) and no more.
+Requests and stored values have the same format and share one reader. It accepts exactly what Go's
+decoder accepts, including field names in any case, unknown fields and null.
 Source: spec/v2/auth.md sections 2, 3.2 and 3.3.
 """
 
@@ -16,7 +16,7 @@ from etcdpy.v2.auth.rules import Permissions, Role, User
 
 
 def read_user(data: bytes) -> User:
-    """Return the user in front of `data`; what follows is not looked at.  Raises: JsonError."""
+    """Parse the user at the start of `data`, ignoring trailing bytes. Raises: JsonError."""
     strings = {"user": "", "password": ""}
     lists = {name: StringList() for name in ("roles", "grant", "revoke")}
     for name, field in fields_of(gojson_reader.parse_first(data)):
@@ -29,13 +29,13 @@ def read_user(data: bytes) -> User:
 
 
 def read_role(data: bytes) -> Role:
-    """Return the role in front of `data`; what follows is not looked at.  Raises: JsonError."""
+    """Parse the role at the start of `data`, ignoring trailing bytes. Raises: JsonError."""
     role = ""
     parts: dict[str, _Permissions] = {}
     for name, field in fields_of(gojson_reader.parse_first(data)):
         if name == "role":
             role = string_of(field, role)
-        elif name in ("grant", "revoke") and field is None:  # need not be there: null takes away
+        elif name in ("grant", "revoke") and field is None:  # optional, so null clears it
             parts.pop(name, None)
         elif name in ("permissions", "grant", "revoke"):
             parts.setdefault(name, _Permissions()).assign(field)
@@ -43,13 +43,13 @@ def read_role(data: bytes) -> Role:
 
 
 class _Permissions:
-    """Two lists in the making."""
+    """Collects the read and write patterns of a permissions object during decoding."""
 
     def __init__(self) -> None:
         self._lists = {"read": StringList(), "write": StringList()}
 
     def assign(self, value: Value) -> None:
-        """Take the value of a field.  Raises: JsonError."""
+        """Decode one occurrence of the field. Raises: JsonError."""
         for name, kv in fields_of(value):
             if name != "kv":
                 continue
@@ -63,7 +63,7 @@ class _Permissions:
 
 
 def render_user(user: User) -> bytes:
-    """Return a user with the names of its roles; of `password` what it has, to be stored."""
+    """Encode a user with its role names, and with its password hash if it has one."""
     shown: dict[str, Any] = {"user": user.name}
     if user.password:
         shown["password"] = user.password
@@ -72,23 +72,23 @@ def render_user(user: User) -> bytes:
 
 
 def render_role(role: Role) -> bytes:
-    """Return a role; `grant` and `revoke` too, if the request that made it had any."""
+    """Encode a role, including `grant` and `revoke` if the request that created it had them."""
     return gojson.dumps(_shown_role(role))
 
 
 def render_user_with_roles(user: User, roles: Iterable[Role]) -> bytes:
-    """Return a user with all of its roles, and without the password."""
+    """Encode a user with its roles in full, and without its password."""
     return gojson.dumps(_shown_user(user, roles))
 
 
 def render_users(users: Iterable[tuple[User, list[Role]]]) -> bytes:
-    """Return the list of all users with their roles; it is null when there are none."""
+    """Encode the list of all users with their roles. An empty list is encoded as null."""
     shown = [_shown_user(user, roles) for user, roles in users]
     return gojson.dumps({"users": shown or None})
 
 
 def render_roles(roles: Iterable[Role]) -> bytes:
-    """Return the list of all roles."""
+    """Encode the list of all roles."""
     return gojson.dumps({"roles": [_shown_role(role) for role in roles]})
 
 

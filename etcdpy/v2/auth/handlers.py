@@ -1,6 +1,6 @@
-"""/v2/auth/users, /v2/auth/roles and /v2/auth/enable: who there is, what they may, and the switch.
+"""The handlers for /v2/auth/users, /v2/auth/roles and /v2/auth/enable.
 
-Before a body is read: the shape of the path, then the method, then who asks.
+Before reading a body, they check the path, then the method, then the caller's permissions.
 Source: spec/v2/auth.md section 3.
 """
 
@@ -36,22 +36,22 @@ LIST_ALLOWED = b"GET"
 
 _Named = TypeVar("_Named", User, Role)
 
-#: Does what is asked of the user or role of a name; without one, of their list.
+#: Handles a request for the named user or role, or for the whole list if the name is empty.
 _Work = Callable[[Authority, Exchange, str], Awaitable[Response]]
 
 
 async def serve_users(backend: Backend, exchange: Exchange) -> Response:
-    """Answer for the list of users and for each."""
+    """Handle a request for one user or for the list of users."""
     return await _serve_named(backend, exchange, _users)
 
 
 async def serve_roles(backend: Backend, exchange: Exchange) -> Response:
-    """Answer for the list of roles and for each."""
+    """Handle a request for one role or for the list of roles."""
     return await _serve_named(backend, exchange, _roles)
 
 
 async def _serve_named(backend: Backend, exchange: Exchange, work: _Work) -> Response:
-    pieces = exchange.path.rstrip(b"/").split(b"/")[4:]  # nothing, a name, or too much
+    pieces = exchange.path.rstrip(b"/").split(b"/")[4:]  # valid if empty or a single name
     if len(pieces) > 1:
         return wire.message(400, b'"Invalid path"')
     allowed = ITEM_ALLOWED if pieces else LIST_ALLOWED
@@ -64,7 +64,7 @@ async def _serve_named(backend: Backend, exchange: Exchange, work: _Work) -> Res
 
 
 async def serve_switch(backend: Backend, exchange: Exchange) -> Response:
-    """Answer for the switch: all may look at it, root may turn it."""
+    """Handle /v2/auth/enable. Any client may read the setting, but only root may change it."""
     is_look = exchange.head.method == "GET"
     if not is_look and (
         refusal := await backend.authority.authorize_admin_route(exchange.caller, exchange.path)
@@ -89,7 +89,7 @@ async def _switch(authority: Authority, method: str) -> Response:
 
 
 async def _answer(backend: Backend, work: Awaitable[Response]) -> Response:
-    """Return the outcome of `work` or its refusal, with the headers that all of them have."""
+    """Return the response or the error response of `work`, with the common headers added."""
     headers = b"X-Etcd-Cluster-Id: %x\r\n" % backend.cluster_id
     try:
         response = await work
@@ -98,7 +98,8 @@ async def _answer(backend: Backend, work: Awaitable[Response]) -> Response:
     except AuthError as refusal:
         return _refused(refusal.status, f"auth: {refusal.message}", headers)
     except EtcdError as error:
-        if error.code not in (RAFT_INTERNAL, TOO_MANY_REQUESTS):  # what was to be changed is gone
+        # the user or role no longer exists
+        if error.code not in (RAFT_INTERNAL, TOO_MANY_REQUESTS):
             return Response(404, JSON_TYPE + headers, render_error(error))
         internal_error_log.note(error.cause.decode("utf-8", "replace"))
         return _refused(500, "Internal Server Error", headers)
@@ -114,7 +115,7 @@ def _show(body: bytes, status: int = 200) -> Response:
 
 
 def _check_query(exchange: Exchange) -> None:
-    """Refuse a query that is none, as etcd does where it has no use for it."""
+    """Reject a malformed query string. etcd does so even though it does not use the query."""
     error = form.parse(exchange.query, {})
     if error is not None:
         internal_error_log.note(error.cause.decode("utf-8", "replace"))
@@ -149,7 +150,7 @@ def _roles_of(store: AuthStore, user: User) -> list[Role]:
 
 
 async def _put_user(changes: AuthChanges, exchange: Exchange, name: str) -> Response:
-    """Make a user or change one; which of them is meant is seen by what is given."""
+    """Create or update a user, depending on which fields the request contains."""
     asked = await _read_named(auth_json.read_user, exchange, b"User", name)
     is_created = False
     if asked.is_update:
@@ -182,7 +183,7 @@ async def _roles(authority: Authority, exchange: Exchange, name: str) -> Respons
 
 
 async def _put_role(changes: AuthChanges, exchange: Exchange, name: str) -> Response:
-    """Make a role, or change one where something is granted or revoked."""
+    """Create a role, or update it if the request grants or revokes permissions."""
     asked = await _read_named(auth_json.read_role, exchange, b"Role", name)
     if not asked.is_update:
         await changes.create_role(asked)
@@ -195,7 +196,7 @@ async def _put_role(changes: AuthChanges, exchange: Exchange, name: str) -> Resp
 async def _read_named(
     read: Callable[[bytes], _Named], exchange: Exchange, kind: bytes, name: str
 ) -> _Named:
-    """Return the user or role in a body, which may be followed by what nobody reads."""
+    """Parse the user or role in the request body, ignoring trailing bytes."""
     try:
         asked = read(await exchange.read_whole(AUTH_BODY_BYTES_MAX))
     except (BodyError, JsonError) as error:

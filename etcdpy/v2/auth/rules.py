@@ -1,22 +1,22 @@
-"""Users, roles and rights: what they are, how changes are merged into them, what they allow.
+"""The data model of v2 auth: users, roles and permissions, and how updates are merged into them.
 
-Pure: values in, values or etcd's refusals out; no hashing, no storage, no HTTP.  A list that was
-never set is None, one that was emptied is empty: etcd shows the difference, stores it, and takes
-the step from the one to the other for a change.
+This module is pure, with no hashing, storage or HTTP. A list that was never set is None, while one
+that was emptied is empty. etcd shows and stores the difference, and treats going from one to the
+other as a change.
 Source: spec/v2/auth.md sections 1, 3 and 5.
 """
 
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-ROOT = "root"  # the user, and the role
+ROOT = "root"  # the name of both the user and the role
 GUEST = "guest"
 
 Names = tuple[str, ...] | None
 
 
 class AuthError(Exception):
-    """A refusal that is a result of the auth API; `message` are the client's, without its prefix."""
+    """An auth API error. `message` is the text for the client, without the `auth: ` prefix."""
 
     def __init__(self, status: int, message: str) -> None:
         super().__init__(status, message)
@@ -26,7 +26,7 @@ class AuthError(Exception):
 
 @dataclass(frozen=True, slots=True)
 class Permissions:
-    """Patterns of the keys that may be read and written; a last `*` stands for any rest."""
+    """The key patterns that may be read and written. A trailing `*` matches any suffix."""
 
     read: Names = None
     write: Names = None
@@ -39,7 +39,7 @@ class Permissions:
 
 @dataclass(frozen=True, slots=True)
 class Role:
-    """A role as it is stored, or a request to make or change one, with `grant` and `revoke`."""
+    """A stored role, or a request to create or update one, which may have `grant` and `revoke`."""
 
     name: str
     permissions: Permissions = Permissions()
@@ -48,13 +48,13 @@ class Role:
 
     @property
     def is_update(self) -> bool:
-        """Whether this request changes a role; any other makes one."""
+        """Whether this request updates a role rather than creating one."""
         return not all(part is None or part.is_empty for part in (self.grant, self.revoke))
 
 
 @dataclass(frozen=True, slots=True)
 class User:
-    """A user as stored, `password` being the hash, or a request with the password itself.
+    """A stored user, whose `password` is a hash, or a request with a plaintext password.
 
     Only a request has `grant` and `revoke`.
     """
@@ -72,7 +72,7 @@ class User:
 
     @property
     def is_root(self) -> bool:
-        """Whether this user has the role that may do everything."""
+        """Whether this user has the root role."""
         return ROOT in (self.roles or ())
 
 
@@ -82,20 +82,19 @@ NEW_GUEST_ROLE = Role(GUEST, _EVERYTHING)
 
 
 def with_root_role(user: User) -> User:
-    """Return the user as it counts: the one called root always has that role."""
+    """Return the user with its effective roles: the user `root` always has the root role."""
     if user.name != ROOT or user.is_root:
         return user
     return User(user.name, user.password, (*(user.roles or ()), ROOT), user.grant, user.revoke)
 
 
-# Changes.  Names are sorted by their code points, which is the order of their bytes.
+# Updates. Names are sorted by code point, which is the same as UTF-8 byte order.
 
 
 def merge_user(old: User, asked: User, hashed: str) -> User:
-    """Return `old` with what is `asked` for; `hashed` is the new password's hash, empty for none.
+    """Return `old` with the requested changes. `hashed` is the new password hash, or "" to keep it.
 
-    Grants come before revokes, and all is done or nothing.
-
+    Grants are applied before revokes, and the update is all or nothing.
     Raises: AuthError.
     """
     roles = set(old.roles or ())
@@ -115,7 +114,7 @@ def merge_user(old: User, asked: User, hashed: str) -> User:
 
 
 def merge_role(old: Role, asked: Role) -> Role:
-    """Return `old` with what is `asked` for; revoking what was not granted is no mistake here.
+    """Return `old` with the requested changes. Revoking an ungranted permission is not an error.
 
     Raises: AuthError.
     """
@@ -145,41 +144,41 @@ def _granted(held: Names, asked: Names, verb: str) -> Names:
     return tuple(sorted(patterns))
 
 
-# Refusals that need no more than what is asked for
+# Checks that depend only on the request
 
 
 def check_is_no_root_role(name: str) -> None:
-    """Refuse to make, change or remove the role that is built in.  Raises: AuthError."""
+    """Raise AuthError for the built-in root role, which cannot be created, changed or deleted."""
     if name == ROOT:
         raise AuthError(403, f"Cannot modify role {name}: is root role.")
 
 
-# Rights
+# Permission checks
 
 
 class Patterns:
-    """The patterns of a list, ready to be compared with keys."""
+    """A list of key patterns, prepared for matching."""
 
     def __init__(self, texts: Sequence[str]) -> None:
-        """An empty one, at which etcd stumbles, matches nothing."""
+        """An empty pattern, which etcd fails on, matches nothing."""
         encoded = [text.encode() for text in texts if text]
         self._keys = frozenset(pattern for pattern in encoded if not pattern.endswith(b"*"))
         self._prefixes = tuple(pattern[:-1] for pattern in encoded if pattern.endswith(b"*"))
 
     def match(self, key: bytes, *, is_recursive: bool) -> bool:
-        """Tell whether a key is allowed; with all below it, only a prefix can allow it."""
+        """Return whether `key` matches. Recursive access requires a prefix pattern."""
         return key.startswith(self._prefixes) or (not is_recursive and key in self._keys)
 
 
 class RolePermissions:
-    """What a role allows."""
+    """A role's permissions, prepared for checking requests."""
 
     def __init__(self, permissions: Permissions) -> None:
         self._read = Patterns(permissions.read or ())
         self._write = Patterns(permissions.write or ())
 
     def allow(self, key: bytes, *, is_write: bool, is_recursive: bool) -> bool:
-        """Tell whether the role may do that to a key."""
+        """Return whether the role allows this access to `key`."""
         patterns = self._write if is_write else self._read
         return patterns.match(key, is_recursive=is_recursive)
 
@@ -188,5 +187,5 @@ _ALL_PERMISSIONS = RolePermissions(Permissions(("*",), ("*",)))
 
 
 def permissions_of(role: Role) -> RolePermissions:
-    """Return what a role allows."""
+    """Return a role's permissions, prepared for checking requests."""
     return _ALL_PERMISSIONS if role.name == ROOT else RolePermissions(role.permissions)

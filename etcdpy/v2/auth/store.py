@@ -1,7 +1,7 @@
-"""Users, roles and the switch in the replicated tree: where they are, and how they are read.
+"""Read the v2 users, roles and `enabled` flag from the replicated tree.
 
-They are files below /2 that no client can reach, written by ordinary commands, so that they are
-replicated, compacted and restored as keys are.  Each look at one counts as a read, as with etcd.
+They are files under /2, which clients cannot access. Ordinary commands write them, so they are
+replicated, compacted and restored like keys. As in etcd, each lookup counts as a read.
 Source: spec/v2/auth.md sections 2 and 3.
 """
 
@@ -25,36 +25,36 @@ SWITCH = PART + b"/enabled"
 USERS = PART + b"/users"
 ROLES = PART + b"/roles"
 
-# Users and roles of which is kept where they are stored, and what the stored value means.
+# Size of the caches for the paths and the parsed values of users and roles.
 _READ_MAX = 4096
-# Who has no password can name anybody, at any length: of such a name nothing is kept.
+# Longer names are not cached, because an unauthenticated client can send names of any length.
 _NAME_KEPT_MAX = 256
 
 
 class Storage(Protocol):
     """The replicated tree: the part of `backend.Backend` that auth needs."""
 
-    tree: Tree  # to be read only: changes are proposed
+    tree: Tree  # read-only: use `propose` to change it
 
     def now_ns(self) -> int:
         """Return the wall clock, Unix nanoseconds."""
 
     def propose(self, command: Command) -> "asyncio.Future[Event]":
-        """Replicate and apply `command`; the future has its event or its EtcdError.
+        """Replicate and apply `command`. The future resolves to its event or its EtcdError.
 
-        Raises: EtcdError 121 when too much waits already, 120 when the quota is exceeded.
+        Raises: EtcdError 121 if too many requests are pending, 120 if the quota is exceeded.
         """
 
     def linearized(self) -> "asyncio.Future[int]":
-        """Return a future that is done when the local tree holds all acknowledged before now.
+        """Return a future that completes once the local tree has every write acknowledged so far.
 
-        It has EtcdError 300 when that can't be known in time.
-        Raises: EtcdError 121 when too much waits already.
+        The future fails with EtcdError 300 if this cannot be confirmed in time.
+        Raises: EtcdError 121 if too many requests are pending.
         """
 
 
 class StoredUser(NamedTuple):
-    """One version of a user: whatever is changed of it, another has another index."""
+    """One version of a user. Any change to the user gives it a new `modified_index`."""
 
     name: str
     modified_index: int
@@ -62,10 +62,10 @@ class StoredUser(NamedTuple):
 
 
 class AuthStore:
-    """The users, roles and switch of a cluster, seen from one member.
+    """One member's view of the cluster's users, roles and `enabled` flag.
 
-    Reading is local and never waits.  Names that no file of the tree can have, or that would lead
-    elsewhere in it, are names of nobody.
+    Reads are local and never wait. A name that is not a valid path component, such as `..`, matches
+    no user or role.
     """
 
     def __init__(self, storage: Storage) -> None:
@@ -76,7 +76,7 @@ class AuthStore:
         self._path_of = lru_cache(_READ_MAX)(path_of)
 
     def is_enabled(self) -> bool:
-        """Tell whether auth is on."""
+        """Return whether auth is enabled."""
         switch = find_file(self._tree, SWITCH)
         return switch is not None and switch.value == b"true"
 
@@ -90,7 +90,7 @@ class AuthStore:
         return self._version(name, self._find(USERS, name))
 
     def find_again(self, known: StoredUser) -> StoredUser | None:
-        """Return a user as it is now, which is `known` itself unless it was changed."""
+        """Return the current version of a user, which is `known` itself if it has not changed."""
         file = self._find(USERS, known.name)
         if file is not None and file.modified_index == known.modified_index:
             return known
@@ -118,18 +118,18 @@ class AuthStore:
         return role
 
     def find_permissions(self, name: str) -> RolePermissions | None:
-        """Return what a role allows, None if there is none of that name."""
+        """Return a role's permissions, or None if the role does not exist."""
         if name == auth_rules.ROOT:
             return auth_rules.permissions_of(auth_rules.ROOT_ROLE)
         file = self._find(ROLES, name)
         return None if file is None else self._read_rights(file.value)
 
     def user_names(self) -> list[str]:
-        """Return the names of all users that are not hidden, in the order of their bytes."""
+        """Return the names of all users that are not hidden, in byte order."""
         return self._names(USERS)
 
     def role_names(self) -> list[str]:
-        """Return the names of all roles that are not hidden, in the order of their bytes."""
+        """Return the names of all roles that are not hidden, in byte order."""
         return sorted([auth_rules.ROOT, *self._names(ROLES)], key=_encode)
 
     def _version(self, name: str, file: Node | None) -> StoredUser | None:
@@ -153,7 +153,7 @@ class AuthStore:
 
 
 def path_of(directory: bytes, name: str) -> bytes | None:
-    """Return where something of that name is stored, None for a name that nothing can have."""
+    """Return the path of the file `name` in `directory`, or None if the name is invalid."""
     if name in ("", ".", "..") or "/" in name:
         return None
     return b"%b/%b" % (directory, _encode(name))
