@@ -110,13 +110,13 @@ class BackgroundFile(io.RawIOBase):
         self._complain = complain
         self._is_owned = is_owned
         self._make_room = make_room
-        self._is_over = False
+        self._is_finished = False
         # State of the writer thread:
         self._written_bytes = 0
-        self._said_count = 0
-        self._refusal = ""
+        self._reported_count = 0
+        self._failure = ""
         self._is_torn = False  # the last write did not end with a newline
-        self._bell: SimpleQueue[bool] = SimpleQueue()  # True asks the thread to flush and exit
+        self._wakeups: SimpleQueue[bool] = SimpleQueue()  # True asks the thread to flush and exit
         self._thread = threading.Thread(target=self._run, name="log", daemon=True)
         self._thread.start()
 
@@ -134,18 +134,18 @@ class BackgroundFile(io.RawIOBase):
 
     def write(self, data: bytes) -> int:  # type: ignore[override]  # text streams give bytes
         """Queue `data` for writing and return its length."""
-        if self._is_over:
+        if self._is_finished:
             self._write_if_ready(data)
         elif self.backlog.put(data):
-            self._bell.put(False)
+            self._wakeups.put(False)
         return len(data)
 
     def finish(self) -> None:
         """Flush the queue, for as long as the file accepts data. Later writes are not queued."""
-        if self._is_over:
+        if self._is_finished:
             return
-        self._is_over = True
-        self._bell.put(True)
+        self._is_finished = True
+        self._wakeups.put(True)
         written_bytes = -1
         while self._thread.is_alive() and written_bytes != self._written_bytes:
             written_bytes = self._written_bytes
@@ -179,7 +179,7 @@ class BackgroundFile(io.RawIOBase):
     def _run(self) -> None:
         is_last = False
         while not is_last:
-            is_last = self._bell.get()
+            is_last = self._wakeups.get()
             while (batch := self.backlog.take()).pieces:
                 self._write_batch(batch)
 
@@ -187,23 +187,23 @@ class BackgroundFile(io.RawIOBase):
         """Write a batch, preceded by a notice of any dropped pieces. Drop pieces that fail."""
         before = self._written_bytes
         try:
-            dropped_count = batch.dropped_count - self._said_count
+            dropped_count = batch.dropped_count - self._reported_count
             if dropped_count:
-                line = self._explain(dropped_count, self._refusal or "nobody read them")
+                line = self._explain(dropped_count, self._failure or "nobody read them")
                 self._write_all(b"\n" * self._is_torn + line.encode("utf-8", "replace"))
-                self._said_count = batch.dropped_count
+                self._reported_count = batch.dropped_count
                 before = self._written_bytes
             data = b"".join(batch.pieces)
             if self._make_room:
                 self._make_room(len(data))
             self._write_all(data)
-            self._refusal = ""
+            self._failure = ""
         except Exception as error:  # the thread must survive to report the error
             self._drop(batch.pieces, self._written_bytes - before)
-            is_new = not self._refusal
-            self._refusal = reason_of(error) if isinstance(error, OSError) else repr(error)
+            is_new = not self._failure
+            self._failure = reason_of(error) if isinstance(error, OSError) else repr(error)
             if is_new:
-                self._complain(self._refusal)
+                self._complain(self._failure)
 
     def _write_all(self, data: bytes) -> None:
         """Raises: OSError."""

@@ -14,6 +14,6 @@ def reason_of(error: OSError) -> str:
 def describe_dial(address: str, error: OSError) -> str:
     """Return Go's message for a failed connection to `address`, given as `host:port`."""
     if not error.errno or error.errno < 0:  # our own timeout, or a DNS failure
-        words = "i/o timeout" if isinstance(error, TimeoutError) else str(error)
-        return f"dial tcp {address}: {words}"
+        reason = "i/o timeout" if isinstance(error, TimeoutError) else str(error)
+        return f"dial tcp {address}: {reason}"
     return f"dial tcp {address}: connect: {reason_of(error)}"

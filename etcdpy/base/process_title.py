@@ -6,7 +6,6 @@ matches the name of the main thread, but `pidof` matches the command line, so bo
 
 import os
 from collections.abc import Sequence
-from importlib import import_module
 from typing import Final
 
 _NAME: Final = "etcd"
@@ -18,9 +17,10 @@ def show_as_etcd(argv: Sequence[str]) -> None:
     """Drop the interpreter from the command line if `argv` is that of a script named `etcd`."""
     if not argv or os.path.basename(argv[0]) != _NAME:
         return
-    library = import_module("setproctitle")
+    import setproctitle  # noqa: PLC0415  # other commands skip the cost of loading it
+
     title = " ".join([_NAME, *argv[1:]])
     os.environ[_KEEP_ENVIRONMENT] = "1"
-    library.setproctitle(os.fsencode(title).decode("utf-8", "replace"))
+    setproctitle.setproctitle(os.fsencode(title).decode("utf-8", "replace"))
     del os.environ[_KEEP_ENVIRONMENT]
-    library.setthreadtitle(_NAME)
+    setproctitle.setthreadtitle(_NAME)

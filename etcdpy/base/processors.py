@@ -43,12 +43,12 @@ def _groups(root: Path) -> Iterator[Path]:
     for line in mounts:
         mount, _, system = line.partition(" - ")
         kind, _, options = system.split(" ", 2)
-        is_first = kind == "cgroup" and "cpu" in options.split(",")
-        if not (is_first or kind == "cgroup2") or is_first not in inside:
+        is_v1 = kind == "cgroup" and "cpu" in options.split(",")
+        if not (is_v1 or kind == "cgroup2") or is_v1 not in inside:
             continue
         # A container's mount may be rooted at its own cgroup, which is listed by its host path.
         _, _, _, begin, point, *_ = mount.split(" ")
-        steps = (inside[is_first] + "/").removeprefix(begin.rstrip("/") + "/").strip("/").split("/")
+        steps = (inside[is_v1] + "/").removeprefix(begin.rstrip("/") + "/").strip("/").split("/")
         for depth in range(len(steps) + 1):
             yield root.joinpath(point.lstrip("/"), *steps[:depth])
 

@@ -62,20 +62,20 @@ async def find_records(service: str, domain: str) -> list[Record]:
     Raises: NameLookupError.
     """
     name = f"_{service}._tcp.{domain}"
-    asked = _system_resolver()
-    asked.lifetime = LOOKUP_S
+    client = _system_resolver()
+    client.lifetime = LOOKUP_S
     try:
-        answer = await asked.resolve(name, "SRV", search=True)
+        response = await client.resolve(name, "SRV", search=True)
     except (resolver.NXDOMAIN, resolver.NoAnswer) as error:
-        raise _refusal(name, asked, _NO_SUCH_HOST) from error
+        raise _lookup_error(name, client, _NO_SUCH_HOST) from error
     except exception.Timeout as error:
-        raise _refusal(name, asked, "i/o timeout") from error
+        raise _lookup_error(name, client, "i/o timeout") from error
     except resolver.NoNameservers as error:
-        raise _refusal(name, asked, "server misbehaving") from error
+        raise _lookup_error(name, client, "server misbehaving") from error
     except (exception.DNSException, OSError, UnicodeError) as error:
-        raise _refusal(name, asked, str(error) or type(error).__name__) from error
-    assert answer.rrset is not None  # or NoAnswer would have been raised
-    found: list[Any] = answer.rrset.processing_order()
+        raise _lookup_error(name, client, str(error) or type(error).__name__) from error
+    assert response.rrset is not None  # or NoAnswer would have been raised
+    found: list[Any] = response.rrset.processing_order()
     return [Record(r.target.to_text(), r.port, r.priority, r.weight) for r in found]
 
 
@@ -88,7 +88,7 @@ async def find_addresses(host: str) -> list[str]:
         ipaddress.ip_address(host)
         return [host]
     if not host:
-        raise _refusal(host, _system_resolver(), _NO_SUCH_HOST)
+        raise _lookup_error(host, _system_resolver(), _NO_SUCH_HOST)
     loop = asyncio.get_running_loop()
     try:
         async with asyncio.timeout(LOOKUP_S):
@@ -96,12 +96,12 @@ async def find_addresses(host: str) -> list[str]:
             name = host.removesuffix(".")
             found = await loop.getaddrinfo(name, None, type=socket.SOCK_STREAM)
     except TimeoutError as error:
-        raise _refusal(host, _system_resolver(), "i/o timeout") from error
+        raise _lookup_error(host, _system_resolver(), "i/o timeout") from error
     except socket.gaierror as error:
         reason = _NO_SUCH_HOST if error.errno in _ABSENT else "server misbehaving"
-        raise _refusal(host, _system_resolver(), reason) from error
+        raise _lookup_error(host, _system_resolver(), reason) from error
     except (OSError, UnicodeError) as error:
-        raise _refusal(host, _system_resolver(), _NO_SUCH_HOST) from error
+        raise _lookup_error(host, _system_resolver(), _NO_SUCH_HOST) from error
     addresses = dict.fromkeys(str(address[4][0]) for address in found)
     return sorted(addresses, key=lambda address: ":" in address)
 
@@ -116,6 +116,6 @@ def _system_resolver() -> "asyncresolver.Resolver":
         return local
 
 
-def _refusal(name: str, asked: "asyncresolver.Resolver", reason: str) -> NameLookupError:
-    server = str(asked.nameservers[-1]) if asked.nameservers else DEFAULT_SERVER
+def _lookup_error(name: str, client: "asyncresolver.Resolver", reason: str) -> NameLookupError:
+    server = str(client.nameservers[-1]) if client.nameservers else DEFAULT_SERVER
     return NameLookupError(f"lookup {name} on {join_host_port(server, DNS_PORT)}: {reason}")

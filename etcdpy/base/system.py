@@ -35,7 +35,7 @@ RESERVED_DESCRIPTORS = 150
 THREADS_MORE, THREADS_MAX = 4, 32
 
 _T = TypeVar("_T")
-_SIGNAL_WORDS = {signal.SIGTERM: "terminated", signal.SIGINT: "interrupt"}
+_SIGNAL_NAMES = {signal.SIGTERM: "terminated", signal.SIGINT: "interrupt"}
 
 
 def is_compiled() -> bool:
@@ -64,7 +64,7 @@ def raise_descriptor_limit() -> int:
     try:
         resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
     except (OSError, ValueError) as error:  # also raised if the hard limit is above `fs.nr_open`
-        log.warning("cannot raise the limit of open files, going on with %d: %s", soft, error)
+        log.warning("cannot raise the open file limit, continuing with %d: %s", soft, error)
         return soft
     return hard
 
@@ -86,24 +86,24 @@ def client_descriptors() -> int:
 def catch_signals() -> "asyncio.Future[signal.Signals]":
     """Handle SIGTERM and SIGINT gracefully from now on. Return a future for the first one."""
     loop = asyncio.get_running_loop()
-    asked: asyncio.Future[signal.Signals] = loop.create_future()
-    for number in _SIGNAL_WORDS:
-        loop.add_signal_handler(number, _note_signal, asked, number)
-    return asked
+    received: asyncio.Future[signal.Signals] = loop.create_future()
+    for number in _SIGNAL_NAMES:
+        loop.add_signal_handler(number, _on_signal, received, number)
+    return received
 
 
-def _note_signal(asked: "asyncio.Future[signal.Signals]", number: signal.Signals) -> None:
+def _on_signal(received: "asyncio.Future[signal.Signals]", number: signal.Signals) -> None:
     """Request a graceful shutdown. A second signal terminates the process immediately."""
-    if not asked.done():
-        asked.set_result(number)
-    for handled in _SIGNAL_WORDS:
+    if not received.done():
+        received.set_result(number)
+    for handled in _SIGNAL_NAMES:
         asyncio.get_running_loop().remove_signal_handler(handled)
         signals.exit_immediately_on(handled)
 
 
 def log_signal(received: signal.Signals) -> None:
     """Log the signal that caused the shutdown."""
-    log.log(NOTICE, "received %s signal, shutting down...", _SIGNAL_WORDS[received])
+    log.log(NOTICE, "received %s signal, shutting down...", _SIGNAL_NAMES[received])
 
 
 def exit_by_signal(received: signal.Signals | None) -> int:

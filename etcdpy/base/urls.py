@@ -116,12 +116,12 @@ def split_url(text: str) -> tuple[Url, str]:
     body, _, fragment = text.partition("#")
     try:
         url, path = _split_body(body)
-    except ValueError as refusal:
-        raise UrlError(f"parse {go_quote(body)}: {refusal}") from None
+    except ValueError as error:
+        raise UrlError(f"parse {go_quote(body)}: {error}") from None
     try:
         return url._replace(fragment=_rewrite_fragment(fragment)), path
-    except ValueError as refusal:
-        raise UrlError(f"parse {go_quote(text)}: {refusal}") from None
+    except ValueError as error:
+        raise UrlError(f"parse {go_quote(text)}: {error}") from None
 
 
 def _rewrite_fragment(text: str) -> str:

@@ -51,24 +51,24 @@ async def discover_endpoints(
     try:
         tls = ClientTls(TlsSettings(trusted_ca_file=trusted_ca_file, server_name=domain))
         tls.check()
-        doubts = await asyncio.gather(*(_find_doubt(url, r, tls) for url, r in found.items()))
+        problems = await asyncio.gather(*(_validate(url, r, tls) for url, r in found.items()))
     except TlsError as error:
-        doubts = [str(error)] * len(found)
-    proven = {url: found[url] for url, doubt in zip(found, doubts, strict=True) if not doubt}
-    fields = {"srv_server": domain, "endpoints": [*proven]}
-    reasons = ",".join(dict.fromkeys(filter(None, doubts)))
+        problems = [str(error)] * len(found)
+    valid = {url: found[url] for url, problem in zip(found, problems, strict=True) if not problem}
+    fields = {"srv_server": domain, "endpoints": [*valid]}
+    reasons = ",".join(dict.fromkeys(filter(None, problems)))
     if reasons:
         extra = logs.fields(**fields, error=reasons)
         log.warning("failed to validate discovered endpoints", extra=extra)
     else:
         log.info("using validated discovered SRV endpoints", extra=logs.fields(**fields))
-    return proven
+    return valid
 
 
 async def _find_urls(domain: str, service_name: str) -> dict[str, Record]:
     """Return the domain's SRV records, keyed by URL. Raises: StartError."""
     found: dict[str, Record] = {}
-    refusals = []
+    errors = []
     for is_tls in (True, False):
         service = srv.service_of(_SERVICE, service_name, is_tls=is_tls)
         scheme = "https" if is_tls else "http"
@@ -76,14 +76,14 @@ async def _find_urls(domain: str, service_name: str) -> dict[str, Record]:
             for record in await srv.find_records(service, domain):
                 found[f"{scheme}://{record.address}"] = record
         except NameLookupError as error:
-            refusals.append(str(error))
-    if len(refusals) == 2:
-        text = f"dns lookup errors: {refusals[0]} and {refusals[1]}"
+            errors.append(str(error))
+    if len(errors) == 2:
+        text = f"dns lookup errors: {errors[0]} and {errors[1]}"
         raise StartError(text, is_on_stdout=False)
     return found
 
 
-async def _find_doubt(url: str, record: Record, tls: ClientTls) -> str:
+async def _validate(url: str, record: Record, tls: ClientTls) -> str:
     """Return why an endpoint is invalid, or "" if its TLS certificate is valid for the domain."""
     if not url.startswith("https://"):
         return f"{go_quote(url)} is insecure"
@@ -98,10 +98,12 @@ async def _find_doubt(url: str, record: Record, tls: ClientTls) -> str:
                 server_hostname=tls.server_name,
             )
     except OSError as error:
-        is_systems = error.errno and not isinstance(error, ssl.SSLError)  # TLS codes are not errnos
-        words = (
-            describe_dial(record.address, error) if is_systems else describe_handshake_error(error)
+        is_os_error = error.errno and not isinstance(
+            error, ssl.SSLError
+        )  # TLS codes are not errnos
+        reason = (
+            describe_dial(record.address, error) if is_os_error else describe_handshake_error(error)
         )
-        return f"{go_quote(url)} failed to dial ({words})"
+        return f"{go_quote(url)} failed to dial ({reason})"
     transport.abort()
     return ""

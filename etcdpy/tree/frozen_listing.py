@@ -74,7 +74,7 @@ class FrozenListing:
                 if node is not None and node.children is None and node.modified_index <= index:
                     yield view(node, above + b"/" + name, now_ns), False  # the common case
                     continue
-                shown, directory = self._look(node, above, name)
+                shown, directory = self._resolve(node, above, name)
                 if shown is None:
                     continue
                 if self._is_recursive and directory is not None and directory.children is not None:
@@ -104,7 +104,7 @@ class FrozenListing:
             yield b""
         yield from merge(*runs)
 
-    def _look(
+    def _resolve(
         self, node: Node | None, above: bytes, name: bytes
     ) -> tuple[NodeView | None, Node | None]:
         """Return the view and the node that `name` had when the listing began.

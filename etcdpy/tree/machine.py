@@ -72,11 +72,11 @@ class TreeMachine:
 
     def replace(self, state: Tree, /) -> None:
         """Replace the tree's state with `state`, a later version of the same tree."""
-        jump = replace_state(self.tree, state)
-        for watcher in jump.cut:
+        missed = replace_state(self.tree, state)
+        for watcher in missed.cut:
             if watcher.owner is not None:
-                watcher.owner.cut()
-        for event in jump.events:
+                watcher.owner.abort()
+        for event in missed.events:
             notify_replayed(self._hub, event)
             self._wake_watchers()
 

@@ -128,15 +128,15 @@ def _read_fields(data: bytes) -> dict[str, Any]:
     try:
         fields = json.loads(data)
     except RecursionError as error:
-        raise ValueError("JSON of too many levels") from error
+        raise ValueError("the JSON is nested too deeply") from error
     if type(fields) is not dict:
-        raise ValueError("no JSON object")
+        raise ValueError("expected a JSON object")
     return fields
 
 
 def _texts(values: Any) -> tuple[str, ...]:
     if type(values) is not list or not all(type(value) is str for value in values):
-        raise ValueError(f"not texts: {values!r:.40}")
+        raise ValueError(f"expected a list of strings: {values!r:.40}")
     "".join(values).encode()  # rejects lone surrogates, which JSON escapes can produce
     return tuple(values)
 
@@ -173,7 +173,7 @@ def check_command(command: Command) -> None:
         if _ATTRIBUTES_PATH.fullmatch(path):
             _read_attributes(value)
             return
-    raise ValueError(f"{path!r} is not for such a command")
+    raise ValueError(f"{path!r} cannot be changed by this command")
 
 
 def check_rows(tree: Tree) -> None:
@@ -187,11 +187,11 @@ def check_rows(tree: Tree) -> None:
         if bumped is not None and not _REVISION.fullmatch(bumped.value):
             raise ValueError("the bumped revision is not a number")
         if version is not None and not _VERSION.fullmatch(version.value):
-            raise ValueError("no version of the cluster")
+            raise ValueError("the cluster version is invalid")
         removed_ids(tree)
         for member in list_members(tree):
             if not 0 < member.id < 2**64 or not member.peer_urls:
-                raise ValueError(f"member {member.id:x} can't be one")
+                raise ValueError(f"member {member.id:x} has an invalid ID or no peer URLs")
     except ValueError as error:
         raise ContentError(f"the rows of members are damaged: {error}") from error
 

@@ -108,7 +108,7 @@ class Restorer:
         if len(counts) != len(STAT_NAMES):
             raise ValueError(f"{len(counts)} counters instead of {len(STAT_NAMES)}")
         if not 0 <= min(index, *counts) <= max(index, *counts) <= _COUNT_MAX:
-            raise ValueError("it is counted beyond all that anybody does")
+            raise ValueError("the index or a counter is out of range")
         self._tree.index = index
         self._tree.stats = Stats(*counts)
 

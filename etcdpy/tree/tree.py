@@ -211,16 +211,16 @@ class Tree:
             self.stats.compare_and_swap_success += 1
             raise EtcdError(ROOT_READ_ONLY, ROOT, self.index)
         node, depth, names = descend(self.root, path)
-        refusal: EtcdError | None = None
+        error: EtcdError | None = None
         if depth != len(names):
-            refusal = unreachable(node, depth, names, self.index)
+            error = unreachable(node, depth, names, self.index)
         elif node.children is not None:
-            refusal = EtcdError(NOT_A_FILE, path, self.index)
+            error = EtcdError(NOT_A_FILE, path, self.index)
         elif difference := find_difference(node, command.prev_value, command.prev_index):
-            refusal = EtcdError(COMPARE_FAILED, difference, self.index)
-        if refusal is not None:
+            error = EtcdError(COMPARE_FAILED, difference, self.index)
+        if error is not None:
             self.stats.compare_and_swap_fail += 1
-            raise refusal
+            raise error
         self.stats.compare_and_swap_success += 1
         return self._rewrite(COMPARE_AND_SWAP, node, command)
 
@@ -234,17 +234,17 @@ class Tree:
             self.stats.delete_success += 1
             raise EtcdError(ROOT_READ_ONLY, ROOT, self.index)
         node, depth, names = descend(self.root, path)
-        refusal: EtcdError | None = None
+        error: EtcdError | None = None
         if depth != len(names):
-            refusal = unreachable(node, depth, names, self.index)
+            error = unreachable(node, depth, names, self.index)
         elif node.children is not None and not command.is_recursive:
             if not command.is_dir:
-                refusal = EtcdError(NOT_A_FILE, path, self.index)
+                error = EtcdError(NOT_A_FILE, path, self.index)
             elif node.children:
-                refusal = EtcdError(DIRECTORY_NOT_EMPTY, path, self.index)
-        if refusal is not None:
+                error = EtcdError(DIRECTORY_NOT_EMPTY, path, self.index)
+        if error is not None:
             self.stats.delete_fail += 1
-            raise refusal
+            raise error
         self.stats.delete_success += 1
         return self._remove(DELETE, node, path, names, command.now_ns)
 

@@ -112,7 +112,7 @@ class WatchHub:
         """Notify all watchers on `path`, whose node `event` has removed."""
         watchers = self._by_path.get(path)
         if watchers is not None:
-            self._tell(watchers, event, is_everyone=True)
+            self._deliver(watchers, event, is_everyone=True)
 
     def notify(self, event: Event) -> None:
         """Notify all watchers on the event's key, and the recursive watchers on its ancestors.
@@ -123,18 +123,18 @@ class WatchHub:
         key = event.node.key
         hidden = key.rfind(b"/_")  # the ancestors up to here do not see the key
         if hidden < 0 and b"/" in by_path:
-            self._tell(by_path[b"/"], event, is_everyone=False)
+            self._deliver(by_path[b"/"], event, is_everyone=False)
         cut = key.find(b"/", max(hidden, 0) + 1)
         while cut > 0:
             watchers = by_path.get(key[:cut])
             if watchers is not None:
-                self._tell(watchers, event, is_everyone=False)
+                self._deliver(watchers, event, is_everyone=False)
             cut = key.find(b"/", cut + 1)
         watchers = by_path.get(key)
         if watchers is not None:
-            self._tell(watchers, event, is_everyone=True)
+            self._deliver(watchers, event, is_everyone=True)
 
-    def _tell(self, watchers: dict[Watcher, None], event: Event, *, is_everyone: bool) -> None:
+    def _deliver(self, watchers: dict[Watcher, None], event: Event, *, is_everyone: bool) -> None:
         """Add `event` to the watchers of one path: all of them, or only the recursive ones."""
         index = event.index
         ready = self.ready

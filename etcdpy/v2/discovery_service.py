@@ -41,17 +41,17 @@ async def make_token(backend: Backend, exchange: Exchange) -> Response:
         return wire.text(400, b"missing required Host header\n")
     try:
         size = _read_size(exchange.query)
-    except RequestError as refusal:
-        return wire.text(refusal.status, refusal.message + b"\n")
+    except RequestError as error:
+        return wire.text(error.status, error.message + b"\n")
     key = REGISTRY + secrets.token_hex(TOKEN_BYTES).encode()
     try:
         await _create(backend, exchange, key, size)
     except EtcdError as error:
-        log.warning("cannot make a discovery token: %s", error)
+        log.warning("failed to create a discovery token: %s", error)
         if error.code == UNAUTHORIZED:
             return wire.text(401, INSUFFICIENT_CREDENTIALS + b"\n")
         return wire.text(500, b"unable to generate token\n")
-    log.info("made a discovery token for %d members: %s", size, key.decode())
+    log.info("created a discovery token for %d members: %s", size, key.decode())
     scheme = b"https://" if exchange.connection.info.is_tls else b"http://"
     return Response(200, TEXT_TYPE, scheme + host + keys.PREFIX + key)
 

@@ -47,7 +47,7 @@ class Expirer:
             try:
                 self._proposer.propose_without_result(machine.NUMBER, encode(command))
             except EtcdError:
-                log.debug("no room for a sync, the next one comes")
+                log.debug("failed to propose the removal of expired keys; will retry")
 
     def synced(self, command: Command) -> None:
         """Propose another SYNC immediately if the applied one left expired nodes behind."""

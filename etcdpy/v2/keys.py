@@ -81,17 +81,17 @@ def parse(request: Request, now_ns: int) -> Plan:
     The content type and body are passed only for PUT and POST, and ignored for other methods.
     Raises: EtcdError with index 0 if a parameter is invalid.
     """
-    asked = params.parse(request)
+    parsed = params.parse(request)
     method = request.method
     path = KEYS_PART + request.path[_PREFIX_SIZE:].rstrip(b"/")
     if method == "GET":
-        if asked.is_wait and not asked.is_quorum:
-            return Watch(path, asked.is_recursive, asked.is_stream, asked.wait_index)
-        return Read(path, asked.is_recursive, asked.is_sorted, asked.is_quorum)
+        if parsed.is_wait and not parsed.is_quorum:
+            return Watch(path, parsed.is_recursive, parsed.is_stream, parsed.wait_index)
+        return Read(path, parsed.is_recursive, parsed.is_sorted, parsed.is_quorum)
     if method == "HEAD":
-        return Read(path, asked.is_recursive, asked.is_sorted)
-    command = _command(method, path, asked, now_ns)
-    return Write(command, asked.is_value_hidden, asked.is_recursive)
+        return Read(path, parsed.is_recursive, parsed.is_sorted)
+    command = _command(method, path, parsed, now_ns)
+    return Write(command, parsed.is_value_hidden, parsed.is_recursive)
 
 
 def find_plain_put(path: bytes, body: bytes, now_ns: int) -> Write | None:
@@ -113,56 +113,56 @@ def find_plain_put(path: bytes, body: bytes, now_ns: int) -> Write | None:
     return _new_write((_new_command((_SET, now_ns, inside, value, *_NOTHING_ELSE)), False, False))
 
 
-def _command(method: str, path: bytes, asked: Params, now_ns: int) -> Command:
+def _command(method: str, path: bytes, parsed: Params, now_ns: int) -> Command:
     """Return the command for a PUT, POST or DELETE request."""
     if method == "DELETE":
-        return _removal(path, asked, now_ns)
-    expiration_ns = None if asked.ttl_s is None else expiration(now_ns, asked.ttl_s)
-    if method == "POST" or asked.prev_exist is False:
+        return _removal(path, parsed, now_ns)
+    expiration_ns = None if parsed.ttl_s is None else expiration(now_ns, parsed.ttl_s)
+    if method == "POST" or parsed.prev_exist is False:
         return Command(
             CommandKind.CREATE,
             now_ns,
             path,
-            asked.value,
-            is_dir=asked.is_dir,
+            parsed.value,
+            is_dir=parsed.is_dir,
             is_unique=method == "POST",
             expiration_ns=expiration_ns,
         )
-    is_compare = asked.prev_value is not None or asked.prev_index > 0
-    if not is_compare and asked.prev_exist is None:
+    is_compare = parsed.prev_value is not None or parsed.prev_index > 0
+    if not is_compare and parsed.prev_exist is None:
         # Keyword arguments would double the cost of the most common write.
-        is_dir, is_refresh = asked.is_dir, asked.is_refresh
+        is_dir, is_refresh = parsed.is_dir, parsed.is_refresh
         return Command(
-            _SET, now_ns, path, asked.value, is_dir, False, False, is_refresh, expiration_ns
+            _SET, now_ns, path, parsed.value, is_dir, False, False, is_refresh, expiration_ns
         )
     return Command(
         CommandKind.COMPARE_AND_SWAP if is_compare else CommandKind.UPDATE,
         now_ns,
         path,
-        asked.value,
-        is_refresh=asked.is_refresh,
+        parsed.value,
+        is_refresh=parsed.is_refresh,
         expiration_ns=expiration_ns,
-        prev_value=asked.prev_value,
-        prev_index=asked.prev_index,
+        prev_value=parsed.prev_value,
+        prev_index=parsed.prev_index,
     )
 
 
-def _removal(path: bytes, asked: Params, now_ns: int) -> Command:
+def _removal(path: bytes, parsed: Params, now_ns: int) -> Command:
     """Return the command for a DELETE request."""
-    if asked.prev_value is not None or asked.prev_index > 0:
+    if parsed.prev_value is not None or parsed.prev_index > 0:
         return Command(
             CommandKind.COMPARE_AND_DELETE,
             now_ns,
             path,
-            prev_value=asked.prev_value,
-            prev_index=asked.prev_index,
+            prev_value=parsed.prev_value,
+            prev_index=parsed.prev_index,
         )
     return Command(
         CommandKind.DELETE,
         now_ns,
         path,
-        is_dir=asked.is_dir or asked.is_recursive,
-        is_recursive=asked.is_recursive,
+        is_dir=parsed.is_dir or parsed.is_recursive,
+        is_recursive=parsed.is_recursive,
     )
 
 

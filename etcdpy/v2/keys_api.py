@@ -39,7 +39,7 @@ log = logging.getLogger("etcdpy.etcdserver.api.v2http")
 # A longer form may hold millions of fields and escapes, so it is parsed in a thread.
 _SHORT_FORM_BYTES_MAX = 256 * 1024
 _PREFIX_SIZE = len(keys.PREFIX)
-_UNWRITTEN = "an answer could not be written"
+_WRITE_FAILED = "failed to write a response"
 
 
 class KeysApi:
@@ -75,7 +75,7 @@ class KeysApi:
         method = head.method
         if is_plain and not query and method == "GET":
             # Call `is_enabled` once per request: as in etcd, it counts in `/v2/stats/store`.
-            if not self._authority.store.is_enabled() or self._may_now(None, exchange):
+            if not self._authority.store.is_enabled() or self._authorize(None, exchange):
                 self._read_value(exchange, path[_PREFIX_SIZE:])
             return
         content_type = form = b""
@@ -92,9 +92,9 @@ class KeysApi:
                 request = Request(method, path, query, content_type, form)
                 plan = keys.parse(request, self._backend.now_ns())
         except EtcdError as error:
-            self._refuse(error, exchange)
+            self._reject(error, exchange)
             return
-        if not self._authority.store.is_enabled() or self._may_now(plan, exchange):
+        if not self._authority.store.is_enabled() or self._authorize(plan, exchange):
             self._run(plan, exchange)
 
     def _wait_for_form(self, exchange: Exchange) -> None:
@@ -136,12 +136,12 @@ class KeysApi:
             else:
                 plan = await asyncio.to_thread(keys.parse, request, now_ns)
         except EtcdError as error:
-            self._refuse(error, exchange)
+            self._reject(error, exchange)
             return
-        if not self._authority.store.is_enabled() or self._may_now(plan, exchange):
+        if not self._authority.store.is_enabled() or self._authorize(plan, exchange):
             self._run(plan, exchange)
 
-    def _may_now(self, plan: Plan | None, exchange: Exchange) -> bool:
+    def _authorize(self, plan: Plan | None, exchange: Exchange) -> bool:
         """Return True if the request is authorized and can run now.
 
         Otherwise it has been rejected, or a task will run it after checking the password. `plan` is
@@ -153,7 +153,7 @@ class KeysApi:
         try:
             pending = self._authority.authorize_key(exchange.caller, key, is_write, is_recursive)
         except EtcdError as error:
-            self._refuse(error, exchange)
+            self._reject(error, exchange)
             return False
         if pending is not None:
             plan = Read(KEYS_PART + key) if plan is None else plan
@@ -165,7 +165,7 @@ class KeysApi:
         try:
             await pending()
         except EtcdError as error:
-            self._refuse(error, exchange)
+            self._reject(error, exchange)
         else:
             self._run(plan, exchange)
 
@@ -203,7 +203,7 @@ class KeysApi:
             return
         body = render_value(key, found.value, found.modified_index, found.created_index)
         traffic.succeeded("GET", exchange.path, exchange.took_ns())
-        self._answer(200, self._tree.index, body, exchange)
+        self._respond(200, self._tree.index, body, exchange)
 
     def _read(self, plan: Read, exchange: Exchange, method: str) -> None:
         """Serve a read from the current state of the tree."""
@@ -257,9 +257,9 @@ class KeysApi:
         """Respond with an event, and count the success under `method`."""
         self._traffic.succeeded(method, exchange.path, exchange.took_ns())
         status, body = keys.status_of(event), keys.body_of(event, is_value_hidden)
-        self._answer(status, event.index, body, exchange)
+        self._respond(status, event.index, body, exchange)
 
-    def _answer(self, status: int, index: int, body: bytes, exchange: Exchange) -> None:
+    def _respond(self, status: int, index: int, body: bytes, exchange: Exchange) -> None:
         """Send a success response at a store index."""
         renderer, raft = self._renderer, self._backend.raft_status()
         is_short = len(body) <= UNCHUNKED_BYTES_MAX
@@ -277,7 +277,7 @@ class KeysApi:
         self._traffic.failed[response.status, method] += 1
         exchange.respond(response)
 
-    def _refuse(self, error: EtcdError, exchange: Exchange) -> None:
+    def _reject(self, error: EtcdError, exchange: Exchange) -> None:
         """Reject an invalid or unauthorized request. It is not counted in the request metrics."""
         exchange.respond(self._renderer.respond_error(error))
 
@@ -302,7 +302,7 @@ class _Pending:
         try:
             self._api.succeed(event, exchange, exchange.head.method, self._is_value_hidden)
         except Exception:  # one failed response must not stop the apply loop
-            log.exception(_UNWRITTEN)
+            log.exception(_WRITE_FAILED)
             exchange.abort()
 
     def set_exception(self, error: EtcdError) -> None:
@@ -311,5 +311,5 @@ class _Pending:
         try:
             self._api.fail(error, exchange, exchange.head.method)
         except Exception:  # this also runs in the apply loop
-            log.exception(_UNWRITTEN)
+            log.exception(_WRITE_FAILED)
             exchange.abort()

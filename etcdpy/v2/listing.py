@@ -33,7 +33,7 @@ class ListingSender:
     def __init__(self, backend: Backend, renderer: KeysRenderer) -> None:
         self._backend = backend
         self._renderer = renderer
-        self._turn = asyncio.Lock()  # held for each slice; first come, first served
+        self._slice_lock = asyncio.Lock()  # held for each slice; first come, first served
 
     async def serve(self, listing: FrozenListing, exchange: Exchange, method: str) -> None:
         """Respond with `listing` and close it. The request is counted under `method`."""
@@ -54,18 +54,18 @@ class ListingSender:
     async def _send_body(self, listing: FrozenListing, exchange: Exchange) -> None:
         """Send the body as fast as the client reads it."""
         pieces = render_rows(listing.rows())
-        pace = FlowControl(exchange)
+        flow = FlowControl(exchange)
         is_last = False
         while not is_last and not exchange.is_done:
-            async with self._turn:
+            async with self._slice_lock:
                 data, is_last = _take_slice(pieces)
                 if listing.is_invalidated:
-                    log.warning("gave up a listing: its client reads more slowly than keys change")
+                    log.warning("aborted a listing: too many keys changed while the client read it")
                     exchange.abort()
                     return
                 exchange.send(data)
                 await asyncio.sleep(0)  # let other work run before the next slice
-            await pace.drain()
+            await flow.drain()
         exchange.end()
 
 

@@ -28,7 +28,7 @@ _NO_SUCH_MEMBER = (404, "No such member: {:x}")
 _URL_EXISTS = (409, MembershipFailure.PEER_URL_EXISTS.value)
 
 # Keyed by method and cause. Any other cause is logged, and the client gets a 500.
-_REFUSED: dict[tuple[str, str], tuple[int, str]] = {
+_ERROR_RESPONSES: dict[tuple[str, str], tuple[int, str]] = {
     ("POST", MembershipFailure.PEER_URL_EXISTS.value): _URL_EXISTS,
     ("POST", MembershipFailure.ID_EXISTS.value): (409, MembershipFailure.ID_EXISTS.value),
     ("PUT", MembershipFailure.PEER_URL_EXISTS.value): _URL_EXISTS,
@@ -44,16 +44,16 @@ async def serve_members(backend: Backend, exchange: Exchange) -> Response:
     headers = b"X-Etcd-Cluster-Id: %x\r\n" % backend.cluster_id
     if exchange.head.method == "GET":
         return _show(backend, exchange.path, headers)
-    if refused := await backend.authority.authorize_admin_route(exchange.caller, exchange.path):
-        return refused
+    if rejection := await backend.authority.authorize_admin_route(exchange.caller, exchange.path):
+        return rejection
     try:
         return await _change(backend, exchange.head.method, await read_change(exchange), headers)
-    except RequestError as refusal:
-        if refusal.status == 405:  # the path has no member ID; the method is valid
-            return wire.text(405, refusal.message, headers)
-        return wire.message(refusal.status, gojson.quote(refusal.message), headers)
-    except ReconfigurationError as refusal:
-        return _respond_refused(exchange.head.method, refusal, headers)
+    except RequestError as error:
+        if error.status == 405:  # the path has no member ID; the method is valid
+            return wire.text(405, error.message, headers)
+        return wire.message(error.status, gojson.quote(error.message), headers)
+    except ReconfigurationError as error:
+        return _error_response(exchange.head.method, error, headers)
 
 
 def _show(backend: Backend, path: bytes, headers: bytes) -> Response:
@@ -82,10 +82,10 @@ async def _change(backend: Backend, method: str, change: Change, headers: bytes)
     return Response(204, headers, is_length_hidden=True)
 
 
-def _respond_refused(method: str, refusal: ReconfigurationError, headers: bytes) -> Response:
+def _error_response(method: str, error: ReconfigurationError, headers: bytes) -> Response:
     """Return the response for a change that the cluster rejects or cannot make now."""
-    cause, member_id = refusal.cause, refusal.member_id
-    status, message = _REFUSED.get((method, cause), _INTERNAL)
+    cause, member_id = error.cause, error.member_id
+    status, message = _ERROR_RESPONSES.get((method, cause), _INTERNAL)
     if status == 500:
         _log.error("error %s member %x (%s)", _GERUNDS[method], member_id, cause)
         internal_error_log.note(cause)

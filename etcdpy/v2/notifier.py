@@ -37,9 +37,9 @@ class Notifier:
                 _wake(watcher)
             return
         self._late.extend(ready)
-        asyncio.get_running_loop().call_soon(self._go_on)
+        asyncio.get_running_loop().call_soon(self._wake_slice)
 
-    def _go_on(self) -> None:
+    def _wake_slice(self) -> None:
         """Wake as many owners as fit in one time slice."""
         late = self._late
         due_s = time.perf_counter() + SLICE_S
@@ -49,7 +49,7 @@ class Notifier:
             if time.perf_counter() >= due_s:
                 break
         if late:
-            asyncio.get_running_loop().call_soon(self._go_on)
+            asyncio.get_running_loop().call_soon(self._wake_slice)
 
 
 def _wake(watcher: Watcher) -> None:

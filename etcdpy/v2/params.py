@@ -54,11 +54,11 @@ def parse(request: Request) -> Params:
         error = error or query_error
     if error is not None:
         raise EtcdError(error_texts.INVALID_FORM, error.cause)
-    asked = Params()
-    asked.value = values.pop(b"value", b"")
+    parsed = Params()
+    parsed.value = values.pop(b"value", b"")
     if values:
-        _convert(request.method, values, asked)
-    return asked
+        _convert(request.method, values, parsed)
+    return parsed
 
 
 def _read_form(request: Request, values: dict[bytes, bytes]) -> form.FormError | None:
@@ -74,30 +74,30 @@ def _read_form(request: Request, values: dict[bytes, bytes]) -> form.FormError |
     return form.parse(request.body, values)
 
 
-def _convert(method: str, values: dict[bytes, bytes], asked: Params) -> None:
+def _convert(method: str, values: dict[bytes, bytes], parsed: Params) -> None:
     """Validate the values in the order of the specification, and store them in `parsed`."""
-    asked.prev_index = _number(values, b"prevIndex", error_texts.INDEX_NOT_A_NUMBER)
-    asked.wait_index = _number(values, b"waitIndex", error_texts.INDEX_NOT_A_NUMBER)
-    asked.is_recursive = _boolean(values, b"recursive")
-    asked.is_sorted = _boolean(values, b"sorted")
-    asked.is_wait = _boolean(values, b"wait")
-    asked.is_dir = _boolean(values, b"dir")
-    asked.is_quorum = _boolean(values, b"quorum")
-    asked.is_stream = _boolean(values, b"stream")
-    if asked.is_wait and method != "GET":
+    parsed.prev_index = _number(values, b"prevIndex", error_texts.INDEX_NOT_A_NUMBER)
+    parsed.wait_index = _number(values, b"waitIndex", error_texts.INDEX_NOT_A_NUMBER)
+    parsed.is_recursive = _boolean(values, b"recursive")
+    parsed.is_sorted = _boolean(values, b"sorted")
+    parsed.is_wait = _boolean(values, b"wait")
+    parsed.is_dir = _boolean(values, b"dir")
+    parsed.is_quorum = _boolean(values, b"quorum")
+    parsed.is_stream = _boolean(values, b"stream")
+    if parsed.is_wait and method != "GET":
         raise EtcdError(error_texts.INVALID_FIELD, b'"wait" can only be used with GET requests')
-    asked.prev_value = values.get(b"prevValue")
-    if asked.prev_value == b"":
+    parsed.prev_value = values.get(b"prevValue")
+    if parsed.prev_value == b"":
         raise EtcdError(error_texts.PREV_VALUE_REQUIRED, b'"prevValue" cannot be empty')
-    asked.is_value_hidden = _boolean(values, b"noValueOnSuccess")
+    parsed.is_value_hidden = _boolean(values, b"noValueOnSuccess")
     if values.get(b"ttl"):
-        asked.ttl_s = _number(values, b"ttl", error_texts.TTL_NOT_A_NUMBER)
+        parsed.ttl_s = _number(values, b"ttl", error_texts.TTL_NOT_A_NUMBER)
     if b"prevExist" in values:
-        asked.prev_exist = _boolean(values, b"prevExist", _INVALID_UNQUOTED)
-    asked.is_refresh = _boolean(values, b"refresh", _INVALID_UNQUOTED)
-    if asked.is_refresh and asked.value:
+        parsed.prev_exist = _boolean(values, b"prevExist", _INVALID_UNQUOTED)
+    parsed.is_refresh = _boolean(values, b"refresh", _INVALID_UNQUOTED)
+    if parsed.is_refresh and parsed.value:
         raise EtcdError(error_texts.REFRESH_WITH_VALUE, b"A value was provided on a refresh")
-    if asked.is_refresh and asked.ttl_s is None:
+    if parsed.is_refresh and parsed.ttl_s is None:
         raise EtcdError(error_texts.REFRESH_WITHOUT_TTL, b"No TTL value set")
 
 

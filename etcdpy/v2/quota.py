@@ -66,13 +66,13 @@ class Quota:
         self._tree = tree
         self._keys_max = keys_max
         self._bytes_max = bytes_max
-        self._is_bounded = bool(keys_max or bytes_max)
+        self._is_limited = bool(keys_max or bytes_max)
         self.exceeded: tuple[Limit, ...] = ()  # the limits exceeded at the last check
         self.rejected = LimitCounts()
 
     def admit(self, command: Command) -> None:
         """Raise EtcdError 120 if the command may add client data while the quota is exceeded."""
-        if not self._is_bounded or command.kind not in _GROWING or command.is_refresh:
+        if not self._is_limited or command.kind not in _GROWING or command.is_refresh:
             return
         if not (command.path == KEYS_PART or command.path.startswith(_PREFIX)):
             return
@@ -83,19 +83,19 @@ class Quota:
 
     def check(self) -> None:
         """Compare usage with the quota, and log when writes become blocked or unblocked."""
-        if not self._is_bounded:
+        if not self._is_limited:
             return
         usage = self._tree.usage
-        former = self.exceeded
+        previous = self.exceeded
         self.exceeded = tuple(
             limit
             for limit, used, used_max in (
                 (Limit.QUOTA_KEYS, usage.keys, self._keys_max),
                 (Limit.QUOTA_BYTES, usage.size_bytes, self._bytes_max),
             )
-            if used_max and _is_too_much(used, used_max, is_over=limit in former)
+            if used_max and _is_exceeded(used, used_max, is_over=limit in previous)
         )
-        if bool(former) == bool(self.exceeded):
+        if bool(previous) == bool(self.exceeded):
             return
         if self.exceeded:
             log.warning("quota exceeded, clients can only read and delete: %s", self._show())
@@ -116,7 +116,7 @@ class Quota:
         return ", ".join(parts)
 
 
-def _is_too_much(used: int, used_max: int, *, is_over: bool) -> bool:
+def _is_exceeded(used: int, used_max: int, *, is_over: bool) -> bool:
     """Return whether usage is over a limit. If it already `is_over`, it must fall somewhat
     lower.
     """

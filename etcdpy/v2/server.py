@@ -32,7 +32,7 @@ _PLAIN_KEY = re.compile(
 ).fullmatch
 
 # `OPTIONS *` addresses the server as a whole, so any Host header is accepted.
-_ASK_THE_SERVER = (b"*", "OPTIONS")
+_OPTIONS_ASTERISK = (b"*", "OPTIONS")
 
 
 class ExchangeHandler(Protocol):
@@ -132,23 +132,23 @@ class HttpServer(Server):
         rejected.
         """
         head = exchange.head
-        if (head.target, head.method) == _ASK_THE_SERVER:
+        if (head.target, head.method) == _OPTIONS_ASTERISK:
             return True
         exchange.cors = access.cors_for(exchange.header("Origin"))
         if exchange.connection.info.is_tls:
             return True
         host = host_of(head.target, head.method)
-        refusal = access.find_rejection(_shown(host) if host else exchange.header("Host"))
-        if refusal is not None:
-            exchange.respond(refusal)
-        return refusal is None
+        rejection = access.find_rejection(_shown(host) if host else exchange.header("Host"))
+        if rejection is not None:
+            exchange.respond(rejection)
+        return rejection is None
 
     async def _handle(self, exchange: Exchange, handler: Handler) -> None:
         exchange.respond(await handler(self._backend, exchange))
 
     def log_failure(self, error: BaseException) -> None:
         """Log an unexpected exception raised while handling a request."""
-        log.error("a request could not be answered", exc_info=error)
+        log.error("unexpected error while handling a request", exc_info=error)
 
 
 def _shown(text: bytes) -> str:

@@ -24,10 +24,10 @@ async def get_self(backend: Backend, exchange: Exchange) -> Response:
 
 async def get_leader(backend: Backend, exchange: Exchange) -> Response:
     """Handle GET /v2/stats/leader, which only the leader can serve."""
-    figures = backend.leader_stats()
-    if figures is None:
+    stats = backend.leader_stats()
+    if stats is None:
         return wire.message(403, b'"not current leader"')
-    return Response(200, JSON_TYPE, gojson.dumps(figures))
+    return Response(200, JSON_TYPE, gojson.dumps(stats))
 
 
 async def get_store(backend: Backend, exchange: Exchange) -> Response:

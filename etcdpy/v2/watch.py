@@ -31,8 +31,8 @@ class EventRenderer:
 class WatchFeed:
     """Sends the events of one watcher as the response to one client.
 
-    As the watcher's owner, it is woken when there are new events. As the exchange's holder, it is
-    notified when the client stops reading, resumes or disconnects.
+    As the watcher's owner, it is woken when there are new events. As the exchange's responder, it
+    is notified when the client stops reading, resumes or disconnects.
     """
 
     __slots__ = ("_exchange", "_is_paused", "_render", "_unwatch", "watcher")
@@ -74,7 +74,7 @@ class WatchFeed:
             self.on_disconnect()
             exchange.end(self._render(events[0]))
 
-    def cut(self) -> None:
+    def abort(self) -> None:
         """Abort the response because events may have been missed."""
         self._exchange.abort()
 

@@ -45,7 +45,7 @@ def test_a_limit_of_files_that_cannot_be_raised_is_said_once(
         patched.setattr(resource, "setrlimit", refuse)
         assert raise_descriptor_limit() == soft
     (line,) = caplog.messages
-    assert line == f"cannot raise the limit of open files, going on with {soft}: {error}"
+    assert line == f"cannot raise the open file limit, continuing with {soft}: {error}"
 
 
 def test_limits_are_known_where_the_call_is_forbidden() -> None:

@@ -252,7 +252,7 @@ class CutReader(Reader):
         self.is_cut = False
         watcher.owner = self
 
-    def cut(self) -> None:
+    def abort(self) -> None:
         self.is_cut = True
 
 

@@ -164,15 +164,19 @@ URLS = b'{"peerURLs":["http://127.0.0.1:1"]}'
 @pytest.mark.parametrize(
     ("path", "value", "reason"),
     [
-        (b"/0/version", b"three", "no version of the cluster"),
+        (b"/0/version", b"three", "the cluster version is invalid"),
         (b"/0/removed_members/xyz", b"", "invalid literal"),
         (b"/0/members/xyz/raftAttributes", URLS, "invalid literal"),
-        (b"/0/members/0/raftAttributes", URLS, "member 0 can't be one"),
-        (b"/0/members/" + b"f" * 17 + b"/raftAttributes", URLS, "can't be one"),
+        (b"/0/members/0/raftAttributes", URLS, "member 0 has an invalid ID or no peer URLs"),
+        (
+            b"/0/members/" + b"f" * 17 + b"/raftAttributes",
+            URLS,
+            "has an invalid ID or no peer URLs",
+        ),
         (MEMBER, b"", "the rows of member a are damaged"),
         (MEMBER, b"[]", "the rows of member a are damaged"),
         (MEMBER, b"{}", "the rows of member a are damaged"),
-        (MEMBER, b'{"peerURLs":[]}', "member a can't be one"),
+        (MEMBER, b'{"peerURLs":[]}', "member a has an invalid ID or no peer URLs"),
     ],
 )
 def test_a_tree_of_no_cluster_is_refused(path: bytes, value: bytes, reason: str) -> None:

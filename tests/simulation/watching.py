@@ -81,7 +81,7 @@ class Session:
         """Be told that there is something to take; as `owner` of a watcher."""
         self.take()
 
-    def cut(self) -> None:
+    def abort(self) -> None:
         """Be cut off, since the member can't tell it all; as `owner` of a watcher."""
         self.disconnect()
 

@@ -216,5 +216,5 @@ VERSION = members.set_cluster_version("3.4.0", 5)
     ],
 )
 def test_nothing_else_of_the_members_rows_is_for_a_command(command: Command) -> None:
-    with pytest.raises(ValueError, match="is not for such a command"):
+    with pytest.raises(ValueError, match="cannot be changed by this command"):
         members.check_command(command)

@@ -150,9 +150,13 @@ DAMAGE: list[tuple[str, Callable[[Rows], Any], str]] = [
     ("row is a number", insert(5), "'int' object"),
     ("row is a map", insert({5: 1}), "0"),
     ("kind is a float", change(1, 0, 1.0), "a row of kind 1.0 is out of place"),
-    ("index beyond all", change(0, 2, 2**64 - 1), "counted beyond all"),
-    ("index below all", change(0, 2, -1), "counted beyond all"),
-    ("counter beyond all", lambda given: given[0][3].__setitem__(0, 2**63), "beyond all"),
+    ("index beyond all", change(0, 2, 2**64 - 1), "counter is out of range"),
+    ("index below all", change(0, 2, -1), "counter is out of range"),
+    (
+        "counter beyond all",
+        lambda given: given[0][3].__setitem__(0, 2**63),
+        "counter is out of range",
+    ),
 ]
 
 

@@ -62,7 +62,7 @@ class Client:
     def exchange_done(self, exchange: Exchange, is_keep_alive: bool) -> None:
         self.ends.append(is_keep_alive)
 
-    def cut(self) -> None:
+    def abort(self) -> None:
         self.exchange.is_done = True
         self.feed.on_disconnect()
         self.ends.append(False)
@@ -164,12 +164,12 @@ def test_a_client_that_sends_no_more_gets_the_end_of_the_body_and_a_cut_does_not
     for client in (first, second):
         client.start()
     first.feed.on_half_close()
-    second.feed.cut()
+    second.feed.abort()
     assert (first.body, first.ends) == (wire.LAST_CHUNK, [True])
     assert (second.body, second.ends) == (b"", [False])
     for client in (first, second):
         client.feed.on_half_close()
-        client.feed.cut()
+        client.feed.abort()
         client.feed.on_disconnect()
         client.feed.wake()
         assert len(client.ends) == len(client.unwatched) == 1

@@ -22,11 +22,11 @@ class BoltFile:
         """Raises: OSError, ValueError."""
         with path.open("rb") as file:
             if not file.peek(1):
-                raise ValueError("no database of etcd's: the file is empty")
+                raise ValueError("not an etcd database: the file is empty")
             self._data = mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ)
         metas = [meta for at in (0, *_PAGE_SIZES) if (meta := self._meta(at)) is not None]
         if not metas:
-            raise ValueError("no database of etcd's")
+            raise ValueError("not an etcd database")
         meta = max(metas, key=lambda meta: meta[8])
         self._page_bytes, root = meta[2], meta[4]
         # size of the pages in use; the file may be longer
@@ -64,13 +64,13 @@ class BoltFile:
             return None
         meta: tuple[int, ...] = pages.META_BODY.unpack(body)
         (checksum,) = pages.CHECKSUM.unpack_from(self._data, end)
-        is_one = meta[:2] == (pages.MAGIC, pages.VERSION) and checksum == pages.checksum_of(body)
-        return meta if is_one and at in (0, meta[2]) else None
+        is_valid = meta[:2] == (pages.MAGIC, pages.VERSION) and checksum == pages.checksum_of(body)
+        return meta if is_valid and at in (0, meta[2]) else None
 
     def _walk(self, at: int, depth: int = 0) -> Iterator[tuple[bytes, int, int]]:
         """Yield each key of a tree with the start and end offsets of its value."""
         if depth > _DEPTH_MAX or at + PAGE.size > len(self._data):
-            raise ValueError(f"no page at {at}")
+            raise ValueError(f"invalid page at offset {at}")
         _, flags, count, _ = PAGE.unpack_from(self._data, at)
         if flags == LEAF:
             yield from _leaf(self._data, at)
@@ -79,25 +79,25 @@ class BoltFile:
                 _, _, child = self._unpack(pages.BRANCH_ITEM, at + PAGE.size + ITEM_BYTES * number)
                 yield from self._walk(child * self._page_bytes, depth + 1)
         else:
-            raise ValueError(f"the page at {at} is of no tree")
+            raise ValueError(f"the page at offset {at} is neither a branch nor a leaf")
 
     def _unpack(self, form: struct.Struct, at: int) -> tuple[int, ...]:
         if at + form.size > len(self._data):
-            raise ValueError(f"the file ends before {at + form.size}")
+            raise ValueError(f"the file ends before offset {at + form.size}")
         return form.unpack_from(self._data, at)
 
 
 def _leaf(data: bytes | mmap.mmap, at: int) -> Iterator[tuple[bytes, int, int]]:
     """Yield each key of a leaf page with the start and end offsets of its value."""
     if at + PAGE.size > len(data):
-        raise ValueError("a bucket without entries")
+        raise ValueError("a bucket has no leaf page")
     _, _, count, _ = PAGE.unpack_from(data, at)
     first = at + PAGE.size
     if first + ITEM_BYTES * count > len(data):
-        raise ValueError(f"the page at {at} is cut off")
+        raise ValueError(f"the page at offset {at} is truncated")
     for item in range(first, first + ITEM_BYTES * count, ITEM_BYTES):
         _, position, key_size, value_size = pages.LEAF_ITEM.unpack_from(data, item)
         start = item + position + key_size
         if start + value_size > len(data):
-            raise ValueError(f"an entry of the page at {at} is cut off")
+            raise ValueError(f"an entry of the page at offset {at} is truncated")
         yield data[item + position : start], start, start + value_size

@@ -105,22 +105,22 @@ class _Writer:
         rebalancing.
         """
         above: list[_Node] = []
-        former: list[_Node] = []
+        held: list[_Node] = []
         page: list[_Node] = []
         size = PAGE.size
         for part in parts:
             for node in part:
                 need = ITEM_BYTES + len(node.key) + len(node.value)
                 if size + need > PAGE_BYTES and len(page) > (2 if flags == BRANCH else 0):
-                    if former:
-                        yield self._write_page(flags, former, above)
-                    former, page, size = page, [], PAGE.size
+                    if held:
+                        yield self._write_page(flags, held, above)
+                    held, page, size = page, [], PAGE.size
                 page.append(node)
                 size += need
             yield b""
-        if flags == BRANCH and len(page) == 1 and former:
-            page.insert(0, former.pop())
-        for last in (former, page):
+        if flags == BRANCH and len(page) == 1 and held:
+            page.insert(0, held.pop())
+        for last in (held, page):
             if last or not (above or page):
                 yield self._write_page(flags, last, above)
         return above

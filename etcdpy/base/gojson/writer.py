@@ -65,7 +65,7 @@ def format_time(unix_ns: int) -> str:
 def _float(value: float) -> str:
     """Return a float as Go prints it: shortest digits, exponent below 1e-6 and from 1e21 on."""
     if not math.isfinite(value):
-        raise ValueError(f"no JSON for {value}")
+        raise ValueError(f"cannot encode {value} as JSON")
     mantissa, _, exponent = repr(abs(value)).partition("e")
     if not exponent or not 1e-6 <= abs(value) < 1e21:
         return repr(value).removesuffix(".0").replace("e-0", "e-")
@@ -93,4 +93,4 @@ def dumps(value: Any) -> bytes:
         return b"{%b}" % b",".join(b"%b:%b" % (dumps(k), dumps(v)) for k, v in value.items())
     if isinstance(value, list | tuple):
         return b"[%b]" % b",".join(map(dumps, value))
-    raise TypeError(f"no JSON for {type(value).__name__}")
+    raise TypeError(f"cannot encode {type(value).__name__} as JSON")

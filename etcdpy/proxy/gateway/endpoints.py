@@ -27,10 +27,10 @@ class Endpoint:
 class Endpoints:
     """All endpoints, in the order in which they were given."""
 
-    def __init__(self, records: Iterable[Record], chance: random.Random) -> None:
+    def __init__(self, records: Iterable[Record], rng: random.Random) -> None:
         self.all = tuple(map(Endpoint, records))
-        self._chance = chance
-        self._turns_count = 0
+        self._random = rng
+        self._round_robin_count = 0
 
     def inactive(self) -> list[Endpoint]:
         """Return the endpoints that are currently inactive."""
@@ -45,14 +45,14 @@ class Endpoints:
         group = [endpoint for endpoint in active if endpoint.record.priority == priority]
         weighted = [endpoint for endpoint in group if endpoint.record.weight]
         unweighted = [endpoint for endpoint in group if not endpoint.record.weight]
-        if not weighted or (unweighted and self._chance.randrange(UNWEIGHTED_SHARE) == 0):
-            return self._next_in_turn(unweighted)
+        if not weighted or (unweighted and self._random.randrange(UNWEIGHTED_SHARE) == 0):
+            return self._next_round_robin(unweighted)
         weights = [endpoint.record.weight for endpoint in weighted]
-        return self._chance.choices(weighted, weights)[0]
+        return self._random.choices(weighted, weights)[0]
 
-    def _next_in_turn(self, group: Sequence[Endpoint]) -> Endpoint:
+    def _next_round_robin(self, group: Sequence[Endpoint]) -> Endpoint:
         while True:
-            endpoint = self.all[self._turns_count % len(self.all)]
-            self._turns_count += 1
+            endpoint = self.all[self._round_robin_count % len(self.all)]
+            self._round_robin_count += 1
             if endpoint in group:
                 return endpoint

@@ -37,7 +37,7 @@ class Pair:
         elif self.client.is_lost:
             side.transport.abort()
         else:
-            self.client.pass_on_early()
+            self.client.flush_early_data()
 
     def lost(self, side: "_Side") -> None:
         """Handle the loss of one side: close the other, flushing it first unless there was an
@@ -90,7 +90,7 @@ class _Side(asyncio.Protocol):
         self.transport.pause_reading()
         self._early += data
 
-    def pass_on_early(self) -> None:
+    def flush_early_data(self) -> None:
         """Forward the data received before the other side connected, and resume reading."""
         self.transport.resume_reading()
         if self._early:

@@ -39,7 +39,7 @@ class Gateway:
         """Forward connections until the task is cancelled, then close the listener."""
         self._acceptor = Acceptor(
             [listener],
-            lambda _: Pair(self._client_came, self._pair_ended).client,
+            lambda _: Pair(self._on_client, self._on_pair_end).client,
             self._connections_max,
             None,
         )
@@ -47,7 +47,7 @@ class Gateway:
         addresses = [endpoint.record.address for endpoint in self._endpoints.all]
         log.info("ready to proxy client requests", extra=logs.fields(endpoints=addresses))
         try:
-            await self._look_after_inactive()
+            await self._retry_inactive()
         finally:
             await self._acceptor.close()
             tasks = [task for task in self._pairs.values() if task is not None]
@@ -57,10 +57,10 @@ class Gateway:
                 pair.abort()
             await asyncio.gather(*tasks, return_exceptions=True)
 
-    def _client_came(self, pair: Pair) -> None:
+    def _on_client(self, pair: Pair) -> None:
         self._pairs[pair] = spawn(self._connect(pair), "gateway connection")
 
-    def _pair_ended(self, pair: Pair) -> None:
+    def _on_pair_end(self, pair: Pair) -> None:
         task = self._pairs.pop(pair, None)
         if task is not None:
             task.cancel()
@@ -81,7 +81,7 @@ class Gateway:
                 return
         pair.abort()
 
-    async def _look_after_inactive(self) -> None:
+    async def _retry_inactive(self) -> None:
         while True:
             await asyncio.sleep(self._retry_delay_s)
             await asyncio.gather(*map(self._try_again, self._endpoints.inactive()))

@@ -55,7 +55,7 @@ async def find_endpoints(settings: Settings) -> tuple[list[Record], Listener]:
         raise StartError(text) from error
     own = await _resolve(listen.host, "listen")
     for record in records:
-        await _refuse_loop(record, listen, own, settings.listen_addr)
+        await _check_no_loop(record, listen, own, settings.listen_addr)
     if not records:
         raise StartError("no endpoints found")
     return records, _open_listener(listen, own)
@@ -71,7 +71,7 @@ def _parse_endpoint(text: str) -> Record:
     try:
         host, port = split_host_port(host_port)
         if not port.isascii() or not port.isdigit() or not 0 < int(port) <= PORT_MAX:
-            raise ValueError(f"no port: {port}")
+            raise ValueError(f"invalid port: {port}")
     except ValueError as error:
         raise StartError(f"error parsing endpoint {go_quote(host_port)}", end="") from error
     return Record(host, int(port))
@@ -84,7 +84,7 @@ async def _resolve(host: str, what: str) -> list[str]:
         raise StartError(f"failed to resolve {what} host: {host}") from error
 
 
-async def _refuse_loop(record: Record, listen: HostPort, own: Sequence[str], shown: str) -> None:
+async def _check_no_loop(record: Record, listen: HostPort, own: Sequence[str], shown: str) -> None:
     """Raise StartError if an endpoint resolves to the gateway's own listen address."""
     addresses = await _resolve(record.target, "endpoint")
     if str(record.port) != listen.port:

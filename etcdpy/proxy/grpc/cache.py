@@ -34,14 +34,22 @@ class Entry:
     which may be larger than the response.
     """
 
-    __slots__ = ("answer", "interval", "is_valid", "kept_s", "question", "revision", "size_bytes")
+    __slots__ = (
+        "cache_key",
+        "interval",
+        "is_valid",
+        "kept_s",
+        "response",
+        "revision",
+        "size_bytes",
+    )
 
-    def __init__(self, question: CacheKey, interval: KeyInterval, revision: int) -> None:
-        self.question = question
+    def __init__(self, cache_key: CacheKey, interval: KeyInterval, revision: int) -> None:
+        self.cache_key = cache_key
         self.interval = interval
         self.revision = revision
-        self.answer: bytes | None = None
-        self.size_bytes = len(question[0] or b"") + len(question[1])
+        self.response: bytes | None = None
+        self.size_bytes = len(cache_key[0] or b"") + len(cache_key[1])
         self.is_valid = True
         self.kept_s = 0.0
 
@@ -50,7 +58,7 @@ class RangeCache:
     """A least-recently-used cache of Range responses."""
 
     def __init__(self) -> None:
-        self._known: dict[CacheKey, Entry] = {}
+        self._cached: dict[CacheKey, Entry] = {}
         # All entries, including pending ones. Single-key entries are indexed for fast invalidation.
         self._by_key: dict[bytes, set[Entry]] = {}
         self._ranges: set[Entry] = set()
@@ -59,47 +67,47 @@ class RangeCache:
         self.misses_count = 0
 
     def __len__(self) -> int:
-        return len(self._known)
+        return len(self._cached)
 
-    def find(self, question: CacheKey, now_s: float) -> bytes | None:
+    def find(self, cache_key: CacheKey, now_s: float) -> bytes | None:
         """Return the cached response to a request, None if there is none or it is too old."""
-        entry = self._known.get(question)
+        entry = self._cached.get(cache_key)
         if entry is None or now_s - entry.kept_s >= AGE_MAX_S:
             if entry is not None:
                 self._drop(entry)
             self.misses_count += 1
             return None
-        del self._known[question]
-        self._known[question] = entry
+        del self._cached[cache_key]
+        self._cached[cache_key] = entry
         self.hits_count += 1
-        return entry.answer
+        return entry.response
 
-    def expect(self, question: CacheKey, interval: KeyInterval, revision: int = 0) -> Entry:
+    def expect(self, cache_key: CacheKey, interval: KeyInterval, revision: int = 0) -> Entry:
         """Create an entry for a request in flight. Call `keep` on success, then always `forget`."""
-        entry = Entry(question, interval, revision)
+        entry = Entry(cache_key, interval, revision)
         if interval.is_single:
             self._by_key.setdefault(interval.low, set()).add(entry)
         else:
             self._ranges.add(entry)
         return entry
 
-    def keep(self, entry: Entry, answer: bytes, now_s: float) -> None:
+    def keep(self, entry: Entry, response: bytes, now_s: float) -> None:
         """Cache the response for a pending entry, unless its keys were written in the meantime."""
-        if not entry.is_valid or entry.size_bytes + len(answer) > ENTRY_BYTES_MAX:
+        if not entry.is_valid or entry.size_bytes + len(response) > ENTRY_BYTES_MAX:
             return
-        former = self._known.get(entry.question)
+        former = self._cached.get(entry.cache_key)
         if former is not None:
             self._drop(former)
-        entry.answer, entry.kept_s = answer, now_s
-        self._known[entry.question] = entry
-        entry.size_bytes += len(answer)
+        entry.response, entry.kept_s = response, now_s
+        self._cached[entry.cache_key] = entry
+        entry.size_bytes += len(response)
         self._bytes += entry.size_bytes
-        while len(self._known) > ENTRIES_MAX or self._bytes > BYTES_MAX:
-            self._drop(next(iter(self._known.values())))
+        while len(self._cached) > ENTRIES_MAX or self._bytes > BYTES_MAX:
+            self._drop(next(iter(self._cached.values())))
 
     def forget(self, entry: Entry) -> None:
         """Drop an entry if it is still pending. A cached response stays."""
-        if entry.is_valid and entry.answer is None:
+        if entry.is_valid and entry.response is None:
             self._drop(entry)
 
     def invalidate(self, interval: KeyInterval) -> None:
@@ -128,9 +136,9 @@ class RangeCache:
                 del self._by_key[entry.interval.low]
         else:
             self._ranges.remove(entry)
-        if entry.answer is not None:
+        if entry.response is not None:
             self._bytes -= entry.size_bytes
-            del self._known[entry.question]
+            del self._cached[entry.cache_key]
 
 
 def _overlap(one: KeyInterval, other: KeyInterval) -> bool:

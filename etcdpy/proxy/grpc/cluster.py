@@ -48,19 +48,19 @@ class Registry:
                     lease = await self._register()
                     await self._renew(lease)
                 except (RpcError, TimeoutError) as error:
-                    extra = logs.fields(key=self._key, error=str(error) or "the member is silent")
-                    log.warning("failed to stay registered", extra=extra)
+                    extra = logs.fields(key=self._key, error=str(error) or "request timed out")
+                    log.warning("failed to register the proxy; retrying", extra=extra)
                 await asyncio.sleep(PAUSE_S)
         finally:
             if lease:
                 request = rpc_pb2.LeaseRevokeRequest(ID=lease).SerializeToString()
                 with suppress(TimeoutError):
                     async with asyncio.timeout(PAUSE_S):
-                        await self._ask("Lease/LeaseRevoke", request)
+                        await self._call("Lease/LeaseRevoke", request)
 
     async def check_caller(self, call: Call) -> None:
         """Raise RpcError unless a member accepts a MemberList call from this client."""
-        await ForwardedMethod(self._cluster, "/etcdserverpb.Cluster/MemberList").ask(call, b"")
+        await ForwardedMethod(self._cluster, "/etcdserverpb.Cluster/MemberList").forward(call, b"")
 
     async def list(self) -> list[rpc_pb2.Member]:
         """Return the proxies as members.  Raises: RpcError."""
@@ -68,9 +68,9 @@ class Registry:
         if self._prefix:
             begin = f"{self._prefix}/".encode()
             request = rpc_pb2.RangeRequest(key=begin, range_end=begin[:-1] + b"0")
-            answer = message_of(await self._ask("KV/Range", request.SerializeToString()))
+            response = message_of(await self._call("KV/Range", request.SerializeToString()))
             found = [
-                _member_of(pair.value) for pair in rpc_pb2.RangeResponse.FromString(answer).kvs
+                _member_of(pair.value) for pair in rpc_pb2.RangeResponse.FromString(response).kvs
             ]
         own = rpc_pb2.Member(name=socket.gethostname(), clientURLs=[self._address])
         return [member for member in found if member is not None] or [own]
@@ -82,12 +82,12 @@ class Registry:
     async def _register(self) -> int:
         """Write this proxy's key and return its lease ID. Raises: RpcError."""
         grant = rpc_pb2.LeaseGrantRequest(TTL=self._ttl_s).SerializeToString()
-        answer = message_of(await self._ask("Lease/LeaseGrant", grant))
-        lease = rpc_pb2.LeaseGrantResponse.FromString(answer).ID
+        response = message_of(await self._call("Lease/LeaseGrant", grant))
+        lease = rpc_pb2.LeaseGrantResponse.FromString(response).ID
         metadata = _dump({"name": socket.gethostname()})
         value = _dump({"Op": 0, "Addr": self._address, "Metadata": metadata})
         put = rpc_pb2.PutRequest(key=self._key.encode(), value=value.encode(), lease=lease)
-        message_of(await self._ask("KV/Put", put.SerializeToString()))
+        message_of(await self._call("KV/Put", put.SerializeToString()))
         extra = logs.fields(key=self._key, ttl=self._ttl_s)
         log.info("registered new endpoint", extra=extra)
         return lease
@@ -99,12 +99,12 @@ class Registry:
             stream = await self._cluster.open("/etcdserverpb.Lease/LeaseKeepAlive")
             stream.send(message, is_last=True)
             async with asyncio.timeout(self._ttl_s):
-                answer = message_of(await stream.read_response())
-            if not rpc_pb2.LeaseKeepAliveResponse.FromString(answer).TTL:
+                response = message_of(await stream.read_response())
+            if not rpc_pb2.LeaseKeepAliveResponse.FromString(response).TTL:
                 return
             await asyncio.sleep(self._ttl_s / RENEWALS)
 
-    async def _ask(self, method: str, message: bytes) -> CallResult:
+    async def _call(self, method: str, message: bytes) -> CallResult:
         return await self._cluster.call(
             f"/etcdserverpb.{method}", message, timeout_s=max(self._ttl_s, PAUSE_S)
         )
@@ -119,8 +119,8 @@ class MemberList(AsyncMethod):
     async def run(self, call: Call, message: bytes) -> None:
         """Respond with the list of proxies."""
         await self._registry.check_caller(call)
-        answer = rpc_pb2.MemberListResponse(members=await self._registry.list())
-        call.reply(answer.SerializeToString())
+        response = rpc_pb2.MemberListResponse(members=await self._registry.list())
+        call.reply(response.SerializeToString())
 
 
 def _dump(value: dict[str, object]) -> str:
@@ -130,8 +130,8 @@ def _dump(value: dict[str, object]) -> str:
 def _member_of(value: bytes) -> rpc_pb2.Member | None:
     """Decode a proxy's registration, or return None if `value` is not one."""
     try:
-        said = json.loads(value)
-        name = json.loads(said["Metadata"] or "{}").get("name", "")
-        return rpc_pb2.Member(name=name, clientURLs=[said["Addr"]])
+        fields = json.loads(value)
+        name = json.loads(fields["Metadata"] or "{}").get("name", "")
+        return rpc_pb2.Member(name=name, clientURLs=[fields["Addr"]])
     except (ValueError, TypeError, KeyError, AttributeError):
         return None

@@ -27,18 +27,18 @@ class ForwardedMethod(AsyncMethod):
 
     async def run(self, call: Call, message: bytes) -> None:
         """Forward the request and send the member's response to the client."""
-        call.reply(await self.ask(call, message))
+        call.reply(await self.forward(call, message))
 
-    async def ask(self, call: Call, message: bytes) -> bytes:
+    async def forward(self, call: Call, message: bytes) -> bytes:
         """Forward a request with the client's token and return the response. Raises: RpcError."""
         timeout_ns = call.head.timeout_ns
-        answer = await self._cluster.call(
+        response = await self._cluster.call(
             self._path,
             message,
             fields=fields_of(call),
             timeout_s=None if timeout_ns is None else timeout_ns / NS_PER_S,
         )
-        return message_of(answer)
+        return message_of(response)
 
 
 class ForwardedStream(ForwardedMethod):
@@ -69,11 +69,11 @@ def fields_of(call: Call) -> list[Field]:
     return fields
 
 
-def message_of(answer: CallResult) -> bytes:
+def message_of(response: CallResult) -> bytes:
     """Return a member's response message. Raises: RpcError if the call failed."""
-    if not answer.status.is_ok:
-        raise error_of(answer.status)
-    return answer.message
+    if not response.status.is_ok:
+        raise error_of(response.status)
+    return response.message
 
 
 def error_of(status: Status) -> RpcError:

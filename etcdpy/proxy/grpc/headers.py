@@ -4,9 +4,9 @@ from etcdpy.pb import field_numbers
 from etcdpy.pb.wire import Reader
 
 
-def revision_of(answer: bytes) -> int:
+def revision_of(response: bytes) -> int:
     """Return the revision in a response's header."""
-    reader = Reader(answer, "Response")
+    reader = Reader(response, "Response")
     # The header has the same field number in every response.
     if reader.next() and reader.field == field_numbers.RANGE_RESPONSE_HEADER:
         return revision_in(reader.bytes("Header"))

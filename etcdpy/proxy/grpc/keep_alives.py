@@ -37,20 +37,20 @@ _KEEP_ALIVE: Final = "/etcdserverpb.Lease/LeaseKeepAlive"
 class PendingRequest:
     """A client's keep-alive request. `response` is None until the member has responded."""
 
-    __slots__ = ("answer", "stream")
+    __slots__ = ("response", "stream")
 
     def __init__(self, stream: "KeepAliveStream") -> None:
         self.stream = stream
-        self.answer: bytes | None = None
+        self.response: bytes | None = None
 
 
 class Renewal:
     """A renewal in flight. It serves the `current` requests, and `later` ones wait for the next."""
 
-    __slots__ = ("asked", "later")
+    __slots__ = ("current", "later")
 
-    def __init__(self, asked: list[PendingRequest]) -> None:
-        self.asked = asked
+    def __init__(self, current: list[PendingRequest]) -> None:
+        self.current = current
         self.later: list[PendingRequest] = []
 
 
@@ -62,14 +62,14 @@ class KeepAlives:
         self.sent_count = 0
         self._by_token: dict[bytes | None, _SharedStream] = {}
 
-    def renew(self, lease: int, question: PendingRequest) -> None:
+    def renew(self, lease: int, request: PendingRequest) -> None:
         """Renew a lease with the token of the client that sent the request."""
-        token = question.stream.call.head.token
+        token = request.stream.call.head.token
         shared = self._by_token.get(token)
         if shared is None:
             shared = _SharedStream(self, token, partial(self._by_token.pop, token))
             self._by_token[token] = shared
-        shared.renew(lease, question)
+        shared.renew(lease, request)
 
 
 class _SharedStream:
@@ -88,38 +88,40 @@ class _SharedStream:
         self._on_end = on_end
         self._renewals: dict[int, Renewal] = {}
         self._stream: OpenCall | None = None
-        self._is_heard = False  # the member has responded since the last check
-        self._look_timer: asyncio.TimerHandle | None = None
+        self._has_responded = False  # the member has responded since the last check
+        self._check_timer: asyncio.TimerHandle | None = None
         self._task = spawn(self._run(), "lease renewals")
 
-    def renew(self, lease: int, question: PendingRequest) -> None:
+    def renew(self, lease: int, request: PendingRequest) -> None:
         """Queue a request for the next renewal of a lease."""
         renewal = self._renewals.get(lease)
         if renewal is not None:
-            renewal.later.append(question)
+            renewal.later.append(request)
             return
-        self._renewals[lease] = Renewal([question])
+        self._renewals[lease] = Renewal([request])
         self._send(lease)
 
     def _send(self, lease: int) -> None:
         if self._stream is not None:
             self._owner.sent_count += 1
             self._stream.send(rpc_pb2.LeaseKeepAliveRequest(ID=lease).SerializeToString())
-            self._look_later()
+            self._schedule_check()
 
-    def _look_later(self) -> None:
-        if self._look_timer is None:
-            self._is_heard = False
-            self._look_timer = asyncio.get_running_loop().call_later(SILENCE_S, self._look)
+    def _schedule_check(self) -> None:
+        if self._check_timer is None:
+            self._has_responded = False
+            self._check_timer = asyncio.get_running_loop().call_later(
+                SILENCE_S, self._check_responsive
+            )
 
-    def _look(self) -> None:
+    def _check_responsive(self) -> None:
         """Abandon an unresponsive member, or leases would expire while other members are
         healthy.
         """
-        self._look_timer = None
+        self._check_timer = None
         if self._renewals and self._stream is not None:
-            if self._is_heard:
-                self._look_later()
+            if self._has_responded:
+                self._schedule_check()
             else:
                 self._stream.cancel()
 
@@ -131,8 +133,8 @@ class _SharedStream:
             self._fail(RpcError(Code.INTERNAL, "internal error"))
         finally:
             self._on_end()
-            if self._look_timer is not None:
-                self._look_timer.cancel()
+            if self._check_timer is not None:
+                self._check_timer.cancel()
 
     async def _renew_all(self) -> None:
         """Keep a stream open while renewals are pending; without a token, until it is lost."""
@@ -148,8 +150,8 @@ class _SharedStream:
                 for lease in self._renewals:  # resending a renewal is safe
                     self._send(lease)
                 while (message := await stream.receive()) is not None:
-                    self._is_heard = True
-                    self._take(message)
+                    self._has_responded = True
+                    self._on_response(message)
                     retry.on_response()
                     if self._token is not None and not self._renewals:
                         return
@@ -168,7 +170,7 @@ class _SharedStream:
                 self._fail(error_of(status))
             await asyncio.sleep(pause_s)
 
-    def _take(self, message: bytes) -> None:
+    def _on_response(self, message: bytes) -> None:
         lease = rpc_pb2.LeaseKeepAliveResponse.FromString(message).ID
         renewal = self._renewals.pop(lease, None)
         if renewal is None:
@@ -176,9 +178,9 @@ class _SharedStream:
         if renewal.later:
             self._renewals[lease] = Renewal(renewal.later)
             self._send(lease)
-        for question in renewal.asked:
-            question.answer = message
-            question.stream.go_on()
+        for request in renewal.current:
+            request.response = message
+            request.stream.flush()
 
     def _reject(self, status: Status) -> None:
         """End the calls that a member has rejected; the other renewals are sent again.
@@ -191,39 +193,39 @@ class _SharedStream:
             self._fail(error)
             return
         rejected = self._renewals.pop(next(iter(self._renewals)))
-        for question in rejected.asked + rejected.later:
-            question.stream.call.fail_with_error(error)
+        for request in rejected.current + rejected.later:
+            request.stream.call.fail_with_error(error)
         # Otherwise each further lease of a rejected call would cost another stream.
         self._renewals = {
             lease: renewal
             for lease, renewal in self._renewals.items()
-            if not all(each.stream.call.is_over for each in renewal.asked + renewal.later)
+            if not all(each.stream.call.is_over for each in renewal.current + renewal.later)
         }
 
     def _fail(self, error: RpcError) -> None:
         """End the calls of all pending renewals."""
         renewals, self._renewals = self._renewals, {}
         for renewal in renewals.values():
-            for question in renewal.asked + renewal.later:
-                question.stream.call.fail_with_error(error)
+            for request in renewal.current + renewal.later:
+                request.stream.call.fail_with_error(error)
 
 
 class KeepAliveStream:
     """One client's keep-alive stream. Responses are sent in request order."""
 
-    __slots__ = ("call", "is_ending", "questions")
+    __slots__ = ("call", "is_ending", "requests")
 
     def __init__(self, call: Call) -> None:
         self.call = call
-        self.questions: deque[PendingRequest] = deque()
+        self.requests: deque[PendingRequest] = deque()
         self.is_ending = False
 
-    def go_on(self) -> None:
+    def flush(self) -> None:
         """Send the responses that are ready, and finish the call after the last one."""
-        while self.questions and self.questions[0].answer is not None:
-            self.call.send(self.questions.popleft().answer or b"")
+        while self.requests and self.requests[0].response is not None:
+            self.call.send(self.requests.popleft().response or b"")
             self.call.resume_reading()
-        if self.is_ending and not self.questions:
+        if self.is_ending and not self.requests:
             self.call.finish()
 
 
@@ -242,17 +244,17 @@ class KeepAlive(Method):
             lease = parse(rpc_pb2.LeaseKeepAliveRequest, message).ID
         except MalformedError as error:
             raise stream_decode_error(error) from None
-        question = PendingRequest(stream)
-        stream.questions.append(question)
-        if len(stream.questions) >= REQUESTS_MAX:
+        request = PendingRequest(stream)
+        stream.requests.append(request)
+        if len(stream.requests) >= REQUESTS_MAX:
             call.pause_reading()
-        self._keep_alives.renew(lease, question)
+        self._keep_alives.renew(lease, request)
 
     def on_half_close(self, call: Call) -> None:
         """Finish the call once all pending requests have their responses."""
         stream = _stream_of(call)
         stream.is_ending = True
-        stream.go_on()
+        stream.flush()
 
 
 def _stream_of(call: Call) -> KeepAliveStream:

@@ -28,7 +28,7 @@ from etcdpy.proxy.grpc.headers import revision_of
 from etcdpy.proxy.grpc.members import Cluster
 
 #: A callback that receives the revision of each response.
-Note = Callable[[int], None]
+RevisionCallback = Callable[[int], None]
 
 #: The methods of Auth after which a caller may no longer be allowed to read a cached response.
 _REVOKING: Final = (
@@ -42,10 +42,12 @@ _REVOKING: Final = (
 )
 
 
-def kv_methods(cluster: Cluster, cache: RangeCache, note: Note) -> dict[bytes, Method]:
+def kv_methods(
+    cluster: Cluster, cache: RangeCache, on_revision: RevisionCallback
+) -> dict[bytes, Method]:
     """Return the methods that read and write keys, by their paths."""
     change_all = partial(Change, lambda _: DeleteRangeRequest(b"\0", NO_END))
-    kinds: dict[str, Callable[[Cluster, str, RangeCache, Note], Method]] = {
+    kinds: dict[str, Callable[[Cluster, str, RangeCache, RevisionCallback], Method]] = {
         "KV/Range": Range,
         "KV/Put": partial(Change, read_put),
         "KV/DeleteRange": partial(Change, read_delete_range),
@@ -56,25 +58,27 @@ def kv_methods(cluster: Cluster, cache: RangeCache, note: Note) -> dict[bytes, M
         **{f"Auth/{name}": change_all for name in _REVOKING},
     }
     paths = {f"/etcdserverpb.{name}": kind for name, kind in kinds.items()}
-    return {path.encode(): kind(cluster, path, cache, note) for path, kind in paths.items()}
+    return {path.encode(): kind(cluster, path, cache, on_revision) for path, kind in paths.items()}
 
 
-class _Kept(ForwardedMethod):
+class _CachingMethod(ForwardedMethod):
     """Base class of the methods that read or invalidate the cache."""
 
-    def __init__(self, cluster: Cluster, path: str, cache: RangeCache, note: Note) -> None:
+    def __init__(
+        self, cluster: Cluster, path: str, cache: RangeCache, on_revision: RevisionCallback
+    ) -> None:
         super().__init__(cluster, path)
         self._cache = cache
-        self._note = note
+        self._on_revision = on_revision
 
-    async def ask(self, call: Call, message: bytes) -> bytes:
+    async def forward(self, call: Call, message: bytes) -> bytes:
         """Forward a request and record the revision of its response. Raises: RpcError."""
-        answer = await super().ask(call, message)
-        self._note(revision_of(answer))
-        return answer
+        response = await super().forward(call, message)
+        self._on_revision(revision_of(response))
+        return response
 
 
-class Range(_Kept):
+class Range(_CachingMethod):
     """The Range method."""
 
     async def run(self, call: Call, message: bytes) -> None:
@@ -84,23 +88,23 @@ class Range(_Kept):
         request = read_range(message)
         is_serializable, request.serializable = request.serializable, True
         # Responses to linearizable reads are cached too, under the serializable request's key.
-        question = call.head.token, request.encode()
+        cache_key = call.head.token, request.encode()
         now_s = asyncio.get_running_loop().time()
         if is_serializable:
-            known = self._cache.find(question, now_s)
-            if known is not None:
-                call.reply(known)
+            cached = self._cache.find(cache_key, now_s)
+            if cached is not None:
+                call.reply(cached)
                 return
-        entry = self._cache.expect(question, request.interval, request.revision)
+        entry = self._cache.expect(cache_key, request.interval, request.revision)
         try:
-            answer = await self.ask(call, message)
-            self._cache.keep(entry, answer, now_s)
+            response = await self.forward(call, message)
+            self._cache.keep(entry, response, now_s)
         finally:
             self._cache.forget(entry)
-        call.reply(answer)
+        call.reply(response)
 
 
-class Change(_Kept):
+class Change(_CachingMethod):
     """A method that invalidates the cached responses for some keys."""
 
     def __init__(
@@ -109,31 +113,31 @@ class Change(_Kept):
         cluster: Cluster,
         path: str,
         cache: RangeCache,
-        note: Note,
+        on_revision: RevisionCallback,
     ) -> None:
-        super().__init__(cluster, path, cache, note)
+        super().__init__(cluster, path, cache, on_revision)
         self._read = read
 
     async def run(self, call: Call, message: bytes) -> None:
         """Forward the request, then invalidate the keys that it may have changed."""
         request = self._read(message)
         try:
-            answer = await self.ask(call, message)
+            response = await self.forward(call, message)
         finally:
             for interval in _touched_by(request):
                 self._cache.invalidate(interval)
-        call.reply(answer)
+        call.reply(response)
 
 
-class Compact(_Kept):
+class Compact(_CachingMethod):
     """The Compact method."""
 
     async def run(self, call: Call, message: bytes) -> None:
         """Forward the request, then drop the cached responses for compacted revisions."""
         revision = read_compaction(message).revision
-        answer = await self.ask(call, message)
+        response = await self.forward(call, message)
         self._cache.compact(revision)
-        call.reply(answer)
+        call.reply(response)
 
 
 def _touched_by(request: Request | None) -> Iterable[KeyInterval]:

@@ -64,8 +64,8 @@ class LeaderMonitor:
     async def _has_leader(self) -> bool:
         """A member checks the leader first, so an authentication error means that there is one."""
         fields = [(b"hasleader", b"true")]
-        answer = await self._cluster.call(_STATUS, b"", fields=fields, timeout_s=POLL_TIMEOUT_S)
-        return answer.status.code not in (Code.UNAVAILABLE, Code.DEADLINE_EXCEEDED)
+        response = await self._cluster.call(_STATUS, b"", fields=fields, timeout_s=POLL_TIMEOUT_S)
+        return response.status.code not in (Code.UNAVAILABLE, Code.DEADLINE_EXCEEDED)
 
 
 class Monitored(StreamMethod):

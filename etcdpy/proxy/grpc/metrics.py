@@ -58,17 +58,17 @@ SHARING: tuple[Metric[Parts], ...] = (
     ),
     gauge(
         "etcdpy_grpc_proxy_shared_watches",
-        "Watches at members that clients share.",
+        "Number of watches that the proxy has open on members and shares among its clients.",
         lambda p: p.shared.watches.count,
     ),
     counter(
         "etcdpy_grpc_proxy_shared_opened_total",
-        "Watches that were begun at members.",
+        "Total number of shared watches that the proxy has opened on members.",
         lambda p: p.shared.watches.opened_count,
     ),
     counter(
         "etcdpy_grpc_proxy_renewals_total",
-        "Renewals of leases that were asked of members, for any number of clients each.",
+        "Total number of lease renewals sent to members. One renewal can serve many clients.",
         lambda p: p.shared.keep_alives.sent_count,
     ),
 )

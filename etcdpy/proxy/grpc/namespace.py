@@ -41,11 +41,11 @@ class Namespace:
         """Make a unary call.  Raises: MalformedError."""
         target = _BY_PATH[path]
         inner = self._keys.translate(target.request, message, self._keys.add)
-        answer = await self._cluster.call(path, inner, fields=fields, timeout_s=timeout_s)
-        if not answer.status.is_ok:
-            return answer
-        shown = self._keys.translate(target.response, answer.message, self._keys.strip)
-        return CallResult(answer.status, shown)
+        response = await self._cluster.call(path, inner, fields=fields, timeout_s=timeout_s)
+        if not response.status.is_ok:
+            return response
+        shown = self._keys.translate(target.response, response.message, self._keys.strip)
+        return CallResult(response.status, shown)
 
     async def open(self, path: str, *, fields: Sequence[Field] = ()) -> OpenCall:
         """Open a streaming call, translating the keys if it is a watch."""
@@ -91,7 +91,7 @@ class Prefixing:
 
     def __init__(self, prefix: bytes) -> None:
         self._prefix = prefix
-        self._end = _behind(prefix)
+        self._end = _prefix_end(prefix)
 
     def translate(self, kind: type[Message], data: bytes, change: Callable[[Any], None]) -> bytes:
         """Decode a message, apply `change` to it and encode it again. Raises: MalformedError."""
@@ -106,10 +106,10 @@ class Prefixing:
         if isinstance(request, rpc_pb2.WatchRequest):
             if request.HasField("create_request"):
                 request.create_request.key = request.create_request.key or b"\0"
-                self._move(request.create_request)
+                self._prefix_range(request.create_request)
         elif isinstance(request, rpc_pb2.TxnRequest):
             for compare in request.compare:
-                self._move(compare)
+                self._prefix_range(compare)
             for operation in (*request.success, *request.failure):
                 kind = operation.WhichOneof("request")
                 if kind is not None:
@@ -118,39 +118,39 @@ class Prefixing:
             if request.key:
                 request.key = self._prefix + request.key
         else:
-            self._move(request)
+            self._prefix_range(request)
 
-    def _move(self, asked: Any) -> None:
+    def _prefix_range(self, message: Any) -> None:
         """Add the prefix to the `key` and `range_end` of a message, in place."""
-        if asked.key:
-            asked.key = self._prefix + asked.key
-            if asked.range_end == NO_END:
-                asked.range_end = self._end
-            elif asked.range_end:
-                asked.range_end = self._prefix + asked.range_end
+        if message.key:
+            message.key = self._prefix + message.key
+            if message.range_end == NO_END:
+                message.range_end = self._end
+            elif message.range_end:
+                message.range_end = self._prefix + message.range_end
 
-    def strip(self, answer: Any) -> None:
+    def strip(self, response: Any) -> None:
         """Remove the prefix from the keys of a response, in place."""
-        if isinstance(answer, rpc_pb2.RangeResponse):
-            self._strip_each(answer.kvs)
-        elif isinstance(answer, rpc_pb2.DeleteRangeResponse):
-            self._strip_each(answer.prev_kvs)
-        elif isinstance(answer, rpc_pb2.PutResponse):
-            if answer.HasField("prev_kv"):
-                self._strip_each([answer.prev_kv])
-        elif isinstance(answer, rpc_pb2.WatchResponse):
-            for event in answer.events:
+        if isinstance(response, rpc_pb2.RangeResponse):
+            self._strip_each(response.kvs)
+        elif isinstance(response, rpc_pb2.DeleteRangeResponse):
+            self._strip_each(response.prev_kvs)
+        elif isinstance(response, rpc_pb2.PutResponse):
+            if response.HasField("prev_kv"):
+                self._strip_each([response.prev_kv])
+        elif isinstance(response, rpc_pb2.WatchResponse):
+            for event in response.events:
                 self._strip_each([event.kv])
                 if event.HasField("prev_kv"):
                     self._strip_each([event.prev_kv])
-        elif isinstance(answer, rpc_pb2.LeaseTimeToLiveResponse):
-            own = [key for key in answer.keys if key.startswith(self._prefix)]
-            answer.keys[:] = [key.removeprefix(self._prefix) for key in own]
+        elif isinstance(response, rpc_pb2.LeaseTimeToLiveResponse):
+            own = [key for key in response.keys if key.startswith(self._prefix)]
+            response.keys[:] = [key.removeprefix(self._prefix) for key in own]
         else:
-            for response in answer.responses:
-                kind = response.WhichOneof("response")
+            for operation in response.responses:
+                kind = operation.WhichOneof("response")
                 if kind is not None:
-                    self.strip(getattr(response, kind))
+                    self.strip(getattr(operation, kind))
 
     def _strip_each(self, pairs: Iterable[kv_pb2.KeyValue]) -> None:
         for pair in pairs:
@@ -175,7 +175,7 @@ _WITH_KEYS: Final = frozenset(
 )
 
 
-def _behind(prefix: bytes) -> bytes:
+def _prefix_end(prefix: bytes) -> bytes:
     """Return the range end that covers all keys with this prefix."""
     kept = prefix.rstrip(b"\xff")
     return kept[:-1] + bytes((kept[-1] + 1,)) if kept else NO_END

@@ -44,13 +44,13 @@ class Ordered:
         # fixed at the start, because concurrent writes may overtake a long read
         shown = self._revision
         for _ in range(ROUNDS_MAX * len(self._members.endpoints)):
-            answer = await self._members.call(path, message, fields=fields, timeout_s=timeout_s)
-            if not answer.status.is_ok or not path.startswith(_KV):
-                return answer
-            revision = revision_of(answer.message)
+            response = await self._members.call(path, message, fields=fields, timeout_s=timeout_s)
+            if not response.status.is_ok or not path.startswith(_KV):
+                return response
+            revision = revision_of(response.message)
             if revision >= shown or path != _RANGE:
                 self._revision = max(revision, self._revision)
-                return answer
+                return response
             self._members.fail_over_current()
         return CallResult(Status(Code.UNAVAILABLE, _BEHIND))
 

@@ -97,14 +97,14 @@ class GrpcProxy(Server):
 
     def log_failure(self, error: BaseException) -> None:
         """Log an unexpected exception raised while handling a request."""
-        log.error("a request could not be answered", exc_info=error)
+        log.error("unexpected error while handling a request", exc_info=error)
 
     async def _show_health(self, exchange: Exchange, *, has_watch: bool) -> None:
         reason = await self._find_fault()
         if not reason and has_watch and not await self._can_watch():
             reason = "WATCH TIMEOUT"
-        said = {"health": str(not reason).lower(), "reason": reason}
-        body = json.dumps(said, separators=(",", ":")).encode()
+        health = {"health": str(not reason).lower(), "reason": reason}
+        body = json.dumps(health, separators=(",", ":")).encode()
         if reason:
             log.warning("/health error: %s", reason)
             exchange.respond(wire.text(503, body + b"\n"))
@@ -116,8 +116,10 @@ class GrpcProxy(Server):
         status = TIMED_OUT
         try:
             async with asyncio.timeout(READ_S):
-                answer = await self._caller.call("/etcdserverpb.KV/Range", _READ, timeout_s=READ_S)
-                status = answer.status
+                response = await self._caller.call(
+                    "/etcdserverpb.KV/Range", _READ, timeout_s=READ_S
+                )
+                status = response.status
         except TimeoutError:
             pass
         # The read has no token.  A member rejects it only after its quorum has responded.
@@ -144,11 +146,11 @@ class GrpcProxy(Server):
             url = f"{'http' if self._tls is None else 'https'}://{url}"
         try:
             async with asyncio.timeout(METRICS_S), PeerClient(self._tls) as client:
-                answer = await client.request("GET", f"{url}/metrics", headers=_PLAIN)
-                async with answer:
-                    body = await answer.read()
+                response = await client.request("GET", f"{url}/metrics", headers=_PLAIN)
+                async with response:
+                    body = await response.read()
         except (aiohttp.ClientError, OSError, TlsError) as error:
-            log.warning("no metrics from %s: %s", url, error)
+            log.warning("failed to fetch metrics from %s: %s", url, error)
             exchange.respond(_NO_METRICS)
             return
         exchange.respond(Response(200, CONTENT_TYPE, body))

@@ -45,17 +45,17 @@ def methods_of(shared: Shared, registry: Registry | None) -> dict[bytes, Method]
 
     If `registry` is None, MemberList returns the real members.
     """
-    handed_on: dict[bytes, Method] = {}
+    forwarded: dict[bytes, Method] = {}
     for target in TARGETS.values():
         if target.path.startswith(_ETCD):
             kind = ForwardedStream if target.is_stream else ForwardedMethod
-            handed_on[target.path.encode()] = kind(shared.cluster, target.path)
-    handed_on[API_STATUS_PATH.encode()] = ForwardedMethod(shared.cluster, API_STATUS_PATH)
+            forwarded[target.path.encode()] = kind(shared.cluster, target.path)
+    forwarded[API_STATUS_PATH.encode()] = ForwardedMethod(shared.cluster, API_STATUS_PATH)
     monitor = LeaderMonitor(shared.cluster)
-    own = kv_methods(shared.cluster, shared.cache, shared.watches.note)
+    own = kv_methods(shared.cluster, shared.cache, shared.watches.observe_revision)
     own[b"/etcdserverpb.KV/RangeStream"] = _NoRangeStream()
     own[b"/etcdserverpb.Watch/Watch"] = Monitored(Watch(shared.watches), monitor)
     own[b"/etcdserverpb.Lease/LeaseKeepAlive"] = Monitored(KeepAlive(shared.keep_alives), monitor)
     if registry is not None:
         own[b"/etcdserverpb.Cluster/MemberList"] = MemberList(registry)
-    return handed_on | own
+    return forwarded | own

@@ -77,6 +77,6 @@ class Settings:
         check_tls_range(self.tls_min_version, self.tls_max_version, self.listen_cipher_suites)
         if self.experimental_leasing_prefix:
             raise ConfigError(
-                "--experimental-leasing-prefix is not supported: reads that must be current are"
-                " always answered by the cluster; leave the flag out"
+                "--experimental-leasing-prefix is not supported: linearizable reads always go to"
+                " the cluster; remove the flag"
             )

@@ -55,14 +55,14 @@ class Watcher:
     __slots__ = (
         "call",
         "id_field",
-        "is_in_parts",
+        "is_fragmented",
         "keys",
         "memory",
+        "options",
         "shared",
         "since",
         "start_revision",
         "wants_progress",
-        "wishes",
     )
 
     def __init__(
@@ -73,13 +73,13 @@ class Watcher:
         self.id_field = number_field(tags.WATCH_RESPONSE_WATCH_ID, id_)
         self.keys: Keys = (request.key or b"\0", request.range_end)
         self.since = self.start_revision = request.start_revision
-        self.wishes = options_of(request)
+        self.options = options_of(request)
         self.wants_progress = request.progress_notify
-        self.is_in_parts = request.fragment
+        self.is_fragmented = request.fragment
         self.shared: SharedWatch | None = None
 
     @property
-    def is_resting(self) -> bool:
+    def is_blocked(self) -> bool:
         """Whether the watcher is waiting for its client to read before it resumes."""
         return self.shared is None and self.since != 0
 
@@ -87,14 +87,14 @@ class Watcher:
         """Send a response with this watch's ID."""
         self.call.send(header + self.id_field + fields)
 
-    def hear(self, news: ParsedWatchResponse) -> bool:
+    def deliver(self, response: ParsedWatchResponse) -> bool:
         """Send events. Return False if the watcher is blocked and must resume from `since`
         later.
         """
-        events = news.events_for(self.since, self.wishes)
+        events = response.events_for(self.since, self.options)
         size_bytes = sum(map(len, events))
         if self.call.waiting_bytes > WAITING_BYTES_MAX or self.memory.must_wait(size_bytes):
-            self.since = max(self.since, news.first)
+            self.since = max(self.since, response.first)
             return False
         if not events:
             return True
@@ -102,8 +102,8 @@ class Watcher:
         is_whole = count == len(events)
         if not is_whole:
             self.since, events = event_revision(events[count]), events[:count]
-        head = news.header + self.id_field
-        if self.is_in_parts:
+        head = response.header + self.id_field
+        if self.is_fragmented:
             for part, is_last in split_fragments(events, PART_BYTES_MAX):
                 self.memory.send(head if is_last else head + FRAGMENT, part)
         else:
@@ -117,11 +117,11 @@ class SharedWatch:
     def __init__(self, owner: "SharedWatches", keys: Keys, position: int) -> None:
         self.keys = keys
         self._cursor = WatchCursor(position)
-        self.telling: ParsedWatchResponse | None = None  # sent to only some watchers so far
+        self.delivering: ParsedWatchResponse | None = None  # sent to only some watchers so far
         self.watchers: dict[Watcher, None] = {}
         self._owner = owner
         self._stream: OpenCall | None = None
-        self._asking: dict[Call, Callable[[], None]] = {}
+        self._progress_callbacks: dict[Call, Callable[[], None]] = {}
         self._task = spawn(self._run(), "shared watch")
 
     @property
@@ -130,9 +130,9 @@ class SharedWatch:
         return self._cursor.position
 
     @property
-    def told(self) -> int:
+    def delivered_revision(self) -> int:
         """The revision up to which every watcher has been sent all events."""
-        return self.position if self.telling is None else self.telling.first - 1
+        return self.position if self.delivering is None else self.delivering.first - 1
 
     def add(self, watcher: Watcher) -> None:
         """Subscribe a watcher to future events."""
@@ -150,26 +150,26 @@ class SharedWatch:
         """Cancel the watch on the member and run the callbacks of pending progress requests."""
         self._task.cancel()
         self._owner.forget(self)
-        self._call_back()
+        self._run_progress_callbacks()
 
-    def ask(self, call: Call, call_back: Callable[[], None]) -> None:
-        """Send a progress request to the member, and run `call_back` if and when it responds.
+    def request_progress(self, call: Call, callback: Callable[[], None]) -> None:
+        """Send a progress request to the member, and run `callback` if and when it responds.
 
         A later request from the same call replaces that call's earlier callback.
         """
-        self._asking[call] = call_back
+        self._progress_callbacks[call] = callback
         if self._stream is not None:
             self._stream.send(PROGRESS_REQUEST)
 
-    def take_over(self, other: "SharedWatch") -> None:
+    def adopt(self, other: "SharedWatch") -> None:
         """Adopt the watchers of another shared watch whose position is at or after this one's."""
         for watcher in other.watchers:
             watcher.since = max(watcher.since, other.position + 1)
             self.add(watcher)
         other.watchers = {}
-        asking, other._asking = other._asking, {}
-        for call, call_back in asking.items():
-            self.ask(call, call_back)
+        callbacks, other._progress_callbacks = other._progress_callbacks, {}
+        for call, callback in callbacks.items():
+            self.request_progress(call, callback)
         other.end()
 
     # The stream to the member
@@ -179,7 +179,7 @@ class SharedWatch:
             await self._watch()
         except Exception as error:
             log.error("a shared watch failed", exc_info=error)
-            self._cut("etcdserver: watch failed", is_for_all=True)
+            self._abort_calls("etcdserver: watch failed", is_for_all=True)
 
     async def _watch(self) -> None:
         """Keep a watch open, failing over to another member whenever it is lost."""
@@ -197,7 +197,7 @@ class SharedWatch:
             self._owner.cluster.fail_over(stream)
             pause_s = retry.on_loss(now_s())
             if retry.outage_s(now_s()) > LEADERLESS_S:
-                self._cut(NO_LEADER, is_for_all=False)
+                self._abort_calls(NO_LEADER, is_for_all=False)
             await asyncio.sleep(pause_s)
 
     async def _follow(self, start_revision: int, retry: StreamRetry) -> OpenCall | None:
@@ -209,10 +209,14 @@ class SharedWatch:
         try:
             while (message := await stream.receive()) is not None:
                 retry.on_response()
-                news = ParsedWatchResponse(message)
-                if not start_revision and news.is_created and news.revision != self.position:
+                response = ParsedWatchResponse(message)
+                if (
+                    not start_revision
+                    and response.is_created
+                    and response.revision != self.position
+                ):
                     return None
-                await self._take(news)
+                await self._on_response(response)
         finally:
             self._stream = None
             stream.cancel()
@@ -234,72 +238,73 @@ class SharedWatch:
         stream.send(rpc_pb2.WatchRequest(create_request=create).SerializeToString())
         self._owner.opened_count += 1
         self._stream = stream
-        for _ in self._asking:
+        for _ in self._progress_callbacks:
             stream.send(PROGRESS_REQUEST)
         return stream
 
-    async def _take(self, news: ParsedWatchResponse) -> None:
-        self._owner.note(news.revision)
-        if news.canceled:
-            if news.compacted:
-                self._tell_compacted(news)
+    async def _on_response(self, response: ParsedWatchResponse) -> None:
+        self._owner.observe_revision(response.revision)
+        if response.canceled:
+            if response.compacted:
+                self._on_compacted(response)
             else:  # the clients reconnect, and each is authorized again with its own token
-                self._cut(news.reason, is_for_all=True)
-        elif news.events:
-            self._cursor.advance(news.last)
-            for event in news.events:
+                self._abort_calls(response.reason, is_for_all=True)
+        elif response.events:
+            self._cursor.advance(response.last)
+            for event in response.events:
                 self._owner.cache.invalidate(KeyInterval(event.key))
-            await self._tell(news)
-            self._owner.join_up(self.keys)
-        elif not news.is_created:
-            self._cursor.advance(news.revision)
-            self._tell_progress(news)
-            self._owner.join_up(self.keys)
+            await self._deliver(response)
+            self._owner.merge(self.keys)
+        elif not response.is_created:
+            self._cursor.advance(response.revision)
+            self._send_progress(response)
+            self._owner.merge(self.keys)
 
-    async def _tell(self, news: ParsedWatchResponse) -> None:
-        self._owner.events_count += len(news.events)
-        self.telling = news
+    async def _deliver(self, response: ParsedWatchResponse) -> None:
+        self._owner.events_count += len(response.events)
+        self.delivering = response
         try:
             for count, watcher in enumerate(list(self.watchers), 1):
                 if watcher.shared is not self:
                     continue  # it has left in the meantime
-                if not watcher.hear(news):
+                if not watcher.deliver(response):
                     self.remove(watcher)
                 if count % DELIVERY_BATCH_MAX == 0:
                     await asyncio.sleep(0)
         finally:
-            self.telling = None
+            self.delivering = None
 
-    def _tell_progress(self, news: ParsedWatchResponse) -> None:
-        if news.id < 0:
-            self._call_back()
+    def _send_progress(self, response: ParsedWatchResponse) -> None:
+        if response.id < 0:
+            self._run_progress_callbacks()
             return
         for watcher in self.watchers:
-            if watcher.wants_progress and news.revision >= watcher.start_revision:
-                watcher.send(news.header)
+            if watcher.wants_progress and response.revision >= watcher.start_revision:
+                watcher.send(response.header)
 
-    def _call_back(self) -> None:
-        asking, self._asking = self._asking, {}
-        for call_back in asking.values():
-            call_back()
+    def _run_progress_callbacks(self) -> None:
+        callbacks, self._progress_callbacks = self._progress_callbacks, {}
+        for callback in callbacks.values():
+            callback()
 
-    def _tell_compacted(self, news: ParsedWatchResponse) -> None:
+    def _on_compacted(self, response: ParsedWatchResponse) -> None:
         """Cancel the watchers that need compacted revisions, and resubscribe the others."""
         watchers, self.watchers = self.watchers, {}
         self.end()
         for watcher in watchers:
             watcher.shared = None
             watcher.since = max(watcher.since, self.position + 1)
-            if watcher.since < news.compacted:
+            if watcher.since < response.compacted:
                 watcher.since = 0
                 watcher.send(
-                    news.header,
-                    CANCELED + number_field(tags.WATCH_RESPONSE_COMPACT_REVISION, news.compacted),
+                    response.header,
+                    CANCELED
+                    + number_field(tags.WATCH_RESPONSE_COMPACT_REVISION, response.compacted),
                 )
             else:
                 self._owner.join(watcher)
 
-    def _cut(self, reason: str, *, is_for_all: bool) -> None:
+    def _abort_calls(self, reason: str, *, is_for_all: bool) -> None:
         """Fail the clients' calls so that they reconnect: all, or only those that require a
         leader.
         """
@@ -340,12 +345,12 @@ class SharedWatches:
         """The highest revision seen."""
         return self._header.revision
 
-    def hear(self, header: rpc_pb2.ResponseHeader) -> None:
+    def observe_header(self, header: rpc_pb2.ResponseHeader) -> None:
         """Record a member's response header, keeping the highest revision."""
         header.revision = max(header.revision, self.revision)
         self._header = header
 
-    def note(self, revision: int) -> None:
+    def observe_revision(self, revision: int) -> None:
         """Record a revision seen in a response."""
         self._header.revision = max(self.revision, revision)
 
@@ -371,12 +376,12 @@ class SharedWatches:
         group.append(SharedWatch(self, watcher.keys, position))
         group[-1].add(watcher)
 
-    def join_up(self, keys: Keys) -> None:
+    def merge(self, keys: Keys) -> None:
         """Merge the watches of a key range that have caught up with the first one."""
         group = self._by_keys.get(keys, [])
         for other in group[1:]:
-            if other.telling is None and group[0].position <= other.position:
-                group[0].take_over(other)
+            if other.delivering is None and group[0].position <= other.position:
+                group[0].adopt(other)
 
     def forget(self, shared: SharedWatch) -> None:
         """Remove a shared watch that has ended."""

@@ -43,12 +43,12 @@ class Watch(Method):
 
     def __init__(self, watches: SharedWatches) -> None:
         self._watches = watches
-        self._asking = ForwardedMethod(watches.cluster, "/etcdserverpb.KV/Range")
+        self._range = ForwardedMethod(watches.cluster, "/etcdserverpb.KV/Range")
 
     def on_message(self, call: Call, message: bytes) -> None:
         """Handle a WatchRequest."""
         if call.state is None:
-            call.state = WatchStream(call, self._watches, self._asking)
+            call.state = WatchStream(call, self._watches, self._range)
         try:
             _stream_of(call).take(parse(rpc_pb2.WatchRequest, message))
         except MalformedError as error:
@@ -59,7 +59,7 @@ class Watch(Method):
 
     def resume_writing(self, call: Call) -> None:
         """Resume the watchers that were blocked by backpressure."""
-        _stream_of(call).go_on()
+        _stream_of(call).resume()
 
     def on_cancel(self, call: Call) -> None:
         """Close all watches of the call."""
@@ -74,13 +74,13 @@ def _stream_of(call: Call) -> "WatchStream":
 class WatchStream:
     """The watchers of one call, by watch ID. Requests are processed in order."""
 
-    def __init__(self, call: Call, watches: SharedWatches, asking: ForwardedMethod) -> None:
+    def __init__(self, call: Call, watches: SharedWatches, range_method: ForwardedMethod) -> None:
         self._call = call
         self._watches = watches
-        self._asking = asking
+        self._range = range_method
         self._watchers: dict[int, Watcher] = {}
         self._memory = StreamMemory(watches.memory, call)
-        self._memory.on_room = self.go_on
+        self._memory.on_room = self.resume
         self._next_id = 0
         self._progress_count = 0  # progress requests that await a response
         self._requests = asyncio.Queue[tuple[rpc_pb2.WatchRequest, "asyncio.Task[None] | None"]]()
@@ -88,19 +88,21 @@ class WatchStream:
 
     def take(self, request: rpc_pb2.WatchRequest) -> None:
         """Queue a request. For a new watch, start the permission check right away."""
-        judging = None
+        authorizing = None
         if request.HasField("create_request"):
-            judging = asyncio.get_running_loop().create_task(self._judge(request.create_request))
-            judging.add_done_callback(_take_note)
-        self._requests.put_nowait((request, judging))
+            authorizing = asyncio.get_running_loop().create_task(
+                self._authorize(request.create_request)
+            )
+            authorizing.add_done_callback(_retrieve_exception)
+        self._requests.put_nowait((request, authorizing))
         if self._requests.qsize() >= REQUESTS_MAX:
             self._call.pause_reading()
 
-    def go_on(self) -> None:
+    def resume(self) -> None:
         """Resume the blocked watchers, as far as the memory budget allows."""
         self._memory.release_sent()
         for watcher in self._watchers.values():
-            if watcher.is_resting:
+            if watcher.is_blocked:
                 if self._memory.must_wait(UNCOUNTED_BYTES + 1):
                     return
                 self._watches.join(watcher)
@@ -110,73 +112,73 @@ class WatchStream:
         self._task.cancel()
         self._memory.close()
         while not self._requests.empty():
-            _, judging = self._requests.get_nowait()
-            if judging is not None:
-                judging.cancel()
+            _, authorizing = self._requests.get_nowait()
+            if authorizing is not None:
+                authorizing.cancel()
         watchers, self._watchers = self._watchers, {}
         _remove_in_slices(watchers)
 
     async def _run(self) -> None:
         try:
             while True:
-                request, judging = await self._requests.get()
+                request, authorizing = await self._requests.get()
                 self._call.resume_reading()
-                if judging is not None:
-                    await self._create(request.create_request, judging)
+                if authorizing is not None:
+                    await self._create(request.create_request, authorizing)
                 elif request.HasField("cancel_request"):
                     self._cancel(request.cancel_request.watch_id)
                 elif request.HasField("progress_request"):
-                    self._ask_for_progress()
+                    self._request_progress()
         except Exception as error:
             self._call.fail_with_error(error)
             self.close()
 
-    async def _judge(self, create: rpc_pb2.WatchCreateRequest) -> None:
+    async def _authorize(self, create: rpc_pb2.WatchCreateRequest) -> None:
         """Check that the client may read the keys, and learn the revision. Raises: RpcError."""
         known = self._watches.revision
-        header = await self._ask(create, is_serializable=True)
+        header = await self._read_header(create, is_serializable=True)
         if header.revision < known:  # the member is behind, or the cluster was restored
             with suppress(RpcError, TimeoutError):
                 async with asyncio.timeout(CONFIRM_S):
-                    header = await self._ask(create, is_serializable=False)
+                    header = await self._read_header(create, is_serializable=False)
                 if header.revision < known:
                     self._watches.forget_revision()
-        self._watches.hear(header)
+        self._watches.observe_header(header)
 
-    async def _ask(
+    async def _read_header(
         self, create: rpc_pb2.WatchCreateRequest, *, is_serializable: bool
     ) -> rpc_pb2.ResponseHeader:
-        question = rpc_pb2.RangeRequest(
+        request = rpc_pb2.RangeRequest(
             key=create.key or b"\0",
             range_end=create.range_end,
             serializable=is_serializable,
             count_only=True,
             limit=1,
         )
-        answer = await self._asking.ask(self._call, question.SerializeToString())
-        return rpc_pb2.RangeResponse.FromString(answer).header
+        response = await self._range.forward(self._call, request.SerializeToString())
+        return rpc_pb2.RangeResponse.FromString(response).header
 
     async def _create(
-        self, request: rpc_pb2.WatchCreateRequest, judging: "asyncio.Task[None]"
+        self, request: rpc_pb2.WatchCreateRequest, authorizing: "asyncio.Task[None]"
     ) -> None:
         """Create a watch or reject it. Raises: RpcError if no member could check the permission."""
         if request.start_revision < 0:  # as on a member, this comes before the permission check
             with suppress(RpcError):
-                await judging  # for the revision in the header
-            self._refuse(COMPACTED.text)
+                await authorizing  # for the revision in the header
+            self._reject(COMPACTED.text)
             return
         try:
-            await judging
+            await authorizing
         except RpcError as error:
             if error.code not in _FORBIDDEN:
                 raise
-            self._refuse(describe_status(error.code, error.text))
+            self._reject(describe_status(error.code, error.text))
             return
         if interval_of(request).is_empty:
-            self._refuse(EMPTY_RANGE)
+            self._reject(EMPTY_RANGE)
             return
         if request.watch_id in self._watchers and request.watch_id != 0:
-            self._refuse(DUPLICATE)
+            self._reject(DUPLICATE)
             return
         revision = self._watches.revision
         id_ = request.watch_id or self._take_id()
@@ -193,12 +195,12 @@ class WatchStream:
         self._next_id += 1
         return self._next_id - 1
 
-    def _refuse(self, reason: str) -> None:
+    def _reject(self, reason: str) -> None:
         """Reject a create request. The stream's other watches continue."""
         fields = CREATED + CANCELED + sized(tags.WATCH_RESPONSE_CANCEL_REASON, reason.encode())
-        self._answer(self._watches.revision, fields)
+        self._respond(self._watches.revision, fields)
 
-    def _answer(self, revision: int, fields: bytes = b"") -> None:
+    def _respond(self, revision: int, fields: bytes = b"") -> None:
         """Send a response that is not about a particular watch."""
         id_field = number_field(tags.WATCH_RESPONSE_WATCH_ID, NO_WATCH)
         self._call.send(self._watches.header_at(revision) + id_field + fields)
@@ -212,29 +214,29 @@ class WatchStream:
 
     # Progress
 
-    def _ask_for_progress(self) -> None:
+    def _request_progress(self) -> None:
         """Send a progress notification once the members have reported progress for every watch."""
         awaited = self._find_shared()
         self._progress_count += bool(awaited)  # a stream without watches gets no response
 
-        def hear(shared: SharedWatch) -> None:
+        def on_progress(shared: SharedWatch) -> None:
             awaited.discard(shared)
             if not awaited:
-                self._tell_progress()
+                self._send_progress()
 
         for shared in list(awaited):
-            shared.ask(self._call, lambda shared=shared: hear(shared))  # type: ignore[misc]
+            shared.request_progress(self._call, lambda shared=shared: on_progress(shared))  # type: ignore[misc]
 
-    def _tell_progress(self) -> None:
+    def _send_progress(self) -> None:
         found = self._find_shared()
         count, self._progress_count = self._progress_count, 0
         if not found:
             return
-        revision = min(shared.told for shared in found)
+        revision = min(shared.delivered_revision for shared in found)
         watchers = self._watchers.values()
-        if all(not one.is_resting and revision >= one.start_revision for one in watchers):
+        if all(not one.is_blocked and revision >= one.start_revision for one in watchers):
             for _ in range(count):
-                self._answer(revision)
+                self._respond(revision)
 
     def _find_shared(self) -> set[SharedWatch]:
         return {one.shared for one in self._watchers.values() if one.shared is not None}
@@ -250,7 +252,7 @@ def _remove_in_slices(watchers: dict[int, Watcher]) -> None:
         asyncio.get_running_loop().call_soon(_remove_in_slices, watchers)
 
 
-def _take_note(judging: "asyncio.Task[None]") -> None:
+def _retrieve_exception(authorizing: "asyncio.Task[None]") -> None:
     """Retrieve the task's exception, so that asyncio does not log it if it is never awaited."""
-    if not judging.cancelled():
-        judging.exception()
+    if not authorizing.cancelled():
+        authorizing.exception()

@@ -17,19 +17,19 @@ from etcdpy.proxy.grpc.headers import revision_in
 class Event:
     """An event, encoded as a WatchResponse field both with and without `prev_kv`."""
 
-    __slots__ = ("is_delete", "key", "revision", "with_former", "without")
+    __slots__ = ("is_delete", "key", "revision", "with_prev_kv", "without_prev_kv")
 
     def __init__(self, data: bytes) -> None:
         """Raises: MalformedError."""
         reader = Reader(data, "Event")
-        kind, pair, has_former = 0, b"", False
+        kind, pair, has_prev_kv = 0, b"", False
         while reader.next():
             if reader.field == field_numbers.EVENT_TYPE:
                 kind = reader.number("Type")
             elif reader.field == field_numbers.EVENT_KV:
                 pair = reader.bytes("Kv")
             else:
-                has_former = True
+                has_prev_kv = True
                 reader.skip()
         self.is_delete = kind == EVENT_DELETE
         self.key, self.revision = b"", 0
@@ -40,9 +40,9 @@ class Event:
             else:
                 # overwrites create_revision, which comes first
                 self.revision = about.number("ModRevision")
-        self.with_former = self.without = sized(tags.WATCH_RESPONSE_EVENTS, data)
-        if has_former:
-            self.without = sized(
+        self.with_prev_kv = self.without_prev_kv = sized(tags.WATCH_RESPONSE_EVENTS, data)
+        if has_prev_kv:
+            self.without_prev_kv = sized(
                 tags.WATCH_RESPONSE_EVENTS,
                 number_field(tags.EVENT_TYPE, kind) + sized(tags.EVENT_KV, pair),
             )
@@ -107,17 +107,17 @@ class ParsedWatchResponse:
         """The revision of the last event."""
         return self.events[-1].revision
 
-    def events_for(self, since: int, wishes: int) -> list[bytes]:
+    def events_for(self, since: int, options: int) -> list[bytes]:
         """Return the encoded events from revision `since` on, for a watcher with these options."""
         if since > self.first:
-            return [*self._select(since, wishes)]
-        found = self._bodies.get(wishes)
+            return [*self._select(since, options)]
+        found = self._bodies.get(options)
         if found is None:
-            found = self._bodies[wishes] = [*self._select(since, wishes)]
+            found = self._bodies[options] = [*self._select(since, options)]
         return found
 
-    def _select(self, since: int, wishes: int) -> Iterator[bytes]:
-        unwanted = {False: wishes & NO_PUTS, True: wishes & NO_DELETES}
+    def _select(self, since: int, options: int) -> Iterator[bytes]:
+        unwanted = {False: options & NO_PUTS, True: options & NO_DELETES}
         for event in self.events:
             if event.revision >= since and not unwanted[event.is_delete]:
-                yield event.with_former if wishes & WITH_PREV_KV else event.without
+                yield event.with_prev_kv if options & WITH_PREV_KV else event.without_prev_kv

@@ -45,23 +45,23 @@ class ClientWatch:
         self._exchange.write(events[0].last if is_chunked else events[0].body)
         self._exchange.finish(is_keep_alive=self._exchange.framing.is_keep_alive)
 
-    def cut(self) -> None:
+    def abort(self) -> None:
         """Abort the response, so that the client reconnects and watches again."""
         self.is_gone = True
         self._exchange.abort()
 
-    def refuse(self, error: NoResponseError | WatchRejectedError) -> None:
+    def reject(self, error: NoResponseError | WatchRejectedError) -> None:
         """Send the error response, which comes from either the proxy or a member."""
         self.is_gone = True
         exchange, framing = self._exchange, self._exchange.framing
         if isinstance(error, NoResponseError):
             exchange.respond(error.response)
             return
-        head = headers.response_head(error.answer, framing, exchange.date, exchange.cors)
+        head = headers.response_head(error.response, framing, exchange.date, exchange.cors)
         exchange.write(head + error.body)
         exchange.finish(is_keep_alive=framing.is_keep_alive)
 
-    def go_alone(self) -> None:
+    def forward_unshared(self) -> None:
         """Forward the request to a member instead of sharing a watch."""
         self.is_gone = True
         self._relay(self._exchange)
@@ -84,7 +84,7 @@ class ClientWatch:
             self._exchange.write(wire.LAST_CHUNK)
             self._exchange.finish(is_keep_alive=False)
         else:
-            self.go_alone()
+            self.forward_unshared()
 
     def pause_writing(self) -> None:
         """Stop sending events because the client is not reading."""

@@ -28,7 +28,7 @@ from etcdpy.proxy.v2.upstream import (
 
 log = logging.getLogger("etcdpy.proxy.httpproxy")
 
-Answer = TypeVar("Answer")
+Result = TypeVar("Result")
 
 NO_ENDPOINTS = "zero endpoints currently available"
 #: As in etcd, a proxy with no endpoints and a refresh interval of at least SLOW_REFRESH_S refreshes
@@ -42,10 +42,10 @@ REFRESH_S_MIN = 0.1
 class NoResponseError(Exception):
     """No member responded. `response` is the error response for the client."""
 
-    def __init__(self, status: int, words: str, label: str = "") -> None:
-        super().__init__(words)
+    def __init__(self, status: int, message: str, label: str = "") -> None:
+        super().__init__(message)
         self.label = label  # the `proxying_error` metric label
-        quoted = words.replace("\\", "\\\\").replace('"', '\\"')
+        quoted = message.replace("\\", "\\\\").replace('"', '\\"')
         self.response = wire.message(status, f'"httpproxy: {quoted}"'.encode())
 
 
@@ -61,17 +61,17 @@ class Endpoint:
 class Director:
     """The proxy's endpoints and their order. The caller supplies the time and the randomness."""
 
-    def __init__(self, failure_wait_s: float, refresh_s: float, chance: random.Random) -> None:
+    def __init__(self, failure_wait_s: float, refresh_s: float, rng: random.Random) -> None:
         self._failure_wait_s = failure_wait_s
         self._refresh_s = refresh_s
-        self._chance = chance
+        self._random = rng
         self._endpoints: list[Endpoint] = []
         self.hanging: set[str] = set()  # URLs; a refresh does not clear them
 
     def refresh(self, urls: Iterable[str]) -> None:
         """Replace the endpoints with the URLs that members now advertise, all assumed reachable."""
         self._endpoints = [Endpoint(url) for url in urls]
-        self._chance.shuffle(self._endpoints)
+        self._random.shuffle(self._endpoints)
 
     def available(self, now_s: float) -> list[Endpoint]:
         """Return the available endpoints in the order in which to try them."""
@@ -115,9 +115,9 @@ class Members:
 
     async def send_with_failover(
         self,
-        ask: Callable[[Endpoint], Awaitable[Answer]],
+        send: Callable[[Endpoint], Awaitable[Result]],
         may_repeat: Callable[[UpstreamError], bool] = lambda _: True,
-    ) -> Answer:
+    ) -> Result:
         """Call `send` on each endpoint in turn and return the first result. Raises:
         NoResponseError.
         """
@@ -128,7 +128,7 @@ class Members:
         for endpoint in endpoints:
             timer = loop.call_later(FRESH_S, self._check, endpoint) if has_choice else None
             try:
-                return await ask(endpoint)
+                return await send(endpoint)
             except asyncio.CancelledError:
                 timer = None  # the client has stopped waiting, so the check is still needed
                 raise
@@ -141,8 +141,8 @@ class Members:
             finally:
                 if timer is not None:
                     timer.cancel()
-        words = f"unable to get response from {len(endpoints)} endpoint(s)"
-        raise NoResponseError(502, words, FAILED_GETTING)
+        message = f"unable to get response from {len(endpoints)} endpoint(s)"
+        raise NoResponseError(502, message, FAILED_GETTING)
 
     def fail(self, endpoint: Endpoint, reason: str) -> None:
         """Mark a member as unavailable for a while, and log it."""
@@ -150,9 +150,9 @@ class Members:
         if not self.director.fail(endpoint, self.now_s()):
             return
         log.info("marked endpoint %s unavailable", endpoint.url)
-        words = "marked endpoint %s available, to retest connectivity"
+        message = "marked endpoint %s available, to retest connectivity"
         loop = asyncio.get_running_loop()
-        loop.call_later(self.failure_wait_s, log.info, words, endpoint.url)
+        loop.call_later(self.failure_wait_s, log.info, message, endpoint.url)
 
     def _check(self, endpoint: Endpoint) -> None:
         if endpoint.url not in self._checks and not self.upstream.is_closed:

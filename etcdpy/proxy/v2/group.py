@@ -31,15 +31,15 @@ FILLS_MAX = 16
 class Group:
     """The clients that watch one key with the same credentials. Ends when idle, or on `end`."""
 
-    def __init__(self, question: WatchKey, members: Members, on_end: Callable[[], object]) -> None:
-        self._question = question
+    def __init__(self, key: WatchKey, members: Members, on_end: Callable[[], object]) -> None:
+        self._key = key
         self._members = members
         self._on_end = on_end
         self._newest: SharedWatch | None = None  # receives the events of the stream
         self._admission: Admission | None = None
         self._arrived: list[ClientWatch] = []  # waiting for the next admission request
-        self._asked: list[ClientWatch] = []  # waiting for the admission request in flight
-        self._asked_at_s = -ADMISSION_INTERVAL_S
+        self._admitting: list[ClientWatch] = []  # waiting for the admission request in flight
+        self._requested_at_s = -ADMISSION_INTERVAL_S
         self._fills: list[_Fill] = []
         self._is_admitting = False
         self._is_ended = False
@@ -50,7 +50,7 @@ class Group:
     def watchers_count(self) -> int:
         """The number of clients in this group."""
         newest = len(self._newest) if self._newest is not None else 0
-        waiting = len(self._arrived) + len(self._asked)
+        waiting = len(self._arrived) + len(self._admitting)
         return newest + waiting + sum(fill.watchers_count for fill in self._fills)
 
     def arrive(self, watch: ClientWatch) -> None:
@@ -74,9 +74,9 @@ class Group:
             self._arrived.remove(watch)
         for fill in self._fills:
             fill.left(watch)
-        self.look_for_end()
+        self.check_idle()
 
-    def look_for_end(self) -> None:
+    def check_idle(self) -> None:
         """Start the idle timer if no client is left."""
         if not self.watchers_count and self._timer is None and not self._is_ended:
             loop = asyncio.get_running_loop()
@@ -91,14 +91,14 @@ class Group:
         for task in tuple(self._tasks):
             task.cancel()
         self._on_end()
-        count = self._newest.cut() if self._newest is not None else 0
-        waiting = self._arrived + self._asked
-        self._arrived, self._asked = [], []
+        count = self._newest.abort() if self._newest is not None else 0
+        waiting = self._arrived + self._admitting
+        self._arrived, self._admitting = [], []
         for fill in self._fills:
             waiting += fill.take_waiting()
-            count += fill.history.cut()
+            count += fill.history.abort()
         self._members.stats.shared_aborted_count += count
-        self._answer(waiting, NoResponseError(503, NO_ENDPOINTS))
+        self._reject_all(waiting, NoResponseError(503, NO_ENDPOINTS))
 
     # Admission
 
@@ -106,26 +106,26 @@ class Group:
         """Admit waiting clients in batches, each with a member request sent after they arrived."""
         try:
             while self._arrived:
-                pause_s = self._asked_at_s + ADMISSION_INTERVAL_S - self._members.now_s()
+                pause_s = self._requested_at_s + ADMISSION_INTERVAL_S - self._members.now_s()
                 if pause_s > 0:
                     await asyncio.sleep(pause_s)
-                self._asked, self._arrived = self._arrived, []
-                self._asked_at_s = self._members.now_s()
-                await self._admit_batch(self._asked)
-                self._asked = []
+                self._admitting, self._arrived = self._arrived, []
+                self._requested_at_s = self._members.now_s()
+                await self._admit_batch(self._admitting)
+                self._admitting = []
         finally:
             self._is_admitting = False
         if self._newest is None:
             self.end()  # no client was admitted
-        self.look_for_end()
+        self.check_idle()
 
     async def _admit_batch(self, batch: list[ClientWatch]) -> None:
         is_first = self._newest is None
-        request = self._question.outgoing(is_stream=is_first)
+        request = self._key.outgoing(is_stream=is_first)
         try:
             opened = await open_watch(self._members, request)
         except (NoResponseError, WatchRejectedError) as error:
-            self._answer(batch, error)
+            self._reject_all(batch, error)
             return
         self._admission = opened
         if is_first:
@@ -133,17 +133,17 @@ class Group:
             self._start(self._follow(opened))
         else:
             opened.connection.close()
-        self._asked = []
+        self._admitting = []
         for watch in batch:
             if not watch.is_gone:
                 self._place(watch, opened)
 
-    def _answer(
+    def _reject_all(
         self, batch: list[ClientWatch], error: NoResponseError | WatchRejectedError
     ) -> None:
         for watch in batch:
             if not watch.is_gone:
-                watch.refuse(error)
+                watch.reject(error)
 
     def _place(self, watch: ClientWatch, admission: Admission) -> None:
         """Subscribe an admitted watch to an event history that covers its position."""
@@ -162,7 +162,7 @@ class Group:
             if fill.take(watch):
                 return
         if len(self._fills) >= FILLS_MAX:
-            watch.go_alone()
+            watch.forward_unshared()
             return
         self._fill(SharedWatch(watch.position - 1)).take(watch)
 
@@ -171,30 +171,30 @@ class Group:
     async def _follow(self, opened: Admission | None) -> None:
         """Receive the stream's events, and reopen it whenever it ends until that fails."""
         while opened is not None:
-            await opened.read_events(self._told)
+            await opened.read_events(self._on_event)
             opened = await self._open_again()
         self.end()
 
-    def _told(self, index: int, body: bytes) -> None:
+    def _on_event(self, index: int, body: bytes) -> None:
         assert self._newest is not None
         stats = self._members.stats
         stats.shared_events_count += 1
         stats.shared_sent_count += self._newest.add(index, body)
-        self.look_for_end()
+        self.check_idle()
 
     async def _open_again(self) -> Admission | None:
         """Open a stream that continues the previous one, or return None if the group should end."""
         if not self.watchers_count:
             return None
         try:
-            opened = await open_watch(self._members, self._question.outgoing(is_stream=True))
+            opened = await open_watch(self._members, self._key.outgoing(is_stream=True))
         except (NoResponseError, WatchRejectedError):
             return None
-        former = self._newest
-        assert former is not None
-        if opened.index >= former.next:
+        previous = self._newest
+        assert previous is not None
+        if opened.index >= previous.next:
             self._newest = SharedWatch(opened.index)
-            self._fill(former)
+            self._fill(previous)
         return opened
 
     # Past events
@@ -213,17 +213,17 @@ class Group:
         finally:
             if not self._is_ended:
                 self._fills.remove(fill)
-                self._members.stats.shared_aborted_count += fill.history.cut()
-                self.look_for_end()
+                self._members.stats.shared_aborted_count += fill.history.abort()
+                self.check_idle()
 
     async def _fill_once(self, fill: "_Fill") -> bool:
         """Fetch the next past event. Return False if there is nothing more to fetch."""
         older = fill.history
         try:
-            request = self._question.outgoing(wait_index=older.next)
+            request = self._key.outgoing(wait_index=older.next)
             opened = await open_watch(self._members, request)
         except (NoResponseError, WatchRejectedError) as error:
-            self._answer(fill.take_waiting(), error)
+            self._reject_all(fill.take_waiting(), error)
             return False
         fill.open(opened)
         found: list[tuple[int, bytes]] = []

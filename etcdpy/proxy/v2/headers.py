@@ -32,7 +32,7 @@ _SINGLE_HOP = frozenset(
         b"upgrade",
     )
 )
-_NOT_ASKED_ON = _SINGLE_HOP | {b"host", b"content-length", b"expect", b"authorization"}
+_NOT_FORWARDED = _SINGLE_HOP | {b"host", b"content-length", b"expect", b"authorization"}
 _SINGLE_HOP_NAMES = frozenset(name.title() for name in _SINGLE_HOP)
 #: Cache size for header names, since every response repeats the same few.
 _NAMES_MAX = 256
@@ -66,7 +66,7 @@ def outgoing(head: Head, client_host: str) -> Outgoing:
         lowered = raw_name.lower()
         if lowered == FORWARDED_FOR and client_host:
             prior.append(raw_value)
-        elif lowered not in _NOT_ASKED_ON:
+        elif lowered not in _NOT_FORWARDED:
             lines.append(b"%b: %b\r\n" % (raw_name, raw_value))
     if head.fields.authorization:
         lines.append(b"Authorization: %b\r\n" % head.fields.authorization)
@@ -88,32 +88,32 @@ def target_of(raw: bytes) -> bytes:
     return path + mark + query
 
 
-def is_framed(answer: ResponseHead) -> bool:
+def is_framed(response: ResponseHead) -> bool:
     """Return whether a response has a Content-Length."""
-    return answer.find(b"content-length") is not None
+    return response.find(b"content-length") is not None
 
 
-def is_bodiless(answer: ResponseHead, framing: Framing) -> bool:
+def is_bodiless(response: ResponseHead, framing: Framing) -> bool:
     """Return whether a response has no body."""
-    return framing.is_head or answer.status in (204, 304)
+    return framing.is_head or response.status in (204, 304)
 
 
-def response_head(answer: ResponseHead, framing: Framing, date: bytes, cors: bytes) -> bytes:
+def response_head(response: ResponseHead, framing: Framing, date: bytes, cors: bytes) -> bytes:
     """Return the encoded response head for the client, with headers sorted by name.
 
     `date` is used if the member sent no Date header. As in etcd, the member's CORS headers are kept
     in addition to the proxy's.
     """
-    lines = fields_of(answer.fields, cors)
-    tail = b"" if answer.find(b"date") is not None else date
-    has_length = is_framed(answer)
+    lines = fields_of(response.fields, cors)
+    tail = b"" if response.find(b"date") is not None else date
+    has_length = is_framed(response)
     if framing.is_http10:
         tail += b"Connection: keep-alive\r\n" if framing.is_keep_alive and has_length else b""
     else:
         tail += b"" if framing.is_keep_alive else b"Connection: close\r\n"
-        if not has_length and not is_bodiless(answer, framing):
+        if not has_length and not is_bodiless(response, framing):
             tail += b"Transfer-Encoding: chunked\r\n"
-    return wire.status_line(answer.status, framing.is_http10) + lines + tail + b"\r\n"
+    return wire.status_line(response.status, framing.is_http10) + lines + tail + b"\r\n"
 
 
 def fields_of(fields: Iterable[tuple[bytes, bytes]], cors: bytes = b"") -> bytes:

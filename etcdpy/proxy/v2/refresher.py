@@ -32,17 +32,17 @@ class Description:
 
 
 #: Fetches the member list by trying each peer URL in turn. Raises UnknownClusterError.
-Ask = Callable[[Sequence[str]], Awaitable[Description]]
+FetchMembers = Callable[[Sequence[str]], Awaitable[Description]]
 
 
 class Refresher:
     """Updates the director's endpoints. Call `refresh` once, then start `run` as a task."""
 
     def __init__(
-        self, peer_urls: Sequence[str], ask: Ask, stored: StoredCluster, members: Members
+        self, peer_urls: Sequence[str], fetch: FetchMembers, stored: StoredCluster, members: Members
     ) -> None:
         self._peer_urls = tuple(peer_urls)
-        self._ask = ask
+        self._fetch = fetch
         self._stored = stored
         self._members = members
         self._is_found = False
@@ -58,19 +58,19 @@ class Refresher:
         refresh.
         """
         try:
-            found = await self._ask(self._peer_urls)
+            found = await self._fetch(self._peer_urls)
         except UnknownClusterError as error:
             main_log.warning("proxy: %s", error)
             self._members.director.refresh(())
             return
-        await self._keep(found.peer_urls)
+        await self._save(found.peer_urls)
         self._members.director.refresh(found.client_urls)
         self._members.upstream.forget_idle(set(found.client_urls))
         if found.client_urls and not self._is_found:
             self._is_found = True
             log.info("endpoints found %s", go_strings(e.url for e in self._members.available()))
 
-    async def _keep(self, peer_urls: tuple[str, ...]) -> None:
+    async def _save(self, peer_urls: tuple[str, ...]) -> None:
         """Save these peer URLs, and use them from now on if that succeeds."""
         try:
             await asyncio.to_thread(self._stored.write, peer_urls)

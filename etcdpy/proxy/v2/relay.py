@@ -25,7 +25,7 @@ from etcdpy.proxy.v2.upstream import UpstreamConnection, UpstreamError
 log = logging.getLogger("etcdpy.proxy.httpproxy")
 
 #: Read-only methods, which are safe to retry.
-_HARMLESS = frozenset(("GET", "HEAD", "OPTIONS"))
+_SAFE_METHODS = frozenset(("GET", "HEAD", "OPTIONS"))
 
 
 class Relay:
@@ -46,7 +46,7 @@ class Relay:
         self._is_endless = False  # the response is an open-ended watch that has started
         self._is_mid_event = False  # an event is partly written, so the watch must not end yet
         self._is_ending = False  # end the watch once the current event is complete
-        self._is_kept = False
+        self._is_keep_alive = False
         self.task = asyncio.ensure_future(self._run())  # runs until the response is complete
         exchange.responder = self
         exchange.send_continue()
@@ -55,7 +55,7 @@ class Relay:
 
     def on_disconnect(self) -> None:
         """Cancel the request to the member, because the client has disconnected."""
-        if self._method in _HARMLESS and self._connection is not None:
+        if self._method in _SAFE_METHODS and self._connection is not None:
             log.info("client %s closed request prematurely", self._client_host)
         self.task.cancel()
 
@@ -79,18 +79,18 @@ class Relay:
 
     async def _run(self) -> None:
         try:
-            await self._carry()
+            await self._forward()
         except BodyError as error:
             cause = error.cause.decode("latin-1")
-            self._refuse(NoResponseError(500, f"failed to read request body: {cause}"))
+            self._fail(NoResponseError(500, f"failed to read request body: {cause}"))
         except NoResponseError as error:
             self._members.stats.dropped[self._label, error.label] += 1
-            self._refuse(error)
+            self._fail(error)
         finally:
             if self._connection is not None:
                 self._connection.close()
 
-    async def _carry(self) -> None:
+    async def _forward(self) -> None:
         exchange, members = self._exchange, self._members
         body, data = exchange.body, exchange.data
         if body is not None:
@@ -100,22 +100,22 @@ class Relay:
         request = headers.outgoing(exchange.head, self._client_host)
         began_ns = time.perf_counter_ns()
 
-        async def ask(endpoint: Endpoint) -> tuple[Endpoint, ResponseHead]:
+        async def send(endpoint: Endpoint) -> tuple[Endpoint, ResponseHead]:
             try:
-                return endpoint, await self._ask(endpoint, request, data)
+                return endpoint, await self._request(endpoint, request, data)
             except UpstreamError:
                 members.stats.dropped[self._label, FAILED_SENDING] += 1
                 raise
 
-        endpoint, answer = await members.send_with_failover(ask, self._may_repeat)
-        members.stats.handled[self._label, answer.status] += 1
+        endpoint, response = await members.send_with_failover(send, self._may_repeat)
+        members.stats.handled[self._label, response.status] += 1
         members.stats.durations[self._label].observe(time.perf_counter_ns() - began_ns)
-        await self._return(endpoint, answer)
+        await self._relay_response(endpoint, response)
 
     def _may_repeat(self, error: UpstreamError) -> bool:
-        return not self._is_body_sent and (not error.is_sent or self._method in _HARMLESS)
+        return not self._is_body_sent and (not error.is_sent or self._method in _SAFE_METHODS)
 
-    async def _ask(self, endpoint: Endpoint, request: Outgoing, data: bytes) -> ResponseHead:
+    async def _request(self, endpoint: Endpoint, request: Outgoing, data: bytes) -> ResponseHead:
         """Send the request and return the response head.
 
         Raises: UpstreamError, TooManyConnectionsError.
@@ -171,20 +171,20 @@ class Relay:
 
     # Relaying the response
 
-    async def _return(self, endpoint: Endpoint, answer: ResponseHead) -> None:
+    async def _relay_response(self, endpoint: Endpoint, response: ResponseHead) -> None:
         """Relay the response to the client, and return when it is complete."""
         exchange, connection = self._exchange, self._connection
         assert connection is not None
         framing = exchange.frame()
         if framing.is_http10:
             framing = framing._replace(
-                is_keep_alive=framing.is_keep_alive and headers.is_framed(answer)
+                is_keep_alive=framing.is_keep_alive and headers.is_framed(response)
             )
-        self._is_kept = framing.is_keep_alive
-        is_bodiless = headers.is_bodiless(answer, framing)
-        self._is_chunked = not (framing.is_http10 or headers.is_framed(answer) or is_bodiless)
-        self._is_endless = self._is_watch and not (headers.is_framed(answer) or is_bodiless)
-        exchange.write(headers.response_head(answer, framing, exchange.date, exchange.cors))
+        self._is_keep_alive = framing.is_keep_alive
+        is_bodiless = headers.is_bodiless(response, framing)
+        self._is_chunked = not (framing.is_http10 or headers.is_framed(response) or is_bodiless)
+        self._is_endless = self._is_watch and not (headers.is_framed(response) or is_bodiless)
+        exchange.write(headers.response_head(response, framing, exchange.date, exchange.cors))
         connection.deliver_to(self)
         if exchange.connection.is_writing_paused:  # writing the head may have filled the buffer
             connection.pause()
@@ -212,10 +212,10 @@ class Relay:
         if is_whole:
             if self._is_chunked:
                 self._exchange.write(wire.LAST_CHUNK)
-            self._exchange.finish(is_keep_alive=self._is_kept)
+            self._exchange.finish(is_keep_alive=self._is_keep_alive)
         else:
             self._exchange.abort()
 
-    def _refuse(self, error: NoResponseError) -> None:
+    def _fail(self, error: NoResponseError) -> None:
         log.info("%s", error)
         self._exchange.respond(error.response)

@@ -22,7 +22,7 @@ _LENGTH_DIGITS_MAX = 19
 class ResponseHead(NamedTuple):
     """The status and headers of a response, with names and values as received.
 
-    `is_kept` is true if the connection can be reused afterwards.
+    `is_keep_alive` is true if the connection can be reused afterwards.
     """
 
     status: int
@@ -67,7 +67,7 @@ class ResponseParser:
         if not self._data:
             return None
         if self.is_done:
-            raise BadResponseError("bytes after the end of an answer")
+            raise BadResponseError("unexpected bytes after the end of the response")
         if not self._is_head_read:
             return self._next_head()
         if self._chunks is not None:
@@ -78,7 +78,7 @@ class ResponseParser:
         while True:
             end = find_end(self._data)
             if (len(self._data) if end < 0 else end) > HEAD_BYTES_MAX:
-                raise BadResponseError("the head of an answer is too long")
+                raise BadResponseError("the response headers are too long")
             if end < 0:
                 return None
             block, self._data = self._data[:end], self._data[end:]
@@ -135,7 +135,7 @@ def _read_status_line(line: bytes) -> tuple[int, bool]:
     if not is_good or rest[3:4] not in (b"", b" ") or not b"100" <= code <= b"599":
         raise BadResponseError(f"malformed HTTP response {line[:60]!r}")
     if code == b"101":
-        raise BadResponseError("the member speaks another protocol now, which nobody asked for")
+        raise BadResponseError("unexpected 101 Switching Protocols response")
     return int(code), version == b"HTTP/1.0"
 
 

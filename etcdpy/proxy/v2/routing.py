@@ -32,7 +32,7 @@ class Routing:
     render_metrics: Callable[[], bytes]
     endpoints: Callable[[], Iterable[str]]  # returns the URLs of the available members
 
-    def answer(self, head: Head) -> Response | None:
+    def find_response(self, head: Head) -> Response | None:
         """Return the proxy's own response, or None if the request must be forwarded.
 
         Raises: TargetError if the request target is malformed.
@@ -47,17 +47,17 @@ class Routing:
             return show_metrics(self.render_metrics(), accepted)._replace(is_bare=True)
         if self.is_readonly and head.method != "GET":
             return _NOT_IMPLEMENTED._replace(is_length_hidden=head.method == "HEAD")
-        return self._answer_path(head, path, raw_query)
+        return self._find_path_response(head, path, raw_query)
 
-    def _answer_path(self, head: Head, path: bytes, raw_query: bytes) -> Response | None:
+    def _find_path_response(self, head: Head, path: bytes, raw_query: bytes) -> Response | None:
         if head.method == "OPTIONS":
             return _OPTIONS
         cleaned = target.clean(path)
         if cleaned != path and head.method != "CONNECT":
             return redirect(head.method, cleaned, raw_query)
-        return self._answer_config(head) if path == CONFIG else None
+        return self._config_response(head) if path == CONFIG else None
 
-    def _answer_config(self, head: Head) -> Response:
+    def _config_response(self, head: Head) -> Response:
         if head.method != "GET":
             return wire.method_not_allowed(b"GET")
         shown = json.dumps({"endpoints": list(self.endpoints())}, separators=(",", ":"))

@@ -50,13 +50,13 @@ class ProxyServer(Server):
     def serve(self, exchange: Exchange) -> None:
         """Respond to a request directly, add it to a shared watch, or forward it."""
         try:
-            answer = self._routing.answer(exchange.head)
+            response = self._routing.find_response(exchange.head)
         except TargetError:
             exchange.reject(400)
             return
         exchange.cors = self._routing.access.cors_for(exchange.header("Origin"))
-        if answer is not None:
-            exchange.respond(answer)
+        if response is not None:
+            exchange.respond(response)
             return
         self.members.stats.incoming[label_of(exchange.head.method)] += 1
         if self.watches is None or not self.watches.join(exchange):
@@ -67,4 +67,4 @@ class ProxyServer(Server):
 
     def log_failure(self, error: BaseException) -> None:
         """Log an unexpected exception raised while handling a request."""
-        log.error("a request could not be forwarded", exc_info=error)
+        log.error("unexpected error while forwarding a request", exc_info=error)

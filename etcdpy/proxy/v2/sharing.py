@@ -41,7 +41,7 @@ class Watcher(Protocol):
     def send_events(self, events: Sequence[EncodedEvent]) -> None:
         """Send events in order. A watcher that is not a stream ends after one event."""
 
-    def cut(self) -> None:
+    def abort(self) -> None:
         """Disconnect the client because it may miss events."""
 
 
@@ -79,9 +79,9 @@ class SharedWatch:
         self._indexes.append(index)
         self._events.append(event)
         self._bytes += len(event.chunk)
-        told = self._tell_all(event)
+        sent_count = self._send_to_all(event)
         self._trim()
-        return told
+        return sent_count
 
     def join(self, watcher: Watcher) -> None:
         """Add a watcher whose position is covered, and send it the matching past events."""
@@ -102,7 +102,7 @@ class SharedWatch:
             self._catch_up(watcher)
         else:
             self.leave(watcher)
-            watcher.cut()
+            watcher.abort()
 
     def absorb(self, older: "SharedWatch") -> None:
         """Merge in the events and watchers of an older history that reaches the start of this
@@ -120,35 +120,35 @@ class SharedWatch:
                 self.join(watcher)
             else:  # it was paused, and its next event has been discarded
                 watcher.home = None
-                watcher.cut()
+                watcher.abort()
         self._trim()
 
-    def cut(self) -> int:
+    def abort(self) -> int:
         """Disconnect all watchers because they may miss events, and return how many there were."""
         watchers, self._watchers = self._watchers, {}
         for watcher in watchers:
             watcher.home = None
-            watcher.cut()
+            watcher.abort()
         return len(watchers)
 
-    def _tell_all(self, event: EncodedEvent) -> int:
+    def _send_to_all(self, event: EncodedEvent) -> int:
         # a notified watcher may rejoin during the loop
         watchers, self._watchers = self._watchers, {}
         staying: dict[Watcher, None] = {}
-        told, events = 0, (event,)
+        sent_count, events = 0, (event,)
         for watcher in watchers:
             if watcher.position > event.index or watcher.is_paused:
                 staying[watcher] = None
                 continue
             watcher.position = event.index + 1
-            told += 1
+            sent_count += 1
             if watcher.is_stream:
                 staying[watcher] = None
             else:
                 watcher.home = None
             watcher.send_events(events)
         self._watchers = {**staying, **self._watchers}
-        return told
+        return sent_count
 
     def _catch_up(self, watcher: Watcher) -> None:
         """Send a watcher the events in the history from its position on."""

@@ -45,9 +45,11 @@ class StoredCluster:
         except OSError as error:
             raise ConfigError(f"open {self.path}: {reason_of(error)}") from error
         except (ValueError, TypeError, KeyError, RecursionError) as error:
-            raise ConfigError(f"{self.path} is no list of peer URLs: {error}") from error
+            raise ConfigError(
+                f"{self.path} does not contain a list of peer URLs: {error}"
+            ) from error
         if not isinstance(urls, list) or not all(isinstance(url, str) for url in urls):
-            raise ConfigError(f"{self.path} is no list of peer URLs: {_FIELD} has other things")
+            raise ConfigError(f"{self.path} does not contain a list of peer URLs: invalid {_FIELD}")
         return tuple(urls)
 
     def write(self, peer_urls: Sequence[str]) -> None:

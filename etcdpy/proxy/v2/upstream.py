@@ -71,7 +71,7 @@ class UpstreamConnection(asyncio.Protocol):
         self._held: list[bytes] = []
         self._held_bytes = 0
         self._sink: Sink | None = None
-        self._is_kept = False
+        self._is_keep_alive = False
         self._is_over: bool | None = None  # None until the body ends, then whether it was complete
         self._writable: asyncio.Future[None] | None = None
         self._read_timer: asyncio.TimerHandle | None = None
@@ -88,7 +88,7 @@ class UpstreamConnection(asyncio.Protocol):
     @property
     def is_reusable(self) -> bool:
         """Whether the response is complete and the connection can carry another request."""
-        return self.is_open and self._is_kept and self._is_over is True
+        return self.is_open and self._is_keep_alive and self._is_over is True
 
     @property
     def has_responded(self) -> bool:
@@ -100,7 +100,7 @@ class UpstreamConnection(asyncio.Protocol):
         self._reader = ResponseParser(is_for_head=is_for_head)
         self._head = self._loop.create_future()
         self._held, self._held_bytes, self._sink = [], 0, None
-        self._is_kept, self._is_over, self.has_sent = False, None, False
+        self._is_keep_alive, self._is_over, self.has_sent = False, None, False
 
     async def send(self, data: bytes) -> None:
         """Send part of the request, and wait until the write buffer has room for more.
@@ -178,7 +178,7 @@ class UpstreamConnection(asyncio.Protocol):
                 else:
                     self._take_part(event)
         except BadResponseError as error:
-            self._is_kept = False
+            self._is_keep_alive = False
             self._finish(is_whole=False, reason=str(error))
             self.close()
 
@@ -203,7 +203,7 @@ class UpstreamConnection(asyncio.Protocol):
 
     def _take_head(self, head: ResponseHead, *, is_last: bool) -> None:
         assert self._head is not None
-        self._is_kept = head.is_keep_alive
+        self._is_keep_alive = head.is_keep_alive
         if not self._head.done():
             self._head.set_result(head)
         if is_last:
@@ -273,7 +273,7 @@ class Upstream:
             connection = idle.pop()
             if connection.is_open:
                 return connection
-        if len(self._open) >= self.connections_max and not self._give_up_idle():
+        if len(self._open) >= self.connections_max and not self._evict_idle():
             raise TooManyConnectionsError
         try:
             async with asyncio.timeout(self._timeouts.dial_s):
@@ -312,7 +312,7 @@ class Upstream:
             connection.close()
         self._idle.clear()
 
-    def _give_up_idle(self) -> bool:
+    def _evict_idle(self) -> bool:
         """Close the oldest idle connection to some member. Return False if none is idle."""
         for idle in self._idle.values():
             if idle:

@@ -20,7 +20,7 @@ from etcdpy.proxy.v2.upstream import UpstreamConnection, UpstreamError
 #: Buffer limit for an incomplete event. No member sends a longer one.
 EVENT_BYTES_MAX = 64 << 20
 #: Size limit for the body of an error response.
-_REFUSAL_BYTES_MAX = 64 * 1024
+_ERROR_BODY_BYTES_MAX = 64 * 1024
 _INDEX = b"x-etcd-index"
 
 
@@ -52,21 +52,21 @@ class WatchKey(NamedTuple):
 class WatchRejectedError(Exception):
     """A member rejected a watch. The Content-Length in `response` is set to match `body`."""
 
-    def __init__(self, answer: ResponseHead, body: bytes) -> None:
-        fields = [(n, v) for n, v in answer.fields if n.lower() != b"content-length"]
-        self.answer = answer._replace(fields=(*fields, (b"Content-Length", b"%d" % len(body))))
+    def __init__(self, response: ResponseHead, body: bytes) -> None:
+        fields = [(n, v) for n, v in response.fields if n.lower() != b"content-length"]
+        self.response = response._replace(fields=(*fields, (b"Content-Length", b"%d" % len(body))))
         self.body = body
 
 
 class Admission:
     """A member's acceptance of a watch. It proves authorization and gives the member's index."""
 
-    def __init__(self, answer: ResponseHead, connection: UpstreamConnection, at_s: float) -> None:
-        index = answer.find(_INDEX) or b""
+    def __init__(self, response: ResponseHead, connection: UpstreamConnection, at_s: float) -> None:
+        index = response.find(_INDEX) or b""
         self.index = int(index) if index.isdigit() else 0
         self.connection = connection
         self.at_s = at_s
-        self._answer = answer
+        self._response = response
         self._heads: dict[tuple[int, Framing, bytes], bytes] = {}
 
     def head_for(self, exchange: Exchange, index: int) -> bytes:
@@ -76,10 +76,10 @@ class Admission:
         if head is None:
             shown = tuple(
                 (name, b"%d" % index if name.lower() == _INDEX else value)
-                for name, value in self._answer.fields
+                for name, value in self._response.fields
             )
-            answer = self._answer._replace(fields=shown)
-            head = response_head(answer, exchange.framing, exchange.date, exchange.cors)
+            response = self._response._replace(fields=shown)
+            head = response_head(response, exchange.framing, exchange.date, exchange.cors)
             self._heads = {key: head}
         return head
 
@@ -94,24 +94,24 @@ async def open_watch(members: Members, request: Outgoing) -> Admission:
     Raises: NoResponseError, WatchRejectedError.
     """
 
-    async def ask(endpoint: Endpoint) -> Admission:
+    async def send(endpoint: Endpoint) -> Admission:
         members.stats.shared_opened_count += 1
         connection = await members.upstream.connect(endpoint.url, is_fresh=True)
         try:
             connection.begin(is_for_head=False)
             await connection.send(request.head(endpoint.host, 0))
-            answer = await connection.head()
+            response = await connection.head()
         except BaseException:
             connection.close()
             raise
-        if answer.status == 200:
-            return Admission(answer, connection, members.now_s())
-        body = _Body(_REFUSAL_BYTES_MAX)
+        if response.status == 200:
+            return Admission(response, connection, members.now_s())
+        body = _Body(_ERROR_BODY_BYTES_MAX)
         if not await body.read(connection):
-            raise UpstreamError("the answer broke off", is_sent=True)
-        raise WatchRejectedError(answer, body.held)
+            raise UpstreamError("the response was truncated", is_sent=True)
+        raise WatchRejectedError(response, body.held)
 
-    return await members.send_with_failover(ask)
+    return await members.send_with_failover(send)
 
 
 class _Body:

@@ -40,19 +40,19 @@ class Watches:
         if plan is None or exchange.connection.is_half_closed:
             return False
         fields = exchange.head.fields
-        question = WatchKey(
+        key = WatchKey(
             target.split(exchange.head.target).path,
             plan.is_recursive,
             fields.authorization,
             fields.headers.get("Origin", ""),
             fields.headers.get("Host", ""),
         )
-        group = self._groups.get(question)
+        group = self._groups.get(key)
         if group is None:
             if len(self._groups) >= GROUPS_MAX:
                 return False
-            group = Group(question, self._members, lambda: self._groups.pop(question, None))
-            self._groups[question] = group
+            group = Group(key, self._members, lambda: self._groups.pop(key, None))
+            self._groups[key] = group
         self._members.stats.shared_joined_count += 1
         watch = ClientWatch(exchange, plan.since, group.left, self._relay, plan.is_stream)
         exchange.responder = watch

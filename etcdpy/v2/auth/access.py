@@ -153,17 +153,17 @@ class Authority:
         """
         found = self._identify(caller)
         if isinstance(found, Claim):
-            return partial(self._settle, found, caller, key, is_write, is_recursive)
-        self._judge(found, caller, key, is_write=is_write, is_recursive=is_recursive)
+            return partial(self._verify_and_authorize, found, caller, key, is_write, is_recursive)
+        self._authorize(found, caller, key, is_write=is_write, is_recursive=is_recursive)
         return None
 
-    async def _settle(
+    async def _verify_and_authorize(
         self, claim: Claim, caller: Caller, key: bytes, is_write: bool, is_recursive: bool
     ) -> None:
         user = await self._check(claim, caller.authorization)
-        self._judge(user, caller, key, is_write=is_write, is_recursive=is_recursive)
+        self._authorize(user, caller, key, is_write=is_write, is_recursive=is_recursive)
 
-    def _judge(
+    def _authorize(
         self, user: User | None, caller: Caller, key: bytes, *, is_write: bool, is_recursive: bool
     ) -> None:
         """Raise EtcdError 110 unless the user, or the guest role, may access the key."""
@@ -192,13 +192,15 @@ class Authority:
         try:
             if self.store.is_enabled():
                 return (
-                    None if await self.is_root(caller, path) else _refusal(INSUFFICIENT_CREDENTIALS)
+                    None
+                    if await self.is_root(caller, path)
+                    else _unauthorized(INSUFFICIENT_CREDENTIALS)
                 )
             if v3 is None or not v3.is_enabled():
                 return None
             if caller.authorization or caller.certificate_names:
                 await self._storage.linearized()  # see roles revoked through other members
-            return None if await _is_v3_root(v3, caller) else _refuse_for_v3(path)
+            return None if await _is_v3_root(v3, caller) else _reject_for_v3(path)
         except EtcdError as error:
             return _failure(error)
 
@@ -215,9 +217,9 @@ class Authority:
                 if await _is_v3_root(v3, caller):
                     return None
                 if not has_v2_auth:
-                    return _refuse_for_v3(path)
+                    return _reject_for_v3(path)
             if has_v2_auth and not await self.is_root(caller, path):
-                return _refusal(INSUFFICIENT_CREDENTIALS)
+                return _unauthorized(INSUFFICIENT_CREDENTIALS)
         except EtcdError as error:
             return _failure(error)
         return None
@@ -293,12 +295,12 @@ async def _is_v3_root(v3: V3Root, caller: Caller) -> bool:
     return await v3.is_root_password(name, credentials.password)
 
 
-def _refuse_for_v3(path: bytes) -> Response:
+def _reject_for_v3(path: bytes) -> Response:
     _log.warning("auth: rejected a request for %s without v3's root role.", _shown(path))
-    return _refusal(_NOT_V3_ROOT)
+    return _unauthorized(_NOT_V3_ROOT)
 
 
-def _refusal(message: bytes) -> Response:
+def _unauthorized(message: bytes) -> Response:
     return wire.message(401, b'"%b"' % message)
 
 

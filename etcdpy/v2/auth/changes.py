@@ -74,7 +74,7 @@ class AuthChanges:
         if self._store.is_enabled() and name == auth_rules.ROOT:
             raise AuthError(403, "Cannot delete root user while auth is enabled.")
         missing = AuthError(404, f"User {name} does not exist")
-        await self._write(CommandKind.DELETE, USERS, name, refusals={KEY_NOT_FOUND: missing})
+        await self._write(CommandKind.DELETE, USERS, name, errors={KEY_NOT_FOUND: missing})
         _log.log(NOTICE, "deleted user %s", name)
 
     # Roles
@@ -101,7 +101,7 @@ class AuthChanges:
         """Delete a role without revoking it from its users. Raises: AuthError, EtcdError."""
         auth_rules.check_is_no_root_role(name)
         missing = AuthError(404, f"Role {name} doesn't exist.")
-        await self._write(CommandKind.DELETE, ROLES, name, refusals={KEY_NOT_FOUND: missing})
+        await self._write(CommandKind.DELETE, ROLES, name, errors={KEY_NOT_FOUND: missing})
         _log.log(NOTICE, "deleted role %s", name)
 
     # Enabling and disabling auth
@@ -123,15 +123,15 @@ class AuthChanges:
             except (AuthError, EtcdError):
                 _log.error("error creating guest role. aborting auth enable.")
                 raise
-        await self._turn(b"true", "enabl")
+        await self._set_enabled(b"true", "enabl")
 
     async def disable(self) -> None:
         """Disable auth. Raises: AuthError, EtcdError."""
         if not self._store.is_enabled():
             raise AuthError(409, "already disabled")
-        await self._turn(b"false", "disabl")
+        await self._set_enabled(b"false", "disabl")
 
-    async def _turn(self, value: bytes, verb: str) -> None:
+    async def _set_enabled(self, value: bytes, verb: str) -> None:
         try:
             await self._write(CommandKind.UPDATE, PART, "enabled", value)
         except EtcdError as error:
@@ -156,7 +156,7 @@ class AuthChanges:
         directory: bytes,
         name: str,
         value: bytes = b"",
-        refusals: dict[int, AuthError] | None = None,
+        errors: dict[int, AuthError] | None = None,
     ) -> None:
         """Propose a change to one file. `errors` maps store error codes to the errors to raise.
 
@@ -168,8 +168,8 @@ class AuthChanges:
         try:
             await self._storage.propose(Command(kind, self._storage.now_ns(), path, value))
         except EtcdError as error:
-            if refusals and error.code in refusals:
-                raise refusals[error.code] from None
+            if errors and error.code in errors:
+                raise errors[error.code] from None
             raise
 
     async def _make_directories(self) -> None:

@@ -57,20 +57,20 @@ async def _serve_named(backend: Backend, exchange: Exchange, work: _Work) -> Res
     allowed = ITEM_ALLOWED if pieces else LIST_ALLOWED
     if exchange.head.method not in allowed.decode().split(","):
         return wire.method_not_allowed(allowed)
-    if refusal := await backend.authority.authorize_admin_route(exchange.caller, exchange.path):
-        return refusal
+    if error := await backend.authority.authorize_admin_route(exchange.caller, exchange.path):
+        return error
     name = b"".join(pieces).decode("utf-8", "surrogateescape")
-    return await _answer(backend, work(backend.authority, exchange, name))
+    return await _respond(backend, work(backend.authority, exchange, name))
 
 
 async def serve_switch(backend: Backend, exchange: Exchange) -> Response:
     """Handle /v2/auth/enable. Any client may read the setting, but only root may change it."""
-    is_look = exchange.head.method == "GET"
-    if not is_look and (
-        refusal := await backend.authority.authorize_admin_route(exchange.caller, exchange.path)
+    is_read = exchange.head.method == "GET"
+    if not is_read and (
+        error := await backend.authority.authorize_admin_route(exchange.caller, exchange.path)
     ):
-        return refusal
-    return await _answer(backend, _switch(backend.authority, exchange.head.method))
+        return error
+    return await _respond(backend, _switch(backend.authority, exchange.head.method))
 
 
 async def get_v3_switch(backend: Backend, exchange: Exchange) -> Response:
@@ -88,25 +88,25 @@ async def _switch(authority: Authority, method: str) -> Response:
     return Response(200)
 
 
-async def _answer(backend: Backend, work: Awaitable[Response]) -> Response:
+async def _respond(backend: Backend, work: Awaitable[Response]) -> Response:
     """Return the response or the error response of `work`, with the common headers added."""
     headers = b"X-Etcd-Cluster-Id: %x\r\n" % backend.cluster_id
     try:
         response = await work
-    except RequestError as refusal:
-        return wire.message(refusal.status, gojson.quote(refusal.message), headers)
-    except AuthError as refusal:
-        return _refused(refusal.status, f"auth: {refusal.message}", headers)
+    except RequestError as error:
+        return wire.message(error.status, gojson.quote(error.message), headers)
+    except AuthError as error:
+        return _error_response(error.status, f"auth: {error.message}", headers)
     except EtcdError as error:
         # the user or role no longer exists
         if error.code not in (RAFT_INTERNAL, TOO_MANY_REQUESTS):
             return Response(404, JSON_TYPE + headers, render_error(error))
         internal_error_log.note(error.cause.decode("utf-8", "replace"))
-        return _refused(500, "Internal Server Error", headers)
+        return _error_response(500, "Internal Server Error", headers)
     return response._replace(headers=JSON_TYPE + headers)
 
 
-def _refused(status: int, message: str, headers: bytes) -> Response:
+def _error_response(status: int, message: str, headers: bytes) -> Response:
     return wire.message(status, gojson.quote(message.encode("utf-8", "surrogateescape")), headers)
 
 
@@ -151,16 +151,16 @@ def _roles_of(store: AuthStore, user: User) -> list[Role]:
 
 async def _put_user(changes: AuthChanges, exchange: Exchange, name: str) -> Response:
     """Create or update a user, depending on which fields the request contains."""
-    asked = await _read_named(auth_json.read_user, exchange, b"User", name)
+    requested = await _read_named(auth_json.read_user, exchange, b"User", name)
     is_created = False
-    if asked.is_update:
-        if asked.roles:
+    if requested.is_update:
+        if requested.roles:
             raise RequestError(400, b"User JSON contains both roles and grant/revoke")
-        user = await changes.update_user(asked)
-    elif asked.roles:
-        user = await changes.create_user(asked)
+        user = await changes.update_user(requested)
+    elif requested.roles:
+        user = await changes.create_user(requested)
     else:
-        user, is_created = await changes.create_or_update_user(asked)
+        user, is_created = await changes.create_or_update_user(requested)
     shown = auth_json.render_user(User(user.name, roles=user.roles))
     return _show(shown, 201 if is_created else 200)
 
@@ -184,13 +184,13 @@ async def _roles(authority: Authority, exchange: Exchange, name: str) -> Respons
 
 async def _put_role(changes: AuthChanges, exchange: Exchange, name: str) -> Response:
     """Create a role, or update it if the request grants or revokes permissions."""
-    asked = await _read_named(auth_json.read_role, exchange, b"Role", name)
-    if not asked.is_update:
-        await changes.create_role(asked)
-        return _show(auth_json.render_role(asked), 201)
-    if not asked.permissions.is_empty:
+    requested = await _read_named(auth_json.read_role, exchange, b"Role", name)
+    if not requested.is_update:
+        await changes.create_role(requested)
+        return _show(auth_json.render_role(requested), 201)
+    if not requested.permissions.is_empty:
         raise RequestError(400, b"Role JSON contains both permissions and grant/revoke")
-    return _show(auth_json.render_role(await changes.update_role(asked)))
+    return _show(auth_json.render_role(await changes.update_role(requested)))
 
 
 async def _read_named(
@@ -198,11 +198,11 @@ async def _read_named(
 ) -> _Named:
     """Parse the user or role in the request body, ignoring trailing bytes."""
     try:
-        asked = read(await exchange.read_whole(AUTH_BODY_BYTES_MAX))
+        requested = read(await exchange.read_whole(AUTH_BODY_BYTES_MAX))
     except (BodyError, JsonError) as error:
         is_long = isinstance(error, BodyError) and error.cause == BODY_TOO_LARGE
         message = BODY_TOO_LARGE if is_long else b"Invalid JSON in request body."
         raise RequestError(400, message) from None
-    if asked.name != name:
+    if requested.name != name:
         raise RequestError(400, b"%b JSON name does not match the name in the URL" % kind)
-    return asked
+    return requested

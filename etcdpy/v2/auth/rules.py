@@ -91,20 +91,20 @@ def with_root_role(user: User) -> User:
 # Updates. Names are sorted by code point, which is the same as UTF-8 byte order.
 
 
-def merge_user(old: User, asked: User, hashed: str) -> User:
+def merge_user(old: User, requested: User, hashed: str) -> User:
     """Return `old` with the requested changes. `hashed` is the new password hash, or "" to keep it.
 
     Grants are applied before revokes, and the update is all or nothing.
     Raises: AuthError.
     """
     roles = set(old.roles or ())
-    for role in asked.grant or ():
+    for role in requested.grant or ():
         if role in roles:
-            raise AuthError(409, f"Granting duplicate role {role} for user {asked.name}")
+            raise AuthError(409, f"Granting duplicate role {role} for user {requested.name}")
         roles.add(role)
-    for role in asked.revoke or ():
+    for role in requested.revoke or ():
         if role not in roles:
-            raise AuthError(409, f"Revoking ungranted role {role} for user {asked.name}")
+            raise AuthError(409, f"Revoking ungranted role {role} for user {requested.name}")
         roles.remove(role)
     new = User(old.name, hashed or old.password, tuple(sorted(roles)))
     if new == old:
@@ -113,21 +113,21 @@ def merge_user(old: User, asked: User, hashed: str) -> User:
     return new
 
 
-def merge_role(old: Role, asked: Role) -> Role:
+def merge_role(old: Role, requested: Role) -> Role:
     """Return `old` with the requested changes. Revoking an ungranted permission is not an error.
 
     Raises: AuthError.
     """
     permissions = old.permissions
-    if asked.grant is not None:
+    if requested.grant is not None:
         permissions = Permissions(
-            _granted(permissions.read, asked.grant.read, "read"),
-            _granted(permissions.write, asked.grant.write, "write"),
+            _granted(permissions.read, requested.grant.read, "read"),
+            _granted(permissions.write, requested.grant.write, "write"),
         )
-    if asked.revoke is not None:
+    if requested.revoke is not None:
         permissions = Permissions(
-            tuple(sorted(set(permissions.read or ()).difference(asked.revoke.read or ()))),
-            tuple(sorted(set(permissions.write or ()).difference(asked.revoke.write or ()))),
+            tuple(sorted(set(permissions.read or ()).difference(requested.revoke.read or ()))),
+            tuple(sorted(set(permissions.write or ()).difference(requested.revoke.write or ()))),
         )
     new = Role(old.name, permissions)
     if new == old:
@@ -135,9 +135,9 @@ def merge_role(old: Role, asked: Role) -> Role:
     return new
 
 
-def _granted(held: Names, asked: Names, verb: str) -> Names:
+def _granted(held: Names, requested: Names, verb: str) -> Names:
     patterns = set(held or ())
-    for pattern in asked or ():
+    for pattern in requested or ():
         if pattern in patterns:
             raise AuthError(409, f"Granting duplicate {verb} permission {pattern}")
         patterns.add(pattern)

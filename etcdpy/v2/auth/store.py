@@ -72,7 +72,7 @@ class AuthStore:
         self._tree = storage.tree
         self._read_user = lru_cache(_READ_MAX)(_read_user)
         self._read_role = lru_cache(_READ_MAX)(auth_json.read_role)
-        self._read_rights = lru_cache(_READ_MAX)(_read_rights)
+        self._read_permissions = lru_cache(_READ_MAX)(_read_permissions)
         self._path_of = lru_cache(_READ_MAX)(path_of)
 
     def is_enabled(self) -> bool:
@@ -122,7 +122,7 @@ class AuthStore:
         if name == auth_rules.ROOT:
             return auth_rules.permissions_of(auth_rules.ROOT_ROLE)
         file = self._find(ROLES, name)
-        return None if file is None else self._read_rights(file.value)
+        return None if file is None else self._read_permissions(file.value)
 
     def user_names(self) -> list[str]:
         """Return the names of all users that are not hidden, in byte order."""
@@ -167,5 +167,5 @@ def _read_user(value: bytes) -> User:
     return auth_rules.with_root_role(auth_json.read_user(value))
 
 
-def _read_rights(value: bytes) -> RolePermissions:
+def _read_permissions(value: bytes) -> RolePermissions:
     return auth_rules.permissions_of(auth_json.read_role(value))

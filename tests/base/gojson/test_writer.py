@@ -95,7 +95,7 @@ def test_floats_read_back(value: float) -> None:
 
 @pytest.mark.parametrize("value", [math.nan, math.inf, -math.inf])
 def test_what_json_does_not_have_is_refused(value: float) -> None:
-    with pytest.raises(ValueError, match="no JSON"):
+    with pytest.raises(ValueError, match=r"cannot encode .* as JSON"):
         dumps(value)
     with pytest.raises(TypeError):
         dumps(object())

@@ -382,7 +382,7 @@ def test_a_write_just_before_the_shared_watch_opens_is_not_lost() -> None:
 def test_a_new_watch_hears_a_cluster_that_was_restored_to_an_older_revision() -> None:
     async def test() -> None:
         proxied = Proxied()
-        proxied.shared.watches.note(1000)  # of the cluster as it was
+        proxied.shared.watches.observe_revision(1000)  # of the cluster as it was
         watching = Watching(proxied.client)
         assert (await watching.begin(b"a")).header.revision == 1
         await proxied.put(b"a", b"1")

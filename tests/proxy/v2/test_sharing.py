@@ -29,7 +29,7 @@ class Client:
         assert not self.is_cut
         self.told += [event.index for event in events]
 
-    def cut(self) -> None:
+    def abort(self) -> None:
         assert self.home is None
         self.is_cut = True
 

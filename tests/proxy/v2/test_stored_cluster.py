@@ -38,7 +38,7 @@ def test_an_interrupted_write_leaves_the_former_one(tmp_path: Path) -> None:
 )
 def test_a_damaged_file_is_refused_by_its_name(tmp_path: Path, content: str) -> None:
     (tmp_path / "cluster").write_text(content)
-    with pytest.raises(ConfigError, match="cluster is no list of peer URLs"):
+    with pytest.raises(ConfigError, match="cluster does not contain a list of peer URLs"):
         StoredCluster(tmp_path).read()
 
 
