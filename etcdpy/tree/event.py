@@ -54,7 +54,7 @@ class Event(NamedTuple):
     action: str
     node: NodeView
     prev_node: NodeView | None
-    index: int  # type: ignore[assignment]  # hides tuple.index, which nobody calls on an event
+    index: int  # type: ignore[assignment]  # hides tuple.index, which is unused
     is_refresh: bool = False
 
 

@@ -25,10 +25,10 @@ class Expiry:
         """Remove the entry that was added for `path` with this expiration."""
         self._order.remove((expiration_ns, path))
 
-    def move(self, path: bytes, former_ns: int | None, expiration_ns: int | None) -> None:
+    def move(self, path: bytes, previous_ns: int | None, expiration_ns: int | None) -> None:
         """Change the expiration of the node at `path`. None means that it is permanent."""
-        if former_ns is not None:
-            self.remove(former_ns, path)
+        if previous_ns is not None:
+            self.remove(previous_ns, path)
         if expiration_ns is not None:
             self._order.add((expiration_ns, path))
 

@@ -169,15 +169,15 @@ class Restorer:
         self, siblings: dict[bytes, Node], name: bytes, node: Node | None, *, is_counted: bool
     ) -> None:
         """Replace the child called `name` with `node`, or remove it if `node` is None."""
-        former = siblings.get(name)
-        if former is not None:
-            if node is not None and node.children is not None and former.children is not None:
+        previous = siblings.get(name)
+        if previous is not None:
+            if node is not None and node.children is not None and previous.children is not None:
                 # An updated directory keeps its children, which the rows do not repeat.
-                node.children, former.children = former.children, None
-            elif node is None or former.children is not None:  # its removal row may come later
+                node.children, previous.children = previous.children, None
+            elif node is None or previous.children is not None:  # its removal row may come later
                 del siblings[name]
             if is_counted:
-                self._usage.remove(name, former, self._tree.index)
+                self._usage.remove(name, previous, self._tree.index)
         if node is not None:
             siblings[name] = node
             if is_counted:

@@ -29,7 +29,7 @@ class Usage:
     that were opened before its removal are closed.
     """
 
-    __slots__ = ("_former", "_garbage", "_old_values", "_shown", "keys", "size_bytes")
+    __slots__ = ("_garbage", "_old_values", "_previous", "_shown", "keys", "size_bytes")
 
     def __init__(self, old_values: OldValues) -> None:
         self._old_values = old_values
@@ -38,21 +38,21 @@ class Usage:
         self._garbage: list[dict[bytes, Node]] = []  # children of removed nodes
         # Garbage that open listings may still need, with the index of its removal, oldest first.
         self._shown: deque[tuple[int, dict[bytes, Node]]] = deque()
-        self._former: Usage | None = None  # the usage of a replaced tree, until it is swept
+        self._previous: Usage | None = None  # the usage of a replaced tree, until it is swept
 
     @property
     def has_garbage(self) -> bool:
         """Whether any garbage remains to be swept."""
-        return bool(self._garbage or self._shown) or self._former is not None
+        return bool(self._garbage or self._shown) or self._previous is not None
 
-    def replace(self, former: "Usage", root: Node) -> None:
-        """Take over from `former`, the usage of a replaced tree with the given `root`.
+    def replace(self, previous: "Usage", root: Node) -> None:
+        """Take over from `previous`, the usage of a replaced tree with the given `root`.
 
         The old tree's nodes become garbage that is not counted. Nothing is freed until the owner
         calls `sweep`.
         """
-        former._shown.append((_UNTIL_NONE_IS_OPEN, root.children or {}))
-        self._former = former
+        previous._shown.append((_UNTIL_NONE_IS_OPEN, root.children or {}))
+        self._previous = previous
 
     def add(self, names: list[bytes]) -> None:
         """Count new nodes that have no value yet."""
@@ -69,10 +69,10 @@ class Usage:
 
     def sweep(self, nodes_max: int) -> None:
         """Subtract and free at most `nodes_max` garbage nodes that no open listing needs."""
-        if self._former is not None:
-            self._former.sweep(nodes_max)
-            if not self._former.has_garbage:
-                self._former = None
+        if self._previous is not None:
+            self._previous.sweep(nodes_max)
+            if not self._previous.has_garbage:
+                self._previous = None
         oldest_index = self._old_values.oldest_index
         shown, garbage = self._shown, self._garbage
         while shown and (oldest_index is None or shown[0][0] <= oldest_index):

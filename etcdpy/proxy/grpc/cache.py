@@ -95,9 +95,9 @@ class RangeCache:
         """Cache the response for a pending entry, unless its keys were written in the meantime."""
         if not entry.is_valid or entry.size_bytes + len(response) > ENTRY_BYTES_MAX:
             return
-        former = self._cached.get(entry.cache_key)
-        if former is not None:
-            self._drop(former)
+        previous = self._cached.get(entry.cache_key)
+        if previous is not None:
+            self._drop(previous)
         entry.response, entry.kept_s = response, now_s
         self._cached[entry.cache_key] = entry
         entry.size_bytes += len(response)

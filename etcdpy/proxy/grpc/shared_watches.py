@@ -42,7 +42,7 @@ PART_BYTES_MAX: Final = 2 * 1024 * 1024
 DELIVERY_BATCH_MAX: Final = 200
 
 #: The watched range: `key` and `range_end` as in the client's request.
-Keys = tuple[bytes, bytes]
+KeyRange = tuple[bytes, bytes]
 
 
 class Watcher:
@@ -71,7 +71,7 @@ class Watcher:
         self.memory = memory
         self.call = call
         self.id_field = number_field(tags.WATCH_RESPONSE_WATCH_ID, id_)
-        self.keys: Keys = (request.key or b"\0", request.range_end)
+        self.keys: KeyRange = (request.key or b"\0", request.range_end)
         self.since = self.start_revision = request.start_revision
         self.options = options_of(request)
         self.wants_progress = request.progress_notify
@@ -114,7 +114,7 @@ class Watcher:
 class SharedWatch:
     """One watch on a member. It is cancelled when its last watcher leaves."""
 
-    def __init__(self, owner: "SharedWatches", keys: Keys, position: int) -> None:
+    def __init__(self, owner: "SharedWatches", keys: KeyRange, position: int) -> None:
         self.keys = keys
         self._cursor = WatchCursor(position)
         self.delivering: ParsedWatchResponse | None = None  # sent to only some watchers so far
@@ -328,7 +328,7 @@ class SharedWatches:
         self._header = rpc_pb2.ResponseHeader()  # holds the highest revision seen
         self.opened_count = 0
         self.events_count = 0
-        self._by_keys: dict[Keys, list[SharedWatch]] = {}
+        self._by_keys: dict[KeyRange, list[SharedWatch]] = {}
 
     @property
     def count(self) -> int:
@@ -376,7 +376,7 @@ class SharedWatches:
         group.append(SharedWatch(self, watcher.keys, position))
         group[-1].add(watcher)
 
-    def merge(self, keys: Keys) -> None:
+    def merge(self, keys: KeyRange) -> None:
         """Merge the watches of a key range that have caught up with the first one."""
         group = self._by_keys.get(keys, [])
         for other in group[1:]:

@@ -94,7 +94,7 @@ def test_an_answer_that_was_under_way_during_a_write_is_not_kept(written: KeyInt
     for entry in awaited:
         answers.keep(entry, b"answer", 0)
         answers.forget(entry)
-    found = [answers.find(entry.question, 0) for entry in awaited]
+    found = [answers.find(entry.cache_key, 0) for entry in awaited]
     assert found == [None, None, b"answer"]
 
 
