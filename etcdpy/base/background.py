@@ -52,8 +52,9 @@ class Backlog:
         self._lock = threading.RLock()
 
     def put(self, piece: bytes) -> bool:
-        """Queue a piece. Return True if it is the only one, in which case the writer needs
-        waking.
+        """Queue a piece.
+
+        Return True if it is the only one, in which case the writer needs waking.
         """
         size_bytes = len(piece)
         with self._lock:
@@ -66,9 +67,7 @@ class Backlog:
             return len(self._pieces) == 1
 
     def take(self, bytes_max: int = BATCH_BYTES) -> Batch:
-        """Remove and return the oldest pieces, until they reach `bytes_max` or the queue is
-        empty.
-        """
+        """Remove and return the oldest pieces, stopping once they reach `bytes_max`."""
         taken: list[bytes] = []
         with self._lock:
             while self._pieces and bytes_max > 0:
@@ -161,9 +160,7 @@ class BackgroundFile(io.RawIOBase):
             os.close(self._handle)
 
     def _write_if_ready(self, data: bytes) -> None:
-        """Write output produced during interpreter shutdown, as far as possible without
-        blocking.
-        """
+        """Write as much output from interpreter shutdown as possible without blocking."""
         room = select.poll()
         room.register(self._handle, select.POLLOUT)
         for start in range(0, len(data), select.PIPE_BUF):
@@ -229,7 +226,7 @@ class BackgroundFile(io.RawIOBase):
 
 def open_text(file: BackgroundFile, encoding: str = "utf-8") -> TextIO:
     """Return a line-buffered text stream that writes to `file`."""
-    return io.TextIOWrapper(  # type: ignore[type-var]  # it asks for what only readers have
+    return io.TextIOWrapper(  # type: ignore[type-var]  # the stub also requires read methods
         file,
         encoding=encoding,
         errors="backslashreplace",

@@ -41,9 +41,7 @@ class Chain:
         return b"".join((head, _CRC.pack(self.crc), data))
 
     def is_next(self, head: bytes, data: bytes) -> bool:
-        """Advance the checksum and return whether this is the intact successor of the last
-        block.
-        """
+        """Advance the checksum and return whether this block is intact and in order."""
         self.crc = crc32(data, crc32(head[: _HEAD.size], self.crc))
         return bool(self.crc == _CRC.unpack_from(head, _HEAD.size)[0])
 

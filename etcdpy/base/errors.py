@@ -45,9 +45,7 @@ class ConfigError(Exception):
 
 
 class StartFailedError(ConfigError):
-    """A configuration error that etcd detects only during startup, and reports as a failed
-    start.
-    """
+    """A configuration error that etcd detects during startup and reports as a failed start."""
 
 
 class PeerError(Exception):

@@ -47,7 +47,7 @@ class Verifier(Protocol):
         """Check the next rows. Raises: ContentError."""
 
     def finish(self) -> None:
-        """Check that no row is missing.  Raises: ContentError."""
+        """Check that no row is missing. Raises: ContentError."""
 
 
 class Capture(Protocol):
@@ -61,9 +61,7 @@ class Capture(Protocol):
 
     @property
     def is_invalidated(self) -> bool:
-        """Whether the capture can no longer be completed, as after installing a received
-        snapshot.
-        """
+        """Whether the capture cannot be completed, as after installing a received snapshot."""
 
     def live_rows(self) -> Iterator[Row]:
         """Lazily yield rows while the state may change. Each call resumes where the last ended."""
@@ -107,8 +105,9 @@ class Commands(Protocol[C]):
         """Decode an entry's command. Raises: ValueError if this release cannot read it."""
 
     def check(self, command: C, /) -> None:
-        """Raise ValueError if no member would propose `command`. Runs before logging a peer's
-        entry.
+        """Raise ValueError if no member would propose `command`.
+
+        Runs before logging a peer's entry.
         """
 
     def apply(self, command: C, place: EntryPosition, /) -> object:

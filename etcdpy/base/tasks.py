@@ -1,6 +1,6 @@
 """Background work, and what happens when it raises an exception that no caller handles.
 
-The exception is always logged with its traceback.  Then either the work resumes or the process
+The exception is always logged with its traceback. Then either the work resumes or the process
 exits with code 1: a process that keeps serving without one of its tasks looks healthy and is not.
 
 | where it is raised | result |
@@ -11,7 +11,7 @@ exits with code 1: a process that keeps serving without one of its tasks looks h
 | code that catches it and calls `report` | that code closes the connection or tries again |
 
 Work for a single request or connection must catch its exceptions, so that no client can end the
-process.  tests/style/test_background_work.py rejects tasks that are created in any other way.
+process. tests/style/test_background_work.py rejects tasks that are created in any other way.
 """
 
 import asyncio
@@ -43,7 +43,7 @@ def spawn(work: Coroutine[Any, Any, None], name: str) -> "asyncio.Task[None]":
 def spawn_restarting(
     work: Callable[[], Coroutine[Any, Any, None]], name: str
 ) -> "asyncio.Task[None]":
-    """Like `spawn`, but call `work` again after a failure.  It must leave no state half changed."""
+    """Like `spawn`, but call `work` again after a failure. It must leave no state half changed."""
 
     async def run() -> None:
         while True:

@@ -165,7 +165,7 @@ def _split_authority(text: str) -> tuple[str | None, str]:
 
 
 def _parse_host(text: str) -> str:
-    """Return the host with its port, unescaped.  Raises: ValueError."""
+    """Return the host with its port, unescaped. Raises: ValueError."""
     if not text.startswith("["):
         _, colon, port = text.rpartition(":")
         _check_port(colon + port if colon else "")

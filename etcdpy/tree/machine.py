@@ -23,7 +23,7 @@ class ClusterRestorer(Restorer):
     """A restorer that also validates the cluster membership stored in the tree."""
 
     def finish(self) -> Tree:
-        """Return the restored tree.  Raises: ContentError."""
+        """Return the restored tree. Raises: ContentError."""
         tree = super().finish()
         members.check_rows(tree)
         return tree
@@ -43,7 +43,7 @@ class TreeMachine:
         self.on_sync: Callable[[Command], None] | None = None
 
     def decode(self, data: bytes, /) -> Command:
-        """Return the command that an entry holds.  Raises: ValueError."""
+        """Return the command that an entry holds. Raises: ValueError."""
         return decode(data)
 
     def check(self, command: Command, /) -> None:

@@ -290,8 +290,7 @@ class Tree:
     # Watching
 
     def watch(self, path: bytes, *, is_recursive: bool, is_stream: bool, since: int) -> Watcher:
-        """Return a watcher for `path` that starts at index `since`, or at the next event if it is
-        0.
+        """Return a watcher for `path` that starts at index `since` (0: the next event).
 
         If an event in the history matches, the watcher gets only that event and is not registered.
         This also applies to streams.

@@ -152,9 +152,7 @@ class WatchHub:
             self._forget(ended, watchers)
 
     def _forget(self, ended: list[Watcher], watchers: dict[Watcher, None]) -> None:
-        """Unregister the `ended` watchers, which must all be in `watchers`, the group of one
-        path.
-        """
+        """Unregister the `ended` watchers, which must all be in one path's `watchers`."""
         self.count -= len(ended)
         for watcher in ended:
             watcher.is_registered = False

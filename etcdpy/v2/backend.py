@@ -76,9 +76,7 @@ class Backend(Storage, Protocol):
         """The agreed cluster version, None until there is one."""
 
     def raft_status(self) -> RaftStatus:
-        """Return the current commit index, term and leader, as the same object until they
-        change.
-        """
+        """Return the commit index, term and leader. The object is reused until they change."""
 
     def submit(self, command: Command, outcome: Outcome) -> None:
         """Replicate and apply `command`, then set its result or error on `outcome` exactly once.
@@ -105,8 +103,9 @@ class Backend(Storage, Protocol):
         """
 
     async def update_member(self, member_id: int, peer_urls: tuple[str, ...]) -> None:
-        """Replace a member's peer URLs with the sorted `peer_urls`. Raises:
-        ReconfigurationError.
+        """Replace a member's peer URLs with the sorted `peer_urls`.
+
+        Raises: ReconfigurationError.
         """
 
     async def remove_member(self, member_id: int) -> None:
@@ -122,6 +121,4 @@ class Backend(Storage, Protocol):
         """Return the JSON object of `/v2/stats/self`, in the API's field order."""
 
     def leader_stats(self) -> Mapping[str, Any] | None:
-        """Return the JSON object of `/v2/stats/leader`, or None if this member is not the
-        leader.
-        """
+        """Return the JSON object of `/v2/stats/leader`, or None unless this member leads."""

@@ -73,8 +73,9 @@ def _read_size(raw_query: bytes) -> int:
 
 
 async def _create(backend: Backend, exchange: Exchange, key: bytes, size: int) -> None:
-    """Write the initial keys of a discovery token, if the caller is allowed to. Raises:
-    EtcdError.
+    """Write the initial keys of a discovery token, if the caller is allowed to.
+
+    Raises: EtcdError.
     """
     if backend.authority.store.is_enabled():
         await backend.authority.check_key(exchange.caller, key, is_write=True, is_recursive=True)

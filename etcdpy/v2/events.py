@@ -143,9 +143,7 @@ _BEFORE_FIRST = b',"nodes":['
 
 
 def _head_of(node: NodeView) -> bytes:
-    """Return the fields before `nodes`. They are never empty for a directory or a node with a
-    key.
-    """
+    """Return the fields before `nodes`: never empty for a directory or a node with a key."""
     head = b""
     if len(node.key) > _KEYS_PART_SIZE:
         head = b'"key":%b' % quote(node.key[_KEYS_PART_SIZE:])

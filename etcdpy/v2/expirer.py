@@ -38,9 +38,7 @@ class Expirer:
         self._loop = asyncio.get_running_loop()
 
     def sync(self) -> None:
-        """Check the wall clock and, if this member is the leader and a node has a TTL, propose a
-        SYNC.
-        """
+        """Check the wall clock and, on the leader, propose a SYNC if any node has a TTL."""
         self._clock.check()
         if self._status.role is Role.LEADER and self._tree.has_expiring:
             command = Command(CommandKind.SYNC, self._clock.now_ns(), limit=SYNC_LIMIT)

@@ -198,8 +198,7 @@ class KeysRenderer:
     def encode_plain(
         self, status: int, index: int, raft: RaftStatus, body: bytes, *, date: bytes, cors: bytes
     ) -> bytes:
-        """Encode a success response with plain framing. This is a faster equivalent of
-        `wire.encode`.
+        """Encode a success response with plain framing, as a faster `wire.encode`.
 
         `body` must not exceed `wire.UNCHUNKED_BYTES_MAX`, and `date` is a Date header line. It
         takes a fifth of the time of the general path (tests/http/measure.py).

@@ -51,8 +51,9 @@ class KeysApi:
         spawn: Callable[[Exchange, Coroutine[Any, Any, None]], None],
         body_bytes_max: int,
     ) -> None:
-        """`spawn` runs a coroutine in a task. The coroutine is responsible for ending the
-        exchange.
+        """`spawn` runs a coroutine in a task.
+
+        The coroutine is responsible for ending the exchange.
         """
         self._short_bytes_max = min(body_bytes_max, _SHORT_FORM_BYTES_MAX)
         self._backend = backend
@@ -240,7 +241,7 @@ class KeysApi:
             self._read(plan, exchange, QUORUM_GET)
 
     def _watch(self, plan: Watch, exchange: Exchange) -> None:
-        """Begin a watch.  Raises: EtcdError 401."""
+        """Begin a watch. Raises: EtcdError 401."""
         backend = self._backend
         self._traffic.watches_count += 1
         watcher = backend.watch(

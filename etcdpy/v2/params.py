@@ -20,8 +20,9 @@ _BOOLEANS = {text.encode(): value for text, value in BOOLEANS.items()}
 
 
 class Params:
-    """The parameters of a keys request. None means "not given", where that differs from a
-    default.
+    """The parameters of a keys request.
+
+    None means "not given", where that differs from a default.
     """
 
     value: bytes = b""

@@ -54,8 +54,9 @@ def choose_bytes_max(config: Config, *, has_default: bool) -> int:
 
 
 class Quota:
-    """Decides whether clients may add to a tree. A `keys_max` or `bytes_max` of 0 means no
-    limit.
+    """Decides whether clients may add to a tree.
+
+    A `keys_max` or `bytes_max` of 0 means no limit.
     """
 
     def __init__(
@@ -117,7 +118,8 @@ class Quota:
 
 
 def _is_exceeded(used: int, used_max: int, *, is_over: bool) -> bool:
-    """Return whether usage is over a limit. If it already `is_over`, it must fall somewhat
-    lower.
+    """Return whether usage is over a limit.
+
+    If it already `is_over`, it must fall somewhat lower.
     """
     return used > used_max * RESUME_RATIO if is_over else used >= used_max

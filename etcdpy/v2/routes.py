@@ -23,9 +23,7 @@ _BAD_ASTERISK = Response(400, is_closing=True)
 
 
 class AsyncRoute(Enum):
-    """The handlers that take over an exchange and end it themselves, instead of returning a
-    response.
-    """
+    """Handlers that take over an exchange and end it themselves."""
 
     KEYS_API = 0
     PEERS = 1  # traffic between members
@@ -33,8 +31,9 @@ class AsyncRoute(Enum):
 
 
 class Route(NamedTuple):
-    """A path's handler and its Allow header. If `allowed` is empty, the handler checks the
-    method.
+    """A path's handler and its Allow header.
+
+    If `allowed` is empty, the handler checks the method.
     """
 
     handler: Handler | AsyncRoute

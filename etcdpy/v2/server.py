@@ -58,9 +58,9 @@ class HttpServer(Server):
         grpc: Grpc | None = None,
         spare_time: SpareTime | None = None,
     ) -> None:
-        """`others` are the handlers for routes marked with `AsyncRoute`. A route without one gives
-        404.
+        """`others` are the handlers for routes marked with `AsyncRoute`.
 
+        A route without one gives 404.
         If `access` is given, it supplies the CORS headers for each request instead of `cors`.
         """
         super().__init__(
@@ -128,8 +128,9 @@ class HttpServer(Server):
             exchange.respond(wire.NOT_FOUND)
 
     def _is_admitted(self, access: AccessPolicy, exchange: Exchange) -> bool:
-        """Set the CORS headers and check the Host header. Return False if the request was
-        rejected.
+        """Set the CORS headers and check the Host header.
+
+        Return False if the request was rejected.
         """
         head = exchange.head
         if (head.target, head.method) == _OPTIONS_ASTERISK:

@@ -54,8 +54,9 @@ class ServerStats:
             self._leader_since_ns = now_ns
 
     def render_self(self, now_ns: int, appends: Mapping[str, Any]) -> Mapping[str, Any]:
-        """Return the JSON object in the API's field order. `appends` comes from the peer
-        transport.
+        """Return the JSON object in the API's field order.
+
+        `appends` comes from the peer transport.
         """
         return {
             "name": self._name,

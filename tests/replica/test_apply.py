@@ -205,7 +205,7 @@ def test_an_entry_that_cannot_be_read_stops_the_member(data: bytes, reason: str)
 
 def test_a_gap_in_the_log_stops_the_member() -> None:
     fixture = Fixture()
-    with pytest.raises(FatalError, match="entry 3 was handed out after 0"):
+    with pytest.raises(FatalError, match="entry 3 does not follow the applied index 0"):
         fixture.applier.apply([Entry(2, 3, EntryKind.NORMAL, b"")])
 
 
@@ -269,7 +269,7 @@ def test_a_snapshot_is_gone_on_from() -> None:
     fixture.commit(fixture.wrap(set_key(b"old")))
     fixture.applier.replace({TREE: tree_of([set_key(b"a"), set_key(b"b")])}, applied=7, level=V2)
     assert fixture.tree.find_node(b"/1/old") is None
-    with pytest.raises(FatalError, match="entry 9 was handed out after 7"):
+    with pytest.raises(FatalError, match="entry 9 does not follow the applied index 7"):
         fixture.applier.apply([Entry(2, 9, EntryKind.NORMAL, b"")])
     data = fixture.wrap(set_key(b"c"))
     fixture.applier.apply([Entry(2, 8, EntryKind.NORMAL, data)])

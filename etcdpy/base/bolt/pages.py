@@ -1,5 +1,6 @@
-"""The page layout of a bbolt file. Numbers are little-endian, and each bucket is a tree of
-pages.
+"""The page layout of a bbolt file.
+
+Numbers are little-endian, and each bucket is a tree of pages.
 """
 
 import struct

@@ -126,8 +126,9 @@ class _Writer:
         return above
 
     def _write_page(self, flags: int, nodes: list[_Node], above: list[_Node]) -> bytes:
-        """Encode a page with its overflow pages and add it to `above`. Empty when only
-        measuring.
+        """Encode a page with its overflow pages and add it to `above`.
+
+        Empty when only measuring.
         """
         size = PAGE.size + sum(ITEM_BYTES + len(node.key) + len(node.value) for node in nodes)
         count = -(-size // PAGE_BYTES)

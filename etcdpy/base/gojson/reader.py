@@ -226,9 +226,7 @@ class _Reader:
         return found.end()
 
     def _fault(self, at: int, where: str) -> JsonError:
-        """Return an error that names the byte at offset `at`, or a space if `at` is past the
-        end.
-        """
+        """Return an error that names the byte at offset `at`, or a space past the end."""
         char = chr(self._data[at]) if at < len(self._data) else " "
         shown = {"'": "\\'", '"': '"'}.get(char) or go_quote(char)[1:-1]
         return JsonError(f"invalid character '{shown}' {where}")

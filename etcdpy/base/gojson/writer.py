@@ -76,8 +76,7 @@ def _float(value: float) -> str:
 
 
 def dumps(value: Any) -> bytes:
-    """Encode a small, shallow value (not a key tree) as compact JSON, keeping the order of
-    mappings.
+    """Encode a small, shallow value (not a key tree) as compact JSON, keeping key order.
 
     Raises: TypeError for an unsupported type, ValueError for an infinite or NaN float.
     """

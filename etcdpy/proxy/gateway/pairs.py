@@ -40,9 +40,7 @@ class Pair:
             self.client.flush_early_data()
 
     def lost(self, side: "_Side") -> None:
-        """Handle the loss of one side: close the other, flushing it first unless there was an
-        error.
-        """
+        """Close the other side when one is lost. It is flushed unless there was an error."""
         if self._is_ended:
             return  # the member connected after the client had left
         if side.other.is_lost or not side.other.is_connected:

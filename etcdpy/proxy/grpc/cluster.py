@@ -63,7 +63,7 @@ class Registry:
         await ForwardedMethod(self._cluster, "/etcdserverpb.Cluster/MemberList").forward(call, b"")
 
     async def list(self) -> list[rpc_pb2.Member]:
-        """Return the proxies as members.  Raises: RpcError."""
+        """Return the proxies as members. Raises: RpcError."""
         found = []
         if self._prefix:
             begin = f"{self._prefix}/".encode()

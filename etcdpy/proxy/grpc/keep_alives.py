@@ -115,9 +115,7 @@ class _SharedStream:
             )
 
     def _check_responsive(self) -> None:
-        """Abandon an unresponsive member, or leases would expire while other members are
-        healthy.
-        """
+        """Abandon an unresponsive member, so that leases do not expire needlessly."""
         self._check_timer = None
         if self._renewals and self._stream is not None:
             if self._has_responded:

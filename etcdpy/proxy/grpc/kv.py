@@ -82,9 +82,7 @@ class Range(_CachingMethod):
     """The Range method."""
 
     async def run(self, call: Call, message: bytes) -> None:
-        """Respond from the cache if possible, or else forward the request and cache the
-        response.
-        """
+        """Respond from the cache, or forward the request and cache the response."""
         request = read_range(message)
         is_serializable, request.serializable = request.serializable, True
         # Responses to linearizable reads are cached too, under the serializable request's key.

@@ -1,6 +1,6 @@
 """Ends the proxy's streams that require a leader (`hasleader`) when the cluster has none.
 
-A stream without a watch or a pending renewal has no call to a member that could fail.  So while
+A stream without a watch or a pending renewal has no call to a member that could fail. So while
 such streams are open, the proxy polls a member, once for all of them.
 Source: spec/v3/rpc.md section 5.
 """
@@ -35,7 +35,7 @@ class LeaderMonitor:
         self._lost_s: float | None = None  # when polls started to fail
 
     def add(self, call: Call) -> None:
-        """Monitor a new stream.  Raises: RpcError if the last poll found no leader."""
+        """Monitor a new stream. Raises: RpcError if the last poll found no leader."""
         if self._lost_s is not None:
             raise RpcError(Code.UNAVAILABLE, NO_LEADER)
         self._calls.append(call)
@@ -77,7 +77,7 @@ class Monitored(StreamMethod):
         self.is_endless = method.is_endless
 
     def open(self, call: Call) -> None:
-        """Monitor the stream if its client requires a leader.  Raises: RpcError."""
+        """Monitor the stream if its client requires a leader. Raises: RpcError."""
         if call.head.requires_leader:
             self._monitor.add(call)
 

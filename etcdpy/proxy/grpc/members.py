@@ -41,8 +41,9 @@ class Cluster(Protocol):
         """Make a unary call."""
 
     async def open(self, path: str, *, fields: Sequence[Field] = ()) -> OpenCall:
-        """Open a streaming call. If no member is reachable, the returned call has already
-        failed.
+        """Open a streaming call.
+
+        If no member is reachable, the returned call has already failed.
         """
 
     def fail_over(self, stream: OpenCall) -> None:

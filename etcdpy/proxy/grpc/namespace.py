@@ -38,7 +38,7 @@ class Namespace:
         fields: Sequence[Field] = (),
         timeout_s: float | None = None,
     ) -> CallResult:
-        """Make a unary call.  Raises: MalformedError."""
+        """Make a unary call. Raises: MalformedError."""
         target = _BY_PATH[path]
         inner = self._keys.translate(target.request, message, self._keys.add)
         response = await self._cluster.call(path, inner, fields=fields, timeout_s=timeout_s)

@@ -88,8 +88,9 @@ class Watcher:
         self.call.send(header + self.id_field + fields)
 
     def deliver(self, response: ParsedWatchResponse) -> bool:
-        """Send events. Return False if the watcher is blocked and must resume from `since`
-        later.
+        """Send events.
+
+        Return False if the watcher is blocked and must resume from `since` later.
         """
         events = response.events_for(self.since, self.options)
         size_bytes = sum(map(len, events))
@@ -305,17 +306,16 @@ class SharedWatch:
                 self._owner.join(watcher)
 
     def _abort_calls(self, reason: str, *, is_for_all: bool) -> None:
-        """Fail the clients' calls so that they reconnect: all, or only those that require a
-        leader.
-        """
+        """Abort all client calls, or only those requiring a leader, so that they reconnect."""
         for call in {watcher.call for watcher in self.watchers}:
             if is_for_all or call.head.requires_leader:
                 call.abort(Code.UNAVAILABLE, reason)
 
 
 class SharedWatches:
-    """All shared watches of a proxy, by key range. Later watches of a range merge into the
-    first.
+    """All shared watches of a proxy, by key range.
+
+    Later watches of a range merge into the first.
     """
 
     def __init__(self, cluster: Cluster, cache: RangeCache) -> None:

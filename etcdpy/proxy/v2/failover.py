@@ -118,8 +118,9 @@ class Members:
         send: Callable[[Endpoint], Awaitable[Result]],
         may_repeat: Callable[[UpstreamError], bool] = lambda _: True,
     ) -> Result:
-        """Call `send` on each endpoint in turn and return the first result. Raises:
-        NoResponseError.
+        """Call `send` on each endpoint in turn and return the first result.
+
+        Raises: NoResponseError.
         """
         endpoints = self.available()
         if not endpoints:

@@ -117,8 +117,9 @@ def response_head(response: ResponseHead, framing: Framing, date: bytes, cors: b
 
 
 def fields_of(fields: Iterable[tuple[bytes, bytes]], cors: bytes = b"") -> bytes:
-    """Encode headers sorted by name, without hop-by-hop ones. For equal names `cors` comes
-    first.
+    """Encode headers sorted by name, without hop-by-hop ones.
+
+    For equal names `cors` comes first.
     """
     kept = [(canonical(name), value) for name, value in (*_split(cors), *fields)]
     kept = [field for field in kept if field[0] not in _SINGLE_HOP_NAMES]

@@ -54,8 +54,9 @@ class Refresher:
             await self.refresh()
 
     async def refresh(self) -> None:
-        """Refresh once. If no member responds, the proxy has no endpoints until the next
-        refresh.
+        """Refresh once.
+
+        If no member responds, the proxy has no endpoints until the next refresh.
         """
         try:
             found = await self._fetch(self._peer_urls)

@@ -105,9 +105,7 @@ class SharedWatch:
             watcher.abort()
 
     def absorb(self, older: "SharedWatch") -> None:
-        """Merge in the events and watchers of an older history that reaches the start of this
-        one.
-        """
+        """Merge in the events and watchers of an older history that has reached this one."""
         if older.low < self.low:
             end = bisect_left(older._indexes, self.low)
             self._indexes[:0] = older._indexes[:end]

@@ -126,8 +126,9 @@ class _Body:
         self._over: asyncio.Future[bool] = asyncio.get_running_loop().create_future()
 
     async def read(self, connection: UpstreamConnection) -> bool:
-        """Read the body and close the connection. Return False if it is truncated, too long or
-        invalid.
+        """Read the body and close the connection.
+
+        Return False if it is truncated, too long or invalid.
         """
         try:
             connection.deliver_to(self)

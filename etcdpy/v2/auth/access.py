@@ -146,9 +146,9 @@ class Authority:
     def authorize_key(
         self, caller: Caller, key: bytes, is_write: bool, is_recursive: bool
     ) -> PendingCheck | None:
-        """Like `check_key`, but without waiting. Return the remaining check if a password needs
-        one.
+        """Like `check_key`, but without waiting.
 
+        Return the remaining check if a password needs one.
         Raises: EtcdError 110.
         """
         found = self._identify(caller)
@@ -205,8 +205,7 @@ class Authority:
             return _failure(error)
 
     async def authorize_shared_route(self, caller: Caller, path: bytes) -> Response | None:
-        """Return the error response for a route outside both APIs, or None if the caller may use
-        it.
+        """Return the error response for a route outside both APIs, or None if it is allowed.
 
         The caller needs the root role of any API that has authentication enabled. No quorum is
         needed.

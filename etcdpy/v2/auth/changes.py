@@ -70,7 +70,7 @@ class AuthChanges:
         return new
 
     async def delete_user(self, name: str) -> None:
-        """Remove a user.  Raises: AuthError, EtcdError."""
+        """Remove a user. Raises: AuthError, EtcdError."""
         if self._store.is_enabled() and name == auth_rules.ROOT:
             raise AuthError(403, "Cannot delete root user while auth is enabled.")
         missing = AuthError(404, f"User {name} does not exist")
@@ -107,9 +107,9 @@ class AuthChanges:
     # Enabling and disabling auth
 
     async def enable(self) -> None:
-        """Enable auth. Clients without credentials keep full access until the guest role is
-        restricted.
+        """Enable auth.
 
+        Clients without credentials keep full access until the guest role is restricted.
         Raises: AuthError, EtcdError.
         """
         if self._store.is_enabled():

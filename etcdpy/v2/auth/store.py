@@ -97,7 +97,7 @@ class AuthStore:
         return self._version(known.name, file)
 
     def get_user(self, name: str) -> User:
-        """Return a user.  Raises: AuthError."""
+        """Return a user. Raises: AuthError."""
         found = self.find_user(name)
         if found is None:
             raise AuthError(404, f"User {name} does not exist.")
@@ -111,7 +111,7 @@ class AuthStore:
         return None if file is None else self._read_role(file.value)
 
     def get_role(self, name: str) -> Role:
-        """Return a role.  Raises: AuthError."""
+        """Return a role. Raises: AuthError."""
         role = self.find_role(name)
         if role is None:
             raise AuthError(404, f"Role {name} does not exist.")
