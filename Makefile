@@ -1,25 +1,25 @@
-# Each target makes the virtual environment that it needs and needs nothing else but Python.
+# Each target creates the virtual environment it needs. Only Python must be installed.
 #
 #   make run                        a member on 127.0.0.1:2379, data in ./default.etcd
-#   make cluster                    three members, as the Procfile says, on 2379, 22379 and 32379
-#   make run ARGS='--name a'        the same with flags
-#   make test ARGS='tests/tree -x'  some of the tests
-#   make test PYTHON=python3.13     all of them on another Python
-#   make simulate SEEDS=10000 TIME=600  so many seeds, but none begun after so many seconds
+#   make cluster                    the three members of the Procfile, on 2379, 22379 and 32379
+#   make run ARGS='--name a'        a member with extra flags
+#   make test ARGS='tests/tree -x'  selected tests
+#   make test PYTHON=python3.13     all tests on another Python version
+#   make simulate SEEDS=10000 TIME=600  up to SEEDS seeds; start none after TIME seconds
 #   make simulate ARGS='--seed 42 --trace'
 #   make bench COMPILED=1           run, test, soak or bench with the hot modules compiled (setup.py)
 #   make reference                  etcd 3.5 from Debian sid, for tests and benchmarks to compare with
 #   make docs                       the manual as a website with search, in build/site
-#   make wheel                      wheels in dist/ for each Python on the PATH, compiled; run uses them
+#   make wheel                      compiled wheels in dist/ for each Python on the PATH; `run` uses them
 
 PYTHON ?= python3
-# Tests wait for servers more than half of the time: two of them for each core.
+# Tests spend over half their time waiting for servers, so run two workers per core.
 JOBS ?= $(shell echo $$(( $$(nproc) * 2 )))
 ARGS ?=
-# How many times the usual number of examples the soak gives to each property test.
+# Multiplier for the number of examples that each property test gets in `make soak`.
 SOAK_EXAMPLES ?= 20
 
-# For a PYTHON of another version than that of `.venv` there is an environment of its own.
+# A PYTHON whose version differs from that of `.venv` gets a separate virtual environment.
 version_of = $(shell $(1) -c 'import sys; print("%d.%d" % sys.version_info[:2])' 2>/dev/null)
 FIRST_VERSION = $(call version_of,.venv/bin/python)
 VENV := .venv
@@ -27,8 +27,8 @@ ifneq ($(origin PYTHON),file)
 VERSION := $(call version_of,$(PYTHON))
 VENV := .venv$(if $(filter-out $(VERSION),$(FIRST_VERSION)),-$(VERSION))
 endif
-# Versions that `make test` looks for beside the one of `.venv`, and the suites that it runs on them:
-# those where Python's own parts matter most, in less than half a minute.
+# Other Python versions that `make test` looks for, and the suites it runs on them. These suites
+# depend most on the standard library and take less than 30 seconds.
 VERSIONS := 3.11 3.12 3.13 3.14
 QUICK := tests/base tests/proxy/gateway tests/run tests/settings tests/startup tests/tls tests/test_cli.py
 BIN := $(VENV)/bin
@@ -37,8 +37,8 @@ DEV_STAMP := $(VENV)/.ready-to-develop
 ACCEPT_STAMP := $(VENV)/.ready-to-accept
 WHEEL_STAMP := $(VENV)/.ready-to-wrap
 PYTEST := $(BIN)/python -m pytest
-# Without COMPILED the recipes run here; with it in a copy that has the compiled modules beside the
-# sources of all others.  Its style is not looked at again.
+# With COMPILED, recipes run in a copy of the project that contains the compiled modules. The style
+# tests are skipped there. Without COMPILED, recipes run in this directory.
 COPY := build/compiled
 ifdef COMPILED
 BUILT := $(COPY)/.ready
@@ -47,7 +47,7 @@ IN := cp -rfT tests $(COPY)/tests && cp -rfT benchmarks $(COPY)/benchmarks && cd
 PYTEST += --ignore tests/style
 endif
 
-# Members are run from this Python's wheel, where one was built and no source has changed since.
+# Run members from this Python version's wheel if it exists and is newer than all sources.
 TAG := cp$(subst .,,$(call version_of,$(BIN)/python))
 WHEEL := $(shell ls -t dist/*-$(TAG)-*.whl 2>/dev/null | head -n 1)
 CHANGED = $(shell find etcdpy -name '*.py' -newer $(WHEEL))
@@ -55,11 +55,11 @@ UNPACKED := build/wheel-$(TAG)
 RUN_FROM := $(if $(COMPILED),$(COPY),$(if $(WHEEL),$(if $(CHANGED),,$(UNPACKED))))
 RUN_PATH := $(if $(RUN_FROM),export PYTHONPATH="$(abspath $(RUN_FROM))";)
 
-# What is built here is built once and run often: see setup.py.
+# These builds are run often, so optimize them at the cost of compile time (see setup.py).
 export ETCDPY_COMPILE_LEVEL ?= 1
 
-# Tests and benchmarks start members hundreds of times: without kept bytecode each start would compile
-# all sources, whatever the shell that `make` was called from wishes.
+# Tests and benchmarks start members hundreds of times. Always cache bytecode, regardless of the
+# caller's environment, or every start would recompile all sources.
 unexport PYTHONDONTWRITEBYTECODE
 
 # The real etcd that `make reference` unpacks takes precedence over an installed one.
@@ -73,7 +73,7 @@ run: $(RUN_STAMP) $(RUN_FROM:%=%/.ready)
 	@echo 'for etcdctl in another shell: export PATH="$(abspath $(BIN)):$$PATH"'
 	@$(RUN_PATH) exec $(BIN)/etcdpy $(ARGS)
 
-# One member's end is not the others'; Ctrl-C ends all.
+# If one member exits, the others keep running. Ctrl-C stops all of them.
 cluster: $(RUN_STAMP) $(RUN_FROM:%=%/.ready)
 	@$(RUN_PATH) PATH="$(abspath $(BIN)):$$PATH"; members=; \
 	trap 'kill $$members 2>/dev/null; wait; exit 0' INT TERM; \
@@ -88,7 +88,7 @@ test: $(DEV_STAMP) $(BUILT)
 	$(IN) $(PYTEST) -n $(JOBS) --dist worksteal -m "not soak and not acceptance" $(ARGS)
 	@$(if $(ARGS)$(COMPILED)$(filter-out file,$(origin PYTHON)),,$(MAKE) --no-print-directory others)
 
-# The quick suites on every other Python that is on the PATH; where there is none, nothing.
+# Run the quick suites on every other Python version found on the PATH.
 others:
 	@for version in $(filter-out $(FIRST_VERSION),$(VERSIONS)); do \
 	    ! python$$version -c 'import ensurepip, venv' 2>/dev/null || \
@@ -114,13 +114,13 @@ docs: $(DEV_STAMP)
 bench: $(DEV_STAMP) $(BUILT)
 	$(IN) $(BIN)/python -m benchmarks $(ARGS)
 
-# Hours of what `make test` does in minutes: more rounds, more seeds, more examples.
-# ETCDPY_SOAK_S is how many seconds of faults the clusters get, 1800 by default.
+# A version of `make test` that runs for hours, with more rounds, seeds and examples.
+# ETCDPY_SOAK_S sets how long faults are injected into the clusters, in seconds (default 1800).
 soak: $(DEV_STAMP) $(BUILT)
 	$(IN) $(PYTEST) -n $(JOBS) --dist worksteal -m soak $(ARGS)
 	$(IN) ETCDPY_SOAK_EXAMPLES=$(SOAK_EXAMPLES) $(PYTEST) -n $(JOBS) -m "not soak" tests/tree tests/mvcc $(ARGS)
 
-# One after the other: the times on etcdpy and on the real etcd are compared.  About 25 minutes.
+# Runs serially, because timings on etcdpy and etcd are compared. Takes about 25 minutes.
 acceptance: $(ACCEPT_STAMP)
 	$(PYTEST) -m acceptance tests/acceptance $(ARGS)
 
@@ -128,12 +128,14 @@ simulate: $(DEV_STAMP)
 	$(BIN)/python -m tests.simulation --processes $$(nproc) \
 	    $(if $(SEEDS),--seeds $(SEEDS)) $(if $(TIME),--time $(TIME)) $(ARGS)
 
-# Sabotage core, pump, store and keys, one defect at a time, and show what notices each.
+# Inject one bug at a time into the Raft core, pump, storage and KV state machine, and report which
+# check detects it.
 mutants: $(DEV_STAMP)
 	$(BIN)/python -m tests.simulation.mutants $(ARGS)
 
-# Who installs one of these needs no compiler.  auditwheel finds out which systems it runs on, refuses
-# one that runs on none but this, and names it after them.  It is dated as its sources were read.
+# These wheels install without a compiler. auditwheel tags each with the platforms it supports, and
+# rejects a wheel that only runs on this machine. A wheel's modification time is set to the start of
+# the build, so that sources edited during the build count as newer.
 wheel: $(WHEEL_STAMP)
 	rm -rf build/wheels && mkdir -p build/wheels && touch build/wheels/began
 	ETCDPY_COMPILE=1 $(BIN)/pip wheel --quiet --no-deps --wheel-dir build/wheels .
@@ -171,7 +173,7 @@ $(RUN_STAMP): pyproject.toml $(VENV)/bin/python
 	$(BIN)/pip install --quiet --disable-pip-version-check --editable .
 	@touch $@
 
-# Most modules of these tools are never imported; the others are compiled when they are.
+# --no-compile saves time: most modules of these tools are never imported.
 $(DEV_STAMP): pyproject.toml $(VENV)/bin/python
 	$(BIN)/pip install --quiet --disable-pip-version-check --no-compile --editable '.[dev]'
 	@touch $@ $(RUN_STAMP)

@@ -1,14 +1,14 @@
-"""The optional part of the build: with ETCDPY_COMPILE=1 the hot modules become machine code.
+"""Optional build step: with ETCDPY_COMPILE=1, compile the hot modules to machine code.
 
     ETCDPY_COMPILE=1 pip install .
 
-mypyc compiles them from the same typed source (a C compiler and Python's headers are needed, and
-some minutes); whatever is not compiled, and everything without that variable, is plain Python.  All
-else that the build has to know is in pyproject.toml.
+mypyc compiles the same typed source. This needs a C compiler and the Python headers, and takes a
+few minutes. All other modules stay plain Python, as does the whole package without the variable.
+The rest of the build configuration is in pyproject.toml.
 
-Compiled is what a request or a batch passes through.  Left out are what is subclassed or replaced
-by plain Python (errors) and what mypyc cannot make (data classes that are generic).  A compiled
-class can be subclassed by compiled ones alone: so all services of v3 are here.
+The list covers the modules on the path of a request or a batch. It omits code that plain Python
+subclasses or replaces (errors) and code that mypyc cannot compile (generic data classes). Only
+compiled classes can subclass a compiled class, so all v3 services are listed.
 """
 
 import gc
@@ -144,16 +144,16 @@ _PATTERNS = (
 
 
 def _paths() -> list[str]:
-    """Return the files to compile, whose packages stay plain."""
+    """Return the files to compile, excluding each package's `__init__.py`."""
     paths = [path for one in _PATTERNS for path in sorted(glob(f"etcdpy/{one}.py"))]
     return [path for path in paths if not path.endswith("__init__.py")]
 
 
 def _bundle(sources: list[str]) -> list[str]:
-    """Return a few files of C that include all these.
+    """Combine the C sources into a few files with `#include`, and return their paths.
 
-    Each of many would read the declarations of all, which is a third of the time; a single one
-    would take 1.5 GB of memory.
+    Compiling each source separately spends a third of the time rereading the shared declarations.
+    Compiling them as a single file takes 1.5 GB of memory.
     """
     bundles = [Path("build", f"bundle{number}.c") for number in range(_BUNDLES)]
     for number, bundle in enumerate(bundles):
@@ -163,30 +163,30 @@ def _bundle(sources: list[str]) -> list[str]:
 
 
 def _options() -> dict[str, object]:
-    """Return what is to be added to the build."""
+    """Return the extra arguments for `setup()`."""
     if os.environ.get("ETCDPY_COMPILE", "") in ("", "0"):
         return {}
     try:
         from mypyc.build import mypycify
-    except ImportError:  # pip asks what is needed before it installs it
+    except ImportError:  # pip queries the build requirements before installing them
         project = tomllib.loads(Path("pyproject.toml").read_text())["project"]
-        # Types are checked on the way: what is imported has to be there.
+        # mypyc type-checks the code, so all imported packages must be installed.
         types = ["types-PyYAML>=6.0", "types-protobuf>=6.32"]
         return {"setup_requires": ["mypy>=1.13,<3", *types, *project["dependencies"]]}
-    if "dist_info" in sys.argv:  # pip asks for the metadata next, in a process of its own
+    if "dist_info" in sys.argv:  # pip's separate metadata step needs no compilation
         return {}
-    gc.disable()  # what mypyc makes lives to its end: to look for garbage in it takes seconds
-    # Most of the time goes by in Python's own objects.  Level 1, at which wheels are built, takes a
-    # third longer to compile and makes our part of a request a tenth shorter; 2 adds nothing.
+    gc.disable()  # mypyc's objects live until exit, so garbage collection only wastes seconds
+    # Most run time is spent in CPython's object code. Level 1, used for wheels, takes a third
+    # longer to compile and cuts our share of a request by a tenth. Level 2 gains nothing more.
     level = os.environ.get("ETCDPY_COMPILE_LEVEL", "g")
     library, *loaders = modules = mypycify(
         _paths(), opt_level=level, debug_level="0", group_name="etcdpy", multi_file=True
     )
-    shared = [one for one in library.sources if "___" not in Path(one).name]  # of no module
+    shared = [one for one in library.sources if "___" not in Path(one).name]  # runtime files
     library.sources = shared + _bundle([one for one in library.sources if one not in shared])
-    # Nobody reads what is warned of in generated code, and to look for it takes time.
+    # Warnings about generated code are not useful, and checking for them takes time.
     library.extra_compile_args = [*library.extra_compile_args, "-Wno-all"]
-    for loader in loaders:  # of each module: a few calls, which need few of Python's declarations
+    for loader in loaders:  # tiny per-module stubs that need only the limited Python API
         loader.extra_compile_args = ["-O0", "-g0", "-DPy_LIMITED_API=0x030B0000"]
     return {"ext_modules": modules}
 
