@@ -49,7 +49,7 @@ def test_what_another_release_could_read_differently_is_not_logged() -> None:
 
 @pytest.mark.parametrize("data", ["", "00", "ff0000", "010005", "0100", "0180", "01000005"])
 def test_what_is_no_command_is_refused(data: str) -> None:
-    with pytest.raises(ValueError, match=r"known|cut off|EOF|illegal"):
+    with pytest.raises(ValueError, match=r"unknown|truncated|EOF|illegal"):
         decode(bytes.fromhex(data))
 
 

@@ -138,9 +138,8 @@ class StreamMemory:
     def __init__(self, memory: WatchMemory, call: Call) -> None:
         self._memory = memory
         self._call = call
-        self._sending: deque[tuple[Allocation, bytes]] = (
-            deque()
-        )  # Oldest first, each with its last event to keep that event alive.
+        # Oldest first, each with its last event to keep that event alive.
+        self._sending: deque[tuple[Allocation, bytes]] = deque()
         self._sending_bytes = 0
         self._held_count = 0
         self._sent_count = 0
