@@ -241,7 +241,7 @@ def test_help_shows_the_flags_of_a_command() -> None:
 
 @pytest.mark.parametrize("shell", ["bash", "fish", "powershell", "zsh"])
 def test_completion_leaves_descriptions_out(shell: str) -> None:
-    summary = "Copy a data directory"
+    summary = "Copy the data directory"
     assert (summary in etcdutl("completion", shell)[1]) == (shell == "fish")
     code, script, _ = etcdutl("completion", shell, "--no-descriptions")
     assert (code, "hashkv" in script, summary in script) == (0, True, False)

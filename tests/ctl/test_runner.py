@@ -6,6 +6,8 @@ import sys
 
 import pytest
 
+from etcdpy import __version__
+
 ETCDCTL = f"{sys.executable} -m etcdpy.ctl"
 
 
@@ -17,7 +19,8 @@ def run(line: str, **variables: str) -> subprocess.CompletedProcess[bytes]:
 @pytest.mark.parametrize("closed", ["<&-", ">&-", "2>&-", "<&- >&- 2>&-"])
 def test_a_closed_stream_is_an_empty_one(closed: str) -> None:
     done = run(f"{ETCDCTL} version {closed}")
-    assert (done.returncode, done.stderr) == (0, b"")
+    note = "" if "2>" in closed else f"etcdctl: this is the etcdctl of etcdpy {__version__}\n"
+    assert (done.returncode, done.stderr) == (0, note.encode())
 
 
 def test_text_is_utf_8_in_every_locale() -> None:

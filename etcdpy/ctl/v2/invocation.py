@@ -57,7 +57,7 @@ class Invocation:
         return Client(endpoints, tls, user, request_s, is_verbose=is_verbose)
 
     def _sync(self, client: Client, is_verbose: bool) -> None:
-        """Replace the client's endpoints with those of all members. Raises: CtlError, RequestError."""
+        """Switch the client to the endpoints of all members. Raises: CtlError, RequestError."""
         given = ",".join(client.endpoints)
         if is_verbose:
             print(f"start to sync cluster using endpoints({given})", file=sys.stderr)

@@ -61,7 +61,7 @@ def test_the_dial_timeout_ends_an_attempt_and_another_follows():
 def test_nothing_is_sent_to_a_server_that_never_responds():
     with silent_address() as address:
         code, error = ctl(address, "--command-timeout=50ms", "put", "a", "b")
-    assert (code, "does it hang?" in error) == (NO_CONNECTION, True)
+    assert (code, "starting or hung" in error) == (NO_CONNECTION, True)
 
 
 def test_message_sizes_are_limited():

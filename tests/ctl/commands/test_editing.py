@@ -168,7 +168,7 @@ def test_a_key_ends_by_itself(ctl: Ctl) -> None:
     lease = json.loads(ctl("get", "/t", "-w", "json"))["kvs"][0]["lease"]
     assert "TTL(300s)" in ctl("lease", "timetolive", f"{lease:x}")
     assert "above 0" in ctl("put", "/t", "v", "--ttl", "0", code=128)
-    assert "can't stand" in ctl("put", "/t", "v", "--ttl", "9", "--lease", "1", code=128)
+    assert "cannot be combined" in ctl("put", "/t", "v", "--ttl", "9", "--lease", "1", code=128)
 
 
 def test_an_editor_changes_a_value(ctl: Ctl) -> None:

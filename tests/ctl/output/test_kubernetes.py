@@ -6,15 +6,15 @@ from typing import Any
 import pytest
 import yaml
 
-from etcdpy.ctl.output.kubernetes import (
+from etcdpy.ctl.output.kubernetes import lines
+from etcdpy.pb.messages.kubernetes import (
     Entry,
     Envelope,
+    KubernetesObject,
     ObjectMeta,
     OwnerReference,
-    Stored,
     Time,
     TypeMeta,
-    lines,
 )
 from etcdpy.pb.messages.kv import KeyValue
 
@@ -55,7 +55,7 @@ def test_an_object_is_shown_as_far_as_its_metadata_go() -> None:
         ownerReferences=[owner],
         finalizers=["a/b"],
     )
-    raw = Stored(metadata=metadata.encode()).encode() + b"\x12\x02\x0a\x00"
+    raw = KubernetesObject(metadata=metadata.encode()).encode() + b"\x12\x02\x0a\x00"
     envelope = Envelope(typeMeta=TypeMeta(apiVersion="v1", kind="Pod"), raw=raw)
     assert text_of(b"k8s\0" + envelope.encode()) == POD
 
