@@ -78,5 +78,6 @@ nav:
   - Development:
       - repository/CONTRIBUTING.md
       - developing.md
+      - security-tests.md
       - architecture.md
       - spec/README.md
