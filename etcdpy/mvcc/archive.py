@@ -2,7 +2,7 @@
 
 In memory stay, for each change, eight bytes where it lies and eight with its key.  What is here is
 closed: reads from `end` on never need it, so that no write does.  The file is its owner's, who may
-have to fetch what is asked for: then `NotAtHandError` says that it is to be asked for again.
+have to fetch what is asked for: then `CacheMissError` says that it is to be asked for again.
 """
 
 from array import array
@@ -14,7 +14,7 @@ from etcdpy.mvcc.growing_dict import Table
 from etcdpy.mvcc.version import each_version, key_of
 
 
-class NotAtHandError(Exception):
+class CacheMissError(Exception):
     """What was asked for lies on the disk and is being fetched: ask again in a later turn."""
 
 
@@ -25,7 +25,7 @@ class Shelf(Protocol):
         """Write behind all that was written; whoever drives an archiver does so, and may wait."""
 
     def read(self, offset: int, size: int) -> bytes:
-        """Return bytes that were written there.  Raises: NotAtHandError."""
+        """Return bytes that were written there.  Raises: CacheMissError."""
 
 
 class Base:
@@ -71,7 +71,7 @@ class Archive:
     def find(self, key: bytes, revision: int) -> bytes | None:
         """Return the version of a key that is here, at a revision that memory knows no version for.
 
-        Raises: NotAtHandError.
+        Raises: CacheMissError.
         """
         revisions = self._revisions.part(key)[key]
         place = bisect_right(revisions, 2 * revision + 1)
@@ -86,12 +86,12 @@ class Archive:
     def at(self, revision: int) -> Sequence[bytes]:
         """Return what a revision from `first` on and below `end` has changed.
 
-        Raises: NotAtHandError.
+        Raises: CacheMissError.
         """
         return list(self.each_at(revision))
 
     def each_at(self, revision: int) -> Iterator[bytes]:
-        """Return the same to be taken one by one: it may be a million.  Raises: NotAtHandError."""
+        """Return the same to be taken one by one: it may be a million.  Raises: CacheMissError."""
         place = revision - self.first
         begin = self._offsets[place]
         end = self._ends.get(revision)

@@ -5,7 +5,7 @@ Whatever goes on in slices reads by these.  At the present revision nothing is e
 
 from collections.abc import Sequence
 
-from etcdpy.mvcc.archive import NotAtHandError
+from etcdpy.mvcc.archive import CacheMissError
 from etcdpy.mvcc.slices import Work
 from etcdpy.mvcc.store import Page, Store
 
@@ -15,7 +15,7 @@ def version_of(store: Store, key: bytes, revision: int) -> Work[bytes | None]:
     while True:
         try:
             return store.find(key, revision)
-        except NotAtHandError:
+        except CacheMissError:
             yield
 
 
@@ -26,7 +26,7 @@ def page_of(
     while True:
         try:
             return store.page(low, high, revision, keys_max)
-        except NotAtHandError:
+        except CacheMissError:
             yield
 
 
@@ -35,5 +35,5 @@ def changes_of(store: Store, revision: int) -> Work[Sequence[bytes]]:
     while True:
         try:
             return store.changes_at(revision)
-        except NotAtHandError:
+        except CacheMissError:
             yield

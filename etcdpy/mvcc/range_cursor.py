@@ -8,7 +8,7 @@ Source: spec/v3/newer-releases.md, "RangeStream".
 
 from typing import Final
 
-from etcdpy.mvcc.archive import NotAtHandError
+from etcdpy.mvcc.archive import CacheMissError
 from etcdpy.mvcc.ranges import check_revision
 from etcdpy.mvcc.slices import SLICE_KEYS
 from etcdpy.mvcc.store import Store
@@ -94,7 +94,7 @@ class RangeCursor:
         request = self._request
         try:
             page = store.page(low, request.interval.high, self._revision, self._page_keys)
-        except NotAtHandError:
+        except CacheMissError:
             return
         versions, self._low = page.versions, page.next_key
         size = sum(map(len, versions))

@@ -25,7 +25,7 @@ from typing import NamedTuple
 
 from etcdpy.base.errors import ContentError, FatalError
 from etcdpy.base.machine import Row
-from etcdpy.mvcc.archive import NotAtHandError
+from etcdpy.mvcc.archive import CacheMissError
 from etcdpy.mvcc.compaction import Sweeper
 from etcdpy.mvcc.store import RECENT_REVISIONS, Store
 from etcdpy.mvcc.version import key_of, mod_revision, read_marks
@@ -159,7 +159,7 @@ class Capture:
         store, first = self._store, self._first
         try:
             page = store.page(low, None, self._base, ROW_VERSIONS_MAX)
-        except NotAtHandError:
+        except CacheMissError:
             yield (PAUSE,)
             return  # the same again
         self._next_key = page.next_key
@@ -175,7 +175,7 @@ class Capture:
         """Yield the changes of the next revisions below `end`."""
         try:
             changes = list(map(self._store.each_change, range(self._next, end)))
-        except NotAtHandError:
+        except CacheMissError:
             yield (PAUSE,)
             return  # the same again
         self._next = end

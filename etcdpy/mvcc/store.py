@@ -12,7 +12,7 @@ from collections.abc import Iterable, Sequence
 from typing import Final, NamedTuple
 
 from etcdpy.mvcc.alarms import Alarms
-from etcdpy.mvcc.archive import Archive, NotAtHandError
+from etcdpy.mvcc.archive import Archive, CacheMissError
 from etcdpy.mvcc.auth.users import Users
 from etcdpy.mvcc.growing_dict import Table
 from etcdpy.mvcc.history import VERSION_BYTES, History
@@ -117,7 +117,7 @@ class Store:
     def find(self, key: bytes, revision: int) -> bytes | None:
         """Return the version of `key` at a revision between `compacted` and `next_revision`.
 
-        Raises: NotAtHandError if the version is not in memory. That never happens at the current or
+        Raises: CacheMissError if the version is not in memory. That never happens at the current or
             the next revision.
         """
         version = self.live.find(key)
@@ -142,7 +142,7 @@ class Store:
         return None if is_tombstone(version) else version
 
     def changes_at(self, revision: int) -> Sequence[bytes]:
-        """Return the changes of a revision at or after `first`. Raises: NotAtHandError."""
+        """Return the changes of a revision at or after `first`. Raises: CacheMissError."""
         for archive in self.archives:
             if revision < archive.end:
                 return archive.at(revision)
@@ -150,7 +150,7 @@ class Store:
 
     def each_change(self, revision: int) -> Iterable[bytes]:
         """Like `changes_at`, but lazily, for revisions with many changes. Raises:
-        NotAtHandError.
+        CacheMissError.
         """
         for archive in self.archives:
             if revision < archive.end:
@@ -160,7 +160,7 @@ class Store:
     def page(self, low: bytes, high: bytes | None, revision: int, keys_max: int) -> Page:
         """Return the versions in `[low, high)` at `revision`, scanning at most `keys_max` keys.
 
-        Raises: NotAtHandError like `find`, after starting to fetch every version that the page
+        Raises: CacheMissError like `find`, after starting to fetch every version that the page
             needs.
         """
         page = self.live.page(low, high, keys_max)
@@ -181,13 +181,13 @@ class Store:
                 continue
             try:
                 version = self._find_previous(key_of(newest), revision)
-            except NotAtHandError:  # storing the error would create a reference cycle
+            except CacheMissError:  # storing the error would create a reference cycle
                 is_missing = True
             else:
                 if version is not None:
                     found.append(version)
         if is_missing:
-            raise NotAtHandError
+            raise CacheMissError
         return _page(found, page, keys_max)
 
     def find_count(self, low: bytes, high: bytes | None, revision: int) -> int | None:

@@ -204,7 +204,7 @@ class Replica:
         self.snapshotter.note_applied(applied.index)
         self.received.note_applied(applied.index)
         self._sweeper.check()
-        self.keys_sweeper.look()
+        self.keys_sweeper.on_applied()
         self._archiver.look()
         return applied
 

@@ -8,7 +8,7 @@ import asyncio
 from functools import partial
 from typing import Final
 
-from etcdpy.mvcc.archive import NotAtHandError
+from etcdpy.mvcc.archive import CacheMissError
 from etcdpy.store.datadir import DataDir
 from etcdpy.store.scratch import ScratchFile
 
@@ -41,7 +41,7 @@ class FileShelf:
             loop = asyncio.get_running_loop()
             fetching = loop.run_in_executor(None, self._file.read, offset, max(size, FETCH_BYTES))
             fetching.add_done_callback(partial(self._end, offset))
-        raise NotAtHandError
+        raise CacheMissError
 
     def _end(self, offset: int, fetching: "asyncio.Future[None]") -> None:
         """Mark a fetch as finished. If it failed, the repeated read raises the error."""

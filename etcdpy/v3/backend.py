@@ -139,7 +139,7 @@ class Backend(Protocol):
         A note is a peer message outside the Raft log. It can be lost.
         """
 
-    def hear_notes(self, take: Callable[[int, bytes], None]) -> None:
+    def set_note_handler(self, take: Callable[[int, bytes], None]) -> None:
         """Register the handler for notes from other members. It raises PeerError if invalid."""
 
     @property

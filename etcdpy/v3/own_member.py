@@ -113,7 +113,7 @@ class OwnMember:
         """Propose an internal command without waiting for it. Raises: EtcdError."""
         self._proposer.propose_without_result(NUMBER, command.encode())
 
-    def hear_notes(self, take: Callable[[int, bytes], None]) -> None:
+    def set_note_handler(self, take: Callable[[int, bytes], None]) -> None:
         """Register the handler for notes from other members."""
         self._transport.on_note = take
 

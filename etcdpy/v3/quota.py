@@ -42,7 +42,7 @@ class DbSize:
         pages = -(-self._keys.store.size_bytes // _PAGE_BYTES)
         return max(EMPTY_BYTES, pages * _PAGE_BYTES)
 
-    def look(self) -> int:
+    def update_peak(self) -> int:
         """Update and return the peak size. Call this before removing versions, too."""
         self._peak_bytes = max(self._peak_bytes, self.in_use)
         return self._peak_bytes
@@ -52,7 +52,7 @@ class DbSize:
         store = self._keys.store
         if store is self._store and store.written_bytes + cost < self._free_until:
             return True
-        peak_bytes = self.look()
+        peak_bytes = self.update_peak()
         self._store = store
         self._free_until = store.written_bytes + (quota - peak_bytes) // 2
         return peak_bytes + cost < quota

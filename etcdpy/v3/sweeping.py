@@ -45,7 +45,7 @@ class CompactionRunner:
         self._began_ns = 0  # start of the current sweep, or 0 if there is none
         self._compacted = keys.store.compacted  # the last compaction that was logged
 
-    def look(self) -> None:
+    def on_applied(self) -> None:
         """React to entries that were applied: sweep what they compacted, and check the size."""
         revision = self._keys.store.compacted
         if revision != self._compacted:
@@ -76,7 +76,7 @@ class CompactionRunner:
 
     def _sweep(self) -> None:
         self._timer = None
-        self.size.look()
+        self.size.update_peak()
         metrics, began_ns = self._keys.metrics, perf_counter_ns()
         self._began_ns = self._began_ns or began_ns
         metrics.compacted_count += self._keys.sweeper.sweep(self._slice_changes)
@@ -99,7 +99,7 @@ class CompactionRunner:
             event,
             compact_revision=revision,
             took=took,
-            current_db_size_bytes=self.size.look(),
+            current_db_size_bytes=self.size.update_peak(),
             current_db_size_in_use_bytes=self.size.in_use,
         )
         log.info("%s at %d (took %s)", event, revision, took, extra=extra)

@@ -2,7 +2,7 @@
 
 from random import Random
 
-from etcdpy.mvcc.archive import NotAtHandError
+from etcdpy.mvcc.archive import CacheMissError
 from etcdpy.mvcc.archiving import Archiver, Limits
 from etcdpy.mvcc.machine import KVStateMachine
 from etcdpy.mvcc.slices import Slice
@@ -23,7 +23,7 @@ class MemoryShelf:
     def read(self, offset: int, size: int) -> bytes:
         if offset not in self._fetched and self._random.random() < self._probability:
             self._fetched.add(offset)
-            raise NotAtHandError
+            raise CacheMissError
         data = bytes(self.data[offset : offset + size])
         assert len(data) == size
         return data

@@ -5,7 +5,7 @@ from typing import cast
 
 import pytest
 
-from etcdpy.mvcc.archive import NotAtHandError
+from etcdpy.mvcc.archive import CacheMissError
 from etcdpy.startup.history_file import FETCH_BYTES, FileShelf
 from etcdpy.store.scratch import ScratchFile
 
@@ -42,7 +42,7 @@ def test_what_is_not_at_hand_is_there_later(is_forgetful: bool) -> None:
         while True:
             try:
                 return shelf.read(2, 3), count
-            except NotAtHandError:
+            except CacheMissError:
                 count += 1
                 await asyncio.sleep(0)
 

@@ -11,14 +11,14 @@ def test_the_past_goes_in_slices() -> None:
     sweeper = CompactionRunner(keys, loop.call_later)
     told: list[int] = []
     sweeper.when_done(lambda: told.append(0))
-    sweeper.look()
+    sweeper.on_applied()
     assert told == [0]
     assert not loop.later
     for _ in range(2 * SLICE_CHANGES):
         keys.store.put(b"foo", b"", 0)
         keys.store.commit()
     compact(keys.store, keys.store.revision)
-    sweeper.look()
+    sweeper.on_applied()
     sweeper.when_done(lambda: told.append(1))
     assert len(loop.later) == 1
     loop.pass_time(PAUSE_S)
@@ -36,7 +36,7 @@ def test_what_is_left_at_a_stop_stays() -> None:
         keys.store.put(b"foo", b"", 0)
         keys.store.commit()
     compact(keys.store, 3)
-    sweeper.look()
+    sweeper.on_applied()
     sweeper.stop()
     loop.pass_time(1.0)
     assert not keys.sweeper.is_done

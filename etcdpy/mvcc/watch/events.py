@@ -38,7 +38,7 @@ def distribute(index: GroupIndex, store: Store, version: bytes) -> list[WatcherG
 
     The event is encoded once and shared. The change must be in the uncommitted revision of `store`
     or in its history.
-    Raises: NotAtHandError if a group wants `prev_kv` and that version is not in memory. No group
+    Raises: CacheMissError if a group wants `prev_kv` and that version is not in memory. No group
         has been changed in that case.
     """
     found = index.find(key_of(version))

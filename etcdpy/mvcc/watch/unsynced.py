@@ -12,7 +12,7 @@ from typing import Final
 
 from sortedcontainers import SortedDict
 
-from etcdpy.mvcc.archive import NotAtHandError
+from etcdpy.mvcc.archive import CacheMissError
 from etcdpy.mvcc.fetching import changes_of
 from etcdpy.mvcc.slices import Slice, Work, weight_of
 from etcdpy.mvcc.store import Store
@@ -171,7 +171,7 @@ class UnsyncedWatchers:
             changes: Sequence[bytes] | None
             try:
                 changes = store.changes_at(revision) if revision >= oldest else ()
-            except NotAtHandError:
+            except CacheMissError:
                 changes = None
             if changes is None:
                 changes = yield from changes_of(store, revision)
@@ -194,5 +194,5 @@ def _try_distribute(index: GroupIndex, store: Store, version: bytes) -> list[Wat
     """Call `distribute`; return None if a previous version is still being read from disk."""
     try:
         return distribute(index, store, version)
-    except NotAtHandError:
+    except CacheMissError:
         return None

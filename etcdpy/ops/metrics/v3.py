@@ -30,7 +30,7 @@ _RENAMED: tuple[Metric[Parts], ...] = (
     gauge(
         "etcd_mvcc_db_total_size_in_bytes",
         "Total size of the underlying database physically allocated in bytes.",
-        lambda m: m.keys_size.look(),
+        lambda m: m.keys_size.update_peak(),
     ),
     counter(
         "etcd_mvcc_put_total",

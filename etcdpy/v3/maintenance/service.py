@@ -62,7 +62,7 @@ class Status(Unary):
         errors += map(format_alarm, backend.keys.store.alarms.find())
         response = rpc_pb2.StatusResponse(
             version=backend.reported.text,
-            dbSize=backend.size.look(),
+            dbSize=backend.size.update_peak(),
             leader=raft.leader_id,
             raftIndex=raft.commit,
             raftTerm=raft.term,
@@ -161,7 +161,7 @@ class Defragment(Unary):
 
     def _finish(self, call: Call, began_ns: int) -> None:
         backend = self._context.backend
-        before_bytes, took_ns = backend.size.look(), perf_counter_ns() - began_ns
+        before_bytes, took_ns = backend.size.update_peak(), perf_counter_ns() - began_ns
         backend.size.defragment()
         backend.keys.metrics.defragmenting_count -= 1
         backend.keys.metrics.defragmentations.observe(took_ns)

@@ -96,7 +96,7 @@ class MemberBackend:
         """See Backend."""
         return self._member.send_note(member_id, note)
 
-    def hear_notes(self, take: Callable[[int, bytes], None]) -> None:
+    def set_note_handler(self, take: Callable[[int, bytes], None]) -> None:
         """See Backend."""
         self.take_note = take
 

@@ -107,7 +107,7 @@ def test_a_defragmentation_waits_for_who_still_reads_what_is_compacted() -> None
     store.unpin(2)
     caller.pass_time(1.0)
     caller.answer(rpc.DefragmentResponse, waiting)
-    assert backend.size.look() == 20_480
+    assert backend.size.update_peak() == 20_480
 
 
 def test_the_checksum_of_the_history_is_etcds() -> None:
