@@ -185,7 +185,8 @@ def test_garbage_strangers_and_half_open_connections_harm_nobody(cluster: Cluste
 
 def check_lines(lines: list[str]) -> None:
     """Check that each trouble was said once, and nothing else of who made it."""
-    said = [line for line in lines if "refused" in line or "bad" in line or "127.0.0.1:1:" in line]
+    marks = ("rejected", "refused", "bad", "127.0.0.1:1:")
+    said = [line for line in lines if any(mark in line for mark in marks)]
     assert {words: sum(words in line for line in said) for words in LINES} == LINES
     others = [line for line in said if not any(words in line for words in LINES)]
     assert len(others) <= 1
