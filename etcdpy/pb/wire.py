@@ -3,7 +3,7 @@
 The rules are those of etcd's decoder, which is stricter than the protobuf library: a known field
 with the wrong wire type is an error, not an unknown field. The error texts are etcd's and reach
 clients.
-Source: spec/v3/rpc.md sections 3 and 7.
+Source: spec/v3/rpc.md section 3.
 """
 
 from typing import Final
