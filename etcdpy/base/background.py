@@ -186,7 +186,9 @@ class BackgroundFile(io.RawIOBase):
         try:
             dropped_count = batch.dropped_count - self._reported_count
             if dropped_count:
-                line = self._explain(dropped_count, self._failure or "nobody read them")
+                line = self._explain(
+                    dropped_count, self._failure or "the output was not read in time"
+                )
                 self._write_all(b"\n" * self._is_torn + line.encode("utf-8", "replace"))
                 self._reported_count = batch.dropped_count
                 before = self._written_bytes

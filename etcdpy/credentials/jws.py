@@ -67,7 +67,9 @@ class Signer:
                     raise ValueError("priv-key is a public key")
                 self._public = self._private.public_key()
         except (ValueError, TypeError, UnsupportedAlgorithm, PyJWTError) as error:
-            raise ConfigError(f"--auth-token: the key is not valid for {name}: {error}") from None
+            # For a key of the wrong type, PyJWT's message contains the repr of a generator.
+            cause = "it has the wrong type" if "<generator" in str(error) else error
+            raise ConfigError(f"--auth-token: the key is not valid for {name}: {cause}") from None
 
     def sign(self, payload: bytes) -> str:
         """Return a token with this payload."""

@@ -93,7 +93,7 @@ def test_a_reader_that_comes_back_sees_how_many_are_missing_and_where(pipe: Pipe
     (gap,) = (at for at, line in enumerate(lines) if b"dropped" in line)
     before, after = [int(line) for line in lines[:gap]], [int(line) for line in lines[gap + 1 :]]
     dropped_count = count - len(before) - len(after)
-    assert lines[gap] == b"%d dropped: nobody read them" % dropped_count
+    assert lines[gap] == b"%d dropped: the output was not read in time" % dropped_count
     assert dropped_count == pipe.file.backlog.dropped_count > 0
     assert before == list(range(len(before)))
     assert after == list(range(count - len(after), count))

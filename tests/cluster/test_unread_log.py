@@ -79,7 +79,9 @@ def test_who_reads_the_log_again_sees_what_is_missing_and_all_that_follows(
     lines = member.log_text().splitlines()
     assert member.wait_exit() == -signal.SIGTERM
     (gap,) = (at for at, line in enumerate(lines) if "dropped here" in line)
-    told = re.search(r" W \| log: (\d+) lines were dropped here: nobody read them$", lines[gap])
+    told = re.search(
+        r" W \| log: (\d+) lines were dropped here: the output was not read in time$", lines[gap]
+    )
     assert told is not None
     before, after = _numbers(lines[:gap]), _numbers(lines[gap:])
     assert before == list(range(len(before)))

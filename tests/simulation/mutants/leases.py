@@ -22,7 +22,7 @@ def renewal_undone(patches: Patches) -> None:
 
 @keys_mutant("leader tells of leases without making sure that it leads")
 def leader_unconfirmed(patches: Patches) -> None:
-    patches.replace(LeaderQueries, "_confirm", lambda self, go_on: go_on(True))
+    patches.replace(LeaderQueries, "_confirm", lambda self, done, is_fast=False: done(True))
 
 
 @keys_mutant("what a deposed leader has judged of a lease counts")
