@@ -44,7 +44,7 @@ class Session:
         self.meanwhile: Callable[[], None] = lambda: None
 
     def write(self, kind: int, message: bytes) -> Result:
-        """Propose and apply.  Raises: RefusedError."""
+        """Propose and apply.  Raises: V3Error."""
         request = READERS[kind](message)
         check_request(request, self.operations_max)
         if isinstance(request, TxnRequest) and is_read_only(request):
@@ -64,7 +64,7 @@ class Session:
             self.meanwhile()
 
     def read(self, message: bytes) -> Result:
-        """Answer a RangeRequest.  Raises: RefusedError."""
+        """Answer a RangeRequest.  Raises: V3Error."""
         request = read_range(message)
         check_request(request, self.operations_max)
         return self._read(request)

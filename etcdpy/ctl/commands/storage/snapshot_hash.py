@@ -53,7 +53,7 @@ def hashkv(call: Invocation) -> None:
 
 
 def _hash_file(path: Path, revision: int) -> _Hash:
-    """Hash up to `revision`, 0 for the latest. Raises: RefusedError, any of REFUSALS."""
+    """Hash up to `revision`, 0 for the latest. Raises: V3Error, any of REFUSALS."""
     keys = KVStateMachine()
     with BoltFile(path) as file:
         restorer = keys.restorer()
