@@ -2,7 +2,7 @@
 
 It runs before a request is proposed, and again before an entry from a peer is logged. The order of
 the checks is part of the API.
-Source: spec/v3/kv.md, "Put", "Order of work" and "Duplicates".
+Source: spec/v3/kv.md, "Put", "Processing order" and "Duplicates".
 """
 
 from bisect import bisect_left

@@ -1,7 +1,7 @@
 """Checks a user's permissions for a request, for both reads and writes.
 
 The check covers every branch of a transaction at every depth, including branches that do not run.
-Source: spec/v3/auth.md, "Who may call what" and "Rights on keys".
+Source: spec/v3/auth.md, "Permissions by call" and "Key permissions".
 """
 
 from collections.abc import Iterator

@@ -1,7 +1,7 @@
 """Key permissions, as granted to roles and as combined for a user.
 
 Requests and permissions both use `KeyInterval`, so a key range means the same keys in both.
-Source: spec/v3/auth.md, "Rights on keys".
+Source: spec/v3/auth.md, "Key permissions".
 """
 
 from bisect import bisect_right
