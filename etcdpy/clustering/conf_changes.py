@@ -56,11 +56,11 @@ def check_data(data: bytes) -> None:
     change = decode_conf_change(data)
     peer_urls, token = _fields(change)
     if type(token) is not bytes or type(peer_urls) is not tuple:
-        raise ValueError("a change without URLs and token")
+        raise ValueError("the configuration change lacks peer URLs or a token")
     if not all(type(url) is str for url in peer_urls):
-        raise ValueError("a peer URL is no text")
+        raise ValueError("a peer URL is not a string")
     if change.kind != ConfChangeKind.REMOVE and not parse_urls(peer_urls):
-        raise ValueError("a member without peer URLs")
+        raise ValueError("the member has no peer URLs")
 
 
 def apply_change(tree: Tree, change: ConfChange, cluster_id: int) -> MembershipFailure | None:
@@ -119,5 +119,5 @@ def _fields(change: ConfChange) -> tuple[Sequence[str], bytes]:
     try:
         peer_urls, token, *_ = msgpack.unpackb(change.context, use_list=False)
     except (TypeError, msgpack.UnpackException) as error:
-        raise ValueError(f"not the context of a change: {error}") from error
+        raise ValueError(f"malformed configuration change context: {error}") from error
     return peer_urls, token

@@ -63,11 +63,11 @@ def decode_conf_change(data: bytes) -> ConfChange:
     Raises: PeerError if the data is malformed, which must never be true of the local log.
     """
     fields = _unpack(data, ENTRY_BYTES_MAX)
-    _require(isinstance(fields, tuple) and len(fields) == 3, "conf change: not three fields")
+    _require(isinstance(fields, tuple) and len(fields) == 3, "conf change must have three fields")
     kind, member_id, context = fields
-    _require(type(kind) is int and kind in _CONF_CHANGE_KINDS, "conf change: unknown kind")
-    _require(_is_number(member_id) and member_id > 0, "conf change: bad member id")
-    _require(type(context) is bytes, "conf change: context is not bytes")
+    _require(type(kind) is int and kind in _CONF_CHANGE_KINDS, "unknown conf change kind")
+    _require(_is_number(member_id) and member_id > 0, "invalid member ID in a conf change")
+    _require(type(context) is bytes, "conf change context is not bytes")
     return ConfChange(ConfChangeKind(kind), member_id, context)
 
 
@@ -84,18 +84,18 @@ def decode_messages(data: bytes) -> list[Message]:
     Raises: PeerError if the batch contains anything that a correct peer would not send.
     """
     batch = _unpack(data, MESSAGES_BYTES_MAX)
-    _require(isinstance(batch, tuple), "not a batch of messages")
+    _require(isinstance(batch, tuple), "the batch is not a list")
     _require(len(batch) <= MESSAGES_COUNT_MAX, "too many messages in one batch")
     return [_message(fields) for fields in batch]
 
 
 def _unpack(data: bytes, bytes_max: int) -> Any:
     if len(data) > bytes_max:
-        raise _malformed(f"{len(data)} bytes, more than {bytes_max}")
+        raise _malformed(f"{len(data)} bytes exceed the limit of {bytes_max}")
     try:
         return msgpack.unpackb(data, raw=False, use_list=False, max_map_len=0, max_ext_len=0)
     except (ValueError, msgpack.UnpackException) as error:  # invalid UTF-8 raises ValueError
-        raise PeerError(f"not msgpack: {error}") from error
+        raise PeerError(f"invalid msgpack in a message: {error}") from error
 
 
 def _require(is_valid: bool, problem: str) -> None:
@@ -113,13 +113,13 @@ def _is_number(value: object) -> bool:
 
 
 def _message(fields: Any) -> Message:
-    _require(type(fields) is tuple and len(fields) == _MESSAGE_FIELDS, "field count")
+    _require(type(fields) is tuple and len(fields) == _MESSAGE_FIELDS, "wrong number of fields")
     kind, to, sender, term, index, log_term, commit, rows, is_rejected, hint, context, meta = fields
     numbers = (kind, to, sender, term, index, log_term, commit, hint, context)
-    _require(_are_numbers(numbers), "not an unsigned number")
-    _require(kind in _MESSAGE_KINDS, "unknown kind")
-    _require(to > 0 and sender > 0, "without a member id")
-    _require(type(is_rejected) is bool, "is_rejected is not a truth value")
+    _require(_are_numbers(numbers), "a numeric field is not an unsigned integer")
+    _require(kind in _MESSAGE_KINDS, "unknown message kind")
+    _require(to > 0 and sender > 0, "the sender or recipient ID is missing")
+    _require(type(is_rejected) is bool, "is_rejected is not a boolean")
     entries = _entries(rows)
     snapshot = None if meta is None else _snapshot_meta(meta)
     message = Message(
@@ -153,37 +153,40 @@ def _entries(rows: Any) -> tuple[Entry, ...]:
     bytes_max = ENTRY_BYTES_MAX
     for row in rows:
         if type(row) is not tuple or len(row) != 4:
-            raise _malformed("entry without its four fields")
+            raise _malformed("an entry must have four fields")
         term, index, kind, data = row
         if not type(term) is type(index) is type(kind) is int or term < 0 or index < 0:
-            raise _malformed("entry: not an unsigned number")
+            raise _malformed("an entry's term, index or kind is not an unsigned integer")
         if kind not in _ENTRY_KINDS:
-            raise _malformed("entry: unknown kind")
+            raise _malformed("unknown entry kind")
         if type(data) is not bytes or len(data) > bytes_max:
-            raise _malformed("entry: bad data")
+            raise _malformed("entry data is not bytes or is too large")
         if kind == _CONF_CHANGE:
             decode_conf_change(data)
     return tuple(make_entries(rows))
 
 
 def _snapshot_meta(fields: Any) -> SnapshotMeta:
-    _require(isinstance(fields, tuple) and len(fields) == 3, "snapshot: field count")
+    _require(isinstance(fields, tuple) and len(fields) == 3, "snapshot must have three fields")
     index, term, conf = fields
-    _require(_is_number(index) and _is_number(term), "snapshot: not an unsigned number")
-    _require(index > 0 and term > 0, "snapshot: of nothing")
-    _require(max(index, term) <= POSITION_MAX, "snapshot: beyond any log")
-    _require(isinstance(conf, tuple) and len(conf) == 2, "snapshot: no configuration")
+    _require(_is_number(index) and _is_number(term), "invalid snapshot index or term")
+    _require(index > 0 and term > 0, "snapshot index or term is 0")
+    _require(max(index, term) <= POSITION_MAX, "snapshot index or term is too large")
+    _require(isinstance(conf, tuple) and len(conf) == 2, "snapshot has no valid configuration")
     voters, learners = _ids(conf[0]), _ids(conf[1])
-    _require(len(voters) > 0, "snapshot: no voters")
-    _require(not set(voters) & set(learners), "snapshot: both voter and learner")
+    _require(len(voters) > 0, "snapshot has no voters")
+    _require(not set(voters) & set(learners), "snapshot lists a voter as a learner")
     return SnapshotMeta(index, term, ConfState(voters, learners))
 
 
 def _ids(ids: Any) -> tuple[int, ...]:
-    _require(isinstance(ids, tuple) and len(ids) <= MEMBERS_COUNT_MAX, "not a list of ids")
+    _require(isinstance(ids, tuple) and len(ids) <= MEMBERS_COUNT_MAX, "invalid list of member IDs")
     previous = 0
     for member_id in ids:
-        _require(_is_number(member_id) and member_id > previous, "ids do not ascend")
+        _require(
+            _is_number(member_id) and member_id > previous,
+            "member IDs are invalid or not ascending",
+        )
         previous = member_id
     return tuple(ids)
 
@@ -191,31 +194,40 @@ def _ids(ids: Any) -> tuple[int, ...]:
 def _check_content(message: Message) -> None:
     """Check the fields of a message against the rules for its kind."""
     kind = message.kind
-    _require(message.term > 0 or kind is MessageKind.REMOVED, "without a term")
-    _require(max(message.term, message.log_term, message.commit) <= POSITION_MAX, "beyond any log")
+    _require(message.term > 0 or kind is MessageKind.REMOVED, "the term is missing")
+    _require(
+        max(message.term, message.log_term, message.commit) <= POSITION_MAX,
+        "term or commit index is too large",
+    )
     # In a TRANSFER message, `index` holds a member ID.
-    _require(message.index <= POSITION_MAX or kind is MessageKind.TRANSFER, "beyond any log")
-    _require((message.snapshot is not None) == (kind is MessageKind.SNAPSHOT), "snapshot misplaced")
+    _require(message.index <= POSITION_MAX or kind is MessageKind.TRANSFER, "index is too large")
+    _require(
+        (message.snapshot is not None) == (kind is MessageKind.SNAPSHOT),
+        "missing or unexpected snapshot",
+    )
     if message.snapshot is not None:
-        _require(message.snapshot.term <= message.term, "snapshot: of a later term")
+        _require(message.snapshot.term <= message.term, "snapshot term exceeds the message term")
     if kind is MessageKind.APPEND:
         _check_append(message)
     elif kind is MessageKind.PROPOSE:
-        _require(len(message.entries) > 0, "nothing proposed")
-        _require(all(e.term == 0 and e.index == 0 for e in message.entries), "proposal has a place")
+        _require(len(message.entries) > 0, "the proposal has no entries")
+        _require(
+            all(e.term == 0 and e.index == 0 for e in message.entries),
+            "a proposed entry already has a term or index",
+        )
     else:
-        _require(len(message.entries) == 0, "entries misplaced")
+        _require(len(message.entries) == 0, "this message kind must not have entries")
 
 
 def _check_append(message: Message) -> None:
     """Check that an append's entries have consecutive indexes and non-decreasing terms."""
-    _require(message.log_term <= message.term, "log term after the message's")
+    _require(message.log_term <= message.term, "log term exceeds the message term")
     index, term = message.index, message.log_term
     for entry_term, entry_index, _, _ in message.entries:
         index += 1
         if entry_index != index:
-            raise _malformed("entries with a gap")
+            raise _malformed("entry indexes are not consecutive")
         if entry_term < term or entry_term == 0:
-            raise _malformed("terms do not ascend")
+            raise _malformed("an entry's term is 0 or lower than the previous one")
         term = entry_term
-    _require(term <= message.term, "terms do not ascend")
+    _require(term <= message.term, "an entry's term exceeds the message term")

@@ -48,7 +48,9 @@ class Admission:
                 self._check_entries(message.entries)
             elif message.kind is MessageKind.SNAPSHOT and message.term < status.term:
                 # Reject it now, because Raft would drop it after the whole transfer.
-                problem = f"a snapshot of the leader of term {message.term}, this is {status.term}"
+                problem = (
+                    f"snapshot from term {message.term}, but the current term is {status.term}"
+                )
                 raise PeerConnectionError(Cause.OUTDATED, problem)
 
     def _check_entries(self, entries: Sequence[Entry]) -> None:
@@ -57,17 +59,18 @@ class Admission:
             try:
                 self._checks[entry.kind](entry.data)
             except ValueError as error:
-                raise PeerError(f"an entry that can't be applied: {error}") from error
+                raise PeerError(f"an entry cannot be applied: {error}") from error
 
     def _check_unknown_peer(self, message: Message, status: RaftStatus) -> None:
         kind, sender = message.kind, message.sender
         if kind not in _BY_UNKNOWN_PEERS:
-            raise PeerError(f"{kind.name} of {sender:x}, which is not known here as a member")
+            raise PeerError(f"unexpected {kind.name} from unknown member {sender:x}")
         _check_position(message, status)
         is_claim = kind in _BY_LEADERS and message.term == status.term
         if is_claim and status.leader_id not in (0, sender):
             raise PeerError(
-                f"{sender:x} claims to lead term {status.term}, as {status.leader_id:x} does"
+                f"{sender:x} claims to lead term {status.term},"
+                f" but the leader is {status.leader_id:x}"
             )
         if kind is MessageKind.HEARTBEAT and message.commit > status.last_index:
             raise PeerError(f"commit {message.commit} is past the log's end {status.last_index}")
@@ -78,8 +81,10 @@ class Admission:
 def _check_position(message: Message, status: RaftStatus) -> None:
     """Raise PeerError if an unknown peer's term or index is implausibly far ahead of ours."""
     if message.term > status.term + TERM_AHEAD_MAX:
-        raise PeerError(f"term {message.term}, far ahead of {status.term}")
+        raise PeerError(f"term {message.term} is too far ahead of local term {status.term}")
     snapshot_index = message.snapshot.index if message.snapshot is not None else 0
     index = max(message.index, message.commit, snapshot_index)
     if index > status.last_index + INDEX_AHEAD_MAX:
-        raise PeerError(f"{message.kind.name} with index {index}, far ahead of {status.last_index}")
+        raise PeerError(
+            f"{message.kind.name} index {index} is too far ahead of last index {status.last_index}"
+        )

@@ -57,7 +57,9 @@ class HttpDialer:
         try:
             handshake, seed = read_handshake_response(response.headers, self.identity(), to)
             if connection is None or connection.transport is None:
-                raise PeerConnectionError(Cause.NOT_A_MEMBER, "closed after the handshake")
+                raise PeerConnectionError(
+                    Cause.NOT_A_MEMBER, "the connection was closed after the handshake"
+                )
         except PeerConnectionError:
             response.close()
             raise

@@ -98,16 +98,16 @@ class FrameDecoder:
         while size - offset >= HEAD_BYTES:
             length, kind, crc = _HEAD.unpack_from(data, offset)
             if length > self._bytes_max:
-                raise PeerError(f"a frame of {length} bytes, more than {self._bytes_max}")
+                raise PeerError(f"a frame of {length} bytes exceeds the limit of {self._bytes_max}")
             if kind not in self._kinds:
-                raise PeerError(f"a frame of kind {kind}")
+                raise PeerError(f"unexpected frame kind {kind}")
             start = offset + HEAD_BYTES
             if start + length > size:
                 break
             payload = bytes(data[start : start + length])
             self._crc = crc32(payload, crc32(_COVERED.pack(length, kind), self._crc))
             if crc != self._crc:
-                raise PeerError("a frame whose checksum does not follow from the last one")
+                raise PeerError("frame checksum mismatch")
             offset = start + length
             frames.append(Frame(self._kinds[kind], payload))
         return frames, offset

@@ -31,7 +31,7 @@ log = logging.getLogger("etcdpy.rafthttp")
 # Reasons for closing a stream that reconnecting will not fix.
 _REJECTIONS = frozenset({Cause.BROKEN, Cause.REMOVED})
 _UNREACHABLE = frozenset({Cause.UNREACHABLE, Cause.SILENT})
-_GOODBYES = {Cause.STOPPED: "the peer stops", Cause.REMOVED: "this member was removed"}
+_GOODBYES = {Cause.STOPPED: "the peer is stopping", Cause.REMOVED: "this member was removed"}
 _MOVED = CloseReason(Cause.STOPPED, "the peer's URLs have changed", is_ours=True)
 _LOST = "lost the TCP streaming connection %s peer %x (%s)"
 # Limit for incoming streams per peer: the current one and the one that it replaces.
@@ -215,7 +215,7 @@ class Peer:
             self.active_since_s = None  # the connection was interrupted, even if unnoticed
         self._incoming.append(stream)
         for older in self._incoming[:-_INCOMING_MAX]:
-            older.close_with_goodbye(Cause.STOPPED, "there are newer streams", is_ours=True)
+            older.close_with_goodbye(Cause.STOPPED, "replaced by a newer stream", is_ours=True)
         self.version = stream.version
         self.counters.streams_accepted += 1
         self._streams_changed()
@@ -334,7 +334,7 @@ class Peer:
                 self._dial_failed(error.cause, str(error))
                 self._url_position = (self._url_position + 1) % len(self._addresses)
             except Exception as error:  # task boundary: no other task dials this peer
-                log.exception("dialling peer %x failed", self.member_id)
+                log.exception("failed to dial peer %x", self.member_id)
                 self._dial_failed(Cause.UNREACHABLE, str(error))
             else:
                 await self._hold(stream)

@@ -146,7 +146,7 @@ class PeerPort:
             )
             transport.deliver(peer, [message], incoming.size_bytes)
         except BodyError as error:
-            broken = PeerError(f"the snapshot's request breaks off: {error.cause.decode()}")
+            broken = PeerError(f"failed to read the snapshot request: {error.cause.decode()}")
             return self._reject_snapshot(peer, broken)
         except PeerError as error:
             return self._reject_snapshot(peer, error)

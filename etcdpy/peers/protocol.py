@@ -180,7 +180,7 @@ def read_handshake(
     protocol = next((v for v in PROTOCOL_VERSIONS if str(v) in supported), None)
     if protocol is None:
         got = headers.get(PROTOCOLS, "none")[:32]
-        problem = f"peer protocol version {PROTOCOL_VERSION} is spoken here (got {got})"
+        problem = f"unsupported peer protocol version (got {got}, want {PROTOCOL_VERSION})"
         raise PeerConnectionError(Cause.PROTOCOL, problem)
     if problem := check_versions(headers, identity):
         raise PeerConnectionError(Cause.VERSION, problem)
@@ -248,7 +248,7 @@ def _build_handshake(
     text = headers.get(LEVEL, "")
     level = int(text) if _LEVEL.fullmatch(text) else V2
     if level < own.level_min:
-        problem = f"the cluster is at level {own.level_min}, a release of level {level} is too old"
+        problem = f"the cluster requires feature level {own.level_min}; level {level} is too old"
         raise PeerConnectionError(Cause.VERSION, problem)
     version = headers.get(SERVER_VERSION, "")[:32]
     return Handshake(sender, own.member_id, version, _peer_urls(headers), level, protocol)

@@ -208,7 +208,7 @@ class Incoming:
             totals = totals.plus(head.item_count, data)
         level = V2 if version == FIRST_VERSION else _level_in(data)
         if data != totals.footer(version, level):
-            raise PeerError("the snapshot's foot does not count what came")
+            raise PeerError("the snapshot footer does not match the data received")
         await self._end()
         await self._threaded.run(lambda: self._finish(level))
 
@@ -238,9 +238,11 @@ class Incoming:
         packed = await self._read(HEAD_BYTES)
         head = read_head(packed)
         if head.kind not in kinds:
-            raise PeerError(f"a block of kind {head.kind} is out of place in a snapshot")
+            raise PeerError(f"unexpected block kind {head.kind} in a snapshot")
         if head.length > _BYTES_MAX[head.kind]:
-            raise PeerError(f"a block of {head.length} bytes, more than {_BYTES_MAX[head.kind]}")
+            raise PeerError(
+                f"a block of {head.length} bytes exceeds the limit of {_BYTES_MAX[head.kind]}"
+            )
         data = await self._read(head.length)
         if not self._chain.is_next(packed, data):
             raise PeerError("damaged snapshot: checksum mismatch")
@@ -252,9 +254,9 @@ class Incoming:
             async with asyncio.timeout(self._stall_s):
                 return await self._content.readexactly(count)
         except asyncio.IncompleteReadError as error:
-            raise PeerError("the snapshot ends before it is whole") from error
+            raise PeerError("the snapshot is truncated") from error
         except TimeoutError as error:
-            raise PeerError(f"nothing of the snapshot came for {self._stall_s:g} s") from error
+            raise PeerError(f"no snapshot data received for {self._stall_s:g} s") from error
 
     async def _end(self) -> None:
         """Check that the request body ends after the footer."""
@@ -264,17 +266,17 @@ class Incoming:
         except asyncio.IncompleteReadError:
             return
         except TimeoutError as error:
-            raise PeerError("the snapshot's request does not end") from error
-        raise PeerError("something follows the snapshot's foot")
+            raise PeerError("timed out waiting for the end of the snapshot request") from error
+        raise PeerError("unexpected data after the snapshot footer")
 
 
 def _message_of(head: bytes, sender: int, to: int) -> Message:
     """Decode a header block. Raises: PeerError unless it is a SNAPSHOT from `sender` to `to`."""
     messages = decode_messages(head)
     if len(messages) != 1 or messages[0].kind is not MessageKind.SNAPSHOT:
-        raise PeerError("a snapshot that does not begin with its message")
+        raise PeerError("the snapshot does not begin with a SNAPSHOT message")
     if messages[0].sender != sender or messages[0].to != to:
-        raise PeerError("a snapshot between other members")
+        raise PeerError("the snapshot has the wrong sender or recipient")
     return messages[0]
 
 
@@ -283,7 +285,7 @@ def _level_in(footer: bytes) -> int:
     try:
         level = msgpack.unpackb(footer)[0]
     except (ValueError, TypeError, LookupError, msgpack.UnpackException) as error:
-        raise PeerError("the snapshot's foot makes no sense") from error
+        raise PeerError("malformed snapshot footer") from error
     if type(level) is not int or level < 1:
-        raise PeerError(f"the snapshot's foot has level {level!r}")
+        raise PeerError(f"the snapshot footer has invalid feature level {level!r}")
     return level

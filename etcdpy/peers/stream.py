@@ -163,7 +163,7 @@ class PeerStream(asyncio.Protocol):
     def eof_received(self) -> bool:
         """Close the stream on EOF, because a half-closed stream is of no use."""
         if not self._decoder.is_between_frames:
-            self.end(CloseReason(Cause.BROKEN, "the stream ends within a frame"))
+            self.end(CloseReason(Cause.BROKEN, "the stream ended in the middle of a frame"))
         return False
 
     def pause_writing(self) -> None:
@@ -205,11 +205,11 @@ class PeerStream(asyncio.Protocol):
         for message in messages:
             if message.sender != sender or message.to != to:
                 raise PeerError(
-                    f"a message from {message.sender:x} to {message.to:x}"
+                    f"received a message from {message.sender:x} to {message.to:x}"
                     f" on the stream from {sender:x} to {to:x}"
                 )
             if message.kind is MessageKind.SNAPSHOT:
-                raise PeerError("a snapshot without its bytes")
+                raise PeerError("received a SNAPSHOT message outside a snapshot request")
         self._owner.received(messages, len(payload) + HEAD_BYTES)
 
 
@@ -336,7 +336,7 @@ class IncomingStream(PeerStream):
 
     def _write_control(self, kind: FrameKind, payload: bytes) -> None:
         if len(payload) > CONTROL_BYTES_MAX:
-            raise PeerError(f"a ping of {len(payload)} bytes")
+            raise PeerError(f"invalid ping size: {len(payload)} bytes")
         if self.is_full:
             self._unread_bytes += len(payload) + HEAD_BYTES
             if self._unread_bytes > _UNREAD_CONTROL_BYTES_MAX:

@@ -267,15 +267,13 @@ class PeerTransport:
         member can deliver that change.
         """
         if not self._is_running:
-            raise PeerConnectionError(Cause.STOPPED, "this member stops")
+            raise PeerConnectionError(Cause.STOPPED, "this member is stopping")
         peer = self._peers.get(handshake.sender)
         if peer is not None:
             return peer
         unknown_count = sum(peer.is_unknown for peer in self._peers.values())
         if not handshake.peer_urls or unknown_count >= self.limits.unknown_peers_max:
-            raise PeerConnectionError(
-                Cause.UNKNOWN, f"member {handshake.sender:x} is not known here"
-            )
+            raise PeerConnectionError(Cause.UNKNOWN, f"unknown member {handshake.sender:x}")
         return self._add(handshake.sender, handshake.peer_urls, is_unknown=True)
 
     def served(self, peer: Peer) -> None:

@@ -34,11 +34,11 @@ def read(table: Table, data: bytes) -> tuple[Commands[Any], Any]:
     Raises: ValueError if the entry is malformed or comes from a newer release.
     """
     if len(data) < HEAD_BYTES:
-        raise ValueError("it has no whole head")
+        raise ValueError("the entry header is truncated")
     number = data[HEAD_BYTES - 1]
     machine = table.get(number)
     if machine is None:
-        raise ValueError(f"it is for the unknown state machine {number}")
+        raise ValueError(f"unknown state machine {number}")
     return machine, machine.decode(data[HEAD_BYTES:])
 
 

@@ -73,9 +73,12 @@ class Level:
         try:
             kind, level, term = _COMMAND.unpack(data)
         except struct.error as error:
-            raise ValueError(f"not a raise of the level: {error}") from error
+            raise ValueError(f"malformed feature level command: {error}") from error
         if kind != _RAISE or level not in LEVELS:
-            raise ValueError(f"command {kind} for level {level}, this release knows level {LATEST}")
+            raise ValueError(
+                f"unsupported command {kind} for feature level {level}; "
+                f"this release supports up to level {LATEST}"
+            )
         return LevelUpgrade(level, term)
 
     def check(self, command: LevelUpgrade, /) -> None:

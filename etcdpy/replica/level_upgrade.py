@@ -73,5 +73,5 @@ class LevelUpgrader:
                 self._proposer.propose(NUMBER, command, encode(command), applied)
                 await applied
             except EtcdError as error:
-                log.error("error raising the level of the cluster (%s)", error.cause.decode())
+                log.error("failed to raise the cluster's feature level (%s)", error.cause.decode())
                 await asyncio.sleep(POLL_INTERVAL_S)

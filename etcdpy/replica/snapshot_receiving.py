@@ -56,7 +56,8 @@ class ReceivedFile:
         if free_bytes - len(data) < ROOM_BYTES_MIN:
             received_bytes = self.writer.written_bytes
             raise NoSpaceError(
-                f"no room for a snapshot: {free_bytes} bytes are left, {received_bytes} have come"
+                f"not enough disk space for the snapshot: {free_bytes} bytes are free"
+                f" after receiving {received_bytes} bytes"
             )
         self.writer.write_packed(PackedRows(machine, row_count, data))
 
@@ -100,7 +101,7 @@ class ReceivedSnapshots:
         Raises: PeerError if the version is unknown; FatalError on a disk error.
         """
         if version not in FORMAT_VERSIONS:
-            raise PeerError(f"a snapshot of the unknown format version {version}")
+            raise PeerError(f"the snapshot has unknown format version {version}")
         self._prepared = None
 
         def prepare(reader: SnapshotReader) -> None:

@@ -48,7 +48,7 @@ def load(data_dir: DataDir, limits: Limits, restorers: Restorers) -> Loaded:
     if repair.lost:
         problem += (
             f"; an earlier release left {repair.lost} out of the snapshot, and neither the kept log"
-            " nor another snapshot can supply that"
+            " nor another snapshot contains the missing data"
         )
     raise FatalError(f"{problem}; {_REMEDY}")
 

@@ -348,7 +348,7 @@ def _read_format(files: Files, path: str) -> _Format:
     """
     format_path = join(path, FORMAT_NAME)
     data = read_whole(files, format_path)
-    with attempt("make durable", format_path):
+    with attempt("persist", format_path):
         files.fsync_dir(path)
     with suppress(ValueError, TypeError, KeyError):
         content = json.loads(data)

@@ -61,11 +61,11 @@ class LogEnd:
         term, vote, commit = hard_state
         old_term, old_vote, _ = self.hard_state
         if term < old_term:
-            return f"term {term} after term {old_term}"
+            return f"the term decreases from {old_term} to {term}"
         if term == old_term and old_vote not in (0, vote):
             return f"a second vote, for {vote:x} after {old_vote:x}, in term {term}"
         if commit > last:
-            return f"commit {commit} past the last entry {last}"
+            return f"commit {commit} is past the last entry {last}"
         return None
 
     def advance(self, hard_state: HardStateTuple | None, entries: Sequence[EntryTuple]) -> None:

@@ -111,9 +111,9 @@ def check_rows(rows: PackedRows) -> None:
         for _ in range(rows.row_count):
             unpacker.skip()
     except BAD_SHAPE as error:
-        raise ValueError(f"not {rows.row_count} packed rows") from error
+        raise ValueError(f"the block does not contain {rows.row_count} valid rows") from error
     if unpacker.tell() != len(rows.data):
-        raise ValueError(f"more than {rows.row_count} packed rows")
+        raise ValueError(f"the block contains more than {rows.row_count} rows")
 
 
 def unpack_rows(rows: PackedRows) -> list[Row]:
@@ -124,5 +124,5 @@ def unpack_rows(rows: PackedRows) -> list[Row]:
     unpacker.feed(rows.data)
     found = list(unpacker)
     if len(found) != rows.row_count:
-        raise ValueError(f"a block of {rows.row_count} rows holds {len(found)}")
+        raise ValueError(f"the block contains {len(found)} rows instead of {rows.row_count}")
     return found

@@ -96,7 +96,7 @@ class SnapshotWriter:
         Raises: FatalError on a disk error, or if the data read back is corrupt.
         """
         self._put(self._chain.frame(FOOTER_KIND, 0, self._footer(meta, level)))
-        with attempt("make durable", self._temp_path):
+        with attempt("persist", self._temp_path):
             self._files.fdatasync(self._handle)
             self._files.close(self._handle)
             self._is_open = False
@@ -108,7 +108,7 @@ class SnapshotWriter:
                 f"{self._temp_path}: verification failed after writing: {error}"
             ) from error
         path = self._path_of(meta)
-        with attempt("make durable", path):
+        with attempt("persist", path):
             self._files.rename(self._temp_path, path)
             self._files.fsync_dir(parent(path))
 

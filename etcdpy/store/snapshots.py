@@ -109,7 +109,7 @@ class Snapshots:
         Raises: FatalError on a disk error.
         """
         path = self.path_of(meta)
-        with attempt("make durable", path):
+        with attempt("persist", path):
             self.files.rename(self.path_of(meta, is_received=True), path)
             self.files.fsync_dir(self.directory)
 

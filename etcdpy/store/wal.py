@@ -101,7 +101,7 @@ class Wal:
         Raises: FatalError on a disk error.
         """
         segment, tail = scan.segments[-1], scan.tail
-        with attempt("make durable", segment.path):
+        with attempt("persist", segment.path):
             for path in scan.leftovers:
                 files.unlink(path)
             files.fsync_dir(directory)

@@ -109,7 +109,7 @@ class VerifyingContext(ssl.SSLContext):
                 sock.sendall(outgoing.read())
                 return [certificate.der for certificate in session.verified.presented]
             if not incoming.write(sock.recv(_READ_BYTES)):
-                raise ConnectionResetError("the server closed the connection in the handshake")
+                raise ConnectionResetError("the server closed the connection during the handshake")
 
 
 def _ascii(host: str | bytes | None) -> str | None:

@@ -72,10 +72,10 @@ def decode(data: bytes) -> Command:
     """
     pieces = msgpack.unpackb(data, use_list=False)
     if type(pieces) is not tuple or tuple(map(type, pieces)) not in _SHAPES:
-        raise ValueError("not a command: not an array of its fields")
+        raise ValueError("not a command: expected an array of command fields")
     command = Command(*pieces)
     if command.kind not in _KINDS:
-        raise ValueError(f"not a command of this version: kind {command.kind}")
+        raise ValueError(f"not a command that this release supports: kind {command.kind}")
     if not is_clean(command.path):
         raise ValueError(f"not a command: {command.path!r} is not a clean path")
     return command

@@ -115,7 +115,7 @@ class Restorer:
     def _add_node(self, row: Sequence[Any]) -> None:
         _, depth, name, value, modified, created, expiration_ns = row
         if type(name) is not bytes or not name or b"/" in name:
-            raise ValueError(f"a node's name is {name!r}")
+            raise ValueError(f"invalid node name {name!r}")
         if type(depth) is not int:
             _check_ints(depth)
         if not 1 <= depth <= len(self._path):
@@ -123,7 +123,7 @@ class Restorer:
         siblings = self._path[depth - 1].children
         assert siblings is not None
         if name in siblings:
-            raise ValueError(f"the name {name!r} comes twice")
+            raise ValueError(f"duplicate node name {name!r}")
         node = siblings[name] = _node_of(value, modified, created, expiration_ns)
         self._node_count += 1
         if depth == 1:
@@ -149,7 +149,7 @@ class Restorer:
         """Replay a change that was made while the snapshot's nodes were being walked."""
         path = row[1]
         if type(path) is not bytes or not path.startswith(b"/"):
-            raise ValueError(f"the path of a change is {path!r}")
+            raise ValueError(f"invalid path {path!r} in a change")
         *above, name = path[1:].split(b"/")
         parent = find_below(self._tree.root, above)
         self._change_count += 1
@@ -191,7 +191,7 @@ class Restorer:
     def _add_event(self, row: Sequence[Any]) -> None:
         _, action, node, prev_node, index, is_refresh = row
         if action not in ACTIONS:
-            raise ValueError(f"an event's action is {action!r}")
+            raise ValueError(f"unknown event action {action!r}")
         _check_ints(index)
         if self._events and index != self._events[-1].index + 1:
             raise ValueError(f"event {index} follows event {self._events[-1].index}")

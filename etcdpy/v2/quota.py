@@ -101,7 +101,7 @@ class Quota:
         if self.exceeded:
             log.warning("quota exceeded, clients can only read and delete: %s", self._show())
         else:
-            log.log(NOTICE, "quota is kept again, clients can write: %s", self._show())
+            log.log(NOTICE, "usage is back within the quota, clients can write: %s", self._show())
 
     def _show(self) -> str:
         """Describe the current usage and the limits."""

@@ -204,7 +204,7 @@ def test_snapshots_of_guests_that_are_none_are_refused(cluster: Cluster) -> None
     with Guest(follower) as guest:
         for later, status, complaint in (
             (0, 400, "claims to lead"),
-            (-1, 409, "a snapshot of the leader of term"),
+            (-1, 409, "but the current term is"),
             (1, 400, "snapshot of the tree is damaged at row 1"),
         ):
             connection = http.client.HTTPConnection("127.0.0.1", follower.peer_port)

@@ -38,7 +38,7 @@ STRANGER_ID, GUEST_ID = 0xBAD, 0xBAD01
 LINES = {
     "request cluster ID mismatch": 1,
     "request member ID mismatch": 1,
-    "peer request from 127.0.0.1: peer protocol version 2 is spoken here (got none)": 1,
+    "peer request from 127.0.0.1: unsupported peer protocol version (got none, want 2)": 1,
     "rejected a request from etcd member 127.0.0.1": 1,
     "added peer bad01, which is not a known member yet": 1,
     "lost the TCP streaming connection from peer bad01 (": 1,

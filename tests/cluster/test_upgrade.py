@@ -35,7 +35,7 @@ SHORT_TAIL = ("--experimental-snapshot-catchup-entries", "5")
 PLAN = Plan("upgrade", 3, OPTIONS, SNAPSHOT_COUNT, sessions=2, strikes=())
 RAISED = f"raised the level of the cluster from 1 to {LATEST}"
 READY = "ready to serve client requests"
-TOO_OLD = f"the cluster is at level {LATEST}, a release of level 1 is too old"
+TOO_OLD = f"the cluster requires feature level {LATEST}; level 1 is too old"
 
 
 @pytest.fixture(scope="module")

@@ -194,16 +194,16 @@ def test_a_batch_is_bounded_in_bytes_and_count(monkeypatch: pytest.MonkeyPatch) 
     with pytest.raises(PeerError, match="too many"):
         decode_messages(data)
     monkeypatch.setattr(codec, "MESSAGES_BYTES_MAX", 10)
-    with pytest.raises(PeerError, match="more than 10"):
+    with pytest.raises(PeerError, match="exceed the limit of 10"):
         decode_messages(data)
 
 
 def test_an_entry_and_a_configuration_are_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(codec, "ENTRY_BYTES_MAX", 0)
-    with pytest.raises(PeerError, match="bad data"):
+    with pytest.raises(PeerError, match="entry data is not bytes or is too large"):
         decode_messages(encode_messages([PROPOSAL]))
     monkeypatch.setattr(codec, "MEMBERS_COUNT_MAX", 1)
-    with pytest.raises(PeerError, match="not a list of ids"):
+    with pytest.raises(PeerError, match="invalid list of member IDs"):
         decode_messages(encode_messages([SNAPSHOT]))
 
 

@@ -58,7 +58,7 @@ def test_a_member_may_say_all_and_a_guest_what_leaders_and_candidates_say(
         "SNAPSHOT",
         "TIMEOUT_NOW",
     }
-    expected = "" if is_heard else f"{kind.name} of 2, which is not known here as a member"
+    expected = "" if is_heard else f"unexpected {kind.name} from unknown member 2"
     assert refusal(GOOD[kind], is_unknown=True) == expected
 
 
@@ -68,16 +68,21 @@ def test_a_guest_is_not_far_ahead(kind: str) -> None:
     later = said._replace(term=TERM + TERM_AHEAD_MAX)
     assert refusal(later, is_unknown=True) == ""
     later = later._replace(term=later.term + 1)
-    assert refusal(later, is_unknown=True) == f"term {later.term}, far ahead of 3"
+    assert refusal(later, is_unknown=True) == f"term {later.term} is too far ahead of local term 3"
     index = LAST + INDEX_AHEAD_MAX + 1
     for far in (said._replace(index=index), said._replace(commit=index)):
-        assert refusal(far, is_unknown=True) == f"{kind} with index {index}, far ahead of 7"
+        assert (
+            refusal(far, is_unknown=True)
+            == f"{kind} index {index} is too far ahead of last index 7"
+        )
 
 
 def test_a_guests_snapshot_is_not_far_ahead() -> None:
     index = LAST + INDEX_AHEAD_MAX + 1
     far = GOOD[MessageKind.SNAPSHOT]._replace(snapshot=SNAPSHOT._replace(index=index))
-    assert refusal(far, is_unknown=True) == f"SNAPSHOT with index {index}, far ahead of 7"
+    assert (
+        refusal(far, is_unknown=True) == f"SNAPSHOT index {index} is too far ahead of last index 7"
+    )
 
 
 def test_with_a_member_that_is_far_ahead_one_has_to_catch_up() -> None:
@@ -90,13 +95,13 @@ def test_a_snapshot_of_an_earlier_term_is_refused() -> None:
     early = GOOD[MessageKind.SNAPSHOT]._replace(term=TERM - 1)
     for is_unknown in (False, True):
         refused = refusal(early, is_unknown=is_unknown)
-        assert refused == "a snapshot of the leader of term 2, this is 3"
+        assert refused == "snapshot from term 2, but the current term is 3"
 
 
 @pytest.mark.parametrize("entries", [GARBAGE, GARBAGE_CHANGE])
 def test_what_could_not_be_applied_is_not_proposed(entries: tuple[Entry, ...]) -> None:
     proposal = message(MessageKind.PROPOSE, entries=entries)
-    assert refusal(proposal, is_unknown=False) == "an entry that can't be applied: garbage"
+    assert refusal(proposal, is_unknown=False) == "an entry cannot be applied: garbage"
     fine = message(MessageKind.PROPOSE, entries=(Entry(0, 0, EntryKind.NORMAL, b"fine"),))
     assert refusal(fine, is_unknown=False) == ""
     assert refusal(fine, proposal, is_unknown=False) != ""  # nor what came with it
@@ -104,7 +109,7 @@ def test_what_could_not_be_applied_is_not_proposed(entries: tuple[Entry, ...]) -
 
 def test_what_a_guest_appends_is_read() -> None:
     append = message(MessageKind.APPEND, entries=GARBAGE)
-    assert refusal(append, is_unknown=True) == "an entry that can't be applied: garbage"
+    assert refusal(append, is_unknown=True) == "an entry cannot be applied: garbage"
     assert refusal(append, is_unknown=False) == ""  # a member has read it when it was proposed
 
 
@@ -112,7 +117,7 @@ def test_what_a_guest_appends_is_read() -> None:
 def test_a_guest_does_not_lead_where_another_one_does(kind: str) -> None:
     claim = GOOD[MessageKind[kind]]
     for leader_id in (ME, 9):
-        refused = f"2 claims to lead term 3, as {leader_id:x} does"
+        refused = f"2 claims to lead term 3, but the leader is {leader_id:x}"
         assert refusal(claim, is_unknown=True, leader_id=leader_id) == refused
         # What that means of a member the core says.
         assert refusal(claim, is_unknown=False, leader_id=leader_id) == ""

@@ -74,5 +74,5 @@ def test_frames_do_not_change_places() -> None:
 
 def test_a_length_is_refused_before_its_bytes_come() -> None:
     head = FrameEncoder(7).encode(FrameKind.MESSAGES, bytes(1025))
-    with pytest.raises(PeerError, match="1025 bytes, more than 1024"):
+    with pytest.raises(PeerError, match="1025 bytes exceeds the limit of 1024"):
         FrameDecoder(7, ALL, 1024).feed(head)

@@ -18,7 +18,7 @@ from etcdpy.peers.protocol import (
 from tests.http.peering import CLUSTER_ID, Node, handshake, run, stop_all, until
 
 ME = Identity(CLUSTER_ID, 1, "3.4.23", level=2, level_min=2)
-TOO_OLD = "the cluster is at level 2, a release of level 1 is too old"
+TOO_OLD = "the cluster requires feature level 2; level 1 is too old"
 
 
 @pytest.mark.parametrize(

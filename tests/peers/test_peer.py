@@ -110,7 +110,7 @@ def test_even_our_own_bug_does_not_end_the_dialling(caplog: pytest.LogCaptureFix
                 await until(lambda: one.has(two), "connected at the second attempt")
 
     run(test)
-    assert logged(caplog, "dialling peer 2 failed") == 1
+    assert logged(caplog, "failed to dial peer 2") == 1
 
 
 def test_urls_are_tried_in_turn() -> None:

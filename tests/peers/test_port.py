@@ -171,7 +171,7 @@ def refused_for(header: str, value: str, status: int, cause: Cause, message: str
 
 MISMATCH = "request cluster ID mismatch (got {} want c1)"
 WRONG = "request member ID mismatch (got {} want 1)"
-STRANGER = "member 9 is not known here"
+STRANGER = "unknown member 9"
 REFUSALS = [
     refused_for("X-Etcd-Cluster-ID", "abc", 412, Cause.CLUSTER_ID, MISMATCH.format("abc")),
     refused_for("X-Etcd-Cluster-ID", "", 412, Cause.CLUSTER_ID, MISMATCH.format("")),
@@ -196,7 +196,7 @@ REFUSALS = [
         "0, 3",
         505,
         Cause.PROTOCOL,
-        "peer protocol version 2 is spoken here (got 0, 3)",
+        "unsupported peer protocol version (got 0, 3, want 2)",
     ),
 ]
 
@@ -473,7 +473,7 @@ def test_a_huge_frame_is_refused_by_its_head() -> None:
         async with lone(**limits) as node, dial(node) as dialled:
             await dialled.open_stream(2, 1)
             dialled.writer.write(FRAME.pack(1025, MESSAGES, 0))
-            words = b"protocol broken\na frame of 1025 bytes, more than 1024"
+            words = b"protocol broken\na frame of 1025 bytes exceeds the limit of 1024"
             assert await dialled.receive() == (GOODBYE, words)
 
     run(test)
@@ -544,7 +544,7 @@ def test_what_is_on_its_way_on_the_stream_before_is_still_heard() -> None:
             first.send(heartbeat(2, 1, 2))
             await until(lambda: node.driver.contexts == [1, 2], "the older is heard")
             await third.open_stream(2, 1)
-            words = b"stopped\nthere are newer streams"
+            words = b"stopped\nreplaced by a newer stream"
             assert await first.receive() == (GOODBYE, words)
             second.send(heartbeat(2, 1, 3))
             await until(lambda: node.driver.contexts == [1, 2, 3], "but of two only the last two")
@@ -636,7 +636,7 @@ def test_stop_ends_accepted_streams() -> None:
         async with lone() as node, dial(node) as dialled:
             await dialled.open_stream(2, 1)
             await node.stop()
-            assert await dialled.receive() == (GOODBYE, b"stopped\nthe peer stops")
+            assert await dialled.receive() == (GOODBYE, b"stopped\nthe peer is stopping")
             await dialled.ends()
 
     run(test)
@@ -647,7 +647,7 @@ def test_a_request_that_comes_while_stopping_is_refused() -> None:
         async with lone() as node:
             await node.transport.stop()
             answer = await ask(node, "GET /raft/stream/etcdpy/2", handshake(2, 1))
-            assert (answer.status, answer.message) == (503, "this member stops")
+            assert (answer.status, answer.message) == (503, "this member is stopping")
 
     run(test)
 

@@ -369,34 +369,50 @@ def test_a_body_made_by_hand_is_taken() -> None:
 
 
 BAD = [
-    pytest.param(Body(), "ends before it is whole", id="empty"),
-    pytest.param(Body().plus(b"\xff" * 100), "out of place", id="garbage"),
-    pytest.param(Body().block(ROWS, 1, b"a").foot(1, 1, 1), "out of place", id="no head"),
-    pytest.param(Body().head(sender=3).foot(0, 0, 0), "other members", id="of another sender"),
-    pytest.param(Body().head(to=3).foot(0, 0, 0), "other members", id="to another member"),
+    pytest.param(Body(), "is truncated", id="empty"),
+    pytest.param(Body().plus(b"\xff" * 100), "unexpected block kind", id="garbage"),
+    pytest.param(Body().block(ROWS, 1, b"a").foot(1, 1, 1), "unexpected block kind", id="no head"),
+    pytest.param(
+        Body().head(sender=3).foot(0, 0, 0), "wrong sender or recipient", id="of another sender"
+    ),
+    pytest.param(
+        Body().head(to=3).foot(0, 0, 0), "wrong sender or recipient", id="to another member"
+    ),
     pytest.param(
         Body().block(HEAD, 0, encode_messages([heartbeat(2, 1)])).foot(0, 0, 0),
-        "does not begin with its message",
+        "does not begin with a SNAPSHOT message",
         id="another message",
     ),
-    pytest.param(Body().block(HEAD, 0, b"\xc1"), "not msgpack", id="no message"),
-    pytest.param(Body().head().block(ROWS, 2, b"ab"), "ends before it is whole", id="no foot"),
+    pytest.param(Body().block(HEAD, 0, b"\xc1"), "invalid msgpack", id="no message"),
+    pytest.param(Body().head().block(ROWS, 2, b"ab"), "is truncated", id="no foot"),
     pytest.param(
         flipped(Body().head().block(ROWS, 2, b"ab")).foot(2, 1, 2), "checksum", id="flipped bit"
     ),
     pytest.param(
-        Body().head().block(ROWS, 2, b"ab").foot(3, 1, 2), "does not count", id="wrong foot"
+        Body().head().block(ROWS, 2, b"ab").foot(3, 1, 2),
+        "does not match the data",
+        id="wrong foot",
     ),
-    pytest.param(Body().head().head(), "out of place", id="two heads"),
-    pytest.param(Body().head_of_version(2).foot(0, 0, 0, 0), "has level 0", id="no level"),
-    pytest.param(Body().head_of_version(2).foot(2, 1, 0, 0), "not count", id="foot of version 2"),
-    pytest.param(Body().head_of_version(2).foot(), "makes no sense", id="empty foot"),
-    pytest.param(good().plus(b"x"), "follows", id="something after the foot"),
+    pytest.param(Body().head().head(), "unexpected block kind", id="two heads"),
     pytest.param(
-        Body().head().plus(struct.pack("<IIII", ROWS, 1, 2**31, 0)), "bytes, more than", id="huge"
+        Body().head_of_version(2).foot(0, 0, 0, 0), "invalid feature level 0", id="no level"
     ),
     pytest.param(
-        Body().plus(struct.pack("<IIII", HEAD, 0, 2**20, 0)), "bytes, more than", id="huge head"
+        Body().head_of_version(2).foot(2, 1, 0, 0),
+        "does not match the data",
+        id="foot of version 2",
+    ),
+    pytest.param(Body().head_of_version(2).foot(), "malformed snapshot footer", id="empty foot"),
+    pytest.param(good().plus(b"x"), "after the snapshot footer", id="something after the foot"),
+    pytest.param(
+        Body().head().plus(struct.pack("<IIII", ROWS, 1, 2**31, 0)),
+        "bytes exceeds the limit",
+        id="huge",
+    ),
+    pytest.param(
+        Body().plus(struct.pack("<IIII", HEAD, 0, 2**20, 0)),
+        "bytes exceeds the limit",
+        id="huge head",
     ),
 ]
 
@@ -430,8 +446,8 @@ def test_a_snapshot_for_which_there_is_no_room_is_refused() -> None:
 @pytest.mark.parametrize(
     ("sender", "place", "status", "message"),
     [
-        (2, Place(4), 409, "a snapshot of the leader of term 3, this is 4"),
-        (9, Place(3, leader_id=2), 400, "9 claims to lead term 3, as 2 does"),
+        (2, Place(4), 409, "snapshot from term 3, but the current term is 4"),
+        (9, Place(3, leader_id=2), 400, "9 claims to lead term 3, but the leader is 2"),
     ],
 )
 def test_nothing_of_it_is_taken_from_who_does_not_lead(
@@ -484,7 +500,7 @@ def test_a_cut_request_leaves_nothing() -> None:
             dialled.writer.write_eof()
             answer = await dialled.answer()
             assert answer.status == 400
-            assert answer.message == "the snapshot's request breaks off: unexpected EOF"
+            assert answer.message == "failed to read the snapshot request: unexpected EOF"
             assert [received.state for received in node.disk.received] == ["aborted"]
 
     run(test)
@@ -499,7 +515,7 @@ def test_a_sender_that_stands_still_is_given_up() -> None:
             answer = await dialled.answer()
             assert (answer.status, answer.message) == (
                 400,
-                "nothing of the snapshot came for 0.2 s",
+                "no snapshot data received for 0.2 s",
             )
             assert [received.state for received in node.disk.received] == ["aborted"]
 

@@ -193,8 +193,8 @@ def test_a_refused_configuration_change_is_reported_by_index() -> None:
 @pytest.mark.parametrize(
     ("data", "reason"),
     [
-        (b"short", "entry 1 can't be read: it has no whole head"),
-        (bytes(24) + b"\x09rest", "entry 1 can't be read: it is for the unknown state machine 9"),
+        (b"short", "entry 1 can't be read: the entry header is truncated"),
+        (bytes(24) + b"\x09rest", "entry 1 can't be read: unknown state machine 9"),
         (bytes(24) + bytes([TREE]) + b"\x01", "entry 1 can't be read: not a command"),
     ],
 )
@@ -328,7 +328,7 @@ def test_a_peers_entry_is_checked_by_its_kind() -> None:
     changes: list[bytes] = []
     checks = fixture.applier.entry_checks(changes.append)
     checks[EntryKind.NORMAL](fixture.wrap(set_key(b"a")))
-    with pytest.raises(ValueError, match="no whole head"):
+    with pytest.raises(ValueError, match="header is truncated"):
         checks[EntryKind.NORMAL](b"a")
     checks[EntryKind.CONF_CHANGE](b"change")
     assert changes == [b"change"]

@@ -25,7 +25,7 @@ def wrap(number: int, data: bytes) -> bytes:
 @pytest.mark.parametrize(
     ("data", "reason"),
     [
-        (b"short", "no whole head"),
+        (b"short", "header is truncated"),
         (wrap(9, b"rest"), "unknown state machine 9"),
         (wrap(TREE, b"\x01"), "not a command"),
         (wrap(TREE, encode(ON_MEMBERS)), "b'/0' cannot be changed"),

@@ -87,10 +87,10 @@ def test_nothing_new_is_proposed_before_its_level_is_in_force() -> None:
 @pytest.mark.parametrize(
     ("data", "reason"),
     [
-        (b"", "not a raise"),
-        (encode(LevelUpgrade(V3, 2)) + b"\0", "not a raise"),
-        (b"\x02" + encode(LevelUpgrade(V3, 2))[1:], "command 2 for level 2"),
-        (encode(LevelUpgrade(LATEST + 1, 2)), f"this release knows level {LATEST}"),
+        (b"", "malformed feature level command"),
+        (encode(LevelUpgrade(V3, 2)) + b"\0", "malformed feature level command"),
+        (b"\x02" + encode(LevelUpgrade(V3, 2))[1:], "command 2 for feature level 2"),
+        (encode(LevelUpgrade(LATEST + 1, 2)), f"this release supports up to level {LATEST}"),
     ],
 )
 def test_what_a_later_release_raises_stops_the_member_in_words(data: bytes, reason: str) -> None:

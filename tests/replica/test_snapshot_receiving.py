@@ -131,7 +131,7 @@ def test_half_a_snapshot_leaves_nothing(is_aborted: bool) -> None:
 
 def test_rows_that_are_not_as_many_as_said_are_refused() -> None:
     file = Rig().received.begin(META, 2)
-    with pytest.raises(ValueError, match="not 2 packed rows"):
+    with pytest.raises(ValueError, match="not contain 2 valid rows"):
         file.write_packed(TREE, 2, msgpack.packb((0,)))
 
 
@@ -192,7 +192,7 @@ def test_a_snapshot_is_refused_before_it_fills_the_disk() -> None:
     file = rig.received.begin(META, 2)
     file.write_packed(TREE, 1, b"\x01")
     rig.files.free_bytes = ROOM_BYTES_MIN + 5
-    with pytest.raises(NoSpaceError, match=r"no room .*: 33554437 bytes are left"):
+    with pytest.raises(NoSpaceError, match=r"not enough disk space .*: 33554437 bytes are free"):
         file.write_packed(TREE, 6, b"\x01" * 6)
     file.abort()
     assert rig.names() == []

@@ -200,7 +200,7 @@ def test_a_format_file_that_is_not_known_is_refused(content: bytes, text: str) -
 def test_a_format_file_that_cannot_be_made_durable_stops_the_start() -> None:
     files = started()
     refusing(files, "fsync_dir", DATA, errno.EIO)
-    with pytest.raises(FatalError, match=r"cannot make durable /data/etcdpy.format: input/output"):
+    with pytest.raises(FatalError, match=r"cannot persist /data/etcdpy.format: input/output"):
         DataDir.open(files, DATA)
 
 

@@ -65,10 +65,10 @@ def test_entries_at_a_known_index_replace_the_tail() -> None:
             "entry 3 where entry 4 was expected",
         ),
         ((None, entries(1, 1)), "entry 1 would replace a committed entry"),
-        (((1, 5, 1), []), "a second vote, for 5 after 7, in term 2|term 1 after term 2"),
+        (((1, 5, 1), []), "a second vote, for 5 after 7, in term 2|term decreases from 2 to 1"),
         (((2, 5, 1), []), "a second vote, for 5 after 7, in term 2"),
         (((2, 0, 1), []), "a second vote, for 0 after 7, in term 2"),
-        (((2, 7, 3), []), "commit 3 past the last entry 2"),
+        (((2, 7, 3), []), "commit 3 is past the last entry 2"),
     ],
 )
 def test_what_raft_never_writes_makes_no_sense(value: object, reason: str) -> None:

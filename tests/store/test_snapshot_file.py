@@ -172,11 +172,11 @@ def test_rows_and_packed_rows_keep_their_order() -> None:
 @pytest.mark.parametrize(
     ("count", "data", "reason"),
     [
-        (2, msgpack.packb((1,)), "not 2 packed rows"),
-        (1, msgpack.packb((1,)) * 2, "more than 1 packed rows"),
-        (1, b"\xc1", "not 1 packed rows"),
-        (1, b"", "not 1 packed rows"),
-        (0, b"\x01", "more than 0 packed rows"),
+        (2, msgpack.packb((1,)), "not contain 2 valid rows"),
+        (1, msgpack.packb((1,)) * 2, "more than 1 rows"),
+        (1, b"\xc1", "not contain 1 valid rows"),
+        (1, b"", "not contain 1 valid rows"),
+        (0, b"\x01", "more than 0 rows"),
     ],
 )
 def test_what_is_not_whole_rows_is_not_taken(count: int, data: bytes, reason: str) -> None:
@@ -320,9 +320,9 @@ def refusing(files: SimulatedFiles, operation: str, skip: int = 0) -> None:
         ("write", 0, "cannot write at offset 0 of /snapshot.tmp: "),
         ("write", 1, r"cannot write at offset \d\d of /snapshot.tmp: "),
         ("fdatasync", 0, r"cannot write at offset \d+ of /snapshot.tmp: "),
-        ("fdatasync", 2, "cannot make durable /snapshot.tmp: "),
-        ("rename", 0, "cannot make durable /snapshot: "),
-        ("fsync_dir", 0, "cannot make durable /snapshot: "),
+        ("fdatasync", 2, "cannot persist /snapshot.tmp: "),
+        ("rename", 0, "cannot persist /snapshot: "),
+        ("fsync_dir", 0, "cannot persist /snapshot: "),
         ("open", 0, "/snapshot.tmp: verification failed after writing: cannot open it: "),
         ("size", 0, "/snapshot.tmp: verification failed after writing: cannot read it: "),
         (

@@ -186,7 +186,7 @@ def test_a_received_snapshot_cannot_be_read_before_it_is_whole(member: Member) -
 
 
 def test_a_snapshot_that_was_not_received_cannot_be_installed(member: Member) -> None:
-    with pytest.raises(FatalError, match=r"cannot make durable /data/snapshots/.*: no such file"):
+    with pytest.raises(FatalError, match=r"cannot persist /data/snapshots/.*: no such file"):
         member.storage.install(SnapshotMeta(9, 1, CONF), HardState(1, 0, 9))
 
 

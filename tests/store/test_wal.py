@@ -263,7 +263,7 @@ def test_a_refused_resume_names_the_segment() -> None:
     wal.close()
     found = scan(files, WAL, STORE_ID)
     refuse(files, "fdatasync")
-    with pytest.raises(FatalError, match=r"cannot make durable /wal/.*: input/output error"):
+    with pytest.raises(FatalError, match=r"cannot persist /wal/.*: input/output error"):
         Wal.resume(files, WAL, found, LogEnd(1, 1, (1, 1, 0)), Limits(segment_bytes=300))
 
 

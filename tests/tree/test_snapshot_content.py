@@ -181,8 +181,8 @@ def test_a_capture_is_void_once_another_state_was_put_into_the_tree() -> None:
 
 
 BAD_CHANGES = [
-    ((REMOVED, "text"), "the path of a change is"),
-    ((REMOVED, b"1/a"), "the path of a change is"),
+    ((REMOVED, "text"), "invalid path .* in a change"),
+    ((REMOVED, b"1/a"), "invalid path .* in a change"),
     ((PLACED, b"/9/a", b"", 1, 1, None), "has no parent"),
     ((PLACED, b"/1", "text", 1, 1, None), "value is of type str"),
     ((PLACED, b"/1/a", b"", "x", 1, None), "is not a number"),

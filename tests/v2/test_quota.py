@@ -101,5 +101,5 @@ def test_it_ends_a_little_below_and_is_said_once(caplog: pytest.LogCaptureFixtur
     assert not is_refused(quota, command(SET, b"/1/new"))
     assert caplog.messages == [
         "quota exceeded, clients can only read and delete: 100 keys of 100",
-        "quota is kept again, clients can write: 95 keys of 100",
+        "usage is back within the quota, clients can write: 95 keys of 100",
     ]

@@ -115,7 +115,7 @@ REQUESTS: tuple[Metric[Parts], ...] = (
     ),
     gauge(
         "etcd_debugging_server_alarms",
-        "1 for each active alarm, with the member that it is about.",
+        "1 for each active alarm, labelled with the affected member.",
         _alarms,
         "alarm_type",
         "server_id",
