@@ -71,10 +71,12 @@ def test_a_quit_shows_where_the_process_is() -> None:
 def test_the_command_begins_with_it_and_imports_the_rest_later() -> None:
     script = (
         "import signal, sys\nfrom etcdpy import __main__ as command\n"
-        "def look(name):\n"
-        "  print(name, 'asyncio' in sys.modules, signal.getsignal(signal.SIGUSR1).name)\n"
-        "  sys.exit()\n"
-        "command.import_module = look\ncommand.main()"
+        "class Finder:\n"
+        "  def find_spec(name, *_):\n"
+        "    if name == 'etcdpy.cli':\n"
+        "      print(name, 'asyncio' in sys.modules, signal.getsignal(signal.SIGUSR1).name)\n"
+        "      sys.exit()\n"
+        "sys.meta_path.insert(0, Finder)\ncommand.main()"
     )
     done = subprocess.run(
         [sys.executable, "-c", script],

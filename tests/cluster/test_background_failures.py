@@ -20,14 +20,14 @@ BUGS = """
     def sweep(self, changes_max):
         raise ValueError("bug in the sweeper")
 
-    def take_events(self, receiver, original=Connection._take_events):
+    def take_events(self, receiver, original=Connection._process_events):
         is_next = receiver.unread_bytes == len(b"GET /bug HTTP/1.0\\r\\n\\r\\n")
         if is_next and self._exchange is None:
             raise ValueError("bug in a request")
         original(self, receiver)
 
     Sweeper.sweep = sweep
-    Connection._take_events = take_events
+    Connection._process_events = take_events
 """
 
 

@@ -50,5 +50,5 @@ def test_a_real_etcd_and_a_member_refuse_each_other(
             await node.stop()
 
     run(test)
-    assert logged(caplog, "request of a real etcd") == 1
+    assert logged(caplog, "rejected a request from etcd member") == 1
     assert logged(caplog, f"the server is etcd {version()}, which cannot form a cluster") == 1
