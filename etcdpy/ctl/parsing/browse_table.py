@@ -20,7 +20,7 @@ BROWSING: Final = (
         Flag("recursive", False, "list all keys below the directory, at any depth", "r"),
         READ_REVISION,
     )),
-    Command("count", "[prefix] [options]", "Count the keys with a prefix",
+    Command("count", "[prefix] [options]", "Count the keys under a prefix",
             "browse.disk_usage.count", (READ_REVISION,)),
     Command("du", "[prefix] [options]", "Show the total size and key count of each directory",
             "browse.disk_usage.disk_usage", (

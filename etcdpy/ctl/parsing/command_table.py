@@ -16,7 +16,7 @@ from etcdpy.ctl.parsing.flags import Flag, strip_flags
 HELP: Final = Flag("help", False, "show this help", "h")
 
 CONTEXT: Final = Flag(
-    "context", "", "use the named set of global flags in ~/.config/etcdctl/contexts.yml"
+    "context", "", "load the global flags of this context from ~/.config/etcdctl/contexts.yml"
 )
 
 GLOBAL_FLAGS: Final = (
@@ -38,7 +38,8 @@ GLOBAL_FLAGS: Final = (
     Flag("insecure-transport", True,
          "connect without TLS if an endpoint has no scheme and no TLS files are given"),
     Flag("keepalive-time", 2 * NS_PER_S,
-         "ping an idle server after this time (at least 10s); 0 disables pings", is_duration=True),
+         "idle time before a keepalive ping; values below 10s count as 10s, and 0 disables pings",
+         is_duration=True),
     Flag("keepalive-timeout", 6 * NS_PER_S,
          "switch endpoints if a ping gets no response within this time", is_duration=True),
     Flag("key", "", "private key file of the TLS client certificate"),
@@ -84,7 +85,7 @@ COMMANDS: Final = (
         Flag("min-mod-rev", 0, "only keys last modified at or after this revision"),
         Flag("order", "", "sort order: ASCEND or DESCEND"),
         _PREFIX,
-        Flag("print-value-only", False, "print only the values; requires the simple format"),
+        Flag("print-value-only", False, "print only the values; requires --write-out=simple"),
         READ_REVISION,
         Flag("sort-by", "", "sort target: CREATE, KEY, MODIFY, VALUE or VERSION"),
         Flag("stream", False, "read the keys with RangeStream, which needs the API of etcd 3.7"),
@@ -102,7 +103,7 @@ COMMANDS: Final = (
         _FROM_KEY,
         _PREFIX,
         _PREV_KV,
-        Flag("range", False, "delete the range [key, range_end) without printing a warning"),
+        Flag("range", False, "confirm that the second argument is a range end; omits the warning"),
         *DELETE_FLAGS,
     )),
     Command("txn", "[options]",
@@ -120,7 +121,7 @@ COMMANDS: Final = (
     Command("defrag", "", "Defragment the members at the given endpoints",
             "cluster.maintenance.defragment", (
         _CLUSTER,
-        Flag("data-dir", "", "use this data directory of a stopped member instead of endpoints"),
+        Flag("data-dir", "", "data directory of a stopped member; a no-op for etcdpy"),
     )),
     Command("downgrade", "<subcommand>", "Downgrade an etcd cluster; does not apply to etcdpy"),
     Command("downgrade cancel", "", "Cancel the downgrade of an etcd cluster",
@@ -181,7 +182,8 @@ COMMANDS: Final = (
     Command("snapshot restore", "<filename> [options]",
             "Restore a snapshot into a new data directory", "storage.snapshot.restore", (
         Flag("bump-revision", 0, "increase the revision by this amount; requires --mark-compacted"),
-        Flag("data-dir", "", "data directory to create; etcdctl defaults to NAME.etcd"),
+        Flag("data-dir", "",
+             "data directory to create; in etcdctl, the default is the value of --name plus .etcd"),
         Flag("initial-advertise-peer-urls", "http://localhost:2380",
              "comma-separated peer URLs of the restored member"),
         Flag("initial-cluster", "default=http://localhost:2380",
@@ -217,7 +219,7 @@ COMMANDS: Final = (
         *STATE_FLAGS,
     )),
     Command("lock", "<lockname> [exec-command arg1 arg2 ...]",
-            "Acquire a lock, and hold it until interrupted or while a command runs",
+            "Hold a lock while a command runs, or until interrupted if no command is given",
             "concurrency.lock.lock", (
         Flag("ttl", 10, "seconds after which the lock is released if this client dies"),
     )),

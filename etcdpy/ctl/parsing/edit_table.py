@@ -23,17 +23,20 @@ STATE_FLAGS: Final = (
 
 EDITING: Final[tuple[Command, ...]] = (
     Command("export", "[options] <prefix>",
-            "Export the keys with a prefix as YAML, or as JSON with -w json",
+            "Export all keys under a prefix as YAML, or as JSON with -w json",
             "edit.import_export.export", (READ_REVISION,)),
-    Command("import", "[options] <file>", "Import keys from a YAML or JSON file in export's format",
+    Command("import", "[options] <file>",
+            "Import keys from a YAML or JSON file, such as one written by `etcdctl export`",
             "edit.import_export.import_file", (
         Flag("dest-prefix", "", "prefix that replaces the file's prefix in the imported keys"),
         _DRY,
-        Flag("prune", False, "delete keys that have the file's prefix but are not in the file"),
-        Flag("yes", False, "allow --prune with a YAML file that lacks export's end marker"),
+        Flag("prune", False, "delete keys under the exported prefix that are not in the file"),
+        Flag("yes", False,
+             "allow --prune even if the YAML file has no end marker and may be truncated"),
     )),
     Command("edit", "<key>", "Edit a key's value in $VISUAL or $EDITOR", "edit.editor.edit"),
-    Command("restore", "[options] <prefix>", "Revert the keys with a prefix to an earlier revision",
+    Command("restore", "[options] <prefix>",
+            "Revert all keys under a prefix to an earlier revision",
             "edit.import_export.restore", (
         _DRY,
         Flag("rev", 0, "revision to revert to (required)"),

@@ -18,7 +18,8 @@ SUCCESS is printed. Otherwise the failure requests run and FAILURE is printed.
 A comparison has the form TARGET("KEY") OPERATOR "OPERAND". The quotes are required.
   TARGET    value (val), version (ver), create (c) or mod (m)
   OPERATOR  =, !=, < or >
-`create` and `mod` are the key's revisions. create("KEY") = "0" tests that KEY does not exist.
+`create` and `mod` are the key's create_revision and mod_revision.
+create("KEY") = "0" tests that KEY does not exist.
 
 A request is a get, put or del command with its arguments and flags.""",
     "watch": """A command after -- runs for each event, with ETCD_WATCH_REVISION,
