@@ -33,8 +33,8 @@ def ctl(address, *words):
 @BOTH
 def test_a_command_waits_for_a_server_that_is_starting(program, tmp_path):
     with Member(Kind.ETCDPY, tmp_path) as member:
-        # A raised --dial-timeout also covers the login, which a busy machine may need.
-        words = ("--dial-timeout=40s", "--user=a:b", "put", "a", "b")
+        # A busy machine may need more than the default timeouts to start a member.
+        words = ("--dial-timeout=40s", "--command-timeout=40s", "--user=a:b", "put", "a", "b")
         with Running(program, [member.client_url], *words) as put:
             member.start()
             assert (*put.end(), put.out) == (0, "", "OK\n")

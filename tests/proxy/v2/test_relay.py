@@ -195,10 +195,11 @@ def test_an_answer_that_breaks_off_is_cut_at_the_client_too() -> None:
 
 
 def test_a_client_that_leaves_ends_its_request_at_the_member() -> None:
-    gone = threading.Event()
+    forwarded, gone = threading.Event(), threading.Event()
 
     def wait_for_the_end(connection: socket.socket) -> None:
         read_head(connection)
+        forwarded.set()
         with contextlib.suppress(ConnectionError):
             connection.recv(1)
         gone.set()
@@ -208,7 +209,7 @@ def test_a_client_that_leaves_ends_its_request_at_the_member() -> None:
             # Gone, and not only done with sending: then it would still get its answer.
             client.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
             client.sendall(b"GET /v2/keys/a?wait=true HTTP/1.1\r\nHost: x\r\n\r\n")
-            wait_until(lambda: member.connections_count == 1, DEADLINE_S, "the member is asked")
+            assert forwarded.wait(DEADLINE_S)
         assert gone.wait(DEADLINE_S)
 
 
