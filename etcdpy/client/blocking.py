@@ -122,7 +122,7 @@ class BlockingChannel:
                     idle.close()
 
     def wait(self, others: Sequence[int] = (), timeout_s: float | None = None) -> list[int]:
-        """Wait for network activity or a timer; return those of `others` that are readable."""
+        """Wait for network activity or a timer. Return the items in `others` that are readable."""
         self._forget_closed()
         poller = select.poll()
         for link in self._links:

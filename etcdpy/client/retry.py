@@ -21,7 +21,7 @@ ATTEMPTS_MAX: Final = 100
 #: How long a lost stream looks for a member with a leader. An election takes less time.
 LEADERLESS_S: Final = 3.0
 
-#: Metadata with which a member rejects a call at once if it has no leader.
+#: Request metadata that makes a member reject the call immediately if it has no leader.
 REQUIRE_LEADER: Final[Field] = (b"hasleader", b"true")
 NO_LEADER: Final = Status(Code.UNAVAILABLE, "etcdserver: no leader")
 

@@ -49,8 +49,9 @@ class Body:
     ) -> None:
         """`size` may be CHUNKED.
 
-        `on_change` is called when the body becomes awaited, and when a full buffer has room again.
-        `expects_continue` means that the client sends the body only after a "100 Continue".
+        `on_change` is called when the handler starts waiting for the body, and when a full buffer
+        has free space again. `expects_continue` means that the client sends the body only after a
+        "100 Continue".
         """
         self._on_change = on_change
         self._on_over: Callable[[], None] | None = None

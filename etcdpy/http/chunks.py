@@ -1,7 +1,7 @@
 """A parser for chunked request bodies, with Go's error texts.
 
-It is a small state machine without I/O. Its error texts reach clients, as the cause of v2 error
-210.
+It is a small state machine without I/O. Clients see its error texts in the `cause` field of the v2
+error INVALID_FORM.
 
 Source: spec/v2/errors.md section 4; RFC 9112 section 7.1.
 """

@@ -299,7 +299,7 @@ class HeadReader:
     def _find_authorized(self, block: bytes) -> Fields | None:
         """Look up a block that has one simple Authorization line; return None on a cache miss.
 
-        The rest of the block is the cache key. A hit takes a sixth of the time of `_read_fields`.
+        The rest of the block is the cache key. A hit is six times as fast as `_read_fields`.
         """
         start = block.find(_PLAIN_SECRET_PART) - 1
         line = _SECRET_LINE.match(block, start) if start >= 0 else None

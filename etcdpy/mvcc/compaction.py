@@ -1,8 +1,8 @@
-"""Compaction: removes old versions in the background, one slice at a time.
+"""Compaction: removes old versions in the background, in short steps.
 
 The compacted revision takes effect immediately on every member. Each member then frees the old
-versions at its own pace, which clients cannot observe, so neither commands nor reads wait for it.
-The sweep scans the changes of the compacted revisions instead of all keys.
+versions at its own pace. Clients cannot observe this, so neither commands nor reads wait for it.
+The sweep scans only the changes in the compacted revisions, not all keys.
 """
 
 from typing import Final
@@ -37,9 +37,7 @@ class Sweeper:
         self._store = store
         self._goal = 0  # the first revision to keep, or 0 if no sweep is in progress
         self._place = 0  # position in the oldest revision, which can have a million changes
-        self._garbage: list[
-            bytes
-        ] = []  # changes of the last dropped revision, also freed in slices
+        self._garbage: list[bytes] = []  # changes of the last dropped revision, also freed in steps
 
     @property
     def is_done(self) -> bool:

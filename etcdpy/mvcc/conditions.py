@@ -27,8 +27,9 @@ from etcdpy.pb.txn import Compare, TxnRequest
 
 
 class Decision:
-    """The chosen branch of a transaction. `inner` has the decisions of its nested ones, in
-    order.
+    """The chosen branch of a transaction.
+
+    `inner` holds the branches chosen by its nested transactions, in order.
     """
 
     __slots__ = ("inner", "operations", "succeeded")
@@ -57,49 +58,49 @@ def _holds(store: Store, compare: Compare, revision: int, slice_: Slice) -> Work
     """Return whether a comparison holds for every key in its range, which may be empty."""
     interval = compare.interval
     if interval.is_single:
-        version = yield from version_of(store, interval.low, revision)
-        if version is None:
-            return _is_met_by_none(compare)
-        if compare.target == TARGET_VALUE and slice_.spend(len(version) // BYTES_PER_KEY):
+        encoded_kv = yield from version_of(store, interval.low, revision)
+        if encoded_kv is None:
+            return _matches_missing_key(compare)
+        if compare.target == TARGET_VALUE and slice_.spend(len(encoded_kv) // BYTES_PER_KEY):
             yield
-        return _is_met(compare, version)
+        return _is_met(compare, encoded_kv)
     is_found = False
     low: bytes | None = None if interval.is_empty else interval.low
     while low is not None:
         page = yield from page_of(store, low, interval.high, revision, slice_.keys)
-        for version in page.versions:
-            if compare.target == TARGET_VALUE and slice_.spend(len(version) // BYTES_PER_KEY):
+        for encoded_kv in page.versions:
+            if compare.target == TARGET_VALUE and slice_.spend(len(encoded_kv) // BYTES_PER_KEY):
                 yield
-            if not _is_met(compare, version):
+            if not _is_met(compare, encoded_kv):
                 return False
         is_found = is_found or bool(page.versions)
         low = page.next_key
         if slice_.spend(len(page.versions) + 1 if low is None else slice_.keys):
             yield
-    return is_found or _is_met_by_none(compare)
+    return is_found or _matches_missing_key(compare)
 
 
-def _is_met_by_none(compare: Compare) -> bool:
+def _matches_missing_key(compare: Compare) -> bool:
     """Evaluate a comparison for a missing key: numbers are 0, and value comparisons fail."""
     return compare.target != TARGET_VALUE and _is_in_order(
         compare.result, (compare.number < 0) - (compare.number > 0)
     )
 
 
-def _is_met(compare: Compare, version: bytes) -> bool:
+def _is_met(compare: Compare, encoded_kv: bytes) -> bool:
     """Evaluate a comparison for one key. An unknown target counts as 0."""
     target, number = compare.target, 0
     if target == TARGET_VALUE:
-        value, operand = value_of(version), compare.operand
+        value, operand = value_of(encoded_kv), compare.operand
         return _is_in_order(compare.result, (value > operand) - (value < operand))
     if target == TARGET_VERSION:
-        number = version_number(version)
+        number = version_number(encoded_kv)
     elif target == TARGET_CREATE:
-        number = create_revision(version)
+        number = create_revision(encoded_kv)
     elif target == TARGET_MOD:
-        number = mod_revision(version)
+        number = mod_revision(encoded_kv)
     elif target == TARGET_LEASE:
-        number = lease_of(version)
+        number = lease_of(encoded_kv)
     return _is_in_order(compare.result, (number > compare.number) - (number < compare.number))
 
 

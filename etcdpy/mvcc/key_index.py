@@ -1,8 +1,8 @@
-"""A sorted index with one version per key, sized for millions of keys.
+"""A sorted index with one version (an encoded KeyValue) per key, sized for millions of keys.
 
 Keys are not stored separately: a search reads them from the encoded versions. A table of keys would
-add about half the size of a small value for every key. Pages are copies, so a caller that iterates
-in slices is not affected by changes between two slices.
+add about half the size of a small value for every key. Pages are copies, so a caller can yield to
+the event loop while it reads a page without seeing concurrent changes.
 """
 
 from bisect import bisect_left

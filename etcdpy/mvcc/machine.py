@@ -92,7 +92,10 @@ class KVStateMachine:
             raise ValueError(str(error)) from error
 
     def apply(self, command: Command, place: EntryPosition, /) -> Result | Progress:
-        """Apply a command and return its result, or UNFINISHED after one slice. Raises: V3Error."""
+        """Apply a command and return its result, or UNFINISHED if it needs more steps.
+
+        Raises: V3Error.
+        """
         request, store = command.request, self.store
         if store.users.is_enabled and self._work is None and not self._authorize(command):
             return UNFINISHED
@@ -114,7 +117,7 @@ class KVStateMachine:
         return result
 
     def _authorize(self, command: Command) -> bool:
-        """Run one slice of the permission check; return whether it is done. Raises: V3Error."""
+        """Run one step of the permission check; return whether it is done. Raises: V3Error."""
         checking, self._checking = self._checking, None
         if checking is None:
             checking = authorize(self.store, command, self._slice)
@@ -133,7 +136,7 @@ class KVStateMachine:
         store.commit()
 
     def _step(self, request: Request, place: EntryPosition) -> Result | None:
-        """Run one slice of a long command; return its result, or None if it is not finished."""
+        """Run one step of a long command; return its result, or None if it is not finished."""
         if self._work is None:
             self._work = self._begin(request, place)
         try:

@@ -9,8 +9,8 @@ from typing import Final
 from etcdpy.base.durations import NS_PER_MS
 from etcdpy.base.histograms import Buckets, Histogram
 
-#: Histogram buckets, as in etcd. They are in seconds unless the name ends in `_MS`. A pause is one
-#: slice of a compaction.
+#: Histogram buckets, as in etcd. They are in seconds unless the name ends in `_MS`.
+#: `PAUSE_BUCKETS_MS` is for the time that one compaction batch blocks the event loop.
 HASH_BUCKETS: Final = Buckets(0.01, 15)
 BACKUP_BUCKETS: Final = Buckets(0.01, 17)
 DEFRAGMENTATION_BUCKETS: Final = Buckets(0.1, 13)
@@ -79,8 +79,9 @@ class Metrics:
         self.watch_progress = Histogram.of_durations(WATCH_SEND_BUCKETS)
 
     def observe_sends(self, took_ns: int, watcher_count: int, event_count: int) -> None:
-        """Record that the same events were sent to several watchers, using the mean time for
-        each.
+        """Record that the same events were sent to several watchers.
+
+        Each watcher is counted with an equal share of `took_ns`.
         """
         if watcher_count and event_count:
             each_ns = took_ns // watcher_count

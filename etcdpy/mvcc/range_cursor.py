@@ -26,7 +26,7 @@ FIRST_PAGE_KEYS: Final = 10
 class RangeCursor:
     """The position in one range, which is read in key order and without revision filters.
 
-    Call `next_part` until `is_done`. Then `count` and `more` are those of the whole range.
+    Call `next_part` until `is_done`. After that, `count` and `more` describe the whole range.
     `header_revision` is the store's revision at the start.
     """
 
@@ -71,10 +71,10 @@ class RangeCursor:
         return not self._request.count_only and self._taken_count < self.count
 
     def next_part(self, store: Store) -> list[bytes]:
-        """Run one slice and return the next part, or an empty list if none is complete yet.
+        """Run one step and return the next part, or an empty list if no part is complete yet.
 
         `store` must be the current store, because a snapshot may have replaced the original one.
-        Raises: V3Error if a compaction has passed the revision.
+        Raises: V3Error if the revision has been compacted.
         """
         if self._low is not None and sum(map(len, self._found)) < PART_BYTES:
             check_revision(store, self._revision, store.revision)

@@ -1,4 +1,4 @@
-"""Runs a range or a read-only transaction in slices, concurrently with writes.
+"""Runs a range or a read-only transaction in short steps, concurrently with writes.
 
 A read sees a single revision however long it takes, and never blocks other requests.
 """
@@ -39,7 +39,7 @@ class Reading:
             self._work = read_txn(store, request, now, slice_)
 
     def step(self) -> bool:
-        """Run one slice and return whether the read is complete. Raises: V3Error."""
+        """Run one step and return whether the read is complete. Raises: V3Error."""
         try:
             next(self._work)
         except StopIteration as done:

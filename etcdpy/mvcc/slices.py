@@ -1,7 +1,8 @@
-"""Splits long operations into slices, so that they do not block the event loop.
+"""Splits long operations into short steps, so that they do not block the event loop.
 
-A slice is measured in keys instead of time, because this package reads no clock. Work that copies,
-compares or hashes values also counts their bytes, so a large value weighs as much as many keys.
+Such a step is called a slice, as in "time slice". Its size is measured in keys instead of time,
+because this package reads no clock. Work that copies, compares or hashes values also counts their
+bytes, so one large value costs as much as many keys.
 """
 
 from collections.abc import Callable, Collection, Generator, Iterator
@@ -46,7 +47,7 @@ def weight_of(data: bytes) -> int:
 
 
 def count_fitting(versions: list[bytes], slice_: Slice) -> int:
-    """Return how many of the versions fill one slice by size, or `slice_.keys` if all fit."""
+    """Return how many of the versions fit into one slice by size, or `slice_.keys` if all do."""
     left_bytes = slice_.keys * BYTES_PER_KEY
     if sum(map(len, versions)) > left_bytes:
         for count, version in enumerate(versions, 1):
@@ -59,7 +60,7 @@ def count_fitting(versions: list[bytes], slice_: Slice) -> int:
 def sort(
     items: Collection[T], slice_: Slice, key: Callable[[T], Any], *, down: bool = False
 ) -> Work[list[T]]:
-    """Return the items sorted stably, in slices. `down` sorts in descending order."""
+    """Sort the items stably, yielding between steps. `down` sorts in descending order."""
     rest, runs = iter(items), []
     while run := list(islice(rest, slice_.keys)):
         run.sort(key=key, reverse=down)

@@ -1,8 +1,8 @@
 """The store: keys and their versions at every revision since the last compaction.
 
-A committed revision never changes, even during a write that takes many slices. A write is a series
-of `put` and `delete` calls, which are visible only to reads at `next_revision`, followed by
-`commit`, which makes them visible to all readers.
+A committed revision never changes, even while a long write is paused. A write is a series of `put`
+and `delete` calls followed by `commit`. Before the commit, only reads at `next_revision` see the
+changes.
 
 When you change this module, keep reads at `revision` correct after every single step of a write. An
 error or a pause between two steps must not be observable.

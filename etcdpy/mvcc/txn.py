@@ -47,7 +47,7 @@ def check_put(store: Store, request: PutRequest) -> None:
 def delete_range(store: Store, request: DeleteRangeRequest, slice_: Slice) -> Work[DeleteResult]:
     """Delete the keys of a range in the next revision.
 
-    Value sizes count towards the slice, because the values are copied after each slice for the
+    Value sizes count towards the work budget, because the values are copied after each step for the
     watchers that want `prev_kv`.
     """
     interval = request.interval

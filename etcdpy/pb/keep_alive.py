@@ -8,8 +8,8 @@ from etcdpy.pb.wire import Reader, number_field
 def read_keep_alive(data: bytes) -> tuple[int, bytes]:
     """Return the lease ID of a LeaseKeepAliveRequest, and the encoded ID field of the response.
 
-    The field reuses the client's bytes if possible, because encoding the ID again would take a
-    seventh of the time of a renewal.
+    The field reuses the client's bytes if possible, because encoding the ID again would account for
+    a seventh of a renewal's time.
     Raises: MalformedError.
     """
     id_, reader = 0, Reader(data, "LeaseKeepAliveRequest")

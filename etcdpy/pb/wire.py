@@ -1,8 +1,8 @@
 """Readers and writers for the protobuf wire format.
 
-The rules are those of etcd's decoder, which is stricter than the protobuf library: a known field
-with the wrong wire type is an error, not an unknown field. The error texts are etcd's and reach
-clients.
+This module follows etcd's decoder, which is stricter than the protobuf library: a known field with
+the wrong wire type is an error, not an unknown field. The error texts are copied from etcd, and
+clients see them.
 Source: spec/v3/rpc.md section 3.
 """
 

@@ -18,7 +18,7 @@ from etcdpy.tls.x509 import Certificate, Usage, parse_certificate
 
 #: Issuers tried for one chain, as in Go. This limits the work that an unknown client can cause.
 SIGNATURE_CHECKS_MAX = 100
-#: The size of the cache of verified chains, which saves signature checks when clients reconnect.
+#: How many verified chains are cached. The cache saves signature checks when clients reconnect.
 REMEMBERED_MAX = 1024
 #: A client chooses what it presents, so larger lists of certificates are not cached.
 REMEMBERED_BYTES_MAX = 8192
@@ -93,7 +93,10 @@ class TrustStore:
 
 @dataclass(slots=True)
 class _Search:
-    """The search for chains from one leaf; `verdict` is why the last issuer was not accepted."""
+    """The search for chains from one leaf certificate.
+
+    `verdict` is the reason why the last issuer was rejected.
+    """
 
     roots: dict[bytes, list[Certificate]]
     intermediates: Sequence[Certificate]

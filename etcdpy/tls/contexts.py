@@ -74,7 +74,7 @@ class ServerTls(_Tls):
 
     def __init__(self, settings: TlsSettings, *, has_http2: bool = False) -> None:
         """Raises: TlsError with etcd's text if the files are unusable."""
-        # In the order of preference. A client that offers both may need gRPC, and so HTTP/2.
+        # In order of preference. A client that offers both may need gRPC, which requires HTTP/2.
         protocols = [HTTP2, HTTP1] if has_http2 else [HTTP1]
         super().__init__(settings, lambda: _server_context(settings, protocols))
         self.check()

@@ -1,6 +1,7 @@
 """The keys and signature algorithms that a certificate chain may use.
 
-They are those of Go, without RSA keys below 2048 bits. SHA-1 and MD5 are never accepted.
+They are the ones that Go accepts, except RSA keys shorter than 2048 bits. SHA-1 and MD5 are never
+accepted.
 Source: RFC 4055, RFC 5758, RFC 8410.
 """
 
@@ -20,9 +21,9 @@ _CURVES = (ec.SECP256R1, ec.SECP384R1, ec.SECP521R1, ec.SECP224R1)
 _RSA_KEY, _EC_KEY, _ED25519 = "1.2.840.113549.1.1.1", "1.2.840.10045.2.1", "1.3.101.112"
 _PSS = "1.2.840.113549.1.1.10"
 _SHA2 = (hashes.SHA256(), hashes.SHA384(), hashes.SHA512())
-_PKCS1 = {f"1.2.840.113549.1.1.{11 + at}": digest for at, digest in enumerate(_SHA2)}
-_ECDSA = {f"1.2.840.10045.4.3.{2 + at}": digest for at, digest in enumerate(_SHA2)}
-_DIGESTS = {f"2.16.840.1.101.3.4.2.{1 + at}": digest for at, digest in enumerate(_SHA2)}
+_PKCS1 = {f"1.2.840.113549.1.1.{11 + index}": digest for index, digest in enumerate(_SHA2)}
+_ECDSA = {f"1.2.840.10045.4.3.{2 + index}": digest for index, digest in enumerate(_SHA2)}
+_DIGESTS = {f"2.16.840.1.101.3.4.2.{1 + index}": digest for index, digest in enumerate(_SHA2)}
 
 
 def find_key(certificate: Certificate) -> PublicKey | None:
@@ -32,7 +33,7 @@ def find_key(certificate: Certificate) -> PublicKey | None:
         if kind.oid() not in (_RSA_KEY, _EC_KEY, _ED25519):
             return None
         if kind.oid() == _EC_KEY:
-            parameters[0].oid()  # the curve must be named, not spelled out
+            parameters[0].oid()  # require a named curve, not explicit parameters
         key = load_der_public_key(certificate.public_key)
     except (IndexError, ValueError, UnsupportedAlgorithm):
         return None
@@ -58,8 +59,8 @@ def is_signed_by(certificate: Certificate, issuer: Certificate) -> bool:
             key.verify(signature, signed, padding.PKCS1v15(), _PKCS1[oid])
         elif isinstance(key, rsa.RSAPublicKey) and oid == _PSS:
             # The mask must use the same digest, and the salt must be as long as the digest.
-            named = single(parameters[0].children()[0].of(0xA0)).children()[0]
-            digest = _DIGESTS[named.oid()]
+            hash_algorithm = single(parameters[0].children()[0].of(0xA0)).children()[0]
+            digest = _DIGESTS[hash_algorithm.oid()]
             scheme = padding.PSS(padding.MGF1(digest), digest.digest_size)
             key.verify(signature, signed, scheme, digest)
         else:

@@ -32,7 +32,7 @@ if TYPE_CHECKING:
 log = logging.getLogger("etcdpy.embed")
 
 #: The timeout for the DNS lookups that match a peer's certificate with its address.
-LOOKUP_S = 10.0
+DNS_TIMEOUT_S = 10.0
 
 #: Go's error texts for OpenSSL's reasons, because operators search the logs for them.
 _GO_REASONS = {
@@ -85,7 +85,7 @@ class Verification:
         if not error_text and settings.has_source_check and source:
             error_text = await _find_source_mismatch(leaf, source)
         if not error_text and settings.crl_file:
-            error_text = self._find_revoked(presented)
+            error_text = self._revocation_error(presented)
         if error_text:
             session.send_close_notify()
             raise NotAdmittedError(error_text, leaf)
@@ -101,7 +101,7 @@ class Verification:
             is_rejected = all(find_host_mismatch(leaf, host) for host in hosts)
         return "client certificate authentication failed" if is_rejected else ""
 
-    def _find_revoked(self, presented: "Chain") -> str:
+    def _revocation_error(self, presented: "Chain") -> str:
         """Return an error text if a certificate is revoked or the revocation list is unreadable."""
         try:
             revoked = self._revoked.get()
@@ -152,16 +152,16 @@ async def _find_source_mismatch(names: CertificateNames, source: str) -> str:
         error_text = find_host_mismatch(names, source)
         if not error_text or not names.hosts:
             return error_text
-    if not names.hosts or await _is_one_of(source, names.hosts):
+    if not names.hosts or await _address_matches_hosts(source, names.hosts):
         return ""
     return f"tls: {go_quote(source)} does not match any of DNSNames {go_strings(names.hosts)}"
 
 
-async def _is_one_of(source: str, hosts: Sequence[str]) -> bool:
+async def _address_matches_hosts(source: str, hosts: Sequence[str]) -> bool:
     """Return whether the address matches one of the host names, by reverse or forward lookup."""
     loop = asyncio.get_running_loop()
     with suppress(TimeoutError):
-        async with asyncio.timeout(LOOKUP_S):
+        async with asyncio.timeout(DNS_TIMEOUT_S):
             with suppress(OSError):
                 name, _ = await loop.getnameinfo((source, 0), socket.NI_NAMEREQD)
                 if name and is_peer_name(hosts, name):

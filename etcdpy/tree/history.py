@@ -37,7 +37,8 @@ class History:
 
         `index` is the store index. Matching is looser than for live events: hidden keys match, and
         a directory removal matches by string prefix, ignoring path component boundaries.
-        Raises: EtcdError 401 if `since` is older than the oldest event in the history.
+        Raises: EtcdError EVENT_INDEX_CLEARED if `since` is older than the oldest event in the
+            history.
         """
         oldest = index - len(self._events) + 1
         if since < oldest:

@@ -147,7 +147,7 @@ def _texts(values: Any) -> tuple[str, ...]:
 def publish(
     member_id: int, name: str, client_urls: tuple[str, ...] | list[str], now_ns: int
 ) -> Command:
-    """Return the command with which a member publishes its name and client URLs at startup."""
+    """Return the command that publishes a member's name and client URLs at startup."""
     fields: dict[str, Any] = {"name": name, "clientURLs": sorted(client_urls)}
     value = _to_json({key: field for key, field in fields.items() if field})
     path = _path_of(member_id) + b"/" + ATTRIBUTES

@@ -18,7 +18,8 @@ TTL_S_MIN = -9_223_372_036  # a duration is a signed 64-bit count of nanoseconds
 TTL_S_MAX = 9_223_372_037
 
 
-#: A larger listing is frozen and sent in slices. Listing this many nodes takes a millisecond.
+#: A larger listing is sent in steps from a copy-on-write view (`frozen_listing`). Listing this many
+#: nodes takes a millisecond.
 NODES_AT_ONCE_MAX = 500
 #: A listing is also frozen if its names and values exceed this size.
 BYTES_AT_ONCE_MAX = 256 * 1024

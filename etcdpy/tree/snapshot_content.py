@@ -1,20 +1,25 @@
-"""Serialize the tree into snapshot rows while it keeps changing.
+"""Serialize the tree into snapshot records, called rows, while the tree keeps changing.
 
 Rows are flat tuples of ints, bytes, str, bool and None (events nest one level), which msgpack packs
-directly. They are produced lazily and without recursion, so the caller can write them in slices.
-The order is: the nodes (depth first, parents before children), the changes made during the walk,
-the events (ascending), and an end row with the counts, without which the snapshot is incomplete.
-The header may be anywhere before the events. The first release wrote it first, and later ones write
-it at the start of the final rows.
+directly. They are produced lazily and without recursion, so the caller can write them in batches.
+They come in this order:
 
-A node's row has its depth and name instead of its path, or a tree of 10,000 levels would repeat its
-names 10,000 times. Row kinds and the format version are part of the disk format, so a new meaning
-needs a new number.
+- The nodes, depth first, with parents before children.
+- The changes made during the walk.
+- The events, in ascending order.
+- An end row with the counts. A snapshot without this row is incomplete.
 
-Taking a snapshot does not block writes. The walk sees the live tree, so the node rows mix many
-indexes. Meanwhile the tree keeps a journal of its events, and a change row then gives the current
-state of each journaled path. This corrects whatever the walk saw at a changed path, and the walk
-saw unchanged paths correctly. Nodes and changes together are exactly the tree at the last row.
+The header may be anywhere before the events. The first release wrote it first, and later releases
+write it at the start of the final rows.
+
+A node's row has its depth and name instead of its path. Otherwise a tree of 10,000 levels would
+repeat its names 10,000 times. Row kinds and the format version are part of the disk format, so a
+new meaning needs a new number.
+
+Taking a snapshot does not block writes. The walk sees the live tree, so the node rows reflect many
+different indexes. Meanwhile the tree keeps a journal of its events, and a change row then gives the
+current state of each journaled path. These rows correct every path that changed during the walk.
+Together, the node rows and change rows describe exactly the tree at the time of the last row.
 """
 
 from collections import Counter

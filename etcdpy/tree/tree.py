@@ -107,8 +107,8 @@ class Tree:
     ) -> Event:
         """Return the node at `path`, with its visible children if it is a directory.
 
-        Raises: EtcdError 104, 100; LargeListingError, which counts as no read, for a listing of
-            more than `nodes_max` nodes.
+        Raises: EtcdError NOT_A_DIRECTORY or KEY_NOT_FOUND; LargeListingError if the listing has
+            more than `nodes_max` nodes, in which case the read is not counted in the statistics.
         """
         node, depth, names = descend(self.root, path)
         if depth != len(names):
@@ -133,7 +133,8 @@ class Tree:
     def set(self, command: Command) -> Event:
         """Create a file or directory at `path`, replacing any file there.
 
-        Raises: EtcdError 104, 100 (refresh of a missing key), 107, 102.
+        Raises: EtcdError NOT_A_DIRECTORY, KEY_NOT_FOUND (refresh of a missing key), ROOT_READ_ONLY,
+            NOT_A_FILE.
         """
         path, value, is_refresh = command.path, command.value, command.is_refresh
         node, depth, names = descend(self.root, path)
@@ -160,7 +161,7 @@ class Tree:
         """Create a file or directory that does not exist yet.
 
         With `is_unique`, it is created inside `path` and named after the new index.
-        Raises: EtcdError 107, 104, 105.
+        Raises: EtcdError ROOT_READ_ONLY, NOT_A_DIRECTORY, KEY_EXISTS.
         """
         path = command.path
         if command.is_unique:
@@ -186,7 +187,8 @@ class Tree:
         """Replace a file's value and TTL, or a directory's TTL.
 
         A directory keeps its modified index; only the event shows the new one.
-        Raises: EtcdError 107, 104, 100, 102 (a directory takes no value).
+        Raises: EtcdError ROOT_READ_ONLY, NOT_A_DIRECTORY, KEY_NOT_FOUND, NOT_A_FILE (a directory
+            takes no value).
         """
         path = command.path
         if path in READ_ONLY:
@@ -204,7 +206,8 @@ class Tree:
     def compare_and_swap(self, command: Command) -> Event:
         """Replace a file's value and TTL if it matches `prev_value` and `prev_index`.
 
-        Raises: EtcdError 107, 104, 100, 102, 101.
+        Raises: EtcdError ROOT_READ_ONLY, NOT_A_DIRECTORY, KEY_NOT_FOUND, NOT_A_FILE,
+            COMPARE_FAILED.
         """
         path = command.path
         if path in READ_ONLY:
@@ -227,7 +230,8 @@ class Tree:
     def delete(self, command: Command) -> Event:
         """Remove a file, an empty directory (`is_dir`) or a whole subtree (`is_recursive`).
 
-        Raises: EtcdError 107, 104, 100, 102, 108.
+        Raises: EtcdError ROOT_READ_ONLY, NOT_A_DIRECTORY, KEY_NOT_FOUND, NOT_A_FILE,
+            DIRECTORY_NOT_EMPTY.
         """
         path = command.path
         if path in READ_ONLY:
@@ -251,7 +255,8 @@ class Tree:
     def compare_and_delete(self, command: Command) -> Event:
         """Remove a file if it matches `prev_value` and `prev_index`.
 
-        Raises: EtcdError 104, 100, 102 (also for the root), 101.
+        Raises: EtcdError NOT_A_DIRECTORY, KEY_NOT_FOUND, NOT_A_FILE (also for the root),
+            COMPARE_FAILED.
         """
         path = command.path
         node, depth, names = descend(self.root, path)
@@ -294,7 +299,7 @@ class Tree:
 
         If an event in the history matches, the watcher gets only that event and is not registered.
         This also applies to streams.
-        Raises: EtcdError 401 if the history does not reach back to `since`.
+        Raises: EtcdError EVENT_INDEX_CLEARED if the history does not reach back to `since`.
         """
         index = self.index
         since = since or index + 1

@@ -2,7 +2,8 @@
 
 Every operation updates the totals. They are not replicated, but members with equal trees arrive at
 the same values. Counting and freeing the contents of a large removed directory takes as long as
-writing them did, so they become garbage that the tree's owner sweeps in slices.
+writing them did. The contents are therefore kept as garbage, which the tree's owner frees in
+batches.
 """
 
 from collections import deque

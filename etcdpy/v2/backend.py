@@ -81,14 +81,17 @@ class Backend(Storage, Protocol):
     def submit(self, command: Command, outcome: Outcome) -> None:
         """Replicate and apply `command`, then set its result or error on `outcome` exactly once.
 
-        Raises: EtcdError 121 if too many requests are pending, 120 if the quota is exceeded.
+        Raises: EtcdError TOO_MANY_REQUESTS if too many requests are pending, QUOTA_EXCEEDED if the
+            quota is exceeded.
         """
 
     def get(self, path: bytes, *, is_recursive: bool, is_sorted: bool) -> Event:
         """Read the tree. Raises: EtcdError; LargeListingError if a `FrozenListing` is needed."""
 
     def watch(self, path: bytes, *, is_recursive: bool, is_stream: bool, since: int) -> Watcher:
-        """Register a watch. Raises: EtcdError 401, or 121 if the watcher limit is reached."""
+        """Register a watch. Raises: EtcdError EVENT_INDEX_CLEARED, or TOO_MANY_REQUESTS if the
+        watcher limit is reached.
+        """
 
     def unwatch(self, watcher: Watcher) -> None:
         """Unregister a watch. Does nothing if it has already ended."""

@@ -1,4 +1,4 @@
-"""GET /new: create a discovery URL with which the members of a new cluster can find each other.
+"""GET /new: create a discovery URL that lets the members of a new cluster find each other.
 
 This replaces the public discovery.etcd.io service and is not part of etcd itself. It writes the
 initial keys that `--discovery` expects. The URL points to those keys on the host that the client

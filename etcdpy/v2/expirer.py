@@ -22,8 +22,8 @@ log = logging.getLogger("etcdpy.etcdserver")
 
 #: How often the leader proposes a SYNC while any node has a TTL, as in etcd.
 SYNC_INTERVAL_S = 0.5
-#: Maximum number of nodes that one SYNC removes. A removal gives a watcher at most two events, and
-#: a watcher whose client is reading is drained after each command, so it never overflows.
+#: Maximum number of nodes that one SYNC removes. A removal gives a watcher at most two events. If
+#: the watcher's client is reading, its queue is drained after each command and never overflows.
 SYNC_LIMIT = PENDING_MAX // 2
 
 

@@ -200,8 +200,8 @@ class KeysRenderer:
     ) -> bytes:
         """Encode a success response with plain framing, as a faster `wire.encode`.
 
-        `body` must not exceed `wire.UNCHUNKED_BYTES_MAX`, and `date` is a Date header line. It
-        takes a fifth of the time of the general path (tests/http/measure.py).
+        `body` must not exceed `wire.UNCHUNKED_BYTES_MAX`, and `date` is a Date header line. This is
+        five times as fast as the general path (tests/http/measure.py).
         """
         if raft is not self._raft or date is not self._date:
             self._raft, self._date = raft, date

@@ -241,7 +241,7 @@ class KeysApi:
             self._read(plan, exchange, QUORUM_GET)
 
     def _watch(self, plan: Watch, exchange: Exchange) -> None:
-        """Begin a watch. Raises: EtcdError 401."""
+        """Begin a watch. Raises: EtcdError EVENT_INDEX_CLEARED."""
         backend = self._backend
         self._traffic.watches_count += 1
         watcher = backend.watch(

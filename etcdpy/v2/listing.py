@@ -1,8 +1,8 @@
-"""Send large directory listings in slices of a millisecond.
+"""Send large directory listings in time slices of a millisecond, yielding in between.
 
 Rendering a million nodes takes seconds of event loop time. All concurrent listings together use at
-most one slice per loop iteration. A slow client costs only the connection's usual buffer, because
-the rest of its listing is not rendered until it can be sent.
+most one time slice per loop iteration. A slow client costs only the connection's usual buffer,
+because the rest of its listing is not rendered until it can be sent.
 Source: spec/v2/keys.md section 8.
 """
 

@@ -1,7 +1,7 @@
 """Parse and validate requests that change the cluster membership.
 
-The order and the messages of the checks are part of the API: the member ID, the media type, the
-JSON syntax, the JSON types as Go decodes them, and finally the URLs. The body is read only if the
+The order of the checks and their error messages are part of the API. The order is: member ID,
+media type, JSON syntax, JSON types as Go decodes them, and URLs. The body is read only if the
 earlier checks pass.
 Source: spec/v2/members.md sections 3 and 3.1.
 """
@@ -52,8 +52,8 @@ async def read_change(exchange: Exchange) -> Change:
         raise RequestError(415, b"Bad Content-Type %b, accept application/json" % media_type)
     try:
         return Change(member_id, _parse_peer_urls(await exchange.read_whole(ADMIN_BODY_BYTES_MAX)))
-    except BodyError as broken:
-        raise RequestError(400, broken.cause) from None
+    except BodyError as error:
+        raise RequestError(400, error.cause) from None
 
 
 def _parse_id(path: bytes) -> int:

@@ -1,9 +1,9 @@
 """Wake the owners of the v2 watchers that have new events.
 
 One write can concern 10,000 clients, and writing to that many sockets takes 0.1 s. A small group is
-woken at once. A large group is woken in slices of a millisecond, but always before the next event
-is delivered. No watcher is therefore more than one event behind, and none can overflow while its
-client is reading.
+woken at once. A large group is woken in time slices of a millisecond, but always before the next
+event is delivered. No watcher is therefore more than one event behind, and none can overflow while
+its client is reading.
 """
 
 import asyncio
@@ -16,7 +16,7 @@ from etcdpy.tree.watch import Watcher, WatchHub
 #: between clock checks in a larger group.
 AT_ONCE_MAX = 100
 OWNERS_PER_CLOCK_CHECK = 8
-#: How long one slice may block the event loop.
+#: How long one time slice may block the event loop.
 SLICE_S = 0.001
 
 

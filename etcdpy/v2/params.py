@@ -44,7 +44,8 @@ class Params:
 def parse(request: Request) -> Params:
     """Parse the parameters in a request's query string and form body.
 
-    Raises: EtcdError 201, 202, 203, 209, 210, 211, 212, with index 0.
+    Raises: EtcdError with index 0. Its code is PREV_VALUE_REQUIRED, TTL_NOT_A_NUMBER,
+        INDEX_NOT_A_NUMBER, INVALID_FIELD, INVALID_FORM, REFRESH_WITH_VALUE or REFRESH_WITHOUT_TTL.
     """
     values: dict[bytes, bytes] = {}
     error: form.FormError | None = None
@@ -114,7 +115,7 @@ def _number(values: dict[bytes, bytes], name: bytes, code: int) -> int:
 
 
 def _boolean(values: dict[bytes, bytes], name: bytes, message: bytes = _INVALID) -> bool:
-    """Return a boolean parameter, or False if it is absent. Raises: EtcdError 209."""
+    """Return a boolean parameter, or False if it is absent. Raises: EtcdError INVALID_FIELD."""
     text = values.get(name)
     if text is None:
         return False

@@ -1,4 +1,4 @@
-"""Free the nodes of large removed directories in slices, while clients are served.
+"""Free the nodes of large removed directories in batches, while clients are served.
 
 A directory with a million nodes disappears for clients immediately, but freeing it takes half a
 second, which must not block the event loop. The tree has no clock, so the scheduling is done here.
@@ -8,9 +8,9 @@ import asyncio
 
 from etcdpy.tree.tree import Tree
 
-#: Nodes in one slice: about a millisecond.
+#: Nodes freed per batch. A batch takes about a millisecond.
 SLICE_NODES = 4_000
-#: The pause between two slices, during which other work runs.
+#: The pause between two batches, during which other work runs.
 PAUSE_S = 0.004
 
 

@@ -202,7 +202,7 @@ class ServiceContext:
         self.backend.propose(command, proposal)
 
     def respond(self, call: Call, result: Result) -> None:
-        """Send the result of a KV call, immediately if it is short and otherwise in slices."""
+        """Send the result of a KV call: immediately if it is short, otherwise in several steps."""
         header = self.headers.at(result.revision)
         fields = maybe_encode_short(result)
         if fields is not None:
@@ -284,7 +284,7 @@ class _QuotaExceeded(Proposal):
 
 
 class ResponseJob:
-    """A job that encodes a response in slices, then sends it as fast as the client reads."""
+    """A job that encodes a response in short steps, then sends it as fast as the client reads."""
 
     __slots__ = ("_call", "_work")
 
@@ -293,7 +293,7 @@ class ResponseJob:
         self._work = work
 
     def step(self) -> bool:
-        """Run one slice, and return whether more remain."""
+        """Run one step, and return whether more remain."""
         if self._call.is_over:
             return False
         try:

@@ -38,7 +38,7 @@ class DbSize:
 
     @property
     def in_use(self) -> int:
-        """The current size in whole pages, and at least that of an empty database."""
+        """The current size in whole pages. It is never less than the size of an empty database."""
         pages = -(-self._keys.store.size_bytes // _PAGE_BYTES)
         return max(EMPTY_BYTES, pages * _PAGE_BYTES)
 

@@ -72,7 +72,7 @@ def _check_supported(request: RangeRequest) -> None:
 
 
 class _Stream:
-    """One response in progress. While `is_blocked` it waits for its client and gets no slices."""
+    """One response in progress. While `is_blocked`, it waits for its client and does not run."""
 
     __slots__ = ("_call", "_context", "_cursor", "is_blocked")
 
@@ -83,7 +83,7 @@ class _Stream:
         self.is_blocked = False
 
     def step(self) -> bool:
-        """Run one slice, and return whether another can follow immediately."""
+        """Run one step, and return whether another can follow immediately."""
         call = self._call
         if call.is_over:
             return False

@@ -1,7 +1,7 @@
 """Serves ranges and read-only transactions from this member's store.
 
 Nearly every read is for a single key, which is looked up and returned immediately. Other reads run
-in slices as a `mvcc.reading.Reading`, which sees one revision however long it takes.
+in short steps as a `mvcc.reading.Reading`, which sees one revision however long it takes.
 Source: spec/v3/kv.md sections 3 and 6.
 """
 
@@ -42,7 +42,7 @@ def check_sorting(request: Request | None) -> None:
 
 
 def read(context: ServiceContext, call: Call, request: Request) -> None:
-    """Serve a validated read, immediately or in slices. Raises: V3Error."""
+    """Serve a validated read, immediately or as a scheduler job. Raises: V3Error."""
     keys = context.keys
     if isinstance(request, RangeRequest):
         keys.range_count += 1
@@ -84,7 +84,7 @@ class LinearizableRead(CallWaiter):
 
 
 class _SlicedRead:
-    """A job that runs a read in slices."""
+    """A job that runs a read in short steps."""
 
     __slots__ = ("_began_ns", "_reading", "_request", "call", "context")
 
@@ -96,7 +96,7 @@ class _SlicedRead:
         self._began_ns = perf_counter_ns()
 
     def step(self) -> bool:
-        """Run one slice, and return whether more remain."""
+        """Run one step, and return whether more remain."""
         if self.call.is_over:
             if self._reading is not None:
                 self._reading.close()
@@ -113,7 +113,7 @@ class _SlicedRead:
             durations.observe(perf_counter_ns() - self._began_ns)
 
     def _read_slice(self) -> bool:
-        """Run one slice and respond if it was the last; return whether more remain."""
+        """Run one step and respond if it was the last; return whether more remain."""
         if self._reading is None:
             self._reading = Reading(self.context.keys.store, self._request)
         if not self._reading.step():

@@ -9,19 +9,19 @@ from collections.abc import Callable
 from time import perf_counter
 from typing import Final, Protocol
 
-#: The time budget per event loop iteration. A single slice can exceed it.
+#: The time budget per event loop iteration. A single step of a job can exceed it.
 TURN_S: Final = 0.001
 
 
 class Job(Protocol):
-    """Work that runs in slices. It must handle its own errors."""
+    """Work that runs in short steps (time slices). It must handle its own errors."""
 
     def step(self) -> bool:
-        """Run one slice, and return whether more remain."""
+        """Run one step, and return whether more remain."""
 
 
 class Scheduler:
-    """Runs jobs round-robin, one slice at a time."""
+    """Runs jobs round-robin, one step at a time."""
 
     __slots__ = ("_clock", "_is_due", "_jobs", "_left_s", "_soon")
 
@@ -38,7 +38,7 @@ class Scheduler:
         self._is_due = False
 
     def add(self, job: Job) -> None:
-        """Run a job's first slice now if there is budget left, and the rest in later iterations."""
+        """Run a job's first step now if there is budget left, and the rest in later iterations."""
         if self._left_s > 0:
             self._step(job)
         else:

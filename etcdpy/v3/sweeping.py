@@ -1,4 +1,4 @@
-"""Removes compacted versions in the background, in slices, while clients are served.
+"""Removes compacted versions in the background, in batches, while clients are served.
 
 The state machine has no clock, so the pacing is decided here.
 """
@@ -16,10 +16,10 @@ from etcdpy.v3.quota import DbSize
 
 log = logging.getLogger("etcdpy.mvcc")
 
-#: Changes per slice, which take about a millisecond. An operator may set up to 100 times as many,
-#: which blocks the event loop for about one heartbeat interval.
+#: Changes per batch. A batch takes about a millisecond. An operator may set up to 100 times as
+#: many, which blocks the event loop for about one heartbeat interval.
 SLICE_CHANGES: Final = 500
-#: The pause between two slices.
+#: The pause between two batches.
 PAUSE_S: Final = 0.004
 
 

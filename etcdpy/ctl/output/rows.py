@@ -33,16 +33,18 @@ def show_rows(output: Output, rows: Iterable[Row]) -> None:
     out.flush()
 
 
-def text_for(output: Output, data: bytes, kept: str = "") -> bytes:
-    """Format a key or a value. On a terminal, unprintable characters not in `kept` are escaped."""
+def text_for(output: Output, data: bytes, unescaped: str = "") -> bytes:
+    """Format a key or a value. On a terminal, escape unprintable characters not in `unescaped`."""
     return (
-        escape_text(data, kept) if output.is_terminal and not output.is_hex else output.text(data)
+        escape_text(data, unescaped)
+        if output.is_terminal and not output.is_hex
+        else output.text(data)
     )
 
 
 def _array(values: Iterable[object]) -> Iterable[bytes]:
-    before = b"["
+    separator = b"["
     for line in readable_lines(values):
-        yield before + line
-        before = b",\n"
-    yield b"]\n" if before != b"[" else b"[]\n"
+        yield separator + line
+        separator = b",\n"
+    yield b"]\n" if separator != b"[" else b"[]\n"

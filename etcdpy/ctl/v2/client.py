@@ -35,7 +35,7 @@ _INVALID_JSON = (
 
 
 class RequestError(Exception):
-    """A request failed. The message matches that of etcd's Go client."""
+    """A request failed. The error message is the same as in etcd's Go client."""
 
     code = SERVER_FAILED
     is_network_error = False

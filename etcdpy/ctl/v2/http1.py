@@ -17,7 +17,7 @@ _NO_CONTENT = 204
 
 
 class HttpError(Exception):
-    """No response was received. The message matches that of Go's HTTP client."""
+    """No response was received. The error message is the same as in Go's HTTP client."""
 
     def __init__(
         self, text: str, *, is_timeout: bool = False, is_network_error: bool = False

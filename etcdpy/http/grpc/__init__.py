@@ -6,12 +6,16 @@ The main object is `connection.Connection`, the asyncio protocol of one client c
     connection = Connection(server, info)
 
 `reader` parses frames and passes each `calls.Call` to its `methods.Method`, which responds now or
-later. No task, future or timer is created per call. `sender` writes the frames of all calls on a
-connection, and `send_queue` buffers a response until flow control allows it. `receive_queue`
-buffers the requests of a call, and `admission` applies backpressure to the requests of a
-connection. `request_head` and `messages` parse without I/O. `ping_policy` and `deadlines` limit
-pings and the duration of calls. `http_call` carries the requests that are not gRPC.
+later. No task, future or timer is created per call. The other server modules are:
 
-The client side is `client_connection`, which does no I/O either; `client` runs it on an event loop.
-A failed call returns a status and does not raise.
+- `sender` writes the frames of all calls on a connection.
+- `send_queue` buffers a response until flow control allows it to be sent.
+- `receive_queue` buffers the requests of a call.
+- `admission` applies backpressure to the requests of a connection.
+- `request_head` parses request headers, and `messages` parses gRPC messages. Neither does I/O.
+- `ping_policy` limits pings, and `deadlines` limits the duration of calls.
+- `http_call` carries the requests that are not gRPC.
+
+The client side is `client_connection`, which does no I/O; `client` runs it on an event loop. A
+failed call returns a status and does not raise.
 """

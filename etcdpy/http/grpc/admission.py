@@ -44,7 +44,7 @@ THROTTLE_BYTES: Final = 16 * 1024 * 1024
 _UNTHROTTLE_BYTES: Final = THROTTLE_BYTES // 4
 #: The initial stream window while throttled: enough for a small request, and 25 MB for all streams.
 THROTTLED_WINDOW: Final = 256
-#: The window of a stream of messages, such as keep-alives, while throttled.
+#: The flow-control window of a streaming call, such as LeaseKeepAlive, while throttled.
 _STREAMING_WINDOW: Final = 64 * 1024
 #: New windows are granted only while the granted, undispatched messages total less than this.
 GRANTED_BYTES_MAX: Final = 6 * 1024 * 1024
@@ -151,7 +151,7 @@ class Admission:
         self.regulate(sender)
 
     def _find_next(self) -> "Call | None":
-        """Return the oldest queued call of the next method that has room, in round-robin order."""
+        """Return the oldest queued call of the next method with spare capacity (round-robin)."""
         for method in list(self._queues):
             if self._has_room(method):
                 queue = self._queues[method] = self._queues.pop(method)

@@ -136,7 +136,7 @@ class Connection:
         self._server.connection_lost(self)
 
     def _cancel_calls(self, calls: list[Call]) -> None:
-        """Cancel the calls of a lost connection, of which there can be 100,000, in slices."""
+        """Cancel the calls of a lost connection in batches, because there can be 100,000."""
         for _ in range(min(len(calls), CANCELS_AT_ONCE_MAX)):
             calls.pop().cancel()
         if calls:

@@ -33,7 +33,7 @@ class OpenBlock:
     __slots__ = ("_count", "data", "flags", "stream")
 
     def __init__(self, stream: bytes, flags: int, data: bytes) -> None:
-        """`flags` are those of its first frame."""
+        """`flags` are the flags of the header block's first frame."""
         self.stream = stream
         self.flags = flags
         self.data = data

@@ -1,7 +1,8 @@
 """HPACK: decodes header blocks into fields, and encodes fields as literals.
 
-The decoder holds the dynamic table, which must stay in sync with the peer's. So every block has to
-be decoded, even that of a rejected request. The encoding functions never use a dynamic table.
+The decoder holds the dynamic table, which must stay in sync with the sender's table. Every block
+must therefore be decoded, even if its request is rejected. The encoding functions never use a
+dynamic table.
 
 Source: RFC 7541.
 """

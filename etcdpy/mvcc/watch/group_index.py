@@ -14,7 +14,7 @@ class _Node:
     """A tree node with the groups that watch one key range.
 
     `top` is the highest upper bound in the subtree, or None if a range there is unbounded. `weight`
-    is the treap priority, which is at least that of the children.
+    is the treap priority; no child has a higher one.
     """
 
     __slots__ = ("groups", "interval", "left", "right", "top", "weight")

@@ -86,7 +86,7 @@ class WatchHub:
             self._deferred = {}
 
     def catch_up(self, store: Store) -> None:
-        """Read one slice of history for the unsynced watchers.
+        """Read one batch of history for the unsynced watchers.
 
         Raises: any error from reading the history. The caller must then call `abandon_catch_up`.
         """

@@ -71,7 +71,7 @@ class UnsyncedWatchers:
         watcher.group = None
 
     def step(self, store: Store, slice_: Slice) -> list[Watcher]:
-        """Run one slice and return the watchers that have caught up.
+        """Run one step and return the watchers that have caught up.
 
         Their events are appended to `batches`.
         Raises: any error from reading the history. The caller must then call `abandon_piece`.

@@ -30,7 +30,7 @@ class Pair:
         self._on_end = on_end
         self._is_ended = False
 
-    def made(self, side: "_Side") -> None:
+    def on_connected(self, side: "_Side") -> None:
         """Handle one side becoming connected."""
         if side is self.client:
             self._on_client(self)
@@ -39,7 +39,7 @@ class Pair:
         else:
             self.client.flush_early_data()
 
-    def lost(self, side: "_Side") -> None:
+    def on_disconnected(self, side: "_Side") -> None:
         """Close the other side when one is lost. It is flushed unless there was an error."""
         if self._is_ended:
             return  # the member connected after the client had left
@@ -70,14 +70,14 @@ class _Side(asyncio.Protocol):
         self.is_connected = False
         self.is_lost = False
         self.is_broken = False
-        self.has_ended = False  # EOF was received
+        self.received_eof = False  # EOF was received
         self._early = b""  # data received before the other side connected
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self.transport = cast(asyncio.Transport, transport)
         self.transport.set_write_buffer_limits(high=BUFFER_BYTES_MAX)
         self.is_connected = True
-        self._pair.made(self)
+        self._pair.on_connected(self)
 
     def data_received(self, data: bytes) -> None:
         """Forward the data, or buffer it until the other side is connected."""
@@ -94,15 +94,15 @@ class _Side(asyncio.Protocol):
         if self._early:
             self.other.transport.write(self._early)
             self._early = b""
-        if self.has_ended:
+        if self.received_eof:
             self.other.transport.write_eof()
 
     def eof_received(self) -> bool:
         """Forward the EOF. This side can still be written to."""
-        self.has_ended = True
+        self.received_eof = True
         if self.other.is_lost:
             return False
-        if self.other.has_ended:
+        if self.other.received_eof:
             self.other.end()
             return False
         if self.other.is_connected:
@@ -124,7 +124,7 @@ class _Side(asyncio.Protocol):
         self.is_broken = exc is not None
         if self._linger is not None:
             self._linger.cancel()
-        self._pair.lost(self)
+        self._pair.on_disconnected(self)
 
     def end(self) -> None:
         """Close once the write buffer is flushed, or abort after `LINGER_S`."""

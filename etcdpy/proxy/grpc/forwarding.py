@@ -14,7 +14,7 @@ from etcdpy.http.http2.hpack import Field
 from etcdpy.proxy.grpc.members import Cluster
 from etcdpy.v3.async_methods import AsyncMethod, send
 
-#: The codes with which a member rejects a caller: no token, too few permissions, an invalid token.
+#: A member's status codes for a missing token, insufficient permissions and an invalid token.
 AUTH_ERRORS: Final = (Code.INVALID_ARGUMENT, Code.PERMISSION_DENIED, Code.UNAUTHENTICATED)
 
 

@@ -31,7 +31,7 @@ REQUESTS_MAX: Final = 10_000
 #: Timeout for confirming the cluster's revision. It is short because a watch must work without a
 #: leader.
 CONFIRM_S: Final = 1.0
-#: The status codes with which a member denies a client access to the keys.
+#: The status codes that a member returns when it denies a client access to the keys.
 _FORBIDDEN: Final = (Code.INVALID_ARGUMENT, Code.PERMISSION_DENIED, Code.UNAUTHENTICATED)
 
 

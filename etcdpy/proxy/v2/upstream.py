@@ -295,7 +295,7 @@ class Upstream:
         idle.append(connection)
 
     def forget_idle(self, urls: set[str]) -> None:
-        """Close the idle connections to all URLs except `urls`, those of the current members."""
+        """Close idle connections, except to `urls`, which are the current members' URLs."""
         for url in self._idle.keys() - urls:
             for connection in self._idle.pop(url):
                 connection.close()

@@ -137,7 +137,8 @@ class Authority:
         """Check that the caller may access `key`, the path as requested. Auth must be enabled.
 
         A watch counts as a read.
-        Raises: EtcdError 110 if access is denied, 300 if too many password checks are waiting.
+        Raises: EtcdError UNAUTHORIZED if access is denied, RAFT_INTERNAL if too many password
+            checks are waiting.
         """
         pending = self.authorize_key(caller, key, is_write, is_recursive)
         if pending is not None:
@@ -149,7 +150,7 @@ class Authority:
         """Like `check_key`, but without waiting.
 
         Return the remaining check if a password needs one.
-        Raises: EtcdError 110.
+        Raises: EtcdError UNAUTHORIZED.
         """
         found = self._identify(caller)
         if isinstance(found, Claim):
@@ -166,7 +167,7 @@ class Authority:
     def _authorize(
         self, user: User | None, caller: Caller, key: bytes, *, is_write: bool, is_recursive: bool
     ) -> None:
-        """Raise EtcdError 110 unless the user, or the guest role, may access the key."""
+        """Raise EtcdError UNAUTHORIZED unless the user, or the guest role, may access the key."""
         if user is not None:
             roles = user.roles or ()
         elif caller.authorization:
@@ -224,9 +225,9 @@ class Authority:
         return None
 
     async def is_root(self, caller: Caller, path: bytes) -> bool:
-        """Return whether a caller has v2's root role; `path` is for the log.
+        """Return whether a caller has the root role of the v2 API. `path` is used only for logging.
 
-        Raises: EtcdError 300 if too many password checks are waiting.
+        Raises: EtcdError RAFT_INTERNAL if too many password checks are waiting.
         """
         found = self._identify(caller)
         user = await self._check(found, caller.authorization) if isinstance(found, Claim) else found

@@ -42,14 +42,15 @@ class Storage(Protocol):
     def propose(self, command: Command) -> "asyncio.Future[Event]":
         """Replicate and apply `command`. The future resolves to its event or its EtcdError.
 
-        Raises: EtcdError 121 if too many requests are pending, 120 if the quota is exceeded.
+        Raises: EtcdError TOO_MANY_REQUESTS if too many requests are pending, QUOTA_EXCEEDED if the
+            quota is exceeded.
         """
 
     def linearized(self) -> "asyncio.Future[int]":
         """Return a future that completes once the local tree has every write acknowledged so far.
 
-        The future fails with EtcdError 300 if this cannot be confirmed in time.
-        Raises: EtcdError 121 if too many requests are pending.
+        The future fails with EtcdError RAFT_INTERNAL if this cannot be confirmed in time.
+        Raises: EtcdError TOO_MANY_REQUESTS if too many requests are pending.
         """
 
 

@@ -45,8 +45,8 @@ STATUS_BY_CODE: Final = {
 
 _PHRASES: Final = {one.value: one.phrase for one in HTTPStatus} | {499: "Client Closed Request"}
 
-#: A longer request is parsed in a thread, and a longer response is converted in slices. This much
-#: takes a few milliseconds in the worst case, which is many short keys.
+#: A longer request is parsed in a thread, and a longer response is converted in several steps.
+#: Converting this many bytes takes a few milliseconds in the worst case, which is many short keys.
 SHORT_BYTES: Final = 8 * 1024
 
 

@@ -1,8 +1,8 @@
 """The proto3 JSON mapping: converts a parsed request to protobuf's wire format.
 
 Protobuf's `json_format` is not used because it guesses: it skips characters that are not base64,
-reads "1_0" as 10, and rounds large numbers through a float. The rules here are those of Go's
-protojson with unknown fields discarded, which is what etcd's gateway uses.
+reads "1_0" as 10, and rounds large numbers through a float. Like etcd's gateway, this module
+follows Go's protojson and discards unknown fields.
 Source: spec/v3/gateway.md section 1.
 """
 

@@ -49,7 +49,7 @@ class Responses:
     """The responses of one call. Call `convert` each time `has_next` returns True."""
 
     def __init__(self, stream: Stream, output: Output, turn: asyncio.Lock) -> None:
-        """`stream` must be a raw stream. Calls that share `turn` run one slice per loop
+        """`stream` must be a raw stream. Calls that share `turn` run one step per loop
         iteration.
         """
         self._stream = stream
@@ -143,7 +143,7 @@ class Responses:
         self._parts.append(b'"')
 
     async def _spend(self, size: int) -> None:
-        """Count the work that comes next, and yield first if it does not fit into the slice."""
+        """Count the work that comes next, and yield first if it exceeds this step's budget."""
         self._spent_bytes += size
         if self._spent_bytes <= SHORT_BYTES:
             return

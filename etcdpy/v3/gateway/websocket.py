@@ -64,7 +64,7 @@ def accept(exchange: Exchange, stream: Stream, text_bytes_max: int) -> "WebSocke
     if response.status_code != 101 or socket is None:
         exchange.respond(Response(response.status_code, TEXT_TYPE, bytes(response.body or b"")))
         if protocol.handshake_exc is not None:
-            # the frames refer to the protocol
+            # The traceback's stack frames reference `protocol`, which forms a cycle.
             traceback.clear_frames(protocol.handshake_exc.__traceback__)
         _discard(protocol)
         _discard(events[0])
@@ -97,7 +97,7 @@ class WebSocketClient(asyncio.Protocol):
         self._text_bytes_max = text_bytes_max
         self._text = b""  # complete values waiting to be forwarded
         self._has_input = asyncio.Event()
-        self._is_over = False
+        self._is_closed = False
         self._is_fragmented = False  # a message has begun and its last frame has not been sent
         # The HTTP protocol still receives the socket's events, for connection tracking and flow
         # control.
@@ -115,7 +115,7 @@ class WebSocketClient(asyncio.Protocol):
             if frame.opcode.name in ("TEXT", "BINARY", "CONT"):
                 parts.append(frame.data)
             elif frame.opcode.name == "CLOSE":
-                self._is_over = True
+                self._is_closed = True
         self._text += self._splitter.feed(b"".join(parts))
         self._flush()
         self._has_input.set()
@@ -124,7 +124,7 @@ class WebSocketClient(asyncio.Protocol):
 
     def eof_received(self) -> bool:
         """Close the connection when the client closes its side."""
-        self._is_over = True
+        self._is_closed = True
         self._has_input.set()
         return False
 
@@ -138,7 +138,7 @@ class WebSocketClient(asyncio.Protocol):
 
     def connection_lost(self, exc: Exception | None) -> None:
         """End the call because the client has disconnected."""
-        self._is_over = True
+        self._is_closed = True
         self._has_input.set()
         self._http.connection_lost(exc)
         _discard(self._protocol)
@@ -155,7 +155,7 @@ class WebSocketClient(asyncio.Protocol):
 
         Raises: BodyError if a value exceeds the size limit.
         """
-        while not self._text and not self._is_over:
+        while not self._text and not self._is_closed:
             if self._is_too_long:
                 raise BodyError(b"http: request body too large")
             self._has_input.clear()
@@ -173,7 +173,7 @@ class WebSocketClient(asyncio.Protocol):
         self._send_frame(part, is_last=False)
 
     def _send_frame(self, data: bytes, *, is_last: bool) -> None:
-        if not self._is_over:
+        if not self._is_closed:
             protocol = self._protocol
             send = protocol.send_continuation if self._is_fragmented else protocol.send_text
             send(data, fin=is_last)
@@ -196,7 +196,7 @@ class WebSocketClient(asyncio.Protocol):
         """Close the connection. An error status is sent as the last message."""
         if not status.is_ok:
             self.send(write_stream_error(status))
-        if not self._is_over:
+        if not self._is_closed:
             self._protocol.send_close(1000)
             self._flush()
         self._socket.close()
@@ -209,5 +209,5 @@ class WebSocketClient(asyncio.Protocol):
             if data:
                 self._socket.write(data)
             else:
-                self._is_over = True
+                self._is_closed = True
                 self._socket.close()

@@ -166,7 +166,7 @@ class Lessor:
             self._timer = self._loop.call_later(PAUSE_S, self._poll_again)
 
     def step(self) -> bool:
-        """Start tracking a slice of the inherited leases; return whether more remain."""
+        """Start tracking one batch of the inherited leases; return whether more remain."""
         inherited = self._inherited
         for lease in inherited[-LEASES_PER_SLICE:]:
             if self._keys.store.leases.find(lease.id) is lease:

@@ -397,7 +397,7 @@ def _check_readable(leases: list[Lease], permissions: UserPermissions) -> Work[N
     """Raise V3Error unless every key of every lease is readable."""
     count = 0
     for lease in leases:
-        keys = list(lease.keys or ())  # a copy: the set may change between slices
+        keys = list(lease.keys or ())  # a copy: the set may change between steps
         for begin in range(0, len(keys) + 1, SLICE_KEYS):
             part = keys[begin : begin + SLICE_KEYS]
             if not permissions.can_read(part):

@@ -103,7 +103,7 @@ def _auth_buckets(users: Users) -> dict[bytes, list[Item]]:
 
 
 def _lease_parts(leases: Sequence[tuple[int, int, int]]) -> Parts:
-    """Yield the leases in slices. They are sorted by unsigned ID, so negative IDs come last."""
+    """Yield the leases in batches. They are sorted by unsigned ID, so negative IDs come last."""
     for begin in range(0, len(leases), SLICE_KEYS):
         yield [_lease_item(*lease) for lease in leases[begin : begin + SLICE_KEYS]]
 

@@ -41,7 +41,7 @@ class Checksum(NamedTuple):
 async def compute_checksum(keys: KVStateMachine, revision: int = 0) -> Checksum:
     """Return the checksum up to a revision (0 for the current one). Raises: V3Error.
 
-    It yields to the event loop after each slice.
+    The computation runs in short steps and yields to the event loop after each one.
     """
     for _ in keys.end_sweep():
         await asyncio.sleep(0)
@@ -57,8 +57,9 @@ async def compute_checksum(keys: KVStateMachine, revision: int = 0) -> Checksum:
 
 
 class CorruptionChecker:
-    """Compares this member's checksum with those of its peers. Call `start` and `stop` once
-    each.
+    """Compares this member's checksum with its peers' checksums.
+
+    Call `start` and `stop` once each.
     """
 
     def __init__(

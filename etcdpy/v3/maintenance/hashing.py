@@ -1,6 +1,6 @@
 """The Hash and HashKV methods: checksums of a member's whole state and of its key history.
 
-Both read all retained data, in slices so that other requests are still served.
+Both read all retained data. They run in short steps, so that other requests are still served.
 Source: spec/v3/cluster-maintenance.md, "Hash, HashKV".
 """
 
@@ -56,7 +56,7 @@ class Hash(Unary):
         as_admin(self._context, call, partial(self._context.scheduler.add, hashing))
 
 
-#: A generator that computes a checksum in slices and then sends the response.
+#: A generator that computes a checksum in short steps and then sends the response.
 _Work = Generator[None, None, None]
 
 
@@ -70,7 +70,7 @@ class _Hashing:
         self._began_ns = perf_counter_ns()
 
     def step(self) -> bool:
-        """Run one slice, and return whether more remain."""
+        """Run one step, and return whether more remain."""
         try:
             if not self._call.is_over:
                 next(self._work)

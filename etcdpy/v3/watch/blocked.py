@@ -1,15 +1,16 @@
 """The blocked watches of one stream, which wait for a slow client or for other watches.
 
-A watch whose events find the stream blocked stops watching and holds those events, so that they
-need not be read from the history again. When the client resumes reading, the held events are sent
-in order. Then all blocked watches resume together and share one pass over the history.
+If the stream is blocked when a watch has events to send, the watch pauses and buffers them, so that
+they need not be read from the history again. When the client resumes reading, the buffered events
+are sent in order. Then all blocked watches resume together and share one pass over the history.
 
-Events beyond `HELD_BYTES_MAX` are dropped and read again later, for only as many watches at a time
-as fit into that limit. An event is therefore normally collected at most twice. `memory.py` limits
-the total for all streams.
+Events beyond `HELD_BYTES_MAX` are dropped and read again later. Only as many watches reread at a
+time as fit into that limit, so an event is normally read at most twice. `memory.py` limits the
+total for all streams.
 
-A client that reconnects recreates its watches in a burst, often one after each response. Such
-watches are gathered for a moment, so that they also share one pass.
+A client that reconnects recreates its watches in a burst, often waiting for each create response
+before it sends the next request. Such watches are delayed briefly and started as a batch, so that
+they also share one pass.
 """
 
 from collections import OrderedDict
@@ -21,18 +22,19 @@ from etcdpy.v3.scheduler import Scheduler
 from etcdpy.v3.watch.dispatcher import Delivery
 from etcdpy.v3.watch.memory import UNCOUNTED_BYTES, StreamMemory, WatchMemory, allocation_of
 
-#: A stream is blocked while more than this many bytes are unsent. The limit allows a few single
-#: events, because other streams on the connection may be served first.
+#: A stream is blocked while more than this many bytes are unsent. The limit allows for a few small
+#: responses, which may be waiting only because other streams on the connection are sent first.
 WAITING_BYTES_MAX: Final = 4 * 1024
-#: A stream holds no further events beyond this size, which is that of one batch of history.
+#: A stream buffers no further events beyond this size, which equals one batch of history.
 HELD_BYTES_MAX: Final = 16 * 1024 * 1024
-#: Watches that are served, resumed or closed in one slice: about a millisecond.
+#: Watches that are served, resumed or closed in one step, which takes about a millisecond.
 SLICE_WATCHES: Final = 200
-#: A watch that starts fewer revisions back than this is cheap to serve, and is never gathered.
+#: A watch that starts fewer revisions back than this is cheap to serve, and is never delayed.
 NEAR_REVISIONS: Final = 50
 #: The first watch of a burst starts immediately, unless it is this far back and thus slow anyway.
 FAR_REVISIONS: Final = 1_000
-#: Gathered watches start after an interval with no new watch, or after `GATHER_ROUNDS_MAX`.
+#: Delayed watches start when no new watch has arrived for `GATHER_S`, or at the latest after
+#: `GATHER_ROUNDS_MAX` such intervals.
 GATHER_S: Final = 0.025
 GATHER_ROUNDS_MAX: Final = 20
 
@@ -41,7 +43,7 @@ class Blocked(Protocol):
     """A watch that has stopped receiving events."""
 
     def deliver(self, delivery: Delivery) -> None:
-        """Send the events that were held for the watch."""
+        """Send the events that were buffered for the watch."""
 
     def resume(self) -> None:
         """Resume watching from the first revision that was not sent."""
@@ -54,13 +56,13 @@ class BlockedWatches:
     """The blocked watches of a stream. Each is in at most one queue, in order of arrival."""
 
     __slots__ = (
-        "_gathered",
-        "_held",
-        "_held_bytes",
+        "_awaiting_resume",
+        "_buffered",
+        "_buffered_bytes",
+        "_delayed_starts",
         "_holders",
-        "_is_due",
+        "_is_scheduled",
         "_loop",
-        "_parked",
         "_rereading_bytes",
         "_rounds",
         "_scheduler",
@@ -73,44 +75,45 @@ class BlockedWatches:
 
     def __init__(self, call: Call, scheduler: Scheduler, loop: Loop, memory: WatchMemory) -> None:
         self.memory = StreamMemory(memory, call)
-        self.memory.on_room, self.memory.on_stall = self.resume, self._drop_held
+        self.memory.on_room, self.memory.on_stall = self.resume, self._drop_buffered
         self._loop = loop
         self.call = call
         self._scheduler = scheduler
-        self._held: OrderedDict[Blocked, Delivery] = OrderedDict()
-        self._holders: dict[Delivery, int] = {}  # shared events count once in `_held_bytes`
-        self._held_bytes = 0
+        self._buffered: OrderedDict[Blocked, Delivery] = OrderedDict()
+        self._holders: dict[Delivery, int] = {}  # shared events count once in `_buffered_bytes`
+        self._buffered_bytes = 0
         # watch -> bytes of its dropped events
-        self._parked: OrderedDict[Blocked, int] = OrderedDict()
+        self._awaiting_resume: OrderedDict[Blocked, int] = OrderedDict()
         self.rereading: dict[Blocked, int] = {}  # resumed, and rereading the dropped events
         self._rereading_bytes = 0
-        self._is_due = False
-        self._gathered: dict[Blocked, int] = {}  # the values are 0, as in `_parked`
+        self._is_scheduled = False
+        # Merged into `_awaiting_resume`, so it has the same shape. The values are always 0.
+        self._delayed_starts: dict[Blocked, int] = {}
         self._timer: Timer | None = None  # runs during a burst
         self._rounds = 0
-        self._seen_count = 0  # size of `_gathered` when the timer was set
+        self._seen_count = 0  # size of `_delayed_starts` when the timer was set
 
     def gather(self, watch: Blocked, revisions: int) -> bool:
         """Return whether a new watch that starts `revisions` back must wait for other watches."""
         if revisions < NEAR_REVISIONS:
             return False
-        is_gathered = self._timer is not None or revisions >= FAR_REVISIONS
-        if is_gathered:
-            self._gathered[watch] = 0
+        is_delayed = self._timer is not None or revisions >= FAR_REVISIONS
+        if is_delayed:
+            self._delayed_starts[watch] = 0
         if self._timer is None:
             self._wait_for_more()
-        return is_gathered
+        return is_delayed
 
     def _wait_for_more(self) -> None:
-        self._seen_count = len(self._gathered)
+        self._seen_count = len(self._delayed_starts)
         self._timer = self._loop.call_later(GATHER_S, self._check_burst)
 
     def _check_burst(self) -> None:
-        is_growing = len(self._gathered) > self._seen_count
+        is_growing = len(self._delayed_starts) > self._seen_count
         self._rounds += 1
         if not is_growing or self._rounds >= GATHER_ROUNDS_MAX:
-            self._parked.update(self._gathered)
-            self._gathered, self._rounds, self._timer = {}, 0, None
+            self._awaiting_resume.update(self._delayed_starts)
+            self._delayed_starts, self._rounds, self._timer = {}, 0, None
             self.resume()
         if is_growing:
             self._wait_for_more()
@@ -124,34 +127,34 @@ class BlockedWatches:
 
     def add(self, watch: Blocked, delivery: Delivery) -> None:
         """Block a watch that could not send `delivery`."""
-        self._parked.pop(watch, None)
+        self._awaiting_resume.pop(watch, None)
         count = self._holders.get(delivery, 0)
         if not count:
-            if self._held_bytes >= HELD_BYTES_MAX or not self._hold(delivery):
-                self._parked[watch] = delivery.size_bytes
+            if self._buffered_bytes >= HELD_BYTES_MAX or not self._hold(delivery):
+                self._awaiting_resume[watch] = delivery.size_bytes
                 return
-            self._held_bytes += delivery.size_bytes
+            self._buffered_bytes += delivery.size_bytes
         self._holders[delivery] = count + 1
-        self._held[watch] = delivery
+        self._buffered[watch] = delivery
 
     def _hold(self, delivery: Delivery) -> bool:
         events = delivery.batch.events
         return not events or self.memory.hold(allocation_of(events, delivery.size_bytes))
 
-    def _drop_held(self) -> None:
-        """Drop the held events. They will be read from the history again."""
-        while self._held:
-            watch, delivery = self._held.popitem(last=False)
+    def _drop_buffered(self) -> None:
+        """Drop the buffered events. They will be read from the history again."""
+        while self._buffered:
+            watch, delivery = self._buffered.popitem(last=False)
             self._release(delivery)
-            self._parked[watch] = delivery.size_bytes
+            self._awaiting_resume[watch] = delivery.size_bytes
 
     def remove(self, watch: Blocked) -> None:
         """Remove a watch that has ended."""
-        delivery = self._held.pop(watch, None)
+        delivery = self._buffered.pop(watch, None)
         if delivery is not None:
             self._release(delivery)
-        self._parked.pop(watch, None)
-        self._gathered.pop(watch, None)
+        self._awaiting_resume.pop(watch, None)
+        self._delayed_starts.pop(watch, None)
         self.end_rereading(watch)
 
     def end_rereading(self, watch: Blocked) -> None:
@@ -164,17 +167,17 @@ class BlockedWatches:
     def resume(self) -> None:
         """Serve the blocked watches for as long as the client keeps up."""
         self.memory.release_sent()
-        if not self._is_due and self._has_work:
-            self._is_due = True
+        if not self._is_scheduled and self._has_work:
+            self._is_scheduled = True
             self._scheduler.add(self)
 
     def step(self) -> bool:
-        """Serve one slice of watches, and return whether more remain."""
+        """Serve one batch of watches, and return whether more remain."""
         for _ in range(SLICE_WATCHES):
             if not self._has_work:
-                self._is_due = False
+                self._is_scheduled = False
                 return False
-            watch = next(iter(self._held or self._parked))
+            watch = next(iter(self._buffered or self._awaiting_resume))
             try:
                 self._serve(watch)
             # an error must not affect the other streams on the scheduler
@@ -186,18 +189,20 @@ class BlockedWatches:
     def _has_work(self) -> bool:
         if self.call.is_over or self.call.waiting_bytes > WAITING_BYTES_MAX:
             return False
-        if not self._held and not (self._parked and self._rereading_bytes < HELD_BYTES_MAX):
+        if not self._buffered and not (
+            self._awaiting_resume and self._rereading_bytes < HELD_BYTES_MAX
+        ):
             return False
         return not self.memory.must_wait(UNCOUNTED_BYTES + 1)
 
     def _serve(self, watch: Blocked) -> None:
-        delivery = self._held.pop(watch, None)
+        delivery = self._buffered.pop(watch, None)
         if delivery is not None:
             self._release(delivery)
-            self._parked[watch] = 0
+            self._awaiting_resume[watch] = 0
             watch.deliver(delivery)
             return
-        dropped_bytes = self._parked.pop(watch)
+        dropped_bytes = self._awaiting_resume.pop(watch)
         if dropped_bytes:
             self.rereading[watch] = dropped_bytes
             self._rereading_bytes += dropped_bytes
@@ -208,6 +213,6 @@ class BlockedWatches:
         if count:
             self._holders[delivery] = count
         else:
-            self._held_bytes -= delivery.size_bytes
+            self._buffered_bytes -= delivery.size_bytes
             if delivery.batch.events:
                 self.memory.release(allocation_of(delivery.batch.events, delivery.size_bytes))

@@ -1,9 +1,10 @@
 """The dispatcher, which delivers event batches to watches and drives unsynced watchers.
 
 One write can concern ten thousand clients, and notifying them all takes a tenth of a second. Small
-groups are therefore notified immediately and large ones in slices. Shared events are encoded once,
-and events queued for a large group are merged into one response. The queue is limited: when it is
-full, watchers fall back to the history, where they receive many revisions per batch.
+groups are therefore notified immediately, and large groups in several short steps. Shared events
+are encoded once, and events queued for a large group are merged into one response. The queue is
+limited: when it is full, watchers fall back to the history, where they receive many revisions per
+batch.
 """
 
 import logging
@@ -130,7 +131,7 @@ class Dispatcher:
             self.scheduler.add(self)
 
     def step(self) -> bool:
-        """Run one slice, and return whether more remain."""
+        """Run one step, and return whether more remain."""
         hub = self._keys.hub
         self._dispatch_some()
         if hub.has_unsynced and self._may_read_history():
@@ -152,7 +153,7 @@ class Dispatcher:
         )
 
     def _catch_up(self) -> None:
-        """Read a slice of history; if that fails, end the streams that would miss events."""
+        """Read one batch of history; if that fails, end the streams that would miss events."""
         hub = self._keys.hub
         try:
             hub.catch_up(self._keys.store)
@@ -174,7 +175,9 @@ class Dispatcher:
                 self._metrics.waiting_count += len(batch.watchers)
 
     def _dispatch_some(self) -> None:
-        """Notify one slice of watchers, and run the queued actions that become due."""
+        """Notify as many watchers as fit in one step, and run the queued actions that become
+        due.
+        """
         queue, left = self._queue, WATCHERS_PER_SLICE
         while queue and left > 0:
             first = queue[0]

@@ -52,7 +52,7 @@ class Allocation(NamedTuple):
 
 
 def allocation_of(events: list[bytes], size_bytes: int) -> Allocation:
-    """Return the allocation of a list of shared events, which is equal for all streams."""
+    """Return the allocation for a list of shared events. It is the same for all streams."""
     return Allocation(id(events[-1]), len(events), size_bytes)
 
 
@@ -120,7 +120,7 @@ class WatchMemory:
             self.check_later()
 
     def wake(self) -> None:
-        """Resume the streams that have waited for memory and have room now."""
+        """Resume the streams that were waiting for memory and are now within their limits."""
         for stream in list(self.waiting):
             if stream in self.waiting and not stream.exceeds(1.0):
                 del self.waiting[stream]
@@ -158,7 +158,7 @@ class StreamMemory:
         return own is not None and own.sending.size_bytes >= share * CONNECTION_SENDING_BYTES_MAX
 
     def must_wait(self, size_bytes: int) -> bool:
-        """Return whether there is no room to send events; if so, `on_room` is called later."""
+        """Return whether sending events must wait for memory; if so, `on_room` is called later."""
         if size_bytes + self._call.waiting_bytes <= UNCOUNTED_BYTES or not self.exceeds(1.0):
             return False
         self._memory.waiting[self] = None
@@ -220,7 +220,7 @@ class StreamMemory:
             self._memory.users.pop(self, None)
 
     def hold(self, allocation: Allocation) -> bool:
-        """Count held events until `release`; return False if there is no room for them."""
+        """Count buffered events until `release`; return False if they exceed the memory limit."""
         memory, sender = self._memory, self._call.sender
         own = memory.connections.get(sender)
         if _is_full(memory.total.held, allocation, TOTAL_HELD_BYTES_MAX) or (

@@ -154,7 +154,7 @@ class WatchStream:
             self._call.abort_with_error(error)
 
     def close(self) -> None:
-        """End all watches in slices. The call has already ended, so they send nothing more."""
+        """End all watches in batches. The call has already ended, so they send nothing more."""
         subscriptions, self._subscriptions = self._subscriptions, {}
         self._blocked.close()
         if subscriptions:
@@ -276,7 +276,7 @@ class _Closing:
         self._subscriptions = subscriptions
 
     def step(self) -> bool:
-        """End one slice of watches, and return whether more remain."""
+        """End one batch of watches, and return whether more remain."""
         for _ in range(min(SLICE_WATCHES, len(self._subscriptions))):
             self._subscriptions.popitem()[1].end()
         return bool(self._subscriptions)

@@ -50,7 +50,10 @@ class _Health(NamedTuple):
 
 
 def endpoints_of(call: Invocation) -> list[str]:
-    """Return the endpoints given or, with `--cluster`, those of all members. Raises: CtlError."""
+    """Return the given endpoints, or every member's endpoints with `--cluster`.
+
+    Raises: CtlError.
+    """
     endpoints = call.endpoints
     if not call.options.is_on("cluster"):
         return endpoints

@@ -1,7 +1,8 @@
-"""Streams pairs from an unmodified export file, using constant memory for any number of keys.
+"""Streams key-value pairs from an unmodified export file, in constant memory.
 
-A file counts as unmodified if writing its pairs with `document` reproduces it byte for byte. This
-reader therefore needs to understand only that layout. `document_parser` handles all other files.
+A file counts as unmodified if serializing its pairs with `export_writer.document()` reproduces it
+byte for byte. This reader therefore needs to understand only that layout. `document_parser` handles
+all other files.
 """
 
 import re
@@ -51,7 +52,10 @@ class ExportFile:
     """The pairs of an export file, sorted by key. Each iteration reads the file again."""
 
     def __init__(self, path: Path) -> None:
-        """Raises: OSError; ValueError if the file is not exactly as `export` writes it."""
+        """Check the file's layout and read its header.
+
+        Raises: OSError; ValueError if the file is not exactly as `export` writes it.
+        """
         self._path = path
         self._binary_offset = 0  # 0 if there are no binary keys
         self._count = 0
@@ -61,7 +65,7 @@ class ExportFile:
                 raise ValueError("the export header is missing")
             self._text_offset = head.end()
             self.prefix = None if head[2] is None else _value(head[2].decode())
-            #: False for the YAML of earlier releases, which could be truncated unnoticed.
+            #: False for YAML from earlier releases, which has no end marker to reveal truncation.
             self.is_complete = bool(head[1])
             is_json = head[1] == b"{\n"
             file.seek(0)
@@ -75,8 +79,9 @@ class ExportFile:
                 raise ValueError("data follows the end of the export")
 
     def __iter__(self) -> Iterator[Pair]:
-        """Raises: CtlError before the iteration ends if the file has changed since it was
-        opened.
+        """Yield the pairs in key order.
+
+        Raises: CtlError, before the iteration ends, if the file has changed since it was opened.
         """
         binary = self._section(self._binary_offset, is_text=False) if self._binary_offset else ()
         count = 0
@@ -93,16 +98,16 @@ class ExportFile:
         """Yield all pairs in file order, and record the offset of the binary section."""
         self._count = 0
         for is_text in (True, False):
-            at = self._text_offset if is_text else self._binary_offset
-            for key, value in self._section(at, is_text=is_text) if at else ():
+            offset = self._text_offset if is_text else self._binary_offset
+            for key, value in self._section(offset, is_text=is_text) if offset else ():
                 self._count += 1
                 yield KeyValue(key=key, value=value)
 
-    def _section(self, at: int, *, is_text: bool) -> Iterator[Pair]:
-        """Yield the pairs of the section at offset `at`. Raises: ValueError."""
+    def _section(self, offset: int, *, is_text: bool) -> Iterator[Pair]:
+        """Yield the pairs of the section that starts at `offset`. Raises: ValueError."""
         last = b""
         with self._path.open("rb") as file:
-            file.seek(at)
+            file.seek(offset)
             for entry in self._entries(file):
                 pair = _pair(entry, is_text=is_text)
                 if pair.key <= last:
@@ -136,12 +141,12 @@ def _pair(entry: str, *, is_text: bool) -> Pair:
     return Pair(key.encode() if is_text else b64decode(key), value)
 
 
-def _value(text: str, at: int = 0) -> bytes:
-    """Parse the value that starts at position `at`. Raises: ValueError."""
-    if text.startswith('"', at):
-        return _read_string(text, at)[0].encode()
-    if text.startswith(_BASE64, at):
-        return b64decode(_read_string(text, at + len(_BASE64))[0])
-    head, *lines = text[at:].split("\n")
+def _value(text: str, offset: int = 0) -> bytes:
+    """Parse the value that starts at `offset`. Raises: ValueError."""
+    if text.startswith('"', offset):
+        return _read_string(text, offset)[0].encode()
+    if text.startswith(_BASE64, offset):
+        return b64decode(_read_string(text, offset + len(_BASE64))[0])
+    head, *lines = text[offset:].split("\n")
     value = "\n".join(line[4:] for line in lines)
     return (value.removesuffix("\n") if head == "|-" else value).encode()

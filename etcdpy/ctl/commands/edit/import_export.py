@@ -73,7 +73,7 @@ def import_file(call: Invocation) -> None:
 
 
 def _confirm_prune(name: str, removals: Iterable[Change]) -> None:
-    """Ask before pruning by a file that may be truncated. Raises: CtlError unless confirmed."""
+    """Ask to confirm --prune when the file may be truncated. Raises: CtlError if unconfirmed."""
     warning = f"{printable(name)} does not end with `{END_MARKER}`, so it may be truncated"
     if not can_confirm():
         raise ArgumentsError(f"{warning}: check --prune with --dry-run, then add --yes")
@@ -102,7 +102,7 @@ def _read(name: str) -> _Contents:
 
 
 def _changes_to(client: Client, wanted: Iterable[Pair], counts: ChangeCounts) -> Iterator[Change]:
-    """Yield the changes that give the wanted keys their wanted values."""
+    """Yield the changes that make the stored values match `wanted`."""
     for pairs in _batches(wanted):
         request = TxnRequest()
         request.success = [RangeRequest(pair.key) for pair in pairs]
