@@ -31,7 +31,7 @@ STALL_S = 2.0
 
 @dataclass(frozen=True, slots=True)
 class Batch:
-    """Pieces to write, and the total number of pieces dropped before the first of them."""
+    """Queued writes ("pieces"), and the total number of pieces dropped before the first one."""
 
     pieces: list[bytes]
     dropped_count: int

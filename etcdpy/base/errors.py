@@ -49,7 +49,10 @@ class StartFailedError(ConfigError):
 
 
 class PeerError(Exception):
-    """A peer violated the protocol or has an incompatible version. Close, count and log."""
+    """A peer violated the protocol or has an incompatible version.
+
+    The connection is closed, and the error is counted and logged.
+    """
 
 
 class NoSpaceError(PeerError):

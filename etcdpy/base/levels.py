@@ -1,8 +1,8 @@
 """The cluster's feature levels and the features that each enables. `replica.level` upgrades them.
 
-Any change that adds a command, field, peer message or snapshot row, or alters the result of an
-existing command, needs a new level. The numbers appear in logs, snapshots, data directories and
-peer handshakes.
+A change needs a new feature level if it adds a command, field, peer message or snapshot row, or if
+it alters the result of an existing command. The level numbers appear in logs, snapshots, data
+directories and peer handshakes.
 """
 
 from typing import Final

@@ -12,8 +12,8 @@ from typing import Any, Protocol, TypeVar
 
 C = TypeVar("C")
 
-#: A snapshot row that msgpack can pack directly. The first field is its kind, and the machine
-#: defines the rest.
+#: A row is one record of a snapshot: a tuple that msgpack can pack directly. The first field is its
+#: kind, and the state machine defines the rest.
 Row = tuple[Any, ...]
 
 
@@ -107,15 +107,16 @@ class Commands(Protocol[C]):
     def check(self, command: C, /) -> None:
         """Raise ValueError if no member would propose `command`.
 
-        Runs before logging a peer's entry.
+        This runs before an entry from a peer is appended to the log.
         """
 
     def apply(self, command: C, place: EntryPosition, /) -> object:
-        """Apply a command and return its result, which goes to the proposer if that is local.
+        """Apply a command and return its result, which the proposer receives if it is this member.
 
-        Returns UNFINISHED if the work does not fit in one time slice. The method is then called
-        again with the same arguments in later event loop iterations. The result must not depend on
-        how the work is sliced, and readers see the previous state until it is finished.
+        Returns UNFINISHED if the work does not fit in one event loop iteration. The method is then
+        called again with the same arguments in later iterations. The result must not depend on how
+        the work is divided. Readers see the previous state until the work is finished.
+
         Raises: EtcdError if the command's result is an error.
         """
 

@@ -14,7 +14,7 @@ _KEEP_ENVIRONMENT: Final = "SPT_NOENV"
 
 
 def show_as_etcd(argv: Sequence[str]) -> None:
-    """Drop the interpreter from the command line if `argv` is that of a script named `etcd`."""
+    """Drop the interpreter from the command line if `argv` runs a script named `etcd`."""
     if not argv or os.path.basename(argv[0]) != _NAME:
         return
     import setproctitle  # noqa: PLC0415  # other commands skip the cost of loading it

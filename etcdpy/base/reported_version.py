@@ -36,10 +36,10 @@ class ReportedVersion:
         self.has_3_7 = minor >= 7
 
     def cluster_version(self, agreed: str) -> str:
-        """Return the cluster version for clients, given the one that the members have agreed on.
+        """Return the cluster version for clients, given the version that the members agreed on.
 
-        While a member is unknown or runs an older etcdpy, the members agree on a lower version.
-        That one is not hidden, because the cluster may indeed lack features then.
+        The members agree on a lower version while any member's release is unknown or older. Clients
+        then see that lower version, because the cluster may really lack features.
         """
         if agreed == CLUSTER_VERSION:
             return self.line

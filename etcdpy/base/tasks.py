@@ -1,12 +1,12 @@
 """Background work, and what happens when it raises an exception that no caller handles.
 
-The exception is always logged with its traceback. Then either the work resumes or the process
-exits with code 1: a process that keeps serving without one of its tasks looks healthy and is not.
+The exception is always logged with its traceback. Then either the work resumes or the process exits
+with code 1: a process that keeps serving without one of its tasks looks healthy and is not.
 
 | where it is raised | result |
 |---|---|
-| a task of `spawn`, a callback of the event loop, a thread | the process exits |
-| a task of `spawn_restarting` | the task starts again |
+| a task started with `spawn`, an event loop callback, a thread | the process exits |
+| a task started with `spawn_restarting` | the task starts again |
 | a connection's `data_received` | the event loop closes that connection |
 | code that catches it and calls `report` | that code closes the connection or tries again |
 

@@ -16,7 +16,8 @@ from etcdpy.consensus.interfaces import RandomSource
 
 log = logging.getLogger("etcdpy.raft")
 
-#: Simultaneous campaigns split the vote, so there are several attempts, each with twice the spread.
+#: Simultaneous campaigns split the vote, so there are several attempts. The maximum random delay
+#: doubles with each attempt.
 ATTEMPTS_MAX = 4
 
 _STEPS = 1024

@@ -1,8 +1,8 @@
 """The cluster's member list, and keeping the peer transport in sync with it.
 
-The source of truth is the member rows in the v2 tree. Each change to them must update the peers
-that the transport dials, the URLs that this member advertises, and whether this member has been
-removed. `reconfiguration` proposes changes, and `conf_changes` applies them to the rows.
+The source of truth is the member list stored in the v2 tree. Each change to it must update the
+peers that the transport dials, the URLs that this member advertises, and whether this member has
+been removed. `reconfiguration` proposes changes, and `conf_changes` applies them to the tree.
 
 Source: spec/v2/members.md section 5.
 """
@@ -100,8 +100,9 @@ class Cluster:
     def follow(self) -> None:
         """Update the transport's peers to match the member list in the tree.
 
-        A peer that is neither a member nor removed is kept. A snapshot may predate the change that
-        added it, and disconnecting it would tell it that it was permanently removed.
+        A peer that is neither a member nor removed is kept, because a snapshot may predate the
+        change that added it. Such a peer would take a disconnection to mean that it was permanently
+        removed.
         """
         removed = members.removed_ids(self._tree)
         for peer in self._transport.peers:

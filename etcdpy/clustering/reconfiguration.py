@@ -48,7 +48,8 @@ class Reconfiguration:
     submit: Callable[[ConfChange], None]  # proposes to Raft; raises EtcdError if the queue is full
     # Returns how long a peer has been continuously connected, or None if it is not connected.
     active_for_s: Callable[[int], float | None]
-    explain_timeout: Callable[[float], bytes]  # timeout cause for a request's start in loop time
+    # returns the cause of a timeout, given the request's start in loop time
+    explain_timeout: Callable[[float], bytes]
     timeout_s: float
     is_strict: bool
     learners_max: int = 1
@@ -145,9 +146,7 @@ class Reconfiguration:
     # The strict reconfiguration check
 
     def _check_addition(self, member: Member) -> None:
-        """Reject an addition if the started or the healthy voters would not be a quorum after
-        it.
-        """
+        """Reject an addition if too few voters are started, or healthy, to form the new quorum."""
         voters = [m for m in members.list_members(self.tree) if not m.is_learner]
         started = sum(bool(m.name) for m in voters)
         # A single member may always get a second one, which is how a cluster is rebuilt.

@@ -39,7 +39,7 @@ def lowest(releases: Sequence[str]) -> str | None:
 
 @dataclass
 class VersionMonitor:
-    """A background task that sets, raises and logs the cluster version."""
+    """A background task that sets, upgrades and logs the cluster version."""
 
     current: Callable[[], str | None]
     is_leader: Callable[[], bool]
@@ -85,7 +85,7 @@ class VersionMonitor:
                 await asyncio.sleep(DECISION_INTERVAL_S)
 
     async def _raise_if_all_can(self) -> None:
-        """As leader, raise the version when every member is newer."""
+        """As leader, upgrade the cluster version once every member runs a newer release."""
         version = self.current()
         decided = lowest(self.releases()) if self.is_leader() else None
         if version is None or decided is None or not _is_newer(decided, version):

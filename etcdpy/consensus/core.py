@@ -48,8 +48,8 @@ class Ready(NamedTuple):
     messages: Sequence[Message]
     messages_after_persist: Sequence[Message]
     requests: Sequence[SnapshotRequest | EntriesRequest]  # a later Batch must report each result
-    # False if only the commit index changed and it passed no configuration change. A restarted
-    # member learns the commit index again.
+    # False if only the commit index changed and no configuration change became committed. A
+    # restarted member learns the commit index again.
     must_persist: bool
 
 
@@ -80,7 +80,7 @@ _FOLLOWER: Mapping[MessageKind, Handler] = {
     MessageKind.TRANSFER: _ignore,
     MessageKind.READ_INDEX: _ignore,
 }
-# role -> message -> handler. Every role has a row for every message.
+# role -> message -> handler. Every role has a handler for every kind of message.
 HANDLERS: Mapping[Role, Mapping[MessageKind, Handler]] = {
     Role.FOLLOWER: _FOLLOWER,
     Role.PRE_CANDIDATE: {

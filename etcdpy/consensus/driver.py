@@ -1,10 +1,17 @@
-"""The asyncio driver, which executes the pump's actions and makes no protocol decisions.
+"""The asyncio driver, which executes the actions that `Pump` returns.
 
-Only this module, `writer` and `log_reader` use asyncio. There is no task: one event loop callback
-processes a batch and starts its write. Input that arrives during the write forms the next batch
-(group commit without a timer). When the write completes, one callback makes it visible, sends the
-messages that depended on it and starts the next batch's write. It applies entries and releases
-reads last, to keep the disk busy. With inline writes (see `writer`), a single callback does it all.
+The driver makes no protocol decisions. Only this module, `writer` and `log_reader` use asyncio.
+
+There is no task: one event loop callback processes a batch and starts its write. Input that arrives
+during the write forms the next batch (group commit without a timer). When the write completes, a
+second callback does the following, in an order that keeps the disk busy:
+
+1. It adds the written entries to the in-memory log.
+2. It sends the messages that had to wait for the write.
+3. It starts the next batch's write.
+4. It applies committed entries and resolves pending linearizable reads.
+
+With inline writes (see `writer`), a single callback does it all.
 """
 
 import asyncio
@@ -46,7 +53,7 @@ from etcdpy.consensus.writer import Writer, WriteTiming
 # Limit for queued peer messages; peers resend any that are dropped. Proposals are limited by
 # held_count_max and held_bytes_max in RaftConfig.
 MESSAGES_COUNT_MAX = 65_536
-OWN_PART = 16  # 1/16 of the proposal queue is reserved for the member's own proposals
+INTERNAL_RESERVE_DIVISOR = 16  # 1/16 of the proposal queue is reserved for internal proposals
 
 
 class Driver:
@@ -93,7 +100,8 @@ class Driver:
         self._timer: asyncio.TimerHandle | None = None
         self._is_scheduled = False  # a callback to run a batch is scheduled
         self._is_stopped = False  # stopping, stopped or failed: no further batch starts
-        self._is_sending = False  # the last messages leave in the next event loop iteration
+        # messages are queued and will be sent in the next event loop iteration
+        self._is_sending = False
         self._has_failed = False
         self._actions: Sequence[Action] = ()  # the current batch's actions
         self._position = 0  # index of the next action in `_actions`
@@ -134,14 +142,17 @@ class Driver:
     def propose(self, data: bytes, *, is_own: bool = False) -> None:
         """Propose `data`. The applier receives it if and when it is committed.
 
-        Raises: EtcdError 121 if the queue is full, 300 if the member has stopped.
+        With `is_own`, the proposal may use the queue capacity reserved for internal proposals.
+
+        Raises: EtcdError (TOO_MANY_REQUESTS if the queue is full, RAFT_INTERNAL if the member has
+            stopped).
         """
         state, config, inbox = self._core.state, self._config, self._inbox
         count = len(inbox.proposals) + len(state.held)
         size_bytes = inbox.proposals_bytes + state.held_bytes + len(data)
         if not is_own:
-            count += config.held_count_max // OWN_PART
-            size_bytes += config.held_bytes_max // OWN_PART
+            count += config.held_count_max // INTERNAL_RESERVE_DIVISOR
+            size_bytes += config.held_bytes_max // INTERNAL_RESERVE_DIVISOR
         # The core has the same limits. It drops a proposal accepted here only if proposals that
         # peers forward in the same batch use up the space.
         if count >= config.held_count_max or size_bytes > config.held_bytes_max or self._is_stopped:
@@ -154,7 +165,8 @@ class Driver:
     def propose_conf_change(self, change: ConfChange) -> None:
         """Propose a configuration change. The applier receives it if and when it is committed.
 
-        Raises: EtcdError 121 if the queue is full, 300 if the member has stopped.
+        Raises: EtcdError (TOO_MANY_REQUESTS if the queue is full, RAFT_INTERNAL if the member has
+            stopped).
         """
         count = len(self._inbox.changes) + len(self._core.state.held_changes)
         if count >= HELD_CHANGES_MAX or self._is_stopped:
@@ -167,7 +179,8 @@ class Driver:
 
         This may never happen, so the caller must enforce a timeout.
 
-        Raises: EtcdError 121 if too many reads are pending, 300 if the member has stopped.
+        Raises: EtcdError (TOO_MANY_REQUESTS if too many reads are pending, RAFT_INTERNAL if the
+            member has stopped).
         """
         if self._reads.is_full or self._is_stopped or self._loop is None:
             raise self._rejection()
@@ -229,9 +242,9 @@ class Driver:
         return self._core.compact(index)
 
     def run_in_writer(self, job: Callable[[], None]) -> "asyncio.Future[None]":
-        """Run `job` in the writer thread between two frames, and return a future for its result.
+        """Run `job` in the writer thread between two WAL writes; return a future for its result.
 
-        Raises: EtcdError 300 if the member has stopped.
+        Raises: EtcdError (RAFT_INTERNAL) if the member has stopped.
         """
         if self._writer is None or self._is_stopped:
             raise self._rejection()
@@ -261,9 +274,9 @@ class Driver:
     def backlog(self) -> Backlog:
         """The current lengths of the input and read queues."""
         reads = self._reads
-        open_count = reads.count - reads.new_count
+        in_flight_count = reads.count - reads.new_count
         return Backlog(
-            len(self._inbox.proposals), len(self._inbox.messages), reads.new_count, open_count
+            len(self._inbox.proposals), len(self._inbox.messages), reads.new_count, in_flight_count
         )
 
     def _rejection(self) -> EtcdError:

@@ -8,7 +8,8 @@ from typing import NamedTuple
 
 from etcdpy.consensus.messages import ConfChange, Entry, Message
 
-# Limit for proposals per frame. It equals the number applied at a time, so applying keeps up.
+# Limit for proposals per WAL write. It equals the number of entries applied at a time, so that
+# applying keeps up.
 BATCH_PROPOSALS_MAX = 1_024
 
 

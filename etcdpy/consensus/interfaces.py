@@ -93,7 +93,7 @@ class Storage(Protocol):
         """
 
     def write(self, hard_state: HardState | None, entries: Sequence[Entry]) -> None:
-        """Write one frame and fsync it. Blocking. The entries may replace a conflicting tail.
+        """Write one WAL frame and fsync it. Blocking. The entries may replace a conflicting tail.
 
         Raises: FatalError on a disk error; the member must stop.
         """

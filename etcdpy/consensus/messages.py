@@ -62,7 +62,7 @@ def has_change(entries: Iterable[Entry]) -> bool:
 class HardState(NamedTuple):
     """The state that must be on disk before any message that depends on it is sent.
 
-    Invariant: `commit` never exceeds the last durable index of the frame that it is written with.
+    Invariant: `commit` never exceeds the last index that is durable once this state is written.
     """
 
     term: int = 0

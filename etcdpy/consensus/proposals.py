@@ -1,10 +1,12 @@
-"""Proposals: the leader appends them, followers forward them, and both hold them until they can.
+"""Proposals: the leader appends them to the log, and followers forward them to the leader.
+
+A proposal that cannot be appended or forwarded yet is "held": it waits in a queue.
 
 There are two guarantees. First, Raft appends a proposal at most once. A forwarded batch is
-addressed to the leader of one term and has a unique ID, so other members and duplicate deliveries
-drop it. Lost proposals are not retried, and the proposer times out. Second, a held proposal is
-dropped once its proposer has timed out, so that a write reported as failed does not take effect an
-hour later when a leader is elected.
+addressed to the leader of one term, so other members drop it. It also has a unique ID, so the
+leader drops duplicates. Lost proposals are not retried, and the proposer times out. Second, a held
+proposal is dropped once its proposer has timed out. A write reported as failed therefore cannot
+take effect an hour later when a leader is elected.
 
 Configuration changes take the same path, and `membership` decides when one may be appended.
 """

@@ -64,7 +64,7 @@ class Install(NamedTuple):
 
 
 class Persist(NamedTuple):
-    """Start writing and syncing one frame, then add it to the storage's view."""
+    """Start writing and syncing one WAL frame, then add its entries to the in-memory log."""
 
     hard_state: HardState | None  # None if unchanged
     entries: Sequence[Entry]
@@ -177,7 +177,8 @@ class Pump:
             self._apply(actions)
             return
         self._apply(actions)
-        # Entries after the snapshot go into the next frame, so this one commits only the snapshot.
+        # Entries after the snapshot go into the next WAL write, so this write commits only the
+        # snapshot.
         assert ready.hard_state is not None
         hard_state = ready.hard_state._replace(commit=ready.snapshot.index)
         actions.append(Install(hard_state, ready.snapshot))

@@ -15,7 +15,7 @@ from etcdpy.consensus.progress import Progress, Reservation
 from etcdpy.consensus.state import State
 
 #: A reservation ends after its member has been inactive for this many quorum checks, which are one
-#: election timeout apart. That is long enough for a restart, but not for a repair.
+#: election timeout apart. That is long enough to restart a member, but not to repair its machine.
 SILENT_CHECKS_MAX = 10
 
 

@@ -45,7 +45,7 @@ class RaftConfig:
     inflight_bytes_max: int = 16 << 20  # 16 full appends; limits memory use on a slow link
     uncommitted_bytes_max: int = 64 << 20  # beyond this, the leader holds new proposals
     kept_bytes_max: int = 512 << 20  # extra log kept for a member that gets a snapshot
-    held_count_max: int = 16_384  # proposals waiting for a leader; above the client limit
+    held_count_max: int = 16_384  # proposals waiting for a leader; above the limit for clients
     held_bytes_max: int = 256 << 20
     held_ticks_max: int = 70  # until the proposer times out: 7 s by default
     reads_count_max: int = 4_096  # reads from all members waiting for a leader or a round
@@ -160,7 +160,8 @@ class State:
         self.transfer_elapsed = 0  # ticks since the transfer was requested
         self.pending_change_index = 0  # no change is proposed before this is applied
         self.term_start_index = 0  # index of this leader's first entry; reads wait for its commit
-        self.uncommitted_bytes = 0  # data of own-term entries not yet handed out to be applied
+        # size of this term's entries that are not yet handed out to be applied
+        self.uncommitted_bytes = 0
         self.appended_bytes = 0  # total appended in this term, including compacted entries
         self.is_append_due = False  # the log or the commit index grew since the last broadcast
         # sender -> contexts of the forwarded batches accepted in this term, oldest first.
@@ -175,7 +176,7 @@ class State:
         self.held: deque[Held] = deque()
         self.held_changes: deque[Held] = deque()
         self.held_bytes = 0  # total size of both queues
-        # waiting for a leader, its first commit or a round
+        # Reads that wait for a leader, for its first commit or for a heartbeat round.
         self.reads_waiting: list[ReadRequest] = []
         # context -> token for this member's outstanding reads. Contexts start at a random number,
         # so that a response meant for a previous run cannot match a read of this one.

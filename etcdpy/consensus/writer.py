@@ -59,7 +59,7 @@ class WriteTiming:
     __slots__ = ("_began_s", "_busy_s", "_has_time", "_inline_s_max", "_longest_s")
 
     def __init__(self, inline_s_max: float = INLINE_S_MAX) -> None:
-        """Start out slow: writes count as fast once they have taken less than `inline_s_max`."""
+        """Writes count as slow at first, and as fast once they take less than `inline_s_max`."""
         self._inline_s_max = inline_s_max
         self._longest_s = 2 * inline_s_max  # decaying maximum of recent write durations
         self._has_time = True

@@ -62,7 +62,10 @@ class Passwords:
         self.waiting_count = 0
 
     async def hash(self, password: str) -> str:
-        """Return the hash of a new password. Raises: EtcdError 300 if the queue is full."""
+        """Return the hash of a new password.
+
+        Raises: EtcdError (RAFT_INTERNAL) if the queue is full.
+        """
         secret = password.encode("utf-8", "surrogateescape")[:PASSWORD_BYTES_MAX]
         return (await self._run(_hash, secret, self._cost)).decode()
 
@@ -71,7 +74,7 @@ class Passwords:
 
         Pass an empty `hashed` for an unknown user: the check then fails, but takes the usual time.
 
-        Raises: EtcdError 300 if the queue is full.
+        Raises: EtcdError (RAFT_INTERNAL) if the queue is full.
         """
         secret = password[:PASSWORD_BYTES_MAX]
         if not hashed:

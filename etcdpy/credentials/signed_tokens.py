@@ -67,7 +67,7 @@ class SignedTokens:
 
 
 def _is_current(claims: dict[str, Any], now_s: float) -> bool:
-    """Return whether a token is valid now; each of its three times is optional (RFC 7519)."""
+    """Return whether a token is valid now. Its three time claims are optional (RFC 7519)."""
     expires_s = claims.get("exp", now_s + 1)
     starts_s = claims.get("nbf", 0), claims.get("iat", 0)
     if not all(isinstance(one, int | float) for one in (expires_s, *starts_s)):

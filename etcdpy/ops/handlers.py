@@ -33,7 +33,8 @@ CHECK_PATHS = (
     *(f"/{page}/{name}".encode() for page, names in CHECKS.items() for name in names),
 )
 
-#: Metrics compress well even at level 1, and higher levels would block the event loop for longer.
+#: Metrics compress well even at gzip level 1, and higher levels would block the event loop for
+#: longer.
 _GZIP_LEVEL = 1
 #: Any number with this many digits fits in 63 bits.
 _REVISION_DIGITS_MAX = 18
@@ -166,7 +167,7 @@ async def put_log_level(backend: Backend, exchange: Exchange) -> Response:
 
 
 def _read_level(body: bytes) -> str:
-    """Return the level in a request body, or an empty string if it has none. Raises: JsonError."""
+    """Return the log level in a request body, or "" if it has none. Raises: JsonError."""
     level = ""
     # Go's decoder reads one value and ignores any data after it.
     for name, field in fields_of(gojson_reader.parse_first(body)):

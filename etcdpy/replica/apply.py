@@ -127,8 +127,8 @@ class EntryApplier:
 
         The result will be set on `result`.
 
-        Raises: EtcdError 121 if too many proposals are pending, 300 if the cluster's feature level
-            is too low for the state machine.
+        Raises: EtcdError (TOO_MANY_REQUESTS if too many proposals are pending, RAFT_INTERNAL if the
+            cluster's feature level is too low for the state machine).
         """
         self._check_level(machine)
         if len(self._pending) >= self._pending_max and not self._may_exceed(command):
@@ -146,7 +146,8 @@ class EntryApplier:
     def wrap(self, machine: int, data: bytes) -> bytes:
         """Return the entry data for an encoded command whose result is not needed.
 
-        Raises: EtcdError 300 if the cluster's feature level is too low for the state machine.
+        Raises: EtcdError (RAFT_INTERNAL) if the cluster's feature level is too low for the state
+            machine.
         """
         self._check_level(machine)
         return envelopes.HEAD.pack(self._origin, 0, machine) + data
@@ -274,8 +275,8 @@ class EntryApplier:
         try:
             outcome = machine.apply(command, position)
         except EtcdError as error:
-            # This is a normal result. Its tracebacks would refer back to this frame, and that cycle
-            # would keep the command and the client's request in memory.
+            # This error is a normal result. Its tracebacks would refer back to this stack frame,
+            # and that cycle would keep the command and the client's request in memory.
             error.__context__ = error.__cause__ = None
             failure = error.with_traceback(None)
         if outcome is UNFINISHED:

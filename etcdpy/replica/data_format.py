@@ -1,7 +1,7 @@
-"""Raises the data directory's format version before any data of a new feature level is stored.
+"""Upgrades the data directory's format version before data of a new feature level is stored.
 
 The write can be slow, so it runs in a thread. The event loop waits for it at most a millisecond per
-iteration, and the entry that raises the level stays unfinished until it completes.
+iteration. The log entry that upgrades the feature level stays unfinished until the write completes.
 """
 
 from concurrent.futures import Future, ThreadPoolExecutor
@@ -20,7 +20,7 @@ class DataFormat:
         self._writing: Future[None] | None = None
 
     def prepare(self, level: int) -> bool:
-        """Start or continue raising the format version to `level`; return whether it is durable.
+        """Start or continue upgrading the format version to `level`; return whether it is durable.
 
         Call this repeatedly until it returns True. Older releases then reject the directory.
 

@@ -30,10 +30,16 @@ class Reads(Protocol):
     """The part of the consensus driver that serves ReadIndex requests."""
 
     def read_index(self, reader: Reader) -> None:
-        """Resolve `reader` once a local read is linearizable. Raises: EtcdError 121 if full."""
+        """Resolve `reader` once a local read is linearizable.
+
+        Raises: EtcdError (TOO_MANY_REQUESTS) if too many reads are pending.
+        """
 
     def confirm_leader(self, reader: Reader) -> None:
-        """Notify `reader` once a quorum has confirmed the leader. Raises: EtcdError 121."""
+        """Notify `reader` once a quorum has confirmed the leader.
+
+        Raises: EtcdError (TOO_MANY_REQUESTS) if too many reads are pending.
+        """
 
 
 class Linearizer:
@@ -51,9 +57,9 @@ class Linearizer:
     def read(self) -> "asyncio.Future[int]":
         """Return a future that completes when a local read is linearizable.
 
-        The future fails with EtcdError 300 on a timeout.
+        The future fails with EtcdError (RAFT_INTERNAL) on a timeout.
 
-        Raises: EtcdError 121 if too many reads are pending.
+        Raises: EtcdError (TOO_MANY_REQUESTS) if too many reads are pending.
         """
         future: asyncio.Future[int] = self._loop.create_future()
         self.linearize(future)

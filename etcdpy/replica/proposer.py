@@ -15,9 +15,10 @@ class Log(Protocol):
     """The part of the consensus driver that accepts proposals."""
 
     def propose(self, data: bytes, *, is_own: bool = False) -> None:
-        """Propose `data`. With `is_own`, use the space reserved for the member's own proposals.
+        """Propose `data`. With `is_own`, use the queue capacity reserved for internal proposals.
 
-        Raises: EtcdError 121 if the queue is full, 300 if the member has stopped.
+        Raises: EtcdError (TOO_MANY_REQUESTS if the queue is full, RAFT_INTERNAL if the member has
+            stopped).
         """
 
 
@@ -34,12 +35,14 @@ class Proposer:
         self._now_s = now_s
 
     def propose(self, machine: int, command: Any, data: bytes, outcome: Outcome) -> None:
-        """Propose a command for a state machine, and resolve `outcome` once with its result.
+        """Propose a command, and resolve `outcome` once with its result.
 
-        `data` is the encoded command, which the other members decode.
+        `machine` is the ID of the target state machine. `data` is the encoded command, which the
+        other members decode.
 
-        Raises: EtcdError 121 if too many proposals are pending, 300 if the member has stopped or
-            the cluster's feature level is too low for the state machine.
+        Raises: EtcdError. The code is TOO_MANY_REQUESTS if too many proposals are pending. It is
+            RAFT_INTERNAL if the member has stopped or the cluster's feature level is too low for
+            the state machine.
         """
         applier = self._applier
         deadline_s = self._now_s() + self._timeout_s
@@ -53,8 +56,7 @@ class Proposer:
     def propose_without_result(self, machine: int, data: bytes) -> None:
         """Propose an encoded command whose result is not needed.
 
-        Raises: EtcdError 121 if too many proposals are pending, 300 if the member has stopped or
-            the cluster's feature level is too low for the state machine.
+        Raises: EtcdError, in the same cases as `propose`.
         """
         self._log.propose(self._applier.wrap(machine, data), is_own=True)
 

@@ -32,8 +32,9 @@ from etcdpy.store.storage import Storage
 log = logging.getLogger("etcdpy.etcdserver")
 purge_log = logging.getLogger("etcdpy.pkg.fileutil")
 
-#: How long one slice blocks the event loop, and the pause between slices. A write takes several
-#: loop iterations, and without the pause each of them would wait for a slice.
+#: Rows are captured in short time slices. This is how long one slice blocks the event loop, and the
+#: pause between slices. A write takes several loop iterations, and without the pause each iteration
+#: would wait for a slice.
 SLICE_S = 0.000_5
 PAUSE_S = 0.002
 #: Under load, a slice grows to this share of the time that other work took, up to SLICES_MAX times
@@ -206,7 +207,7 @@ class Snapshotter:
         return self._driver.applied_meta()
 
     async def _put_moving_rows(self, captures: Mapping[int, Capture], spool: Spool) -> bool:
-        """Pack the rows of the changing state machines, one slice at a time.
+        """Pack the rows of the state machines while they change, yielding to the loop regularly.
 
         Return False if the member stopped before all rows were captured.
         """

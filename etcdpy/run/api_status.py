@@ -1,4 +1,4 @@
-"""Reports the auth state of both APIs, so that the log and etcdctl can warn if one is open."""
+"""Reports which APIs have authentication, so that the log and etcdctl can warn if only one does."""
 
 import logging
 
@@ -40,9 +40,7 @@ class ApiStatus(Method):
         call.reply(status.encode())
 
     def log_changes(self) -> None:
-        """Log a warning whenever the state changes to one API having authentication and not the
-        other.
-        """
+        """Log a warning whenever only one of the two APIs is left with authentication."""
         warning = find_open_api_warning(
             serves_v2=self._serves_v2,
             has_v2_auth=self._v2.authority.store.peek_enabled(),

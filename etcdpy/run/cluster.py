@@ -68,7 +68,7 @@ class ClusterManager:
         self._hurrying: asyncio.Task[None] | None = None  # speeds up the first election
         transport.on_peer_lost = self._early_election.peer_lost
         transport.on_removed = lambda _: self.members.leave(is_reported_by_peer=True)
-        # Once started, this raises the feature level to the newest one that all members support.
+        # Once started, this upgrades the feature level to the newest one that all members support.
         self.level_upgrader = LevelUpgrader(
             replica.level, driver.status, self.members.levels, replica.proposer
         )

@@ -1,8 +1,8 @@
-"""Makes the authentication of one API protect the cluster-wide operations of the other.
+"""Makes the authentication of one API protect the cluster-wide operations of the other API.
 
 The v2 and v3 APIs have separate users but share one cluster. A cluster-wide operation needs a root
-user of the API that it arrives through. While that API has authentication disabled, it needs a root
-user of the other API, if that one has it enabled. Managing users and roles counts as cluster-wide:
+user of the API that it arrives through. If only the other API has authentication enabled, the
+operation needs a root user of that other API. Managing users and roles counts as cluster-wide:
 otherwise any client could prepare a root user for the day when authentication is enabled.
 
 The checks run before a command is proposed, so they never change how a log entry is applied.

@@ -23,7 +23,7 @@ log = logging.getLogger("etcdpy.snapshot")
 _COMMAND: Final = "snapshot"
 _SKIP, _BUMP, _MARK = "--skip-hash-check", "--bump-revision", "--mark-compacted"
 
-#: Half of the revision range.
+#: The limit for `--bump-revision`: half of the revision range.
 _BUMP_MAX: Final = 2**62
 
 

@@ -87,7 +87,7 @@ class Setting(Generic[T_co]):
 
 def settings_of(part: type) -> list[Setting[object]]:
     """Return the settings that a class defines itself, excluding inherited ones."""
-    return [row for row in vars(part).values() if isinstance(row, Setting)]
+    return [attribute for attribute in vars(part).values() if isinstance(attribute, Setting)]
 
 
 def flag_to_env(flag: str) -> str:

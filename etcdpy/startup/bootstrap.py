@@ -156,7 +156,7 @@ class StartUp:
     data_dir: DataDir
     storage: Storage
     tree: Tree
-    states: Mapping[int, Any]  # of the other state machines that have data, by number
+    states: Mapping[int, Any]  # the state of each other state machine that has data, by its ID
     level: int
     is_new: bool  # the log is empty or holds only the entries that add the founders
     is_forced: bool = False  # `--force-new-cluster` has made this a one-member cluster
@@ -182,7 +182,8 @@ async def start_up(config: Config, data_dir: DataDir, tls: ClientTls | None = No
         return await _join(config, data_dir, limits, tls)
     plan = await plan_founding(config)
     if config.discovery_token:
-        # Before the check below: the registry also accepts a member that has lost its data.
+        # Do this before the check below, because the discovery service also accepts a member that
+        # has lost its data.
         plan = await _discover(config, plan)
     others = _other_peer_urls(config.name, plan.founders)
     if await is_bootstrapped(plan.local_id, others, tls):
@@ -365,8 +366,9 @@ class Identity(NamedTuple):
     cluster_id: int
     # A joiner's log starts empty, so an empty log does not indicate an interrupted bootstrap.
     is_joiner: bool = False
-    # Whether `--quota-backend-bytes` also limits v2's data by default. True for a cluster that is
-    # created or restored now, inherited by joiners; releases without this field ignore it.
+    # Whether `--quota-backend-bytes` also applies to v2 data by default. It is true for a cluster
+    # that this release creates or restores. Joining members inherit it, and releases without this
+    # field ignore it.
     has_v2_quota: bool = True
 
     def encode(self) -> bytes:

@@ -184,10 +184,11 @@ def _compacted_in(file: BoltFile) -> int:
 
 
 def _last_in(file: BoltFile) -> int:
-    """Return the revision to which a bump is added; as in etcd, 0 if nothing was ever written.
+    """Return the revision to which `--bump-revision` is added.
 
-    It is never below the compacted revision, which etcd 3.4 and earlier releases can save without
-    an entry. Counting from the last entry would then reuse revisions.
+    As in etcd, it is 0 if nothing was ever written. It is never below the compacted revision: etcd
+    3.4 and earlier can save a backup that has no entry at the compacted revision. Counting from the
+    last entry would then reuse revisions.
     """
     last = 0
     for key, _ in file.items(b"key"):
@@ -238,8 +239,8 @@ def _find_orphans(file: BoltFile, lease_ids: set[int]) -> dict[bytes, int]:
 def _detach(changes: Iterator[_Changes], orphans: dict[bytes, int]) -> Iterator[_Changes]:
     """Yield `changes` with the missing leases removed from their keys.
 
-    As in etcd, such a key stays until it is deleted.  etcd also keeps showing the lease's id, but
-    a store here never refers to a lease that it lacks.
+    As in etcd, such a key stays until it is deleted. etcd also keeps showing the lease's ID, but
+    etcdpy's store never refers to a lease that does not exist.
     """
     for revision, found in changes:
         for at, (place, version) in enumerate(found):

@@ -1,4 +1,4 @@
-"""Requests with which a member without data learns a running cluster's members and its own ID.
+"""Fetches a running cluster's member list and this member's ID, when joining without any data.
 
 Every response is size-limited and validated before anything is written to disk. The requests use
 their own HTTP client, because the peer transport cannot start until the member knows its ID.
@@ -52,7 +52,7 @@ class RunningCluster:
         return f"{{ClusterID:{self.id:x} Members:[{members}] RemovedMemberIDs:[]}}"
 
 
-class _UnusableError(Exception):
+class _InvalidMemberListError(Exception):
     """A peer URL did not return a valid member list. The message is etcd's, for the log."""
 
 
@@ -85,7 +85,7 @@ async def describe_cluster(urls: Sequence[str], tls: ClientTls | None = None) ->
         for url in urls:
             try:
                 found = await _fetch_cluster(client, url, JOIN_TIMEOUT_S)
-            except _UnusableError as error:
+            except _InvalidMemberListError as error:
                 log.warning("%s", error)
                 continue
             if found.members:
@@ -107,26 +107,28 @@ async def is_bootstrapped(
         if isinstance(result, RunningCluster):
             if any(member.id == member_id and member.client_urls for member in result.members):
                 return True
-        elif not isinstance(result, _UnusableError):
+        elif not isinstance(result, _InvalidMemberListError):
             raise result
     return False
 
 
-async def find_local_id(running: RunningCluster, name: str, listed: Sequence[Member]) -> int:
-    """Return the ID that the running cluster has assigned to the member `name` in `listed`.
+async def find_local_id(
+    running: RunningCluster, name: str, initial_cluster: Sequence[Member]
+) -> int:
+    """Return the ID that the running cluster has assigned to the member called `name`.
 
     Members are matched by their peer URLs, so the names of the other members do not matter.
 
-    Raises: ConfigError if `listed` does not match the running cluster.
+    Raises: ConfigError if `initial_cluster` does not match the running cluster.
     """
     prefix = f"error validating peerURLs {running}: "
-    if len(running.members) != len(listed):
+    if len(running.members) != len(initial_cluster):
         raise ConfigError(prefix + "member count is unequal")
     ids: dict[str, int] = {}
     deadline_s = resolve_deadline()
     for member in running.members:
         difference = ""
-        for candidate in listed:
+        for candidate in initial_cluster:
             difference = await find_difference(member.peer_urls, candidate.peer_urls, deadline_s)
             if not difference:
                 ids[candidate.name] = member.id
@@ -154,8 +156,8 @@ async def check_compatible(
     others = [member for member in running.members if member.id != local_id]
     async with PeerClient(tls) as client:
         versions = await asyncio.gather(*(_fetch_version(client, other) for other in others))
-    verdicts = [_is_compatible(*pair) for pair in zip(others, versions, strict=True)]
-    if False in verdicts or True not in verdicts:
+    compatible = [_is_compatible(*pair) for pair in zip(others, versions, strict=True)]
+    if False in compatible or True not in compatible:
         raise ConfigError("incompatible with current running cluster")
 
 
@@ -185,8 +187,9 @@ def _is_compatible(member: Member, version: str | None) -> bool | None:
 
 
 async def _get(client: PeerClient, url: str, timeout_s: float) -> tuple[Any, Mapping[str, str]]:
-    """GET `url` and return its JSON and headers. Raises: OSError, aiohttp.ClientError,
-    ValueError.
+    """GET `url` and return its JSON and headers.
+
+    Raises: OSError, aiohttp.ClientError, ValueError.
     """
     async with asyncio.timeout(timeout_s), await client.request("GET", url) as response:
         if response.status != 200:
@@ -197,52 +200,52 @@ async def _get(client: PeerClient, url: str, timeout_s: float) -> tuple[Any, Map
 async def _fetch_cluster(client: PeerClient, url: str, timeout_s: float) -> RunningCluster:
     """Return the cluster of the peer at `url`. Its member list may be empty.
 
-    Raises: _UnusableError.
+    Raises: _InvalidMemberListError.
     """
     try:
         content, headers = await _get(client, f"{url}/members", timeout_s)
-        members = _members_of(content)
+        members = _parse_members(content)
     except (OSError, aiohttp.ClientError) as error:
-        raise _UnusableError(
+        raise _InvalidMemberListError(
             f"could not get cluster response from {url}: {_describe_error(error, timeout_s)}"
         ) from error
     except (ValueError, TypeError, KeyError, RecursionError) as error:
-        raise _UnusableError(f"could not unmarshal cluster response: {error}") from error
+        raise _InvalidMemberListError(f"could not unmarshal cluster response: {error}") from error
     cluster_id = find_id(headers.get(CLUSTER_ID, ""))
     if cluster_id is None:
-        raise _UnusableError("could not parse the cluster ID from cluster res")
+        raise _InvalidMemberListError("could not parse the cluster ID from cluster res")
     return RunningCluster(cluster_id, members, PROTOCOL in headers, url, V2_QUOTA in headers)
 
 
-def _members_of(content: Any) -> tuple[Member, ...]:
+def _parse_members(content: Any) -> tuple[Member, ...]:
     """Parse a JSON member list. Raises: ValueError, TypeError or KeyError if it is invalid."""
     if not isinstance(content, list) or len(content) > MEMBERS_COUNT_MAX:
         raise ValueError("not a list of members")
-    members = [_member_of(fields) for fields in content]
+    members = [_parse_member(fields) for fields in content]
     if len({member.id for member in members}) != len(members):
         raise ValueError("two members have the same ID")
     return tuple(sorted(members, key=lambda member: member.id))
 
 
-def _member_of(fields: Any) -> Member:
+def _parse_member(fields: Any) -> Member:
     member_id, name = fields["id"], fields.get("name", "")
     if type(member_id) is not int or not 0 < member_id <= UINT64_MAX:
         raise ValueError("a member has no valid ID")
     if not isinstance(name, str):
         raise ValueError("a member name is not a string")
-    peer_urls = _urls_of(fields["peerURLs"])
+    peer_urls = _parse_urls(fields["peerURLs"])
     if not peer_urls:
         raise ValueError(f"member {member_id:x} has no peer URLs")
     return Member(
         member_id,
         peer_urls,
         name,
-        _urls_of(fields.get("clientURLs", [])),
+        _parse_urls(fields.get("clientURLs", [])),
         is_learner=fields.get("isLearner", False) is True,
     )
 
 
-def _urls_of(texts: Any) -> tuple[str, ...]:
+def _parse_urls(texts: Any) -> tuple[str, ...]:
     if not isinstance(texts, list) or len(texts) > PEER_URLS_COUNT_MAX:
         raise ValueError("not a list of URLs")
     if not all(isinstance(text, str) for text in texts):

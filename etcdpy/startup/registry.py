@@ -120,8 +120,9 @@ class Registry:
         return node
 
     async def _send(self, path: str, query: str, value: str | None) -> Node | None:
-        """Send a GET, or a PUT if there is a `value`, following redirects. Raises:
-        RegistryError.
+        """Send a GET, or a PUT if there is a `value`, following redirects.
+
+        Raises: RegistryError.
         """
         target = self.base.with_path(path).update_query(query)
         member = f"client: etcd member {str(self.base).removesuffix('/')}"

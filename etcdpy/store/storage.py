@@ -165,7 +165,10 @@ class Storage:
         return fitting(found, 0, len(found), bytes_max)
 
     def take_read_failure(self) -> FatalError | None:
-        """Return and clear the last error from reading entries. A new snapshot can replace them."""
+        """Return and clear the last error from reading entries from disk.
+
+        A new snapshot can replace the unreadable entries.
+        """
         failure, self._read_failure = self._read_failure, None
         return failure
 

@@ -1,7 +1,7 @@
 """The newest log entries in memory, which consensus reads without disk I/O.
 
-Entries are discarded in two steps. `compact` moves the boundary immediately, and the memory is then
-freed a slice at a time, because freeing a hundred thousand entries at once would block the event
+Entries are discarded in two steps. `compact` moves the boundary immediately. The memory is then
+freed in small batches, because freeing a hundred thousand entries at once would block the event
 loop.
 """
 

@@ -24,7 +24,7 @@ class BoltFile:
             if not file.peek(1):
                 raise ValueError("not an etcd database: the file is empty")
             self._data = mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ)
-        metas = [meta for at in (0, *_PAGE_SIZES) if (meta := self._meta(at)) is not None]
+        metas = [meta for offset in (0, *_PAGE_SIZES) if (meta := self._meta(offset)) is not None]
         if not metas:
             raise ValueError("not an etcd database")
         meta = max(metas, key=lambda meta: meta[8])
@@ -56,48 +56,50 @@ class BoltFile:
             for key, start, end in _leaf(value, BUCKET.size):
                 yield key, value[start:end]
 
-    def _meta(self, at: int) -> tuple[int, ...] | None:
-        """Return the fields of the meta page at offset `at`, or None if there is no valid one."""
-        begin, end = at + PAGE.size, at + PAGE.size + pages.META_BODY.size
+    def _meta(self, offset: int) -> tuple[int, ...] | None:
+        """Return the fields of the meta page at `offset`, or None if there is no valid one."""
+        begin, end = offset + PAGE.size, offset + PAGE.size + pages.META_BODY.size
         body = self._data[begin:end]
         if len(self._data) < end + pages.CHECKSUM.size:
             return None
         meta: tuple[int, ...] = pages.META_BODY.unpack(body)
         (checksum,) = pages.CHECKSUM.unpack_from(self._data, end)
         is_valid = meta[:2] == (pages.MAGIC, pages.VERSION) and checksum == pages.checksum_of(body)
-        return meta if is_valid and at in (0, meta[2]) else None
+        return meta if is_valid and offset in (0, meta[2]) else None
 
-    def _walk(self, at: int, depth: int = 0) -> Iterator[tuple[bytes, int, int]]:
+    def _walk(self, offset: int, depth: int = 0) -> Iterator[tuple[bytes, int, int]]:
         """Yield each key of a tree with the start and end offsets of its value."""
-        if depth > _DEPTH_MAX or at + PAGE.size > len(self._data):
-            raise ValueError(f"invalid page at offset {at}")
-        _, flags, count, _ = PAGE.unpack_from(self._data, at)
+        if depth > _DEPTH_MAX or offset + PAGE.size > len(self._data):
+            raise ValueError(f"invalid page at offset {offset}")
+        _, flags, count, _ = PAGE.unpack_from(self._data, offset)
         if flags == LEAF:
-            yield from _leaf(self._data, at)
+            yield from _leaf(self._data, offset)
         elif flags == BRANCH:
             for number in range(count):
-                _, _, child = self._unpack(pages.BRANCH_ITEM, at + PAGE.size + ITEM_BYTES * number)
+                _, _, child = self._unpack(
+                    pages.BRANCH_ITEM, offset + PAGE.size + ITEM_BYTES * number
+                )
                 yield from self._walk(child * self._page_bytes, depth + 1)
         else:
-            raise ValueError(f"the page at offset {at} is neither a branch nor a leaf")
+            raise ValueError(f"the page at offset {offset} is neither a branch nor a leaf")
 
-    def _unpack(self, form: struct.Struct, at: int) -> tuple[int, ...]:
-        if at + form.size > len(self._data):
-            raise ValueError(f"the file ends before offset {at + form.size}")
-        return form.unpack_from(self._data, at)
+    def _unpack(self, form: struct.Struct, offset: int) -> tuple[int, ...]:
+        if offset + form.size > len(self._data):
+            raise ValueError(f"the file ends before offset {offset + form.size}")
+        return form.unpack_from(self._data, offset)
 
 
-def _leaf(data: bytes | mmap.mmap, at: int) -> Iterator[tuple[bytes, int, int]]:
+def _leaf(data: bytes | mmap.mmap, offset: int) -> Iterator[tuple[bytes, int, int]]:
     """Yield each key of a leaf page with the start and end offsets of its value."""
-    if at + PAGE.size > len(data):
+    if offset + PAGE.size > len(data):
         raise ValueError("a bucket has no leaf page")
-    _, _, count, _ = PAGE.unpack_from(data, at)
-    first = at + PAGE.size
+    _, _, count, _ = PAGE.unpack_from(data, offset)
+    first = offset + PAGE.size
     if first + ITEM_BYTES * count > len(data):
-        raise ValueError(f"the page at offset {at} is truncated")
+        raise ValueError(f"the page at offset {offset} is truncated")
     for item in range(first, first + ITEM_BYTES * count, ITEM_BYTES):
         _, position, key_size, value_size = pages.LEAF_ITEM.unpack_from(data, item)
         start = item + position + key_size
         if start + value_size > len(data):
-            raise ValueError(f"an entry of the page at offset {at} is truncated")
+            raise ValueError(f"an entry of the page at offset {offset} is truncated")
         yield data[item + position : start], start, start + value_size

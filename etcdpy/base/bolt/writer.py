@@ -126,9 +126,9 @@ class _Writer:
         return above
 
     def _write_page(self, flags: int, nodes: list[_Node], above: list[_Node]) -> bytes:
-        """Encode a page with its overflow pages and add it to `above`.
+        """Encode a page with its overflow pages, and add an item for it to `above`.
 
-        Empty when only measuring.
+        Return no bytes in the pass that only measures the file.
         """
         size = PAGE.size + sum(ITEM_BYTES + len(node.key) + len(node.value) for node in nodes)
         count = -(-size // PAGE_BYTES)

@@ -26,17 +26,22 @@ _STREAMS: Final = {
 _METHOD: Final = ("grpc_method", "grpc_service", "grpc_type")
 
 
-def grpc_metrics(find: Callable[[S], GrpcServer | None]) -> tuple[Metric[S], ...]:
-    """Define the gRPC metrics. `find` returns the source's gRPC server, or None."""
+def grpc_metrics(get_server: Callable[[S], GrpcServer | None]) -> tuple[Metric[S], ...]:
+    """Define the gRPC metrics.
 
-    def of_each(read: Callable[[CallMetrics], int | Histogram]) -> Callable[[S], Values]:
-        return lambda source: {labels: read(stats) for labels, stats in methods_of(find(source))}
+    `get_server` returns the gRPC server of the member or proxy being scraped, or None.
+    """
+
+    def per_method(read: Callable[[CallMetrics], int | Histogram]) -> Callable[[S], Values]:
+        return lambda source: {
+            labels: read(stats) for labels, stats in methods_of(get_server(source))
+        }
 
     def handled(source: S) -> Values:
         """Return the completed calls by status code. Error codes appear once they have occurred."""
         return {
             (name_of(code), *labels): count
-            for labels, stats in methods_of(find(source))
+            for labels, stats in methods_of(get_server(source))
             for code, count in {0: stats.finished, **stats.failed}.items()
         }
 
@@ -44,7 +49,7 @@ def grpc_metrics(find: Callable[[S], GrpcServer | None]) -> tuple[Metric[S], ...
         "grpc_server_handling_seconds",
         "Histogram of response latency (seconds) of gRPC that had been application-level handled"
         " by the server.",
-        of_each(lambda stats: stats.durations),
+        per_method(lambda stats: stats.durations),
         CALL_BUCKETS,
         *_METHOD,
     )
@@ -52,7 +57,7 @@ def grpc_metrics(find: Callable[[S], GrpcServer | None]) -> tuple[Metric[S], ...
         counter(
             "grpc_server_started_total",
             "Total number of RPCs started on the server.",
-            of_each(lambda stats: stats.started),
+            per_method(lambda stats: stats.started),
             *_METHOD,
         ),
         counter(
@@ -65,24 +70,26 @@ def grpc_metrics(find: Callable[[S], GrpcServer | None]) -> tuple[Metric[S], ...
         counter(
             "grpc_server_msg_received_total",
             "Total number of RPC stream messages received on the server.",
-            of_each(lambda stats: stats.received),
+            per_method(lambda stats: stats.received),
             *_METHOD,
         ),
         counter(
             "grpc_server_msg_sent_total",
             "Total number of gRPC stream messages sent by the server.",
-            of_each(lambda stats: stats.sent),
+            per_method(lambda stats: stats.sent),
             *_METHOD,
         ),
         counter(
             "etcd_network_client_grpc_received_bytes_total",
             "The total number of bytes received from grpc clients.",
-            lambda source: server.count_grpc_received_bytes() if (server := find(source)) else 0,
+            lambda source: (
+                server.count_grpc_received_bytes() if (server := get_server(source)) else 0
+            ),
         ),
         counter(
             "etcd_network_client_grpc_sent_bytes_total",
             "The total number of bytes sent to grpc clients.",
-            lambda source: server.count_grpc_sent_bytes() if (server := find(source)) else 0,
+            lambda source: server.count_grpc_sent_bytes() if (server := get_server(source)) else 0,
         ),
         replace(durations, is_extensive=True),
     )

@@ -25,7 +25,7 @@ from etcdpy.ops.metrics.exposition import (
 from etcdpy.ops.metrics.parts import Parts, by_peer
 from etcdpy.ops.pauses import PAUSE_BUCKETS
 
-#: Histogram buckets for the number of proposals in a frame: 1 to the maximum of 1,024.
+#: Histogram buckets for the number of proposals in one WAL write: 1 to the maximum of 1,024.
 BATCH_BUCKETS = Buckets(1, 11)
 
 

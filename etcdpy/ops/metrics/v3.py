@@ -1,4 +1,4 @@
-"""Metrics for the v3 store and API, and those that etcd 3.5 added, under etcd's names.
+"""Metrics for the v3 store and API, and the metrics that etcd 3.5 added, under etcd's names.
 
 Source: the `/metrics` of etcd 3.5.16.
 """

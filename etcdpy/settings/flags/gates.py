@@ -11,7 +11,7 @@ from etcdpy.base.strconv import parse_bool
 from etcdpy.settings.kinds import MEMBER, Kind, Setting
 
 ALPHA, BETA = "ALPHA", "BETA"
-#: The gates that set every gate of one stage that is not listed explicitly.
+#: For each stage (alpha or beta), the feature gate that sets all of its unlisted gates.
 ALL_OF_STAGE = {ALPHA: "AllAlpha", BETA: "AllBeta"}
 
 
@@ -63,7 +63,7 @@ class GateSettings:
 
     section = MEMBER
 
-    # In a `Config` this holds only the gates that replace no flag.
+    # In a `Config` this holds only the feature gates that do not replace a flag.
     feature_gates = Setting(
         (),
         "Enable or disable optional features, as `Name=true,Name=false`.",
@@ -72,9 +72,7 @@ class GateSettings:
     )
 
     def is_enabled(self, gate: str) -> bool:
-        """Return whether a feature gate is enabled. A gate that has no effect in etcdpy never
-        is.
-        """
+        """Return whether a feature gate is enabled; always False if it has no effect in etcdpy."""
         if flag := GATES[gate].flag:
             return bool(vars(self).get(flag.replace("-", "_")))
         return f"{gate}=true" in self.feature_gates

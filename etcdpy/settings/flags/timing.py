@@ -48,7 +48,7 @@ class TimingSettings:
     )
 
     def check_times(self) -> None:
-        """Reject timings with which no leader could stay in office. Raises: ConfigError."""
+        """Reject timings that would prevent a stable leader. Raises: ConfigError."""
         heartbeat_ms, election_ms = self.heartbeat_interval_ms, self.election_timeout_ms
         if heartbeat_ms <= 0:
             raise ConfigError(f"--heartbeat-interval must be >0 (set to {heartbeat_ms}ms)")

@@ -1,5 +1,6 @@
-"""Repairs snapshots from which releases up to commit dc9be8a dropped a row of 256 KiB or more.
+"""Repairs snapshots in which early etcdpy builds omitted a row (record) of 256 KiB or more.
 
-`snapshot.repair_snapshot` is the entry point. Later releases never write such a file, so nothing
-else depends on this package. It never guesses: a change that cannot be determined stays lost.
+The bug affects builds up to commit dc9be8a. Later builds never write such a file, so nothing else
+depends on this package. `snapshot.repair_snapshot` is the entry point. It never guesses: a change
+that cannot be determined stays lost.
 """

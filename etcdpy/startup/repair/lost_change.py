@@ -25,9 +25,10 @@ from etcdpy.startup.repair.timeline import PREVIOUS_REVISIONS_MAX, Timeline
 def find_lost_change(
     timeline: Timeline, commands: Sequence[Command], size_min: int
 ) -> bytes | None:
-    """Return the lost version, of `size_min` bytes or more; None unless the commands determine it.
+    """Return the lost key version, or None if the commands do not determine it.
 
-    `commands` are the last ones before the snapshot, in order.
+    The version has at least `size_min` bytes. `commands` are the last commands before the snapshot,
+    in order.
     """
     writes = writes_of(timeline.store, commands)
     rest = timeline.changes.get(timeline.gap, [])
