@@ -1,8 +1,8 @@
 """Encodes configuration changes and applies them to the member list in the v2 tree.
 
-Raft knows only a member's ID. The change's context carries the rest: the peer URLs, and a token
-with which the proposer recognizes its own change. Whether a change takes effect depends only on the
-tree, so every member reaches the same result.
+Raft knows only a member's ID. The change's context carries the peer URLs and a token. The token is
+a request ID that lets the proposer recognize its own change. Whether a change takes effect depends
+only on the tree, so every member reaches the same result.
 
 Source: spec/v2/members.md sections 1 and 3.2.
 """
@@ -89,7 +89,7 @@ def show_member(member: Member) -> str:
 
 
 def _apply(tree: Tree, change: ConfChange) -> MembershipFailure | None:
-    # Member rows never expire, so the time does not matter.
+    # The members' nodes in the v2 tree have no TTL, so the time does not matter.
     now_ns = 0
     if change.kind == ConfChangeKind.REMOVE:
         return members.remove_member(tree, change.member_id, now_ns)

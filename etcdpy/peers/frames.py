@@ -2,10 +2,10 @@
 
     frame = length:u32 kind:u32 crc:u32 payload       all little-endian
 
-Each CRC is chained from the previous one, starting from a random seed that the acceptor chooses for
-the stream. A frame that is corrupt, lost, reordered, replayed or from another stream therefore
-closes the stream. TCP's checksum misses one corrupt segment in 65,536, and appended entries go
-straight into the receiver's log, so the cost of 16 µs per 20 kB is justified.
+Each CRC is chained from the previous one, starting from a random seed that the accepting side
+chooses for the stream. A frame that is corrupt, lost, reordered, replayed or from another stream
+therefore closes the stream. TCP's checksum misses one corrupt segment in 65,536, and appended
+entries go straight into the receiver's log, so the cost of 16 µs per 20 kB is justified.
 """
 
 import struct
@@ -28,8 +28,8 @@ class FrameKind(IntEnum):
 
     MESSAGES = 1  # one batch of Raft messages, encoded by `consensus.codec`
     PING = 2  # a token, which may request the peer's time
-    PONG = 3  # from the acceptor: the ping's token, and the time if requested
-    GOODBYE = 4  # from the acceptor: the reason for closing the stream
+    PONG = 3  # from the accepting side: the ping's token, and the time if requested
+    GOODBYE = 4  # from the accepting side: the reason for closing the stream
     NOTE = 5  # a message between the API services of two members, outside the Raft log
 
 

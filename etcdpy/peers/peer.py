@@ -363,7 +363,11 @@ class Peer:
         self._owner.dial_failed(self, cause)
 
     def _log_cluster_mismatch(self) -> None:
-        """Log etcd's line. Bitnami's script looks for its JSON field, so plain text has it too."""
+        """Log etcd's message for a cluster ID mismatch.
+
+        Bitnami's script looks for one of its JSON fields, so the plain text includes that field
+        too.
+        """
         event = "request sent was ignored by remote peer due to cluster ID mismatch"
         peer_id = f"{self.member_id:x}"
         extra = fields(event, remote_peer_id=peer_id, error="cluster ID mismatch")

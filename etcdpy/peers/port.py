@@ -90,9 +90,10 @@ class PeerPort:
     # Streams
 
     def _log_id_mismatch(self, sender: str, addressee: str) -> None:
-        """Log etcd's line, from which Bitnami's script concludes that this member was replaced.
+        """Log etcd's message for a member ID mismatch.
 
-        As in etcd, only a known member can therefore trigger it.
+        Bitnami's script concludes from it that this member was replaced. As in etcd, only a known
+        member can therefore trigger it.
         """
         if any(
             f"{one.member_id:x}" == sender and not one.is_unknown for one in self.transport.peers

@@ -2,8 +2,8 @@
 
 This is a wire format shared by both ends, and the module does no I/O. `frames` and
 `snapshot_stream` define the data that follows the handshake. Any change must keep accepting what
-older releases send. Otherwise, raise `PROTOCOL_VERSION` and support both versions for rolling
-upgrades.
+older releases send. If that is impossible, increment `PROTOCOL_VERSION` and support both versions
+for rolling upgrades.
 
 Every member dials every other member. It sends on its outgoing stream, or on the incoming one while
 it has no outgoing stream:
@@ -11,7 +11,8 @@ it has no outgoing stream:
     GET /raft/stream/etcdpy/<sender>     status 101, then frames in both directions
     POST /raft/snapshot/etcdpy           one snapshot; status 204 once it is durable
 
-In protocol version 1 the acceptor sends only control frames, so such a member must be dialled.
+In protocol version 1 the accepting side sends only control frames. To send Raft messages to a
+version 1 member, we must therefore dial it.
 
 A real etcd responds to the stream path with its own headers, which lets us identify it instead of
 mistaking it for a broken member. The header names are etcd's wherever etcd has one.
@@ -47,9 +48,10 @@ SENDER = "X-Server-From"
 ADDRESSEE = "X-Raft-To"
 PEER_URLS = "X-PeerURLs"
 PROTOCOLS = "X-Etcdpy-Protocols"  # the versions that the dialler supports, comma-separated
-PROTOCOL = "X-Etcdpy-Protocol"  # the version that the acceptor chose
+PROTOCOL = "X-Etcdpy-Protocol"  # the version that the accepting side chose
 LEVEL = "X-Etcdpy-Level"  # the highest feature level that the sender supports
-V2_QUOTA = "X-Etcdpy-V2-Quota"  # present if the cluster limits v2's data by default
+# present if --quota-backend-bytes also applies to v2 data by default
+V2_QUOTA = "X-Etcdpy-V2-Quota"
 STREAM_SEED = "X-Etcdpy-Stream"  # the seed for the stream's frame checksums
 
 # A member has only a few URLs; this limits untrusted input from an unknown peer.
@@ -60,7 +62,10 @@ _LEVEL = re.compile(r"[1-9]\d{0,5}")
 
 
 class Cause(StrEnum):
-    """Why a peer connection failed or was rejected. The values are sent to peers and in metrics."""
+    """Why a peer connection failed or was rejected.
+
+    The values are sent to peers and used as metric labels.
+    """
 
     UNREACHABLE = "unreachable"
     SILENT = "silent"  # timed out, as on a half-open connection
@@ -127,7 +132,7 @@ class PeerLimits:
     frame_bytes_max: int = ENTRY_BYTES_MAX + (1 << 20)
     dial_s: float = 3.0
     ping_s: float = 1.0
-    silence_s: float = 5.0  # same as etcd's read and write deadlines between members
+    silence_s: float = 5.0  # read timeout, equal to etcd's read and write deadlines between members
     backoff_min_s: float = 0.05
     backoff_max_s: float = 1.0
     goodbye_s: float = 0.5  # time to flush written data when the member stops
@@ -202,7 +207,10 @@ def read_handshake(
 def read_handshake_response(
     headers: Mapping[str, str], identity: Identity, sender: int
 ) -> tuple[Handshake, int]:
-    """Return the acceptor's handshake and the stream's seed. Raises: PeerConnectionError."""
+    """Return the accepting side's handshake and the stream's checksum seed.
+
+    Raises: PeerConnectionError.
+    """
     chosen = headers.get(PROTOCOL, "none")[:32]
     if chosen not in map(str, PROTOCOL_VERSIONS):
         raise PeerConnectionError(Cause.NOT_A_MEMBER, f"the peer chose protocol version {chosen}")
@@ -220,15 +228,15 @@ def find_id(text: str) -> int | None:
 def check_versions(headers: Mapping[str, str], identity: Identity) -> str:
     """Return why the two releases are incompatible, or "" if they are compatible."""
     sender = headers.get(SENDER, "")[:16]
-    theirs, least = headers.get(SERVER_VERSION, ""), headers.get(MIN_VERSION, "")
-    remote, wanted = parse_release(theirs), parse_release(least)
-    local, lowest = parse_release(identity.version), parse_release(MIN_CLUSTER_VERSION)
+    remote_text, remote_min_text = headers.get(SERVER_VERSION, ""), headers.get(MIN_VERSION, "")
+    remote, remote_min = parse_release(remote_text), parse_release(remote_min_text)
+    local, local_min = parse_release(identity.version), parse_release(MIN_CLUSTER_VERSION)
     assert local is not None
-    assert lowest is not None
-    pair = f"remote[{sender}]={theirs[:32]}, local={identity.version}"
-    if remote is None or remote[:2] < lowest[:2]:
+    assert local_min is not None
+    pair = f"remote[{sender}]={remote_text[:32]}, local={identity.version}"
+    if remote is None or remote[:2] < local_min[:2]:
         return f"remote version is too low: {pair}"
-    if wanted is None or wanted[:2] > local[:2]:
+    if remote_min is None or remote_min[:2] > local[:2]:
         return f"local version is too low: {pair}"
     return ""
 

@@ -11,8 +11,8 @@ stream to send on.
 
 Rules for changing this file:
 
-- The acceptor sends nothing until it has received a complete frame. Earlier data could be lost
-  between the 101 response and the moment when the dialler installs its protocol.
+- The accepting side sends nothing until it has received a complete frame. Earlier data could be
+  lost between the 101 response and the moment when the dialler installs its protocol.
 - Only the dialler sends pings.
 - A PeerError closes the stream and must have no other effect.
 """
@@ -98,7 +98,7 @@ class PeerStream(asyncio.Protocol):
         self._was_backed_up = False
         self.is_two_way = (
             handshake.protocol >= TWO_WAY_VERSION
-        )  # the acceptor may also send batches
+        )  # the accepting side may also send batches
         self.level, self.version = handshake.level, handshake.version
         self.is_full = False
         self.is_confirmed = False
@@ -241,7 +241,7 @@ class OutgoingStream(PeerStream):
         self._ping()
 
     def data_received(self, data: bytes) -> None:
-        """Handle the acceptor's batches, notes and control frames."""
+        """Handle the batches, notes and control frames from the accepting side."""
         self._alive_s = time.monotonic()
         try:
             for kind, payload in self._decoder.feed(data):

@@ -1,13 +1,13 @@
 """The cluster's feature level, a replicated value that determines which commands are allowed.
 
-Each entry is applied under the level in effect at its index (`base.levels` lists the levels), so
-members of different releases and every replay reach the same state. A level's features are not
-proposed, forwarded, sent or stored until it is in effect, and until then members can be downgraded.
-Afterwards, older releases reject the data directory and the members reject them as peers.
+Each entry is applied under the feature level in effect at its index (`base.levels` lists them).
+Members of different releases, and every replay, therefore reach the same state. A feature is not
+proposed, forwarded, sent or stored until its level is in effect. Until then, members can be
+downgraded. Afterwards, older releases cannot open the data directory or connect as peers.
 
-The leader raises the level with a log entry (see `level_upgrade`). The command records the term in
-which it was decided. If a deposed leader forwards it into a later term, it has no effect, because
-the members' releases may have changed.
+The leader upgrades the feature level with a log entry (see `level_upgrade`). The command records
+the term in which it was decided. If a deposed leader forwards it into a later term, it has no
+effect, because the members' releases may have changed.
 """
 
 import logging
@@ -20,16 +20,17 @@ from etcdpy.base.machine import UNFINISHED, EntryPosition, Progress
 
 log = logging.getLogger("etcdpy.etcdserver")
 
-#: The state machine number for level commands. It is part of the disk format.
+#: The state machine ID in the entries that upgrade the feature level. It is part of the disk
+#: format.
 NUMBER: Final = 0
 
 
-_RAISE: Final = 1  # the only kind of command
+_UPGRADE: Final = 1  # the only kind of command
 _COMMAND = struct.Struct(">BHQ")  # kind, level, term
 
 
 class LevelUpgrade(NamedTuple):
-    """A command that raises the feature level to `level`, if its entry is also from `term`."""
+    """A command that upgrades the feature level to `level`, if its entry is also from `term`."""
 
     level: int
     term: int
@@ -37,7 +38,7 @@ class LevelUpgrade(NamedTuple):
 
 def encode(command: LevelUpgrade) -> bytes:
     """Encode the command for a log entry."""
-    return _COMMAND.pack(_RAISE, *command)
+    return _COMMAND.pack(_UPGRADE, *command)
 
 
 def _ignore(level: int) -> None:
@@ -47,15 +48,15 @@ def _ignore(level: int) -> None:
 class Level:
     """The feature level as of this member's applied index. Implements `base.machine.Commands`.
 
-    Invariant: `current` never decreases, and the data directory's format is raised before it
-    increases. `on_raised` is called after each increase.
+    Invariant: `current` never decreases, and the data directory's format version is upgraded before
+    `current` increases. `on_raised` is called after each increase.
     """
 
     def __init__(self, current: int, prepare: Callable[[int], bool]) -> None:
-        """Start at level `current`.
+        """Start at feature level `current`.
 
-        `prepare` readies the data directory for a level. It is called once per event loop iteration
-        until it returns True.
+        `prepare` readies the data directory for a feature level. It is called once per event loop
+        iteration until it returns True.
         """
         self.number = NUMBER
         self.name = "level"
@@ -74,7 +75,7 @@ class Level:
             kind, level, term = _COMMAND.unpack(data)
         except struct.error as error:
             raise ValueError(f"malformed feature level command: {error}") from error
-        if kind != _RAISE or level not in LEVELS:
+        if kind != _UPGRADE or level not in LEVELS:
             raise ValueError(
                 f"unsupported command {kind} for feature level {level}; "
                 f"this release supports up to level {LATEST}"
@@ -85,7 +86,7 @@ class Level:
         """Do nothing, because every command that can be decoded is valid."""
 
     def apply(self, command: LevelUpgrade, position: EntryPosition, /) -> Progress | None:
-        """Raise the level, unless it is already in effect or was decided in another term."""
+        """Upgrade the feature level, unless the command is redundant or from another term."""
         if command.term != position.term or self.has(command.level):
             return None
         if not self._prepare(command.level):
@@ -101,4 +102,4 @@ class Level:
             self.on_raised(level)
 
     def notify_watchers(self) -> None:
-        """Do nothing, because the level has no watchers."""
+        """Do nothing, because the feature level has no watchers."""

@@ -1,8 +1,8 @@
-"""Raises the cluster's feature level, on the leader, once every member supports a higher one.
+"""Upgrades the cluster's feature level, on the leader, once every member supports a higher one.
 
-A member's supported level comes from the handshakes of its current connections. A disconnected
-member could return with an older release, so it blocks the upgrade. That includes learners and
-members that were added but have not started.
+Each member reports the feature level that it supports in the handshakes of its current connections.
+A disconnected member could return with an older release, so it blocks the upgrade. That includes
+learners and members that were added but have not started.
 """
 
 import asyncio
@@ -20,14 +20,14 @@ from etcdpy.replica.proposer import Proposer
 
 log = logging.getLogger("etcdpy.etcdserver")
 
-#: How often the leader checks the levels that the members support.
+#: How often the leader checks the feature levels that the members support.
 POLL_INTERVAL_S = 0.5
 
 
 def find_upgrade(level: Level, status: Status, known: Collection[int]) -> LevelUpgrade | None:
     """Return the upgrade that this member should propose now, or None.
 
-    `known` holds the level that each member supports, or 0 if the member is not connected.
+    `known` holds the feature level that each member supports, or 0 if it is not connected.
     """
     if status.role is not Role.LEADER or not known or min(known) <= level.current:
         return None
@@ -35,12 +35,12 @@ def find_upgrade(level: Level, status: Status, known: Collection[int]) -> LevelU
 
 
 class LevelUpgrader:
-    """A background task that raises the cluster's feature level as soon as possible."""
+    """A background task that upgrades the cluster's feature level as soon as possible."""
 
     def __init__(
         self, level: Level, status: Status, known: Callable[[], Collection[int]], proposer: Proposer
     ) -> None:
-        """`known` returns the level that each member supports, or 0 if it is not connected."""
+        """`known` returns each member's supported feature level, or 0 if it is not connected."""
         self._level = level
         self._status = status
         self._known = known
@@ -48,9 +48,9 @@ class LevelUpgrader:
         self._task: asyncio.Task[None] | None = None
 
     async def start(self) -> None:
-        """Raise the level now if possible, then keep checking in the background.
+        """Upgrade the feature level now if possible, then keep checking in the background.
 
-        A single-member cluster is at the latest level when this returns.
+        A single-member cluster is at the latest feature level when this returns.
         """
         await self._poll()
         self._task = spawn_restarting(self._run, "feature level upgrade")
@@ -66,7 +66,7 @@ class LevelUpgrader:
             await self._poll()
 
     async def _poll(self) -> None:
-        """As leader, propose upgrades until the level is the highest that all members support."""
+        """As leader, propose upgrades up to the highest feature level that all members support."""
         while (command := find_upgrade(self._level, self._status, self._known())) is not None:
             applied: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
             try:

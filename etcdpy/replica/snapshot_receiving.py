@@ -86,7 +86,10 @@ class ReceivedSnapshots:
         restorers: Restorers,
         on_installed: Callable[[Installed], None],
     ) -> None:
-        """`prepare` readies the data directory for a level. `on_installed` runs on the loop."""
+        """`prepare` readies the data directory for a feature level.
+
+        `on_installed` is called on the event loop.
+        """
         self._storage = storage
         self._prepare_data = prepare
         self._restorers = restorers

@@ -79,8 +79,8 @@ def _accept(
 def _was_restored(data_dir: DataDir, choice: RecoveryPoint) -> bool:
     """Return whether a log that starts at entry 1 was created by an earlier release's restore.
 
-    Such a member starts at a raised feature level. In any other log, the entry that raised the
-    level comes before the first v3 command.
+    Such a member starts at an upgraded feature level. In any other log, the entry that upgraded the
+    feature level comes before the first v3 command.
     """
     if data_dir.format_version == V2:
         return False
@@ -89,8 +89,8 @@ def _was_restored(data_dir: DataDir, choice: RecoveryPoint) -> bool:
             machine = entry.data[HEAD_BYTES - 1]
             if machine in (LEVEL, KEYS):
                 return machine == KEYS
-    # Receiving a snapshot also raises the format, before the snapshot replaces the log. A member
-    # that was stopped at that moment either has an empty log or still has the received file.
+    # Receiving a snapshot also upgrades the format version, before the snapshot replaces the log. A
+    # member that was stopped at that moment either has an empty log or still has the received file.
     return choice.log.end.index > 0 and not _has_received_file(data_dir)
 
 

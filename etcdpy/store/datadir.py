@@ -44,7 +44,7 @@ from etcdpy.store.snapshots import SUFFIX as SNAPSHOT_SUFFIX
 from etcdpy.store.snapshots import Snapshots
 
 #: The format version in this file equals the cluster's feature level, so an older release can use
-#: the directory until that level is raised.
+#: the directory until the feature level is upgraded.
 FORMAT_NAME = "etcdpy.format"
 INCOMPLETE_NAME = "incomplete.tmp"
 LOCK_NAME = "LOCK"
@@ -209,7 +209,9 @@ class DataDir:
         self.is_fresh = False
 
     def raise_format(self, version: int) -> None:
-        """Durably raise the format version, so that older releases reject the directory. Blocking.
+        """Durably upgrade the format version, so that older releases reject the directory.
+
+        This call blocks.
 
         Raises: FatalError on a disk error.
         """

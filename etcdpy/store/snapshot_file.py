@@ -54,12 +54,12 @@ class CorruptSnapshotError(Exception):
 
 
 class DroppedRowFinder:
-    """Detects a snapshot from which a release up to dc9be8a dropped a row.
+    """Detects a snapshot in which an early etcdpy build omitted a row; see `startup.repair`.
 
     A state machine's final rows are written as a separate run of blocks. If the first of those rows
-    filled a whole block, these releases wrote an empty block instead. A correct final run never
-    starts with an empty block. Checksums cannot reveal the loss, and neither can any other check if
-    the row held all users and roles.
+    filled a whole block, the affected builds wrote an empty block instead. A correct final run
+    never starts with an empty block. Checksums cannot reveal the loss, and neither can any other
+    check if the row held all users and roles.
     """
 
     def __init__(self) -> None:
