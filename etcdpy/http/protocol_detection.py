@@ -20,7 +20,7 @@ class ProtocolDetector(asyncio.Protocol):
 
     __slots__ = ("_data", "_loop", "_owner", "_timer", "info", "transport")
 
-    #: Every connection class has this member. At this stage, no request has been read yet.
+    #: Every connection class has this attribute. At this stage, no request has been read yet.
     has_pending_request = False
 
     def __init__(

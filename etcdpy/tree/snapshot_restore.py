@@ -34,7 +34,7 @@ _BEFORE_EVENT = (NODE, *_CHANGES, EVENT)
 
 
 class Restorer:
-    """Builds a tree one row at a time, so that the caller can restore it in slices."""
+    """Builds a tree one snapshot row at a time, so that the caller can pause between rows."""
 
     def __init__(self) -> None:
         self._tree = Tree()

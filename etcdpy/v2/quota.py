@@ -72,7 +72,7 @@ class Quota:
         self.rejected = LimitCounts()
 
     def admit(self, command: Command) -> None:
-        """Raise EtcdError 120 if the command may add client data while the quota is exceeded."""
+        """Raise EtcdError QUOTA_EXCEEDED if over quota and the command may add client data."""
         if not self._is_limited or command.kind not in _GROWING or command.is_refresh:
             return
         if not (command.path == KEYS_PART or command.path.startswith(_PREFIX)):
