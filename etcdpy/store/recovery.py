@@ -74,7 +74,8 @@ def choose(
             return choice
     reasons = "; ".join(f"{found.path}: {reason}" for found, reason in skipped.items())
     raise NoSnapshotError(
-        f"{segments[0].path}: {problem}, and no snapshot joins it: {reasons or 'there is none'}"
+        f"{segments[0].path}: {problem}, and no usable snapshot covers the gap:"
+        f" {reasons or 'there is none'}"
     )
 
 

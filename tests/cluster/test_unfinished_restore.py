@@ -51,5 +51,7 @@ def test_a_member_starts_only_with_all_restored_keys(tmp_path: Path) -> None:
 
         (snapshot,) = (member.data_dir / "snapshots").iterdir()
         snapshot.unlink()
-        with pytest.raises(ServerError, match=r"(?s)exited with 1.*no snapshot joins it"):
+        with pytest.raises(
+            ServerError, match=r"(?s)exited with 1.*no usable snapshot covers the gap"
+        ):
             member.start()

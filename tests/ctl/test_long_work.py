@@ -74,7 +74,7 @@ def test_a_watch_goes_on_where_it_stopped(member: Member, tmp_path: Path) -> Non
     ctl(member, "del", "w/1")
     assert run_until(member, state, revision_of(member), *words) == b"DELETE\nw/1\n\n"
     code, _, err = run(["watch", "q", f"--state={state}"], {}, b"", "/")
-    assert (code, b"belongs to the keys w/" in err) == (1, True)
+    assert (code, b"was saved for a different key range: w/" in err) == (1, True)
 
 
 def test_a_mirror_deletes_what_was_deleted_while_it_was_down(

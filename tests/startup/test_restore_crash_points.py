@@ -160,7 +160,7 @@ def test_a_restored_member_refuses_to_start_without_its_snapshot(
         rest = bytes([whole[middle] ^ 1]) + whole[middle + 1 :] if damage == "flipped" else b""
         files.poke(path, whole[:middle] + rest)
     before = files.names(SNAPSHOTS)
-    with pytest.raises(FatalError, match="no snapshot joins it"):
+    with pytest.raises(FatalError, match="no usable snapshot covers the gap"):
         find_keys(files)
     assert files.names(SNAPSHOTS) == before
 

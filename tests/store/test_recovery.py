@@ -92,7 +92,9 @@ def test_a_damaged_snapshot_without_the_log_before_it_stops_the_start() -> None:
 def test_a_lost_snapshot_stops_the_start() -> None:
     member, paths = with_snapshots(PURGE)
     member.files.remove(paths[1])
-    with pytest.raises(FatalError, match=r"after entry 16, and no snapshot joins it: .*begins lat"):
+    with pytest.raises(
+        FatalError, match=r"after entry 16, and no usable snapshot covers the gap: .*begins lat"
+    ):
         open_store(member.files)
 
 

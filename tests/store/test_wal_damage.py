@@ -248,7 +248,9 @@ def test_a_missing_segment_is_named(which: int) -> None:
 def test_a_missing_first_segment_is_named() -> None:
     member, _ = small_log()
     member.files.remove(segment_paths(member.files)[0])
-    with pytest.raises(FatalError, match=r"begins after entry .*, and no snapshot joins it: there"):
+    with pytest.raises(
+        FatalError, match=r"begins after entry .*, and no usable snapshot covers the gap: there"
+    ):
         recovered_state(member.files)
 
 

@@ -10,7 +10,7 @@ DESCRIPTIONS: Final = {
 ETCD_WATCH_KEY and ETCD_WATCH_VALUE in its environment.
 
 As in etcd, the form `KEY -- COMMAND` works only if --recursive directly precedes KEY.
-Otherwise the last word is watched as the key, so write `-- COMMAND KEY`.""",
+Otherwise the last argument is taken as the key, so write `-- COMMAND KEY`.""",
 }
 
 EXAMPLES: Final = {

@@ -94,7 +94,7 @@ REQUESTS: tuple[Metric[Parts], ...] = (
     ),
     histogram(
         "etcd_server_range_duration_seconds",
-        "Time that Range requests spend reading the store, without waiting for the read index.",
+        "Time that Range requests spend reading the store, excluding the wait for the read index.",
         lambda m: {"true": m.keys.metrics.ranges, "false": m.keys.metrics.failed_ranges},
         RANGE_BUCKETS,
         "success",
@@ -127,7 +127,7 @@ REQUESTS: tuple[Metric[Parts], ...] = (
     ),
     _watch_loop(
         "watch_stream_duration_per_event",
-        "Time to queue one response with events on a watch stream, divided by its events.",
+        "Time to queue one response with events on a watch stream, divided by its event count.",
         lambda m: m.keys.metrics.watch_sends_per_event,
     ),
     _watch_loop(

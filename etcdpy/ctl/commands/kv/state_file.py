@@ -32,7 +32,9 @@ class StateFile:
         except (KeyError, TypeError, ValueError):
             raise self._error("not a state file of `watch` or `make-mirror`") from None
         if saved_keys != self._keys:
-            raise self._error(f"this state file belongs to the keys {printable(str(saved_keys))}")
+            raise self._error(
+                f"this state file was saved for a different key range: {printable(str(saved_keys))}"
+            )
 
     def check(self, cluster_id: int) -> None:
         """Check that the saved revision belongs to this cluster. Raises: CtlError."""
