@@ -29,9 +29,9 @@ ROWS = {
     "request data while throttled": [admission.THROTTLED_WINDOW, admission.GRANTED_BYTES_MAX],
     "buffered requests": [admission.UNREAD_BYTES_MAX],
     "unread responses of streams": [reader.BUFFERED_BYTES_MAX],
-    "silence within a request": [DEFAULT_LIMITS.body_s],
-    "a connection that is not read": [DEFAULT_LIMITS.send_s],
-    "a silent connection": [DEFAULTS.idle_s, DEFAULTS.ping_timeout_s],
+    "a stalled request": [DEFAULT_LIMITS.body_s],
+    "a client that does not read its responses": [DEFAULT_LIMITS.send_s],
+    "an idle connection": [DEFAULTS.idle_s, DEFAULTS.ping_timeout_s],
     "pings without TLS": [DEFAULTS.ping_min_s, ping_policy.IDLE_S, ping_policy.STRIKES_MAX],
     "control frames": [
         rate_limit.FRAMES_MAX,
@@ -54,9 +54,12 @@ ROWS = {
         memory.TOTAL_SENDING_BYTES_MAX,
         memory.UNCOUNTED_BYTES,
     ],
-    "a piece of a watch batch": [memory.PIECE_BYTES_MIN, memory.PIECE_BYTES_MAX],
+    "one response in a large batch of watch events": [
+        memory.PIECE_BYTES_MIN,
+        memory.PIECE_BYTES_MAX,
+    ],
     "a stalled watch stream": [memory.STALLED_CHECKS_MAX * memory.CHECK_S],
-    "watch events kept for later": [
+    "watch events buffered for a blocked stream": [
         blocked.HELD_BYTES_MAX,
         memory.CONNECTION_HELD_BYTES_MAX,
         memory.TOTAL_HELD_BYTES_MAX,
