@@ -57,7 +57,7 @@ def import_file(call: Invocation) -> None:
         dest_prefix = os.fsencode(call.options.text("dest-prefix"))
         if prefix is None or not all(key.startswith(prefix) for key, _ in wanted):
             raise ArgumentsError(
-                "--dest-prefix needs a file whose `prefix` field matches all of its keys"
+                "--dest-prefix needs a file with a `prefix` field that every key starts with"
             )
         wanted = ReprefixedPairs(wanted, len(prefix), dest_prefix)
         prefix = dest_prefix
