@@ -27,7 +27,7 @@ _PATTERNS = (
     "base/gojson/writer",
     "base/histograms",
     "base/machine",
-    "base/spare_time",
+    "base/idle_time",
     "consensus/*",
     "http/body_buffer",
     "http/busy_wait",

@@ -79,7 +79,7 @@ def apply_change(tree: Tree, change: ConfChange, cluster_id: int) -> MembershipF
     return failure
 
 
-def show_member(member: Member) -> str:
+def format_member(member: Member) -> str:
     """Format a member as etcd does in its log and error messages."""
     return (
         f"{{ID:{member.id:x} RaftAttributes:{{PeerURLs:[{' '.join(member.peer_urls)}]"

@@ -18,7 +18,7 @@ from etcdpy.clustering.conf_changes import (
     change_to_add,
     change_to_remove,
     change_to_update,
-    show_member,
+    format_member,
     token_of,
 )
 from etcdpy.clustering.identity import derive_member_id
@@ -152,11 +152,15 @@ class Reconfiguration:
         # A single member may always get a second one, which is how a cluster is rebuilt.
         is_second = started == 1 and len(voters) == 1
         if not member.is_learner and not is_second and started < majority(len(voters) + 1):
-            log.warning("not enough started members, rejecting member add %s", show_member(member))
+            log.warning(
+                "not enough started members, rejecting member add %s", format_member(member)
+            )
             raise ReconfigurationError(NOT_ENOUGH_STARTED, member.id)
         # The healthy members must be a quorum on their own once the new one counts.
         if len(voters) > 1 and self._count_healthy(voters) < majority(len(voters) + 1):
-            log.warning("not healthy for reconfigure, rejecting member add %s", show_member(member))
+            log.warning(
+                "not healthy for reconfigure, rejecting member add %s", format_member(member)
+            )
             raise ReconfigurationError(UNHEALTHY, member.id)
 
     def _check_promotion(self, member: Member) -> None:

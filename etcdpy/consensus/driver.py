@@ -20,7 +20,7 @@ from functools import partial
 
 from etcdpy.base.error_texts import RAFT_INTERNAL, STOPPED, TOO_MANY, TOO_MANY_REQUESTS
 from etcdpy.base.errors import EtcdError, FatalError
-from etcdpy.base.spare_time import SpareTime
+from etcdpy.base.idle_time import IdleTime
 from etcdpy.consensus.core import Raft
 from etcdpy.consensus.inbox import BATCH_PROPOSALS_MAX, EntriesRead, Inbox, SnapshotReport
 from etcdpy.consensus.interfaces import Applier, RandomSource, SnapshotInstaller, Storage, Transport
@@ -72,13 +72,13 @@ class Driver:
         on_fatal: Callable[[FatalError], None],
         installer: SnapshotInstaller | None = None,
         timing: WriteTiming | None = None,
-        spare_time: SpareTime | None = None,
+        idle_time: IdleTime | None = None,
     ) -> None:
         """Create the driver. Nothing runs until `start` is called.
 
         `on_fatal` is called at most once, and nothing is written or sent after that. `installer`
         may be omitted only if no peer can send a snapshot. `timing` decides which writes run inline
-        on the event loop. `spare_time` tracks how long the loop has been busy-waiting.
+        on the event loop. `idle_time` tracks how long the loop has been busy-waiting.
 
         Raises: FatalError if the state that `storage` recovered is inconsistent.
         """
@@ -89,7 +89,7 @@ class Driver:
         self._installer = installer
         self._tick_s = tick_s
         self._timing = timing or WriteTiming()
-        self._spare_time = spare_time or SpareTime()
+        self._idle_time = idle_time or IdleTime()
         self._on_soft_state = on_soft_state
         self._on_fatal = on_fatal
         self._core = Raft(raft_config, storage, random_source)
@@ -121,7 +121,7 @@ class Driver:
         """Start on the running event loop."""
         assert self._loop is None
         self._loop = asyncio.get_running_loop()
-        self._writer = Writer(self._loop, self._timing, self._spare_time, self._storage.flusher())
+        self._writer = Writer(self._loop, self._timing, self._idle_time, self._storage.flusher())
         self._timer = self._loop.call_later(self._tick_s, self._tick)
         self._schedule()
 
@@ -385,7 +385,7 @@ class Driver:
             self._loop.call_soon(self._guard, self._execute)
             return False
         self._writer.write_inline(partial(self._storage.write, *action))
-        self._storage.stabilise(*action)
+        self._storage.mark_persisted(*action)
         return True
 
     def _write_in_background(self, action: Persist) -> None:
@@ -416,11 +416,11 @@ class Driver:
     def _finish_write(self) -> None:
         written, self._writing = self._writing, None
         if isinstance(written, Persist):
-            self._storage.stabilise(*written)
+            self._storage.mark_persisted(*written)
         else:
             assert isinstance(written, Install)
             assert self._installer is not None
-            self._installer.stabilise(*written)
+            self._installer.mark_persisted(*written)
         self._execute()
 
     # ---- failure

@@ -40,7 +40,7 @@ class Storage(Protocol):
     """The log and the hard state, with an in-memory view for reads and a durable copy on disk.
 
     Invariants: indexes are contiguous; `first_index() == compacted_index + 1`; `last_index() >=
-    compacted_index`. Only `stabilise`, `compact` and `applied_to` change the view, and they run on
+    compacted_index`. Only `mark_persisted`, `compact` and `applied_to` change the view, and they run on
     the event loop. `write`, `begin_write` and `end_write` do not touch the view and never run
     concurrently.
 
@@ -112,7 +112,7 @@ class Storage(Protocol):
     def end_write(self, error: OSError | None) -> None:
         """Record the result of the sync after `begin_write`. Raises: FatalError if it failed."""
 
-    def stabilise(self, hard_state: HardState | None, entries: Sequence[Entry]) -> None:
+    def mark_persisted(self, hard_state: HardState | None, entries: Sequence[Entry]) -> None:
         """Add a hard state and entries that are now durable to the in-memory view."""
 
     def applied_to(self, index: int) -> None:
@@ -138,7 +138,7 @@ class SnapshotInstaller(Protocol):
         Raises: FatalError on a disk error; the member must stop.
         """
 
-    def stabilise(self, hard_state: HardState, meta: SnapshotMeta) -> None:
+    def mark_persisted(self, hard_state: HardState, meta: SnapshotMeta) -> None:
         """Reset the storage's view to start after `meta`, and switch to the snapshot's state."""
 
 

@@ -23,7 +23,7 @@ from collections.abc import Callable
 from functools import partial
 from queue import SimpleQueue
 
-from etcdpy.base.spare_time import SpareTime
+from etcdpy.base.idle_time import IdleTime
 from etcdpy.consensus.interfaces import Flusher
 
 Job = Callable[[], None]
@@ -91,10 +91,10 @@ class Writer:
         self,
         loop: asyncio.AbstractEventLoop,
         timing: WriteTiming,
-        spare_time: SpareTime,
+        idle_time: IdleTime,
         flusher: Flusher | None = None,
     ) -> None:
-        """Start the writer thread. `spare_time` tracks how long the loop has been busy-waiting."""
+        """Start the writer thread. `idle_time` tracks how long the loop has been busy-waiting."""
         self._loop = loop
         self._flusher = flusher
         self._flush: tuple[Done, float] | None = None  # the running sync's callback and start time
@@ -102,7 +102,7 @@ class Writer:
         self._cache_timing = WriteTiming(_TAKING_S_MAX)
         if flusher is not None:
             loop.add_reader(flusher.fileno(), self._flushed)
-        self._spare_time = spare_time
+        self._idle_time = idle_time
         self._timing = timing
         self._waited_s = 0.0  # total time that the event loop has blocked on the disk
         self._recent_batch_max = 0.0  # decaying maximum of the entries per write
@@ -167,7 +167,7 @@ class Writer:
         else:
             self._pending_count += 1
             self._flush = on_done, now_s
-            self._spare_time.is_flushing = True
+            self._idle_time.is_flushing = True
         return True
 
     def may_write_inline(self, count: int) -> bool:
@@ -177,7 +177,7 @@ class Writer:
             return False
         if self._flusher is not None and self._recent_batch_max >= _CONCURRENT_BATCH:
             return False
-        busy_s = thread_time() + self._waited_s - self._spare_time.total_s
+        busy_s = thread_time() + self._waited_s - self._idle_time.total_s
         return self._timing.has_time(time.perf_counter(), busy_s)
 
     def write_inline(self, job: Job) -> None:
@@ -222,7 +222,7 @@ class Writer:
         assert self._flusher is not None
         assert self._flush is not None
         (on_done, began_s), self._flush = self._flush, None
-        self._spare_time.is_flushing = False
+        self._idle_time.is_flushing = False
         error: OSError | None = None
         try:
             self._flusher.end()

@@ -12,7 +12,7 @@ import asyncio
 from collections.abc import Callable
 from time import perf_counter
 
-from etcdpy.base.spare_time import SpareTime
+from etcdpy.base.idle_time import IdleTime
 
 # Longer than a client on the same machine needs to wake up and send its next request.
 POLL_S = 0.000_1
@@ -26,12 +26,12 @@ class BusyWait:
     def __init__(
         self,
         loop: asyncio.AbstractEventLoop,
-        spare_time: SpareTime,
+        idle_time: IdleTime,
         clock: Callable[[], float] = perf_counter,
     ) -> None:
-        """The time spent polling is added to `spare_time`."""
+        """The time spent polling is added to `idle_time`."""
         self._loop = loop
-        self._spare_time = spare_time
+        self._idle_time = idle_time
         self._clock = clock
         self.arrivals = 0
         self._is_polling = False
@@ -47,7 +47,7 @@ class BusyWait:
 
     def begin(self) -> None:
         """Start polling, unless recent polls have missed or a disk flush is in progress."""
-        if self._spare_time.is_flushing:
+        if self._idle_time.is_flushing:
             return
         self._skipped += 1
         if self._skipped >> self._misses == 0:
@@ -66,4 +66,4 @@ class BusyWait:
             return
         self._is_polling = False
         self._misses = 0 if has_arrived else min(self._misses + 1, MISSES_MAX)
-        self._spare_time.total_s += polled_s
+        self._idle_time.total_s += polled_s

@@ -11,7 +11,7 @@ from collections.abc import Coroutine, Sequence
 from functools import partial
 from typing import Any, cast
 
-from etcdpy.base.spare_time import SpareTime
+from etcdpy.base.idle_time import IdleTime
 from etcdpy.http.acceptor import Acceptor, ConnectionInfo, Listener
 from etcdpy.http.connection import Connection
 from etcdpy.http.exchange import Exchange
@@ -53,7 +53,7 @@ class Server:
         cors: bytes = b"",
         grpc: Grpc | None = None,
         is_muxed: bool = False,
-        spare_time: SpareTime | None = None,
+        idle_time: IdleTime | None = None,
     ) -> None:
         """At most `connections_max` connections are open at once; others wait to be accepted.
 
@@ -61,7 +61,7 @@ class Server:
         first line of a plain connection distinguishes gRPC from HTTP/1, as on etcd's client port.
         """
         self.loop = asyncio.get_running_loop()
-        self.write_batch = WriteBatch(self.loop, spare_time or SpareTime())
+        self.write_batch = WriteBatch(self.loop, idle_time or IdleTime())
         self.date = DateLine()
         self.cors = cors
         self.limits = limits

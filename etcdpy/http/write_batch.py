@@ -7,7 +7,7 @@ connection.
 
 import asyncio
 
-from etcdpy.base.spare_time import SpareTime
+from etcdpy.base.idle_time import IdleTime
 from etcdpy.http.busy_wait import BusyWait
 
 # A client's batch is written immediately when it exceeds this size.
@@ -17,9 +17,9 @@ HELD_BYTES_MAX = 16 * 1024
 class WriteBatch:
     """The unwritten responses of one server, by transport."""
 
-    def __init__(self, loop: asyncio.AbstractEventLoop, spare_time: SpareTime) -> None:
+    def __init__(self, loop: asyncio.AbstractEventLoop, idle_time: IdleTime) -> None:
         self._loop = loop
-        self.busy_wait = BusyWait(loop, spare_time)
+        self.busy_wait = BusyWait(loop, idle_time)
         self._data: dict[asyncio.Transport, bytes] = {}
 
     def add(self, transport: asyncio.Transport, data: bytes) -> None:

@@ -14,7 +14,7 @@ from typing import Final
 from etcdpy.base.error_texts import TIMED_OUT
 from etcdpy.base.errors import EtcdError
 from etcdpy.mvcc.alarms import ALARM_NAMES, CORRUPT, NOSPACE, format_alarm
-from etcdpy.ops.metrics.parts import Parts
+from etcdpy.ops.metrics.parts import MetricSources
 
 log = logging.getLogger("etcdpy.etcdserver.api.etcdhttp")
 
@@ -25,7 +25,7 @@ HEALTH_TIMEOUT_S = 1.0
 class Health:
     """Runs the health checks of one member, on its event loop."""
 
-    def __init__(self, parts: Parts) -> None:
+    def __init__(self, parts: MetricSources) -> None:
         self._parts = parts
 
     async def find_problem(

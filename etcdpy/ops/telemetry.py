@@ -23,7 +23,7 @@ from etcdpy.ops.metrics.etcd import ETCD
 from etcdpy.ops.metrics.exposition import render
 from etcdpy.ops.metrics.keys import KEYS
 from etcdpy.ops.metrics.own import OWN
-from etcdpy.ops.metrics.parts import Parts
+from etcdpy.ops.metrics.parts import MetricSources
 from etcdpy.ops.metrics.requests import REQUESTS
 from etcdpy.ops.metrics.v3 import V3
 from etcdpy.settings.flags.discovery import redact_command_line
@@ -42,7 +42,7 @@ class Telemetry:
     Create and use it on one event loop, and call `start` and `stop` once each.
     """
 
-    def __init__(self, parts: Parts, *, heartbeat_s: float, is_extensive: bool) -> None:
+    def __init__(self, parts: MetricSources, *, heartbeat_s: float, is_extensive: bool) -> None:
         self.health = Health(parts)
         self.traffic = parts.traffic
         self._parts = parts
@@ -111,7 +111,7 @@ class Telemetry:
             server_log.warning("server is likely overloaded")
 
 
-def _memstats(parts: Parts) -> dict[str, int]:
+def _memstats(parts: MetricSources) -> dict[str, int]:
     """Return the fields of Go's `memstats` that have an equivalent in Python."""
     resident, virtual = process_stats.find_resident_bytes(), process_stats.find_virtual_bytes()
     stats = {
@@ -123,7 +123,7 @@ def _memstats(parts: Parts) -> dict[str, int]:
     return stats
 
 
-def _raft_status(parts: Parts) -> dict[str, Any]:
+def _raft_status(parts: MetricSources) -> dict[str, Any]:
     status = parts.raft
     progress = status.progress if status.role is Role.LEADER else {}
     return {

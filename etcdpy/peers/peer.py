@@ -126,7 +126,9 @@ class Peer:
             incoming.close_with_goodbye(goodbye, _GOODBYES[goodbye], is_ours=True)
         if not streams:
             return
-        await asyncio.wait([s.closed for s in streams], timeout=self.limits.goodbye_s)
+        await asyncio.wait(
+            [s.closed for s in streams], timeout=self.limits.shutdown_flush_timeout_s
+        )
         for stream in streams:
             stream.abort()
             await stream.wait_closed()

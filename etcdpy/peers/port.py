@@ -39,8 +39,8 @@ from etcdpy.peers.protocol import (
     PeerConnectionError,
     check_cluster,
     check_versions,
-    find_id,
     read_handshake,
+    try_parse_id,
 )
 from etcdpy.peers.snapshot_stream import Incoming, SnapshotSink
 from etcdpy.peers.stream import IncomingStream
@@ -202,5 +202,5 @@ class PeerPort:
 
 def _sender(exchange: Exchange) -> str:
     """Return the sender's member ID in canonical form, or its host if it sent no valid ID."""
-    member_id = find_id(exchange.header(SENDER))
+    member_id = try_parse_id(exchange.header(SENDER))
     return exchange.connection.client_host if member_id is None else f"{member_id:x}"

@@ -132,18 +132,20 @@ class PeerLimits:
     frame_bytes_max: int = ENTRY_BYTES_MAX + (1 << 20)
     dial_s: float = 3.0
     ping_s: float = 1.0
-    silence_s: float = 5.0  # read timeout, equal to etcd's read and write deadlines between members
+    read_timeout_s: float = (
+        5.0  # read timeout, equal to etcd's read and write deadlines between members
+    )
     backoff_min_s: float = 0.05
     backoff_max_s: float = 1.0
-    goodbye_s: float = 0.5  # time to flush written data when the member stops
-    snapshot_bytes_s: int = 64 << 20  # rate limit per peer, in bytes per second
+    shutdown_flush_timeout_s: float = 0.5  # time to flush written data when the member stops
+    snapshot_bytes_per_s: int = 64 << 20  # rate limit per peer, in bytes per second
     snapshot_stall_s: float = 10.0  # timeout without progress
     snapshot_finish_s: float = 120.0  # time for the receiver to sync after the last byte
     snapshots_max: int = 2  # concurrent outgoing snapshots
     unknown_peers_max: int = 8  # connected peers that are not in the local configuration
 
     def __post_init__(self) -> None:
-        assert self.ping_s < self.silence_s
+        assert self.ping_s < self.read_timeout_s
         assert 0 < self.backoff_min_s <= self.backoff_max_s
         assert self.batch_bytes_max <= self.frame_bytes_max
 
@@ -189,7 +191,7 @@ def read_handshake(
         raise PeerConnectionError(Cause.PROTOCOL, problem)
     if problem := check_versions(headers, identity):
         raise PeerConnectionError(Cause.VERSION, problem)
-    sender = find_id(headers.get(SENDER, "")) or 0
+    sender = try_parse_id(headers.get(SENDER, "")) or 0
     handshake = _build_handshake(headers, identity, sender, protocol)
     if problem := check_cluster(headers, identity):
         raise PeerConnectionError(Cause.CLUSTER_ID, problem)
@@ -198,7 +200,7 @@ def read_handshake(
     if sender in removed:
         raise PeerConnectionError(Cause.REMOVED, f"removed member {sender:x}")
     addressee = headers.get(ADDRESSEE, "")
-    if find_id(addressee) != identity.member_id or sender == identity.member_id:
+    if try_parse_id(addressee) != identity.member_id or sender == identity.member_id:
         problem = f"request member ID mismatch (got {addressee[:16]} want {identity.member_id:x})"
         raise PeerConnectionError(Cause.MEMBER_ID, problem)
     return handshake
@@ -214,13 +216,13 @@ def read_handshake_response(
     chosen = headers.get(PROTOCOL, "none")[:32]
     if chosen not in map(str, PROTOCOL_VERSIONS):
         raise PeerConnectionError(Cause.NOT_A_MEMBER, f"the peer chose protocol version {chosen}")
-    seed = find_id(headers.get(STREAM_SEED, ""))
+    seed = try_parse_id(headers.get(STREAM_SEED, ""))
     if seed is None or seed >= 2**32:
         raise PeerConnectionError(Cause.NOT_A_MEMBER, "the handshake response has no stream seed")
     return _build_handshake(headers, identity, sender, int(chosen)), seed
 
 
-def find_id(text: str) -> int | None:
+def try_parse_id(text: str) -> int | None:
     """Parse a hexadecimal ID, or return None if `text` is not one."""
     return int(text, 16) if _ID.fullmatch(text) else None
 
@@ -244,7 +246,7 @@ def check_versions(headers: Mapping[str, str], identity: Identity) -> str:
 def check_cluster(headers: Mapping[str, str], identity: Identity) -> str:
     """Return an error message if the request is for another cluster, or "" otherwise."""
     got = headers.get(CLUSTER_ID, "")
-    if find_id(got) == identity.cluster_id:
+    if try_parse_id(got) == identity.cluster_id:
         return ""
     return f"request cluster ID mismatch (got {got[:16]} want {identity.cluster_id:x})"
 

@@ -119,7 +119,7 @@ class _Outgoing:
 
     async def body(self, block: bytes, deadline: asyncio.Timeout) -> AsyncIterator[bytes]:
         """Yield `block` and all later blocks, extending `deadline` after each one."""
-        limiter = RateLimiter(self._limits.snapshot_bytes_s)
+        limiter = RateLimiter(self._limits.snapshot_bytes_per_s)
         while block:
             delay_s = limiter.delay_s(len(block), asyncio.get_running_loop().time())
             self._renew(deadline, delay_s)

@@ -217,7 +217,7 @@ class OutgoingStream(PeerStream):
     """The dialling end of a stream. It sends pings and receives pongs, and carries batches.
 
     A ping is sent every `ping_s`, but only after the previous pong has arrived. If no pong arrives
-    within `silence_s`, the connection is considered half-open and is closed. Receiving other data
+    within `read_timeout_s`, the connection is considered half-open and is closed. Receiving other data
     or draining the write buffer extends that time, so that a slow peer is not mistaken for a dead
     one.
     """
@@ -267,9 +267,11 @@ class OutgoingStream(PeerStream):
             self._pinged_s = self._alive_s = now
             self._awaited = b"%d %b" % (self._pings_count, _TIME_REQUEST)
             self._write_short(FrameKind.PING, self._awaited)
-        elif now - self._alive_s >= self._owner.limits.silence_s:
+        elif now - self._alive_s >= self._owner.limits.read_timeout_s:
             self.end(
-                CloseReason(Cause.SILENT, f"no response within {self._owner.limits.silence_s:g} s")
+                CloseReason(
+                    Cause.SILENT, f"no response within {self._owner.limits.read_timeout_s:g} s"
+                )
             )
             return
         self._timer = self._loop.call_later(self._owner.limits.ping_s, self._ping)
@@ -294,7 +296,7 @@ class IncomingStream(PeerStream):
     ) -> None:
         """Take over the connection. The first complete frame confirms the stream.
 
-        The peer pings every `ping_s`, so the stream is closed if nothing arrives for `silence_s`.
+        The peer pings every `ping_s`, so the stream is closed if nothing arrives for `read_timeout_s`.
         """
         supported = frozenset({FrameKind.MESSAGES, FrameKind.PING, FrameKind.NOTE})
         decoder = FrameDecoder(seed, supported, owner.limits.frame_bytes_max)
@@ -348,10 +350,10 @@ class IncomingStream(PeerStream):
         now = self._loop.time()
         if self._is_draining():  # the peer is reading, and will ping again after our pong
             self.last_received_s = now
-        if now - self.last_received_s >= self._owner.limits.silence_s:
+        if now - self.last_received_s >= self._owner.limits.read_timeout_s:
             self.end(
                 CloseReason(
-                    Cause.SILENT, f"nothing received for {self._owner.limits.silence_s:g} s"
+                    Cause.SILENT, f"nothing received for {self._owner.limits.read_timeout_s:g} s"
                 )
             )
             return

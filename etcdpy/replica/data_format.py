@@ -30,7 +30,7 @@ class DataFormat:
             return True
         if self._writing is None:
             thread = ThreadPoolExecutor(1, "format")
-            self._writing = thread.submit(self._data_dir.raise_format, level)
+            self._writing = thread.submit(self._data_dir.upgrade_format, level)
             thread.shutdown(wait=False)
         try:
             self._writing.result(SLICE_S)

@@ -42,14 +42,14 @@ def encode(command: LevelUpgrade) -> bytes:
 
 
 def _ignore(level: int) -> None:
-    """Do nothing. This is the default for `Level.on_raised`."""
+    """Do nothing. This is the default for `Level.on_upgraded`."""
 
 
 class Level:
     """The feature level as of this member's applied index. Implements `base.machine.Commands`.
 
     Invariant: `current` never decreases, and the data directory's format version is upgraded before
-    `current` increases. `on_raised` is called after each increase.
+    `current` increases. `on_upgraded` is called after each increase.
     """
 
     def __init__(self, current: int, prepare: Callable[[int], bool]) -> None:
@@ -63,7 +63,7 @@ class Level:
         self.since = V2
         self.current = current
         self._prepare = prepare
-        self.on_raised: Callable[[int], None] = _ignore
+        self.on_upgraded: Callable[[int], None] = _ignore
 
     def has(self, level: int) -> bool:
         """Return whether the features of `level` may be used."""
@@ -99,7 +99,7 @@ class Level:
         """Adopt `level` if it is higher. The data directory must already be prepared for it."""
         if level > self.current:
             self.current = level
-            self.on_raised(level)
+            self.on_upgraded(level)
 
     def notify_watchers(self) -> None:
         """Do nothing, because the feature level has no watchers."""

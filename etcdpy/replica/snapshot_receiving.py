@@ -96,7 +96,7 @@ class ReceivedSnapshots:
         self._on_installed = on_installed
         # The states from the newest complete file, until it is installed or another one starts.
         self._prepared: Installed | None = None
-        self._written: Installed | None = None  # between `write` and `stabilise`
+        self._written: Installed | None = None  # between `write` and `mark_persisted`
 
     def begin(self, meta: SnapshotMeta, version: int) -> ReceivedFile:
         """Start storing an incoming snapshot in file format `version`. Blocking.
@@ -133,7 +133,7 @@ class ReceivedSnapshots:
                 self._written = self._read(meta, reader)
         self._storage.install(meta, hard_state)
 
-    def stabilise(self, hard_state: HardState, meta: SnapshotMeta) -> None:
+    def mark_persisted(self, hard_state: HardState, meta: SnapshotMeta) -> None:
         """Switch the log's view and the state machines to the installed snapshot."""
         written, self._written = self._written, None
         assert written is not None

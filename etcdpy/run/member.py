@@ -12,8 +12,8 @@ from functools import partial
 
 from etcdpy.base.api_warnings import API_STATUS_PATH
 from etcdpy.base.errors import FatalError
+from etcdpy.base.idle_time import IdleTime
 from etcdpy.base.reported_version import ReportedVersion
-from etcdpy.base.spare_time import SpareTime
 from etcdpy.base.timers import Timers
 from etcdpy.clustering.clocks import WallClock
 from etcdpy.clustering.handover import move_leader
@@ -24,7 +24,7 @@ from etcdpy.credentials.tokens import open_tokens
 from etcdpy.http.grpc.methods import Method
 from etcdpy.http.server import CONNECTIONS_MAX
 from etcdpy.ops.disk import DiskStats
-from etcdpy.ops.metrics.parts import Parts
+from etcdpy.ops.metrics.parts import MetricSources
 from etcdpy.ops.telemetry import Telemetry
 from etcdpy.peers.port import PeerPort
 from etcdpy.run.api_status import ApiStatus
@@ -84,8 +84,8 @@ class Member:
         self._clock = WallClock()
         self._timers = Timers()
         self._stats = ServerStats(config.name, start.member_id, self._clock.now_ns())
-        spare_time = SpareTime()
-        self.replica = Replica(config, start, tls.dialing, self._clock, spare_time, fail=self._fail)
+        idle_time = IdleTime()
+        self.replica = Replica(config, start, tls.dialing, self._clock, idle_time, fail=self._fail)
         self.cluster = ClusterManager(config, start, self.replica, self._clock, self._stats)
         self.removed = self.cluster.members.removed
         self._v2_bytes_max = choose_bytes_max(config, has_default=start.has_v2_quota)
@@ -102,7 +102,7 @@ class Member:
             tls,
             client_connections_max,
             services=self._make_v3(start.cluster_id),
-            spare_time=spare_time,
+            idle_time=idle_time,
         )
 
     def _make_v2(self, start: StartUp) -> v2.OwnMember:
@@ -180,7 +180,7 @@ class Member:
 
     def _make_telemetry(self, disk: DiskStats) -> Telemetry:
         replica, config = self.replica, self._config
-        parts = Parts(
+        parts = MetricSources(
             member_id=self.member_id,
             reported=self._reported,
             driver=replica.driver,

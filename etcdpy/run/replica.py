@@ -17,9 +17,9 @@ from etcdpy import PEER_VERSION
 from etcdpy.base.durations import parse_duration_s
 from etcdpy.base.error_texts import STOPPED
 from etcdpy.base.errors import FatalError
+from etcdpy.base.idle_time import IdleTime
 from etcdpy.base.levels import LATEST
 from etcdpy.base.machine import Machine
-from etcdpy.base.spare_time import SpareTime
 from etcdpy.clustering import conf_changes
 from etcdpy.clustering.clocks import WallClock
 from etcdpy.consensus.driver import Driver
@@ -71,7 +71,7 @@ class Replica:
         start: StartUp,
         tls: ClientTls | None,
         clock: WallClock,
-        spare_time: SpareTime,
+        idle_time: IdleTime,
         *,
         fail: Callable[[FatalError], None],
     ) -> None:
@@ -87,13 +87,13 @@ class Replica:
         self.applier = self._make_applications(config, start, machines)
         self.received = ReceivedSnapshots(
             start.storage,
-            start.data_dir.raise_format,
+            start.data_dir.upgrade_format,
             restorers_of(start.data_dir),
             self._snapshot_installed,
         )
         self.transport = self._make_transport(config, start, tls)
-        self.level.on_raised = self.transport.require_level
-        self.driver = self._make_driver(config, start, spare_time, fail)
+        self.level.on_upgraded = self.transport.require_level
+        self.driver = self._make_driver(config, start, idle_time, fail)
         timeout_s = config.request_timeout_s
         self.proposer = Proposer(self.driver, self.applier, timeout_s, loop.time)
         self.linearizer = Linearizer(self.driver, timeout_s)
@@ -146,14 +146,14 @@ class Replica:
             removed=partial(members.removed_ids, start.tree),
             random_source=random.Random(secrets.randbits(64)),
             tls=tls,
-            limits=PeerLimits(silence_s=config.peer_silence_s),
+            limits=PeerLimits(read_timeout_s=config.peer_silence_s),
         )
 
     def _make_driver(
         self,
         config: Config,
         start: StartUp,
-        spare_time: SpareTime,
+        idle_time: IdleTime,
         fail: Callable[[FatalError], None],
     ) -> Driver:
         tick_s = config.heartbeat_interval_ms / 1000
@@ -172,7 +172,7 @@ class Replica:
             on_soft_state=self._soft_state_changed,
             on_fatal=fail,
             installer=self.received,
-            spare_time=spare_time,
+            idle_time=idle_time,
         )
 
     # Lifecycle

@@ -9,7 +9,7 @@ import asyncio
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from etcdpy.base.spare_time import SpareTime
+from etcdpy.base.idle_time import IdleTime
 from etcdpy.http.acceptor import Listener
 from etcdpy.http.cors_and_hosts import make_access
 from etcdpy.http.grpc.health import health_methods
@@ -57,7 +57,7 @@ class Servers:
         client_connections_max: int,
         *,
         services: dict[bytes, Method],
-        spare_time: SpareTime,
+        idle_time: IdleTime,
     ) -> None:
         """`services` maps the path of each gRPC method to its implementation."""
         self._tls = tls
@@ -74,7 +74,7 @@ class Servers:
             limits=limits,
             connections_max=min(config.connections_max or CONNECTIONS_MAX, client_connections_max),
             access=make_access(config.cors, config.host_whitelist),
-            spare_time=spare_time,
+            idle_time=idle_time,
             grpc=grpc,
             others={AsyncRoute.GATEWAY: gateway} if config.enable_grpc_gateway else None,
         )

@@ -35,7 +35,7 @@ from etcdpy.settings.flags.security import SecuritySettings
 from etcdpy.settings.flags.timing import TimingSettings
 from etcdpy.settings.flags.tokens import TokenSettings
 from etcdpy.settings.flags.unsafe import UnsafeSettings
-from etcdpy.settings.kinds import settings_of
+from etcdpy.settings.kinds import declared_settings
 
 #: Setting any of these makes the default of `initial_cluster` empty.
 DISCOVERY_SETTINGS = ("discovery", "discovery_srv", "discovery_srv_name", "discovery_token")
@@ -164,7 +164,7 @@ class Config(
 
 
 #: All settings in the order of the base classes, which is also the order of the help and the docs.
-FIELDS = tuple(row for part in Config.__bases__ for row in settings_of(part))
+FIELDS = tuple(row for part in Config.__bases__ for row in declared_settings(part))
 _TYPES: dict[str, Any] = {row.name: (type(row.default), row.default) for row in FIELDS}
 #: Fills in the defaults, and rejects unknown names and values of the wrong type.
 _Values = create_model("Values", __config__=ConfigDict(strict=True, extra="forbid"), **_TYPES)

@@ -85,7 +85,7 @@ class Setting(Generic[T_co]):
         raise AttributeError(f"{self.name} is read-only")
 
 
-def settings_of(part: type) -> list[Setting[object]]:
+def declared_settings(part: type) -> list[Setting[object]]:
     """Return the settings that a class defines itself, excluding inherited ones."""
     return [attribute for attribute in vars(part).values() if isinstance(attribute, Setting)]
 

@@ -277,7 +277,7 @@ def write_founders(storage: Storage, plan: NewCluster) -> None:
     entries = bootstrap_entries(changes)
     hard_state = bootstrap_hard_state(entries)
     storage.write(hard_state, entries)
-    storage.stabilise(hard_state, entries)
+    storage.mark_persisted(hard_state, entries)
 
 
 async def _join(

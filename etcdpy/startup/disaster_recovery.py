@@ -69,7 +69,7 @@ def force_new_cluster(storage: Storage, tree: Tree, member_id: int) -> None:
     if added or commit > hard_state.commit:
         forced = HardState(term, 0, commit)
         storage.write(forced, added)
-        storage.stabilise(forced, added)
+        storage.mark_persisted(forced, added)
 
 
 def _entries(storage: Storage, low: int, high: int) -> Iterator[Entry]:

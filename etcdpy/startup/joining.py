@@ -19,9 +19,9 @@ from etcdpy.base.libraries import aiohttp
 from etcdpy.base.releases import MIN_CLUSTER_VERSION, parse_release
 from etcdpy.base.strconv import UINT64_MAX
 from etcdpy.base.urls import parse_urls
-from etcdpy.clustering.conf_changes import show_member
+from etcdpy.clustering.conf_changes import format_member
 from etcdpy.peers.client import PeerClient, read_body
-from etcdpy.peers.protocol import CLUSTER_ID, PEER_URLS_COUNT_MAX, PROTOCOL, V2_QUOTA, find_id
+from etcdpy.peers.protocol import CLUSTER_ID, PEER_URLS_COUNT_MAX, PROTOCOL, V2_QUOTA, try_parse_id
 from etcdpy.startup.url_comparison import find_difference, resolve_deadline
 from etcdpy.tls.contexts import ClientTls
 from etcdpy.tree.members import Member
@@ -48,7 +48,7 @@ class RunningCluster:
 
     def __str__(self) -> str:
         """Format the cluster as in etcd's error messages."""
-        members = " ".join(f"&{show_member(member)}" for member in self.members)
+        members = " ".join(f"&{format_member(member)}" for member in self.members)
         return f"{{ClusterID:{self.id:x} Members:[{members}] RemovedMemberIDs:[]}}"
 
 
@@ -211,7 +211,7 @@ async def _fetch_cluster(client: PeerClient, url: str, timeout_s: float) -> Runn
         ) from error
     except (ValueError, TypeError, KeyError, RecursionError) as error:
         raise _InvalidMemberListError(f"could not unmarshal cluster response: {error}") from error
-    cluster_id = find_id(headers.get(CLUSTER_ID, ""))
+    cluster_id = try_parse_id(headers.get(CLUSTER_ID, ""))
     if cluster_id is None:
         raise _InvalidMemberListError("could not parse the cluster ID from cluster res")
     return RunningCluster(cluster_id, members, PROTOCOL in headers, url, V2_QUOTA in headers)

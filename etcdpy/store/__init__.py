@@ -8,7 +8,7 @@ of calls is:
 2. For a fresh directory, call `Storage.create(data_dir, metadata)`. Otherwise call
    `Storage.recover(data_dir)`, which returns the storage, the metadata, the rows of the newest
    snapshot and the findings to log.
-3. For each batch, call `write` in the writer thread and then `stabilise` on the event loop.
+3. For each batch, call `write` in the writer thread and then `mark_persisted` on the event loop.
 4. To take a snapshot, call `begin_snapshot`, write the rows and call `finish` in a thread. Then
    call `snapshot_saved` and `compact` on the event loop, and `purge` in the writer thread.
 5. To receive a snapshot, call `begin_received`, write the blocks and call `finish`. Then call

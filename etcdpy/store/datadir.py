@@ -208,7 +208,7 @@ class DataDir:
                 self._write_format(_READY, self.format_version)
         self.is_fresh = False
 
-    def raise_format(self, version: int) -> None:
+    def upgrade_format(self, version: int) -> None:
         """Durably upgrade the format version, so that older releases reject the directory.
 
         This call blocks.

@@ -2,7 +2,7 @@
 
 It has two independent halves: the in-memory view, which belongs to the event loop, and the WAL,
 which belongs to one thread at a time. `write`, `begin_write` and `install` touch only the disk.
-`stabilise`, `installed`, `snapshot_saved`, `applied_to` and `compact` touch only the view, and are
+`mark_persisted`, `installed`, `snapshot_saved`, `applied_to` and `compact` touch only the view, and are
 called after the disk operation has finished. The view holds the newest entries and the disk
 locations of older ones, which any thread can load through `reader`.
 """
@@ -188,7 +188,7 @@ class Storage:
     def end_write(self, error: OSError | None) -> None:
         self._wal.end_append(error)
 
-    def stabilise(self, hard_state: HardState | None, entries: Sequence[Entry]) -> None:
+    def mark_persisted(self, hard_state: HardState | None, entries: Sequence[Entry]) -> None:
         if entries:
             self._view.extend(entries)
             self._spans.note(entries, self._wal.last_location)

@@ -9,7 +9,7 @@ import re
 from collections.abc import Coroutine, Mapping
 from typing import Any, Protocol
 
-from etcdpy.base.spare_time import SpareTime
+from etcdpy.base.idle_time import IdleTime
 from etcdpy.http import wire
 from etcdpy.http.acceptor import show_source
 from etcdpy.http.cors_and_hosts import AccessPolicy
@@ -56,7 +56,7 @@ class HttpServer(Server):
         others: Mapping[AsyncRoute, ExchangeHandler] | None = None,
         access: AccessPolicy | None = None,
         grpc: Grpc | None = None,
-        spare_time: SpareTime | None = None,
+        idle_time: IdleTime | None = None,
     ) -> None:
         """`others` are the handlers for routes marked with `AsyncRoute`.
 
@@ -70,7 +70,7 @@ class HttpServer(Server):
             cors=cors,
             grpc=grpc,
             is_muxed=routes.has_cors,
-            spare_time=spare_time,
+            idle_time=idle_time,
         )
         self._access = access
         self._backend = backend

@@ -18,7 +18,7 @@ from etcdpy.run import member_process
 from etcdpy.settings.config import FIELDS, Config
 from etcdpy.settings.flags.discovery import DiscoverySettings
 from etcdpy.settings.flags.ignored import WITHOUT_EFFECT
-from etcdpy.settings.kinds import LIMITS, settings_of
+from etcdpy.settings.kinds import LIMITS, declared_settings
 from etcdpy.settings.sources import IGNORED_FLAGS
 from tests.conformance.normal import of_any_release
 from tests.harness.client import Connection
@@ -35,7 +35,7 @@ FROM_3_6 = {
     "experimental-warning-unary-request-duration",
     "feature-gates",
     "max-learners",
-    *(setting.flag for setting in settings_of(DiscoverySettings)),
+    *(setting.flag for setting in declared_settings(DiscoverySettings)),
 }
 #: What came with etcd 3.5.
 NEWER = {

@@ -123,7 +123,7 @@ class MemoryStorage:
     def end_write(self, error: OSError | None) -> None:
         raise AssertionError(error)
 
-    def stabilise(self, hard_state: HardState | None, entries: Sequence[Entry]) -> None:
+    def mark_persisted(self, hard_state: HardState | None, entries: Sequence[Entry]) -> None:
         if hard_state is not None:
             self.hard_state = hard_state
         if entries:
@@ -243,7 +243,7 @@ class Member:
             self.sent += action.messages
         elif isinstance(action, Persist):
             self.storage.write(*action)
-            self.storage.stabilise(*action)
+            self.storage.mark_persisted(*action)
         elif isinstance(action, Install):
             self.storage.install(*action)
             self.applied = []

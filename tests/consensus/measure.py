@@ -73,7 +73,7 @@ def new_storage(files: Files, directory: Path, voters: Sequence[int]) -> Storage
     entries = bootstrap_entries([ConfChange(ConfChangeKind.ADD_VOTER, one) for one in voters])
     hard_state = bootstrap_hard_state(entries)
     storage.write(hard_state, entries)
-    storage.stabilise(hard_state, entries)
+    storage.mark_persisted(hard_state, entries)
     return storage
 
 
@@ -165,7 +165,7 @@ class Side:
                 self.spend("send", began)
             elif isinstance(action, Persist):
                 self.storage.write(*action)
-                self.storage.stabilise(*action)
+                self.storage.mark_persisted(*action)
                 self.spend("write", began)
             elif isinstance(action, Apply):
                 self.pump.applied(action.entries[-1].index)

@@ -38,8 +38,8 @@ class GatedStorage(MemoryStorage):
         self.began = threading.Event()
         self.shuts_after_next = False  # the gate
 
-    def stabilise(self, hard_state: HardState | None, entries: Sequence[Entry]) -> None:
-        super().stabilise(hard_state, entries)
+    def mark_persisted(self, hard_state: HardState | None, entries: Sequence[Entry]) -> None:
+        super().mark_persisted(hard_state, entries)
         if self.shuts_after_next:
             self.shuts_after_next = False
             self.gate.clear()
@@ -171,7 +171,7 @@ class Rig:
     def write(self, hard_state: HardState, meta: SnapshotMeta) -> None:
         assert threading.current_thread() is not threading.main_thread()
 
-    def stabilise(self, hard_state: HardState, meta: SnapshotMeta) -> None:
+    def mark_persisted(self, hard_state: HardState, meta: SnapshotMeta) -> None:
         self.places.append(self.driver.applied_meta())
         self.storage.install(hard_state, meta)
         self.places.append(self.driver.applied_meta())

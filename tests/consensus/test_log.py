@@ -24,7 +24,7 @@ def log_of(*terms: int, commit: int = 1) -> tuple[RaftLog, MemoryStorage]:
 def persist(log: RaftLog, storage: MemoryStorage) -> None:
     entries = log.unstable[:]
     storage.write(None, entries)
-    storage.stabilise(None, entries)
+    storage.mark_persisted(None, entries)
     if entries:
         log.persisted(entries[-1].index, entries[-1].term)
 

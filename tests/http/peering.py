@@ -37,7 +37,7 @@ DEADLINE_S = 10.0
 #: Short enough that what is waited for comes soon, long enough for a loaded machine.
 LIMITS = PeerLimits(
     ping_s=0.05,
-    silence_s=2.0,
+    read_timeout_s=2.0,
     dial_s=2.0,
     backoff_min_s=0.02,
     backoff_max_s=0.1,

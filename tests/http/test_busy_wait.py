@@ -6,7 +6,7 @@ from typing import Any, cast
 
 import pytest
 
-from etcdpy.base.spare_time import SpareTime
+from etcdpy.base.idle_time import IdleTime
 from etcdpy.http.busy_wait import MISSES_MAX, POLL_S, BusyWait
 
 
@@ -30,10 +30,10 @@ class Turns:
             callback()
 
 
-def new_busy_wait(spare_time: SpareTime | None = None) -> tuple[Turns, BusyWait]:
+def new_busy_wait(idle_time: IdleTime | None = None) -> tuple[Turns, BusyWait]:
     turns = Turns()
     loop = cast(asyncio.AbstractEventLoop, turns)
-    return turns, BusyWait(loop, spare_time or SpareTime(), turns.clock)
+    return turns, BusyWait(loop, idle_time or IdleTime(), turns.clock)
 
 
 def looks(turns: Turns, busy_wait: BusyWait, answers: int) -> int:
@@ -59,23 +59,23 @@ def test_the_loop_is_kept_awake_until_something_comes() -> None:
 
 
 def test_the_time_is_counted_as_spare() -> None:
-    spare_time = SpareTime()
-    turns, busy_wait = new_busy_wait(spare_time)
+    idle_time = IdleTime()
+    turns, busy_wait = new_busy_wait(idle_time)
     busy_wait.begin()
     turns.run(POLL_S / 4)
     busy_wait.arrivals += 1
     turns.run(POLL_S / 4)
-    assert spare_time.total_s == pytest.approx(POLL_S / 2)
+    assert idle_time.total_s == pytest.approx(POLL_S / 2)
     assert looks(turns, busy_wait, 1) == 1
-    assert spare_time.total_s == pytest.approx(POLL_S * 3 / 2)
+    assert idle_time.total_s == pytest.approx(POLL_S * 3 / 2)
 
 
 def test_the_processor_is_left_to_a_flush() -> None:
-    spare_time = SpareTime()
-    turns, busy_wait = new_busy_wait(spare_time)
-    spare_time.is_flushing = True
+    idle_time = IdleTime()
+    turns, busy_wait = new_busy_wait(idle_time)
+    idle_time.is_flushing = True
     assert looks(turns, busy_wait, 10) == 0
-    spare_time.is_flushing = False
+    idle_time.is_flushing = False
     assert looks(turns, busy_wait, 1) == 1
 
 

@@ -460,7 +460,7 @@ def test_who_applies_does_not_stumble_over_an_answer(
             server.call(partial(TreeBackend.submit, server.backend, command, outcome))
             assert read_all(sock) == b""
     said = [record.message for record in caplog.get_records("call") if record.exc_info]
-    assert said == ["an answer could not be written"] * 2
+    assert said == ["failed to write a response"] * 2
     caplog.clear()
 
 

@@ -3,7 +3,7 @@
 import asyncio
 from typing import cast
 
-from etcdpy.base.spare_time import SpareTime
+from etcdpy.base.idle_time import IdleTime
 from etcdpy.http.write_batch import HELD_BYTES_MAX, WriteBatch
 
 
@@ -28,7 +28,7 @@ def outgoing_to(count: int) -> tuple[WriteBatch, list[Written], list[asyncio.Tra
     row: list[Written] = []
     written = [Written(row) for _ in range(count)]
     transports = [cast(asyncio.Transport, one) for one in written]
-    return WriteBatch(asyncio.get_running_loop(), SpareTime()), written, transports
+    return WriteBatch(asyncio.get_running_loop(), IdleTime()), written, transports
 
 
 async def turn_ends() -> None:

@@ -508,7 +508,7 @@ def test_broken_streams_are_logged_once(caplog: pytest.LogCaptureFixture) -> Non
 
 def test_a_half_open_stream_is_given_up() -> None:
     async def test() -> None:
-        async with lone(silence_s=0.2) as node, dial(node) as dialled:
+        async with lone(read_timeout_s=0.2) as node, dial(node) as dialled:
             await dialled.open_stream(2, 1)
             await dialled.ends()
             assert node.transport.counters.rejected[Cause.SILENT] == 1
@@ -611,7 +611,7 @@ def test_an_older_release_is_only_answered_on_the_stream_that_it_dialled() -> No
 
 def test_a_dialler_that_does_not_read_holds_no_more_than_the_bounds_then_is_cut() -> None:
     async def test() -> None:
-        limits = {"write_bytes_max": 64 << 10, "queue_bytes_max": 256 << 10, "silence_s": 0.5}
+        limits = {"write_bytes_max": 64 << 10, "queue_bytes_max": 256 << 10, "read_timeout_s": 0.5}
         async with lone(**limits) as node, dial(node) as dialled:
             await dialled.open_stream(2, 1)
             dialled.send(heartbeat(2, 1, 1))

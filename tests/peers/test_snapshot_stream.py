@@ -86,7 +86,7 @@ def test_messages_overtake_a_snapshot() -> None:
     """A transfer takes minutes; heartbeats must not wait for it."""
 
     async def test() -> None:
-        async with cluster(1, 2, limits=faster(snapshot_bytes_s=1 << 20)) as (one, two):
+        async with cluster(1, 2, limits=faster(snapshot_bytes_per_s=1 << 20)) as (one, two):
             one.disk.rows = [Rows(9, bytes(100_000)) for _ in range(100)]
             one.transport.send_snapshot(REQUEST)
             await until(lambda: two.disk.received and two.disk.received[0].rows, "begun")
@@ -99,7 +99,7 @@ def test_messages_overtake_a_snapshot() -> None:
 
 def test_the_rate_is_held() -> None:
     async def test() -> None:
-        async with cluster(1, 2, limits=faster(snapshot_bytes_s=1_000_000)) as (one, two):
+        async with cluster(1, 2, limits=faster(snapshot_bytes_per_s=1_000_000)) as (one, two):
             one.disk.rows = [Rows(9, bytes(50_000)) for _ in range(10)]
             loop = asyncio.get_running_loop()
             started_s = loop.time()
@@ -176,7 +176,7 @@ def test_a_disk_that_refuses_ends_the_receiver() -> None:
 
 def test_nobody_takes_two_at_a_time() -> None:
     async def test() -> None:
-        limits = faster(snapshot_bytes_s=200_000)
+        limits = faster(snapshot_bytes_per_s=200_000)
         async with cluster(1, 2, 3, limits=limits) as (one, two, three):
             for sender in (one, three):
                 sender.disk.rows = [Rows(9, bytes(20_000)) for _ in range(100)]
@@ -193,7 +193,7 @@ def test_nobody_takes_two_at_a_time() -> None:
 
 def test_a_new_request_ends_the_transfer_going_on() -> None:
     async def test() -> None:
-        async with cluster(1, 2, limits=faster(snapshot_bytes_s=200_000)) as (one, two):
+        async with cluster(1, 2, limits=faster(snapshot_bytes_per_s=200_000)) as (one, two):
             one.disk.rows = [Rows(9, bytes(20_000)) for _ in range(100)]
             one.transport.send_snapshot(REQUEST)
             await until(lambda: two.disk.received and two.disk.received[0].rows, "begun")
@@ -216,7 +216,7 @@ def test_a_new_request_ends_the_transfer_going_on() -> None:
 @pytest.mark.parametrize("who", ["sender", "receiver", "peer"])
 def test_a_transfer_ends_with_its_member(who: str) -> None:
     async def test() -> None:
-        async with cluster(1, 2, limits=faster(snapshot_bytes_s=200_000)) as (one, two):
+        async with cluster(1, 2, limits=faster(snapshot_bytes_per_s=200_000)) as (one, two):
             one.disk.rows = [Rows(9, bytes(20_000)) for _ in range(100)]
             one.transport.send_snapshot(REQUEST)
             await until(lambda: two.disk.received and two.disk.received[0].rows, "begun")
@@ -236,7 +236,7 @@ def test_a_transfer_ends_with_its_member(who: str) -> None:
 
 def test_only_so_many_are_sent_at_a_time() -> None:
     async def test() -> None:
-        limits = faster(snapshot_bytes_s=400_000, snapshots_max=1)
+        limits = faster(snapshot_bytes_per_s=400_000, snapshots_max=1)
         async with cluster(1, 2, 3, limits=limits) as (one, _, three):
             one.disk.rows = [Rows(9, bytes(20_000)) for _ in range(10)]
             one.transport.send_snapshot(REQUEST)

@@ -44,7 +44,7 @@ async def accept_and_hold(reader: asyncio.StreamReader, writer: asyncio.StreamWr
 
 def test_a_peer_that_reads_nothing_holds_no_more_than_the_bounds_then_is_cut() -> None:
     async def test() -> None:
-        limits = faster(write_bytes_max=64 << 10, queue_bytes_max=256 << 10, silence_s=1.0)
+        limits = faster(write_bytes_max=64 << 10, queue_bytes_max=256 << 10, read_timeout_s=1.0)
         one = Node(1, limits)
         async with raw_server(accept_and_hold) as url:
             one.transport.add_peer(2, [url])
@@ -139,8 +139,8 @@ GREETING = Handshake(2, 1, "3.4.23", (), level=1, protocol=2)
 class Owner:
     """Whose stream it is."""
 
-    def __init__(self, silence_s: float = SILENCE_S) -> None:
-        self.limits = faster(ping_s=PING_S, silence_s=silence_s)
+    def __init__(self, read_timeout_s: float = SILENCE_S) -> None:
+        self.limits = faster(ping_s=PING_S, read_timeout_s=read_timeout_s)
         self.round_trips = Histogram.of_durations(ROUND_TRIP_BUCKETS)
         self.endings: list[CloseReason] = []
         self.messages: list[Message] = []
@@ -231,7 +231,7 @@ def test_a_pong_tells_how_far_the_peers_clock_is_off(
     async def main() -> None:
         monkeypatch.setattr("etcdpy.peers.stream.time.monotonic", asyncio.get_running_loop().time)
         monkeypatch.setattr("etcdpy.peers.stream.time.time_ns", lambda: 100 * 10**9)
-        stream = OutgoingStream(Backlog(), 1, GREETING, Owner(silence_s=5.0))
+        stream = OutgoingStream(Backlog(), 1, GREETING, Owner(read_timeout_s=5.0))
         await asyncio.sleep(trip_s)
         pong = b"1 time?" + told
         stream.data_received(FrameEncoder(1 ^ 0xFFFFFFFF).encode(FrameKind.PONG, pong) + pong)
@@ -361,7 +361,7 @@ def test_garbage_from_the_accepting_side_ends_the_stream(garbage: bytes) -> None
 
 def test_stop_does_not_wait_for_a_peer_that_reads_nothing() -> None:
     async def test() -> None:
-        one = Node(1, faster(goodbye_s=0.1))
+        one = Node(1, faster(shutdown_flush_timeout_s=0.1))
         async with raw_server(accept_and_hold) as url:
             one.transport.add_peer(2, [url])
             await one.start()

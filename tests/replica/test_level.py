@@ -18,7 +18,7 @@ def propose_raise(rig: Rig, term: int = 2) -> None:
 def test_an_entry_raises_the_level_for_those_after_it() -> None:
     rig = Rig()
     raised: list[int] = []
-    rig.level.on_raised = raised.append
+    rig.level.on_upgraded = raised.append
     before = rig.note(b"before")
     propose_raise(rig)
     after = rig.note(b"after")

@@ -47,7 +47,7 @@ class Rig:
         self._start()
         first = [Entry(1, index, 0, b"own") for index in (1, 2)]
         self.storage.write(HardState(1, 1, 1), first)
-        self.storage.stabilise(HardState(1, 1, 1), first)
+        self.storage.mark_persisted(HardState(1, 1, 1), first)
 
     def _start(self) -> Recovered:
         _, recovered = open_store(self.files, Limits())
@@ -81,7 +81,7 @@ def test_the_tree_is_handed_over_once_log_and_disk_are_the_snapshots() -> None:
     rig.received.write(HARD_STATE, META)
     assert rig.installed == []
     assert rig.storage.last_index() == 2  # readers see nothing of it yet
-    rig.received.stabilise(HARD_STATE, META)
+    rig.received.mark_persisted(HARD_STATE, META)
     ((meta, level, states),) = rig.installed
     assert (meta, level) == (META, 3)
     tree = states[TREE]
@@ -140,7 +140,7 @@ def test_a_received_snapshot_may_come_again() -> None:
     rig.receive(Tree())
     rig.receive(leaders_tree())
     rig.received.write(HARD_STATE, META)
-    rig.received.stabilise(HARD_STATE, META)
+    rig.received.mark_persisted(HARD_STATE, META)
     assert rig.installed[0].states[TREE].digest() == leaders_tree().digest()
 
 
@@ -205,7 +205,7 @@ def test_one_that_begins_to_arrive_does_not_hinder_the_one_before() -> None:
         TREE, 1, msgpack.packb((0,))
     )
     rig.received.write(HARD_STATE, META)
-    rig.received.stabilise(HARD_STATE, META)
+    rig.received.mark_persisted(HARD_STATE, META)
     assert rig.installed[0].states[TREE].digest() == leaders_tree().digest()
 
 
@@ -230,7 +230,7 @@ def test_one_of_the_first_release_is_kept_as_such() -> None:
         file.write_packed(0, 1, msgpack.packb(row))
     file.finish(level=1)
     rig.received.write(HARD_STATE, META)
-    rig.received.stabilise(HARD_STATE, META)
+    rig.received.mark_persisted(HARD_STATE, META)
     assert (rig.installed[0].level, rig.installed[0].meta) == (1, META)
     assert rig.installed[0].states[TREE].digest() == leaders_tree().digest()
     with rig.storage.snapshots.open(META) as reader:

@@ -58,7 +58,7 @@ class Rig:
         self.storage: Storage = recovered.storage
         entries = [entry(index) for index in range(1, 11)]
         self.storage.write(HardState(1, 1, 10), entries)
-        self.storage.stabilise(HardState(1, 1, 10), entries)
+        self.storage.mark_persisted(HardState(1, 1, 10), entries)
         self.tree = Tree()
         for number in range(10):
             writes.set_(self.tree, b"/1/k%d" % number, value=b"v", now_ns=0)

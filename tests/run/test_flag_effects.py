@@ -244,7 +244,7 @@ def test_a_client_may_ping_as_often_as_the_minimum_time_allows(tmp_path, min_tim
 def test_the_raft_timeouts_limit_how_long_a_peer_may_be_silent(tmp_path, flag):
     async def test():
         async with running(tmp_path, flag) as server:
-            assert server.member.replica.transport.limits.silence_s == 60
+            assert server.member.replica.transport.limits.read_timeout_s == 60
 
     run(test)
 

@@ -132,14 +132,14 @@ def test_contradictions_are_refused_in_etcds_words(values: dict[str, object], re
 
 
 @pytest.mark.parametrize(
-    ("read_timeout", "write_timeout", "silence_s"),
+    ("read_timeout", "write_timeout", "read_timeout_s"),
     [("1s", "2s", 5.0), ("7s", "5s", 7.0), ("5s", "1m", 60.0)],
 )
 def test_members_may_be_silent_for_the_longer_time_and_never_for_less_than_etcds(
-    read_timeout: str, write_timeout: str, silence_s: float
+    read_timeout: str, write_timeout: str, read_timeout_s: float
 ) -> None:
     config = Config(raft_read_timeout=read_timeout, raft_write_timeout=write_timeout)
-    assert config.peer_silence_s == silence_s
+    assert config.peer_silence_s == read_timeout_s
 
 
 OLD = {

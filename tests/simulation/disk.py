@@ -75,7 +75,7 @@ def open_store(
             entries = bootstrap_entries(list(founders))
             hard_state = bootstrap_hard_state(entries)
             storage.write(hard_state, entries)
-            storage.stabilise(hard_state, entries)
+            storage.mark_persisted(hard_state, entries)
         return Opened(data_dir, storage, _new_states(), V2, SnapshotMeta())
     recovered = Storage.recover(data_dir, limits)
     if recovered.metadata != name:

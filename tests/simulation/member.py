@@ -206,7 +206,7 @@ class SimulatedMember:
             raise Violation(LEFT_BEHIND, f"{self.id} knows {self.knows} and is to go by {level}")
         if self._random.random() < 0.5:
             return False
-        self.data_dir.raise_format(level)
+        self.data_dir.upgrade_format(level)
         return True
 
     def _apply_conf_change(self, change: ConfChange) -> bool:
@@ -522,7 +522,7 @@ class SimulatedMember:
             self._write(action)
             self.writing = None
             if isinstance(action, Persist):
-                self.storage.stabilise(*action)
+                self.storage.mark_persisted(*action)
                 self._host.persisted(self, action.entries)
             else:
                 self._install(action)
@@ -536,7 +536,7 @@ class SimulatedMember:
             self.storage.write(*action)
             return
         with self.storage.snapshots.open(action.meta, is_received=True) as reader:
-            self.data_dir.raise_format(reader.level)
+            self.data_dir.upgrade_format(reader.level)
         self.storage.install(action.meta, action.hard_state)
 
     # ---- snapshots

@@ -45,7 +45,7 @@ def restarted(machine: Any) -> Any:
     data_dir = DataDir.open(files, "/data")
     storage = Storage.create(data_dir, b"member", _LIMITS)
     storage.write(HardState(1, 0, 1), [Entry(1, 1, 0, b"")])
-    data_dir.raise_format(LATEST)
+    data_dir.upgrade_format(LATEST)
     write_snapshot_now(storage, [machine], SnapshotMeta(1, 1, ConfState((1,))), LATEST)
     files.kill()
     recovered = Storage.recover(DataDir.open(files, "/data"), _LIMITS)

@@ -52,7 +52,7 @@ def new_log(data_dir: DataDir, entries: Sequence[Entry], commit: int) -> Storage
 
 def write(storage: Storage, hard_state: HardState, entries: Sequence[Entry]) -> None:
     storage.write(hard_state, entries)
-    storage.stabilise(hard_state, entries)
+    storage.mark_persisted(hard_state, entries)
 
 
 def log_of(*contents: ConfChange | bytes, term: int = 1) -> list[Entry]:

@@ -69,7 +69,7 @@ class OldMember:
         data = HEAD.pack(bytes(16), 0, KEYS) + proposed.encode()
         batch = HardState(1, 1, self.index), [Entry(1, self.index, 0, data)]
         self.storage.write(*batch)
-        self.storage.stabilise(*batch)
+        self.storage.mark_persisted(*batch)
         apply(self.keys, data, self.index)
 
     def call(self, kind, message, user=b""):

@@ -157,7 +157,7 @@ def test_what_is_no_answer_is_said(given: web.Response, error: type[Exception], 
 
 def test_a_stranger_may_not_say_too_much(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(registry, "RESPONSE_BYTES_MAX", 1000)
-    with pytest.raises(RegistryError, match="more than 1000 bytes"):
+    with pytest.raises(RegistryError, match="larger than 1000 bytes"):
         ask(FakeServer([answer(body=b" " * 1001)]), get)
 
 

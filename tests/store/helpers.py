@@ -157,7 +157,7 @@ class Member:
         self.next_state = State(after, hard_state or self.state.hard_state)
         self.storage.write(hard_state, entries)
         self.state = self.next_state
-        self.storage.stabilise(hard_state, entries)
+        self.storage.mark_persisted(hard_state, entries)
         self.storage.applied_to(self.state.hard_state.commit)
 
     def extend(self, count: int, size: int = 20) -> None:

@@ -386,8 +386,8 @@ def test_a_raised_format_is_there_after_a_crash_and_never_falls() -> None:
     files = started()
     data_dir = DataDir.open(files, DATA)
     assert data_dir.format_version == 1
-    data_dir.raise_format(2)
-    data_dir.raise_format(1)
+    data_dir.upgrade_format(2)
+    data_dir.upgrade_format(1)
     files = files.crash()
     assert DataDir.open(files, DATA).format_version == 2
 
@@ -397,5 +397,5 @@ def test_a_format_that_cannot_be_raised_stops_the_member() -> None:
     data_dir = DataDir.open(files, DATA)
     refusing(files, "rename", f"{DATA}/etcdpy.format.tmp", errno.EIO)
     with pytest.raises(FatalError, match=r"cannot write /data/etcdpy\.format: input/output"):
-        data_dir.raise_format(2)
+        data_dir.upgrade_format(2)
     assert data_dir.format_version == 1

@@ -63,7 +63,7 @@ def test_what_is_written_is_not_readable_before_it_is_stable(member: Member) -> 
     member.storage.write(*batch)
     assert member.storage.last_index() == 0
     assert member.storage.initial_state()[0] == HardState()
-    member.storage.stabilise(*batch)
+    member.storage.mark_persisted(*batch)
     assert member.storage.entries(1, 3, 10**6) == batch[1]
     assert member.storage.initial_state()[0] == batch[0]
 
@@ -71,7 +71,7 @@ def test_what_is_written_is_not_readable_before_it_is_stable(member: Member) -> 
 def test_nothing_to_write_costs_nothing(member: Member) -> None:
     before = member.files.operation_count
     member.storage.write(None, [])
-    member.storage.stabilise(None, [])
+    member.storage.mark_persisted(None, [])
     assert member.files.operation_count == before
 
 

@@ -10,7 +10,7 @@ from collections.abc import Iterable, Sequence
 from itertools import count
 from typing import cast
 
-from etcdpy.base.spare_time import SpareTime
+from etcdpy.base.idle_time import IdleTime
 from etcdpy.base.tasks import report
 from etcdpy.http.acceptor import ConnectionInfo
 from etcdpy.http.busy_wait import BusyWait
@@ -33,7 +33,7 @@ class LocalPort:
         self.limits = Limits()
         self.reached = LimitCounts()
         # Busy-waiting is useless in-process. With this fake clock, every poll ends at once.
-        busy_wait = BusyWait(loop, SpareTime(), clock=count().__next__)
+        busy_wait = BusyWait(loop, IdleTime(), clock=count().__next__)
         self._loop = loop
         self.server = GrpcServer(self, Grpc(methods, limits), loop, busy_wait)
 

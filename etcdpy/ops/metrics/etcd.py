@@ -12,17 +12,17 @@ from etcdpy.base.releases import without_patch
 from etcdpy.consensus.messages import Role
 from etcdpy.ops import process_stats
 from etcdpy.ops.metrics.exposition import Metric, Values, counter, gauge, histogram
-from etcdpy.ops.metrics.parts import Parts, by_peer
+from etcdpy.ops.metrics.parts import MetricSources, by_peer
 from etcdpy.peers.peer import Peer
 from etcdpy.tree import members
 
 
-def _cluster_version(member: Parts) -> Values:
+def _cluster_version(member: MetricSources) -> Values:
     version = members.cluster_version(member.tree)
     return {} if version is None else {without_patch(member.reported.cluster_version(version)): 1}
 
 
-def _reads(member: Parts) -> Values:
+def _reads(member: MetricSources) -> Values:
     """Return the v2 reads by action. The tree's own total includes the recursive reads."""
     stats = member.tree.stats
     reads = stats.gets_success + stats.gets_fail
@@ -30,7 +30,7 @@ def _reads(member: Parts) -> Values:
     return _nonzero({"get": reads - recursive, "getRecursive": recursive})
 
 
-def _writes(member: Parts) -> Values:
+def _writes(member: MetricSources) -> Values:
     stats = member.tree.stats
     writes = {
         "compareAndDelete": stats.compare_and_delete_success + stats.compare_and_delete_fail,
@@ -48,7 +48,7 @@ def _nonzero(counts: dict[str, int]) -> Values:
     return {label: count for label, count in counts.items() if count}
 
 
-def _with_own_id(read: Callable[[Peer], int]) -> Callable[[Parts], Values]:
+def _with_own_id(read: Callable[[Peer], int]) -> Callable[[MetricSources], Values]:
     """Return a function that applies `read` to each peer, labelled with local and remote ID."""
     return lambda m: {(m.id, f"{p.member_id:x}"): read(p) for p in m.transport.peers}
 
@@ -99,7 +99,7 @@ PROCESS: tuple[Metric[object], ...] = (
 )
 
 #: Metrics that have the same name and meaning in etcd.
-ETCD: tuple[Metric[Parts], ...] = (
+ETCD: tuple[Metric[MetricSources], ...] = (
     gauge(
         "etcd_server_id",
         "Server or member ID in hexadecimal format. 1 for 'server_id' label with current ID.",

@@ -17,9 +17,9 @@ from etcdpy.mvcc.metrics import (
     TTL_BUCKETS,
 )
 from etcdpy.ops.metrics.exposition import Metric, counter, gauge, histogram
-from etcdpy.ops.metrics.parts import Parts
+from etcdpy.ops.metrics.parts import MetricSources
 
-KEYS: tuple[Metric[Parts], ...] = (
+KEYS: tuple[Metric[MetricSources], ...] = (
     gauge(
         "etcd_debugging_mvcc_watcher_total",
         "Total number of watchers.",

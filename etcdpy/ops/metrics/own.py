@@ -22,14 +22,14 @@ from etcdpy.ops.metrics.exposition import (
     histogram,
     limit_reached,
 )
-from etcdpy.ops.metrics.parts import Parts, by_peer
+from etcdpy.ops.metrics.parts import MetricSources, by_peer
 from etcdpy.ops.pauses import PAUSE_BUCKETS
 
 #: Histogram buckets for the number of proposals in one WAL write: 1 to the maximum of 1,024.
 BATCH_BUCKETS = Buckets(1, 11)
 
 
-def _lags(member: Parts) -> Values:
+def _lags(member: MetricSources) -> Values:
     raft = member.raft
     if raft.role is not Role.LEADER:
         return {}
@@ -40,7 +40,7 @@ def _lags(member: Parts) -> Values:
     }
 
 
-def _queues(member: Parts) -> Values:
+def _queues(member: MetricSources) -> Values:
     backlog = member.driver.backlog
     return {
         "proposals": backlog.proposals,
@@ -52,7 +52,7 @@ def _queues(member: Parts) -> Values:
     }
 
 
-def _reached(member: Parts) -> Values:
+def _reached(member: MetricSources) -> Values:
     reached = member.traffic.reached + member.quota.rejected
     reached[Limit.PROPOSALS] += member.applier.rejected_count
     for listener, server in member.servers.items():
@@ -61,18 +61,18 @@ def _reached(member: Parts) -> Values:
     return {limit.value: reached[limit] for limit in Limit}
 
 
-def _lookups(member: Parts) -> Values:
+def _lookups(member: MetricSources) -> Values:
     remembered = member.authority.credential_cache
     return {"hit": remembered.hits_count, "miss": remembered.misses_count}
 
 
-def _clock_differences(member: Parts) -> Values:
+def _clock_differences(member: MetricSources) -> Values:
     found = member.clocks.differences_ns.items()
     return {f"{member_id:x}": difference / NS_PER_S for member_id, difference in found}
 
 
 #: The `etcdpy_…` metrics of a member.
-OWN: tuple[Metric[Parts], ...] = (
+OWN: tuple[Metric[MetricSources], ...] = (
     gauge("etcdpy_raft_term", "Current Raft term.", lambda m: m.raft.term),
     gauge(
         "etcdpy_raft_log_first_index",

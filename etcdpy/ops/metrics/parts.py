@@ -45,7 +45,7 @@ class Probes:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Parts:
+class MetricSources:
     """The sources of a member's metrics. Fields with a default exist only for monitoring."""
 
     member_id: int
@@ -87,6 +87,6 @@ class Parts:
         return self.driver.status
 
 
-def by_peer(read: Callable[[Peer], int | Histogram]) -> Callable[[Parts], Values]:
+def by_peer(read: Callable[[Peer], int | Histogram]) -> Callable[[MetricSources], Values]:
     """Return a function that applies `read` to each peer, labelled with the peer's ID."""
     return lambda member: {f"{p.member_id:x}": read(p) for p in member.transport.peers}

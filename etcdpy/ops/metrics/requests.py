@@ -13,7 +13,7 @@ from etcdpy.mvcc.alarms import ALARM_NAMES
 from etcdpy.mvcc.metrics import RANGE_BUCKETS, WATCH_SEND_BUCKETS
 from etcdpy.ops.metrics.exposition import Metric, Values, counter, gauge, histogram
 from etcdpy.ops.metrics.grpc import methods_of
-from etcdpy.ops.metrics.parts import Parts
+from etcdpy.ops.metrics.parts import MetricSources
 from etcdpy.settings.flags.gates import GATES
 
 #: The `type` label of each method that reads or writes replicated state, except those of `Auth`.
@@ -31,13 +31,13 @@ _TYPES: Final = {
 _WATCH_LOOP: Final = "etcd_debugging_server_watch_send_loop"
 
 
-def _methods(member: Parts) -> Iterator[tuple[tuple[str, ...], CallMetrics]]:
+def _methods(member: MetricSources) -> Iterator[tuple[tuple[str, ...], CallMetrics]]:
     """Yield the counters of each method, for gRPC clients and for calls within the process."""
     for server in member.grpc_servers:
         yield from methods_of(server)
 
 
-def _client_requests(member: Parts) -> Values:
+def _client_requests(member: MetricSources) -> Values:
     counts: Counter[tuple[str, ...]] = Counter()
     for (_, _, call_type), stats in _methods(member):
         kind = "unary" if call_type == "unary" else "stream"
@@ -47,7 +47,7 @@ def _client_requests(member: Parts) -> Values:
     return +counts
 
 
-def _request_durations(member: Parts) -> Values:
+def _request_durations(member: MetricSources) -> Values:
     found: dict[tuple[str, ...], Histogram] = {}
     for (method, service, _), stats in _methods(member):
         is_auth = service.endswith(".Auth")
@@ -62,21 +62,23 @@ def _request_durations(member: Parts) -> Values:
     return found
 
 
-def _known_peers(member: Parts) -> Values:
+def _known_peers(member: MetricSources) -> Values:
     others = (f"{peer.member_id:x}" for peer in member.transport.peers if not peer.is_unknown)
     return {(member.id, remote): 1 for remote in (member.id, *others)}
 
 
-def _alarms(member: Parts) -> Values:
+def _alarms(member: MetricSources) -> Values:
     alarms = member.keys.store.alarms.find()
     return {(ALARM_NAMES.get(kind, str(kind)), f"{owner:x}"): 1 for kind, owner in alarms}
 
 
-def _watch_loop(name: str, text: str, read: Callable[[Parts], Histogram]) -> Metric[Parts]:
+def _watch_loop(
+    name: str, text: str, read: Callable[[MetricSources], Histogram]
+) -> Metric[MetricSources]:
     return histogram(f"{_WATCH_LOOP}_{name}_seconds", text, read, WATCH_SEND_BUCKETS)
 
 
-REQUESTS: tuple[Metric[Parts], ...] = (
+REQUESTS: tuple[Metric[MetricSources], ...] = (
     counter(
         "etcd_server_client_requests_total",
         "The total number of client requests per client version.",

@@ -8,16 +8,16 @@ from dataclasses import replace
 from etcdpy.http.grpc.server import GrpcServer
 from etcdpy.ops.metrics.exposition import Metric, counter, gauge
 from etcdpy.ops.metrics.grpc import grpc_metrics, methods_of
-from etcdpy.ops.metrics.parts import Parts
+from etcdpy.ops.metrics.parts import MetricSources
 
 
-def _find_server(member: Parts) -> GrpcServer | None:
+def _find_server(member: MetricSources) -> GrpcServer | None:
     """Return the gRPC server of the client port, or None before it has started."""
     server = member.servers.get("client")
     return None if server is None else server.grpc
 
 
-def _streams(member: Parts) -> int:
+def _streams(member: MetricSources) -> int:
     """Return the number of open Watch streams."""
     for labels, stats in methods_of(_find_server(member)):
         if labels[1] == "etcdserverpb.Watch":
@@ -26,7 +26,7 @@ def _streams(member: Parts) -> int:
 
 
 #: In etcd 3.4 these names begin with `etcd_debugging_`. Dashboards still use both forms.
-_RENAMED: tuple[Metric[Parts], ...] = (
+_RENAMED: tuple[Metric[MetricSources], ...] = (
     gauge(
         "etcd_mvcc_db_total_size_in_bytes",
         "Total size of the underlying database physically allocated in bytes.",
@@ -54,7 +54,7 @@ _RENAMED: tuple[Metric[Parts], ...] = (
     ),
 )
 
-V3: tuple[Metric[Parts], ...] = (
+V3: tuple[Metric[MetricSources], ...] = (
     *grpc_metrics(_find_server),
     *_RENAMED,
     *(replace(row, name=row.name.replace("etcd_", "etcd_debugging_")) for row in _RENAMED),

@@ -4,7 +4,7 @@ With the defaults, a client sees the same behaviour as with etcd. A default of 0
 """
 
 from etcdpy.base.errors import ConfigError
-from etcdpy.settings.kinds import LIMITS, NUMBER64, SIGNED64, Setting, settings_of
+from etcdpy.settings.kinds import LIMITS, NUMBER64, SIGNED64, Setting, declared_settings
 
 #: Go's HTTP server limits the request line and headers to 1 MiB plus 4 KiB.
 HEAD_BYTES_MAX = 1024 * 1024 + 4096
@@ -121,7 +121,7 @@ class LimitSettings:
 
         `v2_bytes_max` is reported for `--quota-bytes` if that flag is not set.
         """
-        bounds = {row.flag: getattr(self, row.name) for row in settings_of(LimitSettings)}
+        bounds = {row.flag: getattr(self, row.name) for row in declared_settings(LimitSettings)}
         if self.quota_bytes < 0:
             bounds["quota-bytes"] = v2_bytes_max
         return {flag: value for flag, value in bounds.items() if value}

@@ -13,7 +13,7 @@ import h2.config
 import h2.connection
 import h2.events
 
-from etcdpy.base.spare_time import SpareTime
+from etcdpy.base.idle_time import IdleTime
 from etcdpy.http.acceptor import PLAIN, ConnectionInfo
 from etcdpy.http.busy_wait import BusyWait
 from etcdpy.http.grpc.connection import Connection
@@ -156,7 +156,7 @@ class Client:
         self.loop, self.port, self.services = Loop(), Port(), Services()
         clock = lambda: self.loop.now_s  # noqa: E731
         loop = cast(asyncio.AbstractEventLoop, self.loop)
-        busy_wait = BusyWait(loop, SpareTime(), clock=count().__next__)  # has looked long enough
+        busy_wait = BusyWait(loop, IdleTime(), clock=count().__next__)  # has looked long enough
         self.busy_wait = busy_wait
         self.methods = self.services.by_path()
         server = GrpcServer(self.port, Grpc(self.methods, limits), loop, busy_wait, clock=clock)

@@ -38,7 +38,7 @@ SUITE, OPENSSL_SUITE = "TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256", "ECDHE-ECDSA-A
 SETTINGS, PING, MAX_CONCURRENT_STREAMS = 4, 6, 3
 
 
-def settings_of(words: str) -> Settings:
+def declared_settings(words: str) -> Settings:
     return Settings(**parse_flags(words.split(), grpc_proxy_command.FLAGS))
 
 
@@ -227,7 +227,7 @@ def test_a_generated_certificate_is_served_from_the_minimum_version_on(
 
 def test_ping_flags_reach_the_http2_layer() -> None:
     """Its own tests cover the pings, which take 10 seconds at least."""
-    settings = settings_of(
+    settings = declared_settings(
         "--dial-keepalive-time 30s --dial-keepalive-timeout 7s --permit-without-stream"
         " --grpc-keepalive-min-time 3s"
     )
@@ -245,7 +245,9 @@ def test_srv_records_without_tls_need_insecure_discovery(monkeypatch: pytest.Mon
     monkeypatch.setattr(srv, "find_records", find_records)
     words = "--discovery-srv ex.test --discovery-srv-name blue --endpoints given.test:1"
     for flag, found in (("", "given.test:1"), ("--insecure-discovery", "http://m1.ex.test:1")):
-        assert [*asyncio.run(grpc_proxy.find_endpoints(settings_of(f"{words} {flag}")))] == [found]
+        assert [*asyncio.run(grpc_proxy.find_endpoints(declared_settings(f"{words} {flag}")))] == [
+            found
+        ]
 
 
 @pytest.mark.usefixtures("kept_logging")

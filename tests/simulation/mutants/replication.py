@@ -265,10 +265,12 @@ def failed_read_forgotten(patches: Patches) -> None:
 
 @mutant("entries leave memory before they are committed")
 def uncommitted_on_disk_alone(patches: Patches) -> None:
-    before = Storage.stabilise
+    before = Storage.mark_persisted
 
-    def stabilise(self: Storage, hard_state: HardState | None, entries: Sequence[Entry]) -> None:
+    def mark_persisted(
+        self: Storage, hard_state: HardState | None, entries: Sequence[Entry]
+    ) -> None:
         before(self, hard_state, entries)
         self.applied_to(self.last_index())
 
-    patches.replace(Storage, "stabilise", stabilise)
+    patches.replace(Storage, "mark_persisted", mark_persisted)

@@ -1,7 +1,7 @@
 """Tracks how long the event loop has busy-waited, for code that decides whether to block it."""
 
 
-class SpareTime:
+class IdleTime:
     """One event loop's idle time. `http.busy_wait` adds to it, and the Raft log writer reads it."""
 
     __slots__ = ("is_flushing", "total_s")
