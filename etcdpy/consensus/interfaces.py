@@ -40,9 +40,9 @@ class Storage(Protocol):
     """The log and the hard state, with an in-memory view for reads and a durable copy on disk.
 
     Invariants: indexes are contiguous; `first_index() == compacted_index + 1`; `last_index() >=
-    compacted_index`. Only `mark_persisted`, `compact` and `applied_to` change the view, and they run on
-    the event loop. `write`, `begin_write` and `end_write` do not touch the view and never run
-    concurrently.
+    compacted_index`. Only `mark_persisted`, `compact` and `applied_to` change the view, and they
+    run on the event loop. `write`, `begin_write` and `end_write` do not touch the view and never
+    run concurrently.
 
     Old entries may be only on disk. Their terms stay in memory, and `reader` loads the entries when
     a peer needs them. They are all committed, so they never change.

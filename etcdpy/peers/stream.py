@@ -217,9 +217,9 @@ class OutgoingStream(PeerStream):
     """The dialling end of a stream. It sends pings and receives pongs, and carries batches.
 
     A ping is sent every `ping_s`, but only after the previous pong has arrived. If no pong arrives
-    within `read_timeout_s`, the connection is considered half-open and is closed. Receiving other data
-    or draining the write buffer extends that time, so that a slow peer is not mistaken for a dead
-    one.
+    within `read_timeout_s`, the connection is considered half-open and is closed. Receiving other
+    data or draining the write buffer extends that time, so that a slow peer is not mistaken for a
+    dead one.
     """
 
     def __init__(
@@ -296,7 +296,8 @@ class IncomingStream(PeerStream):
     ) -> None:
         """Take over the connection. The first complete frame confirms the stream.
 
-        The peer pings every `ping_s`, so the stream is closed if nothing arrives for `read_timeout_s`.
+        The peer pings every `ping_s`, so the stream is closed if nothing arrives for
+        `read_timeout_s`.
         """
         supported = frozenset({FrameKind.MESSAGES, FrameKind.PING, FrameKind.NOTE})
         decoder = FrameDecoder(seed, supported, owner.limits.frame_bytes_max)

@@ -2,8 +2,8 @@
 
 It has two independent halves: the in-memory view, which belongs to the event loop, and the WAL,
 which belongs to one thread at a time. `write`, `begin_write` and `install` touch only the disk.
-`mark_persisted`, `installed`, `snapshot_saved`, `applied_to` and `compact` touch only the view, and are
-called after the disk operation has finished. The view holds the newest entries and the disk
+`mark_persisted`, `installed`, `snapshot_saved`, `applied_to` and `compact` touch only the view, and
+are called after the disk operation has finished. The view holds the newest entries and the disk
 locations of older ones, which any thread can load through `reader`.
 """
 
