@@ -98,7 +98,8 @@ def check_what_goes_on(member: Member) -> None:
 
 def check_what_was_said(member: Member) -> None:
     exceeded = "quota exceeded, clients can only read and delete: 10 keys of 10"
-    text = member.wait_for_log(exceeded, 2)
+    member.wait_for_log(exceeded, 2)
+    text = member.wait_for_log("/health error due to memberID:")
     assert text.count(exceeded) == 2
     assert text.count("usage is back within the quota, clients can write: 9 keys of 10") == 1
     assert text.count("/health error due to memberID:") == 1

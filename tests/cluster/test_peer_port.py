@@ -211,11 +211,11 @@ def test_a_real_etcd_in_a_members_place_harms_nobody(cluster: Cluster, tmp_path:
         cluster.restart(others)
         with Writer(others[0].client_url).running():
             for member in others:
-                is_noticed = functools.partial(contains, member, "a real etcd")
+                is_noticed = functools.partial(contains, member, "from etcd member")
                 wait_until(is_noticed, DEADLINE_S, f"{member.name} has noticed")
         assert not contains(intruder, "panic")
     for member in others:
-        lines = [line for line in member.log_text().splitlines() if "real etcd" in line]
+        lines = [line for line in member.log_text().splitlines() if "from etcd member" in line]
         assert len(lines) <= 4, lines
     absent.start()
     goal = others[0].request("PUT", "/v2/keys/last", {"value": "v"}).index
