@@ -16,7 +16,7 @@ from etcdpy.ctl.parsing.flags import Flag, strip_flags
 HELP: Final = Flag("help", False, "show this help", "h")
 
 CONTEXT: Final = Flag(
-    "context", "", "load the global flags of this context from ~/.config/etcdctl/contexts.yml"
+    "context", "", "name of a saved set of global flags in ~/.config/etcdctl/contexts.yml"
 )
 
 GLOBAL_FLAGS: Final = (
@@ -103,11 +103,11 @@ COMMANDS: Final = (
         _FROM_KEY,
         _PREFIX,
         _PREV_KV,
-        Flag("range", False, "confirm that the second argument is a range end; omits the warning"),
+        Flag("range", False, "delete the range [key, range_end) without printing a warning"),
         *DELETE_FLAGS,
     )),
     Command("txn", "[options]",
-            "Atomically run the success or failure requests, depending on comparisons",
+            "Run an atomic if/then/else transaction, read from stdin",
             "kv.txn.txn", (
         Flag("interactive", False, "prompt for each part of the transaction", "i"),
     )),
@@ -183,7 +183,7 @@ COMMANDS: Final = (
             "Restore a snapshot into a new data directory", "storage.snapshot.restore", (
         Flag("bump-revision", 0, "increase the revision by this amount; requires --mark-compacted"),
         Flag("data-dir", "",
-             "data directory to create; in etcdctl, the default is the value of --name plus .etcd"),
+             "data directory to create; etcdctl's default is <name>.etcd"),
         Flag("initial-advertise-peer-urls", "http://localhost:2380",
              "comma-separated peer URLs of the restored member"),
         Flag("initial-cluster", "default=http://localhost:2380",
@@ -228,7 +228,7 @@ COMMANDS: Final = (
             "concurrency.lock.elect", (
         Flag("listen", False, "print each new leader instead of campaigning", "l"),
     )),
-    Command("auth", "<enable, disable or status>", "Enable, disable or check authentication"),
+    Command("auth", "<subcommand>", "Enable, disable or check authentication"),
     Command("auth disable", "", "Disable authentication", "auth.users.disable_auth"),
     Command("auth enable", "", "Enable authentication", "auth.users.enable_auth"),
     Command("auth status", "", "Show whether authentication is enabled", "auth.users.auth_status"),

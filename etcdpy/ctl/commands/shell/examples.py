@@ -27,7 +27,7 @@ ETCD_WATCH_EVENT_TYPE, ETCD_WATCH_KEY and ETCD_WATCH_VALUE in its environment.""
     "lock": """The command runs with ETCD_LOCK_KEY and ETCD_LOCK_REV in its environment.
 It is stopped if the lock is lost.""",
     "auth enable": "The user `root` must exist first. The v2 API has separate authentication.",
-    "snapshot save": """Give exactly one endpoint. The file name - means stdout.
+    "snapshot save": """Give exactly one endpoint. Use `-` as the file name to write to stdout.
 A snapshot does not contain the keys and users of the v2 API.""",
 }
 
