@@ -1,16 +1,17 @@
-"""Endpoint selection: a client stays with one endpoint for as long as that endpoint serves.
+"""Endpoint selection: a client uses one endpoint until that endpoint fails.
 
-Staying keeps serializable reads from going back in time. The kernel accepts connections for a
-process that hangs, so an endpoint is chosen only after the server itself has responded.
+On a single endpoint, a serializable read never returns older data than the previous read. The
+kernel accepts connections even for a process that hangs, so an endpoint is chosen only after the
+server itself has responded.
 """
 
 from collections.abc import Sequence
 from typing import Final
 
-#: A response proves for this long that an endpoint is alive. After that it is checked before the
-#: next request, because a write that was sent to a hanging server cannot be retried.
+#: An endpoint counts as alive for this long after a response. After that, it gets a health check
+#: before the next request, because a write that was sent to a hanging server cannot be retried.
 FRESH_S: Final = 1.0
-#: The head start of each endpoint before the next one is dialled too.
+#: How long to wait for an endpoint to respond before also dialling the next endpoint.
 STAGGER_S: Final = 0.5
 #: The time a server has to complete a new connection, as in grpc-go.
 CONNECT_S: Final = 20.0
@@ -20,7 +21,8 @@ SILENCE_S: Final = 3.0
 PAUSE_MIN_S: Final = 0.02
 PAUSE_MAX_S: Final = 0.5
 
-#: The call that checks an endpoint. Pings cannot: servers reject them on an idle connection.
+#: The health check RPC. HTTP/2 pings cannot be used, because servers reject them on an idle
+#: connection.
 HEALTH_PATH: Final = "/grpc.health.v1.Health/Check"
 
 
@@ -57,13 +59,13 @@ class Balancer:
         return len(self.endpoints) > 1
 
     def needs_check(self, now_s: float) -> bool:
-        """Return whether the current endpoint must prove that it is alive before it is used."""
+        """Return whether the current endpoint needs a health check before the next request."""
         if not self.has_choice:
             return False
         return self._responded_s is None or now_s - self._responded_s > FRESH_S
 
     def select(self, endpoint: str, now_s: float) -> None:
-        """Continue with an endpoint that has just proved to be alive."""
+        """Switch to an endpoint that has just responded."""
         self._rotate(self.endpoints.index(endpoint))
         self._responded_s = now_s
 
@@ -90,7 +92,8 @@ class Balancer:
 class DialSchedule:
     """When to dial each endpoint until one responds.
 
-    Attempts overlap, so an endpoint that hangs costs STAGGER_S and a slow one can still win.
+    Attempts overlap, so an unresponsive endpoint delays the next by only `STAGGER_S`, and a slow
+    endpoint is still chosen if it responds first.
     """
 
     def __init__(
@@ -131,7 +134,10 @@ class DialSchedule:
         return due
 
     def on_failure(self, endpoint: str, now_s: float) -> None:
-        """Record a failed attempt; its first failure ends an endpoint's head start."""
+        """Record a failed attempt.
+
+        After an endpoint's first failure, the next untried endpoint is dialled immediately.
+        """
         if endpoint not in self._backoffs:
             self._backoffs[endpoint] = Backoff()
             self._untried_due_s = now_s

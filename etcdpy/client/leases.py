@@ -4,8 +4,8 @@ from typing import Final
 
 from etcdpy.client.balancer import SILENCE_S
 
-#: Even the renewal of a short lease gets this long before another endpoint is tried.
-_RESPONSE_MIN_S: Final = 1.0
+#: The minimum time to wait for a renewal before trying another endpoint, even with a short TTL.
+_RESPONSE_TIMEOUT_MIN_S: Final = 1.0
 
 
 class LeaseTimer:
@@ -23,4 +23,4 @@ class LeaseTimer:
     @property
     def response_s(self) -> float:
         """How long a renewal may take, so that time is left to try other endpoints."""
-        return min(SILENCE_S, max(_RESPONSE_MIN_S, self.ttl_s / 4))
+        return min(SILENCE_S, max(_RESPONSE_TIMEOUT_MIN_S, self.ttl_s / 4))

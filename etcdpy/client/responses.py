@@ -1,4 +1,7 @@
-"""Reads the few response fields that the core needs; callers decode the messages themselves."""
+"""Reads the few response fields that the client library itself needs.
+
+The callers of the library decode the full messages.
+"""
 
 from etcdpy.pb.wire import SIZED, VARINT, Reader
 

@@ -32,7 +32,7 @@ class EarlyElection:
 
     driver: Driver
     is_active: Callable[[int], bool]  # whether a peer is connected
-    spread_s: float  # the maximum delay of the first attempt
+    max_delay_s: float  # the maximum delay of the first attempt
     random: RandomSource
     _timer: asyncio.TimerHandle | None = None
 
@@ -47,15 +47,15 @@ class EarlyElection:
             self._timer.cancel()
 
     def _wait(self, leader_id: int, attempt: int) -> None:
-        spread_s = self.spread_s * 2**attempt
-        delay_s = spread_s * self.random.randrange(_STEPS) / _STEPS
+        max_delay_s = self.max_delay_s * 2**attempt
+        delay_s = max_delay_s * self.random.randrange(_STEPS) / _STEPS
         loop = asyncio.get_running_loop()
         self._timer = loop.call_later(delay_s, self._campaign, leader_id, attempt)
 
     def _campaign(self, leader_id: int, attempt: int) -> None:
         self._timer = None
-        is_found = self.driver.status.leader_id not in (0, leader_id)
-        if is_found or self.is_active(leader_id):
+        has_new_leader = self.driver.status.leader_id not in (0, leader_id)
+        if has_new_leader or self.is_active(leader_id):
             return
         log.info("lost the connection to leader %x: starting an election", leader_id)
         self.driver.campaign()

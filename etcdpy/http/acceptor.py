@@ -34,11 +34,11 @@ from etcdpy.tls.verification import (
 #: Connections accepted per event loop iteration, so that a flood does not starve existing clients.
 ACCEPTS_PER_TURN_MAX = 64
 #: How long to stop accepting when the system runs out of file descriptors or memory.
-STARVED_S = 0.5
+ACCEPT_RETRY_DELAY_S = 0.5
 #: How long a client may take from connecting to the end of the TLS handshake, as in etcd.
 HANDSHAKE_S = 10.0
 #: How long a client may stay silent on a socket that also serves plain HTTP.
-FIRST_BYTE_S = 60.0
+FIRST_BYTE_TIMEOUT_S = 60.0
 #: The idle time before the first TCP keepalive probe, and the interval between probes, as in Go.
 KEEPALIVE_S = 30
 #: Some Python builds lack these constants. Linux's values are the same on every architecture.
@@ -170,7 +170,7 @@ class Acceptor:
                 if error.errno not in _STARVED:
                     report("failed to accept a connection; trying again", error)
                 self._pause()
-                self._timer = self._loop.call_later(STARVED_S, self._try_again)
+                self._timer = self._loop.call_later(ACCEPT_RETRY_DELAY_S, self._try_again)
                 return
             self._open_count += 1
             task = spawn(self._connect(accepted, listener, address), "connection setup")
@@ -213,7 +213,7 @@ class Acceptor:
         Raises: ProbeError, NoTlsError.
         """
         try:
-            async with asyncio.timeout(FIRST_BYTE_S if listener.is_plain else HANDSHAKE_S):
+            async with asyncio.timeout(FIRST_BYTE_TIMEOUT_S if listener.is_plain else HANDSHAKE_S):
                 first = await self._peek(accepted)
         except OSError as error:  # a reset, or the timeout
             raise ProbeError(describe_handshake_error(error)) from None

@@ -1,9 +1,9 @@
-"""The limits of `settings.flags.limits` as servers use them, and counts of reaching them.
+"""The server limits from `settings.flags.limits`, and counters of how often each is reached.
 
 All protocols enforce and count the same limits. The defaults are etcd's, or so generous that no
-etcd client reaches them. A connection holds at most one head, one body and one response at a time.
-For a client that does not read, the server buffers one response, or a watch's limited list of
-events.
+etcd client reaches them. A connection buffers the headers and body of at most one request, and one
+response, at a time. For a client that does not read, the server buffers one response or a bounded
+queue of watch events.
 """
 
 from collections import Counter

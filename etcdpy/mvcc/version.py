@@ -1,4 +1,4 @@
-"""Versions: the state of a key at one revision, stored in the form that clients receive.
+"""Encoded KeyValue messages ("versions"): the state of a key at one revision, in wire format.
 
 A version is an immutable KeyValue message, encoded as field 2 with its tag and length.
 RangeResponse, PutResponse and Event all use that field, so a range response is a concatenation of
@@ -59,9 +59,9 @@ def new_version(
 
 def next_version(previous: bytes, value: bytes, revision: int, lease: int) -> bytes:
     """Encode the version that follows `previous`, reusing its key and create revision."""
-    modified = _after_number(previous, _after_key(previous) + 1) + 1
-    number = _number(previous, _after_number(previous, modified) + 1) + 1
-    head = previous[_after_number(previous, 1) : modified]
+    modified = _skip_varint(previous, _after_key(previous) + 1) + 1
+    number = _number(previous, _skip_varint(previous, modified) + 1) + 1
+    head = previous[_skip_varint(previous, 1) : modified]
     return _version(head, varint(revision), varint(number), value, lease)
 
 
@@ -97,7 +97,7 @@ def tombstones_of(versions: list[bytes], revision: int) -> list[bytes]:
     """Encode tombstones for many versions in bulk. One command can delete a million keys."""
     tail, found = KEY_VALUE_MOD_REVISION + varint(revision), []
     for version in versions:
-        begin = _after_number(version, 1)
+        begin = _skip_varint(version, 1)
         key = version[begin : _after_key(version)]
         found.append(b"".join((RANGE_RESPONSE_KVS, varint(len(key) + len(tail)), key, tail)))
     return found
@@ -112,7 +112,7 @@ def mod_revision(version: bytes) -> int:
     """Return the revision at which the version was written."""
     at = _after_key(version)
     if version[at] == KEY_VALUE_CREATE_REVISION_BYTE:
-        at = _after_number(version, at + 1)
+        at = _skip_varint(version, at + 1)
     return _number(version, at + 1)
 
 
@@ -123,8 +123,8 @@ def create_revision(version: bytes) -> int:
 
 def version_number(version: bytes) -> int:
     """Return the number of puts since the key was created. The version must not be a tombstone."""
-    modified = _after_number(version, _after_key(version) + 1)
-    return _number(version, _after_number(version, modified + 1) + 1)
+    modified = _skip_varint(version, _after_key(version) + 1)
+    return _number(version, _skip_varint(version, modified + 1) + 1)
 
 
 def lease_of(version: bytes) -> int:
@@ -139,7 +139,7 @@ def value_of(version: bytes) -> bytes:
     """Return the value. The version must not be a tombstone."""
     begin = _after_revisions(version, _after_key(version))
     end = _after_value(version, begin)
-    return version[_after_number(version, begin + 1) : end] if end > begin else b""
+    return version[_skip_varint(version, begin + 1) : end] if end > begin else b""
 
 
 def read_version(version: bytes) -> KeyValue:
@@ -148,16 +148,16 @@ def read_version(version: bytes) -> KeyValue:
     key = version[_key_begin(version) : created]
     if version[created] != KEY_VALUE_CREATE_REVISION_BYTE:
         return KeyValue(key, 0, _number(version, created + 1), 0, b"", 0)
-    modified = _after_number(version, created + 1)
-    number = _after_number(version, modified + 1)
-    begin = _after_number(version, number + 1)
+    modified = _skip_varint(version, created + 1)
+    number = _skip_varint(version, modified + 1)
+    begin = _skip_varint(version, number + 1)
     end = _after_value(version, begin)
     return KeyValue(
         key,
         _number(version, created + 1),
         _number(version, modified + 1),
         _number(version, number + 1),
-        version[_after_number(version, begin + 1) : end] if end > begin else b"",
+        version[_skip_varint(version, begin + 1) : end] if end > begin else b"",
         _lease_at(version, end),
     )
 
@@ -168,9 +168,9 @@ def read_marks(version: bytes) -> tuple[bytes, int, int, int]:
     key = version[_key_begin(version) : created]
     if version[created] != KEY_VALUE_CREATE_REVISION_BYTE:
         return key, _number(version, created + 1), 0, 0
-    modified = _after_number(version, created + 1)
-    number = _after_number(version, modified + 1)
-    end = _after_value(version, _after_number(version, number + 1))
+    modified = _skip_varint(version, created + 1)
+    number = _skip_varint(version, modified + 1)
+    end = _after_value(version, _skip_varint(version, number + 1))
     lease = _lease_at(version, end)
     return key, _number(version, modified + 1), _number(version, number + 1), lease
 
@@ -182,11 +182,11 @@ def key_of(version: bytes) -> bytes:
     elif version[2] < 0x80:
         at = 5
     else:
-        at = _after_number(version, 3) + 2
+        at = _skip_varint(version, 3) + 2
     size = version[at - 1]
     if size < 0x80:
         return version[at : at + size]
-    return version[_after_number(version, at) : _after_key(version)]
+    return version[_skip_varint(version, at) : _after_key(version)]
 
 
 def without_value(version: bytes) -> bytes:
@@ -195,42 +195,42 @@ def without_value(version: bytes) -> bytes:
     end = _after_value(version, begin)
     if end == begin:
         return version
-    size = varint(begin - _after_number(version, 1) + len(version) - end)
+    size = varint(begin - _skip_varint(version, 1) + len(version) - end)
     return b"".join(
-        (RANGE_RESPONSE_KVS, size, version[_after_number(version, 1) : begin], version[end:])
+        (RANGE_RESPONSE_KVS, size, version[_skip_varint(version, 1) : begin], version[end:])
     )
 
 
 def without_head(version: bytes) -> bytes:
     """Return the bare KeyValue message, without tag and length."""
-    return version[_after_number(version, 1) :]
+    return version[_skip_varint(version, 1) :]
 
 
 def each_version(data: bytes) -> Iterator[bytes]:
     """Yield each version from a concatenation of versions."""
     at = 0
     while at < len(data):
-        end = _after_number(data, at + 1) + _number(data, at + 1)
+        end = _skip_varint(data, at + 1) + _number(data, at + 1)
         yield data[at:end]
         at = end
 
 
 def _key_begin(version: bytes) -> int:
     """Return the offset of the key."""
-    return _after_number(version, _after_number(version, 1) + 1)
+    return _skip_varint(version, _skip_varint(version, 1) + 1)
 
 
 def _after_key(version: bytes) -> int:
     """Return the offset of the first field after the key."""
-    at = 3 if version[1] < 0x80 else _after_number(version, 2) + 1
+    at = 3 if version[1] < 0x80 else _skip_varint(version, 2) + 1
     size = version[at]
-    return at + 1 + size if size < 0x80 else _after_number(version, at) + _number(version, at)
+    return at + 1 + size if size < 0x80 else _skip_varint(version, at) + _number(version, at)
 
 
 def _after_revisions(version: bytes, at: int) -> int:
     """Return the offset after the three numeric fields that start at `at`."""
     for _ in range(3):
-        at = _after_number(version, at + 1)
+        at = _skip_varint(version, at + 1)
     return at
 
 
@@ -238,7 +238,7 @@ def _after_value(version: bytes, at: int) -> int:
     """Return the offset after the optional value field at `at`."""
     if at == len(version) or version[at] != KEY_VALUE_VALUE_BYTE:
         return at
-    return _after_number(version, at + 1) + _number(version, at + 1)
+    return _skip_varint(version, at + 1) + _number(version, at + 1)
 
 
 def _lease_at(version: bytes, at: int) -> int:
@@ -247,7 +247,7 @@ def _lease_at(version: bytes, at: int) -> int:
     return lease - (1 << 64) if lease >> 63 else lease
 
 
-def _after_number(version: bytes, at: int) -> int:
+def _skip_varint(version: bytes, at: int) -> int:
     while version[at] >= 0x80:
         at += 1
     return at + 1

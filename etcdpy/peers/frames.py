@@ -27,7 +27,7 @@ class FrameKind(IntEnum):
     """The type of a frame. The numbers are part of the wire format."""
 
     MESSAGES = 1  # one batch of Raft messages, encoded by `consensus.codec`
-    PING = 2  # a token, which may request the peer's time
+    PING = 2  # a token for PONG to echo; it can also request the peer's clock time
     PONG = 3  # from the accepting side: the ping's token, and the time if requested
     GOODBYE = 4  # from the accepting side: the reason for closing the stream
     NOTE = 5  # a message between the API services of two members, outside the Raft log

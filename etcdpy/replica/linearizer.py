@@ -16,7 +16,7 @@ from etcdpy.base.errors import EtcdError
 from etcdpy.consensus.pending_reads import Reader
 
 #: A read counts as slow after this time, at which etcd retries its ReadIndex request.
-SLOW_S = 0.5
+SLOW_READ_THRESHOLD_S = 0.5
 
 
 class _Read(NamedTuple):
@@ -49,7 +49,7 @@ class Linearizer:
         self._driver = driver
         self._timeout_s = timeout_s
         self.failed_count = 0  # reads that timed out
-        self.slow_count = 0  # reads that have waited for SLOW_S
+        self.slow_count = 0  # reads that have waited for SLOW_READ_THRESHOLD_S
         self._counted = 0  # how many of `_reads` have been checked for slowness
         self._loop = asyncio.get_running_loop()
         self._reads: deque[_Read] = deque()  # deadlines ascend
@@ -81,7 +81,7 @@ class Linearizer:
         reads, timeout_s = self._reads, self._timeout_s
         while self._counted < len(reads):
             deadline_s, reader = reads[self._counted]
-            if deadline_s - timeout_s + SLOW_S > now_s:
+            if deadline_s - timeout_s + SLOW_READ_THRESHOLD_S > now_s:
                 break
             self.slow_count += not reader.done()
             self._counted += 1

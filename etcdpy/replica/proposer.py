@@ -35,7 +35,7 @@ class Proposer:
         self._now_s = now_s
 
     def propose(self, machine: int, command: Any, data: bytes, outcome: Outcome) -> None:
-        """Propose a command, and resolve `outcome` once with its result.
+        """Propose a command. Its result is delivered to `outcome` exactly once.
 
         `machine` is the ID of the target state machine. `data` is the encoded command, which the
         other members decode.
@@ -60,10 +60,10 @@ class Proposer:
         """
         self._log.propose(self._applier.wrap(machine, data), is_own=True)
 
-    def expire(self, now_s: float, explain: Callable[[float], bytes]) -> None:
+    def expire(self, now_s: float, timeout_cause: Callable[[float], bytes]) -> None:
         """Fail the proposals that have timed out. They may still be applied later.
 
-        `explain` returns the error cause, given the time at which a proposal was made.
+        `timeout_cause` returns the error cause, given the time at which a proposal was made.
         """
         timeout_s = self._timeout_s
-        self._applier.expire(now_s, lambda due_s: explain(due_s - timeout_s))
+        self._applier.expire(now_s, lambda due_s: timeout_cause(due_s - timeout_s))

@@ -51,7 +51,7 @@ server_log = logging.getLogger("etcdpy.etcdserver")
 store_log = logging.getLogger("etcdpy.wal")
 
 #: How often to retry a locked data directory, and how long to wait before logging a warning.
-LOCK_RETRY_S = 0.2
+LOCK_RETRY_INTERVAL_S = 0.2
 LOCK_WARN_S = 10.0
 
 
@@ -217,7 +217,7 @@ def _lock_data_dir(config: Config, files: Files) -> DataDir:
                 has_warned = True
                 server_log.warning("%s", error)
                 server_log.warning("waiting for it to exit before starting...")
-            time.sleep(LOCK_RETRY_S)
+            time.sleep(LOCK_RETRY_INTERVAL_S)
     for name in data_dir.unknown_files:
         main_log.warning(
             "found invalid file/dir %s under data dir %s (Ignore this if you are upgrading etcd)",

@@ -72,7 +72,8 @@ async def restore(
     """Create a data directory with the contents of a backup, and return its revision.
 
     `bump` is added to the revision, and all earlier history is then compacted. If the restore fails
-    or is interrupted, no member starts on the directory, and the restore can be repeated.
+    or is interrupted, a member refuses to start with this directory, and the restore can be
+    repeated.
 
     Raises: ConfigError if the file is not a valid backup or the settings do not describe a cluster;
         FatalError if the disk fails.
@@ -83,32 +84,34 @@ async def restore(
     _log_step("restoring snapshot", config, backup)
     data_dir.begin_restore()  # do this first: reading the backup is slow and can fail
     index = len(plan.founders)
-    keys = KVStateMachine()
+    kv_machine = KVStateMachine()
     try:
         if is_checked:
             _check_digest(backup)
         with BoltFile(backup) as file:
-            restorer = keys.restorer()
+            restorer = kv_machine.restorer()
             for row in rows_of(file, index, bump):
                 restorer.feed(row)
-            keys.replace(restorer.finish())
-            bumped = keys.store.revision if bump else bumped_in(file)
+            kv_machine.replace(restorer.finish())
+            bumped = kv_machine.store.revision if bump else bumped_in(file)
     except INVALID_BACKUP_ERRORS as error:
         raise ConfigError(f"{backup} can't be restored: {error}") from error
     tree = Tree()
-    for founder in plan.founders:
-        apply_change(tree, change_to_add(founder), plan.cluster_id)
+    for initial_member in plan.founders:
+        apply_change(tree, change_to_add(initial_member), plan.cluster_id)
     if bumped:
         record_bumped_revision(tree, bumped)
-    meta = SnapshotMeta(index, _TERM, ConfState(tuple(founder.id for founder in plan.founders)))
-    machines: list[Machine[Any]] = [TreeMachine(tree, lambda: None), keys]
+    meta = SnapshotMeta(
+        index, _TERM, ConfState(tuple(initial_member.id for initial_member in plan.founders))
+    )
+    machines: list[Machine[Any]] = [TreeMachine(tree, lambda: None), kv_machine]
     storage = Storage.create(data_dir, Identity(plan.local_id, plan.cluster_id).encode())
     with closing(storage):
         storage.begin_log_after(meta)
         write_snapshot_now(storage, machines, meta, LATEST)
     data_dir.finish_restore(LATEST)
     _log_step("restored snapshot", config, backup)
-    return keys.store.revision
+    return kv_machine.store.revision
 
 
 def _log_step(event: str, config: Config, backup: Path) -> None:
@@ -140,41 +143,43 @@ def _decimal(digest: bytes) -> str:
 
 
 def rows_of(file: BoltFile, index: int, bump: int = 0) -> Iterator[Row]:
-    """Yield the snapshot rows of the v3 store. `index` is the log index to attribute the data to.
+    """Yield the v3 store as snapshot rows.
+
+    `index` is the Raft index to record for the restored leases and users.
 
     History before the compacted revision is collapsed into the keys that were live at that
     revision. Every later change is yielded individually.
     """
-    compacted = _last_in(file) + bump if bump else _compacted_in(file)
-    older: dict[bytes, tuple[int, bytes]] = {}  # the keys that are live at the compacted revision
+    compacted = _last_revision(file) + bump if bump else _compact_revision(file)
+    live_at_compaction: dict[bytes, tuple[int, bytes]] = {}
     leases = [_lease_of(value, index) for _, value in file.items(b"lease")]
     changes = _changes_in(file)
     if orphans := _find_orphans(file, {lease[0] for lease in leases}):
         changes = _detach(changes, orphans)
     first = max(compacted, FIRST_REVISION) + 1
     rest: Iterable[_Changes] = ()
-    for revision, found in changes:
-        if revision > compacted or (revision == compacted and found):
+    for revision, revision_changes in changes:
+        if revision > compacted or (revision == compacted and revision_changes):
             first = revision
-            rest = chain([(revision, found)], changes)
+            rest = chain([(revision, revision_changes)], changes)
             break
-        _fold(older, found)
+        _apply_changes(live_at_compaction, revision_changes)
     yield (rows.START, rows.FORMAT_VERSION, first)
-    for key in sorted(older):
-        place, version = older[key]
-        yield (rows.VERSIONS, [version], [place] if place else None)
+    for key in sorted(live_at_compaction):
+        sub_revision, version = live_at_compaction[key]
+        yield (rows.VERSIONS, [version], [sub_revision] if sub_revision else None)
     last, count = first - 1, 0
-    for revision, found in rest:
+    for revision, revision_changes in rest:
         last = revision
-        count += len(found)
-        yield (rows.CHANGES, [version for _, version in found])
+        count += len(revision_changes)
+        yield (rows.CHANGES, [version for _, version in revision_changes])
     yield (rows.LEASES, leases)
     yield (rows.USERS, _users_of(file, index).records())
     yield (rows.ALARMS, [_alarm_of(key) for key, _ in file.items(b"alarm")])
-    yield (rows.END, last, compacted, len(older), count, len(leases))
+    yield (rows.END, last, compacted, len(live_at_compaction), count, len(leases))
 
 
-def _compacted_in(file: BoltFile) -> int:
+def _compact_revision(file: BoltFile) -> int:
     """Return the compacted revision, including a compaction that was scheduled but not finished."""
     meta = dict(file.items(b"meta"))
     names = (b"finishedCompactRev", b"scheduledCompactRev")
@@ -183,23 +188,26 @@ def _compacted_in(file: BoltFile) -> int:
     )
 
 
-def _last_in(file: BoltFile) -> int:
+def _last_revision(file: BoltFile) -> int:
     """Return the revision to which `--bump-revision` is added.
 
     As in etcd, it is 0 if nothing was ever written. It is never below the compacted revision: etcd
-    3.4 and earlier can save a backup that has no entry at the compacted revision. Counting from the
-    last entry would then reuse revisions.
+    3.4 and earlier can save a backup that has no entry at the compacted revision. Adding the bump
+    to the last entry's revision could then reuse revision numbers.
     """
     last = 0
     for key, _ in file.items(b"key"):
         last = _REVISION.unpack_from(key)[0]
-    compacted = _compacted_in(file)
+    compacted = _compact_revision(file)
     return max(last, compacted) if compacted > FIRST_REVISION else last
 
 
 def bumped_in(file: BoltFile) -> int:
-    """Return the revision of the empty entry left by the last bump, or 0 if there is none."""
-    bumped, compacted = 0, _compacted_in(file)
+    """Return the revision of the empty entry that the last `--bump-revision` wrote.
+
+    The entry is in the key bucket. Return 0 if there is no such entry.
+    """
+    bumped, compacted = 0, _compact_revision(file)
     for key, value in file.items(b"key"):
         revision = _REVISION.unpack_from(key)[0]
         if revision > compacted:
@@ -213,21 +221,23 @@ def _changes_in(file: BoltFile) -> Iterator[_Changes]:
     """Yield each revision with its changes, in order. A revision made by a bump has no changes."""
     entries = file.items(b"key")
     for revision, group in groupby(entries, lambda item: int(_REVISION.unpack_from(item[0])[0])):
-        found: list[tuple[int, bytes]] = []
+        revision_changes: list[tuple[int, bytes]] = []
         for key, value in group:
-            place: int = _REVISION.unpack_from(key)[1]
+            sub_revision: int = _REVISION.unpack_from(key)[1]
             if key.endswith(TOMBSTONE) and len(key) > _REVISION.size:
-                found.append((place, new_tombstone(KeyValue.FromString(value).key, revision)))
+                revision_changes.append(
+                    (sub_revision, new_tombstone(KeyValue.FromString(value).key, revision))
+                )
             elif value:
-                found.append((place, sized(tags.RANGE_RESPONSE_KVS, value)))
-        yield revision, found
+                revision_changes.append((sub_revision, sized(tags.RANGE_RESPONSE_KVS, value)))
+        yield revision, revision_changes
 
 
 def _find_orphans(file: BoltFile, lease_ids: set[int]) -> dict[bytes, int]:
     """Return the live keys whose lease is not in the backup, with their last revisions."""
     orphans: dict[bytes, int] = {}
-    for revision, found in _changes_in(file):
-        for _, version in found:
+    for revision, revision_changes in _changes_in(file):
+        for _, version in revision_changes:
             lease = lease_of(version)
             if lease and lease not in lease_ids:
                 orphans[key_of(version)] = revision
@@ -242,8 +252,8 @@ def _detach(changes: Iterator[_Changes], orphans: dict[bytes, int]) -> Iterator[
     As in etcd, such a key stays until it is deleted. etcd also keeps showing the lease's ID, but
     etcdpy's store never refers to a lease that does not exist.
     """
-    for revision, found in changes:
-        for at, (place, version) in enumerate(found):
+    for revision, revision_changes in changes:
+        for at, (sub_revision, version) in enumerate(revision_changes):
             if orphans.get(key_of(version)) == revision:
                 pair = KeyValue.FromString(without_head(version))
                 event, lease = "failed to attach a lease", f"{pair.lease % 2**64:016x}"
@@ -252,17 +262,22 @@ def _detach(changes: Iterator[_Changes], orphans: dict[bytes, int]) -> Iterator[
                 text = "%s: lease %s is not in the backup, so key %s is restored without a lease"
                 log.warning(text, event, lease, key, extra=extra)
                 pair.lease = 0
-                found[at] = place, sized(tags.RANGE_RESPONSE_KVS, pair.SerializeToString())
-        yield revision, found
+                revision_changes[at] = (
+                    sub_revision,
+                    sized(tags.RANGE_RESPONSE_KVS, pair.SerializeToString()),
+                )
+        yield revision, revision_changes
 
 
-def _fold(older: dict[bytes, tuple[int, bytes]], changes: list[tuple[int, bytes]]) -> None:
-    """Apply changes from before the compacted revision to `older`."""
-    for place, version in changes:
+def _apply_changes(
+    live_at_compaction: dict[bytes, tuple[int, bytes]], changes: list[tuple[int, bytes]]
+) -> None:
+    """Apply changes from before the compacted revision to `live_at_compaction`."""
+    for sub_revision, version in changes:
         if is_tombstone(version):
-            older.pop(key_of(version), None)
+            live_at_compaction.pop(key_of(version), None)
         else:
-            older[key_of(version)] = place, version
+            live_at_compaction[key_of(version)] = sub_revision, version
 
 
 def _lease_of(data: bytes, index: int) -> tuple[int, int, int, int]:

@@ -1,4 +1,4 @@
-"""The cluster membership, stored in the tree under `/0`, which clients cannot access.
+"""The cluster membership, stored in the v2 store under `/0`, which clients cannot access.
 
 The functions here apply Raft configuration changes (add, update, promote, remove). They also build
 the ordinary SET commands that publish a member's attributes and the cluster version. Paths, JSON
@@ -57,7 +57,7 @@ class MembershipFailure(Enum):
 
 
 def list_members(tree: Tree) -> list[Member]:
-    """Return all members, sorted by ID. This does not count as a read."""
+    """Return all members, sorted by ID. This does not increment the v2 store's get counters."""
     members = []
     for name, node in _children_at(tree, MEMBERS).items():
         rows = node.children or {}
@@ -93,8 +93,9 @@ def bumped_revision(tree: Tree) -> int:
 def record_bumped_revision(tree: Tree, revision: int) -> None:
     """Store `bumped_revision` during a restore, without an event or an index increment.
 
-    etcd keeps an empty entry at that revision permanently, and HashKV and backups include it. It is
-    stored here because releases that do not know it still carry it through their snapshots.
+    etcd keeps an empty entry at that revision permanently, and HashKV and backups include it. The
+    revision is kept in the v2 store because older releases preserve unknown v2 keys in their
+    snapshots.
     """
     parent = tree.find_node(MEMBERS_PART)
     assert parent is not None

@@ -83,10 +83,10 @@ class BoltFile:
         else:
             raise ValueError(f"the page at offset {offset} is neither a branch nor a leaf")
 
-    def _unpack(self, form: struct.Struct, offset: int) -> tuple[int, ...]:
-        if offset + form.size > len(self._data):
-            raise ValueError(f"the file ends before offset {offset + form.size}")
-        return form.unpack_from(self._data, offset)
+    def _unpack(self, layout: struct.Struct, offset: int) -> tuple[int, ...]:
+        if offset + layout.size > len(self._data):
+            raise ValueError(f"the file ends before offset {offset + layout.size}")
+        return layout.unpack_from(self._data, offset)
 
 
 def _leaf(data: bytes | mmap.mmap, offset: int) -> Iterator[tuple[bytes, int, int]]:

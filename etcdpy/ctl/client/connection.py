@@ -22,7 +22,7 @@ from etcdpy.pb.messages import Message
 
 _M = TypeVar("_M", bound=Message)
 
-#: A command without a timeout explains after this many seconds why it is still waiting.
+#: After this many seconds, a command without a timeout prints why it is still waiting.
 _EXPLAIN_AFTER_S: Final = 2.0
 
 

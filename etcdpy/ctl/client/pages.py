@@ -13,7 +13,8 @@ _FIRST: Final = 500
 _PAGE_MAX: Final = 20_000
 #: The target size of a page, assuming that its pairs are about as large as the previous page's.
 _PAGE_BYTES: Final = 4 * 1024 * 1024
-#: Above this many keys, `LargeRangeResponse` saves more time than its import costs.
+#: Above this many keys, the faster decoding of `LargeRangeResponse` outweighs the time to import
+#: its module.
 _LARGE_RANGE_KEYS: Final = 5_000
 
 
@@ -35,7 +36,8 @@ class KeysOnlyResponse(RangeResponse):
 def fetch_range(client: Client, request: RangeRequest, expected: int = 0) -> RangeResponse:
     """Send one Range request. Raises: CallError.
 
-    `expected` estimates the keys in this and later responses, and selects the faster decoder.
+    `expected` is the estimated number of keys left to read. Above `_LARGE_RANGE_KEYS`, a faster
+    decoder is used.
     """
     kind: type[RangeResponse] = KeysOnlyResponse if request.keys_only else RangeResponse
     if expected > _LARGE_RANGE_KEYS:
@@ -52,7 +54,7 @@ def pages(
 
     Use `fetch_range` for any other order. With `is_for_json`, the pages can be printed as JSON, at
     the cost of slower decoding. All pages are read at the revision of the first.
-    Raises: CallError, also if that revision is compacted meanwhile.
+    Raises: CallError if a request fails, for example because that revision has been compacted.
     """
     left, size, expected = request.limit, _FIRST, 0
     while True:

@@ -53,7 +53,9 @@ class Client:
         self._pings = pings
         self._links: list[Link] = []
         self._connecting = asyncio.Lock()
-        self._failure = TIMED_OUT  # of the last dial; a new object after each failure
+        # The status of the last failed dial. `open` compares it by identity to detect a new
+        # failure, so each failure must store a new object.
+        self._failure = TIMED_OUT
 
     async def close(self) -> None:
         """Close all connections; calls in progress end with a status."""
@@ -92,10 +94,11 @@ class Client:
         self, path: str, *, fields: Sequence[Field] = (), timeout_s: float | None = None
     ) -> "Stream":
         """Start a bidirectional streaming call. `timeout_s` is enforced by the server."""
-        known = self._failure
+        previous_failure = self._failure
         async with self._connecting:
-            # All waiting calls share a failed dial; otherwise each would wait for its own.
-            link = await self._connect() if self._failure is known else self._failure
+            # If a dial failed while this call waited for the lock, return that error instead of
+            # dialling again.
+            link = await self._connect() if self._failure is previous_failure else self._failure
         if isinstance(link, Status):
             self._failure = link
             return Stream(None, ClientCall.failed(link))
@@ -190,7 +193,10 @@ class Link(asyncio.Protocol):
         self.closed.set()
 
     def flush(self) -> None:
-        """Send the output at the end of this event loop iteration, to wake the server only once."""
+        """Schedule one write for all the output of this event loop iteration.
+
+        A single write wakes the server only once.
+        """
         if not self._is_flush_due:
             self._is_flush_due = True
             asyncio.get_running_loop().call_soon(self._flush_now)

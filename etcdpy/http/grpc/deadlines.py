@@ -13,7 +13,7 @@ from etcdpy.base.grpc_codes import Code
 from etcdpy.http.grpc.calls import Call
 from etcdpy.http.http2.frames import CANCEL
 
-SWEEP_S: Final = 0.1
+SWEEP_INTERVAL_S: Final = 0.1
 
 
 class Deadlines:
@@ -54,7 +54,7 @@ class Deadlines:
     def _sweep_later(self) -> None:
         if self._calls and not self._is_sweep_due:
             self._is_sweep_due = True
-            self._later(SWEEP_S, self.sweep)
+            self._later(SWEEP_INTERVAL_S, self.sweep)
 
 
 def expire(call: Call) -> None:

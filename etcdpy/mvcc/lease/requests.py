@@ -33,9 +33,9 @@ class LeaseGrant(Request):
 class FencedLeaseRequest(Request):
     """A lease request that is valid only in one term and for one grant of the lease.
 
-    The leader sets `term` and `granted_index` on its own requests. They are needed because a
-    deposed leader forwards its pending proposals, and because a lease ID can be granted again. Both
-    are 0 in a client's request.
+    The leader sets `term` and `granted_index` on its own requests. `term` guards against proposals
+    that a former leader forwards after losing leadership. `granted_index` guards against requests
+    for an earlier lease with the same ID. Both are 0 in a client's request.
     """
 
     __slots__ = ("granted_index", "id", "term")
@@ -64,7 +64,10 @@ class LeaseRevoke(FencedLeaseRequest):
 
 
 class LeaseCheckpoint(FencedLeaseRequest):
-    """Records the remaining TTL of a long lease for the next leader. 0 means the full TTL."""
+    """Records the remaining TTL of a long-lived lease, so that a new leader does not reset it.
+
+    A `remaining_s` of 0 means the full TTL.
+    """
 
     __slots__ = ("remaining_s",)
 

@@ -133,13 +133,13 @@ def _lines_of_buckets(
 ) -> Iterator[str]:
     assert metric.buckets is not None
     bounds = [*map(_render_bound, metric.buckets.bounds()), "+Inf"]
-    below = 0
+    cumulative_count = 0
     for bound, count in zip(bounds, found.counts, strict=True):
-        below += count
-        yield f"{metric.name}_bucket{_render_labels([*labels, ('le', bound)])} {below}"
+        cumulative_count += count
+        yield f"{metric.name}_bucket{_render_labels([*labels, ('le', bound)])} {cumulative_count}"
     total = found.total / metric.unit if isinstance(found, Histogram) else found.total
     yield f"{metric.name}_sum{_render_labels(labels)} {render_number(total)}"
-    yield f"{metric.name}_count{_render_labels(labels)} {below}"
+    yield f"{metric.name}_count{_render_labels(labels)} {cumulative_count}"
 
 
 def render_number(value: float) -> str:

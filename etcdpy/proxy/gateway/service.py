@@ -21,7 +21,7 @@ from etcdpy.proxy.gateway.pairs import Pair
 log = logging.getLogger("etcdpy.tcpproxy")
 
 #: Time limit for connecting to a member. etcd relies on the operating system's timeout instead.
-DIAL_S = 5.0
+DIAL_TIMEOUT_S = 5.0
 
 
 class Gateway:
@@ -110,7 +110,7 @@ async def _dial(record: Record, protocol: Callable[[], asyncio.Protocol]) -> asy
     """Connect to an endpoint. Raises: OSError, including on timeout."""
     loop = asyncio.get_running_loop()
     try:
-        async with asyncio.timeout(DIAL_S):
+        async with asyncio.timeout(DIAL_TIMEOUT_S):
             transport, _ = await loop.create_connection(protocol, record.host, record.port)
     except UnicodeError as error:  # a host name such as `a..b`
         raise socket.gaierror(socket.EAI_NONAME, "no such host") from error

@@ -53,12 +53,12 @@ async def find_endpoints(settings: Settings) -> tuple[list[Record], Listener]:
     except ValueError as error:
         text = f"failed to validate listen address: {settings.listen_addr}"
         raise StartError(text) from error
-    own = await _resolve(listen.host, "listen")
+    listen_ips = await _resolve(listen.host, "listen")
     for record in records:
-        await _check_no_loop(record, listen, own, settings.listen_addr)
+        await _check_no_loop(record, listen, listen_ips, settings.listen_addr)
     if not records:
         raise StartError("no endpoints found")
-    return records, _open_listener(listen, own)
+    return records, _open_listener(listen, listen_ips)
 
 
 def _parse_endpoint(text: str) -> Record:
@@ -84,20 +84,22 @@ async def _resolve(host: str, what: str) -> list[str]:
         raise StartError(f"failed to resolve {what} host: {host}") from error
 
 
-async def _check_no_loop(record: Record, listen: HostPort, own: Sequence[str], shown: str) -> None:
+async def _check_no_loop(
+    record: Record, listen: HostPort, listen_ips: Sequence[str], shown: str
+) -> None:
     """Raise StartError if an endpoint resolves to the gateway's own listen address."""
     addresses = await _resolve(record.target, "endpoint")
     if str(record.port) != listen.port:
         return
     for address in addresses:
-        if address in own:
+        if address in listen_ips:
             raise StartError(
                 f"SRV or endpoint ({record.address}->{address}:{record.port})"
                 f" should not resolve to the gateway listen addr ({shown})"
             )
 
 
-def _open_listener(listen: HostPort, own: Sequence[str]) -> Listener:
+def _open_listener(listen: HostPort, listen_ips: Sequence[str]) -> Listener:
     """Raises: StartError."""
     if not listen.port.isascii() or not listen.port.isdigit():
         try:
@@ -108,6 +110,6 @@ def _open_listener(listen: HostPort, own: Sequence[str]) -> Listener:
     else:
         port = int(listen.port)
     try:
-        return Listener(listen_tcp(join_host_port(own[0], port)))
+        return Listener(listen_tcp(join_host_port(listen_ips[0], port)))
     except ConfigError as error:
         raise StartError(str(error), is_on_stdout=False) from error

@@ -1,8 +1,8 @@
 """A cache of Range responses, each kept until its keys are known to have changed.
 
-The proxy learns of the writes that pass through it and of those that its watches report. It misses
-other writes, so a response may be stale, which serializable reads allow. A response is not cached
-if its keys were written while the request was in flight.
+The proxy sees only the writes that it forwards and those that its watches report. A cached response
+may therefore be stale, which serializable reads allow. A response is not cached if its keys were
+written while the request was in flight.
 
 Entries are per auth token, because only a member can authorize a request. They expire after
 `AGE_MAX_S`, because a permission may have been revoked, or authentication enabled, without this

@@ -32,10 +32,10 @@ from etcdpy.tls.settings import TlsError
 log = logging.getLogger("etcdpy.grpcproxy")
 
 #: Health check timeouts for a read and for creating a watch, as in etcd.
-READ_S: Final = 1.0
-WATCH_S: Final = 3.0
+READ_TIMEOUT_S: Final = 1.0
+WATCH_TIMEOUT_S: Final = 3.0
 #: Timeout for fetching a member's metrics.
-METRICS_S: Final = 10.0
+METRICS_TIMEOUT_S: Final = 10.0
 
 _READ: Final = rpc_pb2.RangeRequest(key=b"a").SerializeToString()
 _WATCH: Final = rpc_pb2.WatchRequest(
@@ -115,9 +115,9 @@ class GrpcProxy(Server):
         """Return why the cluster is unhealthy, or "" if it is healthy."""
         status = TIMED_OUT
         try:
-            async with asyncio.timeout(READ_S):
+            async with asyncio.timeout(READ_TIMEOUT_S):
                 response = await self._caller.call(
-                    "/etcdserverpb.KV/Range", _READ, timeout_s=READ_S
+                    "/etcdserverpb.KV/Range", _READ, timeout_s=READ_TIMEOUT_S
                 )
                 status = response.status
         except TimeoutError:
@@ -128,11 +128,11 @@ class GrpcProxy(Server):
         return f"GET ERROR:{status.text}"
 
     async def _can_watch(self) -> bool:
-        """Return whether a watch can be created within `WATCH_S`."""
+        """Return whether a watch can be created within `WATCH_TIMEOUT_S`."""
         stream = self._caller.open("/etcdserverpb.Watch/Watch")
         stream.send(_WATCH)
         try:
-            async with asyncio.timeout(WATCH_S):
+            async with asyncio.timeout(WATCH_TIMEOUT_S):
                 return await stream.receive() is not None
         except TimeoutError:
             return False
@@ -145,7 +145,7 @@ class GrpcProxy(Server):
         if "://" not in url:
             url = f"{'http' if self._tls is None else 'https'}://{url}"
         try:
-            async with asyncio.timeout(METRICS_S), PeerClient(self._tls) as client:
+            async with asyncio.timeout(METRICS_TIMEOUT_S), PeerClient(self._tls) as client:
                 response = await client.request("GET", f"{url}/metrics", headers=_PLAIN)
                 async with response:
                     body = await response.read()

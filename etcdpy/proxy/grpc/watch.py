@@ -30,7 +30,7 @@ from etcdpy.v3.watch.subscription import CANCELED, CREATED, interval_of
 REQUESTS_MAX: Final = 10_000
 #: Timeout for confirming the cluster's revision. It is short because a watch must work without a
 #: leader.
-CONFIRM_S: Final = 1.0
+CONFIRM_TIMEOUT_S: Final = 1.0
 #: The status codes that a member returns when it denies a client access to the keys.
 _FORBIDDEN: Final = (Code.INVALID_ARGUMENT, Code.PERMISSION_DENIED, Code.UNAUTHENTICATED)
 
@@ -139,7 +139,7 @@ class WatchStream:
         header = await self._read_header(create, is_serializable=True)
         if header.revision < known:  # the member is behind, or the cluster was restored
             with suppress(RpcError, TimeoutError):
-                async with asyncio.timeout(CONFIRM_S):
+                async with asyncio.timeout(CONFIRM_TIMEOUT_S):
                     header = await self._read_header(create, is_serializable=False)
                 if header.revision < known:
                     self._watches.forget_revision()

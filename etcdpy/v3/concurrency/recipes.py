@@ -30,8 +30,9 @@ LEASE_S: Final = 60
 #: The keys of the candidates are in the range [name + BEGIN, name + END).
 BEGIN: Final = b"/"
 END: Final = b"0"
-#: Timeout for deleting the key of a departed caller. After that, its lease expiry removes it.
-_CLEANUP_S: Final = 5.0
+#: Timeout for deleting the key of a caller that has gone. If the deletion times out, the key is
+#: removed when its lease expires.
+_CLEANUP_TIMEOUT_S: Final = 5.0
 
 A = TypeVar("A", bound=Message)
 
@@ -163,7 +164,7 @@ class Caller:
     async def clean_up(self, cleanup: Awaitable[object]) -> None:
         """Clean up after a cancelled or failed call. If this fails, lease expiry does the job."""
         with suppress(RpcError, TimeoutError):
-            async with asyncio.timeout(_CLEANUP_S):
+            async with asyncio.timeout(_CLEANUP_TIMEOUT_S):
                 await cleanup
 
 

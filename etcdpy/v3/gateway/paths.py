@@ -28,7 +28,10 @@ class Target(NamedTuple):
 
 
 def _etcd(service: str, method: str, messages: str = "", *, is_stream: bool = False) -> Target:
-    """Return a method whose message types are named after `messages`, or else after the method."""
+    """Return an etcdserverpb method with the types `<messages>Request` and `<messages>Response`.
+
+    `messages` defaults to `method`.
+    """
     request, response = (
         getattr(rpc_pb2, f"{messages or method}{end}") for end in ("Request", "Response")
     )

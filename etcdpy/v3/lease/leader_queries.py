@@ -34,7 +34,7 @@ _RECORD: Final = struct.Struct(">BQqq")
 #: The interval between checks for queries to retry.
 POLL_S: Final = 0.1
 #: A query without a reply after this long is presumed lost.
-LOST_S: Final = 1.0
+QUERY_TIMEOUT_S: Final = 1.0
 
 
 class Kind(IntEnum):
@@ -211,7 +211,7 @@ class LeaderQueries:
                 del self._queries[number]
                 cause = TIMED_OUT if self._backend.raft.leader_id else NO_LEADER.encode()
                 query.waiter.set_exception(EtcdError(RAFT_INTERNAL, cause))
-            elif query.term != term or query.sent_at_s + LOST_S <= now_s:
+            elif query.term != term or query.sent_at_s + QUERY_TIMEOUT_S <= now_s:
                 self._send(number, query)
         if self._queries:
             self._timer = self._loop.call_later(POLL_S, self._poll)

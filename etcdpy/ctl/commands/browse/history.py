@@ -28,7 +28,7 @@ from etcdpy.pb.requests import RangeRequest
 
 #: The delay before requesting progress. etcd syncs new watchers every 100 ms, and until then etcd
 #: 3.4 responds to a progress request as if there were no past events.
-_QUIET_S: Final = 0.3
+_PROGRESS_DELAY_S: Final = 0.3
 
 
 def history(call: Invocation) -> None:
@@ -102,13 +102,13 @@ class KeyHistory:
 
     def _next_response(self, stream: BlockingStream) -> WatchResponse:
         """Return the next watch response, requesting progress whenever the stream is idle."""
-        end_s = time.monotonic() + _QUIET_S
+        end_s = time.monotonic() + _PROGRESS_DELAY_S
         while (data := stream.next_message()) is None:
             if stream.status is not None:
                 raise error_of(stream.status)
             if time.monotonic() >= end_s:
                 stream.send(WatchRequest(progress_request=WatchProgressRequest()).encode())
-                end_s = time.monotonic() + _QUIET_S
+                end_s = time.monotonic() + _PROGRESS_DELAY_S
             self._client.transport.wait(timeout_s=max(0.0, end_s - time.monotonic()))
         return WatchResponse.read(data)
 

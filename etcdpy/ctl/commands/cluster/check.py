@@ -27,7 +27,7 @@ _STDDEV_S_MAX: Final = 0.1
 _SHARE_MIN: Final = 0.9
 _MEMORY: Final = b"process_resident_memory_bytes "
 _MIB: Final = 1024 * 1024
-_METRICS_LIMIT_S: Final = 10.0
+_METRICS_TIMEOUT_S: Final = 10.0
 
 
 class _Size(NamedTuple):
@@ -149,10 +149,10 @@ def _memory_of(call: Invocation) -> int:
     endpoint = Endpoint.parse(call.endpoints[0], has_tls=security.has_tls)
     connect: Callable[[], HTTPConnection] = lambda: (  # noqa: E731
         HTTPSConnection(
-            endpoint.host, endpoint.port, context=security.tls, timeout=_METRICS_LIMIT_S
+            endpoint.host, endpoint.port, context=security.tls, timeout=_METRICS_TIMEOUT_S
         )
         if endpoint.is_tls
-        else HTTPConnection(endpoint.host, endpoint.port, timeout=_METRICS_LIMIT_S)
+        else HTTPConnection(endpoint.host, endpoint.port, timeout=_METRICS_TIMEOUT_S)
     )
     try:
         connection = connect()

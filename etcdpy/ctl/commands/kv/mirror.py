@@ -23,7 +23,7 @@ from etcdpy.pb.messages.watch import Event, WatchCreateRequest, WatchResponse
 from etcdpy.pb.requests import DeleteRangeRequest, PutRequest, RangeRequest
 from etcdpy.pb.txn import TxnRequest
 
-_REPORT_S: Final = 30.0
+_REPORT_INTERVAL_S: Final = 30.0
 
 
 def mirror(call: Invocation) -> None:
@@ -84,7 +84,7 @@ class _Mirror:
         self._state = state
         self._ops_max = ops_max
         self._count = 0
-        self._report_s = time.monotonic() + _REPORT_S
+        self._report_s = time.monotonic() + _REPORT_INTERVAL_S
 
     def run(self) -> None:
         """Copy the keys unless resuming, then follow their changes. Raises: CtlError."""
@@ -157,5 +157,5 @@ class _Mirror:
     def _report(self) -> None:
         """Periodically print the number of changes copied so far."""
         if time.monotonic() >= self._report_s:
-            self._report_s = time.monotonic() + _REPORT_S
+            self._report_s = time.monotonic() + _REPORT_INTERVAL_S
             print(self._count, flush=True)

@@ -11,16 +11,18 @@ from etcdpy.pb.messages.kv import KeyValue, RangeResponse, RangeStreamResponse
 from etcdpy.pb.requests import RangeRequest
 
 
-def parts(call: Invocation, request: RangeRequest) -> Iterator[RangeResponse]:
+def parts(invocation: Invocation, request: RangeRequest) -> Iterator[RangeResponse]:
     """Yield the parts of the response as they arrive. Raises: CallError."""
-    for data in stream_responses(call, "KV/RangeStream", request.encode(), gap_s=call.timeout_s):
+    for data in stream_responses(
+        invocation, "KV/RangeStream", request.encode(), gap_s=invocation.timeout_s
+    ):
         yield RangeStreamResponse.read(data).range_response
 
 
-def merge(some: Iterable[RangeResponse]) -> RangeResponse:
+def merge(responses: Iterable[RangeResponse]) -> RangeResponse:
     """Return the one response that Range would have sent in place of these parts."""
     whole, kvs = RangeResponse(), list[KeyValue]()
-    for part in some:
+    for part in responses:
         kvs += part.kvs
         vars(whole).update(vars(part))
     whole.kvs = kvs

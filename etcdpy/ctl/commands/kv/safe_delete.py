@@ -62,10 +62,10 @@ def _save(keys: KeyRange, prefix: bytes | None, name: str) -> None:
     """Export the keys to a new file and fsync it. Raises: CtlError."""
     try:
         # Values may be secret, and an existing file may be an earlier backup.
-        number = os.open(name, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
-        with open(number, "wb") as file:
+        fd = os.open(name, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
+        with open(fd, "wb") as file:
             write_document(file, prefix, keys, is_json=name.endswith(".json"))
-            os.fsync(number)
+            os.fsync(fd)
     except OSError as error:
         raise CtlError(f"nothing was deleted: {printable(name)}: {reason_of(error)}") from None
 

@@ -11,7 +11,7 @@ from etcdpy.ctl.errors import CtlError
 from etcdpy.ctl.parsing.flags import Options
 
 #: The pause between attempts, as in bbolt.
-_RETRY_S: Final = 0.05
+_RETRY_INTERVAL_S: Final = 0.05
 
 
 def lock_timeout_s(options: Options) -> float | None:
@@ -24,7 +24,7 @@ def attempts(timeout_s: float | None) -> Iterator[None]:
     began_s = time.monotonic()
     yield
     while timeout_s is None or time.monotonic() - began_s < timeout_s:
-        time.sleep(_RETRY_S)
+        time.sleep(_RETRY_INTERVAL_S)
         yield
 
 
