@@ -151,6 +151,7 @@ def both(launch_etcdpy: Launcher) -> tuple[Member, Member]:
 
 
 @pytest.mark.skipif(ETCDCTL is None, reason="etcdctl is not on PATH")
+@pytest.mark.soak
 def test_etcdctl_prints_the_same_on_both(both: tuple[Member, Member]) -> None:
     got, expected = (printed(Ctl(member)) for member in both)
     for found, wanted in zip(got, expected, strict=True):

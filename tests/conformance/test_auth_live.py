@@ -332,6 +332,7 @@ WHILE_ON = [
 ]
 
 
+@pytest.mark.soak
 def test_what_only_some_may_is_refused_and_counted_alike(pair: Pair) -> None:
     _compare(pair, WHILE_ON)
 

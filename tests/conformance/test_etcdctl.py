@@ -469,6 +469,7 @@ def transcript_alone(ctl: Ctl) -> list[str]:
 
 
 @pytest.mark.live
+@pytest.mark.soak
 def test_a_session_prints_the_same_on_both(launch_etcdpy: Launcher) -> None:
     if not Kind.ETCD.is_present():
         pytest.skip("the real etcd is not on PATH")

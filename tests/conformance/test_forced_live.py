@@ -98,6 +98,7 @@ def join(sides: Sides) -> None:
     sides.both(lambda side: side.cluster.wait_ready())
 
 
+@pytest.mark.soak
 def test_one_of_three_goes_on_alone_and_is_joined_again(sides: Sides) -> None:
     ids, cluster_ids = sides.each(lambda side: side["a"].id), sides.each(cluster_id)
     sides.each(lose_majority)

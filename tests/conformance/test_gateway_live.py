@@ -83,6 +83,7 @@ def test_what_is_refused_is_refused_in_etcds_words() -> None:
 @pytest.mark.parametrize(
     "flag", ["--endpoints=no.test:1", "--listen-addr=no.test:1", "--discovery-srv=no.test"]
 )
+@pytest.mark.soak
 def test_unknown_names_are_refused_in_etcds_words(names: NameServer, flag: str) -> None:
     ours, theirs = (ask(names.private(*command(kind), "start", flag)) for kind in Kind)
     assert ours == theirs

@@ -355,6 +355,7 @@ def mutate(rng: random.Random) -> bytes:
 
 
 @pytest.mark.parametrize("seed", range(3))
+@pytest.mark.soak
 def test_mutated_bodies_are_judged_alike(asker: Asker, seed: int) -> None:
     rng = random.Random(seed)
     taken = 0

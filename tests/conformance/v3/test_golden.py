@@ -223,6 +223,7 @@ def test_one_of_three(part: str, stride: int, setting: Setting, tmp_path: Path) 
 @pytest.mark.live
 @pytest.mark.skipif(not Kind.ETCD.is_present(), reason="the real etcd is not on PATH")
 @pytest.mark.parametrize("setting", SETTINGS.values(), ids=SETTINGS)
+@pytest.mark.soak
 def test_the_original(setting: Setting, launch_etcdpy: Launcher) -> None:
     members = start_alone(launch_etcdpy, Kind.ETCD, setting, *USUAL_TIMERS)
     version = json.loads(members[0].request("GET", "/version").body)["etcdserver"]
