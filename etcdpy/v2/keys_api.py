@@ -128,8 +128,8 @@ class KeysApi:
             try:
                 form = await exchange.read_whole(BODY_BYTES_MAX, keys.FORM_TOO_LARGE)
                 request = request._replace(body=form)
-            except BodyError as error:
-                request = request._replace(body_error=error.cause)
+            except BodyError as body_error:  # mypyc allows one type per name in a coroutine
+                request = request._replace(body_error=body_error.cause)
         now_ns = self._backend.now_ns()
         try:
             if len(request.body) <= _SHORT_FORM_BYTES_MAX:

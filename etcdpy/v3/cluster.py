@@ -94,8 +94,8 @@ class _Change(AsyncMethod):
             response = await self.change(call, message)
         except EtcdError as error:
             raise rpc_error_of(error) from None
-        except ReconfigurationError as error:
-            raise _rpc_error_of(error) from None
+        except ReconfigurationError as rejection:
+            raise _rpc_error_of(rejection) from None
         response.members.extend(_to_proto(self._context.backend.members()))
         call.reply(_header(self._context) + response.SerializeToString())
 
@@ -194,8 +194,8 @@ class MoveLeader(AsyncMethod):
             await self._context.backend.move_leader(request.targetID)
         except EtcdError as error:
             raise rpc_error_of(error) from None
-        except ReconfigurationError as error:
-            raise _rpc_error_of(error) from None
+        except ReconfigurationError as rejection:
+            raise _rpc_error_of(rejection) from None
         call.reply(b"")
 
 
