@@ -11,6 +11,7 @@
 #   make reference                  etcd 3.5 from Debian sid, for tests and benchmarks to compare with
 #   make docs                       the manual as a website with search, in build/site
 #   make wheel                      compiled wheels in dist/ for each Python on the PATH; `run` uses them
+#   make release VERSION=1.2.3      the sdist, all wheels and their checksums in dist/, built from HEAD
 
 PYTHON ?= python3
 # Tests spend over half their time waiting for servers, so run two workers per core.
@@ -24,8 +25,8 @@ version_of = $(shell $(1) -c 'import sys; print("%d.%d" % sys.version_info[:2])'
 FIRST_VERSION = $(call version_of,.venv/bin/python)
 VENV := .venv
 ifneq ($(origin PYTHON),file)
-VERSION := $(call version_of,$(PYTHON))
-VENV := .venv$(if $(filter-out $(VERSION),$(FIRST_VERSION)),-$(VERSION))
+CHOSEN := $(call version_of,$(PYTHON))
+VENV := .venv$(if $(filter-out $(CHOSEN),$(FIRST_VERSION)),-$(CHOSEN))
 endif
 # Other Python versions that `make test` looks for, and the suites it runs on them. These suites
 # depend most on the standard library and take less than 30 seconds.
@@ -67,7 +68,7 @@ REFERENCE := build/reference
 test quick bench soak acceptance: export PATH := $(abspath $(REFERENCE)):$(PATH)
 
 .PHONY: run cluster test others quick check bench soak acceptance simulate mutants wheel clean
-.PHONY: reference docs
+.PHONY: reference docs release
 
 run: $(RUN_STAMP) $(RUN_FROM:%=%/.ready)
 	@echo 'for etcdctl in another shell: export PATH="$(abspath $(BIN)):$$PATH"'
@@ -145,6 +146,9 @@ wheel: $(WHEEL_STAMP)
 	    ! python$$version -c 'import ensurepip, venv' 2>/dev/null || \
 	    $(MAKE) --no-print-directory wheel PYTHON=python$$version || exit 1; \
 	done)
+
+release:
+	@$(PYTHON) tools/release.py '$(VERSION)'
 
 $(UNPACKED)/.ready: $(WHEEL)
 	rm -rf $(UNPACKED) && $(BIN)/python -m zipfile --extract $(WHEEL) $(UNPACKED)
