@@ -110,6 +110,8 @@ class Snapshotter:
         self._machines, self._level, self._is_entry_in_progress, self._files = source
         #: While this is true, no further entry may be started, or the snapshot could wait forever.
         self.is_waiting = False
+        #: Given the index to which the log could be compacted, returns the index to compact to.
+        self.limit_compaction: Callable[[int], int] | None = None
         self._is_requested = False
         self._counts = counts
         self._end_member = fail
@@ -298,7 +300,9 @@ class Snapshotter:
         return True
 
     def _compact(self, index: int) -> None:
-        """Compact the log up to `index`, keeping the entries reserved for snapshot transfers."""
+        """Compact the log up to `index`, keeping what transfers and the backup still need."""
+        if self.limit_compaction is not None:
+            index = self.limit_compaction(index)
         first = self._storage.first_index()
         if index < first:
             return

@@ -7,6 +7,9 @@ index separately and drops that tail, but doing so here would lose acknowledged 
 entry that is dropped is an uncommitted removal of this member, because a removed ID can never be
 used again.
 
+The forced entries also end the backup timeline, because the old cluster may have shipped entries
+that this member never received.
+
 Source: spec/v2/cluster.md section 7.
 """
 
@@ -25,8 +28,12 @@ from etcdpy.consensus.messages import (
     EntryKind,
     HardState,
 )
+from etcdpy.replica.entries import HEADER, HEADER_BYTES
 from etcdpy.store.storage import Storage
+from etcdpy.tree.command import decode, encode
+from etcdpy.tree.machine import NUMBER as TREE_MACHINE
 from etcdpy.tree.members import Member, removed_ids
+from etcdpy.tree.timeline import TIMELINE, end_timeline, find_timeline
 from etcdpy.tree.tree import Tree
 
 log = logging.getLogger("etcdpy.etcdserver")
@@ -64,6 +71,10 @@ def force_new_cluster(storage: Storage, tree: Tree, member_id: int) -> None:
         for index, change in enumerate(changes, storage.last_index() + 1)
     ]
     commit = storage.last_index() + len(changes)
+    if _may_have_timeline(storage, tree):
+        commit += 1
+        data = HEADER.pack(b"", 0, TREE_MACHINE) + encode(end_timeline())
+        added.append(Entry(term, commit, EntryKind.NORMAL, data))
     if tail:
         log.info("keeping %d WAL entries that may be uncommitted", len(tail))
     if added or commit > hard_state.commit:
@@ -78,6 +89,19 @@ def _entries(storage: Storage, low: int, high: int) -> Iterator[Entry]:
         part = storage.entries(low, high, _ALL_BYTES)
         yield from part
         low += len(part)
+
+
+def _may_have_timeline(storage: Storage, tree: Tree) -> bool:
+    """Return whether the cluster may have a backup timeline once the whole log is applied."""
+    has_timeline = bool(find_timeline(tree))
+    for entry in _entries(storage, storage.snapshot_meta().index + 1, storage.last_index() + 1):
+        data = entry.data
+        is_normal = entry.kind == EntryKind.NORMAL
+        if is_normal and TIMELINE in data and data[HEADER_BYTES - 1] == TREE_MACHINE:
+            command = decode(data[HEADER_BYTES:])
+            if command.path == TIMELINE:
+                has_timeline = bool(command.value)
+    return has_timeline
 
 
 def _without_removal_of(member_id: int, tail: list[Entry], term: int) -> list[Entry]:

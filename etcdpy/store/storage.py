@@ -209,6 +209,13 @@ class Storage:
         """The approximate size in bytes of the log after the newest snapshot."""
         return self._spans.bytes_after(self._snapshot_meta.index)
 
+    def bytes_after(self, index: int) -> int:
+        """Return the approximate size in bytes of the log after `index`.
+
+        Raises: LookupError if the next entry is compacted.
+        """
+        return self._spans.bytes_after(index)
+
     @property
     def wal_bytes(self) -> int:
         """The size in bytes of the log on disk, including the entries that snapshots cover."""

@@ -20,14 +20,17 @@ from etcdpy.consensus.messages import (
     HardState,
     SnapshotMeta,
 )
+from etcdpy.replica.entries import HEADER, HEADER_BYTES
 from etcdpy.startup.disaster_recovery import UNKNOWN_PEER_URL, force_new_cluster
 from etcdpy.store.datadir import DataDir
 from etcdpy.store.files import OsFiles
 from etcdpy.store.storage import Storage
 from etcdpy.store.wal import Limits
+from etcdpy.tree.command import Command, CommandKind, decode, encode
 from etcdpy.tree.machine import NUMBER as TREE
-from etcdpy.tree.members import Member, list_members
-from etcdpy.tree.tree import Tree
+from etcdpy.tree.members import Member, check_command, list_members
+from etcdpy.tree.timeline import TIMELINE, begin_timeline, find_timeline
+from etcdpy.tree.tree import Tree, apply
 from tests.simulation.disk import save_snapshot
 from tests.store import helpers
 from tests.tree.rows import rows
@@ -209,3 +212,33 @@ def test_an_update_does_not_make_a_member(data_dir: DataDir) -> None:
     storage = new_log(data_dir, log_of(FOUNDERS[0], update), 2)
     force_new_cluster(storage, Tree(), ME)
     assert storage.last_index() == 2
+
+
+def data_of(command: Command) -> bytes:
+    return HEADER.pack(b"", 0, TREE) + encode(command)
+
+
+@pytest.mark.parametrize("is_in_snapshot", [True, False])
+def test_the_backup_timeline_is_ended_once(data_dir: DataDir, is_in_snapshot: bool) -> None:
+    tree = Tree()
+    begin = begin_timeline(tree, "first", 1)
+    check_command(begin)
+    if is_in_snapshot:
+        apply(tree, begin)
+    storage = new_log(data_dir, log_of(*FOUNDERS, b"" if is_in_snapshot else data_of(begin)), 3)
+    force_new_cluster(storage, tree, ME)
+    entries = entries_of(storage)
+    force_new_cluster(storage, tree, ME)
+    assert entries_of(storage) == entries
+    assert storage.initial_state()[0].commit == entries[-1].index == 7
+    for entry in entries:
+        if entry.kind == EntryKind.NORMAL and entry.data:
+            apply(tree, decode(entry.data[HEADER_BYTES:]))
+    assert find_timeline(tree) == ""
+
+
+def test_a_value_that_names_the_timeline_adds_no_entry(data_dir: DataDir) -> None:
+    write = data_of(Command(CommandKind.SET, 1, b"/1/key", TIMELINE))
+    storage = new_log(data_dir, log_of(*FOUNDERS, write), 4)
+    force_new_cluster(storage, Tree(), ME)
+    assert storage.last_index() == 6
