@@ -16,8 +16,8 @@ from typing import Any
 
 from etcdpy.base.errors import ContentError, EtcdError
 from etcdpy.tree.command import Command, CommandKind
-from etcdpy.tree.node import Node, create_with_parents
-from etcdpy.tree.paths import CLUSTER_ROOT
+from etcdpy.tree.node import Node, create_with_parents, new_directory
+from etcdpy.tree.paths import BACKUP_ROOT, CLUSTER_ROOT
 from etcdpy.tree.tree import Tree, apply
 
 MEMBERS = b"/0/members"
@@ -88,6 +88,14 @@ def bumped_revision(tree: Tree) -> int:
     """Return the v3 revision that the last `--bump-revision` produced, 0 if there was none."""
     node = tree.find_node(BUMPED_REVISION)
     return 0 if node is None else int(node.value)
+
+
+def forget_cluster(tree: Tree) -> None:
+    """Drop all that describes the cluster, without an event, from a tree that starts a new one."""
+    directories = tree.root.children
+    assert directories is not None
+    directories[CLUSTER_ROOT[1:]] = new_directory(0)
+    directories.pop(BACKUP_ROOT[1:], None)
 
 
 def record_bumped_revision(tree: Tree, revision: int) -> None:
