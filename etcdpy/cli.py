@@ -13,6 +13,8 @@ import os
 import socket
 import sys
 from collections.abc import Mapping, Sequence
+from functools import partial
+from importlib import import_module
 from itertools import groupby
 from typing import Any
 
@@ -56,12 +58,36 @@ USAGE = """Usage:
     a member's flags, --skip-hash-check, and --bump-revision N together with --mark-compacted.
     Example: etcdpy snapshot restore backup.db --data-dir restored.etcd
 
+  etcdpy import SOURCE [flags]
+    Create a new member's data directory from etcd's data directory, snapshot or running cluster.
+    Example: etcdpy import /var/lib/etcd --data-dir imported.etcd
+
+  etcdpy backup list URL [flags]
+    Show what can be restored from the continuous backup that --backup-url has written.
+    Example: etcdpy backup list s3://backups/etcd
+
+  etcdpy restore URL [flags]
+    Create a new member's data directory from a continuous backup, at any retained moment.
+    Example: etcdpy restore s3://backups/etcd --to-revision 1234 --data-dir restored.etcd
+
+  etcdpy verify DIR|FILE|URL [flags]
+    Check a stopped member's data directory, a snapshot file or a continuous backup for damage.
+    Example: etcdpy verify backup.db
+
   etcdpy --version
     Print the version.
 
   etcdpy -h | --help
     Print this help and all flags of a member.
 """
+
+#: Where in `etcdpy.offline` each command is defined, by its first word.
+_OFFLINE_COMMANDS = {
+    "backup": "restore.list_command:COMMAND",
+    "import": "importing.command:COMMAND",
+    "restore": "restore.command:COMMAND",
+    "verify": "verify.command:COMMAND",
+}
 
 _ADVERTISE_HINT = (
     "When listening on specific address(es), this etcd process must advertise accessible url(s)"
@@ -103,6 +129,12 @@ def _run(arguments: Sequence[str], environ: Mapping[str, str]) -> int:
         from etcdpy.run import grpc_proxy_command  # noqa: PLC0415 - a member does not need it
 
         return grpc_proxy_command.run(arguments[1:])
+    if command in _OFFLINE_COMMANDS:
+        from etcdpy.offline.command import run  # noqa: PLC0415 - a member does not need it
+
+        module, _, name = _OFFLINE_COMMANDS[command].partition(":")
+        chosen = getattr(import_module(f"etcdpy.offline.{module}"), name)
+        return run(chosen, arguments, partial(_load, environ=environ))
     return _run_member_command(arguments, environ)
 
 

@@ -65,7 +65,7 @@ def check_data(data: bytes) -> None:
 
 def apply_change(tree: Tree, change: ConfChange, cluster_id: int) -> MembershipFailure | None:
     """Apply `change` to the member list; return why it was rejected, or None on success."""
-    failure = _apply(tree, change)
+    failure = apply_silently(tree, change)
     if failure is not None:
         log.warning(
             "rejected a configuration change for member %x: %s", change.member_id, failure.value
@@ -88,7 +88,8 @@ def format_member(member: Member) -> str:
     )
 
 
-def _apply(tree: Tree, change: ConfChange) -> MembershipFailure | None:
+def apply_silently(tree: Tree, change: ConfChange) -> MembershipFailure | None:
+    """Like `apply_change`, but without a log line."""
     # The members' nodes in the v2 tree have no TTL, so the time does not matter.
     now_ns = 0
     if change.kind == ConfChangeKind.REMOVE:

@@ -1,0 +1,60 @@
+"""The output of the offline commands. Results go to stdout, and progress goes to stderr."""
+
+import os
+import sys
+import time
+from typing import Final
+
+#: The time between two progress lines.
+INTERVAL_S: Final = 2.0
+
+
+def printable(text: str) -> str:
+    """Escape the characters, other than line breaks, that a terminal would not show as text."""
+    return "".join(c if c.isprintable() or c == "\n" else ascii(c)[1:-1] for c in text)
+
+
+def format_size(size_bytes: float) -> str:
+    """Format a size with a decimal unit, as in `12.3 MB`."""
+    for unit in ("B", "kB", "MB", "GB"):
+        if size_bytes < 999.95:
+            return f"{size_bytes:.0f} B" if unit == "B" else f"{size_bytes:.1f} {unit}"
+        size_bytes /= 1000
+    return f"{size_bytes:.1f} TB"
+
+
+def say(text: str) -> None:
+    """Print a line of the result. A closed pipe does not stop the command."""
+    try:
+        print(printable(text), flush=True)
+    except BrokenPipeError:
+        os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
+
+
+class Progress:
+    """Reports a long step every few seconds. A step that ends sooner prints nothing."""
+
+    def __init__(
+        self, step: str, total: int = 0, unit: str = "", *, is_quiet: bool = False
+    ) -> None:
+        """`total` is 0 if it is unknown. Without a `unit`, such as `keys`, amounts are bytes."""
+        self.done = 0
+        self._step = step
+        self._total = total
+        self._unit = unit
+        self._due_s = float("inf") if is_quiet else time.monotonic() + INTERVAL_S
+
+    def advance(self, amount: int = 1) -> None:
+        """Count finished work."""
+        self.done += amount
+        now_s = time.monotonic()
+        if now_s >= self._due_s:
+            self._due_s = now_s + INTERVAL_S
+            text = self._format(self.done)
+            if self._total:
+                percent = min(100, 100 * self.done // self._total)
+                text += f" of {self._format(self._total)} ({percent} %)"
+            print(printable(f"{self._step}: {text}"), file=sys.stderr, flush=True)
+
+    def _format(self, amount: int) -> str:
+        return f"{amount:,} {self._unit}" if self._unit else format_size(amount)
