@@ -31,6 +31,7 @@ TEST_BUDGET_S = 500
 BUDGETS_S = {
     "acceptance": 1200,  # not in `make test`
     "api": 7,
+    "backup": 10,
     "base": 11,
     "benchmarks": 1,
     "client": 1,
@@ -44,6 +45,7 @@ BUDGETS_S = {
     "harness": 4,
     "http": 18,
     "mvcc": 18,
+    "offline": 20,
     "ops": 4,
     "packaging": 7,
     "pb": 1,

@@ -301,6 +301,10 @@ EXEMPT: Mapping[str, Table] = {
         "run.heap_trimming": "STEP_BYTES",
         "v3.compaction_runner": "SHRINK_BYTES",
     },
+    "It belongs to a backup, a restore or an import, whose own tests cross it.": {
+        "backup.envelope": "SECRET_BYTES_MIN SECRET_BYTES_MAX CONTENT_BYTES_MAX _SAMPLE_BYTES",
+        "backup.objects": "CHUNK_BYTES",
+    },
     "It is free disk space or a quota, which the tests of full disks and of quotas reach.": {
         "settings.flags.history": "_QUOTA_BYTES",
         "store.files": "ROOM_BYTES_MIN",
