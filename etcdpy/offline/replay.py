@@ -1,6 +1,5 @@
 """Applies log entries to the state machines without a member, in bounded memory."""
 
-from contextlib import suppress
 from typing import Any
 
 from etcdpy.base.errors import ContentError, EtcdError, PeerError
@@ -49,25 +48,29 @@ class Replayer:
             raise ContentError(f"entry {index} can't be read: {error}") from error
         self._run(machine, command, index, term)
 
-    def apply_command(self, command: Command, index: int, term: int) -> None:
-        """Apply a v3 command as the entry at a log position. Raises: FatalError."""
-        self._run(self._keys, command, index, term)
+    def apply_command(self, command: Command, index: int, term: int) -> EtcdError | None:
+        """Apply a v3 command at a log position, and return its API error. Raises: FatalError."""
+        return self._run(self._keys, command, index, term)
 
     def sweep(self) -> None:
         """Discard the versions that the store's compacted revision has made unreadable."""
         while not self._keys.sweeper.is_done:
             self._keys.sweeper.sweep(KEYS_PER_SLICE)
 
-    def _run(self, machine: Commands[Any], command: Any, index: int, term: int) -> None:
+    def _run(self, machine: Commands[Any], command: Any, index: int, term: int) -> EtcdError | None:
         position = EntryPosition(index, term, self.level.current, is_awaited=False)
-        with suppress(EtcdError):  # an API error is a result like any other
+        failure = None
+        try:
             while machine.apply(command, position) is UNFINISHED:
                 self._write_batches()
+        except EtcdError as error:  # an API error is a result like any other
+            failure = error.with_traceback(None)
         machine.notify_watchers()  # there are none, but this releases what was collected for them
         self._write_batches()
         self.sweep()
         while self.tree.usage.has_garbage:
             self.tree.usage.sweep(KEYS_PER_SLICE)
+        return failure
 
     def _write_batches(self) -> None:
         if self._write is not None and self.store.engine.queue.has_batch:

@@ -44,7 +44,7 @@ async def restore(
     _log_step("restoring snapshot", config, backup)
     try:
         if verify_hash:
-            _check_digest(backup)
+            check_digest(backup)
         with BoltFile(backup) as file:
             reader = BackupReader(file, len(member.cluster.initial_members), bump)
             store, bumped = reader.read(member.new_engine, member.write_versions)
@@ -62,7 +62,7 @@ def _log_step(event: str, config: Config, backup: Path) -> None:
     log.info("%s %s (data-dir %s)", event, backup, config.data_dir, extra=extra)
 
 
-def _check_digest(backup: Path) -> None:
+def check_digest(backup: Path) -> None:
     """Verify the SHA-256 hash at the end of the file. Raises: ValueError with etcd's message."""
     size = backup.stat().st_size
     if size % _PAGE_UNIT != _DIGEST_BYTES:
