@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from etcdpy.startup.from_backup import _check_digest
+from etcdpy.startup.from_backup import check_digest
 from tests.harness.process import Kind, Member
 
 #: etcdctl, with a fault in place of the file operation that has the given number.
@@ -66,10 +66,10 @@ def test_an_interrupted_save_keeps_the_previous_backup(tmp_path: Path) -> None:
                 if operation <= renamed:
                     assert backup.read_bytes() == b"previous"
                 else:
-                    _check_digest(backup)
+                    check_digest(backup)
                 if fault == "full":
                     assert "no space left on device" in done.stderr.lower()
                     assert "Traceback" not in done.stderr
         assert save("none", 1000).returncode == 0
-        _check_digest(backup)
+        check_digest(backup)
         assert sorted(path.name for path in tmp_path.iterdir()) == ["backup.db", "member"]
