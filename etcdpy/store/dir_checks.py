@@ -4,6 +4,7 @@ A member must not start empty beside data, or on a mixture of two stores. Each e
 found and what the operator can do about it.
 """
 
+import shlex
 from contextlib import suppress
 from os.path import join, realpath
 
@@ -36,9 +37,15 @@ def reject_etcd(files: Files, path: str, names: list[str]) -> None:
             f"move away etcd's files, or choose another --data-dir"
         )
     if evidence:
+        remedy = "choose another --data-dir"
+        if evidence != PROXY_FILE:
+            remedy += (
+                ", and to copy etcd's data into it, stop etcd and run:"
+                f" etcdpy import {shlex.quote(path)} --data-dir NEW_DIR"
+            )
         raise ConfigError(
             f"{path} is a data directory of etcd (it has {evidence}), which etcdpy cannot open: "
-            f"nothing in it was changed; choose another --data-dir"
+            f"nothing in it was changed; {remedy}"
         )
 
 

@@ -104,6 +104,8 @@ def test_a_data_directory_of_etcd_is_refused_and_left_alone(
     with pytest.raises(ConfigError) as caught:
         DataDir.open(files, DATA)
     assert str(caught.value).startswith(f"/data {text.format(path)}")
+    is_importable = not is_ours_too and path != "proxy/cluster"
+    assert str(caught.value).endswith("etcdpy import /data --data-dir NEW_DIR") == is_importable
     assert files.names(DATA) == names
     assert set(count) == {"list_names"}
 
