@@ -88,6 +88,14 @@ def _concurrency(name: str) -> ModuleType:
     raise KeyError(name)
 
 
+def _copy_v2(name: str) -> ModuleType:
+    if name == "command":
+        from etcdpy.ctl.commands.copy_v2 import command
+
+        return command
+    raise KeyError(name)
+
+
 def _edit(name: str) -> ModuleType:
     if name == "editor":
         from etcdpy.ctl.commands.edit import editor
@@ -161,6 +169,7 @@ _FAMILIES = {
     "browse": _browse,
     "cluster": _cluster,
     "concurrency": _concurrency,
+    "copy_v2": _copy_v2,
     "edit": _edit,
     "kv": _kv,
     "shell": _shell,

@@ -42,4 +42,13 @@ EDITING: Final[tuple[Command, ...]] = (
         _DRY,
         Flag("rev", 0, "revision to revert to (required)"),
     )),
+    Command("copy-v2", "[options] <v2-prefix>",
+            "Copy a v2 key or directory into v3 keys, and its TTLs into leases",
+            "copy_v2.command.copy_v2", (
+        Flag("dest-prefix", "", "write the keys under this prefix instead of their v2 prefix"),
+        _DRY,
+        Flag("overwrite", False, "replace v3 keys that have another value or expiry"),
+        Flag("v2-endpoints", "", "comma-separated endpoints to read from, instead of --endpoints"),
+        Flag("v2-user", "", "username[:password] for the v2 API, instead of --user"),
+    )),
 )  # fmt: skip

@@ -6,6 +6,8 @@ Source: spec/v2/etcdctl2.md sections 1 and 2, for the error texts.
 import os
 import socket
 import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from typing import NamedTuple
 
 from etcdpy.base.lazy import ssl
@@ -52,13 +54,34 @@ class Deadlines(NamedTuple):
 
 def send_request(server: Server, request: bytes, deadlines: Deadlines) -> Response:
     """Send a request and read the response. Raises: HttpError."""
-    with _connect(server, deadlines.head_deadline_s) as connection:
+    with _sent(server, request, deadlines.head_deadline_s) as reader:
+        status, headers = _read_head(reader)
+        reader.deadline_s = deadlines.end_deadline_s
+        return Response(status, headers, b"".join(_read_body(reader, status, headers)))
+
+
+def download(
+    server: Server, request: bytes, silence_s: float, write: Callable[[bytes], object]
+) -> int:
+    """Send a request, pass the response body to `write` in pieces, and return the status.
+
+    Raises: HttpError, also if the server sends nothing for `silence_s`.
+    """
+    with _sent(server, request, time.monotonic() + silence_s) as reader:
+        status, headers = _read_head(reader)
+        for piece in _read_body(reader, status, headers):
+            write(piece)
+            reader.deadline_s = time.monotonic() + silence_s
+        return status
+
+
+@contextmanager
+def _sent(server: Server, request: bytes, deadline_s: float | None) -> Iterator["_Reader"]:
+    """Send a request, and provide the reader of its response. Raises: HttpError."""
+    with _connect(server, deadline_s) as connection:
         try:
             connection.sendall(request)
-            reader = _Reader(connection, deadlines.head_deadline_s)
-            status, headers = _read_head(reader)
-            reader.deadline_s = deadlines.end_deadline_s
-            return Response(status, headers, _read_body(reader, status, headers))
+            yield _Reader(connection, deadline_s)
         except TimeoutError:
             raise HttpError("i/o timeout", is_timeout=True) from None
         except (ConnectionError, ssl.SSLError):
@@ -134,20 +157,20 @@ class _Reader:
         del self._data[: found + len(mark)]
         return before
 
-    def exactly(self, count: int) -> bytes:
-        """Read exactly `count` bytes. Raises: HttpError, OSError."""
-        while len(self._data) < count:
-            if not self._read_more():
+    def exactly(self, count: int) -> Iterator[bytes]:
+        """Yield exactly `count` bytes in pieces. Raises: HttpError, OSError."""
+        while count > 0:
+            if not self._data and not self._read_more():
                 raise HttpError("unexpected EOF")
-        taken = bytes(self._data[:count])
-        del self._data[:count]
-        return taken
+            taken = bytes(self._data[:count])
+            del self._data[:count]
+            count -= len(taken)
+            yield taken
 
-    def rest(self) -> bytes:
-        """Read until the connection closes. Raises: OSError."""
-        while self._read_more():
-            pass
-        return bytes(self._data)
+    def rest(self) -> Iterator[bytes]:
+        """Yield pieces until the connection closes. Raises: OSError."""
+        while self._data or self._read_more():
+            yield from self.exactly(len(self._data))
 
     def _read_more(self) -> bool:
         self._connection.settimeout(_remaining_s(self.deadline_s))
@@ -166,19 +189,18 @@ def _read_head(reader: _Reader) -> tuple[int, dict[str, str]]:
     return int(rest[:3]), {name.lower(): value.strip() for name, _, value in fields}
 
 
-def _read_body(reader: _Reader, status: int, headers: dict[str, str]) -> bytes:
-    """Read a body with any of HTTP's three framings. Raises: HttpError, OSError."""
+def _read_body(reader: _Reader, status: int, headers: dict[str, str]) -> Iterator[bytes]:
+    """Yield the pieces of a body with any of HTTP's three framings. Raises: HttpError, OSError."""
     if status == _NO_CONTENT:
-        return b""
+        return
     if headers.get("transfer-encoding", "").lower() == "chunked":
-        parts = []
         while size := _number(reader.until(b"\r\n").partition(b";")[0], 16):
-            parts.append(reader.exactly(size))
-            reader.exactly(2)
-        return b"".join(parts)
-    if "content-length" in headers:
-        return reader.exactly(_number(headers["content-length"].encode(), 10))
-    return reader.rest()
+            yield from reader.exactly(size)
+            b"".join(reader.exactly(2))
+    elif "content-length" in headers:
+        yield from reader.exactly(_number(headers["content-length"].encode(), 10))
+    else:
+        yield from reader.rest()
 
 
 def _number(text: bytes, base: int) -> int:

@@ -26,6 +26,10 @@ A request is a get, put or del command with its arguments and flags.""",
 ETCD_WATCH_EVENT_TYPE, ETCD_WATCH_KEY and ETCD_WATCH_VALUE in its environment.""",
     "lock": """The command runs with ETCD_LOCK_KEY and ETCD_LOCK_REV in its environment.
 It is stopped if the lock is lost.""",
+    "copy-v2": """The v2 store is not changed, and the command can be repeated.
+Keys that expire in the same second share a lease, and none expires earlier than in v2.
+Empty directories are not copied. Hidden keys, whose names start with _, are copied only
+if they are named as the prefix.""",
     "auth enable": "The user `root` must exist first. The v2 API has separate authentication.",
     "snapshot save": """Give exactly one endpoint. Use `-` as the file name to write to stdout.
 A snapshot does not contain the keys and users of the v2 API.""",
@@ -123,6 +127,9 @@ etcdctl export '' -w json > all.json""",
 etcdctl import app.yml --dest-prefix=/staging/""",
     "edit": "etcdctl edit /app/config",
     "restore": "etcdctl restore /app/ --rev=42 --dry-run",
+    "copy-v2": """etcdctl copy-v2 /app --dry-run
+etcdctl copy-v2 /app --dest-prefix=/config/app --overwrite
+etcdctl --user=root copy-v2 / --v2-user=admin""",
     "help": "etcdctl help lease grant",
 }
 
