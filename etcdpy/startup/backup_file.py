@@ -6,7 +6,7 @@ Source: spec/v3/snapshot-file.md section 3.
 
 import logging
 import struct
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from typing import Final, NamedTuple
 
 from google.protobuf.message import DecodeError
@@ -66,6 +66,11 @@ class BackupReader:
         # The live keys whose lease is not in the backup, with the places of their last versions.
         self._orphans: dict[bytes, bytes] = {}
 
+    @property
+    def orphans(self) -> Collection[bytes]:
+        """The keys that `read` has stored without their lease, because the backup lacks it."""
+        return self._orphans.keys()
+
     def read(
         self, new_engine: Callable[[], Engine] = Engine, write: WriteBatches | None = None
     ) -> RestoredStore:
@@ -90,7 +95,7 @@ class BackupReader:
         file, first = self._file, self._first_revision()
         builder, last = StoreBuilder(first, engine, write), first - 1
         builder.state.feed((rows.LEASES, self._leases))
-        builder.state.feed((rows.USERS, _users_of(file, self._index).records()))
+        builder.state.feed((rows.USERS, users_in(file, self._index).records()))
         builder.state.feed((rows.ALARMS, [_alarm_of(key) for key, _ in file.items(b"alarm")]))
         for place, version in versions_in(file):
             revision, sub_revision = _REVISION.unpack_from(place)
@@ -201,7 +206,7 @@ def _numbers_in(data: bytes, count: int) -> list[int]:
     return numbers
 
 
-def _users_of(file: BoltFile, index: int) -> Users:
+def users_in(file: BoltFile, index: int) -> Users:
     """Return the users and roles. Tokens issued before the restore become invalid."""
     users, auth = Users(), dict(file.items(b"auth"))
     users.is_enabled = auth.get(b"authEnabled", b"\0") != b"\0"

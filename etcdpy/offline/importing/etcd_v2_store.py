@@ -84,7 +84,7 @@ class _Scanner:
                 _unquote(found["value"]) if found["file"] else None,
                 int(found["modified"]),
                 int(found["created"]),
-                _parse_time(found["expiration"].decode()),
+                parse_time(found["expiration"].decode()),
             )
             self.offset, is_first = found.end(), not found["file"]
             depth += is_first
@@ -180,7 +180,7 @@ def _view_row(node: dict[str, Any]) -> SnapshotRow:
         node["key"].encode(),
         node["value"].encode() if "value" in node else None,
         node.get("dir", False),
-        _parse_time(node.get("expiration", _PERMANENT)),
+        parse_time(node.get("expiration", _PERMANENT)),
         node.get("ttl", 0),
         node.get("modifiedIndex", 0),
         node.get("createdIndex", 0),
@@ -194,7 +194,7 @@ def _unquote(literal: bytes) -> bytes:
     return text.encode()
 
 
-def _parse_time(text: str) -> int | None:
+def parse_time(text: str) -> int | None:
     """Return an RFC 3339 time in Unix nanoseconds, or None for Go's zero time."""
     if text == _PERMANENT:
         return None
