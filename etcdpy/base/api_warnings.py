@@ -17,6 +17,11 @@ V3_IS_OPEN: Final = (
     "v2 authentication is enabled, but the v3 API is open: any client can read and write v3 keys."
     " Use v2's root user to run `ETCDCTL_API=3 etcdctl user add root` and `auth enable`"
 )
+V2_IS_OMITTED: Final = (
+    "the snapshot does not contain the keys and users of the v2 API, because v2 authentication is"
+    " enabled and the request lacked the credentials of v2's root user. A cluster restored from it"
+    " has an empty v2 store with v2 authentication disabled"
+)
 
 
 def find_open_api_warning(*, serves_v2: bool, has_v2_auth: bool, has_v3_auth: bool) -> str:

@@ -7,6 +7,7 @@ from etcdpy.http.grpc.client_connection import CallResult, Status
 from etcdpy.http.http2.hpack import Field
 from etcdpy.pb import field_numbers, tags
 from etcdpy.pb.errors import AUTH_DISABLED, INVALID_TOKEN, OLD_AUTH_REVISION, USER_EMPTY
+from etcdpy.pb.snapshot_v2 import v2_metadata
 from etcdpy.pb.wire import bytes_field
 
 LOGIN_PATH: Final = "/etcdserverpb.Auth/Authenticate"
@@ -32,6 +33,7 @@ class Credentials:
         self.can_log_in = bool(user and password and not token)
         self.needs_login = self.can_log_in
         self.metadata: tuple[Field, ...] = ((b"token", token),) if token else ()
+        self.v2_metadata = v2_metadata(user, password)  # for a snapshot
         self.login_request = bytes_field(tags.AUTHENTICATE_REQUEST_NAME, user)
         self.login_request += bytes_field(tags.AUTHENTICATE_REQUEST_PASSWORD, password)
 

@@ -5,6 +5,8 @@ user of the API that it arrives through. If only the other API has authenticatio
 operation needs a root user of that other API. Managing users and roles counts as cluster-wide:
 otherwise any client could prepare a root user for the day when authentication is enabled.
 
+A snapshot includes the v2 store. While v2 has authentication, only its root user gets that part.
+
 The checks run before a command is proposed, so they never change how a log entry is applied.
 """
 
@@ -20,14 +22,18 @@ from etcdpy.http.grpc.methods import Method
 from etcdpy.http.wire import Caller
 from etcdpy.pb.errors import V2_ROOT_NEEDED, V3Error
 from etcdpy.pb.generated import rpc_pb2
+from etcdpy.pb.snapshot_v2 import V2_AUTHORIZATION
 from etcdpy.pb.wire import MalformedError
+from etcdpy.tree.tree import Tree
 from etcdpy.v2.auth.access import read_basic
 from etcdpy.v2.backend import Backend
 from etcdpy.v3.auth.root_check import RootCheck
 from etcdpy.v3.errors import rpc_error_of
+from etcdpy.v3.maintenance.snapshot import Snapshot
 from etcdpy.v3.messages import parse
 
 _ALARM: Final = b"/etcdserverpb.Maintenance/Alarm"
+_SNAPSHOT: Final = b"/etcdserverpb.Maintenance/Snapshot"
 #: Services whose methods are all cluster-wide except `_OPEN`, so a new method is protected by
 #: default.
 _SERVICES: Final = (b"/etcdserverpb.Auth/", b"/etcdserverpb.Cluster/")
@@ -56,6 +62,38 @@ def guard_both_apis(v2: Backend, v3: RootCheck, methods: dict[bytes, Method]) ->
     for path in filter(is_cluster_wide, methods):
         is_exempt = _lists_alarms if path == _ALARM else None
         methods[path] = _NeedsV2Root(methods[path], v2, v3, is_exempt)
+    snapshot = methods[_SNAPSHOT]
+    assert isinstance(snapshot, Snapshot)
+    snapshot.v2 = _V2Source(v2)
+
+
+def _v2_caller(call: Call) -> Caller:
+    """Return the v2 credentials of a gRPC call."""
+    header = dict(call.head.metadata).get(V2_AUTHORIZATION) or call.head.token or b""
+    # A token of the v3 API must not hide a client certificate.
+    return Caller(header if read_basic(header) else b"", call.certificate_names)
+
+
+class _V2Source:
+    """Implements `snapshot.V2Source`. It uses local state, because a backup needs no quorum."""
+
+    def __init__(self, v2: Backend) -> None:
+        self._v2 = v2
+
+    @property
+    def tree(self) -> Tree:
+        return self._v2.tree
+
+    def has_auth(self) -> bool:
+        return self._v2.authorizer.store.peek_enabled()
+
+    async def is_root(self, call: Call) -> bool:
+        caller, authorizer = _v2_caller(call), self._v2.authorizer
+        if caller.authorization and await authorizer.is_root(caller, call.head.path):
+            return True
+        # etcdctl also offers its v3 password, which must not hide a client certificate.
+        names = caller.certificate_names
+        return bool(names) and await authorizer.is_root(Caller(b"", names), call.head.path)
 
 
 def _lists_alarms(message: bytes) -> bool:
@@ -112,9 +150,7 @@ class _NeedsV2Root(Method):
             self._method.on_cancel(call)
 
     async def _check(self, call: Call, message: bytes) -> None:
-        # A token that is left over from v3 authentication must not hide a client certificate.
-        token = call.head.token or b""
-        caller = Caller(token if read_basic(token) else b"", call.certificate_names)
+        caller = _v2_caller(call)
         try:
             if not caller.authorization and not caller.certificate_names:
                 raise V3Error(V2_ROOT_NEEDED)

@@ -1,8 +1,8 @@
 """Creates a new member's data directory from a backup of etcd or etcdpy.
 
 The result is a new cluster with the members of `--initial-cluster`, each of which must be restored
-from the same file. Keys keep their revisions, and leases, users and roles are restored too. The I/O
-is blocking, because nothing else runs yet.
+from the same file. Keys keep their revisions, and leases, users, roles and the v2 store are
+restored too. The I/O is blocking, because nothing else runs yet.
 
 Source: spec/v3/snapshot-file.md sections 3 and 5.
 """
@@ -17,6 +17,7 @@ from etcdpy.base.errors import ConfigError
 from etcdpy.base.logs import fields
 from etcdpy.settings.config import Config
 from etcdpy.startup.backup_file import INVALID_BACKUP_ERRORS, BackupReader
+from etcdpy.startup.backup_v2 import read_v2
 from etcdpy.startup.new_member import NewMember
 from etcdpy.store.datadir import DataDir
 from etcdpy.tree.tree import Tree
@@ -46,11 +47,14 @@ async def restore(
         if verify_hash:
             check_digest(backup)
         with BoltFile(backup) as file:
+            v2 = read_v2(file)
             reader = BackupReader(file, len(member.cluster.initial_members), bump)
             store, bumped = reader.read(member.new_engine, member.write_versions)
     except INVALID_BACKUP_ERRORS as error:
         raise ConfigError(f"{backup} can't be restored: {error}") from error
-    member.write(store, Tree(), bumped=bumped)
+    if v2 is not None:
+        log.log(logging.WARNING if v2.needs_warning else logging.INFO, "%s", v2.describe())
+    member.write(store, Tree() if v2 is None else v2.tree, bumped=bumped)
     member.finish()
     _log_step("restored snapshot", config, backup)
     return store.revision

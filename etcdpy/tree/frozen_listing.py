@@ -32,13 +32,25 @@ class FrozenListing:
     """
 
     def __init__(
-        self, tree: Tree, path: bytes, *, is_recursive: bool, is_sorted: bool, now_ns: int
+        self,
+        tree: Tree,
+        path: bytes,
+        *,
+        is_recursive: bool,
+        is_sorted: bool,
+        now_ns: int,
+        is_internal: bool = False,
     ) -> None:
-        """Start listing the directory at `path`, which must exist. This counts as a read."""
+        """Start listing the directory at `path`, which must exist.
+
+        An internal listing includes hidden nodes, and does not count as a read.
+        """
         top = tree.find_node(path)
         assert top is not None
         assert top.children is not None
-        tree.stats.gets_success += 1
+        if not is_internal:
+            tree.stats.gets_success += 1
+        self._is_internal = is_internal
         self.index = tree.index
         self._children = top.children
         self._shown = view(top, path, now_ns)
@@ -68,7 +80,7 @@ class FrozenListing:
                 if not name:
                     yield PAUSE
                     continue
-                if name[:1] == b"_":
+                if name[:1] == b"_" and not self._is_internal:
                     continue
                 node = children.get(name)
                 if node is not None and node.children is None and node.modified_index <= index:

@@ -89,8 +89,7 @@ class Capture:
             yield from self._changes()
         history = self._tree.history
         for event in history:
-            prev = None if event.prev_node is None else _flat(event.prev_node)
-            yield (EVENT, event.action, _flat(event.node), prev, event.index, event.is_refresh)
+            yield event_row(event)
         yield (END, self._node_count, self._change_count, len(history))
 
     def closing_rows(self) -> Iterator[SnapshotRow]:
@@ -151,6 +150,12 @@ class Verifier:
                 f"the v2 store has {self._expected} headers, nodes, changes, events and end rows,"
                 f" but the snapshot has {found}"
             )
+
+
+def event_row(event: Event) -> SnapshotRow:
+    """Return the row of an event in the history."""
+    prev = None if event.prev_node is None else _flat(event.prev_node)
+    return (EVENT, event.action, _flat(event.node), prev, event.index, event.is_refresh)
 
 
 def _with_ancestors(paths: set[bytes]) -> set[bytes]:

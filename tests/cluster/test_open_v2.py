@@ -17,6 +17,8 @@ pytestmark = [
 WITHOUT_DEFAULT_QUOTA = "dc9be8a"
 QUOTA_BYTES = 100_000
 QUOTA = f"--quota-backend-bytes={QUOTA_BYTES}"
+#: The last commit whose snapshot files lack the v2 data.
+WITHOUT_V2_IN_SNAPSHOTS = "e37c0b3a"
 OLD_FORMAT = "--max-feature-level=4"
 UNLIMITED = "the size of v2's data is not limited"
 
@@ -83,10 +85,11 @@ def test_the_former_release_joins_a_new_cluster(tmp_path, release):
         assert joiner.start().request("PUT", "/v2/keys/k", {"value": "v"}).status == 201
 
 
-def test_snapshot_save_warns_of_v2_data_and_the_restored_cluster_is_limited(tmp_path):
+def test_snapshot_save_warns_of_an_older_server_and_the_restored_cluster_is_limited(tmp_path):
     backup = tmp_path / "backup.db"
     saved = f"Snapshot saved at {backup}\n"
     with Member(Kind.ETCDPY, tmp_path / "first") as member:
+        member.sources = unpack_release(WITHOUT_V2_IN_SNAPSHOTS, tmp_path / "release")
         member.start()
         assert etcdctl(member, "snapshot", "save", backup) == (0, saved, "")
         for change, omitted in (

@@ -59,10 +59,12 @@ class Maintenance:
         endpoint: str | None = None,
         timeout: float | None = None,
     ) -> int:
-        """Save a backup of the v3 data for `etcdutl snapshot restore`; return its size in bytes.
+        """Save a backup of both APIs for `etcdutl snapshot restore`; return its size in bytes.
 
         The file replaces `path` only after its hash is verified and it is synced to disk. Only its
         owner can read it. `timeout` limits each pause in the transfer, not the whole transfer.
+        If v2 authentication is enabled and the client is not also v2's root user, the backup lacks
+        the v2 data, and a warning is logged.
 
         Raises: OSError if the file cannot be written.
         """
@@ -125,10 +127,12 @@ class AsyncMaintenance:
         endpoint: str | None = None,
         timeout: float | None = None,
     ) -> int:
-        """Save a backup of the v3 data for `etcdutl snapshot restore`; return its size in bytes.
+        """Save a backup of both APIs for `etcdutl snapshot restore`; return its size in bytes.
 
         The file replaces `path` only after its hash is verified and it is synced to disk. Only its
         owner can read it. `timeout` limits each pause in the transfer, not the whole transfer.
+        If v2 authentication is enabled and the client is not also v2's root user, the backup lacks
+        the v2 data, and a warning is logged.
 
         Raises: OSError if the file cannot be written.
         """

@@ -4,6 +4,7 @@ Source: spec/v3/snapshot-file.md.
 """
 
 import hashlib
+import logging
 import os
 import tempfile
 from contextlib import closing
@@ -13,11 +14,15 @@ from time import monotonic
 from typing import Final
 
 from etcdpy.api.runtime import ReopenableStream, Runtime
+from etcdpy.base.api_warnings import V2_IS_OMITTED
 from etcdpy.base.directories import sync_directory
 from etcdpy.base.durability import fsync
 from etcdpy.client.retry import StreamRetry
 from etcdpy.exceptions import RequestError
 from etcdpy.pb.messages.maintenance import SnapshotResponse
+from etcdpy.pb.snapshot_v2 import V2Content, content_of
+
+log = logging.getLogger("etcdpy.client")
 
 _PATH: Final = "/etcdserverpb.Maintenance/Snapshot"
 
@@ -67,6 +72,8 @@ async def save(
 async def _copy(runtime: Runtime, path: Path, timeout_s: float) -> int:
     with closing(runtime.new_stream()) as stream, closing(_PartFile(path)) as file:
         message = await _start(runtime, stream, timeout_s)
+        if message is not None and content_of(message) is V2Content.OMITTED:
+            log.warning("%s", V2_IS_OMITTED)
         while message is not None:
             await runtime.offload(partial(file.write, SnapshotResponse.read(message).blob))
             message = await stream.receive(monotonic() + timeout_s)
@@ -80,7 +87,7 @@ async def _start(runtime: Runtime, stream: ReopenableStream, timeout_s: float) -
     """Start the call, logging in again if the token has expired, and return the first message."""
     retry, end_s = StreamRetry(runtime.credentials), monotonic() + timeout_s
     while True:
-        await stream.open(_PATH, (), end_s)
+        await stream.open(_PATH, runtime.credentials.v2_metadata, end_s)
         stream.send(b"", is_last=True)
         message = await stream.receive(end_s)
         if message is not None or not (

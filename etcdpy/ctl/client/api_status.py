@@ -7,9 +7,10 @@ etcd itself, causes no warning.
 import sys
 from typing import Final
 
-from etcdpy.base.api_warnings import API_STATUS_PATH, find_open_api_warning
+from etcdpy.base.api_warnings import API_STATUS_PATH, V2_IS_OMITTED, find_open_api_warning
 from etcdpy.ctl.client.connection import Client
 from etcdpy.pb.messages.api_status import ApiStatusResponse
+from etcdpy.pb.snapshot_v2 import V2Content
 from etcdpy.pb.wire import MalformedError
 
 #: The command itself has succeeded by now, so a warning is not worth a long wait.
@@ -26,16 +27,24 @@ def warn_of_open_api(client: Client) -> None:
         _warn(warning)
 
 
-def warn_of_omitted_v2_data(client: Client) -> None:
-    """Warn if the v2 store holds keys or users, which a snapshot does not contain."""
+def warn_of_omitted_v2_data(client: Client, content: V2Content) -> None:
+    """Warn if the server has v2 data that its snapshot, which reported `content`, lacks."""
+    if content is V2Content.OMITTED:
+        _warn(f"{V2_IS_OMITTED}. Pass these credentials with --v2-user")
+    elif content is V2Content.UNREPORTED:
+        _warn_of_older_server(client)
+
+
+def _warn_of_older_server(client: Client) -> None:
     status = _fetch(client)
     kinds = {"keys": status.has_v2_keys, "users": status.has_v2_users}
     omitted = " and ".join(kind for kind, is_held in kinds.items() if is_held)
     if omitted:
         _warn(
             f"the snapshot does not contain the {omitted} of the v2 API. A cluster restored from it"
-            " has an empty v2 store with v2 authentication disabled. To back up v2 as well, run"
-            " `ETCDCTL_API=2 etcdctl backup` on the data directory of a stopped member"
+            " has an empty v2 store with v2 authentication disabled. To back up v2 as well,"
+            " upgrade the server, or run `ETCDCTL_API=2 etcdctl backup` on the data directory of a"
+            " stopped member"
         )
 
 

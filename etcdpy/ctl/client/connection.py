@@ -142,10 +142,15 @@ class Client:
         return response_type.read(response.message)
 
     def open(
-        self, method: str, request: Message | None = None, *, has_deadline: bool = False
+        self,
+        method: str,
+        request: Message | None = None,
+        *,
+        has_deadline: bool = False,
+        metadata: tuple[tuple[bytes, bytes], ...] = (),
     ) -> BlockingStream:
         """Open a stream; `has_deadline` applies to the wait for a server. Raises: CallError."""
-        stream = self.connect(has_deadline=has_deadline).open(_path(method))
+        stream = self.connect(has_deadline=has_deadline).open(_path(method), metadata=metadata)
         if request is not None:
             stream.send(request.encode(), is_last=True)
         return stream

@@ -22,6 +22,7 @@ def stream_responses(
     request: Message | bytes,
     *,
     idle_timeout_s: float | None = None,
+    metadata: tuple[tuple[bytes, bytes], ...] = (),
 ) -> Iterator[bytes]:
     """Yield the responses of a server-streaming call.
 
@@ -30,7 +31,7 @@ def stream_responses(
     """
     client = invocation.client
     end_s = time.monotonic() + invocation.timeout_s if has_timeout(invocation) else None
-    stream = client.open(method, has_deadline=True)
+    stream = client.open(method, has_deadline=True, metadata=metadata)
     stream.send(request.encode() if isinstance(request, Message) else request, is_last=True)
     while True:
         next_s = None if idle_timeout_s is None else time.monotonic() + idle_timeout_s

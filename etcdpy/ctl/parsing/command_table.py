@@ -198,8 +198,10 @@ COMMANDS: Final = (
              "skip the integrity check; required for a file that has no hash"),
         Flag("wal-dir", "", "WAL directory to create, if outside the data directory"),
     )),
-    Command("snapshot save", "<filename>", "Save a snapshot of a member's v3 data to a file",
-            "storage.snapshot.save"),
+    Command("snapshot save", "<filename>", "Save a snapshot of a member's v3 and v2 data to a file",
+            "storage.snapshot.save", (
+        Flag("v2-user", "", "username[:password] of a v2 root user, if it differs from --user"),
+    )),
     Command("snapshot status", "<filename>",
             "Print the hash, revision, key count and size of a snapshot file",
             "storage.snapshot.status"),

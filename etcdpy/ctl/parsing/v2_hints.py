@@ -20,10 +20,7 @@ class _Hint(NamedTuple):
 
 _NO_DIRECTORIES: Final = _Hint("not needed, because v3 has no directories")
 _COMMANDS: Final = {
-    "backup": _Hint(
-        "snapshot save, which does not include the keys and users of v2",
-        "etcdctl snapshot save FILE",
-    ),
+    "backup": _Hint("snapshot save", "etcdctl snapshot save FILE"),
     "cluster-health": _Hint("endpoint health", "etcdctl endpoint health --cluster"),
     "exec-watch": _Hint("watch", "etcdctl watch KEY -- COMMAND"),
     "mkdir": _NO_DIRECTORIES,

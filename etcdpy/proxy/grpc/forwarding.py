@@ -11,6 +11,7 @@ from etcdpy.http.grpc.calls import Call
 from etcdpy.http.grpc.client_connection import TIMED_OUT, CallResult, Status
 from etcdpy.http.grpc.methods import RpcError
 from etcdpy.http.http2.hpack import Field
+from etcdpy.pb.snapshot_v2 import V2_AUTHORIZATION
 from etcdpy.proxy.grpc.members import Cluster
 from etcdpy.v3.async_methods import AsyncMethod, send
 
@@ -60,13 +61,13 @@ class ForwardedStream(ForwardedMethod):
 
 
 def metadata_of(call: Call) -> list[Field]:
-    """Return the metadata to forward to a member: the auth token and the require-leader flag."""
+    """Return the metadata to forward to a member: the credentials and the require-leader flag."""
     metadata: list[Field] = []
     if call.head.token is not None:
         metadata.append((b"token", call.head.token))
     if call.head.requires_leader:
         metadata.append((b"hasleader", b"true"))
-    return metadata
+    return metadata + [field for field in call.head.metadata if field[0] == V2_AUTHORIZATION]
 
 
 def message_of(response: CallResult) -> bytes:

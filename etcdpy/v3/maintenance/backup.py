@@ -6,6 +6,7 @@ Source: spec/v3/snapshot-file.md sections 2 and 3.
 
 import json
 import struct
+import time
 from collections.abc import Callable, Iterable, Sequence
 from typing import Final
 
@@ -17,8 +18,11 @@ from etcdpy.mvcc.work_budget import KEYS_PER_SLICE, WorkBudget
 from etcdpy.pb import tags
 from etcdpy.pb.generated import auth_pb2
 from etcdpy.pb.wire import number_field
+from etcdpy.tree.backup_rows import FrozenRows, has_v2_data
 from etcdpy.tree.members import Member
+from etcdpy.tree.tree import Tree
 from etcdpy.v3.backend import Backend
+from etcdpy.v3.maintenance.v2_bucket import V2Bucket, V2Info
 
 _NUMBER: Final = struct.Struct(">Q")
 _REVISION: Final = struct.Struct(">qcq")
@@ -46,6 +50,15 @@ def sizes_of(backend: Backend) -> dict[bytes, SizeBatches]:
     """Return the sizes of the key bucket's entries. Call this together with `buckets_of`."""
     store, bumped = backend.kv_machine.store, _bumped_revision(backend)
     return {b"key": stored_sizes(store, store.revision, store.compacted, WorkBudget(), bumped)}
+
+
+def open_v2_bucket(backend: Backend, tree: Tree, *, is_omitted: bool) -> V2Bucket | None:
+    """Freeze the v2 store, if it has data. Call this together with `buckets_of`."""
+    if not has_v2_data(tree):
+        return None
+    revision = backend.kv_machine.store.revision
+    info = V2Info(time.time_ns(), backend.raft.applied, revision, is_omitted)
+    return V2Bucket(info, None if is_omitted else FrozenRows(tree))
 
 
 def _bumped_revision(backend: Backend) -> int:

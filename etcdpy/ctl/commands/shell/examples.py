@@ -32,7 +32,7 @@ Empty directories are not copied. Hidden keys, whose names start with _, are cop
 if they are named as the prefix.""",
     "auth enable": "The user `root` must exist first. The v2 API has separate authentication.",
     "snapshot save": """Give exactly one endpoint. Use `-` as the file name to write to stdout.
-A snapshot does not contain the keys and users of the v2 API.""",
+If v2 authentication is enabled, only v2's root user gets the v2 keys and users.""",
 }
 
 EXAMPLES: Final = {

@@ -15,6 +15,7 @@ from etcdpy.base.bolt.reader import BoltFile
 from etcdpy.base.directories import sync_directory
 from etcdpy.base.durability import fsync
 from etcdpy.base.gotext import go_quote
+from etcdpy.base.grpc_codes import Code
 from etcdpy.base.os_errors import reason_of
 from etcdpy.ctl.client.api_status import warn_of_omitted_v2_data
 from etcdpy.ctl.commands.storage.file_lock import shared_lock
@@ -24,8 +25,10 @@ from etcdpy.ctl.invocation import Invocation
 from etcdpy.ctl.output.formats import size_text, table
 from etcdpy.ctl.output.progress import Progress
 from etcdpy.pb.messages.maintenance import SnapshotResponse
+from etcdpy.pb.snapshot_v2 import V2Content, content_of, v2_metadata
 
 _REVISION_BYTES: Final = 8
+_NOT_V2_ROOT: Final = "the server did not accept --v2-user as a root user of the v2 API"
 
 
 def save(invocation: Invocation) -> None:
@@ -49,7 +52,7 @@ def save(invocation: Invocation) -> None:
             f"could not open {part} (open {part}: {reason_of(error)})", INTERRUPTED
         ) from None
     try:
-        _copy(invocation, file)
+        content = _copy(invocation, file)
         if is_file:
             fsync(file)
             Path(part).rename(name)
@@ -61,7 +64,7 @@ def save(invocation: Invocation) -> None:
     finally:
         os.close(file)
     print(f"Snapshot saved at {name}")
-    warn_of_omitted_v2_data(client)
+    warn_of_omitted_v2_data(client, content)
 
 
 def _save_to_stdout(invocation: Invocation) -> None:
@@ -72,20 +75,38 @@ def _save_to_stdout(invocation: Invocation) -> None:
             "cannot write a snapshot to a terminal: redirect it to a file or a pipe"
         )
     try:
-        _copy(invocation, sys.stdout.fileno())
+        content = _copy(invocation, sys.stdout.fileno())
     except (CallError, OSError) as error:
         raise CtlError(str(error), INTERRUPTED) from None
-    warn_of_omitted_v2_data(client)
+    warn_of_omitted_v2_data(client, content)
 
 
-def _copy(invocation: Invocation, file: int) -> None:
+def _copy(invocation: Invocation, file: int) -> V2Content:
     """Stream the server's snapshot to a file descriptor. Raises: CallError, OSError."""
-    progress = Progress(size_text)
-    for data in stream_responses(invocation, "Maintenance/Snapshot", b""):
+    metadata = v2_metadata(*map(os.fsencode, _v2_login(invocation)))
+    progress, content = Progress(size_text), None
+    for data in stream_responses(invocation, "Maintenance/Snapshot", b"", metadata=metadata):
         part = SnapshotResponse.read(data)
+        if content is None:
+            content = content_of(data)
+            if content is V2Content.OMITTED and invocation.options.text("v2-user"):
+                raise CallError(_NOT_V2_ROOT, Code.PERMISSION_DENIED)
         _write(file, part.blob)
         progress.add(len(part.blob), part.remaining_bytes)
     progress.end()
+    return content or V2Content.UNREPORTED
+
+
+def _v2_login(invocation: Invocation) -> tuple[str, str]:
+    """Return the name and password of `--v2-user`, or else those of `--user`."""
+    user, colon, password = invocation.options.text("v2-user").partition(":")
+    if not user:
+        return invocation.security.user, invocation.security.password
+    if not colon:
+        from etcdpy.ctl.output import prompts
+
+        password = prompts.read_password("Password of the v2 user: ")
+    return user, password
 
 
 def _write(file: int, data: bytes) -> None:

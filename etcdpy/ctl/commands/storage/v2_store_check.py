@@ -1,4 +1,4 @@
-"""`etcdutl check v2store`: whether a stopped member holds v2 data, which no v3 snapshot contains.
+"""`etcdutl check v2store`: whether a stopped member holds v2 data, which etcd 3.6 rejects.
 
 The v2 store is rebuilt in memory from the newest snapshot and the whole log after it. Neither is
 modified. Source: spec/v3/etcdctl3.md section 15.

@@ -1,0 +1,40 @@
+"""etcdpy's additions to the Snapshot call, which concern the v2 data. etcd ignores both."""
+
+from binascii import b2a_base64
+from enum import IntEnum
+from typing import Final
+
+from etcdpy.pb.fields import read_fields
+from etcdpy.pb.wire import VARINT, number_field, tag_of
+
+#: The metadata that carries a v2 user's Basic credentials. `authorization` cannot, because v3 takes
+#: it for a token if the caller has a client certificate instead of one.
+V2_AUTHORIZATION: Final = b"v2-authorization"
+#: A field of the first SnapshotResponse, far from the numbers that etcd may assign.
+_CONTENT_FIELD: Final = 1000
+
+
+class V2Content(IntEnum):
+    """What a snapshot has of the v2 data."""
+
+    UNREPORTED = 0  # the member has no v2 data, or is etcd or an older release of etcdpy
+    INCLUDED = 1
+    OMITTED = 2  # v2 authentication is enabled, and the caller is not its root user
+
+
+def encode_content(content: V2Content) -> bytes:
+    """Return the bytes to append to the first SnapshotResponse."""
+    return number_field(tag_of(_CONTENT_FIELD, VARINT), content)
+
+
+def content_of(response: bytes) -> V2Content:
+    """Return what the first SnapshotResponse reports. Raises: MalformedError."""
+    number = read_fields(response).get(_CONTENT_FIELD)
+    return next((content for content in V2Content if content == number), V2Content.UNREPORTED)
+
+
+def v2_metadata(user: bytes, password: bytes) -> tuple[tuple[bytes, bytes], ...]:
+    """Return the metadata that identifies a v2 user, or none without a user and a password."""
+    if not (user and password):
+        return ()
+    return ((V2_AUTHORIZATION, b"Basic " + b2a_base64(user + b":" + password, newline=False)),)

@@ -1,0 +1,73 @@
+"""The clients' part of the tree as snapshot rows, frozen at one index, for a backup file.
+
+A member's own snapshot (`snapshot_content`) holds the state at its last row, and only one can be in
+progress. A backup must hold the state at its start, like the v3 data beside it, and is read twice.
+The rows have the same format, so `snapshot_restore` reads them. The membership and the other
+directories that describe the cluster are left out.
+"""
+
+from collections.abc import Iterator
+from typing import Final
+
+from etcdpy.base.machine import SnapshotRow
+from etcdpy.tree.frozen_listing import FrozenListing
+from etcdpy.tree.paths import CLUSTER_ROOT, KEYS_ROOT, ROOT
+from etcdpy.tree.snapshot_content import END, FORMAT_VERSION, HEADER, NODE, event_row
+from etcdpy.tree.tree import Tree
+
+_AUTH_ROOT: Final = b"/2"
+
+
+class TooManyChangesError(Exception):
+    """So much has changed that the tree has discarded the old values that a backup needs."""
+
+
+def has_v2_data(tree: Tree) -> bool:
+    """Return whether the tree holds any key, user or role."""
+    nodes = map(tree.find_node, (KEYS_ROOT, _AUTH_ROOT + b"/users", _AUTH_ROOT + b"/roles"))
+    return any(node is not None and node.children for node in nodes)
+
+
+class FrozenRows:
+    """The keys, users, roles and event history as they were when this object was created.
+
+    Nothing is copied: until `close`, the tree keeps the old value of each node that changes.
+    """
+
+    def __init__(self, tree: Tree) -> None:
+        self._header = (HEADER, FORMAT_VERSION, tree.index, tree.stats.counts())
+        self._events = list(tree.history)
+        self._listing = FrozenListing(
+            tree, ROOT, is_recursive=True, is_sorted=False, now_ns=0, is_internal=True
+        )
+
+    def close(self) -> None:
+        """Release the old values. It is safe to call this again."""
+        self._listing.close()
+        self._events = []
+
+    def rows(self) -> Iterator[SnapshotRow]:
+        """Yield the rows. Each call yields the same ones, but siblings can change their order.
+
+        Raises: TooManyChangesError.
+        """
+        yield self._header
+        yield (NODE, 1, CLUSTER_ROOT[1:], None, 0, 0, None)
+        depth, count, is_wanted = 0, 1, False
+        for shown, has_children in self._listing.rows():
+            if self._listing.is_invalidated:
+                raise TooManyChangesError
+            if shown is None:
+                depth -= not has_children  # the end of a directory, unless it is a pause
+                continue
+            if depth == 1:
+                is_wanted = shown.key in (KEYS_ROOT, _AUTH_ROOT)
+            if is_wanted:
+                name = shown.key.rpartition(b"/")[2]
+                modified, created = shown.modified_index, shown.created_index
+                yield (NODE, depth, name, shown.value, modified, created, shown.expiration_ns)
+                count += 1
+            depth += has_children
+        for event in self._events:
+            yield event_row(event)
+        yield (END, count, 0, len(self._events))
