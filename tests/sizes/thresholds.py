@@ -238,6 +238,7 @@ EXEMPT: Mapping[str, Table] = {
         "http.grpc.server": "STREAMS_MAX GrpcLimits.streams_max",
         "http.listeners": "BACKLOG",
         "http.server": "CONNECTIONS_MAX",
+        "offline.importing.etcd_v2": "_LEARNERS_MAX",
         "peers.peer": "_INCOMING_MAX",
         "peers.protocol": "PEER_URLS_COUNT_MAX",
         "persistence.descriptors": "_RESERVED_COUNT",
