@@ -1,4 +1,4 @@
-"""The unit of the documentation: a member works with all that it forbids."""
+"""A member works under the sandboxing of the systemd unit in deploy/."""
 
 import platform
 import re
@@ -31,7 +31,7 @@ def confined(command: list[str]) -> list[str]:
 
 
 def test_a_member_works_under_the_hardening_of_the_documented_unit(tmp_path: Path) -> None:
-    unit = (ROOT / "docs/deployment.md").read_text()
+    unit = (ROOT / "deploy/etcdpy.service").read_text()
     assert re.findall("^SystemCallFilter=(.*)$", unit, re.MULTILINE) == FILTER
     assert "SystemCallErrorNumber" not in unit
     for setting in ("ProcSubset=pid", "UMask=0077", "MemoryDenyWriteExecute=yes"):

@@ -1,0 +1,67 @@
+# Three members on one machine, without TLS or authentication:
+#
+#   docker compose -f deploy/compose.yaml up --build --wait
+#
+# Clients on this machine use 127.0.0.1:2379, :22379 and :32379. Other containers of the project
+# use etcd1:2379, etcd2:2379 and etcd3:2379.
+name: etcdpy
+
+# No member depends on another: each one becomes healthy only when a quorum is running.
+x-member: &member
+  build:
+    context: ..
+    dockerfile: deploy/Dockerfile
+  restart: unless-stopped
+  read_only: true
+  tmpfs: [/tmp]
+  cap_drop: [ALL]
+  security_opt: ["no-new-privileges:true"]
+  healthcheck:
+    test: [CMD, /usr/local/bin/etcdctl, endpoint, health]
+    interval: 10s
+    timeout: 10s
+    retries: 3
+    start_period: 60s
+
+x-settings: &settings
+  ETCD_DATA_DIR: /var/lib/etcd/data
+  ETCD_LISTEN_CLIENT_URLS: http://0.0.0.0:2379
+  ETCD_LISTEN_PEER_URLS: http://0.0.0.0:2380
+  ETCD_INITIAL_CLUSTER: etcd1=http://etcd1:2380,etcd2=http://etcd2:2380,etcd3=http://etcd3:2380
+  ETCD_INITIAL_CLUSTER_TOKEN: etcdpy-compose
+
+services:
+  etcd1:
+    <<: *member
+    environment:
+      <<: *settings
+      ETCD_NAME: etcd1
+      ETCD_ADVERTISE_CLIENT_URLS: http://etcd1:2379
+      ETCD_INITIAL_ADVERTISE_PEER_URLS: http://etcd1:2380
+    ports: ["127.0.0.1:2379:2379"]
+    volumes: ["etcd1:/var/lib/etcd"]
+
+  etcd2:
+    <<: *member
+    environment:
+      <<: *settings
+      ETCD_NAME: etcd2
+      ETCD_ADVERTISE_CLIENT_URLS: http://etcd2:2379
+      ETCD_INITIAL_ADVERTISE_PEER_URLS: http://etcd2:2380
+    ports: ["127.0.0.1:22379:2379"]
+    volumes: ["etcd2:/var/lib/etcd"]
+
+  etcd3:
+    <<: *member
+    environment:
+      <<: *settings
+      ETCD_NAME: etcd3
+      ETCD_ADVERTISE_CLIENT_URLS: http://etcd3:2379
+      ETCD_INITIAL_ADVERTISE_PEER_URLS: http://etcd3:2380
+    ports: ["127.0.0.1:32379:2379"]
+    volumes: ["etcd3:/var/lib/etcd"]
+
+volumes:
+  etcd1:
+  etcd2:
+  etcd3:

@@ -1,0 +1,186 @@
+# Three members in any namespace, without TLS or authentication. Set the image below, then:
+#
+#   kubectl apply -f deploy/kubernetes.yaml
+#
+# Clients in the namespace use http://etcdpy-client:2379.
+
+# Members read this when they start. Unlike a change to the StatefulSet, a change here restarts no
+# pod, so it is safe while a member is down.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: etcdpy
+data:
+  # Only a member with an empty volume uses this. Set it to "existing" to replace a member.
+  ETCD_INITIAL_CLUSTER_STATE: new
+---
+# Gives each pod a stable DNS name.
+apiVersion: v1
+kind: Service
+metadata:
+  name: etcdpy
+spec:
+  clusterIP: None
+  # A pod becomes ready only after it has reached its peers under these names.
+  publishNotReadyAddresses: true
+  selector:
+    app.kubernetes.io/name: etcdpy
+  ports:
+    - {name: client, port: 2379, targetPort: client}
+    - {name: peer, port: 2380, targetPort: peer}
+    - {name: metrics, port: 2381, targetPort: metrics}
+---
+# Sends clients to the members that are ready.
+apiVersion: v1
+kind: Service
+metadata:
+  name: etcdpy-client
+spec:
+  selector:
+    app.kubernetes.io/name: etcdpy
+  ports:
+    - {name: client, port: 2379, targetPort: client}
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: etcdpy
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: etcdpy
+---
+# Only members may use the peer port. Add a "from" to the first rule to restrict the clients.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: etcdpy
+spec:
+  podSelector:
+    matchLabels:
+      app.kubernetes.io/name: etcdpy
+  policyTypes: [Ingress]
+  ingress:
+    - ports: [{port: 2379}, {port: 2381}]
+    - ports: [{port: 2380}]
+      from:
+        - podSelector:
+            matchLabels:
+              app.kubernetes.io/name: etcdpy
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: etcdpy
+spec:
+  serviceName: etcdpy
+  # Must match ETCD_INITIAL_CLUSTER. Scaling does not change the cluster's membership.
+  replicas: 3
+  # The default waits for the first pod to be ready, which needs a second pod for a quorum.
+  podManagementPolicy: Parallel
+  minReadySeconds: 10
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: etcdpy
+  template:
+    metadata:
+      labels:
+        app.kubernetes.io/name: etcdpy
+    spec:
+      automountServiceAccountToken: false
+      # A Service whose name starts with "etcd-" would add ETCD_* variables.
+      enableServiceLinks: false
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 65532
+        runAsGroup: 65532
+        fsGroup: 65532
+        # Otherwise every start would make the data directory accessible to the group.
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile: {type: RuntimeDefault}
+      affinity:
+        podAntiAffinity:
+          # Only preferred, so that a test cluster with one node can run all three members.
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: kubernetes.io/hostname
+                labelSelector:
+                  matchLabels:
+                    app.kubernetes.io/name: etcdpy
+      containers:
+        - name: etcd
+          # Build deploy/Dockerfile, push it to your registry and name it here.
+          image: registry.example.com/etcdpy:VERSION
+          command: [/usr/local/bin/etcd]
+          envFrom:
+            - configMapRef: {name: etcdpy}
+          env:
+            - name: ETCD_NAME
+              valueFrom:
+                fieldRef: {fieldPath: metadata.name}
+            - name: POD_NAMESPACE
+              valueFrom:
+                fieldRef: {fieldPath: metadata.namespace}
+            - name: DOMAIN
+              value: etcdpy.$(POD_NAMESPACE).svc
+            # A subdirectory, because the volume's root has other permissions and a lost+found.
+            - name: ETCD_DATA_DIR
+              value: /var/lib/etcd/data
+            - name: ETCD_LISTEN_CLIENT_URLS
+              value: http://0.0.0.0:2379
+            - name: ETCD_LISTEN_PEER_URLS
+              value: http://0.0.0.0:2380
+            # Unlike the client port, this port responds to probes before there is a quorum.
+            - name: ETCD_LISTEN_METRICS_URLS
+              value: http://0.0.0.0:2381
+            - name: ETCD_ADVERTISE_CLIENT_URLS
+              value: http://$(ETCD_NAME).$(DOMAIN):2379
+            # Spelled exactly as in ETCD_INITIAL_CLUSTER, so the member starts without a DNS lookup.
+            - name: ETCD_INITIAL_ADVERTISE_PEER_URLS
+              value: http://$(ETCD_NAME).$(DOMAIN):2380
+            - name: ETCD_INITIAL_CLUSTER
+              value: etcdpy-0=http://etcdpy-0.$(DOMAIN):2380,etcdpy-1=http://etcdpy-1.$(DOMAIN):2380,etcdpy-2=http://etcdpy-2.$(DOMAIN):2380
+          ports:
+            - {name: client, containerPort: 2379}
+            - {name: peer, containerPort: 2380}
+            - {name: metrics, containerPort: 2381}
+          # Allows 30 minutes to load or migrate a large data directory.
+          startupProbe:
+            httpGet: {path: /livez, port: metrics}
+            periodSeconds: 5
+            timeoutSeconds: 5
+            failureThreshold: 360
+          # Does not depend on a quorum, which a restart would not bring back.
+          livenessProbe:
+            httpGet: {path: /livez, port: metrics}
+            periodSeconds: 10
+            timeoutSeconds: 10
+            failureThreshold: 6
+          readinessProbe:
+            httpGet: {path: /readyz, port: metrics}
+            periodSeconds: 5
+            timeoutSeconds: 10
+            failureThreshold: 2
+          # See docs/sizing.md. There is no CPU limit, because throttling delays heartbeats.
+          resources:
+            requests: {cpu: 500m, memory: 1Gi}
+            limits: {memory: 1Gi}
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          volumeMounts:
+            - {name: data, mountPath: /var/lib/etcd}
+            - {name: tmp, mountPath: /tmp}
+      volumes:
+        - name: tmp
+          emptyDir: {}
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        resources:
+          requests: {storage: 10Gi}

@@ -1,0 +1,1 @@
+"""The files in deploy/: linted, and run as plain processes."""

@@ -1,0 +1,102 @@
+"""The Compose file is valid, and its commands form a cluster that survives restarts."""
+
+import json
+import shutil
+import signal
+import subprocess
+from pathlib import Path
+
+import pytest
+import yaml
+
+from tests.acceptance.environment import run_or_skip
+from tests.deploy import image
+from tests.deploy.network import DEPLOY, Host, Network, check_cluster, keys_of
+from tests.harness.process import ROOT
+
+FILE = DEPLOY / "compose.yaml"
+
+
+def services() -> dict[str, dict]:
+    return yaml.safe_load(FILE.read_text())["services"]
+
+
+def compose_program() -> str:
+    """Return docker-compose from the PATH, or install it from conda-forge once."""
+    prefix = ROOT / "build" / "docker-compose"
+    found = shutil.which("docker-compose") or str(prefix / "bin" / "docker-compose")
+    if not Path(found).exists():
+        create = ["micromamba", "create", "--yes", "--quiet", "--prefix", str(prefix)]
+        run_or_skip([*create, "--override-channels", "-c", "conda-forge", "docker-compose"], ROOT)
+    return found
+
+
+def test_only_client_ports_are_published_and_only_on_loopback() -> None:
+    published = [port for service in services().values() for port in service["ports"]]
+    assert published == [f"127.0.0.1:{port}:2379" for port in (2379, 22379, 32379)]
+
+
+def test_each_member_keeps_its_data_on_a_volume_of_its_own() -> None:
+    for name, service in services().items():
+        data_dir = Path(service["environment"]["ETCD_DATA_DIR"])
+        assert service["volumes"] == [f"{name}:{data_dir.parent}"]
+
+
+@pytest.mark.soak
+@pytest.mark.timeout(900)
+def test_compose_accepts_the_file() -> None:
+    command = [compose_program(), "--file", FILE, "config", "--format", "json"]
+    done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=60)
+    assert (done.returncode, done.stderr) == (0, "")
+    parsed = json.loads(done.stdout)["services"]
+    for name, service in services().items():
+        assert parsed[name]["environment"] == service["environment"]
+        build = parsed[name]["build"]
+        assert (Path(build["context"]), build["dockerfile"]) == (ROOT, "deploy/Dockerfile")
+
+
+class Container(Host):
+    def __init__(self, network: Network, name: str) -> None:
+        self.service = services()[name]
+        super().__init__(network, name, [one.split(":")[1] for one in self.service["volumes"]])
+
+    def up(self) -> None:
+        self.network.publish(self.name, self.address)
+        (cwd,) = image.values_of("WORKDIR")[-1]
+        command = self.service.get("command", image.values_of("CMD")[0])
+        self.start(command, self.service["environment"], cwd)
+
+    def is_healthy(self) -> bool:
+        form, *command = self.service["healthcheck"]["test"]
+        assert form == "CMD"
+        return self.run(*command).returncode == 0
+
+
+def bring_up(containers: list[Container]) -> None:
+    for container in containers:
+        container.up()
+    for container in containers:
+        container.wait_until(container.is_healthy, "healthy")
+
+
+@pytest.mark.soak
+@pytest.mark.timeout(600)
+def test_the_members_form_a_cluster_and_keep_its_data_through_restarts(network: Network) -> None:
+    first, second, third = containers = [Container(network, name) for name in services()]
+    bring_up(containers)
+    check_cluster(containers, "formed")
+    for container in containers:  # a published port is forwarded to the container's address
+        port = container.service["ports"][0].rpartition(":")[2]
+        assert network.status_of(f"http://{container.address}:{port}/version", 60) == 200
+
+    first.stop(signal.SIGKILL)
+    bring_up([first])
+    check_cluster(containers, "killed")
+
+    assert (second.stop(), third.stop()) == (0, 0)
+    assert not first.is_healthy()
+    assert first.stop() == 0
+    for container in containers:  # `down` and `up` assign new addresses
+        container.move()
+    bring_up(containers)
+    assert [keys_of(container) for container in containers] == [{"formed", "killed"}] * 3

@@ -1,0 +1,180 @@
+"""`make release` rejects a wrong checkout, and builds files that install and run elsewhere."""
+
+import os
+import re
+import shutil
+import subprocess
+import sys
+import tarfile
+import tomllib
+from pathlib import Path
+
+import pytest
+
+from etcdpy import __version__
+from tests.deploy import image
+from tests.deploy.network import Host, Network, keys_of
+from tests.harness.process import ROOT
+from tests.style.blocks import READY, get_block
+from tools import release
+
+NAME = f"etcdpy_server-{__version__}"
+#: The Dockerfile compiles with the command that `make release PYTHON=python3` runs.
+COMPILE = "make wheel PYTHON=python3"
+BUILD_DEADLINE_S = 1800
+
+pytestmark = pytest.mark.skipif(
+    not (shutil.which("git") and shutil.which("make") and (ROOT / "tools").is_dir()),
+    reason="needs git, make and a checkout",
+)
+
+
+def commit(tree: Path) -> None:
+    git = ["git", "-c", "user.name=test", "-c", "user.email=test@example.invalid"]
+    for words in (["init", "-q"], ["add", "."], ["commit", "-q", "--no-gpg-sign", "-m", "Sources"]):
+        subprocess.run([*git, *words], cwd=tree, check=True, timeout=60)
+
+
+def make_release(tree: Path, version: str) -> "subprocess.CompletedProcess[str]":
+    environment = {k: v for k, v in os.environ.items() if not k.startswith(("MAKE", "PYTHON"))}
+    environment["PATH"] = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
+    return subprocess.run(
+        ["make", "release", f"VERSION={version}", "PYTHON=python3"],
+        cwd=tree,
+        env=environment,
+        capture_output=True,
+        text=True,
+        check=False,
+        timeout=BUILD_DEADLINE_S,
+    )
+
+
+@pytest.fixture
+def small(tmp_path: Path) -> Path:
+    """A repository with only the files that the checks read, ready for 1.2.3."""
+    for name in ("Makefile", ".gitignore", "tools/release.py"):
+        (tmp_path / name).parent.mkdir(exist_ok=True)
+        shutil.copy(ROOT / name, tmp_path / name)
+    (tmp_path / "etcdpy/base").mkdir(parents=True)
+    (tmp_path / "etcdpy/base/versions.py").write_text('__version__ = "1.2.3"\n')
+    (tmp_path / "CHANGELOG.md").write_text("# Changelog\n\n## 1.2.3 (2027-01-01)\n\n## 1.2.2\n")
+    commit(tmp_path)
+    return tmp_path
+
+
+def assert_rejected(tree: Path, version: str, reason: str) -> None:
+    done = make_release(tree, version)
+    assert done.returncode != 0
+    assert f"release: {reason}" in done.stderr
+    assert not (tree / "dist").exists()
+
+
+def test_a_clean_tree_with_the_version_and_its_section_passes(
+    small: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(small)
+    (small / "default.etcd").mkdir()
+    (small / "default.etcd/ignored").touch()
+    assert release.check("1.2.3") is None
+
+
+def test_the_version_must_be_given_and_be_the_packages(small: Path) -> None:
+    assert_rejected(small, "", "give the version")
+    assert_rejected(small, "1.2.2", "VERSION is 1.2.2, but etcdpy/base/versions.py has 1.2.3")
+
+
+@pytest.mark.parametrize("name", ["CHANGELOG.md", "untracked.py"])
+def test_a_dirty_tree_is_rejected(small: Path, name: str) -> None:
+    (small / name).write_text("changed")
+    assert_rejected(small, "1.2.3", "commit or remove these changes first")
+
+
+def test_the_changelog_must_have_a_section_for_exactly_this_version(small: Path) -> None:
+    (small / "CHANGELOG.md").write_text("## Unreleased\n## 1.2.30\n## 1.2.3rc1\n### 1.2.3\n")
+    commit(small)
+    assert_rejected(small, "1.2.3", 'CHANGELOG.md has no section "## 1.2.3"')
+
+
+def test_older_wheels_of_the_version_are_replaced_and_other_versions_stay(tmp_path: Path) -> None:
+    dist, built = tmp_path / "dist", tmp_path / "a-1.2.3-py3-none-any.whl"
+    dist.mkdir()
+    for path in (built, dist / "a-1.2.3-cp312-linux.whl", dist / "a-1.2.2-cp312-linux.whl"):
+        path.write_text(path.name)
+    release.install([built], dist, "1.2.3", 0)
+    assert sorted(os.listdir(dist)) == ["SHA256SUMS", "a-1.2.2-cp312-linux.whl", built.name]
+    checked = subprocess.check_output(["sha256sum", "--check", "SHA256SUMS"], cwd=dist, text=True)
+    assert checked == f"{built.name}: OK\n"
+
+
+@pytest.fixture(scope="module")
+def dist(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """Release a copy of the checkout, so that uncommitted changes are tested too."""
+    tree = tmp_path_factory.mktemp("release")
+    listing = ["git", "ls-files", "-z", "--cached", "--others", "--exclude-standard"]
+    for name in subprocess.check_output(listing, cwd=ROOT, text=True).split("\0"):
+        if (ROOT / name).is_file():
+            (tree / name).parent.mkdir(parents=True, exist_ok=True)
+            shutil.copy(ROOT / name, tree / name)
+    (tree / "CHANGELOG.md").write_text(f"## {__version__}\n")
+    commit(tree)
+    (tree / "etcdpy/ignored.so").touch()
+    done = make_release(tree, __version__)
+    assert done.returncode == 0, done.stdout + done.stderr
+    return tree / "dist"
+
+
+@pytest.mark.soak
+@pytest.mark.timeout(2 * BUILD_DEADLINE_S)
+def test_the_files_of_a_release_and_the_image_install_and_serve(
+    dist: Path, network: Network, tmp_path: Path
+) -> None:
+    """One test, so that parallel workers do not each compile."""
+    (compiled,) = dist.glob(f"{NAME}-cp*manylinux*.whl")
+    sdist, pure = dist / f"{NAME}.tar.gz", dist / f"{NAME}-py3-none-any.whl"
+    checked = subprocess.check_output(["sha256sum", "--check", "SHA256SUMS"], cwd=dist, text=True)
+    assert set(checked.splitlines()) == {f"{path.name}: OK" for path in (sdist, pure, compiled)}
+    check_sdist(sdist)
+
+    subprocess.run([sys.executable, "-m", "venv", tmp_path / "pure"], check=True)
+    subprocess.run([tmp_path / "pure/bin/pip", "install", "--quiet", pure], check=True)
+    check_installation(network, "pure", tmp_path / "pure/bin", f"Version: {__version__}\n")
+
+    def reuse_compiled(cwd: Path) -> None:
+        (cwd / "dist").mkdir()
+        shutil.copy(compiled, cwd / "dist")
+
+    (tmp_path / "docker").mkdir()
+    root = image.build(tmp_path / "docker", {COMPILE: reuse_compiled})
+    programs = root / "usr/local/bin"
+    check_installation(network, "image", programs, "(compiled)\n")
+    extras = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
+    for requirement in extras["optional-dependencies"]["s3"]:
+        name = re.match(r"[\w-]+", requirement)[0]
+        subprocess.run([root / "opt/etcdpy/bin/pip", "show", "--quiet", name], check=True)
+
+
+def check_sdist(sdist: Path) -> None:
+    """Its packages equal the image's build context, so the same wheel can be built from both."""
+    with tarfile.open(sdist) as archive:
+        names = {Path(one.name).relative_to(NAME) for one in archive if one.isfile()}
+    context = {path for path in image.context_files() if path.suffix != ".proto"}
+    assert context | {Path("deploy/Dockerfile"), Path(".dockerignore")} <= names
+    assert {name for name in names if name.parts[0] in ("etcdpy", "etcdpy_pytest")} <= context
+
+
+def check_installation(network: Network, name: str, programs: Path, version: str) -> None:
+    """Run the image's default command, and then the `docker run` of the manual."""
+    (cwd,), command = image.values_of("WORKDIR")[-1], image.values_of("CMD")[0]
+    block = get_block("docs/deployment.md", "docker run").text.replace("\\\n", " ")
+    run = re.search(r"docker run .* -v \S+:(\S+) +etcdpy +(/.*)", block)
+    host = Host(network, name, [cwd.rstrip("/"), run[1]], {"/usr/local/bin": programs})
+    assert host.run("/usr/local/bin/etcd", "--version").stdout.endswith(version)
+    assert host.run("/usr/local/bin/etcdutl", "version").returncode == 0
+    for words in (command, run[2].split()):
+        for keys in (set(), {"kept"}):
+            host.start(words, {}, cwd)
+            host.wait_until(lambda: READY in host.log, "ready")
+            assert keys_of(host) == keys
+            host.etcdctl("put", "kept", "1")
+            assert host.stop() == 0
+    assert all(any(volume.iterdir()) for volume in host.volumes.values())
