@@ -2,12 +2,20 @@
 
 import ast
 import pkgutil
+import runpy
+import sys
+import tomllib
 from fnmatch import fnmatch
 from importlib import import_module
+from importlib.metadata import packages_distributions
+from types import SimpleNamespace
+
+import pytest
+from packaging.requirements import Requirement
 
 import etcdpy
 from tests.harness.together import together
-from tests.style.files import ROOT
+from tests.style.files import ROOT, nodes_of, python_files
 
 
 def patterns() -> list[str]:
@@ -42,3 +50,30 @@ def test_no_plain_class_has_a_compiled_base() -> None:
         for base in kind.__bases__
         if base.__module__ in compiled
     ]
+
+
+def test_an_isolated_build_installs_every_library_whose_types_mypyc_needs(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """Optional libraries too: mypyc stops at an import that it cannot find."""
+    options: dict[str, list[str]] = {}
+    monkeypatch.setitem(sys.modules, "setuptools", SimpleNamespace(setup=options.update))
+    monkeypatch.setitem(sys.modules, "mypyc.build", None)
+    monkeypatch.setenv("ETCDPY_COMPILE", "1")
+    monkeypatch.chdir(ROOT)
+    runpy.run_path("setup.py")
+    installed = {Requirement(text).name.lower() for text in options["setup_requires"]}
+    overrides = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["mypy"]["overrides"]
+    untyped = {
+        module.partition(".")[0]
+        for override in overrides
+        if override.get("ignore_missing_imports")
+        for module in override["module"]
+    }
+    nodes = [node for path in python_files("etcdpy") for node in nodes_of(path)]
+    imported = {one.name for node in nodes if isinstance(node, ast.Import) for one in node.names}
+    imported |= {node.module for node in nodes if isinstance(node, ast.ImportFrom)}
+    libraries = {name.partition(".")[0] for name in imported} - sys.stdlib_module_names
+    packages = packages_distributions()
+    needed = {packages[name][0].lower() for name in libraries - untyped - {"etcdpy"}}
+    assert needed - installed == set()
