@@ -78,7 +78,7 @@ def test_the_environment_file_names_only_settings_that_exist() -> None:
 
 @pytest.mark.soak
 def test_the_defaults_serve_on_loopback_only(network: Network) -> None:
-    service = Service(network, "default")
+    service = Service(network, "single")
     wait_for_notifications(service.up(variables()))
     check_cluster([service], "key")
     for port in (2379, 2380):
@@ -87,7 +87,7 @@ def test_the_defaults_serve_on_loopback_only(network: Network) -> None:
 
 @pytest.mark.soak
 def test_the_backup_directory_is_writable(network: Network) -> None:
-    service, settings = Service(network, "default"), variables("Continuous backup to a directory")
+    service, settings = Service(network, "single"), variables("Continuous backup to a directory")
     wait_for_notifications(service.up(settings))
     service.etcdctl("put", "a", "1")
     target = service.volumes[settings["ETCD_BACKUP_URL"]]
