@@ -1,12 +1,16 @@
 """Reads deploy/Dockerfile with Docker's own parser, and runs its instructions in a directory."""
 
+import json
 import os
 import re
 import shutil
 import subprocess
 import sys
 from collections.abc import Callable, Mapping
+from functools import cache
+from importlib.util import find_spec
 from pathlib import Path
+from typing import NamedTuple
 
 import pytest
 
@@ -14,17 +18,34 @@ from tests.deploy.network import DEPLOY
 from tests.harness.process import ROOT
 
 _PATH = re.compile(r"(?<![\w.])/(?=(?:opt|src|usr/local|var)\b)")
+#: Runs in a child process, because the parser's Go runtime installs threads and signal handlers.
+_PARSE = """
+import dockerfile, json, sys
+parsed = dockerfile.parse_file(sys.argv[1])
+assert {one.cmd.lower() for one in parsed} <= set(dockerfile.all_cmds())
+print(json.dumps([(one.cmd, one.flags, one.value, one.json, one.original) for one in parsed]))
+"""
 
 
-def stages() -> list[list]:
+class Instruction(NamedTuple):
+    cmd: str
+    flags: tuple[str, ...]
+    value: tuple[str, ...]
+    json: bool  # whether it is written in exec form
+    original: str
+
+
+@cache
+def stages() -> list[list[Instruction]]:
     """Return the instructions of each stage, starting with its FROM."""
-    dockerfile = pytest.importorskip("dockerfile", reason="the parser has no wheel for this system")
-    found: list[list] = []
-    for instruction in dockerfile.parse_file(str(DEPLOY / "Dockerfile")):
-        assert instruction.cmd.lower() in dockerfile.all_cmds(), instruction.original
-        if instruction.cmd == "FROM":
+    if find_spec("dockerfile") is None:
+        pytest.skip("the Dockerfile parser has no wheel for this system")
+    parsed = subprocess.check_output([sys.executable, "-c", _PARSE, DEPLOY / "Dockerfile"])
+    found: list[list[Instruction]] = []
+    for cmd, flags, value, is_json, original in json.loads(parsed):
+        if cmd == "FROM":
             found.append([])
-        found[-1].append(instruction)
+        found[-1].append(Instruction(cmd, tuple(flags), tuple(value), is_json, original))
     return found
 
 

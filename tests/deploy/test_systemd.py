@@ -1,8 +1,9 @@
 """The systemd unit is valid, and its command works with each part of the environment file.
 
-`tests/cluster/test_hardened.py` runs a member under the unit's system call filter.
+`tests/cluster/test_hardened.py` checks that the system call filter used here is the unit's.
 """
 
+import platform
 import re
 import shutil
 import socket
@@ -14,6 +15,7 @@ import pytest
 from etcdpy.settings.config import FIELDS
 from etcdpy.settings.definitions import flag_to_env
 from tests.deploy.network import DEADLINE_S, DEPLOY, PROGRAMS, Host, Network, check_cluster, keys_of
+from tests.harness.filtered import filtered, service_calls
 from tests.harness.process import ROOT
 
 UNIT = DEPLOY / "etcdpy.service"
@@ -37,7 +39,7 @@ def variables(*parts: str) -> dict[str, str]:
 
 
 class Service(Host):
-    """The unit on one machine, where only the paths that it names are writable."""
+    """The unit on one machine, with its system call filter and its writable paths."""
 
     def __init__(self, network: Network, name: str) -> None:
         writable = [f"/var/lib/{setting('StateDirectory')}", setting("ReadWritePaths").lstrip("-")]
@@ -51,7 +53,8 @@ class Service(Host):
         listener.settimeout(DEADLINE_S)
         listener.bind(str(self._notify_path))
         own = {"NOTIFY_SOCKET": str(self._notify_path), "PYTHONPATH": str(ROOT)}
-        self.start(setting("ExecStart").split(), settings | own)
+        command = filtered("only", service_calls(platform.machine()), setting("ExecStart").split())
+        self.start(command, settings | own)
         return listener
 
 

@@ -37,7 +37,7 @@ def nodes_of(path: Path) -> list[ast.AST]:
 
 def text_files() -> Iterator[Path]:
     """Yield every file that people write, code and prose."""
-    for folder in (*CODE, "docs"):
+    for folder in (*CODE, "deploy", "docs"):
         for path in sorted((ROOT / folder).rglob("*")):
             if path.is_file() and path.suffix in _TEXT_SUFFIXES and "__pycache__" not in path.parts:
                 yield path
