@@ -41,6 +41,7 @@ BUDGETS_S = {
     "consensus": 3,
     "credentials": 1,
     "ctl": 41,
+    "deploy": 2,
     "embed": 4,
     "harness": 4,
     "http": 18,
