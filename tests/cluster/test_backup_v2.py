@@ -13,9 +13,11 @@ from etcdpy import Client
 from etcdpy.base.bolt.reader import BoltFile
 from etcdpy.startup.backup_v2 import SavedV2, read_v2
 from tests.cluster.test_cross_api_auth import FAST_HASHES, basic, etcdctl, http, succeed
+from tests.harness.certificates import client_context
 from tests.harness.originals import find_original, preferring, version_of
 from tests.harness.process import Kind, Member
 from tests.harness.releases import FORMAT_4, unpack_release
+from tests.harness.secure import Files, SecureMember
 
 pytestmark = [
     pytest.mark.filterwarnings("ignore::ResourceWarning"),
@@ -184,3 +186,17 @@ def test_each_client_can_pass_v2s_credentials(tmp_path, caplog):
             lines = http(member, "POST", "/v3/maintenance/snapshot", {}, header).body.splitlines()
             path.write_bytes(b"".join(b64decode(json.loads(x)["result"]["blob"]) for x in lines))
             assert v2_of(path).is_omitted == is_omitted
+
+
+def test_a_client_certificate_identifies_v2s_root(tmp_path):
+    files, path = Files.make(tmp_path), tmp_path / "backup.db"
+    pairs = {name: files.authority.issue(name, name) for name in ("root", "bob")}
+    tls = client_context(files.authority, pairs["root"])
+    with SecureMember(Kind.ETCDPY, tmp_path, *files.flags(), *FAST_HASHES, tls=tls) as member:
+        user = {"user": "root", "password": "two"}
+        assert http(member.start(), "PUT", "/v2/auth/users/root", user).status == 201
+        assert http(member, "PUT", "/v2/auth/enable").status == 200
+        for name, pair in pairs.items():
+            flags = f"--cacert={files.authority.path}", f"--cert={pair.cert}", f"--key={pair.key}"
+            succeed(member, *flags, "snapshot", "save", path)
+            assert v2_of(path).is_omitted == (name != "root")
