@@ -61,6 +61,10 @@ def v2_of(path: Path) -> SavedV2 | None:
         return read_v2(file)
 
 
+def file_in(body: bytes) -> bytes:
+    return b"".join(b64decode(json.loads(line)["result"]["blob"]) for line in body.splitlines())
+
+
 def restore_words(member: Member, path: Path) -> list[str]:
     return [
         *("snapshot", "restore", str(path), f"--data-dir={member.data_dir}"),
@@ -141,6 +145,27 @@ def test_the_former_release_restores_the_v3_data(source, backup, tmp_path):
         assert v3_state(old.start()) == v3_state(source)
 
 
+@pytest.mark.soak
+def test_the_former_release_serves_both_apis_after_a_restore_to_its_level(source, backup, tmp_path):
+    with Member(Kind.ETCDPY, tmp_path / "old") as old:
+        words = [sys.executable, "-m", "etcdpy", *restore_words(old, backup)]
+        subprocess.run(
+            [*words, "--max-feature-level=4"], env=old.environment(), check=True, timeout=60
+        )
+        old.sources = unpack_release(FORMAT_4, tmp_path / "release")
+        assert v2_state(old.start()) == v2_state(source)
+
+
+def test_the_gateway_takes_the_credentials_of_both_apis(source, tmp_path):
+    login = {"name": "root", "password": "three"}
+    token = http(source, "POST", "/v3/auth/authenticate", login).json()["token"]
+    headers = {"Authorization": token, "Grpc-Metadata-V2-Authorization": basic("root:two")}
+    with source.connect() as connection:
+        answer = connection.request("POST", "/v3/maintenance/snapshot", "{}", headers)
+    (tmp_path / "backup.db").write_bytes(file_in(answer.body))
+    assert not v2_of(tmp_path / "backup.db").is_omitted
+
+
 def test_v3s_root_does_not_get_the_v2_data_and_is_warned(source, tmp_path):
     path = tmp_path / "backup.db"
     code, _, err = etcdctl(source, V3_ROOT, "snapshot", "save", path)
@@ -183,8 +208,8 @@ def test_each_client_can_pass_v2s_credentials(tmp_path, caplog):
                 client.maintenance.snapshot(path)
             assert ("v2's root user" in caplog.text, v2_of(path).is_omitted) == (is_omitted,) * 2
             header = basic("root:two") if login else ""
-            lines = http(member, "POST", "/v3/maintenance/snapshot", {}, header).body.splitlines()
-            path.write_bytes(b"".join(b64decode(json.loads(x)["result"]["blob"]) for x in lines))
+            answer = http(member, "POST", "/v3/maintenance/snapshot", {}, header)
+            path.write_bytes(file_in(answer.body))
             assert v2_of(path).is_omitted == is_omitted
 
 
