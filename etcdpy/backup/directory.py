@@ -2,6 +2,7 @@
 
 import os
 import secrets
+import stat
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
@@ -60,7 +61,8 @@ class DirectoryTarget:
                 if name > after and not base.startswith("."):
                     with suppress(FileNotFoundError):  # retention has just removed it
                         status = os.stat(os.path.join(path, base))
-                        yield Listed(name, status.st_size, status.st_mtime)
+                        if not stat.S_ISDIR(status.st_mode):
+                            yield Listed(name, status.st_size, status.st_mtime)
 
     def list_folders(self) -> list[str]:
         """Return the subdirectories in order."""

@@ -119,6 +119,7 @@ def test_whatever_a_module_imports_comes_with_every_installation(wheel: Path) ->
     required = {r.name.lower() for r in _requirements(wheel) if r.marker is None}
     required |= {"multidict", "yarl"}  # aiohttp's, in whose calls they stand
     required.add("websockets")  # an extra: the gateway catches the ImportError
+    required |= {"boto3", "botocore"}  # an extra: `open_target` checks that it is installed
     assert {name for name in others if packages[name][0].lower() not in required} == set()
 
 

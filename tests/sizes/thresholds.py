@@ -307,6 +307,8 @@ EXEMPT: Mapping[str, Table] = {
     "It belongs to a backup, a restore or an import, whose own tests cross it.": {
         "backup.envelope": "SECRET_BYTES_MIN SECRET_BYTES_MAX CONTENT_BYTES_MAX _SAMPLE_BYTES",
         "backup.objects": "CHUNK_BYTES",
+        "backup.s3": "ATTEMPTS_MAX DELETE_COUNT_MAX",
+        "backup.s3_errors": "_SHOWN_CHARACTERS_MAX",
     },
     "It is free disk space or a quota, which the tests of full disks and of quotas reach.": {
         "settings.flags.history": "_QUOTA_BYTES",
