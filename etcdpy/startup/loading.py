@@ -57,11 +57,13 @@ def load(data_dir: DataDir, limits: Limits, restorers: Restorers) -> LoadedState
 
 def _load(data_dir: DataDir, limits: Limits, restorers: Restorers) -> LoadedState:
     states: dict[int, Any] = {}
-    recovered = Storage.recover(data_dir, limits, partial(_accept, data_dir, restorers, states))
+    recovered = Storage.recover(
+        data_dir, limits, partial(accept_snapshot, data_dir, restorers, states)
+    )
     return LoadedState(recovered, states)
 
 
-def _accept(
+def accept_snapshot(
     data_dir: DataDir, restorers: Restorers, states: dict[int, Any], choice: RecoveryPoint
 ) -> None:
     """Fill `states` from the chosen snapshot. Raises: Damage if it is incomplete."""

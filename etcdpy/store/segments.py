@@ -8,7 +8,7 @@ therefore never has a torn header, and a crash during creation leaves only a `.t
 
 import re
 from collections.abc import Iterator
-from os.path import join
+from os.path import basename, join
 from typing import NamedTuple
 
 from etcdpy.base.errors import FatalError
@@ -96,39 +96,61 @@ def scan(files: Files, directory: str, store_id: bytes) -> Scan:
     Raises: FatalError, with the file and offset, if a header or frame is corrupt or a segment is
         missing, truncated or from another store. A torn frame at the very end is not an error.
     """
+    found, leftovers, unknown_files = list_segments(files, directory)
+    segments: list[Segment] = []
+    tail: Tail | None = None
+    for position, path in enumerate(found):
+        next_path = found[position + 1] if position + 1 < len(found) else ""
+        before = None if tail is None else (segments[-1], tail.link)
+        segment, tail = read_segment(files, path, store_id, before, next_path)
+        segments.append(segment)
+    if tail is None:
+        raise FatalError(f"no write-ahead log segment in {directory}")
+    return Scan(segments, tail, leftovers, unknown_files)
+
+
+def list_segments(files: Files, directory: str) -> tuple[list[str], list[str], list[str]]:
+    """Return the paths of the segments in order, of temporary files, and of all other files.
+
+    Raises: FatalError on a disk error.
+    """
     with fatal_on_os_error("read", directory):
         names = files.list_names(directory)
-    found: list[tuple[int, str]] = []  # sequence and path
-    leftovers, unknown_files = [], []
+    found, leftovers, unknown_files = [], [], []
     for name in names:
         path = join(directory, name)
-        if match := _NAME.fullmatch(name):
-            found.append((int(match[1], 16), path))
+        if _NAME.fullmatch(name):
+            found.append(path)
         elif name.endswith(TEMP_SUFFIX):
             leftovers.append(path)
         else:
             unknown_files.append(path)
-    segments: list[Segment] = []
-    tail: Tail | None = None
-    for position, (sequence, path) in enumerate(found):
-        data = read_whole(files, path)
-        header, link = decode_segment_header(data, path)
-        if header.sequence != sequence:
-            raise FatalError(
-                f"{path}: its header at offset 0 says it is segment {header.sequence:x}"
-            )
-        if header.store_id != store_id:
-            raise FatalError(f"{path}: belongs to another data directory")
-        if tail is not None:
-            _check_link(segments[-1], tail.link, path, header)
-        segments.append(Segment(path, header, link.end))
-        tail = _read_tail(path, data, header.salt, link)
-        if tail.torn is not None and position + 1 < len(found):
-            raise _damaged(path, tail.torn.offset, f"{found[position + 1][1]} follows it")
-        del data  # free this segment's data before reading the next segment
-    if tail is None:
-        raise FatalError(f"no write-ahead log segment in {directory}")
-    return Scan(segments, tail, leftovers, unknown_files)
+    return found, leftovers, unknown_files
+
+
+def read_segment(
+    files: Files,
+    path: str,
+    store_id: bytes,
+    before: tuple[Segment, SegmentLink] | None,
+    next_path: str,
+) -> tuple[Segment, Tail]:
+    """Read and verify one segment. Raises: FatalError, as for `scan`.
+
+    `before` is the preceding segment and its end, and `next_path` is "" for the last segment.
+    """
+    data = read_whole(files, path)
+    header, link = decode_segment_header(data, path)
+    if header.sequence != int(basename(path).partition("-")[0], 16):
+        raise FatalError(f"{path}: its header at offset 0 says it is segment {header.sequence:x}")
+    if header.store_id != store_id:
+        raise FatalError(f"{path}: belongs to another data directory")
+    if before is not None:
+        check_link(*before, path, header)
+    tail = _read_tail(path, data, header.salt, link)
+    if tail.torn is not None and next_path:
+        raise _damaged(path, tail.torn.offset, f"{next_path} follows it")
+    return Segment(path, header, link.end), tail
 
 
 def frames(data: bytes, salt: bytes, offset: int, begins_at: int = 0) -> Iterator[Frame]:
@@ -138,7 +160,7 @@ def frames(data: bytes, salt: bytes, offset: int, begins_at: int = 0) -> Iterato
         offset = frame.end
 
 
-def _check_link(before: Segment, link: SegmentLink, path: str, header: SegmentHeader) -> None:
+def check_link(before: Segment, link: SegmentLink, path: str, header: SegmentHeader) -> None:
     """Raise FatalError unless the segment at `path` continues `before`, which ends at `link`."""
     expected = before.header.sequence + 1
     if header.sequence != expected:

@@ -17,7 +17,6 @@ from etcdpy.base.errors import ConfigError, FatalError
 from etcdpy.base.gotext import go_quote
 from etcdpy.base.levels import V3_ENGINE
 from etcdpy.ctl.commands.storage.file_lock import attempts
-from etcdpy.ctl.commands.storage.read_only_files import ReadOnlyFiles
 from etcdpy.ctl.errors import ArgumentsError, CtlError
 from etcdpy.ctl.parsing.flags import Options
 from etcdpy.store.datadir import DataDir, DataDirInUseError
@@ -31,6 +30,7 @@ from etcdpy.store.layout import (
     Layout,
     has_store,
 )
+from etcdpy.store.read_only_files import ReadOnlyFiles
 from etcdpy.store.segments import SEGMENT_SUFFIX
 from etcdpy.store.snapshots import RECEIVED_SUFFIX
 from etcdpy.store.snapshots import SUFFIX as SNAPSHOT_SUFFIX
