@@ -1,0 +1,54 @@
+"""Turns a restored state into the start of a new history, which old clients cannot mistake for
+a continuation of the one that they saw.
+"""
+
+from typing import Final
+
+from etcdpy.mvcc.alarms import Alarms
+from etcdpy.mvcc.compaction import Sweeper
+from etcdpy.mvcc.history import History
+from etcdpy.mvcc.revisions import Revisions
+from etcdpy.mvcc.store import Store
+from etcdpy.mvcc.work_budget import KEYS_PER_SLICE
+from etcdpy.tree.history import History as EventHistory
+from etcdpy.tree.tree import Tree
+
+#: Bumped revisions are multiples of this, so that members agree on one although the old cluster
+#: ships a few more writes between their restores.
+BUMP_STEP: Final = 10**9
+
+
+def far_above(number: int) -> int:
+    """Return a round number that is more than `BUMP_STEP` above a revision or a v2 index."""
+    return (number // BUMP_STEP + 2) * BUMP_STEP
+
+
+def begin_new_history(store: Store, tree: Tree, revision: int) -> None:
+    """Move both APIs to `revision` without any history, and drop what the old members owned."""
+    bump_store(store, revision)
+    store.alarms = Alarms()
+    if store.users.is_enabled:
+        # A signed token is valid unless its auth revision is older than the store's. That would
+        # include the tokens that were issued after the restored moment.
+        store.users.revision = max(revision, store.users.revision + 1)
+    # The backup does not record the highest v2 index. Following the revision also puts this index
+    # above those of the timelines that earlier restores began.
+    tree.index = max(revision, far_above(tree.index))
+    tree.history = EventHistory()
+
+
+def bump_store(store: Store, revision: int) -> None:
+    """Move the store to a higher revision and compact it there, without copying any version.
+
+    The result equals that of `snapshot restore --bump-revision --mark-compacted`. The discarded
+    versions stay in their files until the member rewrites those.
+    """
+    assert revision > store.revision
+    assert not store.readers_count
+    store.compacted = revision
+    sweeper = Sweeper(store)
+    while not sweeper.is_done:
+        sweeper.sweep(KEYS_PER_SLICE)
+    store.revision = store.next_revision = revision
+    store.revisions = Revisions(revision + 1, store.engine.queue.end)
+    store.history = History()

@@ -1,0 +1,117 @@
+"""`etcdpy restore URL`: creates a member from a continuous backup."""
+
+import time
+from collections.abc import Mapping
+from typing import Any, Final
+
+from etcdpy.backup.archive import Archive
+from etcdpy.backup.envelope import read_key_file
+from etcdpy.backup.opening import open_target
+from etcdpy.base.durations import NS_PER_MS
+from etcdpy.offline.command import Command, Flag, Invocation
+from etcdpy.offline.progress import say
+from etcdpy.offline.restore.choosing import Axis, Point
+from etcdpy.offline.restore.restoring import Request, restore_member
+from etcdpy.offline.restore.times import ParsedTime, parse_time
+from etcdpy.settings.sources import UsageError
+from etcdpy.startup.new_member import open_new_member
+
+#: Revisions continue from the new one, and must fit into an int64.
+_NUMBER_MAX: Final = 10**18
+_POINT_FLAGS: Final = {"to-time": Axis.TIME, "to-revision": Axis.REVISION, "to-index": Axis.INDEX}
+
+
+def _parse_number(text: str) -> int:
+    if not (
+        text.isascii() and text.isdecimal() and len(text) < 20 and 0 < int(text) <= _NUMBER_MAX
+    ):
+        raise ValueError(f"expected a number from 1 to {_NUMBER_MAX}")
+    return int(text)
+
+
+def _parse_time(text: str) -> ParsedTime:
+    return parse_time(text, time.time_ns())
+
+
+def _parse_timeline(text: str) -> str:
+    if not text:
+        raise ValueError("expected an ID that etcdpy backup list shows")
+    return text
+
+
+def _read_point(values: Mapping[str, Any]) -> Point | None:
+    """Raises: UsageError."""
+    given = [name for name in _POINT_FLAGS if values[name] is not None]
+    if len(given) > 1:
+        raise UsageError(f"--{given[0]} and --{given[1]} cannot be used together")
+    if not given:
+        return None
+    value = values[given[0]]
+    if isinstance(value, ParsedTime):
+        if value.note:
+            say(value.note)
+        value = value.time_ns // NS_PER_MS
+    return Point(_POINT_FLAGS[given[0]], value)
+
+
+def _run(invocation: Invocation) -> int:
+    values = invocation.values
+    request = Request(_read_point(values), values["timeline"], values["new-revision"])
+    config = invocation.load_config()
+    # The directory is marked first, so that a script which ignores any failure starts no member.
+    with open_new_member(config) as member:
+        key_path = values["backup-key-file"]
+        key = read_key_file(key_path) if key_path else None
+        restored = restore_member(member, Archive(open_target(invocation.argument), key), request)
+    say(f"Restored {restored.moment} into {config.data_dir}")
+    say(restored.contents)
+    say(f"The new revision is {restored.new_revision}, and all earlier history is compacted.")
+    is_alone = len(member.cluster.initial_members) == 1
+    say("To repeat this restore, use:" if is_alone else "Restore each of the other members with:")
+    say(f"  {restored.flags}")
+    return 0
+
+
+COMMAND: Final = Command(
+    name="restore",
+    argument_name="URL",
+    about=(
+        "Create the data directory of a new cluster's member from the continuous backup at URL, a\n"
+        "directory or s3://bucket/prefix. By default, the newest shipped state is restored."
+    ),
+    example='s3://backups/etcd --to-time "10m ago" --data-dir restored.etcd',
+    flags={
+        "to-time": Flag(
+            'Restore the state at this time, such as 2026-03-01T14:30:00Z or "10m ago". A time'
+            " without a zone is local time.",
+            "TIME",
+            _parse_time,
+        ),
+        "to-revision": Flag(
+            "Restore the moment at which this v3 revision was created.", "N", _parse_number
+        ),
+        "to-index": Flag(
+            "Restore the state after this Raft log entry. A restore prints this flag for the other"
+            " members.",
+            "N",
+            _parse_number,
+        ),
+        "timeline": Flag(
+            "The timeline to restore, if several fit. etcdpy backup list shows them.",
+            "ID",
+            _parse_timeline,
+            default="",
+        ),
+        "new-revision": Flag(
+            "The revision at which the new cluster starts (default: a round number more than a"
+            " billion above every shipped revision). A restore prints this flag for the other"
+            " members.",
+            "N",
+            _parse_number,
+            default=0,
+        ),
+        "backup-key-file": Flag("The file with the key that the backup is encrypted with.", "FILE"),
+    },
+    run=_run,
+    takes_member_flags=True,
+)

@@ -1,0 +1,111 @@
+"""Replays a backup's log segments on the state of a checkpoint."""
+
+from collections.abc import Callable, Sequence
+from contextlib import closing
+
+from etcdpy.backup.archive import Archive, KeyMismatchError
+from etcdpy.backup.objects import Segment, SegmentInfo
+from etcdpy.backup.target import BackupError
+from etcdpy.base.errors import ContentError
+from etcdpy.offline.progress import Progress
+from etcdpy.offline.restore.checkpoints import State
+from etcdpy.offline.restore.choosing import Axis, Point
+from etcdpy.offline.restore.downloads import OBJECT_ERRORS, download_ahead
+from etcdpy.offline.restore.timelines import Moment
+
+
+class ReplayError(BackupError):
+    """An intact segment cannot be applied to the state before it, which is unusable afterwards."""
+
+
+def replay(
+    archive: Archive,
+    state: State,
+    segments: Sequence[SegmentInfo],
+    point: Point,
+    on_damage: Callable[[str], None],
+) -> bool:
+    """Advance `state` towards `point`, and return whether it got there.
+
+    `segments` is sorted and has no gap. One that cannot be read is passed to `on_damage`, and
+    others that overlap it are used. Raises: ReplayError; FatalError if the target or disk fails.
+    """
+    if _has_reached(state, point):
+        return True
+    needed = _select(segments, state.moment.log_index, point)
+    progress = Progress("replaying the log", sum(info.size_bytes for info in needed))
+    seen_last = 0  # of the intact segments
+    with closing(download_ahead(needed, archive.get_segment, _size_of)) as downloads:
+        for info, download in downloads:
+            if info.first > state.moment.log_index + 1 or _has_reached(state, point):
+                break
+            try:
+                segment = download.result()
+            except (*OBJECT_ERRORS, KeyMismatchError) as error:
+                on_damage(f"{error} (entries {info.first} to {info.last})")
+                continue
+            seen_last = max(seen_last, info.last)
+            try:
+                _apply(state, segment, point)
+            except ContentError as error:
+                raise ReplayError(f"{archive.target.url}/{info.name}: {error}") from None
+            progress.advance(info.size_bytes)
+    if point.axis is not Axis.TIME:
+        return _has_reached(state, point)
+    # Either the next entry is known to be too late, or there is none.
+    index = state.moment.log_index
+    return index < seen_last or all(info.last <= index for info in segments)
+
+
+def _size_of(info: SegmentInfo) -> int:
+    return info.size_bytes
+
+
+def _has_reached(state: State, point: Point) -> bool:
+    """Return whether no further entry is needed. For a time, only that entry itself can tell."""
+    return point.axis is not Axis.TIME and point.place_of(state.moment) >= point.value
+
+
+def _select(segments: Sequence[SegmentInfo], index: int, point: Point) -> list[SegmentInfo]:
+    """Return the segments after `index` that may be needed, so that progress shows a true total."""
+    later = [info for info in segments if info.last > index]
+    if point.axis is Axis.INDEX:
+        return [info for info in later if info.first <= point.value]
+    if point.axis is Axis.REVISION:
+        ends = (info.last for info in later if info.revision >= point.value)
+        end = min(ends, default=None)
+        return [info for info in later if end is None or info.first <= end]
+    # Replay can get no further than into the segments that continue those which end in time.
+    end = max((info.last for info in later if info.time_ms <= point.value), default=index)
+    end = max((info.last for info in later if info.first <= end + 1), default=end)
+    return [info for info in later if info.first <= end + 1]
+
+
+def _apply(state: State, segment: Segment, point: Point) -> None:
+    """Apply the entries of a segment that are new and not beyond `point`. Raises: ContentError."""
+    store, apply_entry, entries = state.store, state.replayer.apply_entry, segment.entries
+    index, first, last = state.moment.log_index, entries[0].index, entries[-1].index
+    limit = last
+    if point.axis is Axis.INDEX:
+        limit = min(last, point.value)
+    elif point.axis is Axis.TIME:
+        limit = max((mark for time_ms, mark in segment.marks if time_ms <= point.value), default=0)
+    if limit <= index:
+        return
+    revision_max = point.value if point.axis is Axis.REVISION else None
+    for entry in entries[index + 1 - first : limit + 1 - first]:
+        if entry.term < state.term:
+            raise ContentError(
+                f"entry {entry.index} of term {entry.term} follows term {state.term}"
+            )
+        apply_entry(entry)
+        index, state.term = entry.index, entry.term
+        if store.revision == revision_max:
+            break
+    if index == last and store.revision < segment.revision:
+        raise ContentError(
+            f"entry {last} leads to revision {store.revision}, but the member was at revision"
+            f" {segment.revision}"
+        )
+    time_ms = min(time_ms for time_ms, mark in segment.marks if mark >= index)
+    state.moment = Moment(index, store.revision, time_ms)

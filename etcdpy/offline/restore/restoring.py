@@ -1,0 +1,134 @@
+"""Fills a new member's data directory with the state of a continuous backup at one point."""
+
+from typing import NamedTuple
+
+from etcdpy.backup.archive import Archive
+from etcdpy.backup.catalog import Catalog
+from etcdpy.backup.target import BackupError
+from etcdpy.base.errors import ConfigError
+from etcdpy.offline.progress import say
+from etcdpy.offline.restore.bump import begin_new_history, far_above
+from etcdpy.offline.restore.checkpoints import CheckpointLoader, State
+from etcdpy.offline.restore.choosing import Axis, Point, Route, advise_earlier, choose_route
+from etcdpy.offline.restore.downloads import OBJECT_ERRORS
+from etcdpy.offline.restore.replaying import ReplayError, replay
+from etcdpy.offline.restore.timelines import Moment, flags_for, read_catalogs
+from etcdpy.startup.new_member import NewMember
+
+
+class Request(NamedTuple):
+    """What to restore. The defaults select the newest state, and derive the new revision."""
+
+    point: Point | None = None
+    timeline: str = ""
+    new_revision: int = 0
+
+
+class Restored(NamedTuple):
+    """The result of a restore. `contents` describes the data in words."""
+
+    timeline: str
+    moment: Moment
+    new_revision: int
+    contents: str
+
+    @property
+    def flags(self) -> str:
+        """The flags that give the same result, whatever is shipped in the meantime."""
+        return f"{flags_for(self.timeline, self.moment)} --new-revision {self.new_revision}"
+
+
+def restore_member(member: NewMember, archive: Archive, request: Request) -> Restored:
+    """Restore a backup, and let the member start.
+
+    Raises: ConfigError if the request does not fit the backup; FatalError if the backup is damaged,
+        or the target or the disk fails. The directory then stays incomplete.
+    """
+    catalogs = read_catalogs(archive)
+    route = choose_route(archive.target.url, catalogs, request.timeline, request.point)
+    revision = _choose_revision(catalogs, route.timeline, request.new_revision)
+    if not request.timeline:
+        for catalog in catalogs:
+            if not catalog.checkpoints:
+                say(f"Warning: ignoring timeline {catalog.timeline}, which has no checkpoint")
+    goal = str(request.point or "the newest state")
+    say(f"Restoring {goal} from timeline {route.timeline}")
+    loader = CheckpointLoader(archive, route.timeline, member.data_dir.versions)
+    state = _rebuild(archive, loader, route, goal)
+    if revision <= state.store.revision:
+        raise ConfigError(f"--new-revision must be above the restored {state.moment}")
+    restored = Restored(route.timeline, state.moment, revision, _describe(state))
+    begin_new_history(state.store, state.tree, revision)
+    after = state.moment.log_index, state.term
+    # The salt is part of the member IDs: members of all releases must derive the same one.
+    salt = f"{route.timeline} {state.moment.log_index} {revision}".encode()
+    member.write(state.store, state.tree, bumped=revision, after=after, salt=salt)
+    member.finish()
+    return restored
+
+
+def _choose_revision(catalogs: list[Catalog], timeline: str, requested: int) -> int:
+    """Return the revision at which the new cluster starts. Raises: ConfigError."""
+    if not requested:
+        return far_above(max(catalog.highest_revision for catalog in catalogs))
+    for catalog in catalogs:
+        if catalog.highest_revision < requested:
+            continue
+        reached = f"timeline {catalog.timeline} has reached revision {catalog.highest_revision}"
+        if catalog.timeline == timeline:
+            raise ConfigError(f"--new-revision {requested} is too low, because {reached}")
+        say(
+            f"Warning: {reached}; --new-revision {requested} is correct only if this member belongs"
+            " to the cluster that wrote it, and has never run"
+        )
+    return requested
+
+
+def _rebuild(archive: Archive, loader: CheckpointLoader, route: Route, goal: str) -> State:
+    """Return the state at the route's point. Raises: BackupError, which names all damage."""
+    problems: list[str] = []
+    state = _load_any(loader, route, problems)
+    earlier = route.earlier
+    if state is not None:
+        # Members record different times for the same entry, so an older checkpoint might otherwise
+        # stop before the newest one that is early enough.
+        newest = Point(Axis.INDEX, route.checkpoints[0].log_index)
+        try:
+            if all(
+                replay(archive, state, route.span.segments, point, problems.append)
+                for point in (newest, route.point)
+            ):
+                for problem in dict.fromkeys(problems):
+                    say(f"Warning: {problem}; other objects had the same data")
+                return state
+        except ReplayError as error:
+            problems.append(str(error))
+        earlier = state.moment
+    lines = [f"{goal} cannot be restored:", *(f"  {p}" for p in dict.fromkeys(problems))]
+    if not problems:
+        lines.append("  the log ends before it")
+    if earlier is None:
+        lines.append("This timeline has no earlier state that can be restored.")
+    else:
+        lines.append(advise_earlier(route.timeline, earlier))
+    raise BackupError("\n".join(lines))
+
+
+def _load_any(loader: CheckpointLoader, route: Route, problems: list[str]) -> State | None:
+    """Return the state of the newest usable checkpoint, and add the damage found to `problems`."""
+    for info in route.checkpoints:
+        try:
+            return loader.load(info)
+        except OBJECT_ERRORS as error:
+            problems.append(str(error))
+    return None
+
+
+def _describe(state: State) -> str:
+    store = state.store
+    auth = "enabled" if store.users.is_enabled else "disabled"
+    return (
+        f"v3 keys: {len(store.live):,}, leases: {len(store.leases):,}, v3 users:"
+        f" {len(store.users.by_name):,} (authentication {auth}), v2 keys and directories:"
+        f" {state.tree.usage.keys:,}"
+    )
