@@ -408,6 +408,21 @@ auth-token-ttl: 300
 # (4 to 31; any other value means 10)
 bcrypt-cost: 10
 
+# --- Continuous backup (specific to etcdpy) ---
+
+# Directory or `s3://bucket/prefix` to which the leader continuously backs up the cluster. Set the
+# same value on every member.
+# (empty disables continuous backup)
+backup-url: ''
+
+# File with the key that encrypts everything shipped to --backup-url. A restore needs the same key.
+# (empty means no encryption)
+backup-key-file: ''
+
+# How far back in time the continuous backup can be restored. Older objects are removed.
+# (0s keeps everything)
+backup-retention: '168h'
+
 # --- Monitoring ---
 
 # Additional URLs to listen on that serve only `/metrics` and the health endpoints.

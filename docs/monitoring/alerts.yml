@@ -188,6 +188,32 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is dropping log lines"
 
+      - alert: EtcdpyBackupBehind
+        expr: max by (job) (etcdpy_backup_lag_seconds{job="etcdpy"}) > 60
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "The continuous backup of {{ $labels.job }} is more than a minute behind"
+
+      - alert: EtcdpyBackupFails
+        expr: sum by (job, operation) (increase(etcdpy_backup_errors_total{job="etcdpy"}[3h])) > 2 and sum by (job, operation) (increase(etcdpy_backup_errors_total{job="etcdpy"}[65m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "The continuous backup of {{ $labels.job }} has repeated {{ $labels.operation }} errors"
+
+      - alert: EtcdpyBackupGap
+        expr: increase(etcdpy_backup_gaps_total{job="etcdpy"}[1h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} skipped log entries in the continuous backup"
+
+      - alert: EtcdpyBackupNotShipped
+        expr: max by (job) (etcdpy_backup_shipping{job="etcdpy"}) == 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "No member of {{ $labels.job }} is shipping the continuous backup"
+
       - alert: EtcdpyVersionsDiffer
         expr: count by (job) (count by (job, version) (etcdpy_build_info{job="etcdpy"})) > 1
         for: 1d

@@ -2,11 +2,12 @@
 
     TIMELINE/log/FIRST-LAST-REVISION-TIME-DIGEST      a segment of the Raft log
     TIMELINE/checkpoints/INDEX-REVISION-TIME-DIGEST   the list of a checkpoint's files and chunks
-    TIMELINE/chunks/DIGEST                            a part of one of those files
+    TIMELINE/chunks/INDEX-DIGEST                      a part of one of those files
 
 Every name ends with a digest of the content, so no object is ever replaced by a different one. The
 names sort by log index, and are all that `catalog` needs. Times are Unix milliseconds. Segments and
-checkpoints are msgpack arrays, to which newer releases may append fields.
+checkpoints are msgpack arrays, to which newer releases may append fields. A chunk's INDEX is that
+of the first checkpoint that lists it, so the name of an expired chunk is never used again.
 """
 
 import re
@@ -29,7 +30,7 @@ _TIMELINE: Final = re.compile(r"[0-9]{8}T[0-9]{6}Z-[0-9a-f]{8}")
 _NUMBER: Final = r"([0-9]{1,20})-"
 _SEGMENT_NAME: Final = re.compile(rf"[^/]+/{LOG}/{_NUMBER * 4}[0-9a-f]{{16}}")
 _CHECKPOINT_NAME: Final = re.compile(rf"[^/]+/{CHECKPOINTS}/{_NUMBER * 3}[0-9a-f]{{16}}")
-_DIGEST: Final = re.compile(r"[0-9a-f]{64}")
+_CHUNK_ID: Final = re.compile(r"(?:([0-9]{1,20})-)?[0-9a-f]{64}")
 _VERSION_FILE: Final = re.compile(r"[0-9a-f]{16}\.(?:versions|index)")
 _ENTRY_KINDS: Final = frozenset(map(int, EntryKind))
 
@@ -116,7 +117,7 @@ def decode_segment(content: bytes, info: SegmentInfo) -> Segment:
 
 
 class StoredFile(NamedTuple):
-    """The first `size_bytes` of a member's file, as the digests of their chunks."""
+    """The first `size_bytes` of a member's file, as the IDs of their chunks."""
 
     name: str
     size_bytes: int
@@ -170,9 +171,25 @@ def read_checkpoint_name(name: str) -> CheckpointInfo | None:
     return CheckpointInfo(index, revision, time_ms, name)
 
 
-def chunk_name(timeline: str, digest: str) -> str:
-    """Return a chunk's name, given the digest of its content."""
-    return f"{timeline}/{CHUNKS}/{digest}"
+def chunk_id(log_index: int, digest: str) -> str:
+    """Return the ID of a chunk that is uploaded for the checkpoint at `log_index`."""
+    return f"{log_index}-{digest}"
+
+
+def digest_in(chunk: str) -> str:
+    """Return the digest in a chunk's ID."""
+    return chunk.rpartition("-")[2]
+
+
+def index_in(chunk: str) -> int:
+    """Return the log index in a chunk's ID, or 0 if it has none or is not an ID."""
+    match = _CHUNK_ID.fullmatch(chunk)
+    return int(match[1] or 0) if match else 0
+
+
+def chunk_name(timeline: str, chunk: str) -> str:
+    """Return a chunk's name, given its ID."""
+    return f"{timeline}/{CHUNKS}/{chunk}"
 
 
 def decode_checkpoint(content: bytes, info: CheckpointInfo) -> Checkpoint:
@@ -193,7 +210,7 @@ def _stored_file(row: Any) -> StoredFile:
         raise ValueError("the description of a file is malformed")
     file = StoredFile(*row)
     is_complete = len(file.chunks) == -(-file.size_bytes // CHUNK_BYTES)
-    if not is_complete or not all(type(d) is str and _DIGEST.fullmatch(d) for d in file.chunks):
+    if not is_complete or not all(type(d) is str and _CHUNK_ID.fullmatch(d) for d in file.chunks):
         raise ValueError(f"the list of the chunks of {file.name!r} is malformed")
     return file
 

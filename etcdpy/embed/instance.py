@@ -15,7 +15,7 @@ from collections.abc import Callable, Coroutine
 from contextlib import ExitStack, suppress
 from contextvars import Context
 from enum import IntEnum
-from typing import Any, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
 
 import uvloop
 
@@ -43,6 +43,9 @@ from etcdpy.settings.config import Config
 from etcdpy.startup.bootstrap import InitialState
 from etcdpy.startup.tls_setup import MemberTls
 from etcdpy.store.datadir import DataDir, DataDirInUseError
+
+if TYPE_CHECKING:
+    from etcdpy.backup.archive import Archive
 
 log = logging.getLogger("etcdpy.embed")
 
@@ -125,6 +128,7 @@ class Instance:
         self._wants_handover = False
         self._interrupted: asyncio.Future[None] | None = None  # ends the current step
         self._electing: asyncio.Task[None] | None = None
+        self._archive: Archive | None = None  # with `backup_url`
         self._served = threading.Event()
         self._owner = threading.Lock()  # taken once, by the thread that will close `resources`
         forks.INSTANCES.add(self)
@@ -173,7 +177,7 @@ class Instance:
     def _open_and_serve(self, stack: ExitStack) -> None:
         config, host_loop = self.plan.config, self.plan.host_loop
         startup.log_settings(config)
-        tls = startup.build_tls(config)
+        tls, self._archive = startup.build_tls(config), startup.open_backup(config)
         files = MeasuredUnsyncedFiles() if config.unsafe_no_fsync else _ThreadSyncedFiles()
         startup.warn_if_shared(config)
         data_dir = startup.open_data_dir(config, files)
@@ -289,6 +293,7 @@ class Instance:
                 disk,
                 clock=plan.conditions.make_clock(),
                 idle_time=IdleTime(may_spin=False, may_block=may_block),
+                archive=self._archive,
             )
             try:
                 await self._serve_until_stopped(member)

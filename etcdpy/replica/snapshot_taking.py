@@ -112,6 +112,8 @@ class Snapshotter:
         self.is_waiting = False
         #: Given the index to which the log could be compacted, returns the index to compact to.
         self.limit_compaction: Callable[[int], int] | None = None
+        #: Called when the state as it is now has become the content of a snapshot in progress.
+        self.on_captured: Callable[[], object] | None = None
         self._is_requested = False
         self._counts = counts
         self._end_member = fail
@@ -236,6 +238,8 @@ class Snapshotter:
                 await spool.abort()
                 return None
             last_blocks = _pack_last_rows(captures)
+            if self.on_captured is not None:
+                self.on_captured()
             verify = _verification_of(captures)
             self.packing_durations.observe(time.perf_counter_ns() - began_ns)
             await self._files.flush(meta.index, level)

@@ -11,6 +11,7 @@ import logging
 from collections.abc import Awaitable, Callable
 from contextlib import AsyncExitStack, suppress
 from functools import partial
+from typing import TYPE_CHECKING
 
 from etcdpy.base.api_warnings import API_STATUS_PATH
 from etcdpy.base.errors import FatalError
@@ -55,6 +56,10 @@ from etcdpy.v3.lease.lessor import Lessor
 from etcdpy.v3.maintenance.corruption import CorruptionChecker
 from etcdpy.v3.services import methods_of
 
+if TYPE_CHECKING:
+    from etcdpy.backup.archive import Archive
+    from etcdpy.backup.shipping.shipper import Shipper
+
 log = logging.getLogger("etcdpy.embed")
 
 #: How often pending proposals are checked for timeouts.
@@ -86,8 +91,12 @@ class Member:
         *,
         clock: WallClock | None = None,
         idle_time: IdleTime | None = None,
+        archive: "Archive | None" = None,
     ) -> None:
-        """`client_connections_max` limits concurrent clients; `disk` holds the disk metrics."""
+        """`client_connections_max` limits concurrent clients; `disk` holds the disk metrics.
+
+        With an `archive`, the member takes part in continuous backup.
+        """
         self._config = config
         self._tls = tls
         self._data_dir = start.data_dir
@@ -102,6 +111,7 @@ class Member:
         self.replica = Replica(config, start, tls.dialing, self._clock, idle_time, fail=self._fail)
         self.cluster = ClusterManager(config, start, self.replica, self._clock, self._stats)
         self.removed = self.cluster.members.removed
+        self.shipper = None if archive is None else self._make_shipper(archive)
         self._v2_bytes_max = choose_bytes_max(config, has_default=start.has_v2_quota)
         self._quota = Quota(
             start.tree, config.quota_keys, self._v2_bytes_max, is_default=config.quota_bytes < 0
@@ -125,6 +135,11 @@ class Member:
             self._client_descriptors, file_count, config.keys_quota_bytes
         )
         self._servers.clients.set_connections_max(min(config.connections_max or left, left))
+
+    def _make_shipper(self, archive: "Archive") -> "Shipper":
+        from etcdpy.run.continuous_backup import attach_shipper  # noqa: PLC0415 - optional
+
+        return attach_shipper(self._config, archive, self.replica, self._clock)
 
     def _make_v2(self, start: InitialState) -> v2.OwnMember:
         replica, cluster = self.replica, self.cluster
@@ -223,6 +238,7 @@ class Member:
             quota=self._quota,
             authorizer=self.v2.authorizer,
             limits=config.limits(self._v2_bytes_max),
+            shipper=self.shipper,
             features=frozenset(filter(config.is_enabled, GATES)),
         )
         heartbeat_s = config.heartbeat_interval_ms / 1000
@@ -269,6 +285,8 @@ class Member:
         ):
             raise FatalError(f"{self.member_id:x} found data inconsistency with peers")
         self.replica.snapshotter.start()
+        if self.shipper is not None:
+            await self.shipper.start()
         self._servers.clients.set_ready()
         log.info("ready to serve client requests")
         self._versions.start()
@@ -294,6 +312,8 @@ class Member:
             steps.push_async_callback(self.replica.stop)
             steps.push_async_callback(close, self._servers.peers.stop)
             steps.push_async_callback(close, self.replica.transport.stop)
+            if self.shipper is not None:
+                steps.push_async_callback(self.shipper.stop, is_abrupt=is_abrupt)
             steps.push_async_callback(close, partial(self._servers.stop_clients, drain_s))
             await self._stop_background_work()
 

@@ -10,6 +10,7 @@ import logging
 import signal
 import time
 from contextlib import ExitStack
+from typing import TYPE_CHECKING
 
 from etcdpy.base.collector import tune_gc
 from etcdpy.base.logs import NOTICE
@@ -30,6 +31,7 @@ from etcdpy.run.member_startup import (
     hand_over,
     listen,
     log_settings,
+    open_backup,
     open_data_dir,
     recover,
     start_serving,
@@ -44,6 +46,9 @@ from etcdpy.startup.member_or_proxy import should_run_as_proxy
 from etcdpy.startup.tls_setup import MemberTls
 from etcdpy.store.datadir import DataDir, DataDirInUseError
 from etcdpy.store.files import Files
+
+if TYPE_CHECKING:
+    from etcdpy.backup.archive import Archive
 
 main_log = logging.getLogger("etcdpy.etcdmain")
 server_log = logging.getLogger("etcdpy.etcdserver")
@@ -78,13 +83,21 @@ def _run_member(config: Config) -> int:
     tune_scheduling()
     log_settings(config)
     with ExitStack() as stack:
-        tls = build_tls(config)
+        tls, archive = build_tls(config), open_backup(config)
         listeners = listen(config, stack)
         files = MeasuredUnsyncedFiles() if config.unsafe_no_fsync else MeasuredFiles()
         data_dir = _lock_data_dir(config, files)
         stack.callback(data_dir.close)
         received = run_on_loop(
-            _serve(config, listeners, data_dir, tls, files.stats, clients_max=clients_max)
+            _serve(
+                config,
+                listeners,
+                data_dir,
+                tls,
+                files.stats,
+                clients_max=clients_max,
+                archive=archive,
+            )
         )
     return exit_by_signal(received)
 
@@ -97,13 +110,14 @@ async def _serve(
     disk: DiskStats,
     *,
     clients_max: int,
+    archive: "Archive | None",
 ) -> signal.Signals | None:
     """Start the member, run it and stop it. Return the signal that stopped it, if any.
 
     Raises: FatalError if the member failed.
     """
     start = await recover(config, data_dir, listeners, tls)
-    member = Member(config, start, clients_max, tls, disk)
+    member = Member(config, start, clients_max, tls, disk, archive=archive)
     trimmer = HeapTrimmer(find_malloc_trim())
     member.replica.keys_sweeper.on_freed = trimmer.note_freed
     try:

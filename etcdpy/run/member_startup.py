@@ -10,7 +10,7 @@ import asyncio
 import logging
 from collections.abc import Sequence
 from contextlib import ExitStack, nullcontext
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from etcdpy.base.logs import NOTICE
 from etcdpy.base.loops import running_loop
@@ -31,6 +31,9 @@ from etcdpy.startup.tls_setup import MemberTls, build_client_tls, build_peer_tls
 from etcdpy.store.datadir import DataDir
 from etcdpy.store.files import Files
 
+if TYPE_CHECKING:
+    from etcdpy.backup.archive import Archive
+
 main_log = logging.getLogger("etcdpy.etcdmain")
 embed_log = logging.getLogger("etcdpy.embed")
 server_log = logging.getLogger("etcdpy.etcdserver")
@@ -41,6 +44,15 @@ def build_tls(config: Config) -> MemberTls:
     """Load or generate the member's certificates. Raises: ConfigError."""
     peers, dialing = build_peer_tls(config)
     return MemberTls(build_client_tls(config), peers, dialing)
+
+
+def open_backup(config: Config) -> "Archive | None":
+    """Return the target of continuous backup, if there is one. Raises: ConfigError."""
+    if not config.backup_url:
+        return None
+    from etcdpy.run.continuous_backup import open_archive  # noqa: PLC0415 - optional
+
+    return open_archive(config)
 
 
 def listen(config: Config, stack: ExitStack) -> Listeners:

@@ -118,7 +118,7 @@ class Replica:
             self.kv_machine,
             start.data_dir.versions,
             start.storage,
-            EngineCallbacks(self._current_level, self._request_snapshot, fail),
+            EngineCallbacks(self._current_level, self.request_snapshot, fail),
             held=start.held_files,
             cache_bytes=config.effective_value_cache_bytes(),
         )
@@ -248,7 +248,7 @@ class Replica:
         is_capturing = self.snapshotter.is_running and self.level.has(V3_ENGINE)
         return is_capturing or self.engine_runner.rewriter.job.is_running
 
-    def _request_snapshot(self) -> None:
+    def request_snapshot(self) -> None:
         """Take a snapshot soon. It needs a log index of its own, so an idle member adds one."""
         self.snapshotter.request()
         self.snapshotter.note_applied(self.applier.applied)

@@ -14,6 +14,7 @@ from etcdpy.base.addresses import HostPort, split_host_port
 from etcdpy.base.errors import ConfigError
 from etcdpy.base.urls import UrlError, can_bind, parse_initial_cluster, parse_url
 from etcdpy.settings.definitions import declared_settings
+from etcdpy.settings.flags.backup import BackupSettings
 from etcdpy.settings.flags.clustering import DEFAULT_INITIAL_CLUSTER, ClusteringSettings
 from etcdpy.settings.flags.corruption_check import CorruptionCheckSettings
 from etcdpy.settings.flags.discovery import DiscoverySettings
@@ -52,6 +53,7 @@ class Config(
     ProxySettings,
     SecuritySettings,
     TokenSettings,
+    BackupSettings,
     MonitoringSettings,
     LoggingSettings,
     LimitSettings,
@@ -116,6 +118,7 @@ class Config(
         self.check_tls_versions()
         self.check_history()
         self.check_hash_check_time()
+        self.check_backup()
         _ = self.token_options  # raises if --auth-token is invalid
 
     def _check_start(self) -> None:

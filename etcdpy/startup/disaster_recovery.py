@@ -33,7 +33,8 @@ from etcdpy.store.storage import Storage
 from etcdpy.tree.command import decode, encode
 from etcdpy.tree.machine import NUMBER as TREE_MACHINE
 from etcdpy.tree.members import Member, removed_ids
-from etcdpy.tree.timeline import TIMELINE, end_timeline, find_timeline
+from etcdpy.tree.paths import BACKUP_TIMELINE
+from etcdpy.tree.timeline import end_timeline, find_timeline
 from etcdpy.tree.tree import Tree
 
 log = logging.getLogger("etcdpy.etcdserver")
@@ -97,9 +98,9 @@ def _may_have_timeline(storage: Storage, tree: Tree) -> bool:
     for entry in _entries(storage, storage.snapshot_meta().index + 1, storage.last_index() + 1):
         data = entry.data
         is_normal = entry.kind == EntryKind.NORMAL
-        if is_normal and TIMELINE in data and data[HEADER_BYTES - 1] == TREE_MACHINE:
+        if is_normal and BACKUP_TIMELINE in data and data[HEADER_BYTES - 1] == TREE_MACHINE:
             command = decode(data[HEADER_BYTES:])
-            if command.path == TIMELINE:
+            if command.path == BACKUP_TIMELINE:
                 has_timeline = bool(command.value)
     return has_timeline
 

@@ -150,7 +150,7 @@ class Rig:
 
     async def begin_snapshot(self) -> None:
         await self.until(lambda: not self.is_taking_snapshot, ticks=False)
-        self.replica._request_snapshot()
+        self.replica.request_snapshot()
 
     async def snapshot(self) -> None:
         await self.begin_snapshot()

@@ -29,7 +29,8 @@ from etcdpy.store.wal import Limits
 from etcdpy.tree.command import Command, CommandKind, decode, encode
 from etcdpy.tree.machine import NUMBER as TREE
 from etcdpy.tree.members import Member, check_command, list_members
-from etcdpy.tree.timeline import TIMELINE, begin_timeline, find_timeline
+from etcdpy.tree.paths import BACKUP_TIMELINE
+from etcdpy.tree.timeline import begin_timeline, find_timeline
 from etcdpy.tree.tree import Tree, apply
 from tests.simulation.disk import save_snapshot
 from tests.store import helpers
@@ -238,7 +239,7 @@ def test_the_backup_timeline_is_ended_once(data_dir: DataDir, is_in_snapshot: bo
 
 
 def test_a_value_that_names_the_timeline_adds_no_entry(data_dir: DataDir) -> None:
-    write = data_of(Command(CommandKind.SET, 1, b"/1/key", TIMELINE))
+    write = data_of(Command(CommandKind.SET, 1, b"/1/key", BACKUP_TIMELINE))
     storage = new_log(data_dir, log_of(*FOUNDERS, write), 4)
     force_new_cluster(storage, Tree(), ME)
     assert storage.last_index() == 6

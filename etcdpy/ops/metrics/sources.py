@@ -3,6 +3,7 @@
 from collections import Counter
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
+from typing import TYPE_CHECKING
 
 from etcdpy.base.histograms import Histogram
 from etcdpy.base.reported_version import ReportedVersion
@@ -28,6 +29,9 @@ from etcdpy.v2.auth.access import Authorizer
 from etcdpy.v2.quota import Quota
 from etcdpy.v2.stats import ServerStats
 from etcdpy.v3.quota import DbSize
+
+if TYPE_CHECKING:
+    from etcdpy.backup.shipping.shipper import Shipper
 
 
 @dataclass(slots=True, eq=False, repr=False)
@@ -68,6 +72,7 @@ class MetricSources:
     quota: Quota
     authorizer: Authorizer
     limits: Mapping[str, int]  # by flag name
+    shipper: "Shipper | None" = None  # only with `--backup-url`
     features: frozenset[str] = frozenset()  # the feature gates that are in effect
     # The gRPC server of the client port, and the internal one that the JSON gateway, locks and
     # elections call.

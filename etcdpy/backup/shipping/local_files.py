@@ -1,0 +1,97 @@
+"""Verifies the files of a checkpoint, so that damage is never backed up. Everything here blocks."""
+
+import time
+from os.path import join
+from typing import Final, NamedTuple
+
+from etcdpy.base.errors import FatalError
+from etcdpy.base.levels import V3_ENGINE
+from etcdpy.mvcc.engine.batch import CHECKSUM_BYTES, BlockTable, checksum_function, decode_record
+from etcdpy.mvcc.engine.scanning import read_blocks, read_entries
+from etcdpy.mvcc.engine.version_file import FileState, damaged_record, versions_name
+from etcdpy.mvcc.machine import NUMBER
+from etcdpy.mvcc.snapshot.rows import FILE, read_file_row
+from etcdpy.store.engine.directory import VersionDirectory
+from etcdpy.store.files import opened
+from etcdpy.store.snapshot_file import CorruptSnapshotError, unpack_rows
+from etcdpy.store.snapshot_reader import SnapshotReader
+
+#: Verifying records holds the GIL, so the thread pauses this many times as long after each block.
+PAUSE_FACTOR: Final = 3
+
+
+class Sizes(NamedTuple):
+    """Lengths in bytes of the two parts of a version file."""
+
+    versions: int
+    index: int  # type: ignore[assignment]  # hides tuple.index, which is never used
+
+
+class VersionReader:
+    """Implements `mvcc.engine.reader.Reader`.
+
+    It does not share the directory's descriptors, because its thread may outlive the member.
+    """
+
+    def __init__(self, directory: VersionDirectory) -> None:
+        self._directory = directory
+        self.report_damage = directory.report_damage
+
+    def read(self, name: str, offset: int, size: int, /) -> bytes:
+        """Return `size` bytes at `offset`, or fewer where the file ends. Raises: FatalError."""
+        files = self._directory.files
+        with opened(files, join(self._directory.path, name)) as handle:
+            return files.read(handle, offset, size)
+
+    def wait(self) -> None:
+        """Do nothing, because `read` blocks."""
+
+
+def verify_snapshot(reader: SnapshotReader) -> list[FileState]:
+    """Verify a snapshot's checksums and return its manifest. Raises: FatalError.
+
+    The v2 tree's rows are not unpacked, because that would take the GIL from the event loop.
+    """
+    manifest: list[FileState] = []
+    try:
+        for block in reader.blocks():
+            if block.machine == NUMBER and reader.level >= V3_ENGINE:
+                manifest += [read_file_row(row) for row in unpack_rows(block) if row[0] == FILE]
+    except CorruptSnapshotError as error:
+        raise FatalError(f"snapshot {reader.path}: {error}") from error
+    return manifest
+
+
+def verify_file(reader: VersionReader, state: FileState, skipped: Sizes) -> Sizes:
+    """Verify a version file after its `skipped` bytes, and return the sizes that `state` covers.
+
+    Raises: FatalError.
+    """
+    dead, first, end = state.dead_marks(), 0, Sizes(0, 0)
+    for table, entries in read_blocks(reader, state):
+        count, offset = len(table.serials), end.versions
+        end = Sizes(
+            offset + sum(table.sizes) + CHECKSUM_BYTES * count, entries.offset + entries.size
+        )
+        if end.index > skipped.index:
+            read_entries(reader, state.number, entries)
+        if end.versions > skipped.versions:
+            name = versions_name(state.number)
+            data = reader.read(name, offset, end.versions - offset)
+            began_s = time.thread_time()
+            damaged = _find_damage(data, table, dead[first : first + count])
+            if damaged is not None:
+                raise reader.report_damage(name, damaged_record(offset + damaged))
+            time.sleep(PAUSE_FACTOR * (time.thread_time() - began_s))
+        first += count
+    return end
+
+
+def _find_damage(data: bytes, table: BlockTable, dead: bytearray) -> int | None:
+    """Return the offset of the first damaged record that is not dead."""
+    checksum, end = checksum_function(table.is_crc32c), 0
+    for serial, size, is_dead in zip(table.serials, table.sizes, dead, strict=True):
+        begin, end = end, end + CHECKSUM_BYTES + size
+        if not is_dead and decode_record(data, begin, end, serial, checksum) is None:
+            return begin
+    return None

@@ -1,0 +1,155 @@
+"""Finds the timeline that a new leader ships to, and the place at which it continues.
+
+The leader begins a new timeline if the cluster has none, if its key is not the timeline's, or if
+the target holds a history that is not its own, which happens when a copy of a data directory is
+put back.
+"""
+
+import asyncio
+import logging
+import secrets
+from collections.abc import Callable, Iterator
+from typing import Final, NamedTuple, TypeVar
+
+from etcdpy.backup import objects
+from etcdpy.backup.archive import Archive, DamagedObjectError, KeyMismatchError
+from etcdpy.backup.objects import CheckpointInfo, SegmentInfo
+from etcdpy.backup.shipping.context import Context
+from etcdpy.backup.shipping.marks import Mark
+from etcdpy.backup.shipping.progress import Progress
+from etcdpy.backup.shipping.reading import read_entries
+from etcdpy.backup.target import BackupError
+from etcdpy.tree.command import encode
+from etcdpy.tree.machine import NUMBER as TREE_MACHINE
+from etcdpy.tree.timeline import begin_timeline, find_timeline
+
+log = logging.getLogger("etcdpy.backup")
+
+#: The search for the newest object lists this many times more of the log with each attempt.
+_SEARCH_FACTOR: Final = 16
+
+_T = TypeVar("_T")
+
+
+class Tip(NamedTuple):
+    """The newest objects of a timeline."""
+
+    segment: SegmentInfo | None
+    checkpoint: CheckpointInfo | None
+
+
+def find_timeline_id(context: Context) -> str:
+    """Return the ID of the cluster's timeline, or an empty string."""
+    timeline = find_timeline(context.source.tree).partition(" ")[0]
+    return timeline if objects.is_timeline_id(timeline) else ""
+
+
+async def resume(context: Context, term: int) -> Progress:
+    """Return the progress of the timeline to ship to. Raises: BackupError, EtcdError."""
+    timeline = find_timeline_id(context)
+    if not timeline:
+        log.info("the cluster has no backup timeline")
+    elif find_timeline(context.source.tree) != _describe(context.archive, timeline):
+        log.warning(
+            "cannot continue backup timeline %s, because this member's --backup-key-file differs"
+            " from the one that it began with; all members need the same key",
+            timeline,
+        )
+    else:
+        applied = context.source.raft.applied
+        tip = await context.log_worker.run(find_tip, context.archive, timeline, applied)
+        conflict = await _find_conflict(context, tip)
+        if not conflict:
+            return _progress_at(context, timeline, tip)
+        log.warning("cannot continue backup timeline %s, because %s", timeline, conflict)
+    return _progress_at(context, await _begin_timeline(context, term), Tip(None, None))
+
+
+def _describe(archive: Archive, timeline: str) -> str:
+    """Return the replicated value for a timeline.
+
+    It includes the key's ID, because the target cannot show an upload that is still in progress.
+    """
+    return timeline if archive.key is None else f"{timeline} {archive.key.id.hex()}"
+
+
+async def _begin_timeline(context: Context, term: int) -> str:
+    source = context.source
+    if source.raft.term != term:
+        raise BackupError("this member is not the leader any more")
+    timeline = objects.new_timeline_id(context.now_ms(), secrets.token_bytes(4))
+    command = begin_timeline(source.tree, _describe(context.archive, timeline), source.now_ns())
+    applied: asyncio.Future[object] = asyncio.get_running_loop().create_future()
+    source.proposer.propose(TREE_MACHINE, command, encode(command), applied)
+    await applied
+    log.info("began backup timeline %s in %s", timeline, context.archive.target.url)
+    return timeline
+
+
+def find_tip(archive: Archive, timeline: str, applied: int) -> Tip:
+    """Find the newest objects, without listing many more than those. Blocking."""
+
+    def search(folder: str, read: Callable[[str, int], _T | None]) -> Iterator[_T]:
+        distance, is_found = _SEARCH_FACTOR, False
+        while not is_found:
+            low = max(0, applied - distance)
+            path = f"{timeline}/{folder}"
+            for listed in archive.target.list_objects(path, f"{path}/{low:020d}"):
+                if (info := read(listed.name, listed.size_bytes)) is not None:
+                    is_found = True
+                    yield info
+            if low == 0:
+                return
+            distance *= _SEARCH_FACTOR
+
+    segments = search(objects.LOG, objects.read_segment_name)
+    checkpoints = search(objects.CHECKPOINTS, lambda name, _: objects.read_checkpoint_name(name))
+    return Tip(
+        max(segments, key=lambda info: info.last, default=None), max(checkpoints, default=None)
+    )
+
+
+async def _find_conflict(context: Context, tip: Tip) -> str:
+    """Return why the member's history cannot continue the timeline, or an empty string."""
+    # A member that has been deposed without knowing it also finds entries that it lacks.
+    await context.source.linearizer.read()
+    own = context.mark()
+    for end in filter(None, _marks_of(tip)):
+        if end.log_index > own.log_index or end.revision > own.revision:
+            return (
+                f"it reaches index {end.log_index} and revision {end.revision}, but this member is"
+                f" at index {own.log_index} and revision {own.revision}; its data directory may"
+                " be an older copy"
+            )
+    if tip.segment is None:
+        return ""
+    try:
+        segment = await context.log_worker.run(context.archive.get_segment, tip.segment)
+    except (DamagedObjectError, KeyMismatchError) as error:
+        return f"its last segment is unusable: {error}"
+    # Terms are not enough, because a copy that is put back reaches the same terms again.
+    first = max(tip.segment.first, context.source.storage.first_index())
+    entries = await read_entries(context, first, tip.segment.last)
+    if entries != segment.entries[first - tip.segment.first :][: len(entries)]:
+        return (
+            f"its entries {first} to {tip.segment.last} differ from this member's; its data"
+            " directory may be an older copy"
+        )
+    return ""
+
+
+def _marks_of(tip: Tip) -> tuple[Mark | None, Mark | None]:
+    """Return the end of the shipped log, and the place of the checkpoint."""
+    segment, checkpoint = tip
+    return (
+        None if segment is None else Mark(segment.last, segment.revision, segment.time_ms),
+        None if checkpoint is None else Mark(*checkpoint[:3]),
+    )
+
+
+def _progress_at(context: Context, timeline: str, tip: Tip) -> Progress:
+    log_end, checkpoint = _marks_of(tip)
+    end = log_end or checkpoint
+    if end is not None:
+        log.info("continuing backup timeline %s after index %d", timeline, end.log_index)
+    return Progress(timeline, end or context.find_snapshot() or context.mark(), checkpoint)

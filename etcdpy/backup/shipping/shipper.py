@@ -1,0 +1,156 @@
+"""`Shipper`: continuous backup as the rest of a member sees it."""
+
+import asyncio
+import logging
+from contextlib import suppress
+from typing import Final
+
+from etcdpy.backup.archive import Archive
+from etcdpy.backup.shipping.checkpoints import take_snapshot
+from etcdpy.backup.shipping.context import Context, Source
+from etcdpy.backup.shipping.reporting import Reporter
+from etcdpy.backup.shipping.resuming import find_timeline_id
+from etcdpy.backup.shipping.session import Session
+from etcdpy.backup.shipping.status import ShippingStatus
+from etcdpy.base.loops import running_loop
+from etcdpy.base.tasks import spawn
+from etcdpy.base.timers import Timers
+
+log = logging.getLogger("etcdpy.backup")
+
+#: The time between two marks, which is the precision of a restore to a time.
+MARK_INTERVAL_S: Final = 0.1
+#: A follower keeps the entries of this period in its log, for the case that it becomes the leader.
+FOLLOWER_HOLD_S: Final = 60.0
+#: The most log that is kept only for the backup. Beyond it, the backup gets a gap.
+HELD_BYTES_MAX: Final = 512 << 20
+#: How long a member ships its last entries when it stops or loses the leadership.
+FLUSH_S: Final = 2.0
+#: How long the start waits for the snapshot that the first timeline begins with.
+FIRST_SNAPSHOT_S: Final = 1.0
+
+
+class Shipper:
+    """Ships while its member leads. Use it on the event loop; call `start` and `stop` once each."""
+
+    def __init__(self, source: Source, archive: Archive, retention_s: float) -> None:
+        """A `retention_s` of 0 keeps everything."""
+        self._context = Context(source, archive, retention_s)
+        self.counters = self._context.counters
+        #: Call this whenever the state as it is now becomes a snapshot.
+        self.note_capture = self._context.note_capture
+        self._timers = Timers()
+        self._reporter = Reporter()
+        self._session: Session | None = None
+        self._finishing: asyncio.Task[None] | None = None  # ends the session of an earlier term
+
+    async def start(self) -> None:
+        """Start after the log has been replayed. This never waits for the target."""
+        context = self._context
+        key = context.archive.key
+        encryption = "without encryption" if key is None else f"encrypted with key {key.id.hex()}"
+        log.info("continuous backup to %s, %s", context.archive.target.url, encryption)
+        if not find_timeline_id(context):
+            # A snapshot from before the first request makes every write restorable.
+            with suppress(TimeoutError):
+                async with asyncio.timeout(FIRST_SNAPSHOT_S):
+                    await take_snapshot(context, 1)
+        self._timers.repeat(MARK_INTERVAL_S, self._tick)
+        self._tick()
+
+    async def stop(self, *, is_abrupt: bool) -> None:
+        """Ship the last entries for a short time, unless `is_abrupt`. Raft must still run."""
+        self._timers.stop()
+        session, self._session = self._session, None
+        if self._finishing is not None and not is_abrupt:
+            await asyncio.wait([self._finishing])
+        if session is not None:
+            await session.finish(0 if is_abrupt else FLUSH_S)
+            status = self._status_of(session)
+            if status.lag_entries and not is_abrupt:
+                log.warning(
+                    "stopping with %d entries that are not backed up: %s",
+                    status.lag_entries,
+                    status.error or _explain_delay(session),
+                )
+        if self._finishing is not None:
+            self._finishing.cancel()
+        self._context.log_worker.stop()
+        self._context.checkpoint_worker.stop()
+
+    def status(self) -> ShippingStatus:
+        """Return the current state. This does no I/O."""
+        return self._status_of(self._session)
+
+    def limit_compaction(self, index: int) -> int:
+        """Return how far the log may be compacted, given that it could be up to `index`."""
+        context, session = self._context, self._session
+        storage = context.source.storage
+        if session is None:
+            needed = context.marks.index_at(context.now_ms() - int(FOLLOWER_HOLD_S * 1000))
+        else:
+            needed = 0 if session.progress is None else session.progress.log_end.log_index
+        compacted = storage.first_index() - 1
+        if needed >= index or index <= compacted:
+            return index
+        if session is not None and session.progress is not None and needed < compacted:
+            return index  # there is a gap already, and the entries after it are of no use
+        low, high = max(needed, compacted), index
+        bytes_max = storage.bytes_after(index) + HELD_BYTES_MAX
+        while low < high:  # find the first index after which the log is within the limit
+            middle = (low + high) // 2
+            if storage.bytes_after(middle) > bytes_max:
+                low = middle + 1
+            else:
+                high = middle
+        return low
+
+    def _tick(self) -> None:
+        context, raft = self._context, self._context.source.raft
+        context.mark()
+        session = self._session
+        if session is not None and (raft.term != session.term or not raft.has_applied_term_start):
+            if self._finishing is not None:
+                self._finishing.cancel()
+            self._finishing = spawn(session.finish(FLUSH_S), "end of the backup session")
+            session = self._session = None
+        if session is None and raft.has_applied_term_start:
+            session = self._session = Session(context)
+        needed = context.source.storage.first_index() - 1
+        if session is not None:
+            needed = min(needed, _restorable_index(session))
+            self._reporter.check(self.status(), _explain_delay(session), running_loop().time())
+        context.marks.drop_before(needed)
+
+    def _status_of(self, session: Session | None) -> ShippingStatus:
+        context = self._context
+        url, timeline = context.archive.target.url, find_timeline_id(context)
+        if session is None:
+            return ShippingStatus(url, timeline, is_shipping=False)
+        index = _restorable_index(session)
+        count = max(0, context.mark().log_index - index)
+        lag_ms = max(0, context.now_ms() - context.marks.time_of(index + 1)) if count else 0
+        return ShippingStatus(
+            url,
+            timeline,
+            is_shipping=True,
+            shipped=None if session.progress is None else session.progress.restorable,
+            lag_s=lag_ms / 1000,
+            lag_entries=count,
+            is_uploading_checkpoint=session.is_uploading_checkpoint,
+            error="; ".join(dict.fromkeys(session.errors.values())),
+        )
+
+
+def _restorable_index(session: Session) -> int:
+    """Return the last restorable index. If there is none or it is unknown, count from the term."""
+    mark = None if session.progress is None else session.progress.restorable
+    return session.first_index - 1 if mark is None else mark.log_index
+
+
+def _explain_delay(session: Session) -> str:
+    if session.progress is None:
+        return "the target has not responded yet"
+    if session.progress.needs_checkpoint:
+        return "a checkpoint is still being uploaded"
+    return "the target is slow or does not respond"

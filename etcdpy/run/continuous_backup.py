@@ -1,0 +1,35 @@
+"""Connects continuous backup to a member. Only a member with `--backup-url` imports this."""
+
+from etcdpy.backup.archive import Archive
+from etcdpy.backup.envelope import read_key_file
+from etcdpy.backup.opening import open_target
+from etcdpy.backup.shipping.context import Source
+from etcdpy.backup.shipping.shipper import Shipper
+from etcdpy.clustering.clocks import WallClock
+from etcdpy.run.replica import Replica
+from etcdpy.settings.config import Config
+
+
+def open_archive(config: Config) -> Archive:
+    """Check the URL and read the key, without contacting the target. Raises: ConfigError."""
+    key = read_key_file(config.backup_key_file) if config.backup_key_file else None
+    return Archive(open_target(config.backup_url), key)
+
+
+def attach_shipper(config: Config, archive: Archive, replica: Replica, clock: WallClock) -> Shipper:
+    """Return a shipper that follows the replica's snapshots and limits its log compaction."""
+    source = Source(
+        replica.driver.status,
+        replica.storage,
+        replica.engine_runner.directory,
+        replica.tree,
+        replica.kv_machine,
+        replica.proposer,
+        replica.linearizer,
+        replica.request_snapshot,
+        clock.now_ns,
+    )
+    shipper = Shipper(source, archive, config.backup_retention_s)
+    replica.snapshotter.on_captured = shipper.note_capture
+    replica.snapshotter.limit_compaction = shipper.limit_compaction
+    return shipper

@@ -1,0 +1,1 @@
+"""Tests of the shipper, mostly through real members and a directory."""
