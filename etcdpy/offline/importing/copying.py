@@ -1,0 +1,86 @@
+"""Fills a new member's directory from a source, and compares the two before it can be started."""
+
+import gc
+from collections.abc import Iterator
+from contextlib import contextmanager
+from itertools import chain
+from typing import NamedTuple
+
+from etcdpy.base.errors import FatalError
+from etcdpy.base.levels import V3_ENGINE
+from etcdpy.mvcc.store import Store
+from etcdpy.offline.importing.comparison import Change, compare, list_database_changes
+from etcdpy.offline.importing.database import Database
+from etcdpy.offline.importing.errors import SourceError, reading
+from etcdpy.offline.importing.log_replay import replay_log
+from etcdpy.offline.importing.source import Source
+from etcdpy.offline.progress import Progress
+from etcdpy.offline.replay import Replayer
+from etcdpy.startup.backup_file import BackupReader
+from etcdpy.startup.new_member import NewMember
+from etcdpy.tree.tree import Tree
+
+
+class Imported(NamedTuple):
+    """The state that was read back from the new directory, and the number of compared versions."""
+
+    store: Store
+    tree: Tree
+    version_count: int
+
+
+def copy(source: Source, member: NewMember) -> Imported:
+    """Import the source. Raises: SourceError; FatalError if the disk or the comparison fails."""
+    logged, summary = _write(source, member)
+    gc.collect()  # the store has reference cycles, and memory must not hold its index twice
+    store, tree = member.read_back()
+    with _passing_over(source.database, "comparing"):
+        version_count = compare(chain(list_database_changes(source.database), logged), store)
+    for name, value in _summarize(store, tree).items():
+        if value != summary[name]:
+            raise FatalError(f"the comparison failed: the new directory has other {name}")
+    source.check_unchanged()
+    member.finish()
+    return Imported(store, tree, version_count)
+
+
+def _write(source: Source, member: NewMember) -> tuple[list[Change], dict[str, object]]:
+    """Write the new directory. Return the changes that came from the log, and a summary."""
+    database, index = source.database, len(member.cluster.initial_members)
+    with _passing_over(database, "copying"):
+        store, bumped = BackupReader(database, index).read(member.new_engine, member.write_versions)
+    logged = []
+    if source.log is not None:
+        replayer = Replayer(store, source.tree, member.level, member.write_versions)
+        with reading(source.log.directory):
+            after = database.consistent_index
+            logged = replay_log(source.log, after, source.version, replayer, index)
+    member.write(store, source.tree, bumped=bumped, salt=source.position if index > 1 else b"")
+    return logged, _summarize(store, source.tree)
+
+
+def _summarize(store: Store, tree: Tree) -> dict[str, object]:
+    """Return all of the state besides the versions, by its name in messages."""
+    return {
+        "revisions": (store.revision, store.compacted),
+        "keys": len(store.live),
+        "leases": {
+            one.id: (one.ttl_s, one.remaining_s, len(one.keys or ())) for one in store.leases
+        },
+        "users": store.users.records(),
+        "alarms": store.alarms.rows(V3_ENGINE),
+        "v2 data": tree.digest(),
+    }
+
+
+@contextmanager
+def _passing_over(database: Database, step: str) -> Iterator[None]:
+    """Show the progress through the database, and add the revision to errors in reading it."""
+    database.on_read = Progress(step, database.size_bytes).advance
+    try:
+        with reading(database.path):
+            yield
+    except SourceError as error:
+        if not database.current_revision:
+            raise
+        raise SourceError(f"{error} (near revision {database.current_revision})") from error

@@ -1,0 +1,85 @@
+"""Opens etcd's database, a member's or a snapshot file, and keeps etcd from starting on it."""
+
+import errno
+import fcntl
+import re
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Final
+
+from etcdpy.base.bolt.reader import BoltFile
+from etcdpy.offline.importing.errors import SourceError, reading
+from etcdpy.offline.importing.releases import V3_7, Version
+from etcdpy.startup.backup_file import KEY_BUCKET, revision_of
+
+_VERSION: Final = re.compile(rb"(\d+)\.(\d+)")
+
+
+class Database(BoltFile):
+    """An open database. It has the effects of the log up to `consistent_index`.
+
+    `version` is the cluster's, or None if the database does not say.
+    """
+
+    def __init__(self, path: Path) -> None:
+        """Raises: OSError, ValueError."""
+        super().__init__(path)
+        self.path = path
+        self.consistent_index = 0
+        self.version: Version | None = None
+        #: Called with the size of each entry that is read from the key bucket.
+        self.on_read: Callable[[int], None] = lambda _: None
+        #: The revision of the key bucket's entry that is being processed, or 0.
+        self.current_revision = 0
+
+    def read_metadata(self) -> None:
+        """Set `consistent_index` and `version`. Raises: OSError, ValueError."""
+        if KEY_BUCKET not in self.buckets:
+            raise ValueError("not an etcd database: it has no key bucket")
+        meta = dict(self.items(b"meta"))
+        self.consistent_index = int.from_bytes(meta.get(b"consistent_index", b""))
+        texts = dict(self.items(b"cluster")).get(b"clusterVersion"), meta.get(b"storageVersion")
+        found = (_VERSION.match(text or b"") for text in texts)
+        versions = [(int(match[1]), int(match[2])) for match in found if match]
+        self.version = versions[0] if versions else None
+        if versions and max(versions) > V3_7:
+            major, minor = max(versions)
+            raise ValueError(f"it is from etcd {major}.{minor}, but 3.7 is the newest supported")
+
+    def items(self, bucket: bytes, low: bytes = b"") -> Iterator[tuple[bytes, bytes]]:
+        """Yield a bucket's entries, and track the progress through the key bucket."""
+        for key, value in super().items(bucket, low):
+            if bucket == KEY_BUCKET:
+                self.current_revision = revision_of(key)
+                self.on_read(len(key) + len(value))
+            yield key, value
+        self.current_revision = 0
+
+
+@contextmanager
+def open_database(path: Path) -> Iterator[Database]:
+    """Open a database for reading. Raises: SourceError, also if etcd is running on it."""
+    with reading(path):
+        lock = path.open("rb")
+    with lock:
+        _lock(lock.fileno(), path)
+        with reading(path):
+            database = Database(path)
+        with database:
+            with reading(path):
+                database.read_metadata()
+            yield database
+
+
+def _lock(descriptor: int, path: Path) -> None:
+    """Take bbolt's lock for readers. An etcd that starts meanwhile waits for it."""
+    try:
+        fcntl.flock(descriptor, fcntl.LOCK_SH | fcntl.LOCK_NB)
+    except OSError as error:
+        # Any other error means that the file system has no locks, so no etcd can run on it.
+        if error.errno in (errno.EWOULDBLOCK, errno.EACCES):
+            raise SourceError(
+                f"{path} is locked by a running etcd: stop it first, or import from the running"
+                " cluster with: etcdpy import CLIENT_URL --follow"
+            ) from error

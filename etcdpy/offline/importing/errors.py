@@ -1,0 +1,24 @@
+"""The error that ends an import because of its source."""
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+from etcdpy.base.errors import FatalError
+from etcdpy.base.os_errors import reason_of
+from etcdpy.startup.backup_file import INVALID_BACKUP_ERRORS
+
+
+class SourceError(FatalError):
+    """The source is damaged, incomplete or in use. The message names the file and the place."""
+
+
+@contextmanager
+def reading(path: Path) -> Iterator[None]:
+    """Turn the errors of reading and decoding a file into a SourceError that names it."""
+    try:
+        yield
+    except OSError as error:
+        raise SourceError(f"cannot read {error.filename or path}: {reason_of(error)}") from error
+    except INVALID_BACKUP_ERRORS as error:
+        raise SourceError(f"{path}: {error}") from error
