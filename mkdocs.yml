@@ -37,6 +37,7 @@ nav:
       - install.md
       - getting-started.md
       - migrating.md
+      - live-migration.md
       - kubernetes.md
       - old-guides.md
   - APIs and clients:

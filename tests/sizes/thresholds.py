@@ -309,6 +309,12 @@ EXEMPT: Mapping[str, Table] = {
         "backup.objects": "CHUNK_BYTES",
         "backup.s3": "ATTEMPTS_MAX DELETE_COUNT_MAX",
         "backup.s3_errors": "_SHOWN_CHARACTERS_MAX",
+        "offline.importing.follow.comparison": "PAGE_KEYS PAGE_BYTES _REQUEST_BYTES _EXTRA_KEYS",
+        "offline.importing.follow.download": "ATTEMPTS_MAX _DIGEST_BYTES",
+        "offline.importing.follow.mirror": "_SWEEP_CHANGES",
+        "offline.importing.follow.source": "TXN_OPS _CALLS_IN_FLIGHT",
+        "offline.importing.follow.switch": "HASHED_BYTES_MAX",
+        "offline.importing.follow.v2_api": "_KEY_NOT_FOUND",
     },
     "It is free disk space or a quota, which the tests of full disks and of quotas reach.": {
         "settings.flags.history": "_QUOTA_BYTES",

@@ -1,5 +1,6 @@
 """The command line and the output of `etcdpy import`."""
 
+import os
 import sys
 from pathlib import Path
 from typing import Final
@@ -8,6 +9,8 @@ from etcdpy.base.errors import ConfigError
 from etcdpy.mvcc.alarms import ALARM_NAMES
 from etcdpy.offline.command import Command, Flag, Invocation
 from etcdpy.offline.importing.copying import Imported, copy
+from etcdpy.offline.importing.follow import flags as follow_flags
+from etcdpy.offline.importing.follow.migration import migrate, preview
 from etcdpy.offline.importing.source import count, describe_v2, open_source
 from etcdpy.offline.progress import printable, say
 from etcdpy.settings.config import Config
@@ -22,14 +25,28 @@ _FLAGS: Final = {
     "skip-hash-check": Flag(
         "Accept a snapshot file without a valid hash, such as a copy of etcd's member/snap/db."
     ),
-    "follow": Flag("Import from the running cluster whose client URL is SOURCE."),
+    **follow_flags.FLAGS,
 }
 
 
 def _run(invocation: Invocation) -> int:
-    if invocation.values["follow"] or "://" in invocation.argument:
-        raise UsageError("importing from a running cluster is not available")
+    if follow_flags.is_url(invocation.argument):
+        return _import_cluster(invocation)
+    follow_flags.reject_flags(invocation.values)
     return _import_files(invocation)
+
+
+def _import_cluster(invocation: Invocation) -> int:
+    values = invocation.values
+    for name in ("source-wal-dir", "skip-hash-check"):
+        if values[name]:
+            raise UsageError(f"--{name} does not apply to a running cluster")
+    options = follow_flags.read_options(invocation.argument, values, os.environ)
+    if values["dry-run"]:
+        preview(options)
+    else:
+        migrate(invocation.load_config(), options)
+    return 0
 
 
 def _import_files(invocation: Invocation) -> int:
