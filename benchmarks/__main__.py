@@ -23,6 +23,7 @@ from benchmarks import (
     units,
     watchers,
 )
+from benchmarks.backup import runner as backup
 from benchmarks.plan import Plan, parse, runs_of_wrk, waits_s
 from benchmarks.probe import quantile
 from benchmarks.samples import Sample, table
@@ -298,9 +299,11 @@ RUN: dict[str, Callable[[Plan], Iterator[Sample]]] = {
     "failover": run_failover,
     "catchup": run_catchup,
     "storage": storage.run,
+    "backup": backup.run,
 }
 #: What is needed for load, where it is not wrk; and its package.
 LOADED_BY = {
+    "backup": "",
     "failover": "",
     "listings": "",
     "pauses": "",

@@ -48,6 +48,8 @@ STORAGE_CASES = {
     "cached": 75,
     "stall": 30,
 }
+#: The same for the part `backup`, which runs only if `--backup` is given.
+BACKUP_CASES = {"throughput": 100, "uploads": 50, "restore": 60, "import": 90}
 QUICK_SCALE = 0.01
 CONNECTIONS = (1, 64, 256)
 ROUNDS = 5
@@ -76,7 +78,8 @@ class Plan:
     json: Path | None
     beside: str  # another etcdpy, in etcd's place; empty for etcd itself
     storage: tuple[str, ...]  # keys of STORAGE_CASES
-    scale: float  # multiplies the sizes in the storage cases
+    backup: tuple[str, ...]  # keys of BACKUP_CASES
+    scale: float  # multiplies the sizes in the storage and backup cases
     cgroup: Path | None  # the parent of the cgroups that limit a server's memory
 
 
@@ -88,6 +91,8 @@ def parse(arguments: list[str]) -> Plan:
     if found.scale is not None and not found.scale > 0:
         parser.error(f"--scale must be greater than 0, not {found.scale:g}")
     storage = tuple(STORAGE_CASES if "all" in found.storage else dict.fromkeys(found.storage))
+    backup = tuple(BACKUP_CASES if "all" in found.backup else dict.fromkeys(found.backup))
+    suites = tuple(name for name, cases in (("storage", storage), ("backup", backup)) if cases)
     try:
         if found.etcd:
             beside.use(found.etcd)
@@ -98,7 +103,7 @@ def parse(arguments: list[str]) -> Plan:
     kinds = tuple(kind for kind in (found.server or Kind) if _is_usable(kind))
     keys = found.keys or (20_000 if quick else 1_000_000)
     plan = Plan(
-        parts=(*(found.only or ()), "storage") if storage else tuple(found.only or PARTS),
+        parts=(*(found.only or ()), *suites) if suites else tuple(found.only or PARTS),
         kinds=kinds,
         seconds=found.seconds or 1,
         rounds=found.rounds or (1 if quick else ROUNDS),
@@ -112,10 +117,11 @@ def parse(arguments: list[str]) -> Plan:
         json=found.json,
         beside=found.beside or "",
         storage=storage,
+        backup=backup,
         scale=found.scale or (QUICK_SCALE if quick else 1.0),
         cgroup=found.cgroup,
     )
-    if quick or found.seconds or plan.parts == ("storage",):
+    if quick or found.seconds or plan.parts == suites:
         return plan
     return fit(plan, found.minutes * 60, has_rounds=bool(found.rounds))
 
@@ -130,7 +136,16 @@ def _parser() -> argparse.ArgumentParser:
         default=[],
         help="run this storage case instead of the usual parts; may be repeated",
     )
-    parser.add_argument("--scale", type=float, help="multiplies the sizes in the storage cases")
+    parser.add_argument(
+        "--backup",
+        action="append",
+        choices=[*BACKUP_CASES, "all"],
+        default=[],
+        help="run this backup case instead of the usual parts; may be repeated",
+    )
+    parser.add_argument(
+        "--scale", type=float, help="multiplies the sizes in the storage and backup cases"
+    )
     parser.add_argument(
         "--cgroup", type=Path, help="a writable cgroup in which `--storage large` creates its own"
     )
@@ -226,5 +241,6 @@ def waits_s(plan: Plan) -> float:
         "failover": 10 + 4.0 * plan.failovers,
         "catchup": 45 + 0.6 * plan.catchup_keys / 1000,
         "storage": sum(10 + plan.scale * STORAGE_CASES[name] for name in plan.storage),
+        "backup": sum(10 + plan.scale * BACKUP_CASES[name] for name in plan.backup),
     }
     return len(plan.kinds) * sum(waits[part] for part in plan.parts)

@@ -1,8 +1,11 @@
 """Operations on a whole store.  Each checks its result and raises ServerError if it is wrong."""
 
+import contextlib
 import hashlib
+import subprocess
 import time
 from collections.abc import Callable, Iterator
+from pathlib import Path
 from typing import BinaryIO
 
 from google.protobuf.message import Message
@@ -13,7 +16,7 @@ from benchmarks.storage.objects import END, PREFIX, key_of
 from benchmarks.storage.servers import DEADLINE_S, Server
 from etcdpy.pb import rpc_pb2 as rpc
 from tests.harness.blocking_client import BlockingClient
-from tests.harness.process import Member, ServerError
+from tests.harness.process import Member, ServerError, tied
 
 #: The page size of Kubernetes clients.
 PAGE_KEYS = 500
@@ -145,3 +148,23 @@ def measure_restarts(bench: Bench, case: str, server: Server, count: int, rounds
     found = rpc.RangeResponse.FromString(ask(server, "KV/Range", every)).count
     if found != count:
         raise ServerError(f"{found:,} keys instead of {count:,} after the restart")
+
+
+def measure_command(bench: Bench, case: str, server: Server, words: list[str], place: Path) -> None:
+    """Run a command in `place` with the server's environment; record its time and peak memory."""
+    began_s, highest_bytes, output = time.perf_counter(), 0, place / "output"
+    with (
+        output.open("wb") as log,
+        subprocess.Popen(
+            tied(words), cwd=place, env=server.environment(), stdout=log, stderr=log
+        ) as process,
+    ):
+        # Polled, because the peak in `getrusage` includes this process's memory at the fork.
+        while process.poll() is None:
+            with contextlib.suppress(ValueError):  # an exiting process reports no memory
+                highest_bytes = peak_bytes(process.pid)
+            time.sleep(POLL_S)
+    if process.returncode:
+        raise ServerError(f"{case}: {output.read_text()}")
+    bench.record(case, "s", server.kind, time.perf_counter() - began_s)
+    bench.record(case, "MB at peak", server.kind, highest_bytes / MB)

@@ -1,13 +1,10 @@
 """The cases that share one store of 2 GB: restarts, reads of all data, and shrinking."""
 
-import contextlib
-import subprocess
 import sys
 import time
 from collections.abc import Callable
 from pathlib import Path
 
-from benchmarks.history import peak_bytes
 from benchmarks.storage import objects, operations
 from benchmarks.storage.bench import GB, MB, Bench, size_text
 from benchmarks.storage.servers import Server
@@ -16,7 +13,7 @@ from benchmarks.v3.caller import call, pour
 from etcdpy.pb import rpc_pb2 as rpc
 from etcdpy.pb.requests import PutRequest
 from tests.harness.originals import find_original
-from tests.harness.process import Kind, ServerError, tied
+from tests.harness.process import Kind
 
 SIZE_BYTES = 2 * GB
 #: How long a store may take to shrink, in quiet periods.  At full size a period is one second.
@@ -80,23 +77,8 @@ def _measure_restore(bench: Bench, case: str, server: Server) -> None:
     with bench.directory() as place:
         with (place / "backup.db").open("wb") as file:
             operations.back_up(server, file)
-        words = tied([program, "snapshot", "restore", "backup.db", "--data-dir", "restored"])
-        began_s, highest_bytes, output = time.perf_counter(), 0, place / "output"
-        with (
-            output.open("wb") as log,
-            subprocess.Popen(
-                words, cwd=place, env=server.environment(), stdout=log, stderr=log
-            ) as process,
-        ):
-            # Polled, because the peak in `getrusage` includes this process's memory at the fork.
-            while process.poll() is None:
-                with contextlib.suppress(ValueError):  # an exiting process reports no memory
-                    highest_bytes = peak_bytes(process.pid)
-                time.sleep(operations.POLL_S)
-        if process.returncode:
-            raise ServerError(f"snapshot restore: {output.read_text()}")
-        bench.record(case, "s", server.kind, time.perf_counter() - began_s)
-        bench.record(case, "MB at peak", server.kind, highest_bytes / MB)
+        words = [program, "snapshot", "restore", "backup.db", "--data-dir", "restored"]
+        operations.measure_command(bench, case, server, words, place)
 
 
 def _measure_shrinking(bench: Bench, case: str, server: Server, count: int) -> None:
