@@ -1,5 +1,7 @@
 """Decides from a backup's listing where a restore starts and stops. No I/O."""
 
+from contextlib import suppress
+from datetime import datetime
 from enum import Enum
 from typing import NamedTuple
 
@@ -89,7 +91,7 @@ def _newest(catalogs: list[Catalog]) -> Catalog:
         return newest
     if any(other.highest_revision > newest.highest_revision for other in others):
         doubt = "has a lower revision than another, as if the cluster had lost its data"
-    elif any(other.last_time_ms > newest.checkpoints[0].time_ms for other in others):
+    elif any(other.last_time_ms > _begin_ms(newest) for other in others):
         doubt = "was written at the same time as another, as if two clusters shared this URL"
     else:
         return newest
@@ -97,6 +99,15 @@ def _newest(catalogs: list[Catalog]) -> Catalog:
         f"the newest timeline, {newest.timeline}, {doubt}; choose one with"
         f" --timeline:{describe_timelines(catalogs)}"
     )
+
+
+def _begin_ms(catalog: Catalog) -> int:
+    """Return a time by which a timeline had begun. Its first checkpoint may be an older state."""
+    time_ms = catalog.checkpoints[0].time_ms
+    with suppress(ValueError):  # the ID need not be a date
+        created = datetime.fromisoformat(catalog.timeline.partition("-")[0])
+        return max(time_ms, 1000 * (int(created.timestamp()) + 1))
+    return time_ms
 
 
 def _end_of(url: str, catalog: Catalog, catalogs: list[Catalog]) -> Point:

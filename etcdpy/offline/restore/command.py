@@ -60,7 +60,7 @@ def _run(invocation: Invocation) -> int:
     config = invocation.load_config()
     # The directory is marked first, so that a script which ignores any failure starts no member.
     with open_new_member(config) as member:
-        key_path = values["backup-key-file"]
+        key_path = values["backup-key-file"] or config.backup_key_file
         key = read_key_file(key_path) if key_path else None
         restored = restore_member(member, Archive(open_target(invocation.argument), key), request)
     say(f"Restored {restored.moment} into {config.data_dir}")

@@ -42,7 +42,7 @@ from tests.store.helpers import DATA, simulated
 from tests.store.simulated_files import SimulatedFiles
 
 FIRST = "20260301T000000Z-0000000a"
-SECOND = "20260302T000000Z-0000000b"
+SECOND = "20260301T000020Z-0000000b"
 START_MS = 1_772_323_200_000  # 2026-03-01T00:00:00Z
 DAY_MS = 86_400_000
 NEWEST = Request()

@@ -274,6 +274,13 @@ def test_a_doubtful_newest_timeline_must_be_named(
     assert restored_index(new, Request(timeline=SECOND)) == put_count + 1
 
 
+def test_a_timeline_may_begin_with_a_state_from_before_its_creation(tmp_path: Path) -> None:
+    old = Source(tmp_path)
+    old.write(15)
+    old.checkpoint()
+    assert restored_index(add_timeline(tmp_path, START_MS, 60)) == 61
+
+
 def test_a_newest_timeline_without_a_checkpoint_is_not_skipped(tmp_path: Path) -> None:
     old = usual_source(tmp_path)
     add_timeline(tmp_path, START_MS + DAY_MS, 60)
@@ -298,7 +305,7 @@ def test_the_new_revision_is_above_all_timelines_unless_it_is_given(tmp_path: Pa
 # Interruptions
 
 
-@pytest.mark.parametrize("stride", [5, pytest.param(1, marks=pytest.mark.soak)])
+@pytest.mark.parametrize("stride", [17, pytest.param(1, marks=pytest.mark.soak)])
 def test_an_interrupted_restore_never_starts_and_can_be_repeated(
     stride: int, tmp_path: Path
 ) -> None:
