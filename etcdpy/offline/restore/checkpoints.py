@@ -36,7 +36,8 @@ _SNAPSHOT_NAME: Final = "checkpoint.tmp"
 class State:
     """Both state machines at `moment`. `term` is the term of the last applied entry."""
 
-    def __init__(self, replayer: Replayer, moment: Moment, term: int) -> None:
+    def __init__(self, timeline: str, replayer: Replayer, moment: Moment, term: int) -> None:
+        self.timeline = timeline
         self.replayer = replayer
         self.store = replayer.store
         self.tree = replayer.tree
@@ -191,7 +192,7 @@ class CheckpointLoader:
             file.hold = versions.hold(file.number)
         replayer = Replayer(store, states[tree_machine.NUMBER], reader.level, write)
         moment = Moment(checkpoint.log_index, store.revision, checkpoint.time_ms)
-        return State(replayer, moment, reader.meta.term)
+        return State(self._timeline, replayer, moment, reader.meta.term)
 
     def _write_versions(self, engine: Engine) -> None:
         with fatal_on_os_error("write to", self._versions.path):

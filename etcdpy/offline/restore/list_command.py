@@ -10,7 +10,8 @@ from etcdpy.backup.opening import open_target
 from etcdpy.offline.command import Command, Flag, Invocation
 from etcdpy.offline.progress import format_size, say
 from etcdpy.offline.restore.downloads import OBJECT_ERRORS
-from etcdpy.offline.restore.timelines import Moment, first_of, gaps_of, last_of, read_catalogs
+from etcdpy.offline.restore.listing import read_catalogs
+from etcdpy.offline.restore.timelines import Moment, first_of, gaps_of, last_of
 from etcdpy.offline.restore.times import format_time_ms
 
 _HEADINGS: Final = ("TIMELINE", "STATE", "FROM", "TO", "REVISIONS", "SIZE", "ENCRYPTION")
@@ -83,7 +84,6 @@ def _json_of(summary: _Summary) -> dict[str, Any]:
                 "from": _json_of_moment(first_of(span)),
                 "to": _json_of_moment(last_of(span)),
                 "checkpoints": len(span.checkpoints),
-                "segments": len(span.segments),
             }
             for span in catalog.ranges()
         ],

@@ -1,9 +1,11 @@
 """Replays a backup's log segments on the state of a checkpoint."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from contextlib import closing
+from itertools import takewhile
 
 from etcdpy.backup.archive import Archive, KeyMismatchError
+from etcdpy.backup.catalog import Range
 from etcdpy.backup.objects import Segment, SegmentInfo
 from etcdpy.backup.target import BackupError
 from etcdpy.base.errors import ContentError
@@ -11,6 +13,7 @@ from etcdpy.offline.progress import Progress
 from etcdpy.offline.restore.checkpoints import State
 from etcdpy.offline.restore.choosing import Axis, Point
 from etcdpy.offline.restore.downloads import OBJECT_ERRORS, download_ahead
+from etcdpy.offline.restore.listing import list_segments
 from etcdpy.offline.restore.timelines import Moment
 
 
@@ -19,21 +22,22 @@ class ReplayError(BackupError):
 
 
 def replay(
-    archive: Archive,
-    state: State,
-    segments: Sequence[SegmentInfo],
-    point: Point,
-    on_damage: Callable[[str], None],
+    archive: Archive, state: State, span: Range, point: Point, on_damage: Callable[[str], None]
 ) -> bool:
-    """Advance `state` towards `point`, and return whether it got there.
+    """Advance `state` along a range towards `point`, and return whether it got there.
 
-    `segments` is sorted and has no gap. One that cannot be read is passed to `on_damage`, and
-    others that overlap it are used. Raises: ReplayError; FatalError if the target or disk fails.
+    A segment that cannot be read is passed to `on_damage`, and others that overlap it are used.
+    Raises: ReplayError; FatalError if the target or the disk fails.
     """
-    if _has_reached(state, point):
-        return True
-    needed = _select(segments, state.moment.log_index, point)
-    progress = Progress("replaying the log", sum(info.size_bytes for info in needed))
+    start = state.moment.log_index
+    runs = [run for run in span.segments if run.last > start]
+    if _has_reached(state, point) or not runs:
+        return point.axis is Axis.TIME or _has_reached(state, point)
+    end = point.value if point.axis is Axis.INDEX else span.last_index
+    listed = list_segments(archive, state.timeline, runs[0].first)
+    needed = (one for one in takewhile(lambda one: one.first <= end, listed) if one.last > start)
+    total = end - start if point.axis is Axis.INDEX else 0
+    progress = Progress("replaying the log", total, "entries")
     seen_last = 0  # of the intact segments
     with closing(download_ahead(needed, archive.get_segment, _size_of)) as downloads:
         for info, download in downloads:
@@ -49,12 +53,12 @@ def replay(
                 _apply(state, segment, point)
             except ContentError as error:
                 raise ReplayError(f"{archive.target.url}/{info.name}: {error}") from None
-            progress.advance(info.size_bytes)
+            progress.advance(state.moment.log_index - start - progress.done)
     if point.axis is not Axis.TIME:
         return _has_reached(state, point)
     # Either the next entry is known to be too late, or there is none.
     index = state.moment.log_index
-    return index < seen_last or all(info.last <= index for info in segments)
+    return index < seen_last or index >= span.last_index
 
 
 def _size_of(info: SegmentInfo) -> int:
@@ -64,21 +68,6 @@ def _size_of(info: SegmentInfo) -> int:
 def _has_reached(state: State, point: Point) -> bool:
     """Return whether no further entry is needed. For a time, only that entry itself can tell."""
     return point.axis is not Axis.TIME and point.place_of(state.moment) >= point.value
-
-
-def _select(segments: Sequence[SegmentInfo], index: int, point: Point) -> list[SegmentInfo]:
-    """Return the segments after `index` that may be needed, so that progress shows a true total."""
-    later = [info for info in segments if info.last > index]
-    if point.axis is Axis.INDEX:
-        return [info for info in later if info.first <= point.value]
-    if point.axis is Axis.REVISION:
-        ends = (info.last for info in later if info.revision >= point.value)
-        end = min(ends, default=None)
-        return [info for info in later if end is None or info.first <= end]
-    # Replay can get no further than into the segments that continue those which end in time.
-    end = max((info.last for info in later if info.time_ms <= point.value), default=index)
-    end = max((info.last for info in later if info.first <= end + 1), default=end)
-    return [info for info in later if info.first <= end + 1]
 
 
 def _apply(state: State, segment: Segment, point: Point) -> None:

@@ -11,8 +11,9 @@ from etcdpy.offline.restore.bump import begin_new_history, far_above
 from etcdpy.offline.restore.checkpoints import CheckpointLoader, State
 from etcdpy.offline.restore.choosing import Axis, Point, Route, advise_earlier, choose_route
 from etcdpy.offline.restore.downloads import OBJECT_ERRORS
+from etcdpy.offline.restore.listing import read_catalogs
 from etcdpy.offline.restore.replaying import ReplayError, replay
-from etcdpy.offline.restore.timelines import Moment, flags_for, read_catalogs
+from etcdpy.offline.restore.timelines import Moment, flags_for
 from etcdpy.startup.new_member import NewMember
 
 
@@ -95,7 +96,7 @@ def _rebuild(archive: Archive, loader: CheckpointLoader, route: Route, goal: str
         newest = Point(Axis.INDEX, route.checkpoints[0].log_index)
         try:
             if all(
-                replay(archive, state, route.span.segments, point, problems.append)
+                replay(archive, state, route.span, point, problems.append)
                 for point in (newest, route.point)
             ):
                 for problem in dict.fromkeys(problems):
@@ -106,7 +107,7 @@ def _rebuild(archive: Archive, loader: CheckpointLoader, route: Route, goal: str
         earlier = state.moment
     lines = [f"{goal} cannot be restored:", *(f"  {p}" for p in dict.fromkeys(problems))]
     if not problems:
-        lines.append("  the log ends before it")
+        lines.append("  the log ends earlier than it did when the restore began")
     if earlier is None:
         lines.append("This timeline has no earlier state that can be restored.")
     else:

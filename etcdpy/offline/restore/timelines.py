@@ -1,10 +1,8 @@
-"""Lists a backup's timelines, and describes what each can restore."""
+"""Describes what a backup's timelines can restore. No I/O."""
 
 from typing import NamedTuple
 
-from etcdpy.backup.archive import Archive
 from etcdpy.backup.catalog import Catalog, Range
-from etcdpy.base.errors import ConfigError
 from etcdpy.offline.restore.times import format_time_ms
 
 
@@ -30,17 +28,6 @@ class Gap(NamedTuple):
     after: Moment
     missing_last: int
     is_open: bool
-
-
-def read_catalogs(archive: Archive) -> list[Catalog]:
-    """List all timelines, oldest first. Raises: ConfigError if there is none; BackupError."""
-    catalogs = [archive.read_catalog(timeline) for timeline in archive.list_timelines()]
-    if not catalogs:
-        raise ConfigError(
-            f"there is no continuous backup at {archive.target.url}: pass the URL that the members"
-            " have in --backup-url"
-        )
-    return catalogs
 
 
 def first_of(span: Range) -> Moment:

@@ -8,7 +8,7 @@ several checkpoints share is downloaded once.
 import hashlib
 import re
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from contextlib import closing
 from functools import partial
 from itertools import pairwise
@@ -21,7 +21,7 @@ from etcdpy.backup.catalog import Catalog, Range
 from etcdpy.backup.envelope import Key
 from etcdpy.backup.objects import CheckpointInfo, Segment, SegmentInfo
 from etcdpy.backup.opening import open_target
-from etcdpy.backup.target import Target
+from etcdpy.backup.target import MissingObjectError, Target
 from etcdpy.base.errors import ConfigError
 from etcdpy.base.levels import LATEST
 from etcdpy.mvcc.engine.stubs import is_loaded, metadata_of
@@ -30,8 +30,9 @@ from etcdpy.offline.progress import Progress
 from etcdpy.offline.restore.checkpoints import CheckpointLoader, State
 from etcdpy.offline.restore.choosing import Axis, Point
 from etcdpy.offline.restore.downloads import OBJECT_ERRORS, download_ahead
+from etcdpy.offline.restore.listing import list_segments, read_catalogs
 from etcdpy.offline.restore.replaying import ReplayError, replay
-from etcdpy.offline.restore.timelines import describe_gap, first_of, gaps_of, last_of, read_catalogs
+from etcdpy.offline.restore.timelines import describe_gap, first_of, gaps_of, last_of
 from etcdpy.store.engine.directory import VersionDirectory
 from etcdpy.store.files import OsFiles, fatal_on_os_error
 
@@ -56,7 +57,7 @@ def verify_backup(url: str, key: Key | None, report: Callable[[str], None]) -> B
     """
     target = open_target(url)
     catalogs = read_catalogs(Archive(target, key))
-    problems, warnings, sizes = list[str](), list[str](), list[int]()
+    problems, warnings, object_count, size_bytes = list[str](), list[str](), 0, 0
     newest = max(catalogs, key=lambda catalog: (catalog.last_time_ms, catalog.timeline))
     for catalog in sorted(catalogs, key=lambda catalog: catalog is not newest):
         check = _TimelineCheck(_Reader(target, key), catalog, report)
@@ -68,8 +69,15 @@ def verify_backup(url: str, key: Key | None, report: Callable[[str], None]) -> B
         check.run(is_newest=catalog is newest)
         problems += check.problems
         warnings += check.warnings
-        sizes += check.sizes
-    return BackupVerdict(problems, warnings, len(sizes), sum(sizes))
+        object_count += check.object_count
+        size_bytes += check.size_bytes
+    return BackupVerdict(problems, warnings, object_count, size_bytes)
+
+
+class _Object(NamedTuple):
+    name: str
+    size_bytes: int
+    read: Callable[[], object]
 
 
 class _Reader(Archive):
@@ -77,7 +85,7 @@ class _Reader(Archive):
 
     def __init__(self, target: Target, key: Key | None) -> None:
         super().__init__(target, key)
-        self.intact: set[str] = set()
+        self.intact: set[int] = set()  # the hashes of their names, which take less memory
         self.term_firsts: dict[int, tuple[int, str]] = {}  # an index, and the segment that has it
         self.term_lasts: dict[int, tuple[int, str]] = {}
         self._lock = threading.Lock()
@@ -87,7 +95,7 @@ class _Reader(Archive):
         firsts = {entry.term: entry.index for entry in reversed(segment.entries)}
         lasts = {entry.term: entry.index for entry in segment.entries}
         with self._lock:
-            self.intact.add(info.name)
+            self.intact.add(hash(info.name))
             for term, index in firsts.items():
                 first, last = (index, info.name), (lasts[term], info.name)
                 self.term_firsts[term] = min(first, self.term_firsts.get(term, first))
@@ -96,17 +104,17 @@ class _Reader(Archive):
 
     def get_chunk(self, timeline: str, digest: str) -> bytes:
         content = super().get_chunk(timeline, digest)
-        self.intact.add(objects.chunk_name(timeline, digest))
+        self.intact.add(hash(objects.chunk_name(timeline, digest)))
         return content
 
 
 class _TimelineCheck:
-    """The check of one timeline. `sizes` has the size of each of its objects."""
+    """The check of one timeline."""
 
     def __init__(self, reader: _Reader, catalog: Catalog, report: Callable[[str], None]) -> None:
         self.problems: list[str] = []
         self.warnings: list[str] = []
-        self.sizes: list[int] = []
+        self.object_count = self.size_bytes = 0
         self._reader = reader
         self._catalog = catalog
         self._report = report
@@ -138,8 +146,9 @@ class _TimelineCheck:
                 self._check_range(loader, span)
                 result = "replayed" if len(self._found) == count else "FAILED"
                 self._report(f"{catalog.timeline}: {first_of(span)} to {last_of(span)}: {result}")
-        unreadable = self._read_other_objects()
-        self._keep_unexpired(unreadable)
+        self._record_unexpired()
+        self._read_other_objects()
+        self.problems = list(dict.fromkeys(self.problems))
         self._check_terms()
         # Nothing can repair the end of an older timeline, so it must not fail every later check.
         incomplete = self.problems if is_newest else self.warnings
@@ -177,53 +186,58 @@ class _TimelineCheck:
                         f"{self._url}/{info.name} and the log before it lead to different"
                         f" {', '.join(parts)}"
                     )
-            if replay(self._reader, state, span.segments, Point(Axis.INDEX, end), note):
+            if replay(self._reader, state, span, Point(Axis.INDEX, end), note):
                 return _summary_of(state)
+            if not any(index == info.log_index for index, _ in self._found):
+                missing = state.moment.log_index + 1
+                note(f"{self._url}/{state.timeline}/log has no segment with entry {missing}")
         except (*_UNREADABLE, ReplayError) as error:
             note(str(error))
         return None
 
-    def _read_other_objects(self) -> dict[str, str]:
-        """Read the objects that no replay has read; return the errors by object name."""
-        reader, timeline = self._reader, self._catalog.timeline
-        reads: list[tuple[str, int, Callable[[], object]]] = [
-            (info.name, info.size_bytes, partial(reader.get_segment, info))
-            for info in self._catalog.segments
-        ]
-        for digest, listed in reader.list_chunks(timeline).items():
-            if _DIGEST.fullmatch(digest):  # other programs may leave files here
-                get = partial(reader.get_chunk, timeline, digest)
-                reads.append((listed.name, listed.size_bytes, get))
-        self.sizes = [size_bytes for _, size_bytes, _ in reads]
-        checkpoints = reader.target.list_objects(f"{timeline}/{objects.CHECKPOINTS}")
-        self.sizes += [listed.size_bytes for listed in checkpoints]
-        reads = [read for read in reads if read[0] not in reader.intact]
-        errors, progress = {}, Progress("reading the other objects", len(reads), "objects")
-        with closing(download_ahead(reads, lambda read: read[2](), lambda read: read[1])) as done:
-            for (name, _, _), download in done:
+    def _record_unexpired(self) -> None:
+        """Record the problems of the replays, except those that retention has caused meanwhile."""
+        timeline = self._catalog.timeline
+        checkpoints = self._reader.list_checkpoints(timeline) if self._found else []
+        oldest = checkpoints[0].log_index if checkpoints else 0
+        self.problems += [problem for index, problem in self._found if index >= oldest]
+        if len(self.problems) < len(self._found):
+            self.warnings.append(f"the oldest part of {timeline} expired during the check")
+
+    def _read_other_objects(self) -> None:
+        """Count all objects, and read those that no replay has read."""
+        known = "\n".join(self.problems)
+        progress = Progress("reading the other objects", unit="objects")
+        reads = (one for one in self._list_objects() if hash(one.name) not in self._reader.intact)
+        downloads = download_ahead(reads, lambda one: one.read(), lambda one: one.size_bytes)
+        with closing(downloads):
+            for one, download in downloads:
                 try:
                     download.result()
+                except MissingObjectError:
+                    pass  # it has just expired
                 except _UNREADABLE as error:
-                    errors[name] = str(error)
+                    if one.name not in known:
+                        self.problems.append(str(error))
                 progress.advance()
-        return errors
 
-    def _keep_unexpired(self, unreadable: dict[str, str]) -> None:
-        """Record the problems, except those that retention has caused during the check."""
-        if not self._found and not unreadable:
-            return
-        now = self._reader.read_catalog(self._catalog.timeline)
-        oldest = now.checkpoints[0].log_index if now.checkpoints else 0
-        problems = [problem for index, problem in self._found if index >= oldest]
-        if len(problems) < len(self._found):
-            self.warnings.append(f"the oldest part of {now.timeline} expired during the check")
-        listed = {info.name for info in now.segments}
-        listed.update(one.name for one in self._reader.list_chunks(now.timeline).values())
-        known = "\n".join(problems)
-        problems += [
-            text for name, text in unreadable.items() if name in listed and name not in known
-        ]
-        self.problems += dict.fromkeys(problems)
+    def _list_objects(self) -> Iterator[_Object]:
+        """Yield the segments and chunks, and count them together with the checkpoints."""
+        reader, timeline = self._reader, self._catalog.timeline
+        for listed in reader.target.list_objects(f"{timeline}/{objects.CHECKPOINTS}"):
+            self._count(listed.size_bytes)
+        for info in list_segments(reader, timeline):
+            self._count(info.size_bytes)
+            yield _Object(info.name, info.size_bytes, partial(reader.get_segment, info))
+        for chunk, listed in reader.list_chunks(timeline).items():
+            if _DIGEST.fullmatch(objects.digest_in(chunk)):  # other programs may leave files here
+                self._count(listed.size_bytes)
+                read = partial(reader.get_chunk, timeline, chunk)
+                yield _Object(listed.name, listed.size_bytes, read)
+
+    def _count(self, size_bytes: int) -> None:
+        self.object_count += 1
+        self.size_bytes += size_bytes
 
     def _check_terms(self) -> None:
         """Check that terms never decrease, so that overlapping segments have the same entries."""

@@ -10,7 +10,7 @@ from typing import Any
 from etcdpy.backup.archive import Archive
 from etcdpy.backup.directory import DirectoryTarget
 from etcdpy.backup.envelope import Key
-from etcdpy.backup.objects import CHUNK_BYTES, Checkpoint, Segment, StoredFile
+from etcdpy.backup.objects import CHUNK_BYTES, Checkpoint, Segment, StoredFile, chunk_id
 from etcdpy.base.levels import LATEST, V2, V3_ENGINE
 from etcdpy.consensus.messages import ConfState, Entry, EntryKind, HardState, SnapshotMeta
 from etcdpy.mvcc import command
@@ -161,7 +161,7 @@ class Source:
 
     def put_file(self, name: str, data: bytes) -> StoredFile:
         chunks = [data[at : at + CHUNK_BYTES] for at in range(0, len(data), CHUNK_BYTES)]
-        digests = [self.archive.digest(chunk) for chunk in chunks]
+        digests = [chunk_id(1, self.archive.digest(chunk)) for chunk in chunks]
         for digest, chunk in zip(digests, chunks, strict=True):
             self.archive.put_chunk(self.timeline, digest, chunk)
         return StoredFile(name, len(data), digests)

@@ -5,7 +5,6 @@ import json
 import os
 import re
 import subprocess
-import sys
 import time
 from collections.abc import Sequence
 from contextlib import redirect_stdout
@@ -19,6 +18,7 @@ from etcdpy.offline.restore import list_command
 from etcdpy.offline.restore.command import COMMAND
 from etcdpy.offline.restore.times import format_time
 from etcdpy.offline.restore.verification import verify_backup
+from tests.ctl import here
 from tests.harness.cluster import Cluster
 from tests.harness.process import ROOT, Kind, Member, ServerError, tied, wait_until
 from tests.offline.restore.backups import (
@@ -33,6 +33,9 @@ from tests.offline.restore.backups import (
 )
 
 BUMPED = 2 * 10**9
+
+# etcdctl leaves its connections to the end of its process, which is the test's process here.
+pytestmark = pytest.mark.filterwarnings("ignore::ResourceWarning")
 
 
 def etcdpy(directory: Path, *words: object, **environment: str) -> tuple[int, str, str]:
@@ -50,15 +53,8 @@ def etcdpy(directory: Path, *words: object, **environment: str) -> tuple[int, st
 
 def etcdctl(member: Member, *words: object) -> str:
     line = ["--endpoints", member.client_url, *map(str, words)]
-    program = str(Path(sys.executable).with_name("etcdctl"))
-    done = subprocess.run(
-        tied([program, *line]),
-        env=member.environment(),
-        capture_output=True,
-        text=True,
-        check=False,
-    )
-    return done.stdout + done.stderr
+    _, output, errors = here.run(line, {}, b"", str(member.directory))
+    return (output + errors).decode()
 
 
 def restore(member: Member, url: Path, *flags: str) -> Sequence[str]:

@@ -9,6 +9,7 @@ from etcdpy.backup.envelope import Key
 from etcdpy.backup.objects import CHUNK_BYTES, Checkpoint
 from etcdpy.base.errors import ConfigError, FatalError
 from etcdpy.base.levels import LATEST, V2, V3, V3_ALARMS
+from etcdpy.offline.restore import listing
 from etcdpy.offline.restore.choosing import Axis, Point
 from etcdpy.offline.restore.restoring import Request
 from tests.offline.restore.backups import (
@@ -122,6 +123,23 @@ def test_files_of_several_chunks_and_the_fallback_between_them(tmp_path: Path) -
     source.ship()
     source.checkpoint(lambda made: made._replace(store_id=b"another"))
     assert restored_index(source) == 3
+
+
+def test_a_long_log_is_listed_in_runs_and_replayed_across_them(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(listing, "RUN_SEGMENTS_MAX", 4)
+    source = Source(tmp_path)
+    for index in range(1, 13):
+        source.put(b"a", b"%d" % index)
+        source.ship(max(1, index - 2))
+        if index in (2, 6):
+            source.checkpoint()
+    runs = listing.read_catalog(source.archive, FIRST).segments
+    assert [(run.first, run.last) for run in runs] == [(1, 4), (3, 8), (7, 12)]
+    for index in range(2, 13):
+        assert restored_index(source, at_time(source.time_ms(index))) == index
+        assert restored_index(source, at_revision(index + 1)) == index
 
 
 # Points that cannot be restored
@@ -305,7 +323,7 @@ def test_the_new_revision_is_above_all_timelines_unless_it_is_given(tmp_path: Pa
 # Interruptions
 
 
-@pytest.mark.parametrize("stride", [17, pytest.param(1, marks=pytest.mark.soak)])
+@pytest.mark.parametrize("stride", [5, pytest.param(1, marks=pytest.mark.soak)])
 def test_an_interrupted_restore_never_starts_and_can_be_repeated(
     stride: int, tmp_path: Path
 ) -> None:
