@@ -1,0 +1,53 @@
+"""Checks the data directory of a stopped etcd, by reading it as an import does."""
+
+from contextlib import ExitStack, closing
+from pathlib import Path
+
+from etcdpy.base.levels import LATEST
+from etcdpy.offline.importing.directory import EtcdDirectory
+from etcdpy.offline.importing.errors import SourceError, reading
+from etcdpy.offline.importing.log_replay import replay_log
+from etcdpy.offline.replay import Replayer
+from etcdpy.offline.verify import snapshot_file
+from etcdpy.offline.verify.files import ScratchVersions, accessing
+from etcdpy.offline.verify.report import CannotCheckError, Report
+from etcdpy.offline.verify.summary import show_summary
+from etcdpy.startup.backup_file import BackupReader
+
+
+def check_etcd_directory(member: Path, wal_dir: str, report: Report) -> None:
+    """Check the directory that holds etcd's `snap` folder. Raises: CannotCheckError."""
+    path = member / "snap" / "db"
+    try:
+        with ExitStack() as stack:
+            with reading(path), accessing(str(path)):
+                stack.enter_context(snapshot_file.locked(path))
+            with report.hiding_progress():
+                directory = EtcdDirectory(member, Path(wal_dir) if wal_dir else None, stack)
+            for warning in directory.warnings:
+                report.note(warning)
+            report.note("this is etcd's directory, whose database has no checksums for its values")
+            with reading(directory.database.path):
+                if snapshot_file.check_structure(
+                    directory.database.path, directory.database, report
+                ):
+                    _check_content(directory, report)
+    except SourceError as error:
+        text = str(error).replace("--source-wal-dir", "--wal-dir")
+        if isinstance(error.__cause__, PermissionError):
+            raise CannotCheckError(text) from error
+        report.add_problem(text)
+
+
+def _check_content(directory: EtcdDirectory, report: Report) -> None:
+    """Raises: SourceError, or any of `INVALID_BACKUP_ERRORS`."""
+    database, index = directory.database, snapshot_file.LOG_INDEX
+    with closing(ScratchVersions()) as scratch:
+        write = scratch.write_versions
+        store, bumped = BackupReader(database, index).read(scratch.new_engine, write)
+        replayer = Replayer(store, directory.tree, LATEST, write)
+        with report.hiding_progress(), reading(directory.log.directory):
+            replay_log(directory.log, database.consistent_index, directory.version, replayer, index)
+        replayer.sweep()
+        report.show(f"log index: {directory.log.last.index}")
+        show_summary(report, store, directory.tree, bumped)
