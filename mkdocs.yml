@@ -59,6 +59,7 @@ nav:
       - deployment.md
       - sizing.md
       - backup.md
+      - verify.md
       - disaster-recovery.md
       - upgrading.md
       - maintenance.md
