@@ -17,6 +17,7 @@ from etcdpy.offline.verify.checksums import IntactSnapshot
 from etcdpy.offline.verify.files import ScratchVersions, SourceFiles
 from etcdpy.offline.verify.report import CannotCheckError, Report
 from etcdpy.offline.verify.summary import show_summary
+from etcdpy.replica.snapshot_restore import Restorers
 from etcdpy.startup.bootstrap import RESTORERS, Identity
 from etcdpy.startup.loading import accept_snapshot
 from etcdpy.store.datadir import DataDir, DataDirInUseError
@@ -132,7 +133,7 @@ def _check_content(
     states: dict[int, Any] = {}
     snapshots = Snapshots(data_dir.files, data_dir.snapshots_path, data_dir.store_id)
     with closing(ScratchVersions(data_dir.versions)) as scratch:
-        restorers = {
+        restorers: Restorers = {
             **RESTORERS,
             KEYS: partial(Restorer, scratch.new_engine, scratch.write_versions),
         }
