@@ -2,6 +2,7 @@
 
 import re
 from functools import reduce
+from importlib import import_module
 from operator import getitem
 from pathlib import Path
 
@@ -143,6 +144,9 @@ def test_a_document_names_only_flags_that_exist(path: Path) -> None:
     known |= set(gateway.FLAGS) | set(grpc_proxy_command.FLAGS)
     known |= {flag.name for command in COMMANDS for flag in flags_of(command)}
     known |= {flag.name for command in (OLD_ROOT, *OLD_COMMANDS) for flag in command.flags}
+    for place in cli._OFFLINE_COMMANDS.values():
+        module, _, name = place.partition(":")
+        known |= set(getattr(import_module(f"etcdpy.offline.{module}"), name).flags)
     assert set(_FLAG.findall(path.read_text())) <= known
 
 

@@ -15,17 +15,17 @@ from tests.style.files import name_of, nodes_of, python_files
 #: What Python always defines, and what POSIX.1-2008 (with XSI and IPv6) requires of the system.
 ALWAYS = {
     "errno": """
-        EAGAIN EBADF EDQUOT EINPROGRESS EINVAL EIO EMFILE ENFILE ENOBUFS ENOMEM ENOSPC ENOTSUP
-        ENOTTY EOPNOTSUPP EROFS EXDEV
+        EACCES EAGAIN EBADF EDQUOT EINPROGRESS EINVAL EIO EMFILE ENFILE ENOBUFS ENOMEM ENOSPC
+        ENOTSUP ENOTTY EOPNOTSUPP EPERM EROFS EXDEV
     """,
     "fcntl": "LOCK_EX LOCK_NB LOCK_SH LOCK_UN fcntl flock",
     "mmap": "ACCESS_READ mmap",
     "os": """
         O_APPEND O_CLOEXEC O_CREAT O_DIRECTORY O_EXCL O_RDONLY O_RDWR O_TRUNC O_WRONLY PathLike
-        SEEK_END _exit chmod close cpu_count devnull dup2 environ environb fdopen fsdecode fsencode
-        fstat fsync ftruncate getpgrp getpid getppid isatty kill listdir lstat mkdir open path pipe
-        pread pwrite read register_at_fork rename replace rmdir sched_yield set_blocking stat
-        statvfs strerror sync sysconf tcgetpgrp uname unlink urandom write
+        SEEK_END _exit chmod close cpu_count devnull dup dup2 environ environb fdopen fsdecode
+        fsencode fstat fsync ftruncate getpgrp getpid getppid isatty kill listdir lstat mkdir open
+        path pipe pread pwrite read register_at_fork rename replace rmdir sched_yield set_blocking
+        stat statvfs strerror sync sysconf tcgetpgrp uname unlink urandom write
     """,
     "resource": "RLIMIT_AS RLIMIT_NOFILE RLIM_INFINITY getpagesize getrlimit setrlimit",
     "select": "PIPE_BUF POLLIN POLLNVAL POLLOUT poll select",

@@ -44,8 +44,8 @@ def _run(invocation: Invocation) -> int:
     except (CannotCheckError, ConfigError, FatalError) as error:
         print(printable(f"Error: {error}"), file=sys.stderr)
         return DAMAGED if report.problem_count else UNCHECKED
-    except Exception:  # Python's own exit code, 1, would mean damage
-        traceback.print_exc()
+    except Exception as error:  # Python's own exit code, 1, would mean damage
+        traceback.print_exception(error)
         return DAMAGED if report.problem_count else UNCHECKED
     if count := report.problem_count:
         report.show(f"result: damaged ({count} {'problem' if count == 1 else 'problems'})")
