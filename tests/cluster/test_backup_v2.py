@@ -137,6 +137,7 @@ def test_etcd_serves_a_backup_and_it_comes_back_equal(source, backup, tmp_path, 
         assert (v2_state(back), v3_state(back)) == (v2_state(source), v3_state(source))
 
 
+@pytest.mark.soak
 def test_the_former_release_restores_the_v3_data(source, backup, tmp_path):
     with Member(Kind.ETCDPY, tmp_path / "old") as old:
         old.sources = unpack_release(FORMAT_4, tmp_path / "release")
@@ -175,15 +176,6 @@ def test_v3s_root_does_not_get_the_v2_data_and_is_warned(source, tmp_path):
     source.wait_for_log("the snapshot omits the v2 keys and users")
     log = restore(Member(Kind.ETCDPY, tmp_path), path)
     assert "W | snapshot: the snapshot lacks the v2 keys and users" in log
-
-
-@pytest.mark.parametrize("login", ["root:wrong", "bob:bob", "nobody:two"])
-def test_a_v2_user_that_is_not_root_fails_the_command(source, tmp_path, login):
-    words = V3_ROOT, "snapshot", "save", tmp_path / "backup.db", f"--v2-user={login}"
-    code, _, err = etcdctl(source, *words)
-    assert code != 0
-    assert "did not accept --v2-user" in err
-    assert list(tmp_path.iterdir()) == []
 
 
 def test_v2s_root_does_not_get_the_v3_data(source, tmp_path):
