@@ -16,13 +16,15 @@ import pytest
 from etcdpy.ctl.commands.copy_v2 import listing
 from etcdpy.ctl.commands.copy_v2.leases import Leases
 from etcdpy.ctl.errors import CtlError
-from tests.ctl.cluster import KINDS, LEAVES_SOCKETS, Etcdctl
+from tests.ctl.cluster import LEAVES_SOCKETS, Etcdctl
 from tests.harness.ports import free_port
 from tests.harness.process import Kind, Member
 from tests.harness.secure import Files, SecureMember
 
 pytestmark = LEAVES_SOCKETS
 
+NEEDS_ETCD = pytest.mark.skipif(not Kind.ETCD.is_present(), reason="etcd is not on PATH")
+KINDS = [Kind.ETCDPY, pytest.param(Kind.ETCD, marks=[NEEDS_ETCD, pytest.mark.soak])]
 LIMITS = ("--enable-v2", "--max-txn-ops=20", "--max-request-bytes=300000")
 
 
