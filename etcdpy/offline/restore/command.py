@@ -1,5 +1,6 @@
 """`etcdpy restore URL`: creates a member from a continuous backup."""
 
+import os
 import time
 from collections.abc import Mapping
 from typing import Any, Final
@@ -57,10 +58,12 @@ def _read_point(values: Mapping[str, Any]) -> Point | None:
 def _run(invocation: Invocation) -> int:
     values = invocation.values
     request = Request(_read_point(values), values["timeline"], values["new-revision"])
+    # A member's settings would reject this variable without ETCD_BACKUP_URL.
+    key_variable = os.environ.pop("ETCD_BACKUP_KEY_FILE", "")
     config = invocation.load_config()
     # The directory is marked first, so that a script which ignores any failure starts no member.
     with open_new_member(config) as member:
-        key_path = values["backup-key-file"] or config.backup_key_file
+        key_path = values["backup-key-file"] or config.backup_key_file or key_variable
         key = read_key_file(key_path) if key_path else None
         restored = restore_member(member, Archive(open_target(invocation.argument), key), request)
     say(f"Restored {restored.moment} into {config.data_dir}")

@@ -141,8 +141,7 @@ def test_a_failed_restore_starts_nothing_and_is_repeated_with_the_key(tmp_path: 
         with pytest.raises(ServerError, match=r"(?s)exited with 1.*is incomplete"):
             member.start()
         words += ["--to-time", "2026-03-01 00:00:41.5Z"]
-        member_settings = {"ETCD_BACKUP_URL": "backup", "ETCD_BACKUP_KEY_FILE": "key"}
-        code, output, _ = etcdpy(tmp_path, *words, **member_settings)
+        code, output, _ = etcdpy(tmp_path, *words, ETCD_BACKUP_KEY_FILE="key")
         assert code == 0
         assert f"Restored revision {source.revisions[41]} at 2026-03-01T00:00:41Z" in output
         assert output.endswith(f"  --timeline {FIRST} --to-index 41 --new-revision {BUMPED}\n")
