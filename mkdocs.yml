@@ -60,6 +60,7 @@ nav:
       - sizing.md
       - backup.md
       - verify.md
+      - point-in-time-restore.md
       - disaster-recovery.md
       - upgrading.md
       - maintenance.md

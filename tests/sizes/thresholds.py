@@ -315,6 +315,11 @@ EXEMPT: Mapping[str, Table] = {
         "offline.importing.follow.source": "TXN_OPS _CALLS_IN_FLIGHT",
         "offline.importing.follow.switch": "HASHED_BYTES_MAX",
         "offline.importing.follow.v2_api": "_KEY_NOT_FOUND",
+        "offline.restore.bump": "BUMP_STEP",
+        "offline.restore.command": "_NUMBER_MAX",
+        "offline.restore.downloads": "AHEAD_BYTES",
+        "offline.restore.list_command": "_PROBES_MAX",
+        "offline.restore.listing": "RUN_SEGMENTS_MAX",
     },
     "It is free disk space or a quota, which the tests of full disks and of quotas reach.": {
         "settings.flags.history": "_QUOTA_BYTES",

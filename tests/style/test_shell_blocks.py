@@ -170,6 +170,34 @@ def test_a_stopped_member_is_copied(machine: Machine, with_etcdutl: str, with_et
 
 
 @pytest.mark.soak
+@runs(
+    "docs/point-in-time-restore.md",
+    listing="backup list",
+    alone="--data-dir restored.etcd",
+    together="--name infra0",
+    check="etcdpy verify",
+)
+def test_a_continuous_backup_is_restored(
+    machine: Machine, listing: str, alone: str, together: str, check: str
+) -> None:
+    machine.run("openssl rand -hex 32 > backup.key")
+    old = machine.serve("etcdpy --backup-url backups --backup-key-file backup.key")
+    machine.run("etcdctl put greeting hello")
+    wait_until(lambda: "-2 " in machine.run(f"{listing.strip()} || true"), 60, "the shipping")
+    old.kill()
+    machine.run(check)
+    machine.run(alone)
+    restored = machine.serve("etcdpy --data-dir restored.etcd")
+    assert machine.run("etcdctl get greeting") == "greeting\nhello\n"
+    restored.kill()
+    flags = machine.run(together).splitlines()[-1]
+    for number in (1, 2):
+        machine.run(on_host(number, together).rstrip() + flags)
+    start_cluster(machine, get_block("docs/clustering.md", "--name infra0").text)
+    assert "hello" in machine.run("etcdctl --endpoints 10.0.1.12:2379 get greeting")
+
+
+@pytest.mark.soak
 @runs("docs/clustering.md", start="--name infra0", check="cluster-health")
 def test_three_members_form_a_cluster(machine: Machine, start: str, check: str) -> None:
     start_cluster(machine, start)
