@@ -6,6 +6,7 @@ import stat
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
+from heapq import heappop, heappush
 from typing import Final
 
 from etcdpy.backup.target import BackupError, Listed, MissingObjectError
@@ -56,18 +57,22 @@ class DirectoryTarget:
         """Yield the files in `folder` whose full names sort after `after`, in order."""
         path = os.path.join(self.url, folder)
         with _translating_errors("list", path):
+            # Sorting a week's segments at once would hold the GIL and so stall a member's clients.
+            heap: list[str] = []
             for base in _names_in(path):
-                name = f"{folder}/{base}"
-                if name > after and not base.startswith("."):
-                    with suppress(FileNotFoundError):  # retention has just removed it
-                        status = os.stat(os.path.join(path, base))
-                        if not stat.S_ISDIR(status.st_mode):
-                            yield Listed(name, status.st_size, status.st_mtime)
+                if f"{folder}/{base}" > after and not base.startswith("."):
+                    heappush(heap, base)
+            while heap:
+                base = heappop(heap)
+                with suppress(FileNotFoundError):  # retention has just removed it
+                    status = os.stat(os.path.join(path, base))
+                    if not stat.S_ISDIR(status.st_mode):
+                        yield Listed(f"{folder}/{base}", status.st_size, status.st_mtime)
 
     def list_folders(self) -> list[str]:
         """Return the subdirectories in order."""
         with _translating_errors("list", self.url):
-            names = _names_in(self.url)
+            names = sorted(_names_in(self.url))
         return [name for name in names if os.path.isdir(os.path.join(self.url, name))]
 
     def delete(self, names: Sequence[str]) -> None:
@@ -91,7 +96,7 @@ def _translating_errors(action: str, path: str) -> Iterator[None]:
 
 def _names_in(folder: str) -> list[str]:
     try:
-        return sorted(os.listdir(folder))
+        return os.listdir(folder)
     except FileNotFoundError:
         return []
 

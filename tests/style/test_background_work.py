@@ -18,7 +18,7 @@ UNSUPERVISED = {
 
 #: By file: how many such calls it has, and what becomes of an exception.
 OWNED = {
-    "backup/shipping/context.py": (2, "the session awaits each job, and reports its failure"),
+    "backup/shipping/worker.py": (2, "the session awaits each job, and reports its failure"),
     "base/loops.py": (1, "the caller awaits it"),
     "base/system.py": (2, "sets up the supervised loop and its executor"),
     "base/tasks.py": (3, "the supervision itself"),

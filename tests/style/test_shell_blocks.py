@@ -113,6 +113,14 @@ def test_two_members_start_side_by_side(machine: Machine, default: str, other: s
     assert '"true"' in machine.run("curl -s http://127.0.0.1:12379/health")
 
 
+@pytest.mark.soak
+@runs("docs/continuous-backup.md", block="openssl rand")
+def test_a_member_ships_an_encrypted_backup(machine: Machine, block: str) -> None:
+    machine.serve(block).wait_for("shipped a checkpoint")
+    assert "is encrypted" in machine.run("etcdpy restore backups --data-dir new 2>&1 || true")
+    machine.run("etcdpy restore backups --data-dir new --backup-key-file backup.key")
+
+
 @runs("docs/authentication.md", block="--auth-token jwt")
 def test_a_member_issues_json_web_tokens(machine: Machine, block: str) -> None:
     machine.serve(f"export ETCD_BCRYPT_COST=4\n{block}")

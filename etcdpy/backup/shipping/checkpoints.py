@@ -78,6 +78,7 @@ class Checkpointer:
                 " uploading a new one",
                 progress.timeline,
             )
+            progress.note_gap(log_end)  # the log may have been lost with it
         if mark is None or self._newest is None or mark != self._newest[:3]:
             self._uploader, self._newest = self._new_uploader(), checkpoint
             if checkpoint is not None:
@@ -150,8 +151,8 @@ class Checkpointer:
 
     async def _upload(self, meta: SnapshotMeta, mark: Mark) -> Checkpoint:
         uploader = self._uploader
+        uploading = await self._context.checkpoint_worker.begin(uploader.upload, meta, mark)
         uploader.active_s = time.monotonic()
-        uploading = self._context.checkpoint_worker.run(uploader.upload, meta, mark)
         self.is_uploading = True
         try:
             while not uploading.done():
@@ -166,4 +167,3 @@ class Checkpointer:
             return uploading.result()
         finally:
             self.is_uploading = False
-            uploading.cancel()

@@ -1,15 +1,13 @@
 """`Context`: what the parts of the shipper share for as long as the member runs."""
 
-import asyncio
 from collections.abc import Callable
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from etcdpy.backup.archive import Archive
 from etcdpy.backup.shipping.marks import Mark, Marks
 from etcdpy.backup.shipping.status import Counters
-from etcdpy.base.daemon_threads import DaemonThreads
+from etcdpy.backup.shipping.worker import Worker
 from etcdpy.base.durations import NS_PER_MS
-from etcdpy.base.loops import running_loop
 from etcdpy.consensus.status import Status
 from etcdpy.mvcc.machine import KVStateMachine
 from etcdpy.replica.linearizer import Linearizer
@@ -17,8 +15,6 @@ from etcdpy.replica.proposer import Proposer
 from etcdpy.store.engine.directory import VersionDirectory
 from etcdpy.store.storage import Storage
 from etcdpy.tree.tree import Tree
-
-_T = TypeVar("_T")
 
 
 class Source(NamedTuple):
@@ -33,21 +29,6 @@ class Source(NamedTuple):
     linearizer: Linearizer
     request_snapshot: Callable[[], None]
     now_ns: Callable[[], int]  # the wall clock
-
-
-class Worker:
-    """One daemon thread. If the target hangs, it blocks this thread and no further one."""
-
-    def __init__(self, name: str) -> None:
-        self._threads = DaemonThreads(name)
-
-    def run(self, work: Callable[..., _T], *arguments: object) -> "asyncio.Future[_T]":
-        """Run `work` after the earlier jobs. Cancelling the future drops a job that still waits."""
-        return running_loop().run_in_executor(self._threads, work, *arguments)
-
-    def stop(self) -> None:
-        """Let the thread end after its current job, without waiting for that."""
-        self._threads.shutdown(wait=False)
 
 
 class Context:

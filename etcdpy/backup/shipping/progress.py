@@ -10,9 +10,9 @@ class Progress:
     """
 
     def __init__(self, timeline: str, log_end: Mark, checkpoint: Mark | None) -> None:
-        """The log counts as complete until `note_gap` is called."""
+        """The log after an existing checkpoint counts as complete until `note_gap` is called."""
         self.timeline = timeline
-        self.log_start = 0
+        self.log_start = log_end.log_index if checkpoint is None else 0
         self.log_end = log_end
         self.checkpoint = checkpoint
         self.log_bytes = 0  # shipped since the checkpoint
@@ -36,7 +36,7 @@ class Progress:
         self.log_start, self.log_end = mark.log_index, mark
 
     def note_gap(self, index: int) -> None:
-        """Record that the target lacks the entry at `index`, which an earlier leader skipped."""
+        """Record that the target lacks the entry at `index`, or may lack it."""
         self.log_start = max(self.log_start, index)
         self.restorable = self.checkpoint
 

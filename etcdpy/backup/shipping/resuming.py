@@ -13,12 +13,13 @@ from typing import Final, NamedTuple, TypeVar
 
 from etcdpy.backup import objects
 from etcdpy.backup.archive import Archive, DamagedObjectError, KeyMismatchError
-from etcdpy.backup.objects import CheckpointInfo, SegmentInfo
+from etcdpy.backup.objects import CheckpointInfo, Segment, SegmentInfo
 from etcdpy.backup.shipping.context import Context
 from etcdpy.backup.shipping.marks import Mark
 from etcdpy.backup.shipping.progress import Progress
 from etcdpy.backup.shipping.reading import read_entries
 from etcdpy.backup.target import BackupError
+from etcdpy.base.errors import FatalError
 from etcdpy.tree.command import encode
 from etcdpy.tree.machine import NUMBER as TREE_MACHINE
 from etcdpy.tree.timeline import begin_timeline, find_timeline
@@ -127,15 +128,27 @@ async def _find_conflict(context: Context, tip: Tip) -> str:
         segment = await context.log_worker.run(context.archive.get_segment, tip.segment)
     except (DamagedObjectError, KeyMismatchError) as error:
         return f"its last segment is unusable: {error}"
-    # Terms are not enough, because a copy that is put back reaches the same terms again.
-    first = max(tip.segment.first, context.source.storage.first_index())
-    entries = await read_entries(context, first, tip.segment.last)
-    if entries != segment.entries[first - tip.segment.first :][: len(entries)]:
+    if await _differs(context, segment):
         return (
-            f"its entries {first} to {tip.segment.last} differ from this member's; its data"
-            " directory may be an older copy"
+            f"its entries {tip.segment.first} to {tip.segment.last} differ from this member's,"
+            " whose data directory may be an older copy"
         )
     return ""
+
+
+async def _differs(context: Context, segment: Segment) -> bool:
+    """Compare a segment with as much of it as the member's log still has."""
+    storage, shipped = context.source.storage, segment.entries
+    begin, end = shipped[0].index, shipped[-1].index
+    if end + 1 >= storage.first_index() and storage.term(end) != shipped[-1].term:
+        return True
+    # Terms are not enough, because a copy that is put back reaches the same terms again.
+    first = max(begin, storage.first_index())
+    try:
+        entries = await read_entries(context, first, end)
+    except FatalError:
+        return False  # an unreadable log must not prevent the checkpoint that replaces it
+    return entries != shipped[first - begin :][: len(entries)]
 
 
 def _marks_of(tip: Tip) -> tuple[Mark | None, Mark | None]:

@@ -4,6 +4,7 @@ import asyncio
 import logging
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
+from functools import partial
 from typing import Final
 
 from etcdpy.backup.archive import KeyMismatchError
@@ -21,6 +22,8 @@ log = logging.getLogger("etcdpy.backup")
 
 #: The time between two segments. A week of continuous writes makes 300,000 objects.
 SEGMENT_INTERVAL_S: Final = 2.0
+#: A hurried segment follows the one before it after this share of that time.
+HURRIED_SHARE: Final = 1 / 4
 #: How often a checkpoint's conditions are checked.
 POLL_S: Final = 0.5
 #: The pause after a failed checkpoint doubles from POLL_S up to this.
@@ -43,6 +46,7 @@ class Session:
         self.errors: dict[str, str] = {}  # of the work that failed at its last attempt, by name
         self._checkpointer: Checkpointer | None = None
         self._is_ending = asyncio.Event()
+        self._is_hurried = asyncio.Event()
         self._tasks = [spawn(self._ship_log(), "backup of the log")]
 
     @property
@@ -50,22 +54,29 @@ class Session:
         """Whether a checkpoint is being uploaded."""
         return self._checkpointer is not None and self._checkpointer.is_uploading
 
-    async def finish(self, timeout_s: float) -> None:
-        """Ship what has been applied, for at most `timeout_s`, and end.
+    def hurry(self) -> None:
+        """Ship the next segment early."""
+        self._is_hurried.set()
+
+    def end(self, timeout_s: float) -> None:
+        """Ship what has been applied, and end after `timeout_s` at the latest.
 
         That is safe after the term has ended too, because applied entries are committed.
         """
         self._is_ending.set()
-        try:
-            with suppress(TimeoutError):
-                async with asyncio.timeout(timeout_s):
-                    for task in self._tasks:  # the first task may still add the second
-                        await asyncio.wait([task])
-        finally:
-            for task in self._tasks:
-                task.cancel()
-            if self._checkpointer is not None:
-                self._checkpointer.abort()
+        self.hurry()
+        running_loop().call_later(timeout_s, self._cancel)
+
+    async def wait(self) -> None:
+        """Wait until the session has ended."""
+        for task in self._tasks:  # the first task may still add the second
+            await asyncio.wait([task])
+
+    def _cancel(self) -> None:
+        for task in self._tasks:
+            task.cancel()
+        if self._checkpointer is not None:
+            self._checkpointer.abort()
 
     async def _attempt(self, name: str, work: Callable[[], Awaitable[None]]) -> bool:
         """Run `work` and return whether it succeeded. No failure may stop the member."""
@@ -85,17 +96,11 @@ class Session:
         self._context.counters.errors[name] += 1
         return False
 
-    async def _pause(self, time_s: float) -> None:
-        """Wait for `time_s`, or until the session begins to end."""
-        with suppress(TimeoutError):
-            async with asyncio.timeout(time_s):
-                await self._is_ending.wait()
-
     # The log
 
     async def _ship_log(self) -> None:
         while not await self._attempt("log", self._resume):
-            await self._pause(SEGMENT_INTERVAL_S)
+            await _wait(self._is_ending, SEGMENT_INTERVAL_S)
             if self._is_ending.is_set():
                 return
         assert self.progress is not None
@@ -103,11 +108,15 @@ class Session:
         self._tasks.append(spawn(self._ship_checkpoints(), "backup of checkpoints"))
         loop, shipper = running_loop(), SegmentShipper(self._context, self.progress)
         while True:
-            is_last, due_s = self._is_ending.is_set(), loop.time() + SEGMENT_INTERVAL_S
+            is_last, began_s = self._is_ending.is_set(), loop.time()
             await self._attempt("log", shipper.ship)
             if is_last:
                 return
-            await self._pause(due_s - loop.time())
+            await _wait(
+                self._is_ending, SEGMENT_INTERVAL_S * HURRIED_SHARE - (loop.time() - began_s)
+            )
+            await _wait(self._is_hurried, SEGMENT_INTERVAL_S - (loop.time() - began_s))
+            self._is_hurried.clear()
 
     async def _resume(self) -> None:
         self.progress = await resume(self._context, self.term)
@@ -131,32 +140,51 @@ class Session:
                 is_ok = await self._attempt("checkpoint", self._take_due_checkpoint)
                 # Also after a failure, because the target may be full.
                 if is_upkeep_due and retention_s and not self._is_ending.is_set():
-                    await self._attempt("retention", self._remove_expired)
+                    await self._apply_retention()
             if not is_ok and self._is_ending.is_set():
                 return
             pause_s = POLL_S if is_ok else min(2 * pause_s, RETRY_MAX_S)
-            await self._pause(pause_s)
+            await _wait(self._is_ending, pause_s)
 
     async def _take_due_checkpoint(self) -> None:
         assert self._checkpointer is not None
         if self._checkpointer.is_due():
             await self._checkpointer.take()
 
-    async def _remove_expired(self) -> None:
+    async def _apply_retention(self) -> None:
+        """Remove what has expired. A failure is logged here, because it delays no backup."""
+        context, timelines = self._context, list[str]()
+
+        async def find_timelines() -> None:
+            timelines.extend(await context.checkpoint_worker.run(context.archive.list_timelines))
+
+        await self._attempt("retention", find_timelines)
+        failure = self.errors.pop("retention", "")
+        for timeline in timelines:
+            await self._attempt("retention", partial(self._remove_expired, timeline))
+            failure = self.errors.pop("retention", failure)
+        if failure:
+            log.warning("failed to remove expired objects from the backup: %s", failure)
+
+    async def _remove_expired(self, timeline: str) -> None:
         context = self._context
         archive, run = context.archive, context.checkpoint_worker.run
         cutoff_ms = context.now_ms() - int(context.retention_s * 1000)
-        for timeline in await run(archive.list_timelines):
-            try:
-                names = await run(find_expired, archive, timeline, cutoff_ms)
-            except KeyMismatchError:
-                continue  # without its key, there is no way to tell what a timeline still needs
-            if not names:
-                continue
-            # A later leader builds on a checkpoint that this listing keeps, provided that it
-            # began after the listing.
-            await context.source.linearizer.read()
-            if context.source.raft.term != self.term:
-                return
+        try:
+            names = await run(find_expired, archive, timeline, cutoff_ms)
+        except KeyMismatchError:
+            return  # without its key, there is no way to tell what a timeline still needs
+        if not names:
+            return
+        # A later leader builds on a checkpoint that the listing keeps, provided that its term
+        # began after the listing.
+        await context.source.linearizer.read()
+        if context.source.raft.term == self.term:
             await run(archive.target.delete, names)
             log.info("removed %d expired objects from backup timeline %s", len(names), timeline)
+
+
+async def _wait(event: asyncio.Event, timeout_s: float) -> None:
+    with suppress(TimeoutError):
+        async with asyncio.timeout(timeout_s):
+            await event.wait()

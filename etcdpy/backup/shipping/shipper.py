@@ -13,7 +13,6 @@ from etcdpy.backup.shipping.resuming import find_timeline_id
 from etcdpy.backup.shipping.session import Session
 from etcdpy.backup.shipping.status import ShippingStatus
 from etcdpy.base.loops import running_loop
-from etcdpy.base.tasks import spawn
 from etcdpy.base.timers import Timers
 
 log = logging.getLogger("etcdpy.backup")
@@ -37,12 +36,10 @@ class Shipper:
         """A `retention_s` of 0 keeps everything."""
         self._context = Context(source, archive, retention_s)
         self.counters = self._context.counters
-        #: Call this whenever the state as it is now becomes a snapshot.
-        self.note_capture = self._context.note_capture
         self._timers = Timers()
         self._reporter = Reporter()
         self._session: Session | None = None
-        self._finishing: asyncio.Task[None] | None = None  # ends the session of an earlier term
+        self._previous: Session | None = None  # of an earlier term; it may still be ending
 
     async def start(self) -> None:
         """Start after the log has been replayed. This never waits for the target."""
@@ -61,26 +58,27 @@ class Shipper:
     async def stop(self, *, is_abrupt: bool) -> None:
         """Ship the last entries for a short time, unless `is_abrupt`. Raft must still run."""
         self._timers.stop()
-        session, self._session = self._session, None
-        if self._finishing is not None and not is_abrupt:
-            await asyncio.wait([self._finishing])
-        if session is not None:
-            await session.finish(0 if is_abrupt else FLUSH_S)
-            status = self._status_of(session)
-            if status.lag_entries and not is_abrupt:
-                log.warning(
-                    "stopping with %d entries that are not backed up: %s",
-                    status.lag_entries,
-                    status.error or _explain_delay(session),
-                )
-        if self._finishing is not None:
-            self._finishing.cancel()
+        session = self._session
+        for one in filter(None, (session, self._previous)):
+            one.end(0 if is_abrupt else FLUSH_S)
+        for one in filter(None, (session, self._previous)):
+            await one.wait()
+        status = self.status()
+        if session is not None and status.lag_entries and not is_abrupt:
+            log.warning(
+                "stopping with %d entries that are not backed up: %s",
+                status.lag_entries,
+                status.error or _explain_delay(session),
+            )
         self._context.log_worker.stop()
         self._context.checkpoint_worker.stop()
 
-    def status(self) -> ShippingStatus:
-        """Return the current state. This does no I/O."""
-        return self._status_of(self._session)
+    def note_capture(self) -> None:
+        """Record that the state as it is now becomes a snapshot."""
+        self._context.note_capture()
+        # A restart forgets the entries before the snapshot, so they should be shipped by then.
+        if self._session is not None:
+            self._session.hurry()
 
     def limit_compaction(self, index: int) -> int:
         """Return how far the log may be compacted, given that it could be up to `index`."""
@@ -109,11 +107,9 @@ class Shipper:
         context, raft = self._context, self._context.source.raft
         context.mark()
         session = self._session
-        if session is not None and (raft.term != session.term or not raft.has_applied_term_start):
-            if self._finishing is not None:
-                self._finishing.cancel()
-            self._finishing = spawn(session.finish(FLUSH_S), "end of the backup session")
-            session = self._session = None
+        if session is not None and not self._is_current(session):
+            session.end(FLUSH_S)
+            self._previous, session, self._session = session, None, None
         if session is None and raft.has_applied_term_start:
             session = self._session = Session(context)
         needed = context.source.storage.first_index() - 1
@@ -122,8 +118,15 @@ class Shipper:
             self._reporter.check(self.status(), _explain_delay(session), running_loop().time())
         context.marks.drop_before(needed)
 
-    def _status_of(self, session: Session | None) -> ShippingStatus:
-        context = self._context
+    def _is_current(self, session: Session) -> bool:
+        raft, progress = self._context.source.raft, session.progress
+        # A deposed leader's proposal of a new timeline can arrive late.
+        is_replaced = progress is not None and progress.timeline != find_timeline_id(self._context)
+        return raft.term == session.term and raft.has_applied_term_start and not is_replaced
+
+    def status(self) -> ShippingStatus:
+        """Return the current state. This does no I/O."""
+        context, session = self._context, self._session
         url, timeline = context.archive.target.url, find_timeline_id(context)
         if session is None:
             return ShippingStatus(url, timeline, is_shipping=False)

@@ -7,5 +7,6 @@ from tests.backup.shipping.rig import Backup
 
 @pytest.fixture
 def backup(tmp_path: Path) -> Backup:
-    (tmp_path / "backup").mkdir()
+    (tmp_path / "objects").mkdir()
+    (tmp_path / "backup").symlink_to(tmp_path / "objects")
     return Backup(tmp_path / "backup")

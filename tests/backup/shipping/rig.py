@@ -91,13 +91,16 @@ class Backup:
 
     @contextmanager
     def broken(self) -> Iterator[None]:
-        """Make every operation fail, even for root, by putting a file in the directory's place."""
-        aside = self.path.with_suffix(".aside")
-        self.path.rename(aside)
-        self.path.touch()
+        """Make every operation fail, even for root. The path must be a symbolic link."""
+        folder = self.path.readlink()
+        self._link_to(Path(__file__))
         yield
-        self.path.unlink()
-        aside.rename(self.path)
+        self._link_to(folder)
+
+    def _link_to(self, destination: Path) -> None:
+        link = self.path.with_suffix(".new")
+        link.symlink_to(destination)
+        link.replace(self.path)
 
     def restored(self, timeline: str = "") -> dict[bytes, tuple[bytes, int]]:
         """Return the newest keys, having checked that each checkpoint of their range gives them."""

@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from etcdpy import Client, Server
+from etcdpy.backup.shipping import session
 from etcdpy.exceptions import ConfigError
 from tests.backup.shipping.rig import DEADLINE_S, Backup, metric, put, served, start, wait_shipped
 from tests.harness.process import Kind, Launcher, run_to_end, wait_until
@@ -102,7 +103,10 @@ def test_an_idle_member_uploads_nothing(launch_etcdpy: Launcher, backup: Backup)
     assert backup.names() == names
 
 
-def test_an_embedded_server_ships_encrypted_objects(tmp_path: Path) -> None:
+def test_an_embedded_server_ships_encrypted_objects(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(session, "SEGMENT_INTERVAL_S", 0.05)
     key_file = tmp_path / "key"
     key_file.write_text(secrets.token_hex(32))
     backup, secret = Backup(tmp_path / "backup", key_file), secrets.token_bytes(32)
