@@ -59,6 +59,7 @@ nav:
       - deployment.md
       - sizing.md
       - backup.md
+      - continuous-backup.md
       - verify.md
       - point-in-time-restore.md
       - disaster-recovery.md
