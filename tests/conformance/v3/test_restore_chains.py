@@ -133,9 +133,11 @@ def history_of(side: Side) -> list[Any]:
         now = client.ask("Maintenance/HashKV", rpc.HashKVRequest())
         low, high = max(1, now.compact_revision), now.header.revision + 1
         hashed = (rpc.HashKVRequest(revision=one) for one in range(low + 1, high))
+        hashes = [now, *(client.ask("Maintenance/HashKV", request) for request in hashed)]
+        for response in hashes:
+            response.ClearField("hash_revision")  # a field of etcd 3.6, which 3.5 does not set
         return [
-            now,
-            *(client.ask("Maintenance/HashKV", request) for request in hashed),
+            *hashes,
             *(client.ask("KV/Range", everything_at(one)) for one in range(low - 1, high)),
         ]
 
