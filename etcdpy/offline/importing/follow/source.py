@@ -104,8 +104,8 @@ class Source:
     def status(self) -> rpc_pb2.StatusResponse:
         """Return one member's version and size."""
         method = "Maintenance/Status"
-        response: rpc_pb2.StatusResponse
-        response = self._decode(method, self._call(method, b""), rpc_pb2.StatusResponse)
+        result = self._call(method, b"")
+        response: rpc_pb2.StatusResponse = self._decode(method, result, rpc_pb2.StatusResponse)
         return response
 
     def find_api_status(self) -> ApiStatusResponse | None:

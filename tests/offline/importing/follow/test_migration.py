@@ -2,6 +2,7 @@
 
 import os
 import pty
+import shutil
 import signal
 import subprocess
 import threading
@@ -14,9 +15,10 @@ from random import Random
 import pytest
 
 from etcdpy import Client, Delete, Put
-from etcdpy.exceptions import Error
+from etcdpy.exceptions import CompactedError, Error
 from tests.harness import reference
 from tests.harness.cluster import Cluster
+from tests.harness.originals import find_original
 from tests.harness.ports import free_port
 from tests.harness.process import Kind, Member, wait_until
 from tests.harness.secure import Files, SecureMember
@@ -105,11 +107,13 @@ def test_a_followed_source_arrives_whole_and_watches_resume(source: Member, targ
             output = running.switch()
         with old.watch_prefix("", start_revision=first + 1, prev_kv=True) as watch:
             events = list(islice(watch, 6))
+        term = old.maintenance.status().raft_term
     assert "all are equal, and so is HashKV at revision 7" in output
     assert_same(source, target)
     assert v2_listing(target, "/dir/_a/_b") == v2_listing(source, "/dir/_a/_b")
     assert target.request("PUT", "/v2/keys/next", {"value": ""}).index > last
     with Client(target.client_url) as new:
+        assert new.maintenance.status().raft_term > term
         assert new.auth.list_roles() == ["readers"]
         with new.watch_prefix("", start_revision=first + 1, prev_kv=True) as watch:
             assert list(islice(watch, 6)) == events
@@ -261,6 +265,60 @@ def test_a_compaction_that_overtakes_the_import_ends_it(
     assert "has compacted revision 3" in running.output
     assert_does_not_start(target)
     run_import([source.client_url], target)
+    assert_same(source, target)
+
+
+@soak
+@every_source
+def test_the_hashes_agree_wherever_the_source_was_compacted(source: Member, tmp_path: Path) -> None:
+    random = Random(0)
+
+    def write_and_compact() -> None:
+        for _ in range(random.randrange(1, 12)):
+            first, second = (f"/{number}" for number in random.sample(range(4), 2))
+            operations = [Put(first, "1"), random.choice([Delete(second), Put(second, "2")])]
+            revision = old.txn(success=random.choice([operations, [Delete(first)]])).revision
+        with suppress(CompactedError):
+            old.compact(max(2, revision - random.randrange(3)), physical=random.random() < 0.5)
+
+    with Client(source.client_url) as old:
+        old.put("/0", "")
+        hashed_count = 0
+        for number in range(12):
+            write_and_compact()
+            target = Member(Kind.ETCDPY, tmp_path / f"target-{number}")
+            with following(source, target, NO_QUIET) as running:
+                write_and_compact()
+                revision = old.put("/last", "").revision
+                running.request_switch()
+                running.process.wait(DEADLINE_S)
+            if "a compaction overtook the import" not in running.output:  # before its watch began
+                assert f"HashKV at revision {revision}." in running.output
+                hashed_count += 1
+    assert hashed_count
+
+
+@soak
+@one_source
+def test_a_source_with_a_bumped_revision_is_followed(
+    source: Member, target: Member, tmp_path: Path
+) -> None:
+    etcdutl = find_original("etcdutl")
+    if etcdutl is None:
+        pytest.skip("needs etcdutl 3.5: make reference")
+    with Client(source.client_url) as old:
+        old.put("/a", "1")
+        old.maintenance.snapshot(tmp_path / "backup.db")
+    source.kill()
+    shutil.rmtree(source.data_dir)
+    restore = [etcdutl, "snapshot", "restore", str(tmp_path / "backup.db"), "--name=m1"]
+    flags = [f"--data-dir={source.data_dir}", f"--initial-cluster={source.initial_cluster}"]
+    flags += [f"--initial-advertise-peer-urls={source.peer_url}"]
+    subprocess.run([*restore, *flags, "--bump-revision=1000", "--mark-compacted"], check=True)
+    source.start()
+    with Client(source.client_url) as old, following(source, target, NO_QUIET) as running:
+        old.put("/a", "2")
+        assert "HashKV at revision 1003" in running.switch()
     assert_same(source, target)
 
 

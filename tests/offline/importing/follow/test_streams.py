@@ -56,7 +56,7 @@ def test_revisions_are_returned_whole_wherever_fragments_end(seed: int) -> None:
     ids=["broken off", "no digest", "wrong digest", "no database"],
 )
 def test_a_damaged_snapshot_is_reported_and_leaves_no_file(
-    blobs: list[bytes], code: Code, text: str, attempt_count: int, tmp_path: Path
+    blobs: list[bytes], code: int, text: str, attempt_count: int, tmp_path: Path
 ) -> None:
     source: Any = Source(Access((URL,)))
     attempts: list[Iterator[bytes]] = []
