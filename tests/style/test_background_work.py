@@ -33,6 +33,7 @@ OWNED = {
     "embed/life_cycle.py": (2, "`_astop` reads the result"),
     "embed/member_loop.py": (4, "the supervision of an embedded member"),
     "http/server.py": (1, "`_served` logs it and responds with 500"),
+    "offline/restore/downloads.py": (1, "the caller reads the result of each download it needs"),
     "peers/snapshot_stream.py": (1, "the transfer awaits the job"),
     "proxy/grpc/watch.py": (1, "`_run` awaits the permission check and fails the call"),
     "proxy/v2/group.py": (1, "`_done` logs it and ends the group's watches"),
@@ -42,6 +43,7 @@ OWNED = {
     "run/member_startup.py": (1, "`start_serving` reads the result of the start"),
     "run/restore_command.py": (1, "a restore is one coroutine, whose exception ends the command"),
     "run/v2_proxy.py": (1, "`_live` reads the result, which ends the proxy"),
+    "startup/new_member.py": (1, "`begin` is one coroutine, whose exception ends the command"),
     "persistence/reader.py": (1, "the read is repeated on the loop, where it raises"),
     "v3/gateway/streaming.py": (1, "`relay` reads the result"),
 }

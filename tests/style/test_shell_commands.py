@@ -8,14 +8,17 @@ import re
 import shlex
 import subprocess
 from collections.abc import Iterator
+from importlib import import_module
 from pathlib import Path
 from types import ModuleType
 
 import pytest
 
+from etcdpy.cli import _OFFLINE_COMMANDS
 from etcdpy.ctl import etcdctl, etcdutl
 from etcdpy.ctl.errors import CtlError
 from etcdpy.ctl.v2 import etcdctl as v2_etcdctl
+from etcdpy.offline import command as offline_command
 from etcdpy.run import gateway, grpc_proxy_command, restore_command
 from etcdpy.settings import sources
 from etcdpy.settings.config import Config
@@ -55,6 +58,11 @@ def check_block(block: str) -> None:
 def check_server(arguments: list[str]) -> None:
     if arguments and arguments[0] in _SUBCOMMANDS:
         assert _SUBCOMMANDS[arguments[0]].run(arguments[1:], lambda _: 0) == 0, arguments
+        return
+    if arguments and arguments[0] in _OFFLINE_COMMANDS:
+        module, _, name = _OFFLINE_COMMANDS[arguments[0]].partition(":")
+        parsed = getattr(import_module(f"etcdpy.offline.{module}"), name)._replace(run=lambda _: 0)
+        assert offline_command.run(parsed, arguments, lambda _: Config()) == 0, arguments
         return
     line = sources.read_command_line(restore_command.split(arguments)[1])
     assert not line.extra, arguments
