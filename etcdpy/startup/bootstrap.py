@@ -179,7 +179,11 @@ async def start_up(config: Config, data_dir: DataDir, tls: ClientTls | None = No
     Raises: ConfigError if the settings do not allow creating or joining a cluster; FatalError if
         the disk is unusable or holds data that this release cannot read.
     """
-    limits = Limits(wals_max=config.max_wals, snapshots_max=config.max_snapshots)
+    limits = Limits(
+        wals_max=config.max_wals,
+        snapshots_max=config.max_snapshots,
+        keeps_covered_log=bool(config.backup_url),
+    )
     data_dir.limit_format(config.max_feature_level)
     if not data_dir.is_fresh:
         start = await _restart(config, data_dir, limits)

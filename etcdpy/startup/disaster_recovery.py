@@ -54,7 +54,7 @@ def force_new_cluster(storage: Storage, tree: Tree, member_id: int) -> None:
     Raises: ConfigError if this member's removal is committed; FatalError if the disk fails.
     """
     hard_state, meta = storage.initial_state()
-    committed = _entries(storage, storage.first_index(), hard_state.commit + 1)
+    committed = _entries(storage, meta.index + 1, hard_state.commit + 1)
     known = [entry for entry in committed if entry.kind == EntryKind.CONF_CHANGE]
     tail = list(_entries(storage, hard_state.commit + 1, storage.last_index() + 1))
     if member_id in removed_ids(tree) or any(_is_removal_of(member_id, e) for e in known):

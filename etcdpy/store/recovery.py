@@ -7,18 +7,22 @@ everything has been read and found to be consistent.
 """
 
 from collections.abc import Callable, Iterator
-from typing import NamedTuple
+from contextlib import suppress
+from typing import Final, NamedTuple
 
 from etcdpy.base.errors import FatalError
 from etcdpy.base.levels import V2
 from etcdpy.consensus.messages import Entry, SnapshotMeta
-from etcdpy.store.files import Files
-from etcdpy.store.replay import Replay, replay
+from etcdpy.store.files import Files, opened
+from etcdpy.store.replay import UNKNOWN_TERM, Replay, replay
 from etcdpy.store.segments import Segment
 from etcdpy.store.snapshot_file import CorruptSnapshotError
 from etcdpy.store.snapshot_reader import SnapshotReader
 from etcdpy.store.snapshots import Skipped, SnapshotInfo, Snapshots
 from etcdpy.store.spans import read_entries_in
+
+#: How far `extend_back` reads before the snapshot's segment. A backup holds back no more than this.
+COVERED_BYTES_MAX: Final = 512 << 20
 
 
 class NoSnapshotError(FatalError):
@@ -76,6 +80,33 @@ def choose(
         f"{segments[0].path}: {problem}, and no usable snapshot covers the gap:"
         f" {reasons or 'there is none'}"
     )
+
+
+def extend_back(files: Files, log: Replay, segments: list[Segment]) -> None:
+    """Make `log.spans` also locate the entries before the snapshot that are still on disk.
+
+    The member does not need them, so an error in an older segment only leaves them out.
+    """
+    if log.floor == 0:
+        return
+    start = max(
+        (at for at, segment in enumerate(segments) if segment.header.last_index <= log.floor),
+        default=0,
+    )
+    first, size_bytes = start, 0
+    with suppress(FatalError):
+        while first > 0 and size_bytes < COVERED_BYTES_MAX:
+            first -= 1
+            with opened(files, segments[first].path) as handle:
+                size_bytes += files.size(handle)
+        if first < start:
+            # This floor precedes every segment, so that all of them are read.
+            log.spans = replay(files, segments[first:], -1, 0).spans
+    # Raft needs the term of the entry before the first. Entry 1 is left out too, so that a new
+    # member gets the snapshot: after an earlier release's restore, the log lacks the keys.
+    spans = log.spans
+    if spans.compacted_index == 0 or spans.term(spans.compacted_index) == UNKNOWN_TERM:
+        spans.compact(spans.compacted_index + 1)
 
 
 def read_entries(files: Files, log: Replay, last_index: int) -> Iterator[Entry]:

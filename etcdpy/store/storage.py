@@ -18,7 +18,7 @@ from etcdpy.consensus.interfaces import Flusher
 from etcdpy.consensus.messages import Entry, HardState, SnapshotMeta
 from etcdpy.store.datadir import DataDir
 from etcdpy.store.findings import RecoveryWarning, UnknownFile
-from etcdpy.store.recovery import RecoveryPoint, choose
+from etcdpy.store.recovery import RecoveryPoint, choose, extend_back
 from etcdpy.store.replay import Replay
 from etcdpy.store.segments import scan
 from etcdpy.store.snapshot_reader import SnapshotReader
@@ -54,7 +54,7 @@ class Storage:
         entries, spans = log.entries, log.spans
         if entries and entries[0].index == meta.index:
             del entries[0]
-        if meta.index > spans.compacted_index:
+        if meta.index > spans.compacted_index and not limits.keeps_covered_log:
             spans.compact(meta.index)
         last_on_disk = log.end.index - len(entries)
         term, vote, commit = log.end.hard_state
@@ -110,6 +110,8 @@ class Storage:
         listing = snapshots.listing()
         scanned = scan(files, data_dir.wal_path, data_dir.store_id)
         choice = choose(snapshots, listing.snapshots, scanned.segments, limits.memory_bytes, accept)
+        if limits.keeps_covered_log:
+            extend_back(files, choice.log, scanned.segments)
         others = listing.unknown_files + scanned.unknown_files
         findings: list[RecoveryWarning] = [
             UnknownFile(path) for path in others if not data_dir.owns(path)

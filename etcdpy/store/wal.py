@@ -59,6 +59,8 @@ class Limits:
     # Memory limit for applied entries. It is twice the in-flight limit per member, so replicating
     # to a member that keeps up never reads the disk.
     memory_bytes: int = 32 << 20
+    # Whether recovery keeps the entries before the snapshot readable, for a continuous backup.
+    keeps_covered_log: bool = False
 
 
 class Wal:

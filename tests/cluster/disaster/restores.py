@@ -60,10 +60,12 @@ class Restores:
 
     def check_cluster(self, cluster: Cluster) -> None:
         """Restore all members at their addresses, and check that they serve and ship again."""
+        first, second, third = cluster.members
+        printed_flags = self._restore(first).splitlines()[-1].split()
+        self._restore(second, *printed_flags)
+        self._restore(third)  # while nothing ships, the same command has the same result
         for member in cluster.members:
-            self._restore(member)
             member.id = ""
-        for member in cluster.members:
             member.launch()
         cluster.wait_ready()
         cluster.identify()
@@ -116,7 +118,8 @@ class Restores:
         shutil.rmtree(self._directory)
         return keys, objects
 
-    def _restore(self, member: Member, *flags: str) -> None:
+    def _restore(self, member: Member, *flags: str) -> str:
+        """Run the command for a member, and return its standard output."""
         identity = (
             f"--name={member.name}",
             f"--data-dir={member.data_dir}",
@@ -135,6 +138,7 @@ class Restores:
         )
         assert done.returncode == 0, f"{flags}:\n{done.stdout}{done.stderr}"
         self.durations_s.append(time.monotonic() - began_s)
+        return done.stdout
 
 
 def draw_revisions(disaster: Disaster, last: int, count: int, source: random.Random) -> list[int]:
