@@ -314,6 +314,7 @@ EXEMPT: Mapping[str, Table] = {
         "backup.shipping.reading": "SEGMENT_BYTES SEGMENT_ENTRIES_MAX",
         "backup.shipping.segments": "READ_FAILURES_MAX",
         "backup.shipping.shipper": "HELD_BYTES_MAX",
+        "store.recovery": "COVERED_BYTES_MAX",
         "offline.importing.follow.comparison": "PAGE_KEYS PAGE_BYTES _REQUEST_BYTES _EXTRA_KEYS",
         "offline.importing.follow.download": "ATTEMPTS_MAX _DIGEST_BYTES",
         "offline.importing.follow.mirror": "_SWEEP_CHANGES",
