@@ -10,7 +10,6 @@ import struct
 from collections.abc import Iterable, Iterator
 from typing import Final, NamedTuple
 
-from etcdpy.base.errors import FatalError
 from etcdpy.mvcc.encoded_kv import (
     is_tombstone,
     key_of,
@@ -20,6 +19,7 @@ from etcdpy.mvcc.encoded_kv import (
 from etcdpy.mvcc.engine.core import FIRST_SERIAL
 from etcdpy.mvcc.store import Store
 from etcdpy.offline.importing.database import Database
+from etcdpy.offline.importing.errors import DifferenceError
 from etcdpy.pb.fields import read_fields
 from etcdpy.pb.kv_pb2 import KeyValue
 
@@ -62,7 +62,7 @@ def list_database_changes(database: Database) -> Iterator[Change]:
 
 
 def compare(expected: Iterable[Change], store: Store) -> int:
-    """Return the number of versions in `store`. Raises: FatalError if they are not `expected`."""
+    """Check that `store` has the `expected` versions, and count them. Raises: DifferenceError."""
     stored = list_changes(store)
     found = next(stored, None)
     dropped: dict[int, int] = {}  # by the key's hash: the revision of a put that must be replaced
@@ -87,11 +87,9 @@ def compare(expected: Iterable[Change], store: Store) -> int:
     if found is not None:
         raise _difference(found, "is not in the source")
     if dropped:
-        raise FatalError(
-            f"the comparison failed: the key of revision {min(dropped.values())} is missing"
-        )
+        raise DifferenceError(f"the key of revision {min(dropped.values())} is missing")
     if live_count < len(store.live):
-        raise FatalError("the comparison failed: the new directory has keys without a version")
+        raise DifferenceError("the new directory has keys without a version")
     return version_count
 
 
@@ -103,7 +101,5 @@ def _digest(data: bytes) -> bytes:
     return hashlib.sha1(data, usedforsecurity=False).digest()
 
 
-def _difference(change: Change, problem: str) -> FatalError:
-    return FatalError(
-        f"the comparison failed: key {change.key!r:.200} at revision {change.revision} {problem}"
-    )
+def _difference(change: Change, problem: str) -> DifferenceError:
+    return DifferenceError(f"key {change.key!r:.200} at revision {change.revision} {problem}")

@@ -6,12 +6,11 @@ from contextlib import contextmanager
 from itertools import chain
 from typing import NamedTuple
 
-from etcdpy.base.errors import FatalError
 from etcdpy.base.levels import V3_ENGINE
 from etcdpy.mvcc.store import Store
 from etcdpy.offline.importing.comparison import Change, compare, list_database_changes
 from etcdpy.offline.importing.database import Database
-from etcdpy.offline.importing.errors import SourceError, reading
+from etcdpy.offline.importing.errors import DifferenceError, SourceError, reading
 from etcdpy.offline.importing.log_replay import replay_log
 from etcdpy.offline.importing.source import Source
 from etcdpy.offline.progress import Progress
@@ -30,15 +29,19 @@ class Imported(NamedTuple):
 
 
 def copy(source: Source, member: NewMember) -> Imported:
-    """Import the source. Raises: SourceError; FatalError if the disk or the comparison fails."""
+    """Import the source. Raises: SourceError; DifferenceError; FatalError if the disk fails."""
     logged, summary = _write(source, member)
     gc.collect()  # the store has reference cycles, and memory must not hold its index twice
     store, tree = member.read_back()
-    with _passing_over(source.database, "comparing"):
-        version_count = compare(chain(list_database_changes(source.database), logged), store)
-    for name, value in _summarize(store, tree).items():
-        if value != summary[name]:
-            raise FatalError(f"the comparison failed: the new directory has other {name}")
+    try:
+        with _passing_over(source.database, "comparing"):
+            version_count = compare(chain(list_database_changes(source.database), logged), store)
+        for name, value in _summarize(store, tree).items():
+            if value != summary[name]:
+                raise DifferenceError(f"it has other {name}")
+    except DifferenceError as error:
+        paths = f"{member.data_dir.path} differs from {source.database.path}"
+        raise DifferenceError(f"{paths}: {error}") from error
     source.check_unchanged()
     member.finish()
     return Imported(store, tree, version_count)

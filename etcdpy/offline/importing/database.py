@@ -12,8 +12,14 @@ from etcdpy.base.bolt.reader import BoltFile
 from etcdpy.offline.importing.errors import SourceError, reading
 from etcdpy.offline.importing.releases import V3_7, Version
 from etcdpy.startup.backup_file import KEY_BUCKET, revision_of
+from etcdpy.v3.maintenance.v2_bucket import BUCKET as V2_BUCKET
 
 _VERSION: Final = re.compile(rb"(\d+)\.(\d+)")
+_BUCKETS: Final = frozenset(
+    {b"alarm", b"auth", b"authRoles", b"authUsers", b"cluster", b"lease", b"members", b"meta"}
+    | {b"members_removed", KEY_BUCKET, V2_BUCKET}
+)
+_AUTH_KEYS: Final = frozenset({b"authEnabled", b"authRevision"})
 
 
 class Database(BoltFile):
@@ -46,6 +52,11 @@ class Database(BoltFile):
         if versions and max(versions) > V3_7:
             major, minor = max(versions)
             raise ValueError(f"it is from etcd {major}.{minor}, but 3.7 is the newest supported")
+        # bbolt has no checksums, so a damaged name would silently drop leases or turn auth off.
+        if unknown := self.buckets.keys() - _BUCKETS:
+            raise ValueError(f"it has the unknown bucket {min(unknown)!r:.40}")
+        if unknown := dict(self.items(b"auth")).keys() - _AUTH_KEYS:
+            raise ValueError(f"its auth bucket has the unknown key {min(unknown)!r:.40}")
 
     def items(self, bucket: bytes, low: bytes = b"") -> Iterator[tuple[bytes, bytes]]:
         """Yield a bucket's entries, and track the progress through the key bucket."""

@@ -11,6 +11,7 @@ from etcdpy.offline.importing.releases import V3_5, V3_6
 from etcdpy.offline.importing.snap_file import read_snap, snap_path
 from etcdpy.offline.importing.wal import CONF_CHANGE, EtcdLog, LogEntry, list_segments
 from etcdpy.offline.progress import Progress
+from etcdpy.startup.backup_file import KEY_BUCKET
 from etcdpy.tree.members import list_members
 from etcdpy.tree.tree import Tree
 
@@ -74,6 +75,8 @@ class EtcdDirectory:
                 f"{log.directory} is the log of member {log.member_id:x}, which is not in the"
                 f" cluster of {database.path}"
             )
+        if not index and database.find_last_key(KEY_BUCKET) is not None:
+            raise SourceError(f"{database.path} has keys, but no consistent index")
         if index + 1 < log.first_index:
             raise SourceError(
                 f"{database.path} ends with entry {index}, but the log in {log.directory} begins"

@@ -13,6 +13,10 @@ class SourceError(FatalError):
     """The source is damaged, incomplete or in use. The message names the file and the place."""
 
 
+class DifferenceError(FatalError):
+    """The new directory does not have the source's data."""
+
+
 @contextmanager
 def reading(path: Path) -> Iterator[None]:
     """Turn the errors of reading and decoding a file into a SourceError that names it."""
