@@ -235,15 +235,15 @@ def test_v3_data_is_migrated(machine: Machine, block: str) -> None:
 
 
 @pytest.mark.soak
-@runs("docs/migrating.md", block="move.py")
-def test_v2_data_is_migrated(machine: Machine, block: str) -> None:
-    (script,) = re.findall(r"```python\n(.*?)```", (ROOT / "docs/migrating.md").read_text(), re.S)
-    (machine.directory / "move.py").write_text(script)
-    machine.serve(f"etcdpy {FIRST_HOST} --listen-peer-urls http://10.0.1.10:2380")
-    machine.serve(f"etcdpy --name new {FIRST_HOST.replace('10.0.1.10', '10.0.2.10')}")
-    machine.run(f"{V2} --endpoints http://10.0.1.10:2379 set /a/b hello")
-    machine.run(block)
-    assert machine.run(f"{V2} --endpoints http://10.0.2.10:2379 get /a/b") == "hello\n"
+@runs("docs/migrating.md", plan="--dry-run", block="default.etcd --name")
+def test_a_directory_of_etcd_is_imported(machine: Machine, plan: str, block: str) -> None:
+    shutil.copy(ROOT / "tests/offline/importing/data/etcd-3.7.1.tar.xz", machine.directory)
+    machine.run("tar xf etcd-3.7.1.tar.xz")
+    assert "last term 2, last index 466" in machine.run(plan)
+    (shown,) = re.findall(r"```text\n(.*?)```", (ROOT / "docs/migrating.md").read_text(), re.S)
+    output = machine.serve(block).output().splitlines()
+    assert [line for line in shown.splitlines() if line not in output] == []
+    assert "value 360" in machine.run("etcdctl --user root:rootpw get /app/0")
 
 
 @runs("docs/discovery.md", block="/new?size=3")
