@@ -30,7 +30,7 @@ ALWAYS = {
     "resource": "RLIMIT_AS RLIMIT_NOFILE RLIM_INFINITY getpagesize getrlimit setrlimit",
     "select": "PIPE_BUF POLLIN POLLNVAL POLLOUT poll select",
     "signal": """
-        SIGCHLD SIGHUP SIGINT SIGKILL SIGPIPE SIGQUIT SIGTERM SIG_DFL SIG_IGN SIG_SETMASK
+        SIGCHLD SIGHUP SIGINT SIGKILL SIGPIPE SIGQUIT SIGTERM SIGUSR1 SIG_DFL SIG_IGN SIG_SETMASK
         SIG_UNBLOCK Signals getsignal pthread_sigmask raise_signal set_wakeup_fd signal strsignal
     """,
     "socket": """

@@ -121,6 +121,19 @@ def test_a_member_ships_an_encrypted_backup(machine: Machine, block: str) -> Non
     machine.run("etcdpy restore backups --data-dir new --backup-key-file backup.key")
 
 
+@pytest.mark.soak
+@runs("docs/live-migration.md", following="--follow", once="2379 --name a")
+def test_a_running_cluster_is_imported(machine: Machine, following: str, once: str) -> None:
+    machine.serve(f"etcdpy {FIRST_HOST}")
+    machine.run("etcdctl --endpoints http://10.0.1.10:2379 put a 1")
+    importing = machine.start(following)
+    importing.wait_for("Caught up")
+    machine.run(re.findall(r"`(kill .*)`", importing.output())[0])
+    assert "1 key at revision 2" in importing.finish()
+    shutil.rmtree(machine.directory / "var/lib/etcdpy")
+    assert "1 key at revision 2" in machine.run(once)
+
+
 @runs("docs/authentication.md", block="--auth-token jwt")
 def test_a_member_issues_json_web_tokens(machine: Machine, block: str) -> None:
     machine.serve(f"export ETCD_BCRYPT_COST=4\n{block}")

@@ -108,8 +108,8 @@ COMMAND: Final = Command(
     argument_name="SOURCE",
     about=(
         "Create a new member's data directory from etcd's data. SOURCE is the data directory of a\n"
-        "stopped etcd 3.4 to 3.7, a snapshot file, or with --follow the client URL of a\n"
-        "running cluster. The source is never changed. The import ends by comparing all keys."
+        "stopped etcd 3.4 to 3.7, a snapshot file, or the client URLs of a running cluster,\n"
+        "separated by commas. The source is never changed. The import ends by comparing all keys."
     ),
     example="/var/lib/etcd --name a --data-dir /var/lib/etcdpy",
     flags=_FLAGS,
