@@ -9,6 +9,7 @@ import pytest
 from etcdpy import Client, Server
 from etcdpy.backup.shipping import session
 from etcdpy.exceptions import ConfigError
+from etcdpy.offline.restore.verification import verify_backup
 from tests.backup.shipping.rig import DEADLINE_S, Backup, metric, put, served, start, wait_shipped
 from tests.harness.process import Kind, Launcher, run_to_end, wait_until
 
@@ -101,6 +102,17 @@ def test_an_idle_member_uploads_nothing(launch_etcdpy: Launcher, backup: Backup)
     names = backup.names()
     time.sleep(5)  # a hundred intervals
     assert backup.names() == names
+
+
+@pytest.mark.soak
+def test_a_cluster_without_v3_is_shipped(launch_etcdpy: Launcher, backup: Backup) -> None:
+    member = launch_etcdpy(*backup.flags, "--max-feature-level=1")
+    start(member, checkpoints__AGE_MAX_S=0.001)
+    member.request("PUT", "/v2/keys/a", {"value": "1"})
+    wait_until(lambda: metric(member, "checkpoints_total") >= 2, DEADLINE_S, "two checkpoints")
+    member.stop()
+    verify_backup(str(backup.path), None, print)
+    assert backup.restored() == {}
 
 
 def test_an_embedded_server_ships_encrypted_objects(
