@@ -19,7 +19,7 @@ FAMILIES = {metric.name: metric for metric in METRICS}
 #: Families that a member alone has no value for: they are of peers, or of what has not happened.
 NEEDS_MORE = {
     *(name for name in FAMILIES if name.startswith(("etcd_network_", "etcdpy_peer_"))),
-    *(name for name in FAMILIES if name.startswith("etcd_http_")),
+    *(name for name in FAMILIES if name.startswith(("etcd_http_", "etcdpy_backup_"))),
     "etcd_debugging_server_alarms",
     "etcd_server_client_requests_total",
     "etcd_server_request_duration_seconds",
