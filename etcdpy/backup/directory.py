@@ -23,6 +23,7 @@ class DirectoryTarget:
 
     def __init__(self, path: str) -> None:
         self.url = os.path.abspath(path)
+        self._mount_point = ""  # of the file system that was used last
 
     def put(self, name: str, data: bytes) -> None:
         """Write a file under a temporary name, and rename it once it is durable."""
@@ -30,6 +31,7 @@ class DirectoryTarget:
         folder = os.path.dirname(path)
         partial = os.path.join(folder, f".{secrets.token_hex(8)}{_PARTIAL_SUFFIX}")
         with _translating_errors("write", path):
+            self._check_mounted()
             _make_folder(folder)
             try:
                 with open(partial, "xb", opener=_open_private) as file:
@@ -57,6 +59,7 @@ class DirectoryTarget:
         """Yield the files in `folder` whose full names sort after `after`, in order."""
         path = os.path.join(self.url, folder)
         with _translating_errors("list", path):
+            self._check_mounted()
             # Sorting a week's segments at once would hold the GIL and so stall a member's clients.
             heap: list[str] = []
             for base in _names_in(path):
@@ -84,6 +87,16 @@ class DirectoryTarget:
         for folder in set(map(os.path.dirname, paths)):
             with _translating_errors("clean", folder):
                 _remove_abandoned(folder)
+
+    def _check_mounted(self) -> None:
+        """Fail once the file system is gone, or the backup would continue on the local disk."""
+        os.path.exists(os.path.join(self.url, "."))  # makes an automounter mount it again
+        if self._mount_point and not os.path.ismount(self._mount_point):
+            raise BackupError(f"cannot use {self.url}: {self._mount_point} is not mounted any more")
+        path = os.path.realpath(self.url)
+        while not os.path.ismount(path):
+            path = os.path.dirname(path)
+        self._mount_point = path
 
 
 @contextmanager

@@ -10,6 +10,7 @@ whose deletions or uploads arrive late therefore harms nothing that is kept.
 """
 
 from itertools import takewhile
+from math import inf
 
 from etcdpy.backup import objects
 from etcdpy.backup.archive import Archive, DamagedObjectError
@@ -19,13 +20,16 @@ from etcdpy.backup.shipping.inspecting import find_usable, segments_from
 from etcdpy.backup.target import MissingObjectError
 
 
-def find_expired(archive: Archive, timeline: str, cutoff_ms: int) -> list[str]:
+def find_expired(archive: Archive, timeline: str, cutoff_ms: int, now_ms: float = inf) -> list[str]:
     """Return the objects that no moment from `cutoff_ms` on needs, in the order for deletion.
 
     Raises: BackupError, which is a KeyMismatchError if the timeline has another key.
     """
     checkpoints = archive.list_checkpoints(timeline)
-    old = [info for info in checkpoints if info.time_ms <= cutoff_ms]
+    # A clock that was wrong must neither make a recent checkpoint the base, nor block the removal
+    # with a time in the future.
+    early = takewhile(lambda info: not cutoff_ms < info.time_ms <= now_ms, checkpoints)
+    old = [info for info in early if info.time_ms <= cutoff_ms]
     if not old:
         return []
     chunks = set(archive.list_chunks(timeline))

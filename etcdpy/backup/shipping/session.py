@@ -169,9 +169,10 @@ class Session:
     async def _remove_expired(self, timeline: str) -> None:
         context = self._context
         archive, run = context.archive, context.checkpoint_worker.run
-        cutoff_ms = context.now_ms() - int(context.retention_s * 1000)
+        now_ms = context.now_ms()
+        cutoff_ms = now_ms - int(context.retention_s * 1000)
         try:
-            names = await run(find_expired, archive, timeline, cutoff_ms)
+            names = await run(find_expired, archive, timeline, cutoff_ms, now_ms)
         except KeyMismatchError:
             return  # without its key, there is no way to tell what a timeline still needs
         if not names:
