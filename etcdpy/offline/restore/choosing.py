@@ -91,6 +91,8 @@ def _newest(catalogs: list[Catalog]) -> Catalog:
         return newest
     if any(other.highest_revision > newest.highest_revision for other in others):
         doubt = "has a lower revision than another, as if the cluster had lost its data"
+    elif any(_extent_of(other) > _extent_of(newest) for other in others):
+        doubt = "has a shorter log than another, as if the cluster had lost its data"
     elif any(other.last_time_ms > _begin_ms(newest) for other in others):
         doubt = "was written at the same time as another, as if two clusters shared this URL"
     else:
@@ -99,6 +101,13 @@ def _newest(catalogs: list[Catalog]) -> Catalog:
         f"the newest timeline, {newest.timeline}, {doubt}; choose one with"
         f" --timeline:{describe_timelines(catalogs)}"
     )
+
+
+def _extent_of(catalog: Catalog) -> tuple[int, int]:
+    """Return the highest revision and log index. The revision stays at 1 if only v2 is used."""
+    indexes = [info.log_index for info in catalog.checkpoints]
+    indexes += [info.last for info in catalog.segments]
+    return catalog.highest_revision, max(indexes, default=0)
 
 
 def _begin_ms(catalog: Catalog) -> int:

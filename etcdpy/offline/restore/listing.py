@@ -6,6 +6,7 @@ has the name of the last. The segments themselves are listed again while they ar
 """
 
 from collections.abc import Iterable, Iterator
+from itertools import pairwise
 from typing import Final
 
 from etcdpy.backup import objects
@@ -17,6 +18,8 @@ from etcdpy.offline.progress import Progress
 
 #: The most segments in a run. A replay may have to skip this many names before its first segment.
 RUN_SEGMENTS_MAX: Final = 256
+#: A time that goes back by more than this is not explained by small differences between clocks.
+SKEW_MS_MAX: Final = 1000
 
 
 def read_catalogs(archive: Archive) -> list[Catalog]:
@@ -45,11 +48,24 @@ def list_segments(archive: Archive, timeline: str, first_min: int = 0) -> Iterat
             yield info
 
 
+def find_setbacks(catalog: Catalog) -> list[tuple[SegmentInfo, SegmentInfo]]:
+    """Return the pairs of runs between which the time goes back, because a clock was wrong."""
+    return [pair for pair in pairwise(catalog.segments) if _is_setback(*pair)]
+
+
+def _is_setback(before: SegmentInfo, after: SegmentInfo) -> bool:
+    return after.last > before.last and after.time_ms < before.time_ms - SKEW_MS_MAX
+
+
 def _merge(segments: Iterable[SegmentInfo]) -> list[SegmentInfo]:
     runs: list[SegmentInfo] = []
     count, progress = 0, Progress("listing the log", unit="segments")
     for info in segments:
         progress.advance()
+        if runs and _is_setback(runs[-1], info):
+            runs.append(info)
+            count = RUN_SEGMENTS_MAX  # a run of its own keeps its time for `find_setbacks`
+            continue
         if not runs or count == RUN_SEGMENTS_MAX or info.first > runs[-1].last + 1:
             runs.append(info)
             count = 1

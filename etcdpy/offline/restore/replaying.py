@@ -9,6 +9,7 @@ from etcdpy.backup.catalog import Range
 from etcdpy.backup.objects import Segment, SegmentInfo
 from etcdpy.backup.target import BackupError
 from etcdpy.base.errors import ContentError
+from etcdpy.consensus.messages import Entry
 from etcdpy.offline.progress import Progress
 from etcdpy.offline.restore.checkpoints import State
 from etcdpy.offline.restore.choosing import Axis, Point
@@ -39,6 +40,7 @@ def replay(
     total = end - start if point.axis is Axis.INDEX else 0
     progress = Progress("replaying the log", total, "entries")
     seen_last = 0  # of the intact segments
+    applied_name, applied = "", list[Entry]()  # from the segment that advanced the state last
     with closing(download_ahead(needed, archive.get_segment, _size_of)) as downloads:
         for info, download in downloads:
             if info.first > state.moment.log_index + 1 or _has_reached(state, point):
@@ -49,10 +51,15 @@ def replay(
                 on_damage(f"{error} (entries {info.first} to {info.last})")
                 continue
             seen_last = max(seen_last, info.last)
+            index = state.moment.log_index
             try:
+                _check_overlap(segment, applied, applied_name)
                 _apply(state, segment, point)
             except ContentError as error:
                 raise ReplayError(f"{archive.target.url}/{info.name}: {error}") from None
+            if state.moment.log_index > index:
+                count = state.moment.log_index + 1 - info.first
+                applied_name, applied = info.name, list(segment.entries[:count])
             progress.advance(state.moment.log_index - start - progress.done)
     if point.axis is not Axis.TIME:
         return _has_reached(state, point)
@@ -63,6 +70,18 @@ def replay(
 
 def _size_of(info: SegmentInfo) -> int:
     return info.size_bytes
+
+
+def _check_overlap(segment: Segment, applied: list[Entry], name: str) -> None:
+    """Raise ContentError if a segment contradicts `applied`, which begins no later than it."""
+    if applied:
+        overlap = applied[segment.entries[0].index - applied[0].index :]
+        for entry, other in zip(segment.entries, overlap, strict=False):
+            if entry != other:
+                raise ContentError(
+                    f"entry {entry.index} differs from that in {name}, as if a copy of the cluster"
+                    " had shipped to the same timeline"
+                )
 
 
 def _has_reached(state: State, point: Point) -> bool:

@@ -11,9 +11,10 @@ from etcdpy.offline.restore.bump import begin_new_history, far_above
 from etcdpy.offline.restore.checkpoints import CheckpointLoader, State
 from etcdpy.offline.restore.choosing import Axis, Point, Route, advise_earlier, choose_route
 from etcdpy.offline.restore.downloads import OBJECT_ERRORS
-from etcdpy.offline.restore.listing import read_catalogs
+from etcdpy.offline.restore.listing import find_setbacks, read_catalogs
 from etcdpy.offline.restore.replaying import ReplayError, replay
 from etcdpy.offline.restore.timelines import Moment, flags_for
+from etcdpy.offline.restore.times import format_time_ms
 from etcdpy.startup.new_member import NewMember
 
 
@@ -54,6 +55,8 @@ def restore_member(member: NewMember, archive: Archive, request: Request) -> Res
                 say(f"Warning: ignoring timeline {catalog.timeline}, which has no checkpoint")
     goal = str(request.point or "the newest state")
     say(f"Restoring {goal} from timeline {route.timeline}")
+    if route.point.axis is Axis.TIME:
+        _warn_of_setbacks(next(one for one in catalogs if one.timeline == route.timeline), route)
     loader = CheckpointLoader(archive, route.timeline, member.data_dir.versions)
     state = _rebuild(archive, loader, route, goal)
     if revision <= state.store.revision:
@@ -66,6 +69,19 @@ def restore_member(member: NewMember, archive: Archive, request: Request) -> Res
     member.write(state.store, state.tree, bumped=revision, after=after, salt=salt)
     member.finish()
     return restored
+
+
+def _warn_of_setbacks(catalog: Catalog, route: Route) -> None:
+    """Warn if the route's time occurs twice. The backup cannot show which clock was right."""
+    for before, after in find_setbacks(catalog):
+        if after.time_ms <= route.point.value < before.time_ms:
+            say(
+                f"Warning: the clock of the backup went back from {format_time_ms(before.time_ms)}"
+                f" to {format_time_ms(after.time_ms)} after revision {before.revision} (log index"
+                f" {before.last}), so the restored state may be earlier or later than intended;"
+                " check it, or use --to-revision or --to-index"
+            )
+            return
 
 
 def _choose_revision(catalogs: list[Catalog], timeline: str, requested: int) -> int:
