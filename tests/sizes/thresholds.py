@@ -328,7 +328,7 @@ EXEMPT: Mapping[str, Table] = {
         "offline.restore.command": "_NUMBER_MAX",
         "offline.restore.downloads": "AHEAD_BYTES",
         "offline.restore.list_command": "_PROBES_MAX",
-        "offline.restore.listing": "RUN_SEGMENTS_MAX",
+        "offline.restore.listing": "RUN_SEGMENTS_MAX SKEW_MS_MAX",
     },
     "It is free disk space or a quota, which the tests of full disks and of quotas reach.": {
         "settings.flags.history": "_QUOTA_BYTES",
