@@ -56,6 +56,8 @@ _WATCHERS = ("etcd_debugging_store_watchers", "etcd_debugging_mvcc_watcher_total
 _PORTS = re.compile(r"\b(?:[1-9]?23(?:79|80)|23790|4001)\b")
 _LISTENS = re.compile(r"--listen-addr 127\.0\.0\.1:(\d+)")
 _WATCHES = re.compile(r"\b(?:exec-)?watch ")
+#: The host of a URL, or an IP address with a port.
+_HOSTS = re.compile(r"(?<=://)(?:[^/@\s]*@)?([\w.-]+)|\b(\d+(?:\.\d+){3})(?=:\d)")
 #: Pages that take too long for `make test`.
 _SLOW = {"discovery.md", "membership.md", "tls.md"}
 
@@ -108,6 +110,8 @@ class Shell:
 
     def check(self, command: str, output: str) -> None:
         """Run a command and wait until it has ended and all of its output is there."""
+        hosts = {"".join(groups) for groups in _HOSTS.findall(command)} - {"localhost"}
+        assert all(host.startswith("127.") for host in hosts), f"not on loopback: {command}"
         self.has_background |= command.endswith("&\n")
         assert self._process.stdin is not None
         assert self._process.stdout is not None
@@ -161,6 +165,14 @@ def test_a_document_shows_what_a_new_member_prints(path: Path, tmp_path: Path) -
                     wait_until(partial(_is_open, int(port)), DEADLINE_S, "the gateway")
                 if _WATCHES.search(command) and command.endswith("&\n"):
                     wait_until(lambda: _is_watched(member), DEADLINE_S, "the watch")
+
+
+@pytest.mark.parametrize("address", ["http://example.com", "127.0.0.1:2379,10.0.1.10:2379"])
+def test_an_example_that_names_another_machine_is_not_run(address: str, tmp_path: Path) -> None:
+    with Shell(tmp_path / "shell", dict(os.environ)) as shell:
+        with pytest.raises(AssertionError, match="not on loopback"):
+            shell.check(f"echo {address} > ran\n", "")
+        shell.check("ls\n", "")
 
 
 def _serve_zone(names: NameServer, page: str, shell: Shell) -> None:
