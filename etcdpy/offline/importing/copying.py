@@ -58,7 +58,10 @@ def _write(source: Source, member: NewMember) -> tuple[list[Change], dict[str, o
         with reading(source.log.directory):
             after = database.consistent_index
             logged = replay_log(source.log, after, source.version, replayer, index)
-    member.write(store, source.tree, bumped=bumped, salt=source.position if index > 1 else b"")
+    salt = source.position if index > 1 else b""
+    # The same flags give the same cluster ID, and clients such as Patroni then take a member whose
+    # term has gone back for a stale one.
+    member.write(store, source.tree, bumped=bumped, after=(0, source.term), salt=salt)
     return logged, _summarize(store, source.tree)
 
 

@@ -19,20 +19,23 @@ _BUCKETS: Final = frozenset(
     {b"alarm", b"auth", b"authRoles", b"authUsers", b"cluster", b"lease", b"members", b"meta"}
     | {b"members_removed", KEY_BUCKET, V2_BUCKET}
 )
+#: Far more elections than any cluster holds, and far from overflowing the new cluster's term.
+_TERM_MAX: Final = 2**48
 _AUTH_KEYS: Final = frozenset({b"authEnabled", b"authRevision"})
 
 
 class Database(BoltFile):
     """An open database. It has the effects of the log up to `consistent_index`.
 
-    `version` is the cluster's, or None if the database does not say.
+    `version` is the cluster's, or None if the database does not say. `term` is that of the entry at
+    `consistent_index`, or 0 before etcd 3.5.
     """
 
     def __init__(self, path: Path) -> None:
         """Raises: OSError, ValueError."""
         super().__init__(path)
         self.path = path
-        self.consistent_index = 0
+        self.consistent_index = self.term = 0
         self.version: Version | None = None
         #: Called with the size of each entry that is read from the key bucket.
         self.on_read: Callable[[int], None] = lambda _: None
@@ -40,11 +43,14 @@ class Database(BoltFile):
         self.current_revision = 0
 
     def read_metadata(self) -> None:
-        """Set `consistent_index` and `version`. Raises: OSError, ValueError."""
+        """Set `consistent_index`, `term` and `version`. Raises: OSError, ValueError."""
         if KEY_BUCKET not in self.buckets:
             raise ValueError("not an etcd database: it has no key bucket")
         meta = dict(self.items(b"meta"))
         self.consistent_index = int.from_bytes(meta.get(b"consistent_index", b""))
+        self.term = int.from_bytes(meta.get(b"term", b""))
+        if self.term > _TERM_MAX:
+            raise ValueError(f"its term, {self.term}, is damaged")
         texts = dict(self.items(b"cluster")).get(b"clusterVersion"), meta.get(b"storageVersion")
         found = (_VERSION.match(text or b"") for text in texts)
         versions = [(int(match[1]), int(match[2])) for match in found if match]

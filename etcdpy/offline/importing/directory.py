@@ -48,12 +48,14 @@ class EtcdDirectory:
         self.version = self.database.version or (3, 0)
         with reading(self.database.path):
             self._check_log(self.database)
-            self.member_count = sum(1 for _ in self.database.items(b"members"))
+            members = {key for key, _ in self.database.items(b"members")}
         self.tree = Tree()
         if self.version < V3_6:
             with reading(self.log.directory):
                 self.tree = self._rebuild_v2_store()
-                self.member_count = len(list_members(self.tree))
+                members = {b"%x" % member.id for member in list_members(self.tree)}
+        # A member that was removed is not listed, and the remaining one has later writes.
+        self.member_count = len(members | {b"%x" % self.log.member_id})
 
     def _find_received_database(self) -> Path | None:
         """Return the leader's database, if etcd was stopped before it had installed it."""

@@ -22,7 +22,8 @@ class Source:
     """A database, the v2 store, and for a directory the log that continues the database.
 
     `plan` says what will be copied, and `warnings` what the operator must know about it.
-    `position` differs between sources that may hold different data.
+    `position` differs between sources that may hold different data. `term` is the highest Raft term
+    that the source's clients can have seen, as far as the files record it.
     """
 
     def __init__(self, database: Database, directory: EtcdDirectory | None = None) -> None:
@@ -30,6 +31,7 @@ class Source:
         self.database = database
         self.log = None if directory is None else directory.log
         self.version = database.version or (3, 0)
+        self.term = max(database.term, 0 if self.log is None else self.log.last.term)
         self.tree = Tree() if directory is None else directory.tree
         self.warnings = [] if directory is None else list(directory.warnings)
         self.revision = max(last_revision(database), 1)
