@@ -111,6 +111,9 @@ class Source:
     def find_api_status(self) -> ApiStatusResponse | None:
         """Return what etcdpy reports of its v2 store, or None for etcd, which lacks this call."""
         result = self.channel.call(API_STATUS_PATH, b"", timeout_s=CALL_TIMEOUT_S)
+        if is_transient(result.status) or result.status.code == Code.DEADLINE_EXCEEDED:
+            # Taking the source for etcd would leave out its hidden v2 keys and its v2 users.
+            raise SourceError(f"{self.name} does not respond: {result.status.text}")
         try:
             return ApiStatusResponse.read(result.message) if result.status.is_ok else None
         except MalformedError as error:
