@@ -24,6 +24,10 @@ _HIDDEN: Final = (
     "v2 does not list hidden keys and directories, whose names start with _: to copy one, name it"
     " as the prefix"
 )
+_UNPROTECTED: Final = (
+    "v2 permissions do not apply to the v3 keys: unless v3 authentication is enabled too, every"
+    " client can read and change the copies"
+)
 
 
 def copy_v2(invocation: Invocation) -> None:
@@ -37,6 +41,8 @@ def copy_v2(invocation: Invocation) -> None:
     path, source = posixpath.normpath("/" + typed.strip("/")), _source_of(invocation)
     client = invocation.client
     client.connect()
+    if source.login and source.has_auth():
+        report.warn(_UNPROTECTED)
     with source.subtree(path, source.find_inherited_expiry(path, report.warn)) as nodes:
         clock, root = ServerClock(), next(nodes)
         dest_prefix = options.text("dest-prefix") if "dest-prefix" in options.given else None

@@ -72,6 +72,15 @@ class Source(NamedTuple):
                 warn(f"no permission to read {printable(path)}: if it has a TTL, that is ignored")
         return expiry
 
+    def has_auth(self) -> bool:
+        """Return whether the first endpoint that responds has v2 authentication enabled."""
+        for endpoint in self.endpoints:
+            body = bytearray()
+            with suppress(HttpError, ValueError, LookupError, TypeError):
+                self._download(endpoint, "/v2/auth/enable", body.extend)
+                return bool(json.loads(body)["enabled"])
+        return False
+
     @contextmanager
     def subtree(self, path: str, inherited: Expiry | None) -> Iterator[Iterator[Node]]:
         """Download the subtree at `path`, and provide its nodes. Raises: CtlError."""
