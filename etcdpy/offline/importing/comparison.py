@@ -58,7 +58,8 @@ def list_database_changes(database: Database) -> Iterator[Change]:
             # A live key loses a lease that does not exist, so either form is right.
             pair.lease = 0
             digest += _digest(pair.SerializeToString())
-        yield Change(*_PLACE.unpack_from(place), pair.key, digest)
+        revision, sub_revision = _PLACE.unpack_from(place)
+        yield Change(revision, sub_revision, pair.key, digest)
 
 
 def compare(expected: Iterable[Change], store: Store) -> int:
