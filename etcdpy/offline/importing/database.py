@@ -95,7 +95,7 @@ def _lock(descriptor: int, path: Path) -> None:
         fcntl.flock(descriptor, fcntl.LOCK_SH | fcntl.LOCK_NB)
     except OSError as error:
         # Any other error means that the file system has no locks, so no etcd can run on it.
-        if error.errno in (errno.EWOULDBLOCK, errno.EACCES):
+        if error.errno in (errno.EAGAIN, errno.EACCES):
             raise SourceError(
                 f"{path} is locked by a running etcd: stop it first, or import from the running"
                 " cluster with: etcdpy import CLIENT_URL --follow"

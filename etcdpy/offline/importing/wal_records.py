@@ -24,9 +24,10 @@ import google_crc32c
 
 from etcdpy.offline.importing.errors import SourceError
 from etcdpy.pb.fields import read_fields
-from etcdpy.pb.wire import MalformedError, read_varint
+from etcdpy.pb.wire import LENGTH_DELIMITED, VARINT, MalformedError, read_varint, tag_of
 
 _LENGTH: Final = struct.Struct("<Q")
+_RECORD_TAGS: Final = (tag_of(1, VARINT), tag_of(2, VARINT), tag_of(3, LENGTH_DELIMITED))
 _SIZE_MASK: Final = (1 << 56) - 1
 #: A disk writes this much atomically, so a torn write leaves whole sectors of zeros.
 _SECTOR_BYTES: Final = 512
@@ -166,7 +167,7 @@ def _find_record_end(data: bytes, begin: int) -> int | None:
     """Return where the record at `begin` ends according to its own fields, ignoring its frame."""
     at = begin
     try:
-        for tag in (b"\x08", b"\x10", b"\x1a"):
+        for tag in _RECORD_TAGS:
             if not data.startswith(tag, at):
                 return None
             number, at = read_varint(data, at + 1)
