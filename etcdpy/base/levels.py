@@ -15,7 +15,8 @@ V3: Final = 2
 V3_USERS: Final = 3
 #: Alarms and the quota of the v3 API.
 V3_ALARMS: Final = 4
-#: Snapshots that name v3's version files instead of containing the versions.
+#: Snapshots that name v3's version files instead of containing the versions. A revoke removes
+#: every copy of a duplicated permission.
 V3_ENGINE: Final = 5
 
 LATEST: Final = V3_ENGINE

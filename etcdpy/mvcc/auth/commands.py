@@ -8,6 +8,7 @@ from bisect import insort
 from collections.abc import Callable, Mapping
 from typing import Final
 
+from etcdpy.base.levels import V3_ENGINE
 from etcdpy.base.machine import EntryPosition
 from etcdpy.mvcc.auth.permissions import Permission
 from etcdpy.mvcc.auth.requests import Action, UserRequest
@@ -51,6 +52,8 @@ def administer(store: Store, request: UserRequest, position: EntryPosition) -> R
         _log_in(users, request, position)
         return LoginResult(store.revision, position.index)
     if _ACTIONS[request.action](users, request, position.index):
+        if request.action == Action.REVOKE and position.level >= V3_ENGINE:
+            _revoke_duplicates(users.roles[request.role], request)
         users.note_change()
     return Result(store.revision)
 
@@ -182,6 +185,12 @@ def _revoke(users: Users, request: UserRequest, _index: int) -> bool:
             role.remove(each)
             return True
     raise V3Error(PERMISSION_NOT_GRANTED)
+
+
+def _revoke_duplicates(role: list[Permission], request: UserRequest) -> None:
+    """Data from etcd can hold a permission twice. Earlier releases revoke only the first copy."""
+    revoked = (request.key, request.range_end)
+    role[:] = [each for each in role if (each.key, each.range_end) != revoked]
 
 
 _ACTIONS: Final[Mapping[Action, Callable[[Users, UserRequest, int], bool]]] = {

@@ -6,7 +6,7 @@ from contextlib import contextmanager
 from itertools import chain
 from typing import NamedTuple
 
-from etcdpy.base.levels import V3_ENGINE
+from etcdpy.base.levels import LATEST, V3_ENGINE
 from etcdpy.mvcc.store import Store
 from etcdpy.offline.importing.comparison import Change, compare, list_database_changes
 from etcdpy.offline.importing.database import Database
@@ -54,7 +54,7 @@ def _write(source: Source, member: NewMember) -> tuple[list[Change], dict[str, o
         store, bumped = BackupReader(database, index).read(member.new_engine, member.write_versions)
     logged = []
     if source.log is not None:
-        replayer = Replayer(store, source.tree, member.level, member.write_versions)
+        replayer = Replayer(store, source.tree, LATEST, member.write_versions)
         with reading(source.log.directory):
             after = database.consistent_index
             logged = replay_log(source.log, after, source.version, replayer, index)

@@ -49,9 +49,7 @@ def _apply(
     for translated in requests.translate(request):
         command = releases.adapt(store, translated, version, is_own=is_own)
         error = replayer.apply_command(command, index, 1)
-        if error is None:
-            releases.revoke_duplicates(store, command)
-        elif isinstance(error, V3Error) and releases.is_result_unknown(
+        if isinstance(error, V3Error) and releases.is_result_unknown(
             store, command, error, version
         ):
             raise ValueError(

@@ -44,14 +44,6 @@ def adapt(store: Store, command: Command, version: Version, *, is_own: bool) -> 
     return command
 
 
-def revoke_duplicates(store: Store, command: Command) -> None:
-    """Complete a successful command. etcd can store a permission twice, and revokes all copies."""
-    request = command.request
-    if isinstance(request, UserRequest) and request.action == Action.REVOKE:
-        role, revoked = store.users.roles[request.role], (request.key, request.range_end)
-        role[:] = [one for one in role if (one.key, one.range_end) != revoked]
-
-
 def is_result_unknown(store: Store, command: Command, error: V3Error, version: Version) -> bool:
     """Return whether some patch releases of `version` accept a command that failed here."""
     request = command.request
