@@ -172,6 +172,7 @@ EXEMPT: Mapping[str, Table] = {
         "v3.gateway.mapping": "_DEPTH_MAX _DIGITS_MAX _SHOWN_CHARS_MAX",
     },
     "It is the range of a number, or stands for no limit.": {
+        "offline.importing.database": "_TERM_MAX",
         "base.addresses": "PORT_MAX",
         "base.durations": "_DIGITS_MAX",
         "base.strconv": "*",

@@ -75,6 +75,8 @@ def _check_apart(config: Config, sources: list[Path]) -> None:
         new = Path(value).resolve()
         for source in sources:
             old = source.resolve()
+            if old.parts[-3:] == ("member", "snap", "db"):
+                old = old.parents[1]
             if value and old.is_dir() and (new.is_relative_to(old) or old.is_relative_to(new)):
                 raise ConfigError(
                     f"{flag} {value} overlaps the source {source}, which an import never changes:"

@@ -142,6 +142,13 @@ def test_the_new_member_may_not_write_into_the_source(old, new, flag, name):
     assert fingerprint(old) == before
 
 
+def test_the_new_member_may_not_write_beside_a_database_that_is_given_as_a_file(old, new):
+    before, folder = fingerprint(old), old / "member/snap"
+    flags = ("--skip-hash-check", "--data-dir", str(folder))
+    assert "overlaps the source" in rejected(folder / "db", new, *flags)
+    assert fingerprint(old) == before
+
+
 def test_an_existing_member_is_not_overwritten(old, new):
     assert run_import(old, new).code == 0
     outcome = run_import(old, new)
