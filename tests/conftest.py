@@ -31,21 +31,21 @@ TEST_BUDGET_S = 500
 BUDGETS_S = {
     "acceptance": 1200,  # not in `make test`
     "api": 7,
-    "backup": 10,
+    "backup": 6,
     "base": 11,
     "benchmarks": 1,
     "client": 1,
     "cluster": 100,
     "clustering": 2,
-    "conformance": 122,
+    "conformance": 95,
     "consensus": 3,
     "credentials": 1,
     "ctl": 41,
     "deploy": 2,
     "embed": 4,
     "harness": 4,
-    "http": 18,
-    "mvcc": 18,
+    "http": 10,
+    "mvcc": 10,
     "offline": 20,
     "ops": 4,
     "packaging": 7,
@@ -56,7 +56,7 @@ BUDGETS_S = {
     "replica": 1,
     "run": 5,
     "settings": 1,
-    "simulation": 23,
+    "simulation": 12,
     "startup": 14,
     "store": 18,
     "style": 22,
@@ -65,7 +65,7 @@ BUDGETS_S = {
     "top": 2,
     "tree": 6,
     "v2": 8,
-    "v3": 12,
+    "v3": 8,
 }
 
 #: Modules and tests that run on etcdpy and on the real etcd.  The `etcd` case only confirms that

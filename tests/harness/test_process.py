@@ -85,8 +85,8 @@ def test_what_a_copy_of_a_template_gets_is_its_own(tmp_path: Path) -> None:
 
 
 def test_a_server_that_ends_at_once_is_said_with_its_log(tmp_path: Path) -> None:
-    member = Member(Kind.ETCDPY, tmp_path, "--no-such-flag")
-    with pytest.raises(ServerError, match=r"(?s)exited with 2.*no-such-flag"):
+    member = Member(Kind.ETCDPY, tmp_path, "no-such-flag")
+    with pytest.raises(ServerError, match=r"(?s)exited with 1.*no-such-flag"):
         member.start()
 
 

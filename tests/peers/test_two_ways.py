@@ -5,6 +5,7 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
 from etcdpy.peers.protocol import Cause
+from etcdpy.peers.stream import OutgoingStream
 from tests.http.peering import (
     Node,
     append,
@@ -94,6 +95,8 @@ def test_a_stream_of_its_own_is_used_once_it_is_there() -> None:
             assert peer.counters.streams_accepted == 0
             one.transport.add_peer(2, [two.url])
             await until(lambda: one.has_dialled(two), "found")
+            outbox = one.find_peer(2).outbox
+            await until(lambda: isinstance(outbox.stream, OutgoingStream), "used")
             one.send(heartbeat(1, 2, 1))
             await until(lambda: two.driver.contexts == [1], "heard")
             outgoing = two.find_peer(1)

@@ -41,8 +41,7 @@ ALWAYS = {
     """,
     "time": """
         CLOCK_MONOTONIC asctime clock_gettime clock_gettime_ns gmtime localtime monotonic
-        monotonic_ns perf_counter perf_counter_ns process_time sleep strftime thread_time time
-        time_ns
+        monotonic_ns perf_counter perf_counter_ns process_time sleep strftime time time_ns
     """,
 }
 ALWAYS_NAMES = {f"{module}.{name}" for module, names in ALWAYS.items() for name in names.split()}

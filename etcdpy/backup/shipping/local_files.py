@@ -6,6 +6,7 @@ from typing import Final, NamedTuple
 
 from etcdpy.base.errors import FatalError
 from etcdpy.base.levels import V3_ENGINE
+from etcdpy.consensus.writer import thread_time
 from etcdpy.mvcc.engine.batch import CHECKSUM_BYTES, BlockTable, checksum_function, decode_record
 from etcdpy.mvcc.engine.scanning import read_blocks, read_entries
 from etcdpy.mvcc.engine.version_file import FileState, damaged_record, versions_name
@@ -78,11 +79,11 @@ def verify_file(reader: VersionReader, state: FileState, skipped: Sizes) -> Size
         if end.versions > skipped.versions:
             name = versions_name(state.number)
             data = reader.read(name, offset, end.versions - offset)
-            began_s = time.thread_time()
+            began_s = thread_time()
             damaged = _find_damage(data, table, dead[first : first + count])
             if damaged is not None:
                 raise reader.report_damage(name, damaged_record(offset + damaged))
-            time.sleep(PAUSE_FACTOR * (time.thread_time() - began_s))
+            time.sleep(PAUSE_FACTOR * (thread_time() - began_s))
         first += count
     return end
 

@@ -17,6 +17,7 @@ from tests.cluster.disaster.ledger import Ledger, password_of
 from tests.cluster.nemesis import Fault, Nemesis
 from tests.cluster.record import Record
 from tests.cluster.storage.members import set_file_bytes
+from tests.cluster.test_quota_recovery import wait_for_engine_level
 from tests.harness.cluster import Cluster
 from tests.harness.process import Kind, wait_until
 from tests.harness.seaweedfs import SeaweedFS
@@ -77,6 +78,8 @@ class Campaign:
         """Begin with S3 outages, inject faults for `duration_s` more, and destroy all disks."""
         cluster, history = self.cluster.start(), History()
         urls = cluster.client_urls
+        for member in cluster.members:
+            wait_for_engine_level(member)
         with contextlib.closing(Api(urls)) as api:
             _add_root(api)
             wait_until_shipped(cluster.members, DEADLINE_S)

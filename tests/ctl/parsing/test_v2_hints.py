@@ -126,7 +126,7 @@ def test_no_flag_is_suggested_that_the_command_lacks() -> None:
 def test_the_hints_for_health_and_backup_run(ctl: Etcdctl, tmp_path: Path) -> None:
     follow(ctl, hint_for("cluster-health")[1])
     text, example = hint_for("backup")
-    assert "does not include the keys and users of v2" in text
+    assert "snapshot save" in text
     follow(ctl, example, FILE=str(tmp_path / "backup"))
     assert (tmp_path / "backup").stat().st_size
 
