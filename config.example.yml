@@ -429,6 +429,10 @@ backup-retention: '168h'
 # (the host must be an IP address or localhost)
 listen-metrics-urls: ''
 
+# Serve the web console at `/ui/` on the client URLs. Web pages from other origins can then use
+# these URLs only if --cors names them. Not an etcd flag.
+enable-console: false
+
 # The etcd version that clients see in Status, `/version` and metrics. Not an etcd flag.
 # (3.MINOR.PATCH)
 reported-version: '3.7.1'

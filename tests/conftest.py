@@ -30,6 +30,7 @@ TEST_BUDGET_S = 500
 #: machine was busy teaches people to ignore failures.
 BUDGETS_S = {
     "acceptance": 1200,  # not in `make test`
+    "activity": 4,
     "api": 7,
     "backup": 6,
     "base": 11,
@@ -39,6 +40,7 @@ BUDGETS_S = {
     "clustering": 2,
     "conformance": 95,
     "consensus": 3,
+    "console": 12,
     "credentials": 1,
     "ctl": 41,
     "deploy": 2,
@@ -52,6 +54,7 @@ BUDGETS_S = {
     "pb": 1,
     "peers": 4,
     "persistence": 4,
+    "play": 6,
     "proxy": 18,
     "replica": 1,
     "run": 5,
@@ -165,10 +168,11 @@ def kept_logging() -> Iterator[None]:
 
 
 def _children() -> list[psutil.Process]:
-    from tests.harness.templates import is_template  # only now are helpers' asserts rewritten
+    from tests.console.browser import is_shared_browser  # only now are helpers' asserts rewritten
+    from tests.harness.templates import is_template
 
     children = psutil.Process().children(recursive=True)
-    return [child for child in children if not is_template(child.pid)]
+    return [child for child in children if not (is_template(child.pid) or is_shared_browser(child))]
 
 
 def _describe(process: psutil.Process) -> str:

@@ -58,7 +58,8 @@ class Fields:
 
     `authorization` is the first Authorization header, which may be missing from `headers`.
     `content_type` is the first Content-Type header, unparsed. `has_expectation` is true if there is
-    an Expect header.
+    an Expect header. `is_from_browser` is true if there is an Origin or Sec-Fetch-Site header;
+    Sec-Fetch-Mode alone does not count, because Node.js sends it too.
     """
 
     __slots__ = (
@@ -67,6 +68,7 @@ class Fields:
         "content_type",
         "has_expectation",
         "headers",
+        "is_from_browser",
         "is_keep_alive",
     )
 
@@ -79,6 +81,7 @@ class Fields:
         authorization: bytes,
         content_type: bytes,
         has_expectation: bool,
+        is_from_browser: bool,
     ) -> None:
         self.headers = headers
         self.body_size = body_size
@@ -86,6 +89,7 @@ class Fields:
         self.authorization = authorization
         self.content_type = content_type
         self.has_expectation = has_expectation
+        self.is_from_browser = is_from_browser
 
     def with_authorization(self, value: bytes) -> "Fields":
         """Return a copy with the Authorization header that was removed before caching."""
@@ -96,6 +100,7 @@ class Fields:
             authorization=value,
             content_type=self.content_type,
             has_expectation=self.has_expectation,
+            is_from_browser=self.is_from_browser,
         )
 
 
@@ -191,6 +196,7 @@ def read_fields(block: bytes, *, is_http10: bool, needs_host: bool) -> Fields | 
         authorization=values.get(_SECRET, [b""])[0],
         content_type=values.get(b"content-type", [b""])[0],
         has_expectation=b"expect" in values,
+        is_from_browser=b"origin" in values or b"sec-fetch-site" in values,
     )
 
 

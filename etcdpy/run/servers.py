@@ -6,7 +6,8 @@ Source: spec/v2/cluster.md section 6, spec/v2/config.md sections 5 to 7.
 """
 
 from collections.abc import Sequence
-from typing import NamedTuple
+from functools import partial
+from typing import TYPE_CHECKING, NamedTuple
 
 from etcdpy.base.idle_time import IdleTime
 from etcdpy.base.loops import running_loop
@@ -35,6 +36,9 @@ from etcdpy.v3.concurrency.election import election_methods
 from etcdpy.v3.concurrency.lock import lock_methods
 from etcdpy.v3.gateway.entry import LazyGateway
 
+if TYPE_CHECKING:
+    from etcdpy.console.member import Console
+
 
 class Listeners(NamedTuple):
     """A member's listening sockets. The servers take ownership of them when they start."""
@@ -62,9 +66,10 @@ class Servers:
         limits = Limits.of(config)
         grpc, port = complete_services(services, _grpc_limits_of(config))
         self.local = port.server
-        gateway = LazyGateway(
-            port, calls_max=grpc.limits.streams_max, operations_max=config.max_txn_ops
+        make_gateway = partial(
+            LazyGateway, port, calls_max=grpc.limits.streams_max, operations_max=config.max_txn_ops
         )
+        gateway = make_gateway()
         others_max = config.peer_connections_max or CONNECTIONS_MAX
         self.clients = HttpServer(
             backend,
@@ -87,6 +92,12 @@ class Servers:
             backend, METRICS_ROUTES, cors=b"", limits=limits, connections_max=others_max
         )
         self.by_name = {"client": self.clients, "metrics": self._metrics, "peer": self.peers}
+        self._console: Console | None = None
+        if config.enable_console:
+            from etcdpy.console import member  # noqa: PLC0415 - optional
+
+            mounted = make_gateway(uses_certificates=True)
+            self._console = member.Console(config, backend, self.clients, mounted)
 
     async def start(self, listeners: Listeners) -> None:
         """Serve peers and metrics. Clients can connect, but get no response before `set_ready`."""
@@ -94,6 +105,8 @@ class Servers:
         self.peers.set_ready()
         await self._metrics.start(listeners.metrics, self._tls.clients)
         self._metrics.set_ready()
+        if self._console is not None:
+            await self._console.install()
         await self.clients.start(listeners.clients, self._tls.clients)
 
     async def stop_clients(self, drain_s: float) -> None:

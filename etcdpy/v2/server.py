@@ -6,7 +6,7 @@ Source: spec/v2/keys.md section 1, spec/v2/config.md sections 6 and 7.
 
 import logging
 import re
-from collections.abc import Coroutine, Mapping
+from collections.abc import Callable, Coroutine, Mapping
 from typing import Any, Protocol
 
 from etcdpy.base.idle_time import IdleTime
@@ -22,7 +22,7 @@ from etcdpy.http.wire import Response
 from etcdpy.v2.backend import Backend
 from etcdpy.v2.keys import METHODS
 from etcdpy.v2.keys_api import KeysApi
-from etcdpy.v2.routes import ExchangeRoute, Handler, Routes
+from etcdpy.v2.routes import ExchangeRoute, Handler, Match, Routes
 
 log = logging.getLogger("etcdpy.etcdserver.api.v2http")
 
@@ -77,6 +77,9 @@ class HttpServer(Server):
         self._others = others or {}
         self._routes = routes
         self._keys_api: KeysApi | None = None
+        #: The console's hook, which returns True if it has taken over the exchange. It sees every
+        #: request before routing, except those for plain keys from clients that are not browsers.
+        self.intercept: Callable[[Exchange], bool] | None = None
 
     def set_ready(self) -> None:
         """Start serving, now that the member has joined and its cluster ID is known."""
@@ -96,6 +99,13 @@ class HttpServer(Server):
         try:
             api = self._keys_api
             plain = _PLAIN_KEY(head.target)
+            intercept = self.intercept
+            if (
+                intercept is not None
+                and (plain is None or head.fields.is_from_browser)
+                and intercept(exchange)
+            ):
+                return
             if api is None or plain is None or head.method not in METHODS:
                 self._route(exchange)
             elif self._access is None or self._is_admitted(self._access, exchange):
@@ -112,8 +122,14 @@ class HttpServer(Server):
         except TargetError:
             exchange.reject(400)
             return
-        if self._access is not None and not self._is_admitted(self._access, exchange):
-            return
+        if self._access is None or self._is_admitted(self._access, exchange):
+            self._dispatch(exchange, match)
+
+    def serve_as(self, exchange: Exchange, target: bytes) -> None:
+        """Handle a request as if it were for the valid `target`, without the access policy."""
+        self._dispatch(exchange, self._routes.resolve(exchange.head.method, target))
+
+    def _dispatch(self, exchange: Exchange, match: Match | Response) -> None:
         if isinstance(match, Response):
             exchange.respond(match)
             return

@@ -1,4 +1,4 @@
-"""Settings for the metrics and health endpoints, and for the version that a member reports.
+"""Settings for the metrics and health endpoints, the web console and the reported version.
 
 Source: spec/v2/config.md section 2.
 """
@@ -11,7 +11,7 @@ _VERSION = ValueType("text", "string", lambda text: ReportedVersion(text).text)
 
 
 class MonitoringSettings:
-    """The metrics listeners and the reported version."""
+    """The metrics listeners, the web console and the reported version."""
 
     section = MONITORING
 
@@ -20,6 +20,11 @@ class MonitoringSettings:
         "Additional URLs to listen on that serve only `/metrics` and the health endpoints.",
         URLS,
         allowed="the host must be an IP address or localhost",
+    )
+    enable_console = Setting(
+        False,
+        "Serve the web console at `/ui/` on the client URLs. Web pages from other origins can then"
+        " use these URLs only if --cors names them. Not an etcd flag.",
     )
     reported_version = Setting(
         ETCD_VERSION,

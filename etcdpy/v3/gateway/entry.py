@@ -17,16 +17,27 @@ MODULE: Final = "etcdpy.v3.gateway.gateway"
 class LazyGateway:
     """The HTTP handler for all paths under `PREFIXES`. It takes the arguments of `Gateway`."""
 
-    def __init__(self, port: InProcessServer, *, calls_max: int, operations_max: int) -> None:
+    def __init__(
+        self,
+        port: InProcessServer,
+        *,
+        calls_max: int,
+        operations_max: int,
+        uses_certificates: bool = False,
+    ) -> None:
         self._port = port
         self._calls_max = calls_max
         self._operations_max = operations_max
+        self._uses_certificates = uses_certificates
         self._gateway: Gateway | None = None
 
     async def serve(self, exchange: Exchange) -> None:
         """Handle one HTTP request."""
         if self._gateway is None:
             self._gateway = import_module(MODULE).Gateway(
-                self._port, calls_max=self._calls_max, operations_max=self._operations_max
+                self._port,
+                calls_max=self._calls_max,
+                operations_max=self._operations_max,
+                uses_certificates=self._uses_certificates,
             )
         await self._gateway.serve(exchange)

@@ -52,8 +52,20 @@ _WITH_NAME: Final = Response(
 class Gateway:
     """The HTTP handler for the requests that `entry` passes on."""
 
-    def __init__(self, port: InProcessServer, *, calls_max: int, operations_max: int) -> None:
-        """`calls_max` limits concurrent calls, and `operations_max` the size of a transaction."""
+    def __init__(
+        self,
+        port: InProcessServer,
+        *,
+        calls_max: int,
+        operations_max: int,
+        uses_certificates: bool = False,
+    ) -> None:
+        """`calls_max` limits concurrent calls, and `operations_max` the size of a transaction.
+
+        With `uses_certificates`, a client certificate authenticates its user, as in gRPC.
+        Otherwise a request with one is rejected while authentication is enabled, as in etcd.
+        """
+        self._uses_certificates = uses_certificates
         self._port = port
         self._slots = CallSlots(calls_max)
         self._operations_max = operations_max
@@ -63,7 +75,8 @@ class Gateway:
 
     async def serve(self, exchange: Exchange) -> None:
         """Handle one HTTP request."""
-        client = self._port.connect()
+        names = exchange.connection.info.certificate_names if self._uses_certificates else ()
+        client = self._port.connect(names)
         try:
             await self._serve(exchange, client)
         finally:
@@ -78,7 +91,8 @@ class Gateway:
         if exchange.head.method != "POST" and not has_socket:
             exchange.respond(failure(_BAD_METHOD))
             return
-        if exchange.connection.info.certificate_names and await _is_auth_enabled(client):
+        names = exchange.connection.info.certificate_names
+        if names and not self._uses_certificates and await _is_auth_enabled(client):
             exchange.respond(_WITH_NAME)
             return
         if has_socket and not self._is_websocket_loaded:

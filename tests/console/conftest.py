@@ -1,0 +1,1 @@
+from tests.console.browser import chromium, page, pages  # noqa: F401
