@@ -1,0 +1,74 @@
+// Polls the activity report once a second for the whole page, and accumulates its history.
+
+import { request, target } from "./api.js";
+import { poll } from "./polling.js";
+import { needsLogin, session, setCredentials } from "./session.js";
+import { Store, useStore } from "./store.js";
+
+const INTERVAL_MS = 1000;
+// A paused member accepts connections but never responds, so only a timeout detects it.
+const TIMEOUT_MS = 4000;
+const HISTORY_POINTS_MAX = 300;
+// The newest points are requested again, because another member's share can arrive late.
+const OVERLAP_POINTS = 3;
+const EMPTY = { report: null, history: [], error: null, updatedMs: 0 };
+
+const reports = new Store(EMPTY);
+
+/** Returns {report, history, error, updatedMs}. After an error, `report` is the last good one. */
+export function useReport() {
+  return useStore(reports);
+}
+
+function mergeHistory(old, recent) {
+  const startMs = recent[0]?.time_ms ?? Infinity;
+  const merged = [...old.filter((point) => point.time_ms < startMs), ...recent];
+  return merged.slice(-HISTORY_POINTS_MAX);
+}
+
+async function loadSession(options) {
+  const info = await request("session", options);
+  if (JSON.stringify(info) === JSON.stringify(session.state.info)) return;
+  session.update({ info });
+  const { v3, isExpired } = session.state;
+  if (!info.v3.has_auth && (v3 || isExpired)) setCredentials({ v3: null });
+}
+
+async function refresh(signal) {
+  const options = { signal, timeoutMs: TIMEOUT_MS };
+  const { report: last, history, error: lastError, updatedMs } = reports.state;
+  try {
+    // An error or hidden rows can mean that authentication was enabled or disabled.
+    const isSettled = last && !lastError && (last.is_complete || session.state.v3);
+    if (!isSettled) await loadSession(options);
+    if (needsLogin(session.state)) {
+      if (lastError) reports.update({ error: null });
+      return;
+    }
+    const missed = Math.max(0, Math.ceil((Date.now() - updatedMs) / INTERVAL_MS));
+    const count = Math.min(HISTORY_POINTS_MAX, missed + OVERLAP_POINTS);
+    const report = await request(`report?history=${count}`, options);
+    if (signal.aborted) return;
+    const merged = mergeHistory(history, report.history ?? []);
+    reports.update({ report, history: merged, error: null, updatedMs: Date.now() });
+  } catch (error) {
+    if (!signal.aborted) reports.update({ error });
+  }
+}
+
+/** Starts polling. Polling starts again without the old data when the user or member changes. */
+export function startReports() {
+  let stop = poll(refresh, INTERVAL_MS);
+  let { epoch } = session.state;
+  function restart() {
+    stop();
+    reports.update(EMPTY);
+    stop = poll(refresh, INTERVAL_MS);
+  }
+  target.subscribe(restart);
+  session.subscribe((state) => {
+    if (state.epoch === epoch) return;
+    epoch = state.epoch;
+    restart();
+  });
+}

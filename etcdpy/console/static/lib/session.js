@@ -1,0 +1,44 @@
+// Holds the member's description of itself and the user's credentials.
+//
+// The v3 token is kept in sessionStorage, so it survives a reload but not the tab. The v2
+// credentials contain the password, so they are kept only in memory.
+
+import { Store, recall, remember, useStore } from "./store.js";
+
+export const session = new Store({
+  info: null, // The response of api/session.
+  v3: recall("sessionStorage", "v3"), // {user, token} or null.
+  v2: null, // {user, authorization} or null.
+  isExpired: false, // Whether the member rejected a token that it had issued.
+  isGuest: false, // Whether the user chose to continue without logging in.
+  epoch: 0, // Increases when the credentials change, which discards all data on the page.
+});
+
+export function useSession() {
+  return useStore(session);
+}
+
+/** Replaces the credentials of the APIs that `changes` names. */
+export function setCredentials(changes) {
+  if ("v3" in changes) remember("sessionStorage", "v3", changes.v3);
+  session.update({ isExpired: false, ...changes, epoch: session.state.epoch + 1 });
+}
+
+export function logOut() {
+  setCredentials({ v3: null, v2: null, isGuest: false });
+}
+
+/** Returns the APIs that have authentication enabled and no credentials yet. */
+export function apisWithoutLogin({ info, v2, v3 }) {
+  const apis = [];
+  if (info?.v3.has_auth && !v3) apis.push("v3");
+  if (info?.v2.is_served && info.v2.has_auth && !v2) apis.push("v2");
+  return apis;
+}
+
+/** Returns whether the login form replaces the pages. */
+export function needsLogin(state) {
+  if (state.isExpired) return true;
+  const hasIdentity = state.v3 || state.v2 || state.info?.certificate_name;
+  return !hasIdentity && !state.isGuest && apisWithoutLogin(state).length > 0;
+}

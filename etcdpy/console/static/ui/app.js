@@ -1,0 +1,77 @@
+// The frame of the console, which shows the login form or the current page.
+
+import { target } from "../lib/api.js";
+import { useLoad } from "../lib/polling.js";
+import { html, useEffect, useErrorBoundary, useRef, useState } from "../lib/preact.js";
+import { useRoute } from "../lib/router.js";
+import { needsLogin, useSession } from "../lib/session.js";
+import { useStore } from "../lib/store.js";
+import { Card, Empty, ErrorState, Loading } from "./components.js";
+import { LoginDialog, LoginPage } from "./login.js";
+import { Masthead } from "./masthead.js";
+import { findRoute, loadPage, offeredRoutes } from "./routes.js";
+import { ShortcutsDialog, useShortcuts } from "./shortcuts.js";
+
+function Page({ route, params }) {
+  const { data: Content, error } = useLoad(() => loadPage(route), []);
+  const [crash, retry] = useErrorBoundary((thrown) => console.error(thrown));
+  if (crash) return html`<${Card}><${ErrorState} error=${crash} onRetry=${retry} /><//>`;
+  // The browser remembers a failed import until the page is reloaded.
+  const reload = () => location.reload();
+  if (error) return html`<${Card}><${ErrorState} error=${error} onRetry=${reload} /><//>`;
+  return Content && html`<${Content} params=${params} />`;
+}
+
+function Content({ route, params }) {
+  const state = useSession();
+  const { member } = useStore(target);
+  if (route?.path === "/play" && state.info?.is_play !== false) {
+    // This page must work while the selected member is down.
+    return html`<${Page} key="play" route=${route} params=${params} />`;
+  }
+  if (!state.info) return html`<${Card} flush><${Loading} rows=${5} /><//>`;
+  if (needsLogin(state)) return html`<${LoginPage} />`;
+  if (!offeredRoutes(state.info).includes(route)) {
+    return html`
+      <${Card}>
+        <${Empty} icon="search" title="Page not found"><a href="#/">Go to the overview</a><//>
+      <//>
+    `;
+  }
+  const key = `${route.path} ${state.epoch} ${member}`;
+  return html`<${Page} key=${key} route=${route} params=${params} />`;
+}
+
+export function App() {
+  const { path, params } = useRoute();
+  const { info } = useSession();
+  const [dialog, setDialog] = useState(null);
+  const main = useRef();
+  const lastPath = useRef(path);
+  const route = findRoute(path);
+  const routes = offeredRoutes(info);
+  useShortcuts(routes, () => setDialog("shortcuts"));
+  useEffect(() => {
+    document.title = [route?.title, info?.name, "etcdpy"].filter(Boolean).join(" · ");
+  }, [route, info]);
+  useEffect(() => {
+    if (lastPath.current === path) return;
+    lastPath.current = path;
+    if (!main.current.contains(document.activeElement)) main.current.focus({ preventScroll: true });
+    window.scrollTo(0, 0);
+  }, [path]);
+  const close = () => setDialog(null);
+  function skip(event) {
+    event.preventDefault(); // The fragment holds the route.
+    main.current.focus();
+  }
+  return html`
+    <a class="skip-link button primary" href="#main" onClick=${skip}>Skip to content</a>
+    <${Masthead} routes=${routes} path=${path} onOpen=${setDialog} />
+    <main id="main" class="main stack" tabindex="-1" ref=${main}>
+      <${Content} route=${route} params=${params} />
+    </main>
+    ${dialog === "shortcuts" && html`<${ShortcutsDialog} routes=${routes} onClose=${close} />`}
+    ${dialog === "login" && html`<${LoginDialog} onClose=${close} />`}
+  `;
+}

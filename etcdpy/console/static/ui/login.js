@@ -1,0 +1,84 @@
+// The login form, as a page and as a dialog. v2 and v3 have separate users.
+
+import { displayText } from "../lib/bytes.js";
+import { logIn } from "../lib/login.js";
+import { html, useLayoutEffect, useRef, useState } from "../lib/preact.js";
+import { apisWithoutLogin, setCredentials, useSession } from "../lib/session.js";
+import { Button, Card, Dialog, Name, Notice, Segmented } from "./components.js";
+import { Mark } from "./icons.js";
+
+function describe(error) {
+  const isWrong = error.isDenied || /authentication failed/.test(error.message);
+  return isWrong ? "The user name or password is wrong." : displayText(error.message);
+}
+
+function LoginForm({ onDone }) {
+  const apis = apisWithoutLogin(useSession());
+  const [choice, setChoice] = useState(null);
+  const [{ isBusy, error }, setStatus] = useState({});
+  const form = useRef();
+  const api = apis.includes(choice) ? choice : apis[0];
+  useLayoutEffect(() => form.current.elements.user.focus(), []);
+  async function submit(event) {
+    event.preventDefault();
+    if (isBusy) return;
+    const { user, password } = form.current.elements;
+    setStatus({ isBusy: true });
+    try {
+      await logIn(api, user.value, password.value);
+      onDone?.();
+    } catch (failure) {
+      setStatus({ error: failure });
+      password.focus();
+    }
+    password.value = "";
+  }
+  return html`
+    <form class="stack login-form" ref=${form} onSubmit=${submit}>
+      ${apis.length > 1 && html`
+        <div>
+          <${Segmented} label="API" value=${api} onChange=${setChoice}
+            options=${apis.map((name) => [name, `${name} user`])} />
+        </div>
+      `}
+      <label class="field">
+        User name
+        <input class="input" name="user" required autocomplete="username" autocapitalize="none" />
+      </label>
+      <label class="field">
+        Password
+        <input class="input" name="password" type="password" autocomplete="current-password" />
+      </label>
+      ${error && html`<${Notice} tone="bad">${describe(error)}<//>`}
+      <${Button} kind="primary" type="submit">${isBusy ? "Logging in…" : `Log in to ${api}`}<//>
+    </form>
+  `;
+}
+
+export function LoginPage() {
+  const { info, isExpired } = useSession();
+  // Without a login, the v3 API may be open, and the v2 API may be open or allow guests.
+  const hasGuestAccess = !info.v3.has_auth || info.v2.is_served;
+  return html`
+    <${Card} class="login">
+      <div class="stack">
+        <${Mark} />
+        <div>
+          <h1>Log in</h1>
+          <p class="muted">Use your etcd account on <${Name} value=${info.name} />.</p>
+        </div>
+        ${isExpired && html`<${Notice} tone="warn">Your session has expired. Log in again.<//>`}
+        <${LoginForm} />
+        ${hasGuestAccess && html`
+          <${Button} kind="quiet" onClick=${() => setCredentials({ isGuest: true })}>
+            Continue without logging in
+          <//>
+        `}
+      </div>
+    <//>
+  `;
+}
+
+export function LoginDialog({ onClose }) {
+  return html`<${Dialog} title="Log in" onClose=${onClose}><${LoginForm} onDone=${onClose} /><//>`;
+}
