@@ -7,6 +7,8 @@ from typing import Final
 
 #: An etcdpy-only gRPC method that reports the state of both APIs. etcd returns `Unimplemented`.
 API_STATUS_PATH: Final = "/etcdpy.Maintenance/ApiStatus"
+#: The etcdpy-only gRPC method that returns the activity report.
+ACTIVITY_PATH: Final = "/etcdpy.Maintenance/Activity"
 
 V2_IS_OPEN: Final = (
     "v3 authentication is enabled, but the v2 API is open: any client can read and write /v2/keys."

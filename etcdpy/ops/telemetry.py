@@ -38,7 +38,7 @@ class Telemetry:
     def __init__(self, sources: MetricSources, *, heartbeat_s: float, is_extensive: bool) -> None:
         self.health = Health(sources)
         self.traffic = sources.traffic
-        self._sources = sources
+        self.sources = sources
         self._heartbeat_s = heartbeat_s
         self._is_extensive = is_extensive
         self._late_beats_logged = 0
@@ -49,24 +49,24 @@ class Telemetry:
         `local` serves the calls that the process makes to itself.
         """
         all_grpc = (local, *(server.grpc for server in servers.values()))
-        self._sources.grpc_servers.extend(filter(None, all_grpc))
-        self._sources.servers.update(servers)
-        self._sources.loop.start(self._heartbeat_s, self._warn_of_late_heartbeats)
+        self.sources.grpc_servers.extend(filter(None, all_grpc))
+        self.sources.servers.update(servers)
+        self.sources.loop.start(self._heartbeat_s, self._warn_of_late_heartbeats)
         if not is_embedded():
-            self._sources.collector.start()
+            self.sources.collector.start()
 
     def stop(self) -> None:
         """Stop monitoring. Does nothing if `start` was never called."""
-        self._sources.loop.stop()
-        self._sources.collector.stop()
+        self.sources.loop.stop()
+        self.sources.collector.stop()
 
     def render_metrics(self) -> bytes:
         from etcdpy.ops.metrics.member import METRICS  # noqa: PLC0415 - not needed to start
 
-        return render(METRICS, self._sources, is_extensive=self._is_extensive)
+        return render(METRICS, self.sources, is_extensive=self._is_extensive)
 
     def variables(self) -> Mapping[str, Any]:
-        sources = self._sources
+        sources = self.sources
         return {
             "cmdline": ["etcdpy"] if is_embedded() else redact_command_line(sys.orig_argv),
             "file_descriptor_limit": process_stats.descriptors_max(),
@@ -75,7 +75,7 @@ class Telemetry:
         }
 
     async def hash_kv(self, revision: int) -> Mapping[str, int]:
-        checksum = await compute_checksum(self._sources.kv_machine, revision)
+        checksum = await compute_checksum(self.sources.kv_machine, revision)
         return {"hash": checksum.value, "compact_revision": checksum.compacted}
 
     def set_log_level(self, level: str) -> bool:
@@ -92,13 +92,13 @@ class Telemetry:
 
     def _warn_of_late_heartbeats(self) -> None:
         """Warn if this leader has sent heartbeats late. Called once per heartbeat interval."""
-        driver = self._sources.driver
+        driver = self.sources.driver
         late, logged = driver.late_heartbeats_count, self._late_beats_logged
         self._late_beats_logged = late
         if late == logged or driver.status.role is not Role.LEADER:
             return
         beat_ns = int(self._heartbeat_s * NS_PER_S)
-        peers = [peer for peer in self._sources.transport.peers if not peer.is_unknown]
+        peers = [peer for peer in self.sources.transport.peers if not peer.is_unknown]
         for peer in peers:
             server_log.warning(
                 "failed to send out heartbeat on time (exceeded the %s timeout for %s, to %x)",

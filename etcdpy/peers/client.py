@@ -29,11 +29,16 @@ class TooLongError(ValueError):
 
 
 def open_session(
-    connect_timeout_s: float | None, *, is_unix: bool = False, source_address: str = ""
+    connect_timeout_s: float | None,
+    *,
+    is_unix: bool = False,
+    source_address: str = "",
+    is_kept_alive: bool = False,
 ) -> "aiohttp.ClientSession":
-    """Return an aiohttp session with no connection reuse, no cookies and no overall timeout.
+    """Return an aiohttp session with no cookies and no overall timeout.
 
     `connect_timeout_s` is the connection timeout. TCP sockets are bound to `source_address`.
+    Connections are reused only with `is_kept_alive`.
     """
     options: dict[str, Any] = {}
     if is_embedded():  # resolve names in the member's threads, not in the host's
@@ -49,7 +54,7 @@ def open_session(
     if is_embedded():
         options["socket_factory"] = partial(_open_member_socket, is_unix=is_unix)
     return aiohttp.ClientSession(
-        connector=aiohttp.TCPConnector(limit=0, force_close=True, **options),
+        connector=aiohttp.TCPConnector(limit=0, force_close=not is_kept_alive, **options),
         cookie_jar=aiohttp.DummyCookieJar(),
         timeout=aiohttp.ClientTimeout(total=None, sock_connect=connect_timeout_s),
         auto_decompress=False,
@@ -76,9 +81,16 @@ async def read_body(response: "aiohttp.ClientResponse", bytes_max: int) -> bytes
 
 
 class PeerClient:
-    """Sends requests to peers, each on its own connection. Close the client after use."""
+    """Sends requests to peers, each on a new connection by default. Close the client after use."""
 
-    def __init__(self, tls: ClientTls | None, connect_timeout_s: float | None = None) -> None:
+    def __init__(
+        self,
+        tls: ClientTls | None,
+        connect_timeout_s: float | None = None,
+        *,
+        is_kept_alive: bool = False,
+    ) -> None:
+        self._is_kept_alive = is_kept_alive
         self._tls = tls or ClientTls()
         self._connect_timeout_s = connect_timeout_s
         self._sessions: dict[bool, aiohttp.ClientSession] = {}  # keyed by `is_unix`
@@ -106,7 +118,10 @@ class PeerClient:
         is_tls, is_unix = scheme in TLS_SCHEMES, scheme.startswith("unix")
         if is_unix not in self._sessions:
             self._sessions[is_unix] = open_session(
-                self._connect_timeout_s, is_unix=is_unix, source_address=self._tls.source_address
+                self._connect_timeout_s,
+                is_unix=is_unix,
+                source_address=self._tls.source_address,
+                is_kept_alive=self._is_kept_alive,
             )
         if is_unix:
             url = f"{'https' if is_tls else 'http'}://{rest}"

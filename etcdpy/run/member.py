@@ -13,7 +13,7 @@ from contextlib import AsyncExitStack, suppress
 from functools import partial
 from typing import TYPE_CHECKING
 
-from etcdpy.base.api_warnings import API_STATUS_PATH
+from etcdpy.base.api_warnings import ACTIVITY_PATH, API_STATUS_PATH
 from etcdpy.base.errors import FatalError
 from etcdpy.base.idle_time import IdleTime
 from etcdpy.base.loops import running_loop
@@ -27,6 +27,8 @@ from etcdpy.credentials.password_service import PasswordService
 from etcdpy.credentials.tokens import open_tokens
 from etcdpy.http.grpc.methods import Method
 from etcdpy.http.server import CONNECTIONS_MAX
+from etcdpy.ops.activity.grpc_method import Activity
+from etcdpy.ops.activity.reporter import Reporter
 from etcdpy.ops.disk import DiskStats
 from etcdpy.ops.metrics.sources import MetricSources
 from etcdpy.ops.telemetry import Telemetry
@@ -119,12 +121,14 @@ class Member:
         self.v2 = self._make_v2(start)
         self.v2.monitor = self.monitor = self._make_telemetry(disk or DiskStats())
         self._versions = self._make_version_monitor()
+        services = self._make_v3(start.cluster_id)
         self._servers = Servers(
             config,
             self.v2,
             PeerPort(self.replica.transport, self.replica.received, self._fail),
             tls,
-            services=self._make_v3(start.cluster_id),
+            services=services,
+            reporter=self.reporter,
             idle_time=idle_time,
         )
 
@@ -214,6 +218,8 @@ class Member:
         v3_root = RootCheck(own)
         guard_both_apis(self.v2, v3_root, methods)
         self._api_status = ApiStatus(self.v2, v3_root, serves_v2=config.enable_v2)
+        self.reporter = Reporter(self.monitor.sources, own, self._tls.dialing)
+        methods[ACTIVITY_PATH.encode()] = Activity(self.reporter)
         return methods | {API_STATUS_PATH.encode(): self._api_status}
 
     def _make_telemetry(self, disk: DiskStats) -> Telemetry:
@@ -322,5 +328,6 @@ class Member:
         self._versions.stop()
         self.replica.stop_sweeping()
         await self._corruption_checker.stop()
+        await self.reporter.stop()
         self.monitor.stop()
         self.cluster.stop()

@@ -6,6 +6,7 @@ Source: spec/v2/keys.md section 1, spec/v2/observability.md section 0, spec/v2/c
 """
 
 from etcdpy.ops import handlers as ops
+from etcdpy.ops.activity.peer_route import SAMPLE_PATH
 from etcdpy.v2 import discovery_service, keys, member_requests, members, stats
 from etcdpy.v2.auth import handlers as auth
 from etcdpy.v2.routes import ExchangeRoute, Route, Routes
@@ -41,6 +42,7 @@ _FOR_PEERS = {
     b"/version": Route(ops.get_peer_version, b"GET"),
     b"/members": Route(members.get_peer_members, b"GET"),
     HASH_PATH.encode(): Route(ops.get_checksum, b"GET"),
+    SAMPLE_PATH.encode(): Route(ExchangeRoute.ACTIVITY, b"GET"),
     b"/raft": Route(ExchangeRoute.PEERS, b"POST"),
     b"/raft/probing": Route(ops.get_probing, b"GET,POST,PUT,DELETE,HEAD,PATCH,OPTIONS"),
     b"/raft/snapshot": Route(ExchangeRoute.PEERS, b"POST"),

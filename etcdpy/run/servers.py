@@ -19,6 +19,7 @@ from etcdpy.http.grpc.methods import Method
 from etcdpy.http.grpc.server import STREAMS_MAX, GrpcConfig, GrpcLimits
 from etcdpy.http.limit_tracking import Limits
 from etcdpy.http.server import CONNECTIONS_MAX
+from etcdpy.ops.activity.reporter import Reporter
 from etcdpy.peers.port import PeerPort
 from etcdpy.run.route_tables import (
     CLIENT_ROUTES,
@@ -59,6 +60,7 @@ class Servers:
         tls: MemberTls,
         *,
         services: dict[bytes, Method],
+        reporter: Reporter,
         idle_time: IdleTime,
     ) -> None:
         """`services` maps the path of each gRPC method to its implementation."""
@@ -86,7 +88,7 @@ class Servers:
             cors=b"",
             limits=limits,
             connections_max=others_max,
-            others={ExchangeRoute.PEERS: raft},
+            others={ExchangeRoute.PEERS: raft, ExchangeRoute.ACTIVITY: reporter.peer_route},
         )
         self._metrics = HttpServer(
             backend, METRICS_ROUTES, cors=b"", limits=limits, connections_max=others_max

@@ -28,6 +28,7 @@ class ExchangeRoute(Enum):
     KEYS_API = 0
     PEERS = 1  # traffic between members
     GATEWAY = 2  # the v3 API as JSON
+    ACTIVITY = 4  # a member's part of the activity report
 
 
 class Route(NamedTuple):

@@ -36,7 +36,7 @@ _MODULES = {
         AuthRoleGetResponse AuthRoleListResponse AuthRoleDeleteRequest
         AuthRoleGrantPermissionRequest AuthRoleRevokePermissionRequest""",
     ),
-    "api_status": ("etcdpy's API status call", "ApiStatusResponse"),
+    "api_status": ("etcdpy's own calls", "ApiStatusResponse ActivityRequest ActivityResponse"),
     "kubernetes": ("objects that Kubernetes stores", "Envelope KubernetesObject ObjectMeta"),
 }
 #: The kind, the annotation and the default of each scalar type.

@@ -237,18 +237,23 @@ class Authorizer:
 
         Raises: EtcdError RAFT_INTERNAL if too many password checks are waiting.
         """
-        found = self._identify(caller)
-        user = (
-            await self._check(found, caller.authorization)
-            if isinstance(found, UnverifiedCredentials)
-            else found
-        )
+        user = await self.find_user(caller)
         if user is not None and not user.is_root:
             message = "auth: user %s does not have the root role for resource %s."
             _log.warning(message, user.name, _shown(path))
         elif user is None and not caller.authorization and not caller.certificate_names:
             _log.warning("auth: malformed basic auth encoding")
         return user is not None and user.is_root
+
+    async def find_user(self, caller: Caller) -> User | None:
+        """Return the caller's user, or None if its credentials are missing or wrong.
+
+        Raises: EtcdError RAFT_INTERNAL if too many password checks are waiting.
+        """
+        found = self._identify(caller)
+        if isinstance(found, UnverifiedCredentials):
+            return await self._check(found, caller.authorization)
+        return found
 
     def _identify(self, caller: Caller) -> User | UnverifiedCredentials | None:
         """Return the caller's user, or None if the caller is not authenticated.

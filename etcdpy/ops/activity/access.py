@@ -1,0 +1,134 @@
+"""Authenticates the caller of the activity report, and decides what it may see.
+
+The rule is that the report shows only what the APIs would show. Like a serializable read, the check
+uses this member's own state, so that the report works without a quorum.
+"""
+
+import asyncio
+from contextlib import suppress
+from typing import Final, NamedTuple
+
+from etcdpy.base.errors import EtcdError
+from etcdpy.base.grpc_codes import Code
+from etcdpy.credentials.simple_tokens import index_of
+from etcdpy.http.grpc.methods import RpcError
+from etcdpy.http.wire import Caller
+from etcdpy.mvcc.auth.permissions import KeyRangeSet
+from etcdpy.pb.errors import INVALID_TOKEN, USER_EMPTY, V3Error
+from etcdpy.pb.interval import KeyInterval, prefix_end
+from etcdpy.v2.auth.access import Authorizer
+from etcdpy.v2.auth.rules import GUEST, RolePermissions
+from etcdpy.v3.backend import Backend
+from etcdpy.v3.errors import rpc_error_of
+from etcdpy.v3.waiters import wait_for_read_index
+
+#: How long a request waits for this member to apply a login that another member has acknowledged.
+LOGIN_WAIT_S: Final = 0.3
+
+
+class Credentials(NamedTuple):
+    """A caller's credentials for each API: a token for v3, a Basic header for v2."""
+
+    v3: Caller = Caller()
+    v2: Caller = Caller()
+
+
+class V3Access(NamedTuple):
+    """What a caller may see of the v3 API."""
+
+    has_auth: bool = False
+    user: bytes = b""  # empty unless the caller is authenticated
+    sees_all: bool = True
+    readable: KeyRangeSet = KeyRangeSet(())
+
+    def can_read(self, prefix: bytes) -> bool:
+        """Return whether the caller may read every key that starts with `prefix`."""
+        # No key is empty, so a permission for all keys may start at the zero byte.
+        return self.sees_all or self.readable.cover(
+            KeyInterval(prefix or b"\0", prefix_end(prefix))
+        )
+
+
+class V2Access(NamedTuple):
+    """What a caller may see of the v2 API."""
+
+    has_auth: bool = False
+    user: bytes = b""  # empty unless the caller is authenticated
+    sees_all: bool = True
+    roles: tuple[RolePermissions, ...] = ()
+
+    def can_read(self, prefix: bytes) -> bool:
+        """Return whether the caller may list every key that starts with `prefix`."""
+        if self.sees_all:
+            return True
+        is_hidden = b"/_" in prefix  # no listing reveals such a directory
+        return not is_hidden and any(
+            role.allow(prefix, is_write=False, is_recursive=True) for role in self.roles
+        )
+
+
+class Viewer(NamedTuple):
+    """An accepted caller."""
+
+    v3: V3Access = V3Access()
+    v2: V2Access = V2Access()
+
+    @property
+    def is_operator(self) -> bool:
+        """Whether the caller may run cluster-wide operations through the v3 API."""
+        return self.v3.sees_all if self.v3.has_auth else self.v2.sees_all
+
+
+async def authenticate(credentials: Credentials, v3: Backend, v2: Authorizer) -> Viewer:
+    """Return what the caller may see.
+
+    Raises: RpcError, with UNAUTHENTICATED if v3 has authentication and the caller is a user of
+        neither API, or if its token is invalid.
+    """
+    try:
+        v3_access = await _find_v3_access(credentials.v3, v3)
+        v2_access = await _find_v2_access(credentials.v2, v2)
+        if v3_access.has_auth and not v3_access.user and not v2_access.user:
+            raise V3Error(USER_EMPTY)
+    except V3Error as error:
+        raise RpcError(Code.UNAUTHENTICATED, error.kind.text) from None
+    except EtcdError as error:  # too many password checks are waiting
+        raise rpc_error_of(error) from None
+    return Viewer(v3_access, v2_access)
+
+
+async def _find_v3_access(caller: Caller, backend: Backend) -> V3Access:
+    """Raises: V3Error if the token is invalid or outdated."""
+    token = caller.authorization.removeprefix(b"Bearer ")
+    if index_of(token) > backend.raft.applied:
+        with suppress(EtcdError, TimeoutError):
+            async with asyncio.timeout(LOGIN_WAIT_S):
+                await wait_for_read_index(backend)
+    users = backend.kv_machine.store.users
+    if not users.is_enabled:
+        return V3Access()
+    if token:
+        bearer = backend.tokens.find(token)
+        if bearer is None:
+            raise V3Error(INVALID_TOKEN)
+        user, auth_revision = bearer
+    else:
+        user, auth_revision = "".join(caller.certificate_names[:1]).encode(), 0
+        if user not in users.by_name:
+            return V3Access(has_auth=True, sees_all=False)
+    permissions = users.permissions_of(user, auth_revision)
+    return V3Access(True, user, permissions.is_root, permissions.readable)
+
+
+async def _find_v2_access(caller: Caller, authorizer: Authorizer) -> V2Access:
+    """Raises: EtcdError if too many password checks are waiting."""
+    if not authorizer.store.peek_enabled():
+        return V2Access()
+    user = await authorizer.find_user(caller)
+    if user is None:
+        # As in the keys API, wrong credentials do not get the guest role.
+        name, is_root, role_names = "", False, [] if caller.authorization else [GUEST]
+    else:
+        name, is_root, role_names = user.name, user.is_root, list(user.roles or ())
+    roles = tuple(filter(None, map(authorizer.store.find_permissions, role_names)))
+    return V2Access(True, name.encode("utf-8", "surrogateescape"), is_root, roles)

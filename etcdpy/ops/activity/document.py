@@ -1,0 +1,134 @@
+"""Merges the members' samples into the report's JSON document. `docs/top.md` lists its fields."""
+
+from collections.abc import Sequence
+from typing import Any, Final, NamedTuple
+
+from etcdpy.mvcc.alarms import ALARM_NAMES, NOSPACE
+from etcdpy.ops.activity.access import Viewer
+from etcdpy.ops.activity.collector import Outcome
+from etcdpy.ops.activity.query import Query
+from etcdpy.ops.activity.sample import Alarm, Sample
+from etcdpy.tree.members import Member
+
+#: Replaces the backup's error, which may name its target, for a caller who may not see that.
+HIDDEN_BACKUP_ERROR: Final = "the backup is failing; only a root user can see why"
+
+_STATE_NUMBERS: Final = (
+    *("term", "last_index", "commit", "applied", "revision"),
+    *("db_bytes", "quota_bytes", "keys", "v2_keys", "leases", "watchers"),
+)
+
+
+class Part(NamedTuple):
+    """A member, with its sample or the reason why there is none."""
+
+    member: Member
+    outcome: Outcome
+
+
+def display_text(data: bytes) -> str:
+    """Return printable UTF-8 as it is, and escape everything else and the backslash."""
+    text = data.replace(b"\\", b"\\\\").decode("utf-8", "backslashreplace")
+    return "".join(c if c.isprintable() else c.encode("unicode_escape").decode() for c in text)
+
+
+def describe_cluster(parts: Sequence[Part], viewer: Viewer, query: Query) -> dict[str, Any]:
+    """Return the fields of the report that come from the samples."""
+    samples = {member.id: outcome for member, outcome in parts if isinstance(outcome, Sample)}
+    leaders = [sample for sample in samples.values() if sample.state.role == "leader"]
+    leader = max(leaders, key=lambda sample: sample.state.term, default=None)
+    alarms = _merge_alarms(samples)
+    rates = ("requests", "reads", "writes", "errors", "limited")
+    return {
+        "window_s": 2.0,
+        "is_complete": viewer.v2.sees_all and viewer.v3.sees_all,
+        "members": [_describe_member(part, leader, has_alarm=bool(alarms)) for part in parts],
+        "totals": {f"{name}_per_s": 0.0 for name in rates}
+        | {"p50_ms": 0.0, "p99_ms": 0.0}
+        | {"watchers": sum(sample.state.watchers for sample in samples.values())},
+        "history": [],
+        "clients": [],
+        "prefixes": [],
+        "alarms": [
+            {"member_id": f"{member_id:x}", "alarm": ALARM_NAMES.get(kind, "UNKNOWN")}
+            for kind, member_id in alarms
+        ],
+        "backup": _describe_backup(list(samples.values()), viewer),
+    }
+
+
+def _show(text: str) -> str:
+    return display_text(text.encode("utf-8", "replace"))
+
+
+def _describe_member(part: Part, leader: Sample | None, *, has_alarm: bool) -> dict[str, Any]:
+    member, outcome = part
+    row: dict[str, Any] = {
+        "id": f"{member.id:x}",
+        "name": _show(member.name),
+        "client_urls": [_show(url) for url in member.client_urls],
+        "lag": _find_lag(part, leader),
+    }
+    if isinstance(outcome, str):
+        unknown = dict.fromkeys(("leader", *_STATE_NUMBERS, "version", "requests_per_s", "p99_ms"))
+        return row | {"role": "unknown", "is_healthy": False, "error": outcome} | unknown
+    state = outcome.state
+    return row | {
+        "role": state.role,
+        "is_healthy": bool(state.leader_id) and not state.is_apply_stuck and not has_alarm,
+        "error": "",
+        "leader": f"{state.leader_id:x}" if state.leader_id else "",
+        **{name: getattr(state, name) for name in _STATE_NUMBERS},
+        "version": _show(state.version),
+        "requests_per_s": 0.0,
+        "p99_ms": 0.0,
+    }
+
+
+def _find_lag(part: Part, leader: Sample | None) -> int | None:
+    """Return how many committed entries a member lacks, or None if that is unknown.
+
+    The leader's view is preferred, because two samples are never from the same instant.
+    """
+    if leader is None:
+        return None
+    if part.outcome is leader:
+        return 0
+    log_index = dict(leader.matches).get(part.member.id, 0)
+    if not log_index:  # the member has not responded to this leader yet
+        if isinstance(part.outcome, str):
+            return None
+        log_index = part.outcome.state.commit
+    return max(0, leader.state.commit - log_index)
+
+
+def _merge_alarms(samples: dict[int, Sample]) -> list[Alarm]:
+    """Return the v3 alarms of the most current member, and one for each exceeded v2 quota."""
+    newest = max(samples.values(), key=lambda sample: sample.state.applied, default=None)
+    alarms = set(() if newest is None else newest.alarms)
+    for member_id, sample in samples.items():
+        if sample.state.is_over_v2_quota:
+            alarms.add(Alarm(NOSPACE, member_id))
+    return sorted(alarms)
+
+
+def _describe_backup(samples: Sequence[Sample], viewer: Viewer) -> dict[str, Any] | None:
+    newest_first = sorted(samples, key=lambda sample: -sample.state.term)
+    backups = [sample.backup for sample in newest_first if sample.backup is not None]
+    if not backups:
+        return None
+    backup = max(backups, key=lambda backup: backup.is_shipping)
+    if not backup.is_shipping:
+        error = "no member that responded is shipping the backup"
+    else:
+        error = backup.error and (
+            _show(backup.error) if viewer.is_operator else HIDDEN_BACKUP_ERROR
+        )
+    return {
+        "url": _show(backup.url) if viewer.is_operator else "",
+        "timeline": _show(backup.timeline),
+        "revision": backup.revision if backup.time_ms else None,
+        "time_ms": backup.time_ms or None,
+        "lag_s": backup.lag_s if backup.is_shipping else None,
+        "error": error,
+    }

@@ -1,0 +1,51 @@
+"""The route on the peer port through which a member sends its sample to another member.
+
+A sample holds user names and key prefixes, unfiltered. The request therefore needs the handshake
+headers of a Raft stream, and its sender must be a current member.
+"""
+
+from typing import Final
+
+from etcdpy.http import wire
+from etcdpy.http.exchange import Exchange
+from etcdpy.http.wire import Response
+from etcdpy.ops.activity.query import Query
+from etcdpy.ops.activity.sample import encode_sample
+from etcdpy.ops.activity.sampler import take_sample
+from etcdpy.ops.metrics.sources import MetricSources
+from etcdpy.peers.protocol import STATUSES, Cause, PeerConnectionError, read_handshake
+
+SAMPLE_PATH: Final = "/members/activity"
+
+_CONTENT_TYPE: Final = b"Content-Type: application/msgpack\r\n"
+
+
+class SampleRoute:
+    """Serves `GET SAMPLE_PATH`."""
+
+    def __init__(self, sources: MetricSources) -> None:
+        self._sources = sources
+
+    async def serve(self, exchange: Exchange) -> None:
+        """Respond with this member's sample, or reject the request."""
+        try:
+            self._check_sender(exchange)
+            Query.parse(exchange.query)
+        except PeerConnectionError as error:
+            self._sources.transport.counters.rejected[error.cause] += 1
+            # Status 404 is reserved for releases that lack this route.
+            status = 403 if error.cause is Cause.UNKNOWN else STATUSES[error.cause]
+            exchange.respond(wire.text(status, f"{error.cause}\n".encode()))
+        except ValueError as error:
+            exchange.respond(wire.text(400, f"{error}\n".encode()))
+        else:
+            body = encode_sample(take_sample(self._sources))
+            exchange.respond(Response(200, _CONTENT_TYPE, body))
+
+    def _check_sender(self, exchange: Exchange) -> None:
+        """Raises: PeerConnectionError unless another member of this cluster sent the request."""
+        transport = self._sources.transport
+        headers = exchange.head.fields.headers
+        sender = read_handshake(headers, transport.identity, transport.removed()).sender
+        if not any(peer.member_id == sender and not peer.is_unknown for peer in transport.peers):
+            raise PeerConnectionError(Cause.UNKNOWN, f"unknown member {sender:x}")

@@ -1,0 +1,73 @@
+"""Reads this member's `Sample` from counters that its components keep anyway."""
+
+from etcdpy.base.versions import __version__
+from etcdpy.consensus.messages import Role
+from etcdpy.consensus.status import Status
+from etcdpy.ops.activity.sample import (
+    ALARMS_MAX,
+    TEXT_LENGTH_MAX,
+    Alarm,
+    Backup,
+    Match,
+    Sample,
+    State,
+)
+from etcdpy.ops.metrics.sources import MetricSources
+
+
+def take_sample(sources: MetricSources) -> Sample:
+    """Return the current sample of this member."""
+    raft = sources.raft
+    progress = raft.progress if raft.role is Role.LEADER else {}
+    alarms = sources.kv_machine.store.alarms.find()
+    return Sample(
+        _read_state(sources),
+        # A client can raise an alarm of any kind, including a negative one.
+        [Alarm(max(kind, 0), member_id) for kind, member_id in alarms[:ALARMS_MAX]],
+        [Match(member_id, known.match) for member_id, known in progress.items()],
+        _find_backup(sources),
+    )
+
+
+def _read_state(sources: MetricSources) -> State:
+    raft, store = sources.raft, sources.kv_machine.store
+    return State(
+        role=_role_of(raft),
+        term=raft.term,
+        leader_id=raft.leader_id,
+        last_index=raft.last_index,
+        commit=raft.commit,
+        applied=raft.applied,
+        revision=store.revision,
+        db_bytes=sources.keys_size.in_use,
+        quota_bytes=sources.keys_quota_bytes,
+        keys=len(store.live),
+        v2_keys=sources.tree.usage.keys,
+        leases=len(store.leases),
+        watchers=sources.kv_machine.metrics.watches_count + sources.tree.hub.count,
+        is_apply_stuck=raft.is_apply_stuck,
+        is_over_v2_quota=bool(sources.quota.exceeded),
+        version=__version__,
+    )
+
+
+def _role_of(raft: Status) -> str:
+    if raft.is_learner:
+        return "learner"
+    return {Role.LEADER: "leader", Role.FOLLOWER: "follower"}.get(raft.role, "candidate")
+
+
+def _find_backup(sources: MetricSources) -> Backup | None:
+    if sources.shipper is None:
+        return None
+    status = sources.shipper.status()
+    shipped = status.shipped
+    return Backup(
+        status.is_shipping,
+        status.url[:TEXT_LENGTH_MAX],
+        status.timeline,
+        0 if shipped is None else shipped.revision,
+        0 if shipped is None else shipped.time_ms,
+        float(status.lag_s),
+        status.error[:TEXT_LENGTH_MAX],
+    )
