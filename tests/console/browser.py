@@ -18,7 +18,7 @@ import signal
 import subprocess
 import time
 from collections.abc import Iterator
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 from urllib.parse import urlsplit
@@ -135,11 +135,17 @@ def screenshot(page: "Page", name: str, *, is_full_page: bool = False) -> Path |
 @pytest.fixture(scope="session")
 def chromium(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
     """The DevTools URL of this worker's headless Chromium."""
+    with running_chromium(tmp_path_factory.mktemp(_PROFILE_PREFIX)) as url:
+        yield url
+
+
+@contextmanager
+def running_chromium(profile: Path) -> Iterator[str]:
+    """Run a headless Chromium and provide its DevTools URL. `profile` is removed afterwards."""
     pytest.importorskip("playwright")
     program = shutil.which("chromium")
     if program is None:
         pytest.skip("chromium is not on the PATH")
-    profile = tmp_path_factory.mktemp(_PROFILE_PREFIX)
     with (profile / "output.log").open("wb") as output:
         process = subprocess.Popen(
             [program, *_ARGUMENTS, f"--user-data-dir={profile}"],
