@@ -8,7 +8,7 @@ permissions:
 jobs:
   test:
     runs-on: ubuntu-latest
-    # .ci/run installs etcd and the other test tools from Debian, which needs root.
+    # .ci/run installs etcd, Chromium and the other test tools from Debian, which needs root.
     container: debian:12
     timeout-minutes: 30
     steps:

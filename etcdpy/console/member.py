@@ -10,10 +10,12 @@ from etcdpy.base.loops import to_thread
 from etcdpy.base.urls import parse_listen_url
 from etcdpy.console.files import StaticFiles
 from etcdpy.console.guard import Guard
+from etcdpy.console.report import serve_report
 from etcdpy.console.session import describe_session
 from etcdpy.console.site import PAGE_PATH, Site
 from etcdpy.http import wire
 from etcdpy.http.exchange import Exchange
+from etcdpy.ops.activity.reporter import Reporter
 from etcdpy.settings.config import Config
 from etcdpy.v2.backend import Backend
 from etcdpy.v2.server import ExchangeHandler, HttpServer
@@ -25,13 +27,19 @@ class Console:
     """Serves the console on a member's client port, once `install` has been called."""
 
     def __init__(
-        self, config: Config, backend: Backend, server: HttpServer, gateway: ExchangeHandler
+        self,
+        config: Config,
+        backend: Backend,
+        server: HttpServer,
+        gateway: ExchangeHandler,
+        reporter: Reporter,
     ) -> None:
         """`gateway` must authenticate clients by their certificates, as gRPC does."""
         self._config = config
         self._backend = backend
         self._server = server
         self._gateway = gateway
+        self._reporter = reporter
 
     async def install(self) -> None:
         """Read the files and attach the console to the server, which must not be ready yet."""
@@ -51,10 +59,12 @@ class Console:
             server.spawn(exchange, self._gateway.serve(exchange))
         elif path.startswith(b"/v2/"):
             server.serve_as(exchange, b"%b?%b" % (quote_from_bytes(path).encode(), exchange.query))
-        elif path != b"/session":
+        elif path not in (b"/report", b"/session"):
             exchange.respond(wire.NOT_FOUND)
         elif exchange.head.method != "GET":
             exchange.respond(wire.method_not_allowed(b"GET"))
+        elif path == b"/report":
+            server.spawn(exchange, serve_report(self._reporter, exchange))
         else:
             names = exchange.connection.info.certificate_names
             exchange.respond(describe_session(self._config, self._backend.authorizer, names))

@@ -99,7 +99,7 @@ class Servers:
             from etcdpy.console import member  # noqa: PLC0415 - optional
 
             mounted = make_gateway(uses_certificates=True)
-            self._console = member.Console(config, backend, self.clients, mounted)
+            self._console = member.Console(config, backend, self.clients, mounted, reporter)
 
     async def start(self, listeners: Listeners) -> None:
         """Serve peers and metrics. Clients can connect, but get no response before `set_ready`."""

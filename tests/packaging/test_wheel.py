@@ -6,6 +6,7 @@ import os
 import shutil
 import subprocess
 import sys
+import tarfile
 import zipfile
 from email.parser import Parser
 from importlib.metadata import packages_distributions
@@ -15,6 +16,7 @@ import pytest
 from packaging.requirements import Requirement
 
 from etcdpy import ETCD_VERSION, __version__
+from tests.console.requests import send
 from tests.harness.certificates import client_context
 from tests.harness.process import Kind, Member
 from tests.harness.secure import SecureMember
@@ -23,6 +25,7 @@ from tests.style.files import ROOT, python_files
 
 #: What a build reads.
 SOURCES = ("etcdpy", "etcdpy_pytest", "pyproject.toml", "setup.py", "README.md", "LICENSE")
+STATIC = ROOT / "etcdpy" / "console" / "static"
 DEADLINE_S = 120
 PYTHONS = ("python3.11", "python3.12", "python3.13", "python3.14")
 
@@ -181,6 +184,34 @@ def test_its_programs_work(programs: Path, tmp_path: Path) -> None:
             assert run("etcdctl", "get", "/a", url=member.client_url) == f"/a\n{name}\n"
             run("etcdctl", "snapshot", "save", f"{name}.db", url=member.client_url)
     assert "TOTAL KEYS" in run("etcdutl", "snapshot", "status", "etcd.db", "-w", "table")
+
+
+def static_files() -> list[Path]:
+    paths = [path for path in STATIC.rglob("*") if path.is_file()]
+    assert any("LICENSE" in path.name for path in paths)
+    return paths
+
+
+def test_an_installed_member_serves_the_console_and_its_licences(
+    programs: Path, tmp_path: Path
+) -> None:
+    member = Installed(Kind.ETCDPY, tmp_path / "m", "--enable-console")
+    member.program = programs / "etcdpy"
+    with member.start():
+        for path in static_files():
+            reply = send(member.client_url, "GET", f"/ui/{path.relative_to(STATIC)}")
+            assert reply.body == path.read_bytes(), path
+
+
+@pytest.mark.soak
+def test_the_sdist_has_the_console_and_its_licences(tmp_path: Path) -> None:
+    shutil.copy(ROOT / "MANIFEST.in", copy_sources(tmp_path))
+    build = "from setuptools import build_meta; build_meta.build_sdist('dist')"
+    subprocess.run([sys.executable, "-c", build], cwd=tmp_path, check=True, timeout=DEADLINE_S)
+    (sdist,) = (tmp_path / "dist").glob("*.tar.gz")
+    with tarfile.open(sdist) as archive:
+        names = {name.partition("/")[2] for name in archive.getnames()}
+    assert {str(path.relative_to(ROOT)) for path in static_files()} <= names
 
 
 @pytest.mark.soak

@@ -22,7 +22,7 @@ SLOW = """
     websockets yaml etcdpy.api etcdpy.ctl etcdpy.ops.metrics.member etcdpy.proxy
     etcdpy.startup.discovery etcdpy.startup.from_backup etcdpy.startup.joining etcdpy.startup.repair
     etcdpy.tls.building etcdpy.tls.verification etcdpy.v3.gateway.gateway
-    etcdpy.v3.maintenance.backup etcdpy.http.grpc.client
+    etcdpy.v3.maintenance.backup etcdpy.http.grpc.client etcdpy.console
 """.split()  # noqa: SIM905 - easier to read
 
 #: Reports the modules at readiness. After the preload, each import fails, as it would without

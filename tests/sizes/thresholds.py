@@ -286,6 +286,7 @@ EXEMPT: Mapping[str, Table] = {
     },
     "It bounds a cache, statistics or log output, which hold no keys or values.": {
         "base.background": "WAITING_BYTES_MAX BATCH_BYTES",
+        "console.guard": "_SHOWN_LENGTH_MAX",
         "http.request_head": "_BLOCKS_MAX _BLOCK_BYTES_MAX",
         "http.http2.hpack": "_STRING_CACHE_MAX",
         "http.grpc.client_headers": "_CACHED_BLOCKS_MAX _CACHED_BYTES_MAX",

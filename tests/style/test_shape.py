@@ -43,6 +43,17 @@ def test_no_file_is_long() -> None:
     assert not too_long
 
 
+def test_no_script_or_style_sheet_is_long() -> None:
+    static = ROOT / "etcdpy" / "console" / "static"
+    lines = {
+        name_of(path): path.read_text().count("\n")
+        for path in static.rglob("*")
+        if path.suffix in (".js", ".css") and not path.is_relative_to(static / "vendor")
+    }
+    assert lines
+    assert not {name: count for name, count in lines.items() if count > FILE_LINES_MAX}
+
+
 def test_no_function_is_long() -> None:
     too_long = {
         f"{name_of(path)}:{node.lineno} {node.name}": length(node)
