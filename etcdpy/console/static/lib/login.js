@@ -1,6 +1,6 @@
 // Checks a name and password with the v2 or v3 API, and keeps the resulting credentials.
 
-import { request, v3 } from "./api.js";
+import { ApiError, request, v3 } from "./api.js";
 import { toBase64 } from "./bytes.js";
 import { setCredentials } from "./session.js";
 
@@ -11,8 +11,10 @@ async function logInToV3(user, password) {
 
 async function logInToV2(user, password) {
   const authorization = `Basic ${toBase64(`${user}:${password}`)}`;
-  // The v2 API has no login call, but the report rejects a wrong password.
-  await request("report", { headers: { "X-Etcdpy-V2-Authorization": authorization } });
+  // The v2 API has no login call, but the report names the v2 user that it was made for.
+  const headers = { "X-Etcdpy-V2-Authorization": authorization };
+  const report = await request("report?limit=1", { headers });
+  if (!report.v2_user) throw new ApiError("authentication failed", 401);
   return { user, authorization };
 }
 

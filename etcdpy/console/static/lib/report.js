@@ -15,6 +15,10 @@ const EMPTY = { report: null, history: [], error: null, updatedMs: 0 };
 
 const reports = new Store(EMPTY);
 
+/** The member sorts clients and prefixes by `sort`, and returns the first `limit` of each. */
+export const DEFAULT_ROWS = { sort: "requests", limit: 20 };
+export const rowQuery = new Store(DEFAULT_ROWS);
+
 /** Returns {report, history, error, updatedMs}. After an error, `report` is the last good one. */
 export function useReport() {
   return useStore(reports);
@@ -47,7 +51,8 @@ async function refresh(signal) {
     }
     const missed = Math.max(0, Math.ceil((Date.now() - updatedMs) / INTERVAL_MS));
     const count = Math.min(HISTORY_POINTS_MAX, missed + OVERLAP_POINTS);
-    const report = await request(`report?history=${count}`, options);
+    const query = new URLSearchParams({ history: count, ...rowQuery.state });
+    const report = await request(`report?${query}`, options);
     if (signal.aborted) return;
     const merged = mergeHistory(history, report.history ?? []);
     reports.update({ report, history: merged, error: null, updatedMs: Date.now() });
@@ -60,11 +65,15 @@ async function refresh(signal) {
 export function startReports() {
   let stop = poll(refresh, INTERVAL_MS);
   let { epoch } = session.state;
-  function restart() {
+  function pollAgain() {
     stop();
-    reports.update(EMPTY);
     stop = poll(refresh, INTERVAL_MS);
   }
+  function restart() {
+    reports.update(EMPTY);
+    pollAgain();
+  }
+  rowQuery.subscribe(pollAgain);
   target.subscribe(restart);
   session.subscribe((state) => {
     if (state.epoch === epoch) return;

@@ -3,7 +3,7 @@
 import { loadStyle } from "../lib/assets.js";
 
 const ROUTES = [
-  { path: "/", title: "Overview", key: "o", module: "../pages/overview.js" },
+  { path: "/", title: "Overview", key: "o", module: "../pages/overview/page.js" },
   { path: "/top", title: "Top", key: "t", module: "../pages/top.js" },
   { path: "/keys", title: "Keys", key: "k", module: "../keys/page.js", style: "keys/keys.css" },
   { path: "/leases", title: "Leases", key: "l", module: "../pages/leases.js" },

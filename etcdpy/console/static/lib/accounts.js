@@ -1,0 +1,59 @@
+// Reads the users and roles of both APIs into one shape.
+//
+// A source lists {users, roles} by name. `rolesOf` returns a user's role names, and
+// `permissionsOf` returns a role's {access, scope, text, end}, where the texts are display text.
+
+import { v2, v3 } from "./api.js";
+import { displayText, fromBase64, prefixEnd, toBase64 } from "./bytes.js";
+
+const ZERO_BYTE = "AA==";
+const V3_ACCESS = { READ: "Read", WRITE: "Write", READWRITE: "Read, write" };
+
+function describeV3Permission({ permType = "READ", key = "", range_end: end = "" }) {
+  const bytes = fromBase64(key);
+  const permission = { access: V3_ACCESS[permType], text: displayText(bytes) };
+  if (end === "") return { ...permission, scope: "key" };
+  if (end === ZERO_BYTE && (key === "" || key === ZERO_BYTE)) {
+    return { ...permission, scope: "all keys", text: "" };
+  }
+  if (end === toBase64(prefixEnd(bytes))) return { ...permission, scope: "prefix" };
+  if (end === ZERO_BYTE) return { ...permission, scope: "from" };
+  return { ...permission, scope: "range", end: displayText(fromBase64(end)) };
+}
+
+async function loadV3Accounts(signal) {
+  const call = (path, body) => v3(`auth/${path}`, body, { signal });
+  const [{ users = [] }, { roles = [] }] = await Promise.all([call("user/list"), call("role/list")]);
+  return {
+    users,
+    roles,
+    rolesOf: async (name) => (await call("user/get", { name })).roles ?? [],
+    async permissionsOf(role) {
+      if (role === "root") return [{ access: V3_ACCESS.READWRITE, scope: "all keys", text: "" }];
+      return ((await call("role/get", { role })).perm ?? []).map(describeV3Permission);
+    },
+  };
+}
+
+function describeV2Permissions({ permissions }) {
+  const [read, write] = [permissions?.kv?.read ?? [], permissions?.kv?.write ?? []];
+  return [...new Set([...read, ...write])].map((pattern) => {
+    const kind = (read.includes(pattern) ? "READ" : "") + (write.includes(pattern) ? "WRITE" : "");
+    return { access: V3_ACCESS[kind], scope: "pattern", text: displayText(pattern) };
+  });
+}
+
+async function loadV2Accounts(signal) {
+  const list = async (noun) => (await v2(`auth/${noun}`, { signal })).body[noun] ?? [];
+  const [users, roles] = await Promise.all([list("users"), list("roles")]);
+  return {
+    users: users.map(({ user }) => user),
+    roles: roles.map(({ role }) => role),
+    rolesOf: async (name) => users.find(({ user }) => user === name).roles?.map(({ role }) => role) ?? [],
+    permissionsOf: async (name) => describeV2Permissions(roles.find(({ role }) => role === name)),
+  };
+}
+
+export function loadAccounts(api, signal) {
+  return (api === "v2" ? loadV2Accounts : loadV3Accounts)(signal);
+}

@@ -1,0 +1,31 @@
+// Summarizes a report as one statement about the cluster's health.
+
+import { plural } from "../../lib/format.js";
+
+// A follower under load is normally a few batches behind. This many entries is worth a warning.
+const LAG_WARNING_ENTRIES = 1000;
+
+/** A deposed leader can still claim its role, so the highest term decides. */
+export function findLeader(members) {
+  return members.filter(({ role }) => role === "leader").sort((a, b) => b.term - a.term)[0];
+}
+
+/** Returns {tone, text} for one member. */
+export function memberHealth(member) {
+  if (member.error) return { tone: "bad", text: "No response" };
+  if (!member.leader) return { tone: "bad", text: "No leader" };
+  if (!member.is_healthy) return { tone: "warn", text: "Unhealthy" };
+  if (member.lag >= LAG_WARNING_ENTRIES) return { tone: "warn", text: "Lagging" };
+  return { tone: "ok", text: "Healthy" };
+}
+
+/** Returns {tone, text} for the cluster, naming its most serious problem. */
+export function clusterHealth({ members, alarms }) {
+  // A leader that cannot be queried, such as an older release, is known through its followers.
+  if (!members.some(({ leader }) => leader)) return { tone: "bad", text: "The cluster has no leader" };
+  if (alarms.length) return { tone: "bad", text: `${plural(alarms.length, "alarm")} raised` };
+  const count = members.filter((member) => memberHealth(member).tone !== "ok").length;
+  if (count === 0) return { tone: "ok", text: "The cluster is healthy" };
+  const verb = count === 1 ? "needs" : "need";
+  return { tone: "warn", text: `${count} of ${plural(members.length, "member")} ${verb} attention` };
+}

@@ -1,0 +1,91 @@
+// The members: a diagram of who follows the leader, and each member's state.
+
+import { formatCount, formatRate } from "../../lib/format.js";
+import { html } from "../../lib/preact.js";
+import { Badge, Card, Icon, Name } from "../../ui/components.js";
+import { findLeader, memberHealth } from "./health.js";
+
+const WIDTH = 320;
+const HEIGHT = 150;
+const NODE_RADIUS = 17;
+const LABEL_LENGTH_MAX = 11;
+
+export function memberName(member) {
+  return member.name || member.id; // A member has no name until it has started once.
+}
+
+/** Places the leader at the top, and the other members in a row below it. */
+function arrange(members, leader) {
+  const others = members.filter((member) => member !== leader);
+  return members.map((member) => {
+    if (member === leader) return { member, x: WIDTH / 2, y: others.length ? 32 : HEIGHT / 2 };
+    const x = (WIDTH * (others.indexOf(member) + 0.5)) / others.length;
+    return { member, x, y: leader ? 106 : HEIGHT / 2 };
+  });
+}
+
+function Node({ member, x, y, isLeader }) {
+  const { tone } = memberHealth(member);
+  const name = [...memberName(member)];
+  const label = name.length > LABEL_LENGTH_MAX ? ["…", ...name.slice(1 - LABEL_LENGTH_MAX)] : name;
+  const icon = isLeader ? "leader" : { ok: "check", warn: "warn", bad: "close" }[tone];
+  return html`
+    <g class="node ${isLeader ? "is-leader" : tone}" transform="translate(${x} ${y})">
+      ${isLeader && html`<circle class="node-halo" r=${NODE_RADIUS + 7} />`}
+      <circle r=${NODE_RADIUS} />
+      <foreignObject x="-8" y="-8" width="16" height="16"><${Icon} name=${icon} /></foreignObject>
+      <text x=${isLeader ? 32 : 0} y=${isLeader ? 4 : 33}>${label.join("")}</text>
+    </g>
+  `;
+}
+
+function Diagram({ members, leader }) {
+  const nodes = arrange(members, leader);
+  const top = nodes.find(({ member }) => member === leader);
+  const links = top ? nodes.filter((node) => node !== top) : [];
+  return html`
+    <div class="diagram">
+      <svg viewBox="0 0 ${WIDTH} ${HEIGHT}" aria-hidden="true">
+        ${links.map(({ member, x, y }) => html`
+          <path class=${member.leader === leader.id ? "link" : "link is-broken"}
+            d="M${top.x} ${top.y}C${top.x} ${y - 18} ${x} ${top.y + 18} ${x} ${y}" />
+        `)}
+        ${nodes.map((node) => html`<${Node} ...${node} isLeader=${node === top} />`)}
+      </svg>
+    </div>
+  `;
+}
+
+function Member({ member }) {
+  const { tone, text } = memberHealth(member);
+  const details = [`ID ${member.id}`, ...member.client_urls, member.version].filter(Boolean);
+  return html`
+    <li class="member">
+      <div class="member-title">
+        <strong><${Name} text=${memberName(member)} /></strong>
+        <span class="member-role ${member.role}" title=${details.join("\n")}>
+          ${member.error ? "" : member.role}
+        </span>
+        <${Badge} tone=${tone}>${text}<//>
+      </div>
+      ${member.error ? html`<p class="member-error"><${Name} text=${member.error} /></p>` : html`
+        <dl class="member-facts num">
+          <div><dt>Term</dt><dd>${formatCount(member.term)}</dd></div>
+          <div><dt>Lag</dt><dd>${formatCount(member.lag)}</dd></div>
+          <div><dt>Index</dt><dd>${formatCount(member.applied)}</dd></div>
+          <div><dd>${formatRate(member.requests_per_s)}</dd><dt>req/s</dt></div>
+        </dl>
+      `}
+    </li>
+  `;
+}
+
+export function Members({ report }) {
+  const members = report.members.toSorted((a, b) => memberName(a).localeCompare(memberName(b)));
+  return html`
+    <${Card} title="Members" class="members" flush>
+      <${Diagram} members=${members} leader=${findLeader(members)} />
+      <ul>${members.map((member) => html`<${Member} key=${member.id} member=${member} />`)}</ul>
+    <//>
+  `;
+}

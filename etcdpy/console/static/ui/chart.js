@@ -1,0 +1,132 @@
+// Charts of the report's history: a uPlot time series, and a sparkline.
+
+import { formatClock } from "../lib/format.js";
+import { html, useLayoutEffect, useRef, useState } from "../lib/preact.js";
+import { useTheme } from "../lib/theme.js";
+
+const AXIS_STEPS = [1, 2, 4, 6, 8, 10];
+const TICKS_S = [10, 15, 30, 60, 120];
+const SPARKLINE_POINTS = 60;
+
+/** Returns a round upper limit for an axis, so that the scale seldom changes. */
+function axisLimit(max) {
+  const magnitude = 10 ** Math.floor(Math.log10(Math.max(max ?? 0, 1)));
+  return magnitude * AXIS_STEPS.find((step) => step * magnitude >= (max ?? 0));
+}
+
+/** A canvas cannot read CSS variables, so the browser resolves them on an element. */
+function resolveColor(element, token) {
+  element.style.color = `var(${token})`;
+  return getComputedStyle(element).color;
+}
+
+function fadingFill(color) {
+  return ({ ctx, bbox }) => {
+    const gradient = ctx.createLinearGradient(0, bbox.top, 0, bbox.top + bbox.height);
+    gradient.addColorStop(0, color.replace(")", ", 0.22)"));
+    gradient.addColorStop(1, color.replace(")", ", 0.01)"));
+    return gradient;
+  };
+}
+
+function plotOptions(element, series, formatTick, onCursor) {
+  const color = (token) => resolveColor(element, token);
+  const font = `11px ${getComputedStyle(element).fontFamily}`;
+  const axis = { stroke: color("--muted"), font, ticks: { show: false } };
+  const timeAxis = {
+    ...axis, size: 24, space: 76, incrs: TICKS_S, grid: { show: false },
+    values: (_, times) => times.map((time) => formatClock(time * 1000)),
+  };
+  const valueAxis = {
+    ...axis, size: 48, gap: 8, grid: { stroke: color("--line"), width: 1 },
+    splits: ({ scales }) => [0, scales.y.max / 2, scales.y.max],
+    values: (_, values) => values.map(formatTick),
+  };
+  const lines = series.map(({ token, dash, isFilled }) => ({
+    stroke: color(token), width: 1.5, dash: dash?.map((length) => length * devicePixelRatio),
+    fill: isFilled ? fadingFill(color(token)) : undefined, points: { show: false },
+  }));
+  return {
+    width: element.clientWidth,
+    height: element.clientHeight,
+    padding: [10, 6, 0, 0],
+    pxAlign: 0,
+    legend: { show: false },
+    cursor: { y: false, drag: { x: false, y: false }, points: { size: 7 } },
+    scales: { x: { time: false }, y: { range: (_, min, max) => [0, axisLimit(max)] } },
+    axes: [timeAxis, valueAxis],
+    series: [{}, ...lines],
+    hooks: { setCursor: [({ cursor }) => onCursor(cursor.idx)] },
+  };
+}
+
+/** Returns one point for each of the last `spanS` seconds. A second without data is a gap. */
+function secondBySecond(history, spanS) {
+  const bySecond = new Map(history.map((point) => [Math.round(point.time_ms / 1000), point]));
+  const endS = Math.round((history.at(-1)?.time_ms ?? Date.now()) / 1000);
+  return Array.from({ length: spanS }, (_, offset) => {
+    const second = endS - spanS + 1 + offset;
+    return { ...bySecond.get(second), second };
+  });
+}
+
+function Legend({ series, point, format, isLatest }) {
+  return html`
+    <ul class="legend num">
+      ${series.map(({ label, field, token, dash }) => html`
+        <li>
+          <svg viewBox="0 0 14 4" aria-hidden="true" style=${{ stroke: `var(${token})` }}>
+            <path d="M0 2h14" stroke-dasharray=${dash?.join(" ")} />
+          </svg>
+          ${label} <strong>${format(point[field])}</strong>
+        </li>
+      `)}
+      ${!isLatest && html`<li class="legend-time">${formatClock(point.second * 1000)}</li>`}
+    </ul>
+  `;
+}
+
+/** `series` is a constant list of {label, field, token, dash, isFilled}. */
+export function Chart({ label, history, spanS, series, format, formatTick }) {
+  const element = useRef();
+  const plot = useRef();
+  const theme = useTheme();
+  const [cursor, setCursor] = useState(null);
+  const points = secondBySecond(history, spanS);
+  useLayoutEffect(() => {
+    const box = element.current;
+    plot.current = new window.uPlot(plotOptions(box, series, formatTick, setCursor), [], box);
+    const observer = new ResizeObserver(() => {
+      plot.current.setSize({ width: box.clientWidth, height: box.clientHeight });
+    });
+    observer.observe(box);
+    return () => {
+      observer.disconnect();
+      plot.current.destroy();
+    };
+  }, [theme]);
+  useLayoutEffect(() => {
+    const fields = ["second", ...series.map(({ field }) => field)];
+    plot.current.setData(fields.map((field) => points.map((point) => point[field] ?? null)));
+  }, [theme, history, spanS]);
+  return html`
+    <${Legend} series=${series} format=${format} isLatest=${!points[cursor]}
+      point=${points[cursor] ?? points.at(-1)} />
+    <div class="chart" ref=${element} role="img" aria-label=${label} />
+  `;
+}
+
+/** Draws the last minute of `values`, with the newest at the right edge. */
+export function Sparkline({ values }) {
+  const recent = values.slice(-SPARKLINE_POINTS);
+  const max = Math.max(...recent) || 1;
+  const start = SPARKLINE_POINTS - recent.length;
+  const line = recent.map((value, index) => `${start + index},${27 - (25 * value) / max}`).join(" ");
+  return html`
+    <svg class="sparkline" viewBox="0 0 ${SPARKLINE_POINTS - 1} 28" preserveAspectRatio="none"
+      aria-hidden="true">
+      <polygon points="${start},28 ${line} ${SPARKLINE_POINTS - 1},28" />
+      <polyline points=${line} />
+    </svg>
+  `;
+}

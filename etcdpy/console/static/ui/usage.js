@@ -1,0 +1,68 @@
+// What the overview and the top page share to show the report. Its names are already escaped.
+
+import { html } from "../lib/preact.js";
+import { useReport } from "../lib/report.js";
+import { href } from "../lib/router.js";
+import { Badge, Card, Empty, ErrorState, Icon, Loading, Name, Notice } from "./components.js";
+
+export function clientKey({ kind, api, name }) {
+  return `${kind} ${api} ${name}`;
+}
+
+export function prefixKey({ api, prefix_base64: prefix }) {
+  return `${api} ${prefix}`;
+}
+
+export function ClientName({ row }) {
+  return html`
+    <span class="subject">
+      <span class="subject-kind" title=${row.kind}>
+        <${Icon} name=${row.kind} /><span class="sr-only">${row.kind}</span>
+      </span>
+      <${Name} text=${row.name} />
+      ${row.api === "v2" && html`<span class="tag">v2</span>`}
+      ${row.limited_per_s > 0 && html`<${Badge} tone="warn">Limited<//>`}
+    </span>
+  `;
+}
+
+export function PrefixName({ row }) {
+  return html`
+    <span class="subject">
+      <span class="tag">${row.api}</span>
+      <a href=${href("/keys", { api: row.api, prefix: row.prefix_base64 })}>
+        ${row.prefix ? html`<${Name} text=${row.prefix} mono />` : html`<i>no prefix</i>`}
+      </a>
+    </span>
+  `;
+}
+
+/** A decorative bar. `share` is between 0 and 1. */
+export function Bar({ share }) {
+  const width = `${Math.min(1, share || 0) * 100}%`;
+  return html`<span class="bar" aria-hidden="true"><span style=${{ width }} /></span>`;
+}
+
+export function NoActivity({ noun, isComplete }) {
+  return html`
+    <${Empty} icon=${isComplete ? "pulse" : "lock"} title="No active ${noun}">
+      ${isComplete ? "They appear as soon as requests arrive." : "Only root sees all of them."}
+    <//>
+  `;
+}
+
+export function HiddenRowsNotice() {
+  return html`
+    <${Notice} icon="lock">
+      You see only your own requests and the prefixes that you may read. The rest needs root.
+    <//>
+  `;
+}
+
+/** Stands in for a page until the first report arrives. */
+export function ReportPlaceholder() {
+  const { error } = useReport();
+  return html`
+    <${Card} flush>${error ? html`<${ErrorState} error=${error} />` : html`<${Loading} rows=${6} />`}<//>
+  `;
+}
