@@ -45,6 +45,10 @@ USAGE = """Usage:
     Start a member with settings from a YAML file. Other flags and ETCD_* variables are ignored.
     Example: etcdpy --config-file etcd.yml
 
+  etcdpy play [flags]
+    Start three members and a web page on which you can kill, pause and isolate them and watch Raft.
+    Example: etcdpy play --no-browser --port 8379
+
   etcdpy gateway start [flags]
     Start a TCP proxy that forwards connections to a cluster's members. Add -h to list its flags.
     Example: etcdpy gateway start --endpoints 10.0.0.1:2379,10.0.0.2:2379
@@ -129,6 +133,10 @@ def _run(arguments: Sequence[str], environ: Mapping[str, str]) -> int:
         from etcdpy.run import grpc_proxy_command  # noqa: PLC0415 - a member does not need it
 
         return grpc_proxy_command.run(arguments[1:])
+    if command == "play":
+        from etcdpy.play import command as play  # noqa: PLC0415 - a member does not need it
+
+        return play.run(arguments[1:])
     if command in _OFFLINE_COMMANDS:
         from etcdpy.offline.command import run  # noqa: PLC0415 - a member does not need it
 

@@ -4,11 +4,13 @@ This is the only reference to the core that other packages may keep. It is alway
 read costs only an attribute lookup.
 """
 
+import sys
 from collections.abc import Mapping
 from typing import NamedTuple
 
 from etcdpy.consensus.core import Raft
-from etcdpy.consensus.messages import ConfState, Role
+from etcdpy.consensus.election import timeout_ticks
+from etcdpy.consensus.messages import ConfState, Entry, Role
 from etcdpy.consensus.progress import Progress
 from etcdpy.consensus.reads import is_current
 from etcdpy.consensus.state import Counters
@@ -101,6 +103,19 @@ class Status:
     def last_index(self) -> int:
         """The last index of the log."""
         return self._state.log.last_index
+
+    def newest_entries(self, count_max: int) -> list[Entry]:
+        """Return a copy of the end of the log: up to `count_max` entries that are in memory."""
+        log = self._state.log
+        high = log.last_index + 1
+        low = max(log.first_in_memory, high - count_max)
+        return log.entries(low, high, sys.maxsize)[:] if low < high else []
+
+    @property
+    def election_timer(self) -> float:
+        """The elapsed part of the election timeout, from 0 to 1. It is 0 on the leader."""
+        state = self._state
+        return 0.0 if state.is_leader else min(1.0, state.election_elapsed / timeout_ticks(state))
 
     @property
     def progress(self) -> Mapping[int, Progress]:

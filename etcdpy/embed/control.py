@@ -1,6 +1,6 @@
-"""Faults and time travel for `etcdpy.testing`. This module is not part of the public API.
+"""Faults and time travel for `etcdpy.testing` and `etcdpy play`; not part of the public API.
 
-All functions block, and need servers that run in their own threads (`start`, not `astart`).
+Most functions block. All need servers that run in their own threads (`start`, not `astart`).
 """
 
 import asyncio
@@ -40,6 +40,7 @@ class Status(NamedTuple):
     leader_id: int = 0
     term: int = 0
     applied: int = 0
+    is_ready: bool = False  # it serves clients, which needs a quorum after each start
 
 
 def status(server: Server) -> Status:
@@ -51,9 +52,24 @@ def status(server: Server) -> Status:
         return Status(is_running=True)
     raft = member.replica.driver.status
     is_paused, is_leader = not instance.resumed.is_set(), raft.role is Role.LEADER
-    return Status(
-        True, is_paused, is_leader, member.member_id, raft.leader_id, raft.term, raft.applied
-    )
+    position = (member.member_id, raft.leader_id, raft.term, raft.applied)
+    return Status(True, is_paused, is_leader, *position, is_ready=instance.stage is Stage.READY)
+
+
+def call_soon(server: Server, callback: Callable[[Member], None]) -> bool:
+    """Schedule `callback` on the member's thread without waiting, and return whether that was done.
+
+    It is not done if the member is stopped, paused or loading its data. A scheduled callback never
+    runs if the member stops first. An exception in it stops the member.
+    """
+    instance = slot_of(server).instance
+    if instance is None or instance.is_stopping or not instance.resumed.is_set():
+        return False
+    member, loop = instance.member, instance.loop
+    if member is None or loop is None:
+        return False
+    loop.call_soon_threadsafe(callback, member)
+    return True
 
 
 def kill(server: Server) -> None:
