@@ -13,6 +13,7 @@ from etcdpy.console.guard import Guard
 from etcdpy.console.report import serve_report
 from etcdpy.console.session import describe_session
 from etcdpy.console.site import PAGE_PATH, Site
+from etcdpy.console.v2_browsing import BROWSE_PATH, serve_browsing
 from etcdpy.http import wire
 from etcdpy.http.exchange import Exchange
 from etcdpy.ops.activity.reporter import Reporter
@@ -57,6 +58,8 @@ class Console:
         path, server = exchange.path, self._server
         if path.startswith(b"/v3/"):
             server.spawn(exchange, self._gateway.serve(exchange))
+        elif path.startswith(BROWSE_PATH) and self._config.enable_v2:
+            server.spawn(exchange, serve_browsing(self._backend, exchange))
         elif path.startswith(b"/v2/"):
             server.serve_as(exchange, b"%b?%b" % (quote_from_bytes(path).encode(), exchange.query))
         elif path not in (b"/report", b"/session"):

@@ -81,7 +81,7 @@ function credentialHeaders(path) {
 export async function send(path, options = {}) {
   const { method, json, form, headers, signal, timeoutMs = TIMEOUT_MS } = options;
   const login = session.state.v3;
-  const body = form ? parameters(form) : JSON.stringify(json);
+  const body = options.body ?? (form ? parameters(form) : JSON.stringify(json));
   const response = await overNetwork(
     fetch(`api/${path}`, {
       method: method ?? (body === undefined ? "GET" : "POST"),

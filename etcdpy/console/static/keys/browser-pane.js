@@ -1,0 +1,97 @@
+// The left pane: the search field above the tree, or above the results of a scan.
+
+import { plural } from "../lib/format.js";
+import { html, useEffect, useRef, useState } from "../lib/preact.js";
+import { Empty, ErrorState, Loading, Search, Segmented } from "../ui/components.js";
+import { escapeBytes, unescapeBytes } from "./bytes.js";
+import { ScanResults } from "./scan.js";
+import { Tree } from "./tree-view.js";
+
+/** How long typing must pause before a search starts. A scan is the more expensive one. */
+const TYPING_MS = { prefix: 120, contains: 450 };
+
+function emptyState({ prefix, deniedMs }) {
+  if (deniedMs !== null) {
+    return html`
+      <${Empty} icon="lock" title="No keys that you may read">
+        Log in as a user with more permissions, or search for another prefix.
+      <//>
+    `;
+  }
+  if (prefix) return html`<${Empty} icon="search" title="No key starts with this prefix" />`;
+  return html`<${Empty} icon="key" title="No keys yet">Keys appear here as clients write them.<//>`;
+}
+
+function summaryOf({ top, deniedMs, source }) {
+  const total = top.firstShown ? null : top.pages[0]?.total;
+  if (total != null) return plural(total, "key") + (deniedMs === null ? "" : " that you may read");
+  if (deniedMs !== null) return "The keys that you may read";
+  return source.api === "v2" ? "Counts are the entries in each directory" : "";
+}
+
+function KeyTree({ model, selected, onSelect }) {
+  const { top } = model;
+  const rows = top.pages.length ? model.rows() : [];
+  const actions = {
+    key: ({ entry }) => onSelect(entry.path),
+    folder: ({ folder, entry, child }) => model[child ? "close" : "open"](folder, entry),
+    more: ({ folder }) => folder.isLoading || model.showMore(folder),
+    earlier: ({ folder }) => folder.isLoading || model.showEarlier(folder),
+    error: ({ folder }) => model.load(folder),
+  };
+  let placeholder = null;
+  if (top.pages.length) placeholder = !rows.length && emptyState(model);
+  else if (top.error) placeholder = html`<${ErrorState} error=${top.error} onRetry=${() => model.start()} />`;
+  else placeholder = html`<${Loading} rows=${8} />`;
+  return html`
+    <div class="keys-scroll">
+      <${Tree} label="Keys" rows=${rows} selected=${selected} isBusy=${model.isStarting}
+        onActivate=${(row) => actions[row.kind](row)} />
+      ${placeholder}
+    </div>
+    <footer class="keys-footer"><span>${summaryOf(model)}</span></footer>
+  `;
+}
+
+/** `search` is {mode, bytes}, and `onSearch` receives the next one. */
+export function BrowserPane({ model, search, selected, onSearch, onSelect }) {
+  const [typed, setTyped] = useState({ mode: search.mode, text: escapeBytes(search.bytes) });
+  const pane = useRef();
+  const timer = useRef();
+  const latestOnSearch = useRef();
+  latestOnSearch.current = onSearch;
+  useEffect(() => () => clearTimeout(timer.current), []);
+  useEffect(() => {
+    // A link or the browser's history can change the search too.
+    if (timer.current || unescapeBytes(typed.text) === search.bytes) return;
+    setTyped({ mode: search.mode, text: escapeBytes(search.bytes) });
+  }, [search.mode, search.bytes]);
+  function type(mode, text) {
+    setTyped({ mode, text });
+    clearTimeout(timer.current);
+    timer.current = setTimeout(() => {
+      timer.current = null;
+      latestOnSearch.current({ mode, bytes: unescapeBytes(text) });
+    }, TYPING_MS[mode]);
+  }
+  function onKeyDown(event) {
+    if (event.key !== "ArrowDown" && event.key !== "Enter") return;
+    event.preventDefault();
+    pane.current.querySelector("[role=treeitem]")?.focus();
+  }
+  const isScan = search.mode === "contains" && search.bytes !== "";
+  return html`
+    <section class="card keys-browser" aria-label="Browse" ref=${pane}>
+      <div class="keys-search">
+        <${Search} label="Search keys" value=${typed.text} onKeyDown=${onKeyDown} autocapitalize="none"
+          onInput=${(text) => type(typed.mode, text)} />
+        <${Segmented} label="Match" value=${typed.mode} onChange=${(mode) => type(mode, typed.text)}
+          options=${[["prefix", "Prefix"], ["contains", "Contains"]]} />
+      </div>
+      ${isScan
+        ? html`<${ScanResults} source=${model.source} text=${search.bytes} selected=${selected}
+            onSelect=${onSelect} />`
+        : html`<${KeyTree} model=${model} selected=${selected} onSelect=${onSelect} />`}
+    </section>
+  `;
+}

@@ -1,0 +1,138 @@
+// The detail pane: the open key's metadata, value and history, and the actions on it.
+
+import { displayText } from "../lib/bytes.js";
+import { formatDuration, formatId } from "../lib/format.js";
+import { html, useLayoutEffect, useRef, useState } from "../lib/preact.js";
+import { href } from "../lib/router.js";
+import { Button, Empty, ErrorState, Loading, Notice, Segmented } from "../ui/components.js";
+import { nameOf } from "./bytes.js";
+import { Confirm, Editor, newDraft } from "./editor.js";
+import { HistoryView } from "./history-view.js";
+import { highlight } from "./tree-view.js";
+import { ValueView } from "./value-view.js";
+
+function Facts({ openKey: { source, record, expiresMs, changedMs } }) {
+  const lease = record.lease ? formatId(record.lease) : null;
+  const left = expiresMs && formatDuration((expiresMs - Date.now()) / 1000);
+  const facts = [
+    [`Modified at ${source.revisionName}`, String(record.revision)],
+    [`Created at ${source.revisionName}`, String(record.created)],
+    record.version !== null && ["Version", String(record.version)],
+    lease && ["Lease", html`<a class="mono" href=${href("/leases", { id: lease })}>${lease}</a>`],
+    left ? ["Expires in", left] : !lease && ["Expires", "Never"],
+  ].filter(Boolean);
+  return html`
+    <div class="keys-facts">
+      <dl>${facts.map(([name, fact]) => html`<div><dt>${name}</dt><dd class="num">${fact}</dd></div>`)}</dl>
+      ${highlight(changedMs)}
+    </div>
+  `;
+}
+
+function DeleteDialog({ openKey, onDeleted, onClose }) {
+  // The condition is the version that was in view when the user asked, not a later one.
+  const [{ base, problem }, setState] = useState({ base: openKey.record, problem: "" });
+  async function remove() {
+    try {
+      const { isDone, record } = await openKey.source.remove(openKey.key, base);
+      openKey.update(record);
+      if (isDone || !record) return onDeleted();
+      const changed = "Not deleted, because another client has changed this key. Delete it anyway?";
+      setState({ base: record, problem: changed });
+    } catch (error) {
+      setState({ base, problem: displayText(error.message) });
+    }
+  }
+  return html`
+    <${Confirm} title="Delete this key?" action="Delete" onConfirm=${remove} onClose=${onClose}>
+      <p class="keys-path mono" dir="ltr">${nameOf(openKey.key)}</p>
+      ${problem && html`<${Notice} tone="bad">${problem}<//>`}
+    <//>
+  `;
+}
+
+function Heading({ title, isKey, onBack, children }) {
+  return html`
+    <header class="keys-heading">
+      <${Button} kind="quiet" class="keys-back" icon="left" label="Back to the keys" onClick=${onBack} />
+      <h2 class=${isKey ? "keys-path mono" : "keys-path"} dir="ltr" tabindex="-1">${title}</h2>
+      <div class="row keys-actions">${children}</div>
+    </header>
+  `;
+}
+
+function Missing({ openKey, onCreate }) {
+  const title = openKey.seen.length ? "This key has been deleted" : "This key does not exist";
+  return html`
+    <${Empty} icon="key" title=${title}>
+      <p>Its history may have earlier values.</p>
+      <${Button} icon="plus" onClick=${onCreate}>Create it<//>
+    <//>
+  `;
+}
+
+/** `onWritten` is called after this pane has changed the key. */
+export function KeyDetail({ openKey, drafts, onWritten, onBack }) {
+  const { source, key, record, error } = openKey;
+  const [tab, setTab] = useState("value");
+  const [isDeleting, setIsDeleting] = useState(false);
+  const pane = useRef();
+  const draft = drafts.find(key);
+  const mode = `${Boolean(draft)} ${isDeleting}`;
+  const lastMode = useRef(mode);
+  useLayoutEffect(() => {
+    // The focused control disappears with the editor, with the key, or on a phone with the tree.
+    const isLost = lastMode.current !== mode && document.activeElement === document.body;
+    if (isLost || !document.activeElement.checkVisibility()) pane.current.querySelector("h2").focus();
+    lastMode.current = mode;
+  }, [mode]);
+  const edit = () => drafts.set(key, newDraft(key, record));
+  function written() {
+    setIsDeleting(false);
+    onWritten();
+  }
+  function saved(_, stored) {
+    openKey.update(stored);
+    onWritten();
+  }
+  function body() {
+    if (draft) {
+      return html`<${Editor} source=${source} draft=${draft} drafts=${drafts} current=${record} onSaved=${saved} />`;
+    }
+    if (error && (error.isDenied || record === undefined)) return html`<${ErrorState} error=${error} />`;
+    if (record === undefined) return html`<${Loading} />`;
+    if (tab === "history") return html`<${HistoryView} openKey=${openKey} />`;
+    if (record === null) return html`<${Missing} openKey=${openKey} onCreate=${edit} />`;
+    return html`<${ValueView} value=${record.value} />`;
+  }
+  return html`
+    <div class="stack" ref=${pane}>
+      <${Heading} title=${nameOf(key)} isKey onBack=${onBack}>
+        ${!draft && record !== undefined && html`
+          <${Segmented} label="View" value=${tab} onChange=${setTab}
+            options=${[["value", "Value"], ["history", "History"]]} />
+        `}
+        ${!draft && record && html`
+          <${Button} onClick=${edit}>Edit<//>
+          <${Button} kind="danger" onClick=${() => setIsDeleting(true)}>Delete<//>
+        `}
+      <//>
+      ${record && html`<${Facts} openKey=${openKey} />`}
+      ${body()}
+    </div>
+    ${isDeleting && html`
+      <${DeleteDialog} openKey=${openKey} onDeleted=${written} onClose=${() => setIsDeleting(false)} />
+    `}
+  `;
+}
+
+export function NewKey({ source, drafts, onCreated, onBack }) {
+  const saved = (key, _, isDone) => isDone && onCreated(key);
+  return html`
+    <div class="stack">
+      <${Heading} title="New ${source.api} key" onBack=${onBack} />
+      <${Editor} source=${source} draft=${drafts.find(null)} drafts=${drafts} onSaved=${saved}
+        onClose=${onBack} />
+    </div>
+  `;
+}

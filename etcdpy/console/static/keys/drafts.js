@@ -1,0 +1,35 @@
+// Unsaved edits. They live outside the components, so that they survive navigation, a change of
+// member and a new login. They can hold secrets, so they are never written to the browser's storage.
+//
+// A draft is {key, name, base, encoding, text, original}. `base` is the record that the edit
+// started from, or null. A new key has a `key` of null and its escaped name in `name`.
+
+import { session } from "../lib/session.js";
+import { Store, useStore } from "../lib/store.js";
+
+const store = new Store({ drafts: new Map() });
+
+export function isChanged(draft) {
+  return draft.text !== draft.original;
+}
+
+window.addEventListener("beforeunload", (event) => {
+  if ([...store.state.drafts.values()].some(isChanged)) event.preventDefault();
+});
+
+/** Return the current user's drafts for one API, as {all, find, set}. Setting null discards one. */
+export function useDrafts(api) {
+  const { drafts } = useStore(store);
+  const owner = JSON.stringify([api, session.state[api]?.user ?? null]);
+  const idOf = (key) => owner + JSON.stringify(key);
+  return {
+    all: [...drafts].filter(([id]) => id.startsWith(owner)).map(([, draft]) => draft),
+    find: (key) => store.state.drafts.get(idOf(key)),
+    set(key, draft) {
+      const changed = new Map(store.state.drafts);
+      if (draft) changed.set(idOf(key), draft);
+      else changed.delete(idOf(key));
+      store.update({ drafts: changed });
+    },
+  };
+}

@@ -1,0 +1,180 @@
+// Edits a draft, and saves it only if the key has not changed since the edit began.
+
+import { displayText } from "../lib/bytes.js";
+import { html, useLayoutEffect, useRef, useState } from "../lib/preact.js";
+import { Button, Dialog, Notice } from "../ui/components.js";
+import { unescapeBytes } from "./bytes.js";
+import { DiffView } from "./diff-view.js";
+import { isChanged } from "./drafts.js";
+import { ENCODINGS, editable } from "./formats.js";
+
+/** Return a draft of `key` that starts from its record. For a new key, `name` is the proposal. */
+export function newDraft(key, base, name = "") {
+  const { encoding, text } = editable(base?.value ?? "");
+  return { key, name, base, encoding, text, original: text };
+}
+
+function bytesOf(draft) {
+  return ENCODINGS[draft.encoding].parse(draft.text);
+}
+
+function keyOf(draft) {
+  return draft.key ?? unescapeBytes(draft.name);
+}
+
+function reencode(draft, encoding) {
+  const { show, label } = ENCODINGS[encoding];
+  const text = show(bytesOf(draft));
+  if (text === null) throw new Error(`This value cannot be edited as “${label}” without changing it.`);
+  return { ...draft, encoding, text, original: show(draft.base?.value ?? "") };
+}
+
+function conflictText({ theirs }, draft, revisionName) {
+  if (!theirs) return "This key has been deleted or has expired. Saving creates it again, permanently.";
+  const where = `${revisionName} ${theirs.revision}`;
+  return draft.base ? `Another client changed this key at ${where}.` : `This key exists (${where}).`;
+}
+
+function Conflict({ conflict, draft, source, onOverwrite }) {
+  const { theirs, mine } = conflict;
+  return html`
+    <${Notice} tone="bad" actions=${html`
+      <${Button} kind="danger" onClick=${onOverwrite}>${theirs ? "Overwrite" : "Create again"}<//>
+    `}>
+      <strong>Not saved.</strong> ${conflictText(conflict, draft, source.revisionName)}
+    <//>
+    ${theirs && html`
+      <div class="keys-conflict">
+        <p class="muted">Overwriting changes the stored value (−) into yours (+):</p>
+        <${DiffView} before=${theirs.value} after=${mine} />
+      </div>
+    `}
+  `;
+}
+
+export function Confirm({ title, action, onConfirm, onClose, children }) {
+  return html`
+    <${Dialog} title=${title} onClose=${onClose}>
+      <div class="stack">
+        ${children}
+        <div class="row keys-actions">
+          <${Button} onClick=${onClose}>Cancel<//>
+          <${Button} kind="danger" onClick=${onConfirm}>${action}<//>
+        </div>
+      </div>
+    <//>
+  `;
+}
+
+/** Return the status of saving `draft`, and functions that change it. */
+function useSaving(source, draft, drafts, onSaved) {
+  const [status, setStatus] = useState({});
+  async function save(base) {
+    if (status.isBusy) return;
+    const sent = drafts.find(draft.key);
+    try {
+      const key = keyOf(sent);
+      const problem = source.checkKey(key);
+      if (problem) throw new Error(problem);
+      const mine = bytesOf(sent);
+      setStatus({ ...status, isBusy: true });
+      const { isDone, record } = await source.save(key, mine, base);
+      setStatus(isDone ? {} : { conflict: { key, theirs: record, mine } });
+      if (isDone) drafts.set(sent.key, null);
+      onSaved(key, record, isDone);
+    } catch (error) {
+      setStatus({ error });
+    }
+  }
+  function change(update) {
+    try {
+      const changed = update(drafts.find(draft.key));
+      drafts.set(draft.key, changed);
+      // A conflict must never be resolved by overwriting a key other than the one it showed.
+      setStatus(status.conflict?.key === keyOf(changed) ? { conflict: status.conflict } : {});
+    } catch (error) {
+      setStatus({ ...status, error });
+    }
+  }
+  return { ...status, save, change };
+}
+
+function EditorBar({ draft, isBusy, onEncoding, onCancel }) {
+  const { base } = draft;
+  const kept = base?.lease ? "The key keeps its lease." : base?.expiresMs && "The key keeps its TTL.";
+  const hint = draft.encoding === "escaped" ? "Write a byte as \\xNN and a backslash as \\\\." : kept;
+  function choose(event) {
+    const encoding = event.target.value;
+    event.target.value = draft.encoding; // it stays if the value cannot be converted
+    onEncoding(encoding);
+  }
+  return html`
+    <div class="row">
+      <select class="input keys-select" aria-label="Encoding" value=${draft.encoding} onChange=${choose}>
+        ${Object.entries(ENCODINGS).map(([name, { label }]) => html`<option value=${name}>${label}</option>`)}
+      </select>
+      <span class="muted">${hint}</span>
+      <div class="row keys-actions">
+        <${Button} onClick=${onCancel}>Cancel<//>
+        <${Button} kind="primary" type="submit" title="Ctrl+Enter">${isBusy ? "Saving…" : "Save"}<//>
+      </div>
+    </div>
+  `;
+}
+
+/** `current` is the key's latest record. `onSaved(key, record, isDone)` follows each attempt. */
+export function Editor({ source, draft, drafts, current, onSaved, onClose }) {
+  const form = useRef();
+  const [isDiscarding, setIsDiscarding] = useState(false);
+  const { isBusy, conflict, error, save, change } = useSaving(source, draft, drafts, onSaved);
+  useLayoutEffect(() => form.current.elements[0].focus(), []);
+  const isStale = current !== undefined && current?.revision !== draft.base?.revision;
+  const edit = (field) => (event) => change((old) => ({ ...old, [field]: event.target.value }));
+  const cancel = () => (isChanged(draft) ? setIsDiscarding(true) : discard());
+  function discard() {
+    drafts.set(draft.key, null);
+    onClose?.();
+  }
+  function submit(event) {
+    event.preventDefault();
+    save(draft.base);
+  }
+  function onKeyDown(event) {
+    if (event.key === "Enter" && (event.ctrlKey || event.metaKey)) submit(event);
+    if (event.key !== "Escape" || event.isComposing) return;
+    event.preventDefault(); // otherwise the same key press closes the dialog that it opens
+    cancel();
+  }
+  return html`
+    <form class="stack keys-editor" ref=${form} onSubmit=${submit} onKeyDown=${onKeyDown}>
+      ${draft.key === null && html`
+        <label class="field">
+          Key
+          <input class="input mono" value=${draft.name} onInput=${edit("name")} readonly=${isBusy}
+            spellcheck=${false} autocapitalize="none" autocomplete="off" />
+        </label>
+      `}
+      <label class="field">
+        Value
+        <textarea class="input mono" dir="ltr" rows=${conflict ? 8 : 14} value=${draft.text}
+          onInput=${edit("text")} readonly=${isBusy} spellcheck=${false} autocapitalize="none" />
+      </label>
+      ${isStale && !conflict && !isBusy && html`
+        <${Notice} tone="warn">
+          This key has changed since you began editing. Save shows the difference first.
+        <//>
+      `}
+      ${conflict && html`
+        <${Conflict} conflict=${conflict} draft=${draft} source=${source}
+          onOverwrite=${() => save(conflict.theirs)} />
+      `}
+      ${error && html`<${Notice} tone="bad">${displayText(error.message)}<//>`}
+      <${EditorBar} draft=${draft} isBusy=${isBusy} onCancel=${cancel}
+        onEncoding=${(encoding) => change((old) => reencode(old, encoding))} />
+    </form>
+    ${isDiscarding && html`
+      <${Confirm} title="Discard your changes?" action="Discard" onConfirm=${discard}
+        onClose=${() => setIsDiscarding(false)} />
+    `}
+  `;
+}

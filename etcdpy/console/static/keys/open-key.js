@@ -1,0 +1,63 @@
+// The state of the key in the detail pane.
+
+const SEEN_VERSIONS_MAX = 50;
+const SEEN_BYTES_MAX = 8 << 20;
+// A keep-alive changes no revision, so the time left on a lease is read again at this interval.
+const EXPIRY_REFRESH_MS = 3000;
+
+export class OpenKey {
+  constructor(source, key, onChange) {
+    Object.assign(this, { source, key, onChange });
+    this.record = undefined; // null if the key does not exist
+    this.error = null;
+    this.changedMs = 0;
+    this.expiresMs = null;
+    this.expiryReadMs = 0;
+    this.seen = []; // the versions that this page has shown, newest first
+    this.updates = 0;
+  }
+
+  async refresh() {
+    const updates = this.updates;
+    try {
+      const record = await this.source.read(this.key, this.record);
+      // A save that finished meanwhile has the newer state.
+      if (updates === this.updates) this.update(record);
+    } catch (error) {
+      this.error = error;
+      this.onChange();
+      if (!error.isDenied) throw error;
+    }
+  }
+
+  update(record) {
+    this.updates++;
+    this.error = null;
+    if (record?.revision !== this.record?.revision || this.record === undefined) {
+      if (this.record !== undefined) this.changedMs = Date.now();
+      if (!record?.lease || record.lease !== this.record?.lease) {
+        this.expiresMs = record?.expiresMs ?? null;
+        this.expiryReadMs = 0;
+      }
+      this.record = record;
+      if (record) this.remember(record);
+    }
+    this.onChange();
+  }
+
+  remember(record) {
+    let size = 0;
+    this.seen = [record, ...this.seen]
+      .slice(0, SEEN_VERSIONS_MAX)
+      .filter((each) => (size += each.value.length) <= SEEN_BYTES_MAX);
+  }
+
+  async refreshExpiry() {
+    const { record } = this;
+    if (!record?.lease || Date.now() - this.expiryReadMs < EXPIRY_REFRESH_MS) return;
+    this.expiryReadMs = Date.now();
+    const expiresMs = await this.source.expiry(record).catch(() => null);
+    if (record.lease === this.record?.lease) this.expiresMs = expiresMs;
+    this.onChange();
+  }
+}

@@ -1,0 +1,109 @@
+// The search for keys that contain a text. etcd has no index for it, so the names are read in steps.
+
+import { displayText } from "../lib/bytes.js";
+import { formatCount, plural } from "../lib/format.js";
+import { html, useEffect, useMemo, useReducer } from "../lib/preact.js";
+import { Button, Empty } from "../ui/components.js";
+import { idOf } from "./tree-model.js";
+import { Tree } from "./tree-view.js";
+
+/** A scan stops at any of these limits, and the user can continue it. */
+const RUN_KEYS_MAX = 100_000;
+const RUN_STEPS_MAX = 200;
+const RUN_MATCHES_MAX = 200;
+/** After this many matches the text is too common to be worth continuing. */
+const MATCHES_MAX = 2000;
+
+function lowerAscii(bytes) {
+  return bytes.replace(/[A-Z]+/g, (letters) => letters.toLowerCase());
+}
+
+class Scan {
+  constructor(source, text, onChange) {
+    Object.assign(this, { source, text: lowerAscii(text), onChange });
+    this.step = null;
+    this.unread = []; // keys that the last step returned and that have not been compared yet
+    this.hasAllKeys = false;
+    this.matches = [];
+    this.scanned = 0;
+    this.total = null;
+    this.isRunning = false;
+    this.isStopping = false;
+    this.error = null;
+  }
+
+  get isDone() {
+    return this.hasAllKeys && !this.unread.length;
+  }
+
+  async run() {
+    if (this.isRunning) return;
+    Object.assign(this, { isRunning: true, isStopping: false, error: null });
+    const keysMax = this.scanned + RUN_KEYS_MAX;
+    const matchesMax = this.matches.length + RUN_MATCHES_MAX;
+    try {
+      this.onChange();
+      this.step ??= await this.source.startScan();
+      for (let steps = 0; steps < RUN_STEPS_MAX && this.scanned < keysMax; steps++) {
+        if (this.isDone || this.isStopping || document.hidden) break;
+        if (this.matches.length === matchesMax) break;
+        if (!this.unread.length) {
+          const { keys, total, isDone } = await this.step();
+          Object.assign(this, { unread: keys, total, hasAllKeys: isDone });
+        }
+        this.compare(matchesMax);
+        this.onChange();
+      }
+    } catch (error) {
+      this.error = error;
+    }
+    this.isRunning = false;
+    this.onChange();
+  }
+
+  compare(matchesMax) {
+    let used = 0;
+    while (used < this.unread.length && this.matches.length < matchesMax) {
+      const { path } = this.unread[used++];
+      if (lowerAscii(path).includes(this.text)) this.matches.push({ path, label: path });
+    }
+    this.scanned += used;
+    this.unread = this.unread.slice(used);
+  }
+
+  stop() {
+    this.isStopping = true;
+  }
+}
+
+function progressOf({ matches, scanned, total, isDone }) {
+  const found = `${formatCount(matches.length)} found in`;
+  if (isDone) return `${found} all ${plural(scanned, "key")}`;
+  return `${found} the first ${total ? `${formatCount(scanned)} of ` : ""}${plural(total || scanned, "key")}`;
+}
+
+export function ScanResults({ source, text, selected, onSelect }) {
+  const [, redraw] = useReducer((count) => count + 1, 0);
+  const scan = useMemo(() => new Scan(source, text, redraw), [source, text]);
+  useEffect(() => {
+    scan.run();
+    return () => scan.stop();
+  }, [scan]);
+  const rows = scan.matches.map((entry) => ({ id: idOf(entry), kind: "key", level: 1, entry }));
+  const canContinue = !scan.isRunning && !scan.isDone && rows.length < MATCHES_MAX;
+  return html`
+    <div class="keys-scroll">
+      <${Tree} label="Matching keys" rows=${rows} selected=${selected} isBusy=${scan.isRunning}
+        onActivate=${(row) => onSelect(row.entry.path)} />
+      ${scan.isDone && !rows.length && html`<${Empty} icon="search" title="No key contains this text" />`}
+    </div>
+    <footer class="keys-footer">
+      <span role="status">${scan.error ? displayText(scan.error.message) : progressOf(scan)}</span>
+      ${(scan.isRunning || canContinue) && html`
+        <${Button} onClick=${() => (scan.isRunning ? scan.stop() : scan.run())}>
+          ${scan.isRunning ? "Stop" : "Continue"}
+        <//>
+      `}
+    </footer>
+  `;
+}

@@ -1,0 +1,162 @@
+// The v3 API as a source of keys. `v2-source.js` has the same interface.
+//
+// A record is one state of a key: {value, revision, created, version, lease, expiresMs}, or
+// {isDeleted, revision} in a history. A key that does not exist is null.
+
+import { OUT_OF_RANGE, callV3, streamV3 } from "./transport.js";
+import { listPage, listRoots, rangeOf, spanOf, startScan } from "./v3-listing.js";
+
+const HISTORY_PAGE_VERSIONS = 20;
+const HISTORY_PAGE_BYTES = 4 << 20;
+// A watch does not say when it has caught up, so a replay lasts for a time that fits its length.
+const REPLAY_MS_MIN = 600;
+const REPLAY_MS_MAX = 15_000;
+const REPLAYED_PER_MS = 200;
+
+function recordOf(kv) {
+  if (!kv) return null;
+  return {
+    value: atob(kv.value ?? ""),
+    revision: BigInt(kv.mod_revision),
+    created: BigInt(kv.create_revision),
+    version: BigInt(kv.version),
+    lease: BigInt(kv.lease ?? 0),
+    expiresMs: null,
+  };
+}
+
+async function range(key, options) {
+  const response = await callV3("kv/range", { key: btoa(key), serializable: true, ...options });
+  return { record: recordOf(response.kvs?.[0]), revision: BigInt(response.header.revision) };
+}
+
+/** Run `operation` if the key is still as in `base`. Return {isDone, record} with its new state. */
+async function compareAnd(key, base, operation) {
+  const read = { request_range: { key: btoa(key) } };
+  const expected = String(base?.revision ?? 0);
+  const { succeeded = false, responses } = await callV3("kv/txn", {
+    compare: [{ key: btoa(key), target: "MOD", result: "EQUAL", mod_revision: expected }],
+    success: [operation, read],
+    failure: [read],
+  });
+  return { isDone: succeeded, record: recordOf(responses.at(-1).response_range.kvs?.[0]) };
+}
+
+/**
+ * Replay a key's deletions in the revisions from `start` to `last`. Only a watch reports them.
+ * Return {compacted, deletions}, where `compacted` is the compaction revision if it is after `start`.
+ */
+async function replayDeletions(key, start, last) {
+  const deletions = [];
+  let compacted = 0n;
+  let timer;
+  const stop = new AbortController();
+  const waitMs = Math.min(REPLAY_MS_MIN + Number(last - start) / REPLAYED_PER_MS, REPLAY_MS_MAX);
+  const create = { key: btoa(key), start_revision: String(start), filters: ["NOPUT"] };
+  const onResult = (result) => {
+    compacted = BigInt(result.compact_revision ?? 0);
+    for (const event of result.events ?? []) deletions.push(BigInt(event.kv.mod_revision));
+    timer ??= setTimeout(() => stop.abort(), waitMs);
+    if (compacted || deletions.at(-1) >= last) stop.abort();
+  };
+  try {
+    await streamV3([{ create_request: create }], onResult, stop.signal);
+  } finally {
+    clearTimeout(timer);
+  }
+  return { compacted, deletions: deletions.filter((revision) => revision <= last) };
+}
+
+function compactedEnd(revision) {
+  return `History before revision ${revision} has been compacted.`;
+}
+
+/** Continue a history at a revision where the key did not exist, with its previous deletion. */
+async function beforeCreation(key, revision) {
+  const { compacted, deletions } = await replayDeletions(key, 1n, revision);
+  if (compacted && compacted <= revision) {
+    deletions.push(...(await replayDeletions(key, compacted, revision)).deletions);
+  }
+  if (deletions.length) return { deleted: deletions.at(-1) };
+  return { end: compacted ? compactedEnd(compacted) : "No earlier version was found." };
+}
+
+export const v3Source = {
+  api: "v3",
+  revisionName: "revision",
+  listPage,
+  listRoots,
+  startScan,
+  top: (prefix) => ({ path: prefix, ...spanOf(prefix) }),
+  checkKey: (key) => (key ? "" : "Enter a key."),
+
+  /** Return the store's current revision. An empty transaction needs no permissions. */
+  async revision() {
+    const { header } = await callV3("kv/txn", {});
+    return BigInt(header.revision);
+  },
+
+  /** Return the key's record. If it is still as in `known`, return that without the value's cost. */
+  async read(key, known) {
+    if (known) {
+      const { record } = await range(key, { keys_only: true });
+      if (record?.revision === known.revision) return known;
+    }
+    return (await range(key)).record;
+  },
+
+  /** Return when the record's lease expires, in the milliseconds of `Date.now`. */
+  async expiry(record) {
+    const { TTL = 0 } = await callV3("lease/timetolive", { ID: String(record.lease) });
+    return Date.now() + Math.max(0, Number(TTL)) * 1000;
+  },
+
+  save(key, value, base) {
+    const put = { key: btoa(key), value: btoa(value), ignore_lease: Boolean(base?.lease) };
+    return compareAnd(key, base, { request_put: put });
+  },
+
+  remove: (key, base) => compareAnd(key, base, { request_delete_range: { key: btoa(key) } }),
+
+  /**
+   * Return a page of records, newest first, as {records, next, end}. `next` is the cursor of the
+   * older ones, and `end` says why there are none. Each version is read at the revision before its
+   * successor. Looking past a creation replays the store's history, so it starts a page of its own.
+   */
+  async history(key, cursor) {
+    const records = [];
+    let at = cursor ?? (await this.revision());
+    let size = 0;
+    try {
+      while (records.length < HISTORY_PAGE_VERSIONS && size < HISTORY_PAGE_BYTES) {
+        const { record } = await range(key, { revision: String(at) });
+        if (record) {
+          records.push(record);
+          size += record.value.length;
+          at = record.revision - 1n;
+          if (record.version === 1n) break;
+        } else {
+          const { deleted, end } = await beforeCreation(key, at);
+          if (end) return { records, next: null, end };
+          records.push({ isDeleted: true, revision: deleted });
+          at = deleted - 1n;
+        }
+      }
+    } catch (error) {
+      if (error.code !== OUT_OF_RANGE) throw error;
+      const { compacted } = await replayDeletions(key, 1n, at);
+      return { records, next: null, end: compactedEnd(compacted) };
+    }
+    return { records, next: at, end: "" };
+  },
+
+  /** Call `onEvents(count, size)` for changes to `key` or in `spans`, until `signal` aborts. */
+  watch({ key, spans }, onEvents, signal) {
+    const ranges = [...(key ? [{ key: btoa(key) }] : []), ...spans.map(rangeOf)];
+    const onResult = ({ events = [] }) => {
+      const size = events.reduce((sum, { kv }) => sum + (kv.value?.length ?? 0), 0);
+      if (events.length) onEvents(events.length, size);
+    };
+    return streamV3(ranges.map((each) => ({ create_request: each })), onResult, signal);
+  },
+};

@@ -1,0 +1,106 @@
+"""The routes under `/ui/api/v2/browse/`, which serve `v2_nodes` with the v2 API's permissions.
+
+`list`, `node` and `history` need permission to GET `path`. `roots` names only nodes that the caller
+may GET, and `index` returns the store index, which every v2 response reveals.
+"""
+
+import binascii
+import json
+from typing import Final, NamedTuple
+
+from etcdpy.base.error_texts import ERROR_TEXTS
+from etcdpy.base.errors import EtcdError
+from etcdpy.console import v2_nodes
+from etcdpy.console.v2_nodes import Document
+from etcdpy.http import form, wire
+from etcdpy.http.exchange import Exchange
+from etcdpy.http.wire import JSON_TYPE, Caller, Response
+from etcdpy.tree.paths import is_clean
+from etcdpy.v2.auth.rules import GUEST
+from etcdpy.v2.backend import Backend
+from etcdpy.v2.events import render_error
+
+BROWSE_PATH: Final = b"/v2/browse/"
+_ROUTES: Final = (b"list", b"node", b"history", b"roots", b"index")
+_NUMBER_DIGITS_MAX: Final = 18
+
+
+class _Query(NamedTuple):
+    """The parameters of a request. `path` and `start` are sent in base64."""
+
+    path: bytes
+    start: bytes
+    offset: int
+    limit: int
+    known_index: int
+
+
+async def serve_browsing(backend: Backend, exchange: Exchange) -> None:
+    """Respond to a request whose path begins with `BROWSE_PATH`."""
+    exchange.respond(await _respond(backend, exchange))
+
+
+async def _respond(backend: Backend, exchange: Exchange) -> Response:
+    route = exchange.path[len(BROWSE_PATH) :]
+    if route not in _ROUTES:
+        return wire.NOT_FOUND
+    if exchange.head.method != "GET":
+        return wire.method_not_allowed(b"GET")
+    try:
+        query = _parse(exchange.query)
+    except ValueError:
+        return wire.message(400, b'"Invalid path or parameter"')
+    try:
+        document = await _read(backend, exchange.caller, route, query)
+    except EtcdError as error:
+        return Response(ERROR_TEXTS[error.code].status, JSON_TYPE, render_error(error))
+    return Response(200, JSON_TYPE, json.dumps(document).encode())
+
+
+def _parse(raw_query: bytes) -> _Query:
+    """Raises: ValueError."""
+    values: dict[bytes, bytes] = {}
+    if (error := form.parse(raw_query, values)) is not None:
+        raise error
+    path, start = (
+        binascii.a2b_base64(values.get(name, b""), strict_mode=True) for name in (b"path", b"start")
+    )
+    # A permission is matched against the path as text, so the path must not lead anywhere else.
+    if path not in (b"", b"/") and not is_clean(path.removesuffix(b"/")):
+        raise ValueError(path)
+    numbers = [values.get(name, b"0") for name in (b"offset", b"limit", b"known")]
+    if not all(text.isdigit() and len(text) <= _NUMBER_DIGITS_MAX for text in numbers):
+        raise ValueError(numbers)
+    return _Query(path or b"/", start, *map(int, numbers))
+
+
+async def _read(backend: Backend, caller: Caller, route: bytes, query: _Query) -> Document:
+    """Raises: EtcdError if the caller lacks the permission."""
+    authorizer = backend.authorizer
+    if route == b"index":
+        return {"index": str(backend.tree.index)}
+    if route == b"roots":
+        patterns = await _read_patterns(backend, caller)
+        return v2_nodes.list_roots(backend.tree, patterns)
+    if authorizer.store.peek_enabled():
+        await authorizer.check_key(caller, query.path, is_write=False, is_recursive=False)
+    if route == b"list":
+        limit = query.limit or v2_nodes.PAGE_NAMES_MAX
+        return v2_nodes.list_page(backend.tree, query.path, query.start, query.offset, limit)
+    if route == b"node":
+        return v2_nodes.read_node(backend.tree, query.path, query.known_index, backend.now_ns())
+    return v2_nodes.read_history(backend.tree, query.path, backend.now_ns())
+
+
+async def _read_patterns(backend: Backend, caller: Caller) -> list[str]:
+    """Return the patterns that the caller may read. Wrong credentials have none."""
+    store = backend.authorizer.store
+    if not store.peek_enabled():
+        return ["/*"]
+    user = await backend.authorizer.find_user(caller)
+    if user is not None:
+        names = user.roles or ()
+    else:
+        names = () if caller.authorization else (GUEST,)
+    roles = [store.find_role(name) for name in names]
+    return [pattern for role in roles if role for pattern in role.permissions.read or ()]

@@ -1,0 +1,132 @@
+"""Bounded reads of the v2 tree for the console's key browser.
+
+The v2 API lists a directory whole, with its values, and replaces bytes that are not UTF-8. These
+reads return pages of names, and exact bytes in base64. Each does a limited amount of work, however
+large the tree is. The caller checks permissions.
+"""
+
+from base64 import b64encode
+from collections.abc import Iterable, Sequence
+from itertools import islice
+from typing import Any, Final
+
+from etcdpy.tree.event import REMOVALS, NodeView
+from etcdpy.tree.node import Node, view
+from etcdpy.tree.paths import KEYS_ROOT
+from etcdpy.tree.tree import Tree
+
+Document = dict[str, Any]
+
+PAGE_NAMES_MAX: Final = 1000
+#: Sorting this many names takes about 2 ms. A larger directory is listed in order of creation.
+SORTED_NAMES_MAX: Final = 10_000
+#: One request compares at most this many names with a prefix, which takes about 3 ms.
+SCANNED_NAMES_MAX: Final = 50_000
+#: A history ends when its values exceed this size.
+HISTORY_BYTES_MAX: Final = 4 << 20
+HISTORY_VERSIONS_MAX: Final = 100
+
+_NS_PER_MS: Final = 1_000_000
+
+
+def list_page(tree: Tree, path: bytes, start: bytes, offset: int, limit: int) -> Document:
+    """Return up to `limit` children of a directory whose names begin with `start`.
+
+    `next` is the offset of the following page, or None. A page may be short although more follow.
+    As in the v2 API, names that begin with an underscore are hidden.
+    """
+    directory = tree.find_node(_inside(path))
+    children = {} if directory is None else directory.children or {}
+    is_sorted = len(children) <= SORTED_NAMES_MAX
+    names: Iterable[bytes] = sorted(children) if is_sorted else children
+    nodes: list[Document] = []
+    for name in islice(names, offset, offset + SCANNED_NAMES_MAX):
+        if name.startswith(start) and name[:1] != b"_":
+            if len(nodes) == min(limit, PAGE_NAMES_MAX):
+                break
+            nodes.append(_row(name, children[name]))
+        offset += 1
+    following = offset if offset < len(children) else None
+    return {"nodes": nodes, "next": following, "is_sorted": is_sorted}
+
+
+def list_roots(tree: Tree, patterns: Sequence[str]) -> Document:
+    """Return the existing nodes that read permissions name, without those that another covers."""
+    requested = {pattern.encode().removesuffix(b"*") for pattern in patterns}
+    prefixes = {pattern.encode()[:-1] for pattern in patterns if pattern.endswith("/*")}
+    rows: dict[bytes, Document] = {}
+    for path in sorted(requested):
+        node = tree.find_node(_inside(path)) if path.startswith(b"/") else None
+        is_covered = any(path != prefix and path.startswith(prefix) for prefix in prefixes)
+        if node is not None and not is_covered:
+            name = path.rstrip(b"/")
+            rows[name] = {**_row(name, node), "readable_as": _text(path)}
+    return {"nodes": list(rows.values())}
+
+
+def read_node(tree: Tree, path: bytes, known_index: int, now_ns: int) -> Document:
+    """Return the file at `path`, unless it was last modified at `known_index`."""
+    node = tree.find_node(_inside(path))
+    if node is None or node.children is not None:
+        return {"node": None}
+    if node.modified_index == known_index:
+        return {"is_unchanged": True}
+    return {"node": _version(view(node, path, now_ns), now_ns)}
+
+
+def read_history(tree: Tree, path: bytes, now_ns: int) -> Document:
+    """Return the versions and removals of a file that the event history holds, newest first."""
+    inside = _inside(path)
+    found: dict[int, NodeView | None] = {}  # by index; None is a removal
+    for event in tree.history:
+        node = event.node
+        is_removal = event.action in REMOVALS
+        if node.key == inside and not node.is_dir:
+            found[node.modified_index] = None if is_removal else node
+            if event.prev_node is not None:
+                found[event.prev_node.modified_index] = event.prev_node
+        elif is_removal and found and inside.startswith(node.key + b"/"):
+            if found[max(found)] is not None:
+                found[event.index] = None
+    nodes: list[Document] = []
+    size = 0
+    for index in sorted(found, reverse=True)[:HISTORY_VERSIONS_MAX]:
+        version = found[index]
+        if version is None:
+            nodes.append({"index": str(index), "is_deleted": True})
+            continue
+        nodes.append(_version(version, now_ns))
+        size += len(version.value or b"")
+        if size > HISTORY_BYTES_MAX:
+            break
+    return {"nodes": nodes}
+
+
+def _inside(path: bytes) -> bytes:
+    return KEYS_ROOT + path.rstrip(b"/")
+
+
+def _row(name: bytes, node: Node) -> Document:
+    count = None if node.children is None else _count_visible(node.children)
+    return {"name": _text(name), "index": str(node.modified_index), "count": count}
+
+
+def _count_visible(children: dict[bytes, Node]) -> int:
+    """Count a directory's children. Hidden ones are left out only where that is cheap."""
+    if len(children) > 100:
+        return len(children)
+    return sum(name[:1] != b"_" for name in children)
+
+
+def _version(node: NodeView, now_ns: int) -> Document:
+    expiration_ns = node.expiration_ns
+    return {
+        "value": _text(node.value or b""),
+        "index": str(node.modified_index),
+        "created_index": str(node.created_index),
+        "ttl_ms": None if expiration_ns is None else (expiration_ns - now_ns) // _NS_PER_MS,
+    }
+
+
+def _text(data: bytes) -> str:
+    return b64encode(data).decode()
